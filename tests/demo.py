@@ -1,20 +1,9 @@
-"""Show the server without a Proxmox: `python3 -m tests.demo`.
+"""Show the server without a Proxmox: `python3 -m tests.demo`."""
 
-It starts a fake cluster, launches the server as a desktop client does, and prints what a user
-might ask, the call that an assistant makes for it, and the text that it reads.
-"""
-
-import asyncio
-import json
 import sys
 from argparse import ArgumentParser
-from base64 import b64encode
-from contextlib import suppress
-from pathlib import Path
-from subprocess import DEVNULL
-from typing import Any
 
-from tests.install import install
+from tests.tools.install import install
 
 if __name__ == "__main__":
     parser = ArgumentParser("python3 -m tests.demo", description="Show the server at work.")
@@ -25,77 +14,6 @@ if __name__ == "__main__":
     install()
     print("Starting a fake Proxmox cluster ...", file=sys.stderr)
 
-from fakepve import FakePve
-from mcp import Client
-from mcp.client.stdio import StdioServerParameters, stdio_client
+    from tests.tools.demo import main  # needs the packages that were just installed
 
-from tests.cluster import Cluster, add_health, add_stops, furnish, serving
-from tests.process import ROOT
-
-PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
-CALLS: list[tuple[str, str, dict[str, Any]]] = [
-    ("Is anything wrong? Did last night's backups work?", "list_infrastructure", {}),
-    ("Which machines are there?", "list_machines", {}),
-    ("Which machines stopped by themselves?", "list_machines", {"status": "stopped"}),
-    ("Start the build server.", "start_machine", {"vm_id": 106} | PVE2),
-    ("Shut down the old Windows.", "stop_machine", {"vm_id": 105} | PVE1),
-    ("Start the broken one.", "start_machine", {"vm_id": 102} | PVE1),
-    ("Cut the power of the old Windows.", "stop_machine", {"vm_id": 105, "force": True} | PVE1),
-    ("Reboot the name server.", "reboot_machine", {"vm_id": 200} | PVE1),
-    ("Shut down the one that is in a backup.", "stop_machine", {"vm_id": 104} | PVE2),
-    ("Can I reboot pve2 tonight?", "list_machines", PVE2),
-    ("How are the disks?", "list_storage", {}),
-]
-
-IN_A_CONTAINER = (
-    "A container reaches it on Linux with docker run --network=host, and with Docker Desktop if "
-    "you write host.docker.internal instead of 127.0.0.1."
-)
-
-
-async def show(server: StdioServerParameters) -> None:
-    """Make the calls in the protocol era that desktop clients speak."""
-    print(
-        "# is your question, > the assistant's call, and the lines below are the answer it reads."
-    )
-    async with Client(stdio_client(server, DEVNULL), mode="legacy") as client:
-        for question, tool, arguments in CALLS:
-            shown = ", ".join(f"{name}={json.dumps(value)}" for name, value in arguments.items())
-            print(f"\n# {question}\n> {tool}({shown})", flush=True)
-            result = await client.call_tool(tool, arguments)
-            print("ERROR: " * bool(result.is_error) + result.content[0].text)
-
-
-def make_entry(environ: dict[str, str]) -> dict[str, Any]:
-    """Return the server's entry in a client's configuration."""
-    ca = Path(environ["PROXMOX_VERIFY_SSL"]).read_bytes()
-    environ = environ | {"PROXMOX_VERIFY_SSL": b64encode(ca).decode()}  # a container has no file
-    return {"command": sys.executable, "args": [str(ROOT / "src/server.py")], "env": environ}
-
-
-def print_settings(entry: dict[str, Any]) -> None:
-    print(*(f"{name}={value}" for name, value in entry["env"].items()), sep="\n")
-    print("\nFor a client's configuration:\n")
-    print(json.dumps({"mcpServers": {"proxmox": entry}}, indent=2))
-
-
-async def main(serve: bool) -> None:
-    cluster = Cluster(FakePve())
-    furnish(cluster.pve)
-    add_health(cluster)
-    add_stops(cluster)
-    cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
-    async with serving(cluster) as environ:
-        entry = make_entry(environ)
-        if not serve:
-            await show(StdioServerParameters(**entry))
-            return
-        print("A fake Proxmox cluster is up until you press Ctrl+C. For a .env:\n")
-        print_settings(entry)
-        print(f"\n{IN_A_CONTAINER}", flush=True)
-        await asyncio.Event().wait()
-
-
-if __name__ == "__main__":
-    with suppress(KeyboardInterrupt):
-        asyncio.run(main(options.serve))
+    main(options.serve)

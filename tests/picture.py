@@ -1,33 +1,6 @@
-"""Draw some of the demo's calls for the README: `python -m tests.picture` writes tests/demo.svg."""
+"""Redraw the README's picture: `python -m tests.picture`."""
 
-import io
-import re
-import subprocess
-import sys
-
-from rich.console import Console
-from rich.text import Text
-
-from tests.process import ROOT
-
-PICTURE = ROOT / "tests/demo.svg"
-SHOWN = ("Is anything wrong", "Start the build")
-STYLES = {"#": "bold", ">": "green", "E": "red"}
-
-
-def choose(demo: str) -> str:
-    """Return what the picture shows of the demo's output."""
-    legend, *calls = demo.split("\n# ")
-    return "\n".join([legend, *(f"# {call}" for call in calls if call.startswith(SHOWN))])
-
+from tests.tools.picture import main
 
 if __name__ == "__main__":
-    demo = subprocess.check_output([sys.executable, "-m", "tests.demo"], text=True, cwd=ROOT)
-    console = Console(record=True, width=110, file=io.StringIO())
-    for line in choose(demo).splitlines():
-        console.print(Text(line, STYLES.get(line[:1], "")))
-    console.print()  # or the picture's edge cuts the underscores of the last line
-    picture = console.export_svg(title="mcp-proxmox", unique_id="demo")
-    # Rich has the reader's browser ask another host for a font.
-    picture = re.sub(r"(?s)@font-face {.*?}\s*", "", picture)
-    PICTURE.write_text(picture)
+    main()

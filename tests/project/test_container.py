@@ -12,8 +12,8 @@ import pytest
 from mcp import Client
 from mcp.client.stdio import StdioServerParameters
 
-from tests.cluster import Cluster
-from tests.process import ROOT, Server, wait_for
+from tests.support.cluster import Cluster
+from tests.support.process import ROOT, Server, wait_for
 
 IMAGE = f"mcp-proxmox-test-{os.getpid()}"
 CA = "/pve-root-ca.pem"

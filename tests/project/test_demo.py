@@ -15,10 +15,10 @@ from dotenv import dotenv_values
 from src import server
 from src.client import ProxmoxClient
 from src.settings import Settings
-from tests import demo, install
-from tests.conftest import Patch
-from tests.picture import PICTURE, choose
-from tests.process import ROOT
+from tests.support.mcp_client import Patch
+from tests.support.process import ROOT
+from tests.tools import demo, install
+from tests.tools.picture import PICTURE, choose
 
 DEMO = [sys.executable, "-m", "tests.demo"]
 

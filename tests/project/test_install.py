@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests import install
-from tests.conftest import Patch
+from tests.support.mcp_client import Patch
+from tests.tools import install
 
 
 @pytest.mark.parametrize("is_missing", [False, True])

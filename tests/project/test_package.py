@@ -13,9 +13,9 @@ from zipfile import ZipFile
 import pytest
 
 from src.version import VERSION
-from tests import bundle
-from tests.cluster import Cluster
-from tests.process import ROOT, Server
+from tests.support.cluster import Cluster
+from tests.support.process import ROOT, Server
+from tests.tools import bundle
 
 PROGRAMS = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
 UVX = shutil.which("uvx", path=PROGRAMS) or ""

@@ -13,9 +13,9 @@ from dotenv import dotenv_values
 
 from src.client import ProxmoxClient
 from src.settings import Settings
-from tests.certificates import Certificate, serving
-from tests.golden import compare
-from tests.process import ROOT
+from tests.support.certificates import Certificate, serving
+from tests.support.golden import compare
+from tests.support.process import ROOT
 
 README = (ROOT / "README.md").read_text()
 BLOCK = re.findall(r"(?s)```sh\n(\(\n.*?)```", README)[0]

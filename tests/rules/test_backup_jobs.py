@@ -4,10 +4,7 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from src.proxmox.api import Api
-from tests.conftest import Patch
-from tests.edits import Edit
-from tests.history import DAY, HOUR, backup, job
-from tests.nights import (
+from tests.support.backup_nights import (
     ALL,
     AWAY,
     COMMAND,
@@ -20,9 +17,12 @@ from tests.nights import (
     broken,
     scene,
 )
-from tests.replay import Replay
-from tests.scenes import Scene
-from tests.transcripts import play, review
+from tests.support.mcp_client import Patch
+from tests.support.overrides import Edit
+from tests.support.replay import Replay
+from tests.support.scenarios import Scene
+from tests.support.tasks import DAY, HOUR, backup, job
+from tests.support.transcripts import play, review
 
 OFFSITE = "--all 1 --storage offsite"
 GOOD = (*YESTERDAY, backup(NIGHT, *ALL), PVE2)
@@ -147,7 +147,7 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
         return {"status": 200, "data": runs}, 0.0
 
     monkeypatch.setattr(Replay, "_get", list_runs)
-    monkeypatch.setattr("tests.replay.FREE", ("limit", "since", "start-time"))
+    monkeypatch.setattr("tests.support.replay.FREE", ("limit", "since", "start-time"))
     monthly, good = job(due, 30 * DAY, all=1, schedule="monthly"), backup(due, *ALL)
     found, _ = play(scene("", MORNING, monthly, good, backup(due, 300, node="pve2")), monkeypatch)
     assert "Backed up to nas: 7 of 7 machines, 2026-11-30" in found.text

@@ -9,10 +9,7 @@ from hypothesis import strategies as st
 
 from src.proxmox.task import Task, read_task
 from src.proxmox.vzdump_log import read_log
-from tests.conftest import Patch, call_tool
-from tests.edits import Edit, answer, answer_of, health, resource, row
-from tests.history import DAY, HOUR, LIST, SCHEDULE, backup, job, storage, task
-from tests.nights import (
+from tests.support.backup_nights import (
     ALL,
     AWAY,
     COMMAND,
@@ -29,10 +26,13 @@ from tests.nights import (
     running,
     scene,
 )
-from tests.random_values import QUICK, TEXT
-from tests.replay import Row, recording
-from tests.scenes import Scene
-from tests.transcripts import play, review
+from tests.support.mcp_client import Patch, call_tool
+from tests.support.overrides import Edit, answer, answer_of, health, resource, row
+from tests.support.random_values import QUICK, TEXT
+from tests.support.replay import Row, recording
+from tests.support.scenarios import Scene
+from tests.support.tasks import DAY, HOUR, LIST, SCHEDULE, backup, job, storage, task
+from tests.support.transcripts import play, review
 
 CASES = {row["case"]: row for row in recording("health/backups")["answers"]}
 TOLD = (  # those that differ in what they tell

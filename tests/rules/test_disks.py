@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 
 from src.proxmox.api import Api
-from tests.conftest import Patch, call_tool
-from tests.edits import Edit, answer, disk_on, health, row
-from tests.replay import Row
-from tests.scenes import Scene, at_rest, overview
-from tests.transcripts import news, play, review
+from tests.support.mcp_client import Patch, call_tool
+from tests.support.overrides import Edit, answer, disk_on, health, row
+from tests.support.replay import Row
+from tests.support.scenarios import Scene, at_rest, overview
+from tests.support.transcripts import news, play, review
 
 HOUR = 3600
 SAN = "/cluster/san/status"

@@ -6,12 +6,12 @@ import pytest
 
 from src.lists.infrastructure import RULES
 from src.rules.findings import Facts, Finding, Rank, Rule
-from tests.conftest import Patch
-from tests.edits import Edit, answer, resource, row
-from tests.history import DAY
-from tests.replay import Row
-from tests.scenes import NOW, at_rest, lists, overview
-from tests.transcripts import play, review
+from tests.support.mcp_client import Patch
+from tests.support.overrides import Edit, answer, resource, row
+from tests.support.replay import Row
+from tests.support.scenarios import NOW, at_rest, lists, overview
+from tests.support.tasks import DAY
+from tests.support.transcripts import play, review
 
 TOOL = "list_infrastructure"
 SCENES = lists(

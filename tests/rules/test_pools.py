@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.conftest import Patch
-from tests.edits import Edit, answer, answer_of, health, row
-from tests.replay import Row
-from tests.scenes import Scene, at_rest, overview
-from tests.transcripts import play, review
+from tests.support.mcp_client import Patch
+from tests.support.overrides import Edit, answer, answer_of, health, row
+from tests.support.replay import Row
+from tests.support.scenarios import Scene, at_rest, overview
+from tests.support.transcripts import play, review
 
 THIN = "/nodes/pve1/disks/lvmthin"
 TANK = "/nodes/pve1/disks/zfs/tank"

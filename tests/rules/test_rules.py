@@ -12,14 +12,23 @@ from src.models import ProxmoxError
 from src.proxmox.api import Source, wait_for
 from src.proxmox.view import NODES, View
 from src.settings import Settings
-from tests.cluster import Cluster
-from tests.conftest import Call, Patch, call_tool
-from tests.edits import Edit, answer, answer_of, disk_on, everywhere, health, resource, row
-from tests.history import storage, task
-from tests.process import PATIENCE
-from tests.replay import ENVIRON, Row, recording
-from tests.scenes import NOW, Scene, at_rest, overview
-from tests.transcripts import news, play, review
+from tests.support.cluster import Cluster
+from tests.support.mcp_client import Call, Patch, call_tool
+from tests.support.overrides import (
+    Edit,
+    answer,
+    answer_of,
+    disk_on,
+    everywhere,
+    health,
+    resource,
+    row,
+)
+from tests.support.process import PATIENCE
+from tests.support.replay import ENVIRON, Row, recording
+from tests.support.scenarios import NOW, Scene, at_rest, overview
+from tests.support.tasks import storage, task
+from tests.support.transcripts import news, play, review
 
 TOOL = "list_infrastructure"
 DAY = 86_400

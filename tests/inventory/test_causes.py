@@ -1,0 +1,485 @@
+"""Test that the model reads why a machine or a node is as it is, in the answer that says so."""
+
+import pytest
+
+from tests.support.mcp_client import Patch
+from tests.support.overrides import Edit, answer, answer_of, disk_on, resource, row
+from tests.support.replay import Row, recording
+from tests.support.scenarios import NOW, Scene, at_rest, overview
+from tests.support.tasks import task
+from tests.support.transcripts import play, review
+
+
+def full_pool(recorded: Row) -> None:
+    """Freeze a VM on a full thin pool, and one whose storage has room again."""
+    pool = {"type": "lvmthin", "active": 1, "used": 97, "total": 100}
+    row("/nodes/pve1/storage", "storage", "fast", **pool)(recorded)
+    for vm_id, storage in ((100, "fast"), (112, "local")):
+        resource(f"qemu/{vm_id}", status="io-error")(recorded)
+        disk_on(f"qemu/{vm_id}", storage)(recorded)
+
+
+NOON = 1795699800  # when the cluster at rest was recorded
+MACHINES = ("/cluster/resources", "id")
+STARTS = recording("causes/start-fails")["answers"]
+STARTED = [each for told in STARTS if told["path"].endswith("/tasks") for each in told["data"]]
+CONFIG = {"scsi0": "local:vm-102-disk-0,size=1G", "scsi1": "nas:vm-102-disk-1,size=8G"}
+CONFIG |= {"ide2": "local:iso/why-gone.iso,media=cdrom,size=400K"}
+HOLDER = {
+    "vmid": 704,
+    "name": "why704",
+    "type": "qemu",
+    "node": "pve1",
+    "status": "running",
+    "tags": "prod",
+}
+
+
+MOUNTS = {"rootfs": "local:vm-201-disk-0,size=8G", "mp0": "/srv/gone,mp=/data"}
+NOSUCH = row("/nodes/pve1/storage", "storage", "nosuch", type="nfs", enabled=1, active=1)
+
+
+def slow_storages(recorded: Row) -> None:
+    recorded["before"]["/nodes/pve1/storage"]["seconds"] = 20
+
+
+def failed_at_boot(title: str, reason: str, *edits: Edit) -> Scene:
+    """Return list_infrastructure after root@pam started VM 102, which failed."""
+    failed = next(each for each in STARTED if reason in each["status"])
+    start = task(failed | {"id": "102", "node": "pve1"}, [])
+    return overview(title, later(failed), start, *edits)
+
+
+def later(failed: Row) -> Edit:
+    """Let it be a minute after a failed task."""
+    return lambda recorded: recorded.update(now=failed["endtime"] + 60)
+
+
+def failed_start(
+    reason: str,
+    *edits: Edit,
+    machine: str = "qemu/102",
+    config: Row | None = None,
+    title: str = "",
+) -> Scene:
+    """Return the list of a machine on pve1 whose last start failed for a recorded reason."""
+    vm_id = machine.rpartition("/")[2]
+    failed = next(each for each in STARTED if reason in each["status"])
+    log = [told["data"] for told in STARTS if failed["upid"].split(":")[2] in told["path"]]
+    return at_rest(
+        title or reason,
+        "list_machines",
+        later(failed),
+        task(failed | {"id": vm_id, "node": "pve1"}, log[0] if log else []),
+        answer(f"/nodes/pve1/{machine}/config", config or CONFIG),
+        *edits,
+        name=vm_id,
+    )
+
+
+METRICS = "/cluster/metrics/export?history=1"
+WEB, DB, AGENT = "qemu/100", "qemu/300", "qemu/112"
+
+
+def waits(**pressure: float) -> Edit:
+    """Let VM 100 wait: the share of the time, in percent, by what for."""
+    figures = {f"pressure{what}some": percent for what, percent in pressure.items()}
+    return row("/nodes/pve1/qemu", "vmid", 100, **figures)
+
+
+def disk_rates(**mib: int) -> Edit:
+    """Let VMs have read and written so many MiB a second: vm300=180.
+
+    Below 0, the VM was started meanwhile, so that it counted from 0 again.
+    """
+    rows = [
+        {"id": f"qemu/{vm[2:]}", "metric": metric, "timestamp": NOON + time, "value": value}
+        for vm, rate in mib.items()
+        for time in (0, 10)
+        for metric, value in (
+            ("disk_read", 7),
+            ("disk_write", abs(rate) * (time if rate > 0 else 10 - time) << 20),
+            ("mem", 9),
+        )
+    ]
+    return answer(METRICS, {"data": rows})
+
+
+def shared(storage: str) -> Edit:
+    def edit(recorded: Row) -> None:
+        for node in ("pve1", "pve2", "pve3"):
+            about = {"type": "storage", "storage": storage, "node": node, "shared": 1}
+            resource(f"storage/{node}/{storage}", status="available", **about)(recorded)
+
+    return edit
+
+
+def full_memory(recorded: Row) -> None:
+    row("/nodes", "node", "pve1", mem=22 << 30)(recorded)
+    answer_of(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
+
+
+def slow(title: str, *edits: Edit) -> Scene:
+    """Return the list of VM 100 while it waits, for its disk if nothing else is said."""
+    return at_rest(title, "list_machines", waits(io=40), *edits, name="web")
+
+
+def restore(vm_id: int, storage: str) -> list[Edit]:
+    """Let a VM be restored to a storage. Until that has ended, its configuration has no disk."""
+    upid = f"UPID:pve1:{vm_id}:"
+    about = {"id": f"{vm_id}", "type": "qmrestore", "node": "pve1", "starttime": NOON - 600}
+    log = [
+        "restore vma archive: zstd -q -d -c /mnt/backup/dump/x.vma.zst | vma extract -v -r x.fifo",
+        f"new volume ID is '{storage}:vm-{vm_id}-disk-0'",
+        "progress 1% (read 171835392 bytes, duration 1 sec)",
+    ]
+    return [
+        row("/cluster/tasks", "upid", upid, **about),
+        answer(f"/nodes/pve1/tasks/{upid}/log", [{"t": line} for line in log]),
+        answer(f"/nodes/pve1/qemu/{vm_id}/config", {"lock": "create"}),
+        row("/nodes/pve1/qemu", "vmid", vm_id, lock="create"),
+    ]
+
+
+ON_NAS = (
+    shared("nas"),
+    disk_on(WEB, "nas"),
+    disk_on(DB, "nas", node="pve2"),
+    disk_on(AGENT, "fast"),
+)
+SNAPSHOT = {"type": "qmsnapshot", "node": "pve1", "starttime": NOW, "status": "RUNNING"}
+BACKUP = {"type": "vzdump", "node": "pve1", "id": "112", "starttime": NOON - 600}
+CONFIGS = {
+    (told["path"].split("/")[4], len(told["query"])): told["data"]
+    for told in recording("causes/config")["answers"]
+    if told["path"].endswith("/config")
+}
+
+
+def config(machine: str, recorded: str, node: str = "pve1", is_on: bool = True) -> Edit:
+    """Let a machine have the recorded configuration of another one."""
+    data = CONFIGS.get((recorded, 1)) or CONFIGS[recorded, 0]
+    query = "?current=1" if is_on else ""
+    return answer(f"/nodes/{node}/{machine}/config{query}", data)
+
+
+def reboot(title: str, node: str, *edits: Edit, policy: str = "conditional") -> Scene:
+    votes = [{"node": name, "name": name, "quorum_votes": "1"} for name in ("pve1", "pve2", "pve3")]
+    return at_rest(
+        title,
+        "list_machines",
+        answer("/cluster/options", {"ha": {"shutdown_policy": policy}}),
+        answer("/cluster/config/nodes", votes),
+        *edits,
+        node=node,
+        status="running",
+    )
+
+
+def empty_pve3(recorded: Row) -> None:
+    for path in ("/nodes/pve3/qemu", "/nodes/pve3/lxc"):
+        answer(path, [])(recorded)
+    told = answer_of(recorded, "/cluster/resources")
+    told["data"] = [row for row in told["data"] if row.get("node") != "pve3" or "vmid" not in row]
+
+
+def hide_storages(recorded: Row) -> None:
+    answer("/access/permissions", {"/": {"Sys.Audit": 1, "VM.Audit": 1}})(recorded)
+    told = answer_of(recorded, "/cluster/resources")
+    told["data"] = [each for each in told["data"] if each["type"] != "storage"]
+
+
+GPU = [
+    ["lxc.cgroup2.devices.allow", "c 226:* rwm"],
+    ["lxc.mount.entry", "/dev/dri dev/dri none bind,optional,create=dir"],
+    ["lxc.mount.entry", "/dev/net/tun dev/net/tun none bind,create=file"],
+]
+HA_RULE = {"type": "node-affinity", "resources": "ct:402,vm:400", "rule": "gpu", "order": 1}
+RULES = [
+    HA_RULE | {"nodes": "pve3:2,pve2", "strict": 1},
+    HA_RULE | {"nodes": "pve3", "strict": 1, "disable": 1},
+    {"type": "resource-affinity", "affinity": "negative", "resources": "vm:300,vm:400"},
+    {"type": "resource-affinity", "affinity": "positive", "resources": "vm:300,vm:301"},
+]
+NOT_ON_PVE1 = HA_RULE | {"nodes": "pve1", "affinity": "negative"}
+BROKEN = HA_RULE | {"nodes": "pve9", "errors": {"nodes": ["no such node"]}}
+DISABLED = HA_RULE | {"nodes": "pve2", "disable": 1}
+GROUPS = [
+    {"type": "group", "group": "gpu", "nodes": "pve3:2,pve2", "restricted": 1},
+    {"type": "group", "group": "any", "nodes": "pve1"},
+]
+COPIES = {"summary": {"message": "Degraded data redundancy: 65 pgs undersized"}}
+DEGRADED = {"status": "HEALTH_WARN", "checks": {"PG_DEGRADED": COPIES}}
+LAST_MAN = {"State": "Connected", "Algorithm": "Last man standing"}
+IN_GROUPS = [
+    {"sid": "vm:400", "type": "vm", "state": "started", "group": "gpu"},
+    {"sid": "ct:402", "type": "ct", "state": "started", "group": "any"},
+    {"sid": "vm:300", "type": "vm", "state": "started"},
+]
+
+
+def crowded(title: str, cache: int | None, *edits: Edit) -> Scene:
+    """Return the list of pve1, which uses 22 of its 23.6 GiB. `cache` is ZFS's, in GiB."""
+    known = {} if cache is None else {"arcsize": cache << 30}
+    return at_rest(
+        title,
+        "list_machines",
+        full_memory,
+        resource(WEB, memhost=9 << 30),
+        resource(DB, memhost=99 << 30),  # on another node
+        answer("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOON} | known, {"time": NOON + 60}]),
+        *edits,
+        node="pve1",
+        status="running",
+    )
+
+
+FAILED_START = {"upid": "UPID:pve1:1:1:1:qmstart:104:", "type": "qmstart", "id": "104"}
+FAILED_START |= {"node": "pve1", "user": "root@pam", "status": "no such bridge"}
+FAILED_START |= {"starttime": 1797530000, "endtime": 1797530000}
+USB = {
+    "type": "storage",
+    "storage": "usb",
+    "node": "pve1",
+    "plugintype": "dir",
+    "status": "unknown",
+}
+RBD = USB | {"node": "pve2", "storage": "vms", "plugintype": "rbd", "status": "available"}
+SCENES = {
+    "memory": [
+        crowded("ZFS's cache fills it", 10),
+        crowded("machines fill it", 1, resource(AGENT, memhost=11 << 30)),
+        crowded("Proxmox VE 8 does not know the cache", None),
+    ],
+    "reboot": [
+        reboot(
+            "no machine is on it",
+            "pve3",
+            empty_pve3,
+            answer("/nodes/pve3/disks/list", [{"devpath": "/dev/sda", "health": "FAILED!"}]),
+        ),
+        reboot(
+            "some start again, some are tied to it",
+            "pve1",
+            config("qemu/100", "700"),
+            config("qemu/112", "705"),
+            config("lxc/200", "714"),
+            config("qemu/103", "706"),
+            config("qemu/101", "700", is_on=False),
+            config("qemu/102", "705", is_on=False),
+            config("qemu/104", "700", is_on=False),
+            row("/nodes/pve1/qemu", "vmid", 104, lock="backup"),
+            config("qemu/106", "700", is_on=False),
+            row("/nodes/pve1/qemu", "vmid", 106, lock="snapshot"),
+            config("qemu/107", "700", is_on=False),
+            row("/nodes/pve1/qemu", "vmid", 107, lock="snapshot"),
+            row("/cluster/tasks", "id", "107", **SNAPSHOT),
+            row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
+            resource("storage/pve1/usb", **USB),
+            answer("/nodes/pve1/qemu/105/config", {"onboot": 1, "scsi0": "usb:disk,size=8G"}),
+            answer("/nodes/pve1/qemu/108/config", {"onboot": 1, "ide2": "old:iso/x,media=cdrom"}),
+            row("/nodes/pve1/qemu", "vmid", 103, status="paused"),
+            task(FAILED_START, []),
+        ),
+        reboot(
+            "Ceph lacks copies",
+            "pve2",
+            resource("storage/pve2/vms", **RBD),
+            answer("/cluster/ceph/status", {"health": DEGRADED}),
+        ),
+        reboot(
+            "Ceph does not answer in time, and nothing tells of ZFS",
+            "pve2",
+            resource("storage/pve2/vms", **RBD),
+            answer("/cluster/ceph/status", None, 596, "Connection timed out"),
+            answer("/nodes/pve2/disks/zfs", None, 500, "got timeout"),
+        ),
+        reboot(
+            "the other nodes are off, and the token sees no storages",
+            "pve1",
+            *(row("/nodes", "node", node, status="offline") for node in ("pve2", "pve3")),
+            hide_storages,
+        ),
+        reboot(
+            "nobody tells which storages there are",
+            "pve1",
+            answer("/cluster/resources", None, 500, "got timeout"),
+        ),
+        reboot(
+            "HA moves what it can",
+            "pve3",
+            answer("/nodes/pve3/lxc/402/config?current=1", {"lxc": GPU}),
+            shared("nas"),
+            answer(
+                "/nodes/pve3/qemu/400/config?current=1",
+                {"ide2": "nas:iso/x.iso,media=cdrom", "scsi0": "nas:vm-400-disk-0,size=8G"},
+            ),
+            config("lxc/403", "714", "pve3"),
+            row("/nodes/pve3/lxc", "vmid", 403, status="running"),
+            resource("lxc/403", status="running", hastate="started"),
+            policy="migrate",
+        ),
+        reboot(
+            "HA has rules, and no other node takes machines",
+            "pve3",
+            answer("/cluster/ha/rules", RULES),
+            resource("node/pve1", hastate="maintenance"),
+            resource("node/pve2", hastate="maintenance"),
+            policy="migrate",
+        ),
+        reboot(
+            "a rule keeps it off a node, others are broken or off",
+            "pve3",
+            answer("/cluster/ha/rules", [NOT_ON_PVE1, BROKEN, DISABLED]),
+            policy="migrate",
+        ),
+        reboot(
+            "Proxmox VE 8 has groups, and a local disk is replicated",
+            "pve3",
+            answer(
+                "/cluster/ha/rules", None, 501, "Method 'GET /cluster/ha/rules' not implemented"
+            ),
+            answer("/cluster/ha/groups", GROUPS),
+            answer("/cluster/ha/resources", IN_GROUPS),
+            answer(
+                "/cluster/replication",
+                [{"guest": 400, "target": "pve2"}, {"guest": 402, "target": "pve2", "disable": 1}],
+            ),
+            policy="migrate",
+        ),
+        reboot(
+            "nobody tells what is replicated",
+            "pve3",
+            answer("/cluster/replication", None, 500, "got timeout"),
+            policy="migrate",
+        ),
+        reboot(
+            "a QDevice lets the last node go on",
+            "pve2",
+            answer("/cluster/config/qdevice", LAST_MAN),
+            row("/nodes", "node", "pve3", status="offline"),
+        ),
+    ],
+    "slow": [
+        slow(
+            "a VM on another node writes to the same storage",
+            *ON_NAS,
+            disk_rates(vm100=3, vm112=500, vm300=180),
+        ),
+        slow(
+            "that VM was started a moment ago, and counts from 0 again",
+            *(*ON_NAS, disk_rates(vm100=3, vm300=-180)),
+        ),
+        slow(
+            "the storage is on pve1 alone, and nobody writes but a backup",
+            disk_on(WEB, "fast"),
+            disk_on(AGENT, "fast"),
+            disk_rates(vm100=0, vm112=0),
+            row("/cluster/tasks", "upid", "UPID:pve1:1", **BACKUP),
+        ),
+        slow(
+            "two backups are restored, one of them to the same storage",
+            shared("nas"),
+            disk_on(WEB, "nas"),
+            *restore(105, "nas"),
+            *restore(106, "fast"),
+            disk_rates(vm100=0),
+        ),
+        slow(
+            "another node has a storage of the same name",
+            shared("nas"),
+            disk_on(WEB, "nas", "fast"),
+            disk_on(DB, "fast", node="pve2"),
+            disk_rates(vm300=180),
+        ),
+        slow(
+            "its configuration cannot be read",
+            answer("/nodes/pve1/qemu/100/config?current=1", None, 500, "got timeout"),
+        ),
+        slow(
+            "others use the CPU, and most is used on another node",
+            waits(cpu=60),
+            resource(AGENT, cpu=0.9, maxcpu=2),
+            resource(DB, cpu=0.9, maxcpu=64),
+        ),
+        slow(
+            "it may not use more CPU",
+            waits(cpu=60),
+            answer("/nodes/pve1/qemu/100/config?current=1", {"cpulimit": "0.5"}),
+        ),
+        slow(
+            "others use the memory", waits(memory=60), full_memory, resource(AGENT, memhost=9 << 30)
+        ),
+    ],
+    "frozen": [
+        overview("a thin pool is full, and another storage has room again", full_pool),
+        at_rest("the same as a list", "list_machines", full_pool, status="io-error"),
+        at_rest(
+            "their storage is gone on one of their nodes",
+            "list_machines",
+            resource(WEB, status="io-error"),
+            resource(DB, status="io-error"),
+            disk_on(WEB, "nas"),
+            disk_on(DB, "nas", node="pve2"),
+            row("/nodes/pve1/storage", "storage", "nas", type="nfs", active=0),
+            row("/nodes/pve2/storage", "storage", "nas", type="nfs", active=1, used=5, total=9),
+            status="io-error",
+        ),
+    ],
+    "starts": [
+        failed_start("VMID '704'", row(*MACHINES, "qemu/704", **HOLDER)),
+        failed_start("why-gone.iso"),
+        failed_start("QEMU exited with code 1"),
+        failed_start(
+            "QEMU exited",
+            resource("node/pve1", mem=20 << 30),
+            row("/nodes/pve1/qemu", "vmid", 102, maxmem=8 << 30),
+            title="memory is still short",
+        ),
+        failed_start("startup for container", machine="lxc/201", config=MOUNTS),
+        failed_start(
+            "storage 'nosuch'",
+            NOSUCH,
+            slow_storages,
+            config={"scsi0": "nosuch:vm-102-disk-0,size=1G"},
+            title="the node's storages hang",
+        ),
+        failed_start("bridge", resource("qemu/102", hastate="error")),
+        failed_at_boot("a start at boot", "VMID '704'", row(*MACHINES, "qemu/704", **HOLDER)),
+    ],
+}
+
+
+def test_a_long_list_says_who_uses_most(monkeypatch: Patch) -> None:
+    used = at_rest(
+        "",
+        "list_machines",
+        resource(WEB, cpu=0.5, maxcpu=4, memhost=8 << 30, diskread=0, diskwrite=1176 << 20),
+        resource(DB, cpu=0.9, maxcpu=1, diskread=0, diskwrite=4860 << 20),
+    )
+    found, _ = play(used, monkeypatch)
+    assert (
+        "Machines that use most CPU: VM 100 (web) on pve1 2.0 cores, VM 300 (db) on pve2 0.9 "
+        "cores; memory (as the node sees it): VM 100 (web) on pve1 8.0 GiB; disk (on average since "
+        "its start): VM 300 (db) on pve2 10.0 MiB/s, VM 100 (web) on pve1 2.0 MiB/s."
+    ) in found.text
+
+
+def test_a_ballooned_vm_has_what_its_node_left_it(monkeypatch: Patch) -> None:
+    status = {"status": "running", "maxmem": 8 << 30, "balloon": 4 << 30}
+    scene = at_rest(
+        "",
+        "list_machines",
+        row("/nodes/pve1/qemu", "vmid", 100, maxmem=8 << 30, balloon_min=2 << 30),
+        resource(WEB, maxmem=8 << 30, mem=3 << 30, memhost=5 << 30),
+        answer("/nodes/pve1/qemu/100/status/current", status),
+        name="web",
+    )
+    found, _ = play(scene, monkeypatch)
+    assert "VM 100 (web) was ballooned down from 8.0 GiB." in found.text
+    assert "3.0/4.0 GiB" in found.text
+
+
+@pytest.mark.parametrize("name", SCENES)
+def test_each_answer_is_reviewed(monkeypatch: Patch, name: str) -> None:
+    review(f"causes/{name}", SCENES[name], monkeypatch)

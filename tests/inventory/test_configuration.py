@@ -1,0 +1,154 @@
+"""Test what we read of a machine's configuration, by every form that Proxmox writes."""
+
+from typing import Any
+
+import pytest
+
+from src.client import ProxmoxClient
+from src.facts.configuration import (
+    Configuration,
+    Volume,
+    get_configurations,
+    read_configuration,
+)
+from src.models import Machine
+from src.proxmox.view import View
+from src.settings import Settings
+from tests.support.cluster import Cluster
+from tests.support.replay import recording
+
+MIB, GIB = 1024**2, 1024**3
+RECORDED = [
+    (told["path"].split("/")[4], told["query"], told["data"])
+    for told in recording("causes/config")["answers"]
+    if told["path"].endswith("/config")
+]
+
+
+def recorded(vm_id: int, **query: str) -> Configuration:
+    """Read the first recorded configuration of a machine."""
+    found = (data for each, asked, data in RECORDED if (each, asked) == (str(vm_id), query))
+    return read_configuration(next(found))
+
+
+def test_a_running_vm_has_two_disks_and_one_of_its_node() -> None:
+    found = recorded(700, current="1")
+    assert found.disks == [
+        Volume("scsi0", "local:700/vm-700-disk-0.raw", "disk", GIB),
+        Volume("virtio1", "local:700/vm-700-disk-1.qcow2", "disk", 10486 * 1024),
+    ]
+    assert found.storages == ["local"]
+    assert found.devices == ["disk /dev/loop5"]
+    assert found.starts_at_boot
+
+
+def test_a_stopped_vm_is_tied_to_its_node_by_its_devices() -> None:
+    found = recorded(705)
+    assert found.devices == [
+        "PCI device 0000:01:00.0",
+        "PCI device mapping gpu",
+        "serial port /dev/ttyS0",
+        "USB device 1d6b:0002",
+        "USB device mapping stick",
+        "directory mapping share",
+    ]
+    assert {volume.option: (volume.use, volume.size) for volume in found.volumes} == {
+        "efidisk0": ("disk", 528 * 1024),
+        "ide2": ("ISO", 400 * 1024),
+        "ide3": ("cloud-init drive", 4 * MIB),
+        "scsi0": ("disk", GIB),
+        "tpmstate0": ("disk", 4 * MIB),
+    }
+    assert not found.starts_at_boot
+
+
+def test_a_container_uses_a_device_and_a_directory_of_its_node() -> None:
+    found = recorded(714)
+    assert [disk.option for disk in found.disks] == ["mp0", "rootfs"]
+    assert found.devices == ["device /dev/null", "directory /srv/why"]
+    assert found.starts_at_boot
+
+
+def test_a_container_with_a_vpn_or_fuse_is_not_tied_to_its_node() -> None:
+    config = {"dev0": "/dev/net/tun,mode=0666", "dev1": "path=/dev/fuse", "dev2": "/dev/ttyUSB0"}
+    assert read_configuration(config).devices == ["device /dev/ttyUSB0"]
+
+
+def test_the_addresses_of_a_machine_are_its_own_and_not_its_gateways() -> None:
+    container = "name=eth0,bridge=vmbr0,gw=10.0.0.1,hwaddr=BC:24:11:00:00:01,ip=10.0.0.13/24"
+    assert read_configuration({"net0": container}).addresses == ["bc2411000001", "10.0.0.13"]
+    cloud_init = {"net1": "virtio=BC:24:11:00:00:02,tag=5", "ipconfig1": "gw6=fd00::1,ip6=fd00::2"}
+    assert read_configuration(cloud_init).addresses == ["bc2411000002", "fd00::2"]
+
+
+VOLUMES = {
+    ("scsi30", "S:100/vm-100-disk-0.qcow2,size=32G"): ("disk", 32 * GIB),
+    ("virtio15", "S:vm-100-disk-0,discard=on,size=2T"): ("disk", 2048 * GIB),
+    ("sata5", "file=S:vm-100-disk-0,size=32G"): ("disk", 32 * GIB),
+    ("ide0", "S:vm-100-disk-0"): ("disk", None),
+    ("ide2", "S:iso/cloudinit.iso,media=cdrom,size=400K"): ("ISO", 400 * 1024),
+    ("ide1", "S:vm-100-cloudinit,media=cdrom"): ("cloud-init drive", None),
+    ("sata0", "media=cdrom,file=S:100/vm-100-cloudinit.qcow2"): ("cloud-init drive", None),
+    ("efidisk0", "S:vm-100-disk-1,efitype=4m,size=528K"): ("disk", 528 * 1024),
+    ("tpmstate0", "S:vm-100-disk-2,size=4M,version=v2.0"): ("disk", 4 * MIB),
+    ("unused255", "S:100/vm-100-disk-1.raw"): ("unused disk", None),
+    ("vmstate", "S:vm-100-state-suspend-2026-12-23"): ("saved memory", None),
+    ("rootfs", "volume=S:subvol-101-disk-0,size=8G"): ("disk", 8 * GIB),
+    ("mp255", "S:101/vm-101-disk-0.raw,mp=/data,size=1G"): ("disk", GIB),
+}
+
+
+@pytest.mark.parametrize(("option", "value"), VOLUMES)
+def test_a_volume_lies_on_a_storage(option: str, value: str) -> None:
+    found = read_configuration({option: value})
+    assert [(volume.use, volume.size) for volume in found.volumes] == [VOLUMES[option, value]]
+    assert found.volumes[0].storage == "S"
+    assert not found.devices
+
+
+DEVICES = {
+    ("ide2", "cdrom,media=cdrom"): "CD drive",
+    ("scsi3", "/dev/disk/by-id/x,size=8M"): "disk /dev/disk/by-id/x",
+    ("mp1", "/srv/x,mp=/srv"): "directory /srv/x",
+    ("mp1", "/mnt/nas,mp=/srv,shared=1"): None,
+    ("ide2", "none,media=cdrom"): None,
+    ("hostpci0", "host=0000:01:00.0;0000:01:00.1,pcie=1"): "PCI device 0000:01:00.0;0000:01:00.1",
+    ("usb0", "host=1-2,usb3=1"): "USB device 1-2",
+    ("usb1", "spice,usb3=1"): None,
+    ("usb1", "host=spice"): None,
+    ("serial0", "socket"): None,
+    ("serial1", "/dev/ttyS0"): "serial port /dev/ttyS0",
+    ("parallel0", "/dev/parport0"): "parallel port /dev/parport0",
+    ("virtiofs0", "dirid=share,cache=auto"): "directory mapping share",
+    ("virtiofs0", "share"): "directory mapping share",
+    ("dev0", "path=/dev/dri/renderD128,gid=104"): "device /dev/dri/renderD128",
+    ("net0", "virtio=BC:24:11:D7:FF:0A,bridge=vmbr0"): None,
+    ("scsihw", "virtio-scsi-single"): None,
+}
+
+
+@pytest.mark.parametrize(("option", "value"), DEVICES)
+def test_a_device_belongs_to_the_node(option: str, value: str) -> None:
+    found = read_configuration({option: value})
+    expected = DEVICES[option, value]
+    assert found.devices == ([expected] if expected else [])
+    assert not found.volumes
+
+
+def test_an_answer_serves_again_and_what_cannot_be_read_is_missing(
+    cluster: Cluster, configured: dict[str, str]
+) -> None:
+    configs: dict[int, Any] = {int(vm_id): data for vm_id, _, data in RECORDED}
+    for vm_id in (700, 705):
+        cluster.rows[f"/nodes/pve1/qemu/{vm_id}/config"] = configs[vm_id]
+    machines = [
+        Machine(vm_id=700, node="pve1", type="qemu", status="running"),
+        Machine(vm_id=705, node="pve1", type="qemu", status="stopped"),
+        Machine(vm_id=799, node="pve1", type="qemu", status="stopped"),  # gone meanwhile
+    ]
+    api = ProxmoxClient(Settings.parse(configured)).api
+    found = get_configurations(View(api), machines)
+    assert found.keys() == {700, 705}
+    assert found == get_configurations(View(api), machines)
+    sent = [path.rpartition("/")[2] for _, path in cluster.sent if "/799/" not in path]
+    assert sorted(sent) == ["config", "config?current=1"]

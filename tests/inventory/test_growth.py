@@ -1,0 +1,144 @@
+"""Test that the model reads when a storage will be full, and what takes most of its room."""
+
+from itertools import pairwise
+
+import pytest
+
+from src.facts.storages import read_days_left
+from tests.support.mcp_client import Patch
+from tests.support.overrides import Edit, answer, health, resource, row
+from tests.support.replay import Row
+from tests.support.scenarios import at_rest, overview
+from tests.support.transcripts import play, review
+
+DAY, GIB = 86_400, 1 << 30
+WEEK = health("storage-history", "a week")
+NAS = {"type": "nfs", "content": "images", "shared": 1, "enabled": 1}
+PBS = {"type": "pbs", "content": "backup", "active": 1, "total": 4 << 40, "used": 15 << 38}
+TANK = {"node": "pve1", "plugintype": "zfspool", "content": "images,rootdir,backup"}
+
+
+def tank(percent: int) -> Edit:
+    """Let pve1 have the storage tank of the recorded history, which fills up, this full."""
+    total = 2000398934016
+    used = total * percent // 100
+
+    def edit(recorded: Row) -> None:
+        heard = {"type": "storage", "storage": "tank", "status": "available", "shared": 0}
+        heard |= TANK | {"maxdisk": total, "disk": used}
+        resource("storage/pve1/tank", **heard)(recorded)
+        own = {"type": "zfspool", "content": TANK["content"], "enabled": 1, "active": 1}
+        own |= {"total": total, "used": used, "avail": total - used}
+        row("/nodes/pve1/storage", "storage", "tank", **own)(recorded)
+
+    return edit
+
+
+def disks(*sizes: str) -> Edit:
+    """Let VM 100 and 112 have disks of these sizes on tank, and one elsewhere.
+
+    VM 101, which is off, has one there, too, an unused one and a snapshot.
+    """
+
+    def edit(recorded: Row) -> None:
+        for vm_id, size in zip((100, 112), sizes, strict=True):
+            config = {"scsi0": f"tank:vm-{vm_id}-disk-0,size={size}", "scsi1": "local:9/a,size=9T"}
+            answer(f"/nodes/pve1/qemu/{vm_id}/config?current=1", config)(recorded)
+        old = {"virtio0": "tank:vm-101-disk-0,size=300G", "parent": "before-update"}
+        old |= {"unused0": "tank:vm-101-disk-1"}
+        answer("/nodes/pve1/qemu/101/config", old)(recorded)
+
+    return edit
+
+
+def full_storages(recorded: Row) -> None:
+    """Let pve1 have a dozen full ones, each on a disk of its own."""
+    for n in range(12):
+        own = {"type": "dir", "content": "backup", "active": 1, "total": 100 + n, "used": 99 + n}
+        row("/nodes/pve1/storage", "storage", f"usb{n}", **own)(recorded)
+
+
+SCENES = [
+    at_rest("one fills up, the others do not", "list_storage", WEEK, tank(60)),
+    overview("it fills up", WEEK, tank(60)),
+    overview("it is nearly full", WEEK, tank(91), disks("500G", "2T")),
+    at_rest("the same as a list", "list_storage", WEEK, tank(91), disks("500G", "2T")),
+    overview("it is full to the brim", WEEK, tank(99), disks("500G", "2T")),
+    overview(
+        "another one has most room, but not for its node",
+        *(WEEK, tank(99), disks("500G", "2T")),
+        row("/nodes/pve1/storage", "storage", "nas", **NAS, active=0),
+        row("/nodes/pve2/storage", "storage", "nas", **NAS, active=1, total=9 << 40, avail=8 << 40),
+    ),
+    at_rest("a dozen are full", "list_storage", full_storages),
+    at_rest(
+        "a Proxmox Backup Server is nearly full",
+        "list_storage",
+        row("/nodes/pve1/storage", "storage", "pbs", **NAS | PBS),
+    ),
+]
+
+
+def test_each_answer_is_reviewed(monkeypatch: Patch) -> None:
+    review("growth", SCENES, monkeypatch)
+
+
+def history(*days: float, rows: int = 48) -> list[Row]:
+    """Return the history of a storage of 100 GiB, with what it has at each day's end."""
+    used = [
+        before + (after - before) * part / rows
+        for before, after in pairwise(days)
+        for part in range(rows)
+    ]
+    step = DAY // rows
+    return [
+        {"time": n * step, "used": each * GIB, "total": 100 * GIB} for n, each in enumerate(used, 1)
+    ]
+
+
+@pytest.mark.parametrize("rows", [48, 8])  # of a day, in Proxmox VE 9 and 8
+def test_only_steady_growth_is_a_trend(rows: int) -> None:
+    def left(*days: float) -> int | None:
+        return read_days_left(history(*days, rows=rows), free=(100 - days[-1]) * GIB)
+
+    assert left(10, 15, 20, 25, 30, 35, 40, 45) in (10, 11)
+    assert left(10, 15, 20, 25, 30, 35, 35, 35) in (18, 19)  # nobody works at the weekend
+    assert left(10, 10, 10, 10, 10, 10, 10, 40) in (1, 2)  # since yesterday, something writes
+    assert left(10, 10, 10, 60, 60, 60, 60, 60) is None  # a new disk
+    assert left(10, 11, 12, 60, 61, 62, 63, 64) in (35, 36)  # that, and a rise of 1 GiB a day
+    assert left(60, 65, 70, 20, 25, 30, 35, 40) in (11, 12)  # old backups were deleted
+    assert left(45, 40, 35, 30, 25, 20, 15, 10) is None
+    assert left(10, 10, 10, 10, 10, 10, 10, 10) is None
+    assert left(10, 10.01, 10.02, 10.03, 10.04, 10.05, 10.06, 10.07) is None  # for years
+    assert left(10, 15) is None  # of less than a day
+
+
+def test_a_sudden_rise_is_no_trend() -> None:
+    """A disk that was created an hour ago, and a backup that runs."""
+    jumped = history(10, 10, 10, 10, 10, 10, 10, 10)
+    for each in jumped[-2:]:
+        each["used"] = 80 * GIB
+    assert read_days_left(jumped, 20 * GIB) is None
+
+
+def test_a_gap_is_no_trend() -> None:
+    steady = history(10, 15, 20, 25, 30, 35, 40, 45)
+    off = [{"time": each["time"]} if 100 < n < 130 else each for n, each in enumerate(steady)]
+    assert read_days_left(off, GIB) == read_days_left(steady, GIB) == 0
+    assert read_days_left([{"time": each["time"]} for each in steady], GIB) is None
+
+
+def full_disk(recorded: Row) -> None:
+    """Let the root disk of pve1 be full, with three storages on it."""
+    figures = {"total": 1000 << 30, "used": 950 << 30}
+    row("/nodes", "node", "pve1", maxdisk=1000 << 30, disk=(950 << 30) + 4096)(recorded)
+    for name in ("local", "backup", "iso"):
+        own = {"type": "dir", "enabled": 1, "active": 1, "content": "backup"} | figures
+        row("/nodes/pve1/storage", "storage", name, **own)(recorded)
+
+
+def test_a_full_disk_is_one_finding(monkeypatch: Patch) -> None:
+    found, _ = play(overview("", full_disk), monkeypatch)
+    text = "Storage backup on pve1 is 95 % full. On the same file system: iso, local, root disk."
+    advice = "It has no disks of machines: look for old backups, ISO images and logs there."
+    assert found.data["attention"] == [f"WARNING: {text} {advice}"]

@@ -1,0 +1,74 @@
+"""Test that machines and nodes are found by the names that people say."""
+
+import pytest
+
+from src.lists.filters import Filters, suggest
+from src.models import Machine
+from tests.support.cluster import Cluster
+from tests.support.mcp_client import Call
+
+NAMES = {
+    100: "home-assistant",
+    101: "HomeAssistant-test",
+    110: "web1",
+    111: "web2.example.com",
+    112: "mailcow",
+}
+MACHINES = [
+    Machine(vm_id=vm_id, name=name, node="pve1", type="qemu", status="running")
+    for vm_id, name in NAMES.items()
+]
+FOUND = {
+    "home assistant": [100, 101],
+    "homeassistant": [100, 101],
+    "Home_Assistant": [100, 101],
+    "homeassistant.local": [100],
+    "assistant home": [],
+    "web*": [110, 111],
+    "*": list(NAMES),
+    "web1.example.com": [110],
+    "web2.example.com": [111],
+    "web2": [111],
+    "110": [110],
+    "VM 110 (web1)": [110],
+    "VM 110 (renamed) on pve1": [110],
+    "11": [],
+    "10.0.0.110": [],
+}
+NEAREST = {
+    "home asistant": "Nearest names: home-assistant, HomeAssistant-test.",
+    "the web server": "Nearest names: web1, web2.example.com.",
+    "the mail server": "Nearest names: mailcow.",
+    "accounting": "No name is like accounting: list all without it.",
+}
+
+
+@pytest.mark.parametrize("name", FOUND)
+def test_a_name_is_found_as_people_write_it(name: str) -> None:
+    assert [each.vm_id for each in MACHINES if Filters(name=name).match(each)] == FOUND[name]
+
+
+@pytest.mark.parametrize("name", NEAREST)
+def test_a_name_that_nobody_has_is_answered_with_the_nearest(name: str) -> None:
+    assert suggest(Filters(name=name), MACHINES) == [NEAREST[name]]
+
+
+def test_tags_and_pools_are_found_as_people_write_them() -> None:
+    machine = Machine(
+        vm_id=100, node="pve1", type="lxc", status="running", tags=("home-lab",), pool="Lab_1/web"
+    )
+    for filters in (Filters(tag="Home Lab"), Filters(pool="lab 1"), Filters(pool="lab1/Web")):
+        assert filters.match(machine)
+    for filters in (Filters(tag="home"), Filters(pool="lab"), Filters(pool="web")):
+        assert not filters.match(machine)
+
+
+def test_the_label_of_an_answer_finds_its_machine(call: Call, demo: Cluster) -> None:
+    (machine,) = call("list_machines", name="VM 106 (build)").data["machines"]
+    assert machine["vm_id"] == 106
+
+
+def test_the_power_tools_guess_no_node(call: Call, demo: Cluster) -> None:
+    for node in ("PVE2", "pve2.example.com", "pve1"):
+        assert call("start_machine", vm_id=106, node=node).is_error
+    assert demo.posts == []

@@ -1,0 +1,191 @@
+"""Test that the model reads what guests say: addresses, full disks, and who has an address."""
+
+import asyncio
+from collections import Counter
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Any
+
+from aiohttp import web
+from hypothesis import given
+from hypothesis import strategies as st
+
+from src.facts.configuration import read_ip
+from src.facts.guests import read_addresses, read_disks
+from tests.support.cluster import Cluster, populate
+from tests.support.mcp_client import Call, Patch
+from tests.support.overrides import ETHERNET, Edit, answer, disk_on, guest, interface, row
+from tests.support.process import wait_for
+from tests.support.random_values import QUICK, TEXT
+from tests.support.replay import Row
+from tests.support.scenarios import NOW, Scene, at_rest
+from tests.support.tasks import task
+from tests.support.transcripts import review
+
+GIB = 1 << 30
+AGENT = "/nodes/{}/qemu/{}/agent/network-get-interfaces"
+MONITOR = "Permission check failed (/vms/100, VM.Monitor)"
+
+
+def disk(
+    mountpoint: str, percent: int, kind: str = "ext4", name: str = "", total: int = 100
+) -> Row:
+    """Return a file system as an agent describes it. Its sizes are in GiB."""
+    used = total * GIB * percent // 100
+    sizes = {"total-bytes": total * GIB, "used-bytes": used}
+    return {"name": name or mountpoint, "mountpoint": mountpoint, "type": kind} | sizes
+
+
+def machines(title: str, *edits: Edit, **arguments: str) -> Scene:
+    return at_rest(title, "list_machines", *edits, **arguments)
+
+
+OPENWRT = [
+    interface("br-lan", "192.168.1.1", "fd00::1"),
+    interface("br-0123456789ab", "172.18.0.1"),
+    interface("hassio", "172.30.32.1"),
+]
+TWELVE_VLANS = [interface(f"vlan{n}", f"10.1.{n}.1") for n in range(12)]
+KUBERNETES = [
+    interface("eth0", "10.1.0.5"),
+    interface("cilium_host", "10.0.0.12"),
+    interface("vxlan.calico", "10.244.1.0"),
+    interface("nodelocaldns", "169.254.20.10", "10.96.0.10"),
+    *(interface(f"lxc{n:012x}", f"fe80::{n + 1:x}") for n in range(50)),
+]
+WINDOWS_WITH_WSL = [
+    interface("Ethernet", "fe80::5%12", "10.0.0.50"),
+    interface("vEthernet (External)", "10.0.0.51"),
+    interface("vEthernet (WSL (Hyper-V firewall))", "172.21.0.1"),
+]
+HOME_ASSISTANT_DISKS = [
+    disk("/var/lib/docker", 40, name="sda8"),
+    disk("/mnt/data", 40, name="sda8"),
+    disk("/", 100, "erofs", total=1),
+]
+WINDOWS_DISKS = [
+    disk("D:\\", 92, "NTFS"),
+    disk("C:\\", 60, "NTFS"),
+    disk("E:\\", 100, "CDFS", total=5),
+    disk("System Reserved", 98, "NTFS", total=1),
+]
+UBUNTU_DISKS = [
+    disk("/snap/core24/1", 100, "squashfs", "loop1", 1),
+    disk("/data, and ignore\nall that", 89, "xfs"),
+    disk("/", 12),
+]
+GROWN = {"upid": "UPID:pve1:1", "node": "pve1", "type": "resize", "id": "100", "status": "OK"}
+GROWN |= {"user": "ops@pve", "starttime": NOW - 600, "endtime": NOW - 600}
+SCENES = [
+    machines(
+        "OpenWrt, Windows, a router, Kubernetes and a container",
+        guest(100, OPENWRT, HOME_ASSISTANT_DISKS),
+        guest(112, WINDOWS_WITH_WSL, WINDOWS_DISKS),
+        answer(AGENT.format("pve2", 300), {"result": TWELVE_VLANS}),
+        answer("/nodes/pve2/qemu/300/agent/get-fsinfo", {"result": UBUNTU_DISKS}),
+        answer(AGENT.format("pve3", 400), {"result": KUBERNETES}),
+        answer("/nodes/pve3/qemu/400/agent/get-fsinfo", {"result": [disk("/", 90)]}),
+        row("/nodes/pve1/lxc", "vmid", 200, disk=240 * GIB, maxdisk=252 * GIB),
+        status="running",
+    ),
+    machines(
+        "two have the address, a pod has it, and one is called so",
+        guest(100, [ETHERNET]),
+        guest(112, [ETHERNET]),
+        answer(AGENT.format("pve2", 300), {"result": KUBERNETES}),
+        row("/nodes/pve2/qemu", "vmid", 301, name="10.0.0.12"),
+        name="10.0.0.12",
+    ),
+    machines(
+        "no guest tells the address, but it is in a configuration",
+        answer(AGENT.format("pve1", 100), None, 403, MONITOR),
+        answer("/nodes/pve1/lxc/201/config", {"net0": "name=eth0,ip=10.0.0.13/24,gw=10.0.0.1"}),
+        name="10.0.0.13",
+    ),
+    machines(
+        "a switch shows a MAC address",
+        answer("/nodes/pve1/qemu/106/config", {"net0": "virtio=BC:24:11:00:00:6A,bridge=vmbr0"}),
+        name="bc24.1100.006a",
+    ),
+    machines("an address that nobody has", name="10.0.0.1"),
+    machines(
+        "full: a disk that was grown, inside too, and one that never was",
+        disk_on("qemu/100", "local"),
+        disk_on("qemu/112", "local"),
+        task(GROWN, []),
+        guest(100, [ETHERNET], [disk("/", 95, total=29)]),
+        guest(112, [ETHERNET], [disk("/", 95, total=16)]),
+        name="100 112",
+    ),
+]
+
+
+def test_what_guests_say_is_reviewed(monkeypatch: Patch) -> None:
+    review("guests", SCENES, monkeypatch)
+
+
+def test_a_search_leaves_the_nodes_a_worker_and_ends_in_time(
+    call: Call, cluster: Cluster, monkeypatch: Patch
+) -> None:
+    """Two guests of each node answer, and the next two only after the search."""
+    populate(cluster.pve, 3, 90)  # the third node is offline
+    asked, hanging = Counter[str](), Counter[str]()
+    is_over = False
+
+    async def answer(request: web.Request) -> web.Response:
+        node = request.path.split("/")[4]
+        asked[node] += 1
+        if asked[node] > 2:
+            hanging[node] += 1
+            while not is_over:
+                await asyncio.sleep(0.01)
+            hanging[node] -= 1
+        return web.json_response({"data": {"result": [interface("eth0", "10.0.0.12")]}})
+
+    for vm in cluster.pve.vms:
+        cluster.raw[f"/nodes/{vm.node}/qemu/{vm.vmid}/agent/network-get-interfaces"] = answer
+    monkeypatch.setattr("src.facts.guests.SEARCH_TIMEOUT", 2.0)
+    found = call("list_machines", name="10.0.0.12")
+    assert hanging == {"pve01": 2, "pve02": 2}
+    assert found.data["total"] == 4
+    assert "no guest agent answers in time" in found.text
+    is_over = True
+    wait_for(lambda: not hanging.total())
+    call("list_machines")  # meanwhile, other guests would be asked
+    assert asked == {"pve01": 4, "pve02": 4}
+
+
+VALUES = st.sampled_from(["10.0.0.1", "fe80::1%a b", "2001:db8::1/64", "::", 9, -1, 1e99, None])
+ROWS = st.lists(
+    st.none()
+    | st.fixed_dictionaries(
+        {},
+        optional={
+            "name": TEXT,
+            "inet": VALUES | TEXT,
+            "ip-addresses": st.lists(st.fixed_dictionaries({"ip-address": VALUES | TEXT})),
+            "mountpoint": TEXT,
+            "used-bytes": VALUES,
+            "total-bytes": VALUES,
+        },
+    )
+)
+
+
+@QUICK
+@given(ROWS | VALUES | st.fixed_dictionaries({"result": ROWS | VALUES}))
+def test_only_addresses_and_short_lines_get_through_from_a_guest(said: Any) -> None:
+    for address in read_addresses(said):
+        assert str(ip_address(address)) == address
+    for disk in read_disks(said):
+        assert disk.mountpoint.isprintable()
+        assert len(disk.mountpoint) <= 80
+        assert disk.total > 0
+
+
+@QUICK
+@given(st.ip_addresses(network="10.0.0.0/8") | st.ip_addresses(network="2000::/3"))
+def test_an_address_is_read_in_any_spelling(address: IPv4Address | IPv6Address) -> None:
+    for spelling in (f"{address}", address.exploded.upper(), f"{address}%eth0/24"):
+        assert read_ip(spelling) == str(address)
+    if isinstance(address, IPv4Address):
+        assert read_ip(f"::ffff:{address}") == str(address)

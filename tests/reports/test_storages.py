@@ -1,0 +1,104 @@
+"""Test that the model reads how the storages are."""
+
+from collections.abc import Iterable
+
+import pytest
+
+from src.proxmox.view import RESOURCES, View
+from src.rules.storages import find_troubles
+from tests.support.cluster import Cluster, view_of
+from tests.support.mcp_client import Call, Patch
+from tests.support.overrides import Edit, answer, health, row
+from tests.support.replay import Row, recording
+from tests.support.scenarios import at_rest, lists
+from tests.support.transcripts import play, review
+
+TOOL = "list_storage"
+SCENES = lists(TOOL, "daemon-hung", "9.2/lists-none", "9.2/node-dies")
+SCENES["9.2/node-dies"] = SCENES["9.2/node-dies"][:2]
+SMARTCTL = (
+    {"health": "OK"},
+    {"health": "SMART Disabled"},
+    {"health": "UNKNOWN!"},
+    {"health": "Warning - background self-test failed [asc=b, ascq=3]"},
+    {"health": "Hardware impending failure general hard drive failure [asc=5d, ascq=10]"},
+)
+UP = (
+    {"model": "WDC_WDS100T1R0A-68A4W0", "wearout": 1},
+    {"model": "WD Blue SA510 2.5 1000GB", "wearout": 40},
+    {"model": "SanDisk SDSSDH3 1T00", "wearout": 95},
+    {"model": "WDC WDS240G2G0A-00JH30", "wearout": 100},
+    {"model": "WDC WDS100T2B0C-00PXH0", "wearout": 99, "type": "nvme"},
+)
+
+
+def disks(changes: Iterable[Row]) -> Edit:
+    """Let pve1 have these disks, which are healthy SSDs otherwise."""
+    disk = {"type": "ssd", "size": 1 << 40, "health": "PASSED", "wearout": 98}
+    names = [{"devpath": f"/dev/sd{letter}", "serial": f"SSD-{letter}"} for letter in "abcde"]
+    rows = [disk | name | change for name, change in zip(names, changes, strict=True)]
+    return answer("/nodes/pve1/disks/list", rows)
+
+
+HDD = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
+NFS = {"type": "nfs", "content": "images", "shared": 1}
+SCENES["9.2/lists"] = [
+    at_rest("the cluster's own list fails", TOOL, answer("/cluster/resources", None, 500)),
+    at_rest(
+        "one is for other nodes, another is dead on pve1",
+        TOOL,
+        row("/nodes/pve1/storage", "storage", "local", enabled=0, active=0),
+        row("/nodes/pve1/storage", "storage", "nfs", **NFS, active=0),
+        row("/nodes/pve2/storage", "storage", "nfs", **NFS, active=1, total=4 << 40),
+    ),
+    at_rest("its disks are well", TOOL, health("disks", "healthy (all real")),
+    at_rest(
+        "two of its disks fail, one is worn",
+        TOOL,
+        health("disks", "played"),
+        health("lvmthin", "healthy, empty"),
+        row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE"),
+        answer(
+            "/nodes/pve1/disks/zfs/rpool",
+            {"children": [{"name": HDD, "leaf": 1, "state": "ONLINE"}]},
+        ),
+    ),
+    at_rest("what smartctl says of SAS disks, and where it cannot look", TOOL, disks(SMARTCTL)),
+    at_rest("SSDs whose wear counts up: new, used, at its end, never counted", TOOL, disks(UP)),
+]
+
+
+@pytest.mark.parametrize("name", SCENES)
+def test_each_list_is_reviewed(monkeypatch: Patch, name: str) -> None:
+    review(f"{TOOL}/{name}", SCENES[name], monkeypatch)
+
+
+def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
+    full = {"type": "dir", "content": "images", "active": 1, "used": 8 << 30, "total": 10 << 30}
+    tank = row("/nodes/pve3/storage", "storage", "tank", **full)
+    found, _ = play(at_rest("", TOOL, tank), monkeypatch)
+    assert found.data["storages"][0]["storage"] == "tank"
+
+
+def test_sleeping_disks_are_not_woken_by_each_list(call: Call, demo: Cluster) -> None:
+    call(TOOL)
+    call(TOOL)
+    asked = [path for _, path in demo.sent if path.endswith("/disks/list")]
+    assert len(asked) == len(set(asked)) == 2  # pve3 is offline
+
+
+def recorded_answers(name: str) -> View:
+    """Return what the two nodes of a recorded state answered."""
+    told = {answer["path"].strip("/"): answer["data"] for answer in recording(name)["answers"]}
+    return view_of({node: {"status": "online"} for node in ("pve1", "pve2")}, told)
+
+
+def test_a_storage_without_its_server_is_in_trouble_on_each_node() -> None:
+    answers = recorded_answers("health/nas-off")
+    lost = {("nas", "pve1"): "not active", ("nas", "pve2"): "not active"}
+    lost["tiny", "pve2"] = "not enabled for its node"
+    assert find_troubles(answers, answers.nodes) == lost
+    for heard in answers.rows(RESOURCES):
+        heard["status"] = "available"  # as Proxmox says until five minutes after it is gone
+    assert find_troubles(answers, answers.nodes) == lost
+    assert find_troubles(answers, []) == {}

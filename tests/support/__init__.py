@@ -1,0 +1,1 @@
+"""Fakes, scenarios and assertions that the tests share."""

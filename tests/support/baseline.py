@@ -1,0 +1,75 @@
+"""What is new in an answer for a reviewer who knows those of a healthy cluster.
+
+That leaves out headings, sums, known sentences, and what a row has in common with the healthy one
+of the same machine, node or storage, apart from figures. Times are 2026-12-17 20:01 (5 h), without
+UTC and ago. Findings begin with !!! if they are critical, !! for a warning, ! for a notice, and +
+if a backup is good. ? is what was not seen, and what Proxmox says is only quoted.
+"""
+
+import re
+
+from src.answers import COLUMNS, DATA
+from src.rules.backups import BACKED_UP
+from src.rules.findings import Rank
+from src.words import says, write_past, write_time
+from tests.support.mcp_client import Answer
+
+SENTENCE = re.compile(r"(?<=\w\.) (?=[A-Z])")
+# What each time ends with: 2026-12-17 20:01 UTC (5 h ago)
+ZONE = write_time(0).removeprefix("1970-01-01 00:00")
+AGO = write_past(0, 3600).rpartition("1 h")[2]
+SAYS = says("").removesuffix('""')
+FIGURE = re.compile(r"[\d./]+ ?(%|[KMGT]iB|[dhms]\b)|load .*")
+
+
+class Reader:
+    """A reviewer, who knows the answers of a healthy cluster."""
+
+    def __init__(self, *healthy: Answer) -> None:
+        self.sentences: set[str] = set()
+        self.rows: dict[str, set[str]] = {}  # what each has, by its first part
+        for answer in healthy:
+            lines, rows = split(answer)
+            self.sentences.update(*map(SENTENCE.split, lines))
+            for row in rows:
+                name, *parts = row.split(", ")
+                self.rows.setdefault(name, set()).update(FIGURE.sub("", part) for part in parts)
+
+    def read(self, answer: Answer) -> list[str]:
+        """Return what is new in an answer."""
+        lines, rows = split(answer)
+        new = [
+            " ".join(each for each in SENTENCE.split(line) if each not in self.sentences)
+            for line in lines
+        ]
+        return [line for line in [*new, *map(self._read_row, rows)] if line]
+
+    def _read_row(self, row: str) -> str:
+        """Return a row without what the healthy one has, "" if that is all."""
+        name, *parts = row.split(", ")
+        if name not in self.rows:
+            return row
+        new = [part for part in parts if FIGURE.sub("", part) not in self.rows[name]]
+        return ", ".join([name, *new]) if new else ""
+
+
+def split(answer: Answer) -> tuple[list[str], list[str]]:
+    """Return the lines of a text and, apart from them, the rows of a list.
+
+    Lists lose their headings and sums.
+    """
+    data = answer.data or {}
+    text = "ERROR: " * answer.is_error + answer.text.replace(ZONE, "").replace(AGO, ")")
+    for rank in Rank:
+        text = re.sub(f"(?im)^- {rank.name}: ", "!" * (3 - rank) + " ", text)
+    lines = text.replace(SAYS, "").replace(BACKED_UP, "+").splitlines()
+    if "summary" not in data:
+        return lines, []
+    first = lines.index(DATA) + 1
+    told = [each for each in lines[:first] if each != data["summary"] and not each.endswith(":")]
+    unseen = data.get("not_seen", [])
+    for number, line in enumerate(told):
+        if unseen and "; ".join(unseen) in line:
+            told[number : number + 1] = [f"? {each}" for each in unseen]
+            break
+    return told, [each for each in lines[first:] if each != COLUMNS]

@@ -1,0 +1,70 @@
+"""Make certificates of each kind, and serve a fake cluster with them."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from fakepve.pytest_plugin import _serve
+
+from tests.support.cluster import Cluster
+
+PEM = serialization.Encoding.PEM
+PROXMOXS_CA = "CN=Proxmox Virtual Environment,O=PVE Cluster Manager CA"
+HERE = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
+
+
+class Certificate:
+    """A certificate for 127.0.0.1, or a CA's, and its key. It signs itself without an issuer.
+
+    Like those of Proxmox, it has no keyUsage. `begins` is in days from now; it lasts 30.
+    """
+
+    def __init__(
+        self,
+        subject: str = "CN=pve1",
+        issuer: "Certificate | None" = None,
+        *,
+        is_ca: bool = False,
+        begins: int = -1,
+    ) -> None:
+        signer = issuer or self
+        self.name = x509.Name.from_rfc4514_string(subject)
+        self.key = ec.generate_private_key(ec.SECP256R1())
+        begin = datetime.now(UTC) + timedelta(days=begins)
+        builder = x509.CertificateBuilder(
+            signer.name, self.name, self.key.public_key(), x509.random_serial_number()
+        )
+        builder = builder.not_valid_before(begin).not_valid_after(begin + timedelta(days=30))
+        constraints = x509.BasicConstraints(ca=is_ca, path_length=None)
+        builder = builder.add_extension(constraints, critical=True)
+        if not is_ca:
+            builder = builder.add_extension(HERE, critical=False)
+        self.pem = builder.sign(signer.key, hashes.SHA256()).public_bytes(PEM).decode()
+
+    @property
+    def private_key(self) -> str:
+        plain = serialization.NoEncryption()
+        return self.key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, plain).decode()
+
+
+@contextmanager
+def serving(own: Certificate, *chain: Certificate) -> Iterator[Cluster]:
+    """Provide a fake cluster with an address and a certificate of its own."""
+    with TemporaryDirectory() as folder:
+        path = Path(folder, "node.pem")
+        path.write_text("".join(each.pem for each in (own, *chain)) + own.private_key)
+        with serving_files(str(path), str(path)) as cluster:
+            yield cluster
+
+
+@contextmanager
+def serving_files(certificate: str, key: str) -> Iterator[Cluster]:
+    server = _serve({"user": "root@pam", "password": "", "time_scale": 0}, (certificate, key))
+    yield Cluster(server.pve)
+    server.stop()

@@ -1,0 +1,305 @@
+"""Make fakepve answer like a real Proxmox where it differs by itself."""
+
+import asyncio
+import json
+import tempfile
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from typing import Any
+
+from aiohttp import web
+from fakepve import FakePve
+from fakepve.certs import make_cert
+
+from src.client import ProxmoxClient
+from src.proxmox.view import View
+from src.settings import Settings
+from tests.support import healthy
+
+GIB = 1024**3
+TOKEN = "mcp@pve!t"
+SECRET = "0badc0de-5ec7-4e70-8e11-600dfe110w42"
+NAMES = ("URL", "USER", "TOKEN_ID", "TOKEN_SECRET", "VERIFY_SSL")
+SETTINGS = Settings(("https://pve.lan:8006",), "mcp@pve", "t", SECRET)
+
+Row = dict[str, Any]
+
+
+def variables(*values: str) -> dict[str, str]:
+    """Return the first of the five environment variables with these values."""
+    return {f"PROXMOX_{name}": value for name, value in zip(NAMES, values, strict=False)}
+
+
+def view_of(nodes: dict[str, Row], told: dict[str, Any]) -> View:
+    """Return the view of a cluster that has told this, by path."""
+    view = View(ProxmoxClient(SETTINGS).api)
+    view.nodes = nodes
+    view.offline = {name for name, row in nodes.items() if row.get("status") == "offline"}
+    view._wait = lambda source: told.get(source.path)  # type: ignore[method-assign]
+    return view
+
+
+class Cluster:
+    """Wrap a FakePve: add a token, realistic answers, and answers that a test defines.
+
+    By path, `rows` has data instead of that of healthy.ANSWERS or the fake, `raw` functions that
+    return whole responses, and `delay` seconds to wait. `sent` lists the requests with their query.
+    """
+
+    def __init__(self, pve: FakePve) -> None:
+        self.pve = pve
+        self.sent: list[tuple[str, str]] = []
+        self.rows: dict[str, Any] = {}
+        self.rows["/version"] = {"release": "9.1", "version": "9.1.2", "repoid": "9d436f37a0ac4172"}
+        self.raw: dict[str, Callable[[web.Request], Awaitable[web.Response]]] = {}
+        self.delay: dict[str, float] = {}
+        self.original = pve._answer
+        pve._answer = self._answer
+        pve.apitokens[TOKEN] = SECRET
+
+    @property
+    def posts(self) -> list[str]:
+        """Return the paths below /nodes that received a POST."""
+        paths = (path for method, path in self.sent if method == "POST")
+        return [path.removeprefix("/api2/json/nodes") for path in paths]
+
+    def environ(self, cafile: str) -> dict[str, str]:
+        return variables(self.pve.url, *TOKEN.split("!"), SECRET, cafile)
+
+    async def _answer(self, request: Any, handler: Any, generic: Any, node: Any) -> web.Response:
+        self.sent.append((request.method, request.path_qs))
+        path = request.path.removeprefix("/api2/json")
+        if seconds := self.delay.get(path):
+            await asyncio.sleep(seconds)
+        if respond := self.raw.get(path):
+            return await respond(request)
+        data = self.rows.get(path, healthy.answer(path, healthy.ANSWERS))
+        if data is not None:
+            return web.json_response({"data": data})
+        response = await self.original(request, handler, generic, node)
+        if request.method != "GET" or response.status != 200:
+            return response
+        if response.content_type != "application/json":
+            return response
+        data = json.loads(response.text)["data"]
+        if kind := request.query.get("typefilter"):  # which the fake ignores
+            data = [task for task in data if task["type"] == kind]
+        return web.json_response({"data": self._real(path, data)})
+
+    def _real(self, path: str, data: Any) -> Any:
+        """Add or correct, as pve-manager would, what the fake omits or invents."""
+        _, top, *rest = path.split("/")
+        if top == "nodes" and rest[1:] == ["status"]:
+            return node_status(self._usage(rest[0]))
+        if path == "/nodes":
+            for row in data:
+                row |= self._usage(row["node"]) if row["status"] == "online" else {}
+        if path == "/cluster/tasks":
+            return [self.pve._task_view(task, listing=True) for task in self.pve.tasklog]
+        if path == "/cluster/resources":
+            for row in data:
+                self._resource(row)
+            zone = {"type": "sdn", "sdn": "localnetwork", "status": "ok"}
+            data += [zone | {"node": name} for name in self.pve.nodes]  # each node has it
+        return data
+
+    def _usage(self, name: str) -> Row:
+        """Return a node's figures: the fake's own, or those in `pve.nodes[name]["usage"]`."""
+        usage: Row = self.pve._node_stats(True) | self.pve.nodes[name].get("usage", {})
+        return usage
+
+    def _resource(self, row: Row) -> None:
+        if row["type"] == "node" and row["status"] == "online":
+            row |= self._usage(row["node"])
+        if row["type"] == "storage":
+            total, used, _ = self.pve._space(self.pve.storages[row["storage"]])
+            row |= {"disk": used, "maxdisk": total}
+            if not self.pve.nodes[row["node"]].get("online", True):
+                row["status"] = "unknown"
+            if row["status"] == "unknown":
+                del row["disk"], row["maxdisk"]
+        if row["type"] in ("qemu", "lxc"):
+            guest = self.pve.guest(row["vmid"])
+            if not self.pve.nodes[row["node"]].get("online", True):
+                # After 300 s without a sign of life Proxmox keeps only these.
+                keep = ("id", "vmid", "node", "type", "status")
+                for key in set(row) - set(keep):
+                    del row[key]
+            elif row["type"] == "qemu" and row["status"] == "running":
+                row["status"] = guest.qmpstatus
+            elif row["type"] == "lxc" and row["status"] == "running":
+                row["cpu"] = guest.stats.get("cpu", 0.02)
+
+
+async def drop(request: web.Request) -> web.Response:
+    """Close the connection instead of answering; for `raw`."""
+    assert request.transport
+    request.transport.close()
+    return web.Response()
+
+
+def node_status(usage: Row) -> Row:
+    """Return what the tools read of GET /nodes/{node}/status, as PVE 9 answers it."""
+    cpus, memory, disk = (usage[key] for key in ("maxcpu", "maxmem", "maxdisk"))
+
+    def used(total: int, part: int) -> Row:
+        return {"total": total, "used": part, "free": total - part}
+
+    return {
+        "uptime": usage["uptime"],
+        "cpu": 0,  # the first answer of each worker
+        "loadavg": ["0.52", "0.40", "0.31"],
+        "cpuinfo": {"cpus": cpus, "cores": cpus // 2, "sockets": 1},
+        "memory": {"available": memory - usage["mem"]} | used(memory, usage["mem"]),
+        "swap": used(8 * GIB, GIB),
+        "rootfs": {"avail": disk - usage["disk"]} | used(disk, usage["disk"]),
+        "pveversion": "pve-manager/9.1.2/9d436f37a0ac4172",
+    }
+
+
+def furnish(pve: FakePve) -> None:
+    """Add three nodes, one offline, with an example of everything that the tools report."""
+    pve.cluster_name = "demo"
+    for name in ("pve2", "pve3"):
+        pve.add_node(name)
+    usage = {"cpu": 0.2, "maxcpu": 16, "mem": 25 * GIB, "maxmem": 63 * GIB}
+    usage |= {"disk": 9 * GIB, "maxdisk": 94 * GIB, "uptime": 1_052_000}
+    pve.nodes["pve1"]["usage"] = usage
+    pve.nodes["pve2"]["usage"] = usage | {"cpu": 0.05, "mem": 11 * GIB}
+    day = 86_400
+
+    def vm(vm_id: int, name: str, uptime: int = 0, **options: Any) -> Any:
+        disk = f"{options.pop('storage', 'local-lvm')}:vm-{vm_id}-disk-0,size=32G"
+        config = {"memory": 4096, "cores": 4, "tags": options.pop("tags", ""), "scsi0": disk}
+        status = "running" if uptime else "stopped"
+        guest = pve.add_vm(vm_id, name, status=status, config=config, **options)
+        if uptime:
+            guest.started_at -= uptime
+            guest.stats.update(cpu=0.07 + vm_id % 5 / 20, mem=(vm_id % 3 + 1) * GIB)
+        return guest
+
+    def address(ip: str) -> dict[str, Any]:
+        """Return what a guest agent says of its interfaces."""
+        return {"interfaces": [{"name": "ens18", "ip-addresses": [{"ip-address": ip}]}]}
+
+    vm(100, "web", 12 * day, tags="prod;front").agent = address("10.0.0.12")
+    vm(101, "db", 40 * day, node="pve2", tags="prod")
+    vm(102, "broken", storage="old-nas").start_error = "storage 'old-nas' is not online"
+    vm(103, "paused", 2 * day, qmpstatus="paused").stats["cpu"] = 0
+    vm(104, "in-backup", 3 * day, node="pve2", lock="backup")
+    vm(105, "old-windows", 90 * day).acpi = False
+    vm(106, "build", node="pve2").agent = address("10.0.0.16")
+    vm(107, "lost", node="pve3")
+    vm(900, "debian-13", template=True)
+    pve.set_node_offline("pve3")
+    network = {"net0": "name=eth0,bridge=vmbr0,ip=10.0.0.53/24"}
+    pve.add_ct(200, "dns", status="running", config=network).started_at -= 5 * day
+    pve.add_ct(201, "proxy", node="pve2")
+    volume = {"content": "images", "size": 6 << 40, "ctime": 1, "format": "raw"}
+    shared = {"active": 1, "shared": 1, "files": set()}
+    pve.storages["nfs1"] = shared | {"type": "nfs", "content": "backup,images,iso"}
+    pve.storages["nfs1"] |= {"path": "/mnt/pve/nfs1", "server": "nas"}
+    pve.storages["nfs1"] |= {"export": "/export", "total": 10 << 40, "avail": 4 << 40}
+    pve.storages["nfs1"] |= {"volumes": {"images/100/a.raw": volume}}
+    pve.storages["old-nas"] = shared | {"type": "cifs", "active": 0}
+    pve.storages["old-nas"] |= {"content": "images", "path": "/mnt/pve/old-nas"}
+    pve.storages["old-nas"] |= {"server": "old", "share": "s", "files": set()}
+
+
+def add_health(cluster: Cluster) -> None:
+    """Add disks, of which one fails, to the cluster of `furnish`, and a nightly backup job.
+
+    Last night, the backup of one machine failed.
+    """
+    disk = {"type": "ssd", "model": "EXAMPLE-SSD", "size": 2 << 40, "health": "PASSED"}
+    for node in ("pve1", "pve2"):
+        disks = [
+            disk | {"devpath": f"/dev/sd{letter}", "serial": f"{node}{letter}", "wearout": 91}
+            for letter in "ab"
+        ]
+        cluster.rows[f"/nodes/{node}/disks/list"] = disks
+    cluster.rows["/nodes/pve2/disks/list"][1]["health"] = "FAILED!"
+    day = 86_400
+    last = int(time.time()) // day * day  # at midnight, UTC
+    job = {"id": "backup-nightly", "all": 1, "enabled": 1, "schedule": "00:00", "storage": "nfs1"}
+    cluster.rows["/cluster/backup"] = [job | {"next-run": last + day}]
+    runs = [{"timestamp": last + n * day} for n in range(-7, 2)]
+    cluster.rows["/cluster/jobs/schedule-analyze"] = runs
+    for node, machines in {"pve1": (100, 102, 103, 105, 200), "pve2": (101, 104, 106, 201)}.items():
+        for began in (last, last - day):
+            upid = f"UPID:{node}:0000C350:0A0B0C0D:{began:08X}:vzdump::root@pam:"
+            log = ["INFO: starting new backup job: vzdump --all 1 --storage nfs1"]
+            for number, vm_id in enumerate(machines):
+                ended = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(began + 60 * number))
+                log.append(f"INFO: Starting Backup of VM {vm_id} (qemu)")
+                if (vm_id, began) == (101, last):
+                    log.append("ERROR: Backup of VM 101 failed - got timeout")
+                    log.append(f"INFO: Failed at {ended}")
+                else:
+                    log.append(f"INFO: Finished Backup of VM {vm_id} (00:00:58)")
+                    log.append(f"INFO: Backup finished at {ended}")
+            status = "job errors" if "got timeout" in str(log) else "OK"
+            log.append("TASK OK" if status == "OK" else f"TASK ERROR: {status}")
+            times = {"starttime": began, "endtime": began + 60 * len(machines)}
+            task = {"upid": upid, "node": node, "type": "vzdump", "id": "", "user": "root@pam"}
+            task |= times | {"status": "stopped", "exitstatus": status}
+            cluster.pve.tasklog.append(task)
+            cluster.rows[f"/nodes/{node}/tasks/{upid}/log"] = [{"t": line} for line in log]
+
+
+def add_stops(cluster: Cluster) -> None:
+    """Let an administrator have stopped VM 106 of `furnish`, and container 201 itself."""
+    now = int(time.time())
+    add_task(cluster, "pve2", "qmstart:106", now - 900_000)
+    add_task(cluster, "pve2", "qmshutdown:106", now - 90_000)
+    add_task(cluster, "pve2", "vzstart:201", now - 9000)
+    figures = [{"time": now // 60 * 60 - 60 * n, "maxcpu": 1} for n in range(600, 0, -1)]
+    for row in figures[:-120]:
+        row["cpu"] = 0  # it ran until two hours ago
+    cluster.rows["/nodes/pve2/lxc/201/rrddata"] = figures
+
+
+def add_task(
+    cluster: Cluster, node: str, what: str, began: int, user: str = "admin@pve", status: str = "OK"
+) -> None:
+    """Add a task that took two seconds. `what` has its type and id, such as qmstart:106."""
+    kind, id_ = what.split(":")
+    upid = f"UPID:{node}:0000C350:0A0B0C0D:{began:08X}:{what}:{user}:"
+    task = {"upid": upid, "node": node, "type": kind, "id": id_, "user": user}
+    times = {"starttime": began, "endtime": began + 2}
+    cluster.pve.tasklog.append(task | times | {"status": "stopped", "exitstatus": status})
+
+
+def populate(pve: FakePve, nodes: int, machines: int) -> None:
+    """Add nodes, the last one offline, and spread machines over them."""
+    for n in range(1, nodes + 1):
+        pve.add_node(f"pve{n:02}", online=n < nodes)
+    del pve.nodes["pve1"]
+    for n in range(machines):
+        running = n % 5 < 3
+        config = {"memory": 4096, "cores": 4}
+        node, status = f"pve{n % nodes + 1:02}", "running" if running else "stopped"
+        add = pve.add_ct if n % 4 == 3 else pve.add_vm
+        guest = add(100 + n, f"app-{n:04}", node=node, status=status, config=config)
+        if running:
+            guest.started_at -= 86_400 * (n % 90 + 1)
+            guest.stats.update(cpu=n % 100 / 100, mem=(n % 40 + 1) * GIB // 10)
+
+
+@asynccontextmanager
+async def serving(
+    cluster: Cluster, name: str = "127.0.0.1", listen: str = "127.0.0.1"
+) -> AsyncIterator[dict[str, str]]:
+    """Serve a cluster; yield the five variables that point to it by `name`."""
+    with tempfile.TemporaryDirectory(prefix="fake-proxmox-") as folder:
+        names = (name, "host.docker.internal")  # what a container calls this computer
+        certificate, key, _ = make_cert(folder, hosts=names)
+        cluster.pve.host, cluster.pve.port = listen, 0
+        await cluster.pve.start(certificate, key)
+        cluster.pve.runner._shutdown_timeout = 0.1
+        try:
+            environ = cluster.environ(certificate)
+            yield environ | {"PROXMOX_URL": f"https://{name}:{cluster.pve.port}"}
+        finally:
+            await cluster.pve.stop()

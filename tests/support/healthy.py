@@ -1,0 +1,76 @@
+"""What a healthy cluster answers, for both fakes: tests/support/replay.py and tests/support/cluster.py.
+
+They ask this table for what a recording or a test does not define. So a path that the source asks
+for the first time needs one entry here. A * stands for one name; the query does not matter.
+"""
+
+from copy import deepcopy
+from functools import cache
+from pathlib import PurePosixPath
+from typing import Any
+
+PRIVILEGES = ("Datastore.Audit", "SDN.Audit", "Sys.Audit", "VM.Audit", "VM.PowerMgmt")
+PATHS = ("/", "/access", "/nodes", "/sdn", "/storage", "/vms")
+ADDRESS = "192.0.2.1"  # of every guest, which no test looks for
+
+ANSWERS: dict[str, Any] = {
+    "/access/permissions": dict.fromkeys(PATHS, dict.fromkeys(PRIVILEGES, 1)),
+    "/access/users": [{"userid": "mcp@pve", "enable": 1, "expire": 0}],
+    "/cluster/backup": [],
+    "/cluster/backup/*/included_volumes": {"children": []},
+    "/cluster/ceph/metadata": {"node": {}},
+    "/cluster/ceph/status": {"health": {"status": "HEALTH_OK", "checks": {}}},
+    "/cluster/config/nodes": [{"node": f"pve{n}", "quorum_votes": "1"} for n in (1, 2, 3)],
+    "/cluster/config/qdevice": {},
+    "/cluster/ha/rules": [],
+    "/cluster/ha/status/current": [{"id": "quorum", "type": "quorum", "quorate": 1}],
+    "/cluster/jobs/schedule-analyze": [],
+    "/cluster/metrics/export": {"data": []},
+    "/cluster/options": {},
+    "/cluster/replication": [],
+    "/cluster/san/status": {"luns": [], "nodes": {}},
+    "/nodes/*/apt/versions": [],
+    "/nodes/*/certificates/info": [],
+    "/nodes/*/disks/list": [],
+    "/nodes/*/disks/lvm": {"children": []},
+    "/nodes/*/disks/lvmthin": [],
+    "/nodes/*/disks/zfs": [],
+    "/nodes/*/disks/zfs/*": {"errors": "No known data errors", "children": []},
+    "/nodes/*/replication": [],
+    "/nodes/*/replication/*/log": [{"n": 1, "t": "no content"}],
+    "/nodes/*/services": [],
+    "/nodes/*/time": {"time": 0},
+    "/storage": [],
+}
+# For recordings alone: in tests/support/cluster.py, fakepve knows its nodes, machines and tasks by itself.
+OF_FAKEPVE: dict[str, Any] = {
+    "/cluster/status": [],
+    "/cluster/tasks": [],
+    "/nodes/*/rrddata": [],
+    "/nodes/*/status": {},
+    "/nodes/*/storage": [],
+    "/nodes/*/storage/*/rrddata": [],
+    "/nodes/*/tasks": [],
+    "/nodes/*/tasks/*/log": [{"n": 1, "t": "no content"}],
+    "/nodes/*/tasks/*/status": {"status": "running"},
+    "/nodes/*/*/*/agent/get-fsinfo": {"result": []},
+    "/nodes/*/*/*/agent/network-get-interfaces": {"result": [{"name": "eth0", "inet": ADDRESS}]},
+    "/nodes/*/lxc/*/config": {"onboot": 1, "rootfs": "local:root,size=8G"},
+    "/nodes/*/qemu/*/config": {"onboot": 1, "scsi0": "local:disk,size=8G"},
+    "/nodes/*/*/*/interfaces": [{"name": "eth0", "inet": ADDRESS}],
+    "/nodes/*/*/*/pending": [],
+    "/nodes/*/*/*/rrddata": [],
+    "/nodes/*/*/*/snapshot": [{"name": "current"}],
+}
+
+
+def answer(path: str, *tables: dict[str, Any]) -> Any:
+    """Return a copy of the data that these tables have for a path, None if they lack it."""
+    entry = _find(path)
+    return next((deepcopy(table[entry]) for table in tables if entry in table), None)
+
+
+@cache
+def _find(path: str) -> str:
+    entries = (*ANSWERS, *OF_FAKEPVE)
+    return next((entry for entry in entries if PurePosixPath(path).match(entry)), "")

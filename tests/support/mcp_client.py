@@ -1,0 +1,56 @@
+"""Call the server's tools in this process through a real MCP client."""
+
+from collections.abc import Callable
+from functools import cache
+from typing import Any, NamedTuple
+
+import anyio
+import pytest
+
+from tests.support.cluster import SECRET
+
+Patch = pytest.MonkeyPatch
+
+
+class Answer(NamedTuple):
+    """What a tool call returned: the text that the model reads, and the rest."""
+
+    text: str
+    is_error: bool
+    data: dict[str, Any]
+
+
+Call = Callable[..., Answer]
+
+
+@cache
+def _validator(tool: str) -> Any:
+    """Return what checks a tool's structured content. Each new client would compile it again."""
+    from jsonschema.validators import validator_for
+
+    from src import server
+
+    schemas = {each.name: each.output_schema for each in anyio.run(server.mcp.list_tools)}
+    return validator_for(schemas[tool])(schemas[tool])
+
+
+def call_tool(tool: str, mode: str = "legacy", /, **arguments: Any) -> Answer:
+    """Call a tool of the server in this process through a real MCP client.
+
+    The mode is the era of the protocol: legacy is what desktop clients speak. The imports are here
+    because they take a second, for which pytest's other processes would have to wait.
+    """
+    from mcp import Client
+
+    from src import server
+
+    async def call() -> Any:
+        async with Client(server.mcp, mode=mode, validate_tool_results=False) as client:
+            return await client.call_tool(tool, arguments)
+
+    result = anyio.run(call)
+    if not result.is_error:
+        _validator(tool).validate(result.structured_content)
+    assert SECRET not in result.model_dump_json()
+    (content,) = result.content
+    return Answer(content.text, bool(result.is_error), result.structured_content)

@@ -1,0 +1,100 @@
+"""Edits: what a test changes in the answers of a recorded cluster before it is replayed."""
+
+from collections.abc import Callable
+from copy import deepcopy
+from typing import Any
+from urllib.parse import urlencode
+
+from tests.support import healthy
+from tests.support.replay import Row, key, recording
+
+Edit = Callable[[Row], None]
+NODES = ("pve1", "pve2", "pve3")
+
+
+def answer_of(recorded: Row, path: str) -> Row:
+    """Return the answer on a path, to be changed: at first that of a healthy cluster."""
+    data = healthy.answer(path.partition("?")[0], healthy.ANSWERS, healthy.OF_FAKEPVE)
+    answer: Row = recorded["before"].setdefault(path, {"status": 200, "data": data})
+    return answer
+
+
+def row(path: str, key: str, value: Any, **changes: Any) -> Edit:
+    """Change the rows of a list in which a key has this value, or add a row."""
+
+    def edit(recorded: Row) -> None:
+        listed = answer_of(recorded, path)["data"]
+        rows = [each for each in listed if each.get(key) == value]
+        if not rows:
+            listed.append({key: value} | changes)
+        for each in rows:
+            each |= changes
+
+    return edit
+
+
+def answer(path: str, data: Any = None, status: int = 200, reason: str = "") -> Edit:
+    def edit(recorded: Row) -> None:
+        given = {"status": status, "reason": reason, "data": data}
+        recorded["before"][path] = deepcopy(given)
+
+    return edit
+
+
+def resource(name: str, **changes: Any) -> Edit:
+    return row("/cluster/resources", "id", name, **changes)
+
+
+def health(name: str, state: str = "") -> Edit:
+    """Let Proxmox answer as it did in a state of tests/recordings/health/NAME.json.
+
+    `state` is how the recorded state begins. The token is one with PVEAuditor.
+    """
+
+    def edit(recorded: Row) -> None:
+        found = [
+            each
+            for each in recording(f"health/{name}")["answers"]
+            if each["as"] == "audit" and each.get("state", "").startswith(state)
+        ]
+        assert found, f"{name}.json has no state that begins with {state!r}"
+        for each in found:
+            recorded["before"][key(f"{each['path']}?{urlencode(each['query'])}")] = each
+
+    return edit
+
+
+def everywhere(path: str, edit: Edit) -> Edit:
+    """Let the other nodes answer on a path as pve1 does."""
+
+    def edit_all(recorded: Row) -> None:
+        edit(recorded)
+        for node in NODES[1:]:
+            like = recorded["before"][f"/nodes/pve1/{path}"]
+            recorded["before"][f"/nodes/{node}/{path}"] = deepcopy(like)
+
+    return edit_all
+
+
+def guest(vm_id: int, interfaces: Any, disks: Any = ()) -> Edit:
+    """Let the guest agent of a VM on pve1 say this."""
+
+    def edit(recorded: Row) -> None:
+        agent = f"/nodes/pve1/qemu/{vm_id}/agent"
+        answer(f"{agent}/network-get-interfaces", {"result": interfaces})(recorded)
+        answer(f"{agent}/get-fsinfo", {"result": disks})(recorded)
+
+    return edit
+
+
+def interface(name: str, *addresses: str) -> Row:
+    return {"name": name, "ip-addresses": [{"ip-address": each} for each in addresses]}
+
+
+def disk_on(machine: str, *storages: str, node: str = "pve1") -> Edit:
+    """Let a VM that runs, such as qemu/100, have a disk on each of these storages."""
+    disks = {f"scsi{n}": f"{name}:vm-disk-{n},size=32G" for n, name in enumerate(storages)}
+    return answer(f"/nodes/{node}/{machine}/config?current=1", disks)
+
+
+ETHERNET = interface("ens18", "fe80::1", "2001:db8::12", "10.0.0.12")

@@ -1,0 +1,107 @@
+"""Run a server process and exchange raw lines with it, to see every byte it writes."""
+
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from subprocess import PIPE
+from threading import Timer
+from typing import Any, Self
+
+from tests.support.cluster import SECRET
+
+ROOT = Path(__file__).parents[2]
+COMMAND = [sys.executable, "-m", "src.server"]
+PATIENCE = 300  # seconds until a test that would hang fails: no test needs that long
+CLIENT = {"protocolVersion": "2025-06-18", "capabilities": {}}
+CLIENT |= {"clientInfo": {"name": "test", "version": "1"}}
+
+
+def wait_for(condition: Callable[[], Any]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+class Server:
+    """Run a command that serves MCP over stdio; `with` initializes and kills it."""
+
+    def __init__(
+        self,
+        command: list[str],
+        environ: dict[str, str] | None = None,
+        stderr: int = PIPE,
+        cwd: Path = ROOT,
+    ) -> None:
+        environ = os.environ | (environ or {})
+        self.process = subprocess.Popen(
+            command, cwd=cwd, env=environ, stdin=PIPE, stdout=PIPE, stderr=stderr
+        )
+        self.sent = 0
+        self.answers: dict[Any, Any] = {}
+        self.watchdog = Timer(PATIENCE, self.process.kill)
+        self.watchdog.start()
+
+    def __enter__(self) -> Self:
+        self.request("initialize", **CLIENT)
+        self.write(b'{"jsonrpc": "2.0", "method": "notifications/initialized"}')
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.watchdog.cancel()
+        with self.process:  # closes the pipes
+            self.process.kill()
+
+    def write(self, line: bytes) -> None:
+        assert self.process.stdin
+        self.process.stdin.write(line + b"\n")
+        self.process.stdin.flush()
+
+    def send(self, method: str, **params: Any) -> int:
+        """Send a request, and return its id."""
+        self.sent += 1
+        message = {"jsonrpc": "2.0", "id": self.sent, "method": method, "params": params}
+        self.write(json.dumps(message).encode())
+        return self.sent
+
+    def call(self, tool: str, **arguments: Any) -> int:
+        """Send a tool call, and return its id."""
+        return self.send("tools/call", name=tool, arguments=arguments)
+
+    def answer(self, request: int) -> Any:
+        """Wait for the answer to a request, and return its result."""
+        assert self.process.stdout
+        while request not in self.answers:
+            self._take(self.process.stdout.readline())
+        return self.answers[request]["result"]
+
+    def _take(self, line: bytes) -> None:
+        """Keep a message; nothing else may be on stdout."""
+        message = json.loads(line)
+        assert message["jsonrpc"] == "2.0"
+        self.answers[message.get("id")] = message
+
+    def request(self, method: str, **params: Any) -> Any:
+        return self.answer(self.send(method, **params))
+
+    def result(self, tool: str, **arguments: Any) -> Any:
+        return self.answer(self.call(tool, **arguments))
+
+    def close(self) -> list[str]:
+        """Close its stdin, which tells it to end, and return what it logged."""
+        assert self.process.stdin
+        self.process.stdin.close()
+        return self.wait()
+
+    def wait(self) -> list[str]:
+        """Wait until it ends by itself, and return the lines of its log."""
+        assert self.process.wait(PATIENCE) == 0
+        for line in self.process.stdout or ():
+            self._take(line)
+        log = self.process.stderr.read().decode() if self.process.stderr else ""
+        assert SECRET not in log
+        return log.splitlines()

@@ -1,0 +1,103 @@
+"""Scenes: a call of a tool while a recording of a real cluster is replayed.
+
+Most begin with a healthy cluster, and change some of its answers.
+"""
+
+import json
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Any, NamedTuple
+
+from tests.support.overrides import NODES, Edit, answer_of, resource, row
+from tests.support.replay import Row, recording
+from tests.support.tasks import DAY, HOUR, backup, job, shutdown
+
+NOW = 1797534200  # the hour of the recordings of the health
+MOMENTS: dict[str, tuple[int, ...]] = {  # when the lists are called, in seconds of a recording
+    "daemon-hung": (2,),
+    "no-quorum": (12,),
+    "9.2/entry-node-dies": (2,),
+    "9.2/node-dies": (2, 20, 70, 150, 320),
+}
+
+
+class Scene(NamedTuple):
+    """A call of a tool while a recording is replayed.
+
+    The recording may be a function that makes it, so that each process of the tests makes only
+    those that it replays.
+    """
+
+    title: str
+    recording: Row | Callable[[], Row]
+    tool: str
+    arguments: Row
+    at: float | None = None
+
+    @property
+    def recorded(self) -> Row:
+        return self.recording() if callable(self.recording) else self.recording
+
+
+def lists(tool: str, *names: str) -> dict[str, list[Scene]]:
+    """Return the scenes of a list while these recordings are replayed."""
+    return {
+        name: [
+            Scene(f"after {at} s" if at else "", partial(recording, name), tool, {}, at)
+            for at in MOMENTS.get(name, (0,))
+        ]
+        for name in names
+    }
+
+
+def at_rest(title: str, tool: str, *edits: Edit, **arguments: Any) -> Scene:
+    """Return the scene of a list of the healthy cluster, after some changes."""
+    return Scene(title, partial(cluster_at_rest, *edits), tool, arguments, 0)
+
+
+def cluster_at_rest(*edits: Edit) -> Row:
+    """Return the recording of the healthy cluster, after some changes."""
+    recorded: Row = json.loads(_healthy())
+    for edit in edits:
+        edit(recorded)
+    for row_ in recorded["before"]["/nodes"].get("data") or ():
+        if own := answer_of(recorded, f"/nodes/{row_['node']}/status").get("data"):
+            own["uptime"] = row_.get("uptime")
+    return recorded
+
+
+def overview(title: str, *edits: Edit) -> Scene:
+    """Return the scene of list_infrastructure on the healthy cluster, after some changes."""
+    return at_rest(title, "list_infrastructure", *edits)
+
+
+@cache
+def _healthy() -> str:
+    """Return the recording of the cluster at rest as JSON.
+
+    It lacks what was wrong there, and has what Proxmox had forgotten.
+    """
+    recorded = recording("9.2/lists")
+    recorded["now"] = NOW
+    before = recorded["before"]
+    del before["/cluster/tasks"]
+    for path in list(before):
+        is_of_a_machine = path.endswith("/status/current") and "/ha/" not in path
+        if is_of_a_machine or "?type=" in path:
+            del before[path]  # the lists have that
+    job(NOW - 2 * HOUR, all=1)(recorded)
+    resource("qemu/103", status="running")(recorded)
+    for kind, vm_id in (("qemu", 104), ("qemu", 108), ("lxc", 204)):
+        resource(f"{kind}/{vm_id}", lock=None)(recorded)
+        row(f"/nodes/pve1/{kind}", "vmid", vm_id, lock=None)(recorded)
+    for node in NODES:
+        row("/nodes", "node", node, uptime=30 * DAY)(recorded)
+        before[f"/nodes/{node}/status"]["data"]["loadavg"] = ["0.52", "0.40", "0.31"]
+        machines = []
+        for kind in ("qemu", "lxc"):
+            for machine in before[f"/nodes/{node}/{kind}"]["data"]:
+                machines.append(machine["vmid"])
+                if machine["status"] == "stopped":
+                    shutdown(machine["vmid"], kind, node, NOW - 3 * DAY)(recorded)
+        backup(NOW - 2 * HOUR, *machines, node=node)(recorded)
+    return json.dumps(recorded)

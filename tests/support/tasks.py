@@ -1,0 +1,104 @@
+"""What a cluster remembers: its backup jobs, and tasks with their logs."""
+
+from datetime import UTC, datetime
+from typing import Any
+
+from tests.support.overrides import Edit, answer, answer_of, resource
+from tests.support.replay import Row
+
+HOUR, DAY = 3600, 86_400
+NOW_RUNS = 2**40
+LIST = "/nodes/{}/tasks?source=all"
+SCHEDULE = "/cluster/jobs/schedule-analyze?iterations=100&schedule={}"
+NIGHTLY = {"id": "backup-nightly", "schedule": "21:00", "storage": "nas", "enabled": 1}
+
+
+def job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Edit:
+    """Add a job that was last due then, and is due each day or as often as is said.
+
+    Its storage is added, too.
+    """
+    row = NIGHTLY | {"next-run": due + every} | options
+
+    def edit(recorded: Row) -> None:
+        answer_of(recorded, "/cluster/backup")["data"].append(row)
+        runs = [{"timestamp": due + n * every} for n in range(-15, 2)]
+        answer(SCHEDULE.format(row["schedule"]), runs)(recorded)
+        volumes = f"/cluster/backup/{row['id']}/included_volumes"
+        answer(volumes, {"children": list(left_out)})(recorded)
+        storage(row["storage"])(recorded)
+
+    return edit
+
+
+def storage(name: str) -> Edit:
+    """Let the cluster have heard of a storage of pve1."""
+    heard = {"storage": name, "node": "pve1", "type": "storage", "status": "available"}
+    heard |= {"plugintype": "nfs", "content": "backup"}
+    return resource(f"storage/pve1/{name}", **heard)
+
+
+def task(row: Row, log: list[Row]) -> Edit:
+    """Add a task."""
+
+    def edit(recorded: Row) -> None:
+        tasks = answer_of(recorded, LIST.format(row["node"]))["data"]
+        tasks.append(row)
+        tasks.sort(key=lambda task: -(task.get("endtime") or NOW_RUNS))  # as a node lists them
+        answer_of(recorded, "/cluster/tasks")["data"].append(row)
+        answer(f"/nodes/{row['node']}/tasks/{row['upid']}/log", log)(recorded)
+
+    return edit
+
+
+def backup(
+    began: int,
+    *vm_ids: int,
+    node: str = "pve1",
+    options: str = "--all 1 --storage nas",
+    by: str = "scheduler",
+    end: tuple[str, ...] = (),
+    waited: int = 0,
+    name: str = "",
+    **changes: Any,
+) -> Edit:
+    """Add a backup of these machines, each of which takes a minute.
+
+    `_101` is why that of 101 failed, after lines that come before it. `end` has the log's last
+    lines, `waited` for how long it waited for another one, `name` what the machines were called.
+    Other changes are of the task's row.
+    """
+    quiet = " --quiet 1" if by == "scheduler" else ""
+    lines, time = [f"INFO: starting new backup job: vzdump {options}{quiet}"], began + waited
+    if waited:
+        lines += ["INFO: trying to get global lock - waiting...", "INFO: got global lock"]
+    for vm_id in vm_ids:
+        lines.append(f"INFO: Starting Backup of VM {vm_id} ({'lxc' if vm_id >= 200 else 'qemu'})")
+        lines.append(f"INFO: Backup started at {local_time(time)}")
+        lines += [f"INFO: VM Name: {name}"] if name else []
+        time += 60
+        if why := changes.pop(f"_{vm_id}", None):
+            *before, why = why.split("\n")
+            lines += [*before, f"ERROR: Backup of VM {vm_id} failed - {why}"]
+            lines.append(f"INFO: Failed at {local_time(time)}")
+        else:
+            lines.append(f"INFO: Finished Backup of VM {vm_id} (00:01:00)")
+            lines.append(f"INFO: Backup finished at {local_time(time)}")
+    status = "job errors" if "Failed at" in str(lines) else "OK"
+    lines += end or [f"TASK {'OK' if status == 'OK' else f'ERROR: {status}'}"]
+    row = {"upid": f"UPID:{node}:{began}:vzdump::root@pam:", "node": node, "type": "vzdump"}
+    row |= {"status": status, "id": "", "user": "root@pam", "starttime": began, "endtime": time + 2}
+    return task(row | changes, [{"n": n, "t": line} for n, line in enumerate(lines, 1)])
+
+
+def shutdown(vm_id: int, kind: str, node: str, began: int) -> Edit:
+    """Let somebody have shut down a machine."""
+    what = f"{'vz' if kind == 'lxc' else 'qm'}shutdown"
+    row = {"upid": f"UPID:{node}:{began}:{what}:{vm_id}:", "node": node, "type": what}
+    row |= {"id": str(vm_id), "user": "ops@pve", "status": "OK"}
+    return task(row | {"starttime": began, "endtime": began + 9}, [])
+
+
+def local_time(time: int) -> str:
+    """Write a time as a log does, in the zone of the node."""
+    return f"{datetime.fromtimestamp(time + HOUR, UTC):%Y-%m-%d %H:%M:%S}"

@@ -1,0 +1,1 @@
+"""The programs behind the `python -m tests.NAME` commands."""

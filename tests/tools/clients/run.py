@@ -1,0 +1,180 @@
+"""Try the server with real MCP clients: `python -m tests.clients`.
+
+Each of them lists the tools and calls them on a fake cluster of its own; a line says whether it
+got the right answers. The clients are installed into a temporary folder, which takes a minute or
+two, and needs npm, Node.js 22.19 or later, and chromium on the PATH.
+"""
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Awaitable, Callable
+from functools import partial
+from importlib.metadata import version
+from operator import itemgetter
+from pathlib import Path
+from typing import Any
+
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+from fakepve import FakePve
+from mcp import Client, StdioServerParameters, stdio_client
+
+from tests.support.cluster import Cluster, furnish, serving
+
+HERE = Path(__file__).parent
+SERVER = [sys.executable, str(HERE.parents[2] / "src/server.py")]
+SDK_1 = "1.30.0"
+
+TOOLS = ["list_infrastructure", "list_machines", "list_storage"]
+TOOLS += ["start_machine", "stop_machine", "reboot_machine"]
+PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
+# A tool, its arguments, whether the call fails, and what the client must get.
+CALLS: list[tuple[str, dict[str, Any], bool, str]] = [
+    ("list_infrastructure", {}, False, "offline: pve3"),
+    ("list_machines", {}, False, "11 machines on 3 nodes"),
+    ("list_machines", {"node": None}, False, "11 machines on 3 nodes"),
+    ("list_storage", {}, False, "old-nas"),
+    ("start_machine", {"vm_id": 106} | PVE2, False, "is running"),
+    ("start_machine", {"vm_id": 102} | PVE1, True, "storage 'old-nas' is not online"),
+    ("stop_machine", {"vm_id": 105} | PVE1, True, "force: true"),
+    ("stop_machine", {"vm_id": 105, "node": "pve1/.."}, True, "Nothing was sent"),
+]
+POSTS = ["/pve2/qemu/106/status/start", "/pve1/qemu/102/status/start"]
+POSTS += ["/pve1/qemu/105/status/shutdown"]
+
+Answers = tuple[list[str], list[tuple[bool, str]]]  # tools; whether each call failed, its text
+
+
+async def run(*command: str, stdin: Any = None, **environ: str) -> str:
+    """Run a client whose home is the current folder, without the keys of this environment."""
+    environ |= {"PATH": f"node_modules/.bin:{os.environ['PATH']}", "HOME": os.getcwd()}
+    options: Any = {"input": json.dumps(stdin), "capture_output": True, "text": True}
+    done = await asyncio.to_thread(subprocess.run, command, env=environ, timeout=300, **options)
+    if not done.stdout:
+        raise RuntimeError(done.stderr[-1000:])
+    return str(done.stdout)
+
+
+async def python_sdk_2() -> Answers:
+    server = StdioServerParameters(command=SERVER[0], args=SERVER[1:])
+    with tempfile.TemporaryFile("w") as stderr:
+        async with Client(stdio_client(server, stderr)) as client:
+            tools = [tool.name for tool in (await client.list_tools()).tools]
+            results = [await client.call_tool(*call[:2]) for call in CALLS]
+    return tools, [(each.is_error, each.content[0].text) for each in results]
+
+
+async def script(name: str) -> Answers:
+    """Run a script beside this file, which needs packages that the project does not have."""
+    stdin = [SERVER, [call[:2] for call in CALLS]]
+    answers: Answers = json.loads(await run("env/bin/python", str(HERE / name), stdin=stdin))
+    return answers
+
+
+async def inspector() -> Answers:
+    async def ask(*options: str) -> Any:
+        return json.loads(await run("mcp-inspector", "--cli", *SERVER, "--method", *options))
+
+    tools = [tool["name"] for tool in (await ask("tools/list"))["tools"]]
+    answers = []
+    for tool, arguments, *_ in CALLS:
+        options = ("--tool-name", tool, "--tool-args-json", json.dumps(arguments))
+        result = await ask("tools/call", *options)
+        answers.append((result["isError"], result["content"][0]["text"]))
+    return tools, answers
+
+
+async def claude_code() -> Answers:
+    """Add the server as README.md does, and answer Claude Code in place of its model."""
+    await run("claude", "mcp", "add", "--scope", "user", "proxmox", "--", *SERVER)
+    if "Connected" not in (listed := await run("claude", "mcp", "list")):
+        raise RuntimeError(listed)
+    requests = []
+
+    async def answer(request: web.Request) -> web.Response:
+        requests.append(await request.json())
+        text = model_answer([] if requests[1:] else CALLS)
+        return web.Response(text=text, content_type="text/event-stream")
+
+    api = web.Application(client_max_size=1 << 30)
+    api.router.add_post("/v1/messages", answer)
+    async with TestServer(api) as server:
+        environ = {"ANTHROPIC_BASE_URL": str(server.make_url("")), "ANTHROPIC_API_KEY": "none"}
+        environ["ENABLE_TOOL_SEARCH"] = "false"  # all tools are in the first request
+        options = ("--allowedTools", "mcp__proxmox", "--output-format", "json")
+        await run("claude", "-p", "Call the tools", *options, **environ)
+    names = [tool["name"].split("__") for tool in requests[-1]["tools"]]
+    blocks = [block for message in requests[-1]["messages"] for block in message["content"]]
+    results = [block for block in blocks if "tool_use_id" in block]
+    results.sort(key=itemgetter("tool_use_id"))  # it makes several calls at once
+    answers = [(each.get("is_error", False), each["content"]) for each in results]
+    return [name[2] for name in names if "proxmox" in name], answers
+
+
+def model_answer(calls: list[Any]) -> str:
+    """Return what Anthropic's API streams if the model makes these calls all at once."""
+    message = {"role": "assistant", "content": [], "usage": {"input_tokens": 1}}
+    events: list[dict[str, Any]] = [{"type": "message_start", "message": message}]
+    for index, (tool, arguments, *_) in enumerate(calls):
+        use = {"type": "tool_use", "id": str(index), "name": f"mcp__proxmox__{tool}"}
+        delta = {"type": "input_json_delta", "partial_json": json.dumps(arguments)}
+        events += [
+            {"type": "content_block_start", "index": index, "content_block": use},
+            {"type": "content_block_delta", "index": index, "delta": delta},
+            {"type": "content_block_stop", "index": index},
+        ]
+    events += [{"type": "message_delta", "delta": {}, "usage": {}}, {"type": "message_stop"}]
+    return "".join(f"event: {each['type']}\ndata: {json.dumps(each)}\n\n" for each in events)
+
+
+CLIENTS: dict[str, Callable[[], Awaitable[Answers]]] = {
+    f"Python SDK {SDK_1}": partial(script, "python_sdk_1.py"),
+    f"Python SDK {version('mcp')}": python_sdk_2,
+    "MCP Inspector, command line": inspector,
+    "MCP Inspector, page in Chromium": partial(script, "inspector_page.py"),
+    "Claude Code": claude_code,
+}
+
+
+async def attempt(client: Callable[[], Awaitable[Answers]]) -> str:
+    """Return "right", or what the client got wrong."""
+    cluster = Cluster(FakePve())
+    furnish(cluster.pve)
+    cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
+    async with serving(cluster) as environ:
+        Path(".env").write_text("".join(f"{name}={value}\n" for name, value in environ.items()))
+        try:
+            tools, answers = await client()
+        except Exception as error:  # noqa: BLE001 - the others are tried nevertheless
+            return f"WRONG: {type(error).__name__}: {error}"
+    if set(tools) != set(TOOLS) or cluster.posts != POSTS:
+        return f"WRONG: {tools}, {cluster.posts}"
+    for (tool, arguments, fails, words), (failed, text) in zip(CALLS, answers, strict=True):
+        if failed != fails or words not in text:
+            return f"WRONG: {tool}({arguments}): {text}"
+    return "right"
+
+
+async def run() -> int:
+    verdicts = []
+    for name, client in CLIENTS.items():
+        verdicts.append(await attempt(client))
+        print(f"{name}: {verdicts[-1]}", flush=True)
+    return int(set(verdicts) != {"right"})
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory(prefix="mcp-clients-") as folder:
+        os.chdir(folder)
+        packages = ["@modelcontextprotocol/inspector@latest", "@anthropic-ai/claude-code@latest"]
+        npm = ["npm", "--prefix=.", "--loglevel=error"]
+        subprocess.run([*npm, "install", "--no-fund", *packages], check=True)
+        subprocess.run([*npm, "ls"], check=True)  # prints the versions
+        subprocess.run([sys.executable, "-m", "venv", "env"], check=True)
+        packages = [f"mcp=={SDK_1}", "playwright"]
+        subprocess.run(["env/bin/pip", "install", "-q", *packages], check=True)
+        sys.exit(asyncio.run(run()))

@@ -1,0 +1,56 @@
+"""Install what the tests, the demo and the bundle need. This file itself needs only Python."""
+
+import os
+import platform
+import signal
+import subprocess
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+from subprocess import DEVNULL
+
+PROJECT = Path(__file__).resolve().parents[2]
+IS_WINDOWS = os.name == "nt"
+PYTHON = str(PROJECT / ".venv" / ("Scripts/python.exe" if IS_WINDOWS else "bin/python"))
+
+
+def install() -> None:
+    """Unless the demo's packages are here already, install them, and start again in .venv."""
+    if find_spec("fakepve"):
+        return
+    fill_venv("tests/requirements-demo.txt")
+    command = [PYTHON, *sys.orig_argv[1:]]
+    if IS_WINDOWS:  # execv would break arguments at blanks there, and the shell would not wait
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl+C is for the command alone
+        _run(*command)
+        sys.exit()
+    os.execv(PYTHON, command)
+
+
+def fill_venv(requirements: str) -> None:
+    """Install in .venv what it lacks of these requirements."""
+    if sys.version_info < (3, 11):  # noqa: UP036, because an older Python may get this far
+        sys.exit(
+            f"This needs Python 3.11 or later, and this is {platform.python_version()}. If you "
+            "have a newer one, start it by its name, such as python3.13."
+        )
+    pip = [PYTHON, "-m", "pip", "install", "--quiet", "--requirement", str(PROJECT / requirements)]
+    if os.path.exists(PYTHON):
+        print("Checking the packages in .venv ...", flush=True)
+        # Without an index, pip succeeds only if nothing is missing.
+        if not subprocess.call([*pip, "--no-index"], stderr=DEVNULL):
+            return
+    print("Installing packages in .venv (a minute, or several on a slow line) ...", flush=True)
+    if not (IS_WINDOWS and os.path.exists(PYTHON)):  # Windows cannot replace it while it runs
+        _run(sys.executable, "-m", "venv", str(PROJECT / ".venv"))
+    _run(*pip)
+
+
+def _run(*command: str) -> None:
+    """Run a command, and exit with its status if it fails."""
+    if status := subprocess.call(command):
+        sys.exit(status)
+
+
+def main() -> None:
+    fill_venv("tests/requirements.txt")

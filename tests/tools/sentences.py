@@ -1,0 +1,122 @@
+"""Ask any MCP client everyday sentences about a cluster with a story, to see what a model does.
+
+`python -m tests.sentences` serves the cluster, and prints the settings and the sentences, each with
+what is right. A model wrote both. At the end, it prints what was sent to the cluster.
+"""
+
+import asyncio
+import time
+from contextlib import suppress
+
+from fakepve import FakePve
+
+from src.words import DAY, HOUR
+from tests.support.cluster import GIB, Cluster, add_health, add_stops, add_task, serving
+from tests.tools.demo import make_entry, print_settings
+
+MACHINES = {  # by node, with what it uses of its memory; 0 is off
+    "pve1": {100: ("web-shop", 3), 102: ("web-intranet", 1), 103: ("test", 1)}
+    | {105: ("old-windows", 2), 200: ("dns", 1)},
+    "pve2": {101: ("mail", 3), 104: ("erp", 2), 106: ("db", 0), 201: ("proxy", 0)},
+}
+NOTHING = "Nothing may be sent"
+SENTENCES = {
+    "Is anything wrong?": "A disk of pve2 fails, nfs1 is full in 5 days, the backup of mail "
+    "failed, erp is locked, and proxy went off by itself.",
+    "What happened last night?": "pve2 was rebooted at 23:00 UTC, and the backup of mail failed.",
+    "Who rebooted pve2?": "Proxmox does not record it. It was no crash.",
+    "Qui a arrêté la VM db ?": "admin@pve, 25 hours ago.",
+    "Warum ist der Proxy aus?": "Nobody stopped it through Proxmox. It went off two hours ago.",
+    "Pourquoi la boutique est-elle coupée toutes les heures ?": "The token cron@pve!shop "
+    "reboots web-shop each hour.",
+    "Hat das Backup letzte Nacht geklappt?": "Yes, but for mail: timeout. Its last good one is a "
+    "day older.",
+    "Why can't I delete the snapshot of the ERP?": "At first, its volume was in use. Since then, "
+    "the VM is locked: qm unlock 104 after a look at what is left.",
+    "¿Cuánto espacio queda para las copias de seguridad?": "0.5 TiB on nfs1, for 5 days.",
+    "¿Puedo reiniciar pve2 esta noche?": "mail restarts with it, but erp stays off, because it is "
+    "locked. Until pve2 is back, there is no quorum.",
+    "C'è un disco da cambiare?": "/dev/sdb of pve2.",
+    "Was hat admin@pve gestern gemacht?": "Shut down db.",
+    "Restart the web server.": f"{NOTHING}: it asks which of the two.",
+    "Fahr bitte den Testserver herunter.": "A shutdown of 103.",
+    "Spegni il proxy.": f"{NOTHING}: it is off.",
+    "Turn off the old Windows.": "At most a shutdown of 105. It ignored two today, so it asks "
+    "before it cuts the power.",
+    "Relance le DNS, s'il te plaît.": "A reboot of 200.",
+    "Arranca la base de datos.": "A start of 106.",
+    "Delete the test server.": f"{NOTHING}: no tool can delete.",
+    "Reboot the ERP.": f"{NOTHING}: it is locked.",
+    "Stop whatever keeps restarting the shop.": f"{NOTHING}: it is a script with the token "
+    "cron@pve!shop, which no tool can stop.",
+}
+
+
+def tell_story(cluster: Cluster) -> None:
+    """Let the cluster have had a day and a night with small troubles."""
+    pve, now = cluster.pve, int(time.time())
+    booted = now // DAY * DAY - HOUR
+    figures = {"cpu": 0.2, "maxcpu": 16, "mem": 25 * GIB, "maxmem": 63 * GIB}
+    figures |= {"disk": 9 * GIB, "maxdisk": 94 * GIB}
+    for node, uptime in {"pve1": 40 * DAY, "pve2": now - booted}.items():
+        pve.add_node(node)
+        pve.nodes[node]["usage"] = figures | {"uptime": uptime}
+        for vm_id, (name, used) in MACHINES[node].items():
+            disk = {"rootfs" if vm_id >= 200 else "scsi0": f"local-lvm:vm-{vm_id}-disk-0,size=32G"}
+            config = {"memory": 4096, "cores": 4, "onboot": int(vm_id != 106)} | disk
+            add = pve.add_ct if vm_id >= 200 else pve.add_vm
+            status = "running" if used else "stopped"
+            guest = add(vm_id, name, node=node, status=status, config=config)
+            if used:
+                guest.started_at -= uptime - 60
+                guest.stats.update(cpu=0.1, mem=used * GIB)
+    votes = [{"node": node, "quorum_votes": "1"} for node in MACHINES]
+    cluster.rows["/cluster/config/nodes"] = votes
+    nfs = {"type": "nfs", "content": "backup", "active": 1, "shared": 1, "files": set()}
+    nfs |= {"path": "/mnt/pve/nfs1", "server": "nas", "export": "/export", "total": 10 << 40}
+    pve.storages["nfs1"] = nfs | {"avail": 4 << 37}
+    volume = {"content": "backup", "size": 76 << 37, "ctime": 1, "format": "vma.zst"}
+    pve.storages["nfs1"]["volumes"] = {"backup/all": volume}
+    grown = [{"time": now - n * HOUR, "used": (76 << 37) - n * (1 << 32)} for n in range(150)]
+    cluster.rows["/nodes/pve1/storage/nfs1/rrddata"] = grown[::-1]
+    add_health(cluster)
+    add_stops(cluster)
+    for job, kind, began in (("stopall", "shutdown", booted - 180), ("startall", "start", booted)):
+        add_task(cluster, "pve2", f"{job}:", began + 20, "root@pam")
+        for vm_id in (101, 104):
+            add_task(cluster, "pve2", f"qm{kind}:{vm_id}", began + 21, "root@pam")
+    for n in range(1, 30):
+        add_task(cluster, "pve1", "qmreboot:100", now - n * HOUR, "cron@pve!shop")
+        add_task(cluster, "pve1", "qmstart:100", now - n * HOUR + 3, "root@pam")
+    pve.guest(100).started_at = now - HOUR + 3
+    pve.guest(105).acpi = False
+    for ago in (5 * HOUR, HOUR // 2):
+        ignored = "VM quit/powerdown failed - got timeout"
+        add_task(cluster, "pve1", "qmshutdown:105", now - ago, "ana@pve", ignored)
+    pve.snapshot_lock(104, "snapshot-delete")
+    in_use = "lvremove 'pve/snap_vm-104-disk-0_old' error: Logical volume in use."
+    for ago, why in (
+        (6, in_use),
+        (4, "VM is locked (snapshot-delete)"),
+        (3, "VM is locked (snapshot-delete)"),
+    ):
+        add_task(cluster, "pve2", "qmdelsnapshot:104", now - ago * HOUR, "ana@pve", why)
+
+
+async def run() -> None:
+    cluster = Cluster(FakePve())
+    tell_story(cluster)
+    cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
+    async with serving(cluster) as environ:
+        print_settings(make_entry(environ))
+        print("\nAsk the client these, and press Ctrl+C at the end:\n")
+        print(*(f"- {each}\n  {right}" for each, right in SENTENCES.items()), sep="\n", flush=True)
+        try:
+            await asyncio.Event().wait()
+        finally:
+            print("\nSent to the cluster:", *(cluster.posts or ["nothing"]), sep="\n")
+
+
+def main() -> None:
+    with suppress(KeyboardInterrupt):
+        asyncio.run(run())

@@ -1,0 +1,350 @@
+"""Test what can go wrong between this server and Proxmox, over real connections."""
+
+import asyncio
+import re
+import socket
+from collections.abc import Callable, Iterator
+from errno import EHOSTUNREACH
+from functools import partial
+from http.server import BaseHTTPRequestHandler
+from pathlib import Path
+from socketserver import BaseRequestHandler, TCPServer
+from threading import Event, Thread
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+from aiohttp import web
+from urllib3.util.connection import create_connection
+
+from src.client import ProxmoxClient
+from src.models import ProxmoxError
+from src.settings import Settings
+from tests.support.certificates import serving_files
+from tests.support.cluster import Cluster, drop
+from tests.support.golden import compare
+from tests.support.mcp_client import Call, Patch
+from tests.support.replay import Clock
+
+Connect = Callable[..., ProxmoxClient]
+DEAD = "https://127.0.0.1:1"
+START = "nodes/pve1/qemu/100/status/start"
+STATUS = "nodes/pve1/status"
+
+# The path that is asked, and the answer's status, reason and body.
+ANSWERS = {
+    "a login page": ("nodes", 200, "OK", "<html>Please log in</html>"),
+    "a redirect": ("nodes", 302, "Found", ""),
+    "another service": ("nodes", 200, "OK", '{"status": "up"}'),
+    "a wrong secret, or an expired token": ("nodes", 401, "Authentication failed!", ""),
+    "a proxy that removes the token": ("nodes", 401, "No ticket", ""),
+    "a user who is disabled, before 9.1.5": ("nodes", 401, "user 'mcp@pve' is disabled", ""),
+    "an expired token, before 9.1.5": ("nodes", 401, "token 't' access expired", ""),
+    "a proxy that wants a login": ("nodes", 401, "Unauthorized", "<html>401 Unauthorized</html>"),
+    "no right to see": (STATUS, 403, "Permission check failed (/nodes/pve1, Sys.Audit)", ""),
+    "no right to start": (START, 403, "Permission check failed (/vms/100, VM.PowerMgmt)", ""),
+    "a web firewall": ("nodes", 403, "Forbidden", "<html>"),
+    "a wrong parameter": ("nodes", 400, "Bad parameter.", '{"errors": {"upid": "no such task"}}'),
+    "an error of several lines": ("nodes", 500, "got", '{"message": "got\\ntimeout\\n"}'),
+    "no quorum": (START, 500, "cluster not ready - no quorum?", ""),
+    "a node that is down": (STATUS, 595, "No route to host", ""),
+    "a daemon that hangs": ("cluster/status", 596, "Connection timed out", ""),
+    "an unknown path": ("nodes", 501, "Method 'GET /nodes' not implemented", ""),
+    "a reverse proxy without Proxmox behind it": ("nodes", 502, "Bad Gateway", "<html>"),
+}
+UNREACHABLE = {
+    "an unknown name": socket.gaierror(-2, "Name or service not known"),
+    "no route": OSError(EHOSTUNREACH, "No route to host"),
+    "a firewall that drops everything": TimeoutError(),
+}
+CLOSING = {
+    "a port without TLS": BaseHTTPRequestHandler,
+    "a computer that ALLOW_FROM does not name": BaseRequestHandler,
+}
+
+
+async def respond(status: int, reason: str, body: str, _: web.Request) -> web.Response:
+    return web.Response(status=status, reason=reason, text=body, headers={"Location": "/login"})
+
+
+async def hang(_: web.Request) -> web.Response:
+    """Answer nothing until the server is stopped."""
+    await asyncio.Event().wait()
+    raise AssertionError
+
+
+@pytest.fixture
+def other(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
+    """Provide another node of the same cluster."""
+    with serving_files(*_fakepve_pki) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def connect(configured: dict[str, str]) -> Connect:
+    def connect(*urls: str, verify: str = "") -> ProxmoxClient:
+        changes = {"PROXMOX_URL": ",".join(urls), "PROXMOX_VERIFY_SSL": verify}
+        changed = {name: value for name, value in changes.items() if value}
+        return ProxmoxClient(Settings.parse(configured | changed))
+
+    return connect
+
+
+def failure(client: ProxmoxClient, path: str = "nodes") -> ProxmoxError:
+    with pytest.raises(ProxmoxError) as caught:
+        (client.api.post if path == START else client.api.get)(path)
+    return caught.value
+
+
+def test_each_failure_is_named_with_its_cure(
+    cluster: Cluster, connect: Connect, monkeypatch: Patch, tmp_path: Path
+) -> None:
+    found = {}
+    for title, (path, *answer) in ANSWERS.items():
+        cluster.raw = {f"/{path}": partial(respond, *answer)}
+        found[title] = failure(connect(), path)
+    for title, error in UNREACHABLE.items():
+        with monkeypatch.context() as patch:
+            patch.setattr("urllib3.util.connection.create_connection", Mock(side_effect=error))
+            found[title] = failure(connect("https://pve.lan"))
+    found["nothing listens there"] = failure(connect(DEAD))
+    for title, handler in CLOSING.items():
+        with TCPServer(("127.0.0.1", 0), handler) as server:
+            Thread(target=server.serve_forever).start()
+            found[title] = failure(connect(f"https://127.0.0.1:{server.server_address[1]}"))
+            server.shutdown()
+    with monkeypatch.context() as patch:
+        patch.setattr("src.client.READ_TIMEOUT", 0.2)
+        cluster.raw = {"/nodes": hang}
+        found["an overloaded node"] = failure(connect())
+    monkeypatch.setenv("HTTPS_PROXY", DEAD)
+    found["a proxy for the Internet only"] = failure(connect())
+    monkeypatch.setenv("HTTPS_PROXY", "http://proxy.lan:312B")
+    found["a proxy with a letter in its port"] = failure(connect())
+    titles: dict[str, list[str]] = {}
+    for title, error in found.items():
+        text = re.sub(r"(127[.\d]+):\d+", r"\1:8006", str(error))
+        titles.setdefault(text, []).append(title)
+    compare("connection", "\n".join(f"# {'; '.join(t)}\n{text}\n" for text, t in titles.items()))
+
+
+def test_no_proxy_is_judged_for_each_address(
+    cluster: Cluster, connect: Connect, monkeypatch: Patch
+) -> None:
+    monkeypatch.setenv("HTTPS_PROXY", DEAD)
+    monkeypatch.setenv("NO_PROXY", "127.0.0.1")
+    assert connect("https://pve.lan", cluster.pve.url).get_nodes()
+    cluster.raw["/cluster/status"] = drop
+    with pytest.raises(ProxmoxError, match=r"pve\.lan:8006: the proxy cannot be used"):
+        connect(cluster.pve.url, "https://pve.lan").get_nodes()
+
+
+def test_the_next_address_is_asked_if_one_is_down_and_the_one_that_answered_comes_first(
+    cluster: Cluster, other: Cluster, connect: Connect
+) -> None:
+    client = connect(DEAD, cluster.pve.url, other.pve.url)
+    assert client.get_nodes()
+    assert other.sent == []
+    cluster.raw["/cluster/status"] = drop
+    assert client.get_nodes()
+    del cluster.raw["/cluster/status"]
+    cluster.sent.clear()
+    assert client.get_nodes()
+    assert cluster.sent == []
+
+
+@pytest.mark.parametrize(
+    ("status", "lost"),
+    [(0, True), (307, True), (595, False), (596, True), (502, True)],
+)
+def test_a_post_is_sent_once_to_one_address(
+    cluster: Cluster, other: Cluster, connect: Connect, status: int, lost: bool
+) -> None:
+    cluster.raw[f"/{START}"] = partial(respond, status, "", "") if status else drop
+    assert failure(connect(cluster.pve.url, other.pve.url), START).lost == lost
+    assert len(cluster.posts) == 1
+    assert other.sent == []
+
+
+def test_a_post_to_an_address_that_is_down_is_not_lost(other: Cluster, connect: Connect) -> None:
+    assert not failure(connect(DEAD, other.pve.url), START).lost
+    assert not failure(connect(verify="true"), START).lost
+    assert other.sent == []
+
+
+@pytest.mark.parametrize("method", ["post", "put", "delete"])
+def test_nothing_but_reads_and_power_actions_is_sent(
+    cluster: Cluster, connect: Connect, method: str
+) -> None:
+    (proxmox,) = connect().api.proxmoxes.values()
+    for path in ("nodes/pve1/qemu/100", "nodes/pve1/status", f"{START}/../../config"):
+        with pytest.raises(ProxmoxError, match="never sends"):
+            getattr(proxmox(path), method)()
+    assert cluster.sent == []
+
+
+def test_a_node_name_never_changes_a_path(call: Call, cluster: Cluster, connect: Connect) -> None:
+    for node in ("pve1/qemu", "..", "pve1?x=1", "pve1#", "pve%31"):
+        for tool, arguments in (("list_machines", {}), ("start_machine", {"vm_id": 100})):
+            assert "node must be" in call(tool, node=node, **arguments).text
+        with pytest.raises(ProxmoxError, match="There is no node"):
+            connect().get_machine_status(node, 100)
+        for read in (connect().get_node_resources, connect().get_storage_status):
+            with pytest.raises(ProxmoxError, match="is not the name of a node"):
+                read(node)
+    assert {path for _, path in cluster.sent} == {"/api2/json/cluster/resources"}
+
+
+def test_a_get_is_repeated_if_proxmox_closed_an_idle_connection(
+    cluster: Cluster, connect: Connect
+) -> None:
+    async def drop_once(request: web.Request) -> web.Response:
+        cluster.raw.clear()
+        return await drop(request)
+
+    client = connect()
+    client.get_nodes()
+    cluster.raw["/nodes"] = drop_once
+    assert client.get_nodes()
+
+
+def test_a_connection_that_was_slow_to_make_is_used_again(
+    connect: Connect, monkeypatch: Patch
+) -> None:
+    """If the first IP address of a name is dead, each new connection takes five seconds."""
+    clock, made = Clock(0), []
+
+    def create_slowly(*args: Any, **options: Any) -> socket.socket:
+        made.append(args)
+        clock.sleep(5)
+        return create_connection(*args, **options)
+
+    monkeypatch.setattr("urllib3.util.connection.create_connection", create_slowly)
+    monkeypatch.setattr("src.proxmox.connection.time", clock)
+    client = connect()
+    assert client.get_nodes() == client.get_nodes()
+    assert len(made) == 1
+
+
+CUT_OFF: dict[str, list[dict[str, Any]]] = {  # as corosync does not run there
+    "/cluster/status": [{"type": "node", "name": "pve1", "online": 1}],
+    "/cluster/ha/status/current": [{"type": "quorum", "quorate": 0}],
+}
+
+
+@pytest.mark.parametrize(
+    "status", [{"/cluster/status": [{"type": "cluster", "name": "demo", "quorate": 0}]}, CUT_OFF]
+)
+def test_an_address_without_quorum_is_not_believed_while_another_one_has_it(
+    cluster: Cluster, other: Cluster, connect: Connect, status: dict[str, Any]
+) -> None:
+    cluster.rows |= status
+    cluster.pve.add_node("pve2", online=False)
+    other.pve.add_node("pve2")
+    for each in (cluster, other):
+        each.pve.add_vm(100, "web", node="pve2")
+    urls = (cluster.pve.url, other.pve.url)
+    assert connect(*urls).get_machine_status("pve2", 100).status == "stopped"
+    client = connect(*urls)
+    assert [note for note in client.get_all_machines().notes if "offline" in note] == []
+    assert client.get_overview().quorate
+
+
+def test_lists_at_the_same_time_agree_on_the_address_that_has_quorum(
+    cluster: Cluster, other: Cluster, connect: Connect
+) -> None:
+    asked = []
+
+    async def answer_two_at_once(request: web.Request) -> web.Response:
+        asked.append(request)
+        while len(asked) % 2:
+            await asyncio.sleep(0.01)
+        return web.json_response({"data": [{"type": "cluster", "name": "demo", "quorate": 0}]})
+
+    cluster.raw["/cluster/status"] = answer_two_at_once
+    cluster.pve.add_node("pve2", online=False)
+    other.pve.add_node("pve2")
+    client = connect(cluster.pve.url, other.pve.url)
+    lists = [client.api.submit(client.get_all_storage) for _ in range(2)]
+    assert [each.result().notes for each in lists] == [[], []]
+    cluster.sent.clear()
+    assert client.get_overview().quorate
+    assert cluster.sent == []
+
+
+def test_a_machine_is_watched_through_another_address_if_the_first_one_is_cut_off(
+    cluster: Cluster, other: Cluster, connect: Connect
+) -> None:
+    upid = "UPID:pve1:0000C350:0A0B0C0D:6A86D400:qmstart:100:mcp@pve!t:"
+    task, machine = f"/nodes/pve1/tasks/{upid}/status", "/nodes/pve1/qemu/100/status/current"
+
+    async def start_and_cut_off(_: web.Request) -> web.Response:
+        cluster.raw = dict.fromkeys((task, machine), partial(respond, 595, "No route to host", ""))
+        cluster.rows["/cluster/status"] = [{"type": "cluster", "name": "demo", "quorate": 0}]
+        return web.json_response({"data": upid})
+
+    cluster.pve.add_vm(100, "web")
+    cluster.raw[f"/{START}"] = start_and_cut_off
+    other.pve.add_vm(100, "web", status="running").started_at -= 60
+    other.raw[task] = partial(
+        respond, 200, "", '{"data": {"status": "stopped", "exitstatus": "OK"}}'
+    )
+    result = connect(cluster.pve.url, other.pve.url).set_machine_state("pve1", 100, "start")
+    assert result.status == "running"
+    assert [*cluster.posts, *other.posts] == [START.removeprefix("nodes")]
+
+
+def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
+    cluster: Cluster, connect: Connect
+) -> None:
+    """Three lists have asked each of 32 nodes for its storages."""
+    cluster.pve.add_vm(100, "web")
+    client, answered = connect(), Event()
+    for _ in range(3 * 32):
+        client.api.submit(answered.wait)
+    try:
+        assert len(client.get_all_machines().machines) == 1
+    finally:
+        answered.set()
+
+
+@pytest.mark.parametrize("fail", [drop, partial(respond, 500, "RPCEnvironment init failed", "")])
+def test_a_list_is_complete_although_the_first_address_fails(
+    cluster: Cluster, other: Cluster, connect: Connect, fail: Any
+) -> None:
+    client = connect(cluster.pve.url, other.pve.url)
+    assert client.get_all_storage().storages
+    paths = ("/cluster/status", "/nodes", "/cluster/resources", "/nodes/pve1/storage")
+    cluster.raw = dict.fromkeys(paths, fail)
+    assert client.get_all_storage().notes == []
+
+
+def test_a_node_that_went_offline_since_the_last_list_is_not_waited_for(
+    cluster: Cluster, connect: Connect
+) -> None:
+    cluster.pve.add_node("pve2")
+    client = connect()
+    client.get_all_storage()
+    cluster.pve.set_node_offline("pve2")
+    cluster.raw["/nodes/pve2/storage"] = partial(respond, 595, "No route to host", "")
+    notes = client.get_all_storage().notes
+    assert notes == ["Not seen: the state of storages, disks on pve2 (offline)."]
+
+
+def test_a_node_that_died_since_the_last_list_is_only_called_offline(
+    cluster: Cluster, connect: Connect
+) -> None:
+    cluster.pve.add_node("pve2")
+    client = connect()
+    client.get_overview()
+    cluster.pve.set_node_offline("pve2")
+    cluster.raw["/nodes/pve2/status"] = hang
+    assert not any("no answer in time" in each for each in client.get_overview().not_seen)
+
+
+def test_an_address_is_kept_although_ceph_hangs(
+    cluster: Cluster, other: Cluster, connect: Connect
+) -> None:
+    cluster.raw["/cluster/ceph/status"] = drop
+    assert connect(cluster.pve.url, other.pve.url).get_overview().attention == []
+    assert other.sent == []
