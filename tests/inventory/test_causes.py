@@ -3,11 +3,11 @@
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Edit, answer, answer_of, disk_on, resource, row
+from tests.support.overrides import Override, answer, disk_on, resource, response_for, row
 from tests.support.replay import Row, recording
-from tests.support.scenarios import NOW, Scene, at_rest, overview
+from tests.support.scenarios import NOW, Scenario, healthy_scenario, overview
 from tests.support.tasks import task
-from tests.support.transcripts import play, review
+from tests.support.transcripts import assert_golden, play
 
 
 def full_pool(recorded: Row) -> None:
@@ -43,36 +43,36 @@ def slow_storages(recorded: Row) -> None:
     recorded["before"]["/nodes/pve1/storage"]["seconds"] = 20
 
 
-def failed_at_boot(title: str, reason: str, *edits: Edit) -> Scene:
+def failed_at_boot(title: str, reason: str, *overrides: Override) -> Scenario:
     """Return list_infrastructure after root@pam started VM 102, which failed."""
     failed = next(each for each in STARTED if reason in each["status"])
     start = task(failed | {"id": "102", "node": "pve1"}, [])
-    return overview(title, later(failed), start, *edits)
+    return overview(title, later(failed), start, *overrides)
 
 
-def later(failed: Row) -> Edit:
+def later(failed: Row) -> Override:
     """Let it be a minute after a failed task."""
     return lambda recorded: recorded.update(now=failed["endtime"] + 60)
 
 
 def failed_start(
     reason: str,
-    *edits: Edit,
+    *overrides: Override,
     machine: str = "qemu/102",
     config: Row | None = None,
     title: str = "",
-) -> Scene:
+) -> Scenario:
     """Return the list of a machine on pve1 whose last start failed for a recorded reason."""
     vm_id = machine.rpartition("/")[2]
     failed = next(each for each in STARTED if reason in each["status"])
     log = [told["data"] for told in STARTS if failed["upid"].split(":")[2] in told["path"]]
-    return at_rest(
+    return healthy_scenario(
         title or reason,
         "list_machines",
         later(failed),
         task(failed | {"id": vm_id, "node": "pve1"}, log[0] if log else []),
         answer(f"/nodes/pve1/{machine}/config", config or CONFIG),
-        *edits,
+        *overrides,
         name=vm_id,
     )
 
@@ -81,13 +81,13 @@ METRICS = "/cluster/metrics/export?history=1"
 WEB, DB, AGENT = "qemu/100", "qemu/300", "qemu/112"
 
 
-def waits(**pressure: float) -> Edit:
+def waits(**pressure: float) -> Override:
     """Let VM 100 wait: the share of the time, in percent, by what for."""
     figures = {f"pressure{what}some": percent for what, percent in pressure.items()}
     return row("/nodes/pve1/qemu", "vmid", 100, **figures)
 
 
-def disk_rates(**mib: int) -> Edit:
+def disk_rates(**mib: int) -> Override:
     """Let VMs have read and written so many MiB a second: vm300=180.
 
     Below 0, the VM was started meanwhile, so that it counted from 0 again.
@@ -105,26 +105,26 @@ def disk_rates(**mib: int) -> Edit:
     return answer(METRICS, {"data": rows})
 
 
-def shared(storage: str) -> Edit:
-    def edit(recorded: Row) -> None:
+def shared(storage: str) -> Override:
+    def override(recorded: Row) -> None:
         for node in ("pve1", "pve2", "pve3"):
             about = {"type": "storage", "storage": storage, "node": node, "shared": 1}
             resource(f"storage/{node}/{storage}", status="available", **about)(recorded)
 
-    return edit
+    return override
 
 
 def full_memory(recorded: Row) -> None:
     row("/nodes", "node", "pve1", mem=22 << 30)(recorded)
-    answer_of(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
+    response_for(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
 
 
-def slow(title: str, *edits: Edit) -> Scene:
+def slow(title: str, *overrides: Override) -> Scenario:
     """Return the list of VM 100 while it waits, for its disk if nothing else is said."""
-    return at_rest(title, "list_machines", waits(io=40), *edits, name="web")
+    return healthy_scenario(title, "list_machines", waits(io=40), *overrides, name="web")
 
 
-def restore(vm_id: int, storage: str) -> list[Edit]:
+def restore(vm_id: int, storage: str) -> list[Override]:
     """Let a VM be restored to a storage. Until that has ended, its configuration has no disk."""
     upid = f"UPID:pve1:{vm_id}:"
     about = {"id": f"{vm_id}", "type": "qmrestore", "node": "pve1", "starttime": NOON - 600}
@@ -156,21 +156,21 @@ CONFIGS = {
 }
 
 
-def config(machine: str, recorded: str, node: str = "pve1", is_on: bool = True) -> Edit:
+def config(machine: str, recorded: str, node: str = "pve1", is_on: bool = True) -> Override:
     """Let a machine have the recorded configuration of another one."""
     data = CONFIGS.get((recorded, 1)) or CONFIGS[recorded, 0]
     query = "?current=1" if is_on else ""
     return answer(f"/nodes/{node}/{machine}/config{query}", data)
 
 
-def reboot(title: str, node: str, *edits: Edit, policy: str = "conditional") -> Scene:
+def reboot(title: str, node: str, *overrides: Override, policy: str = "conditional") -> Scenario:
     votes = [{"node": name, "name": name, "quorum_votes": "1"} for name in ("pve1", "pve2", "pve3")]
-    return at_rest(
+    return healthy_scenario(
         title,
         "list_machines",
         answer("/cluster/options", {"ha": {"shutdown_policy": policy}}),
         answer("/cluster/config/nodes", votes),
-        *edits,
+        *overrides,
         node=node,
         status="running",
     )
@@ -179,13 +179,13 @@ def reboot(title: str, node: str, *edits: Edit, policy: str = "conditional") -> 
 def empty_pve3(recorded: Row) -> None:
     for path in ("/nodes/pve3/qemu", "/nodes/pve3/lxc"):
         answer(path, [])(recorded)
-    told = answer_of(recorded, "/cluster/resources")
+    told = response_for(recorded, "/cluster/resources")
     told["data"] = [row for row in told["data"] if row.get("node") != "pve3" or "vmid" not in row]
 
 
 def hide_storages(recorded: Row) -> None:
     answer("/access/permissions", {"/": {"Sys.Audit": 1, "VM.Audit": 1}})(recorded)
-    told = answer_of(recorded, "/cluster/resources")
+    told = response_for(recorded, "/cluster/resources")
     told["data"] = [each for each in told["data"] if each["type"] != "storage"]
 
 
@@ -218,17 +218,17 @@ IN_GROUPS = [
 ]
 
 
-def crowded(title: str, cache: int | None, *edits: Edit) -> Scene:
+def crowded(title: str, cache: int | None, *overrides: Override) -> Scenario:
     """Return the list of pve1, which uses 22 of its 23.6 GiB. `cache` is ZFS's, in GiB."""
     known = {} if cache is None else {"arcsize": cache << 30}
-    return at_rest(
+    return healthy_scenario(
         title,
         "list_machines",
         full_memory,
         resource(WEB, memhost=9 << 30),
         resource(DB, memhost=99 << 30),  # on another node
         answer("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOON} | known, {"time": NOON + 60}]),
-        *edits,
+        *overrides,
         node="pve1",
         status="running",
     )
@@ -245,7 +245,7 @@ USB = {
     "status": "unknown",
 }
 RBD = USB | {"node": "pve2", "storage": "vms", "plugintype": "rbd", "status": "available"}
-SCENES = {
+SCENARIOS = {
     "memory": [
         crowded("ZFS's cache fills it", 10),
         crowded("machines fill it", 1, resource(AGENT, memhost=11 << 30)),
@@ -413,8 +413,8 @@ SCENES = {
     ],
     "frozen": [
         overview("a thin pool is full, and another storage has room again", full_pool),
-        at_rest("the same as a list", "list_machines", full_pool, status="io-error"),
-        at_rest(
+        healthy_scenario("the same as a list", "list_machines", full_pool, status="io-error"),
+        healthy_scenario(
             "their storage is gone on one of their nodes",
             "list_machines",
             resource(WEB, status="io-error"),
@@ -451,7 +451,7 @@ SCENES = {
 
 
 def test_a_long_list_says_who_uses_most(monkeypatch: Patch) -> None:
-    used = at_rest(
+    used = healthy_scenario(
         "",
         "list_machines",
         resource(WEB, cpu=0.5, maxcpu=4, memhost=8 << 30, diskread=0, diskwrite=1176 << 20),
@@ -467,7 +467,7 @@ def test_a_long_list_says_who_uses_most(monkeypatch: Patch) -> None:
 
 def test_a_ballooned_vm_has_what_its_node_left_it(monkeypatch: Patch) -> None:
     status = {"status": "running", "maxmem": 8 << 30, "balloon": 4 << 30}
-    scene = at_rest(
+    scenario = healthy_scenario(
         "",
         "list_machines",
         row("/nodes/pve1/qemu", "vmid", 100, maxmem=8 << 30, balloon_min=2 << 30),
@@ -475,11 +475,11 @@ def test_a_ballooned_vm_has_what_its_node_left_it(monkeypatch: Patch) -> None:
         answer("/nodes/pve1/qemu/100/status/current", status),
         name="web",
     )
-    found, _ = play(scene, monkeypatch)
+    found, _ = play(scenario, monkeypatch)
     assert "VM 100 (web) was ballooned down from 8.0 GiB." in found.text
     assert "3.0/4.0 GiB" in found.text
 
 
-@pytest.mark.parametrize("name", SCENES)
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_each_answer_is_reviewed(monkeypatch: Patch, name: str) -> None:
-    review(f"causes/{name}", SCENES[name], monkeypatch)
+    assert_golden(f"causes/{name}", SCENARIOS[name], monkeypatch)

@@ -6,10 +6,10 @@ import pytest
 
 from src.facts.storages import read_days_left
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Edit, answer, health, resource, row
+from tests.support.overrides import Override, answer, health, resource, row
 from tests.support.replay import Row
-from tests.support.scenarios import at_rest, overview
-from tests.support.transcripts import play, review
+from tests.support.scenarios import healthy_scenario, overview
+from tests.support.transcripts import assert_golden, play
 
 DAY, GIB = 86_400, 1 << 30
 WEEK = health("storage-history", "a week")
@@ -18,12 +18,12 @@ PBS = {"type": "pbs", "content": "backup", "active": 1, "total": 4 << 40, "used"
 TANK = {"node": "pve1", "plugintype": "zfspool", "content": "images,rootdir,backup"}
 
 
-def tank(percent: int) -> Edit:
+def tank(percent: int) -> Override:
     """Let pve1 have the storage tank of the recorded history, which fills up, this full."""
     total = 2000398934016
     used = total * percent // 100
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         heard = {"type": "storage", "storage": "tank", "status": "available", "shared": 0}
         heard |= TANK | {"maxdisk": total, "disk": used}
         resource("storage/pve1/tank", **heard)(recorded)
@@ -31,16 +31,16 @@ def tank(percent: int) -> Edit:
         own |= {"total": total, "used": used, "avail": total - used}
         row("/nodes/pve1/storage", "storage", "tank", **own)(recorded)
 
-    return edit
+    return override
 
 
-def disks(*sizes: str) -> Edit:
+def disks(*sizes: str) -> Override:
     """Let VM 100 and 112 have disks of these sizes on tank, and one elsewhere.
 
     VM 101, which is off, has one there, too, an unused one and a snapshot.
     """
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         for vm_id, size in zip((100, 112), sizes, strict=True):
             config = {"scsi0": f"tank:vm-{vm_id}-disk-0,size={size}", "scsi1": "local:9/a,size=9T"}
             answer(f"/nodes/pve1/qemu/{vm_id}/config?current=1", config)(recorded)
@@ -48,7 +48,7 @@ def disks(*sizes: str) -> Edit:
         old |= {"unused0": "tank:vm-101-disk-1"}
         answer("/nodes/pve1/qemu/101/config", old)(recorded)
 
-    return edit
+    return override
 
 
 def full_storages(recorded: Row) -> None:
@@ -58,11 +58,11 @@ def full_storages(recorded: Row) -> None:
         row("/nodes/pve1/storage", "storage", f"usb{n}", **own)(recorded)
 
 
-SCENES = [
-    at_rest("one fills up, the others do not", "list_storage", WEEK, tank(60)),
+SCENARIOS = [
+    healthy_scenario("one fills up, the others do not", "list_storage", WEEK, tank(60)),
     overview("it fills up", WEEK, tank(60)),
     overview("it is nearly full", WEEK, tank(91), disks("500G", "2T")),
-    at_rest("the same as a list", "list_storage", WEEK, tank(91), disks("500G", "2T")),
+    healthy_scenario("the same as a list", "list_storage", WEEK, tank(91), disks("500G", "2T")),
     overview("it is full to the brim", WEEK, tank(99), disks("500G", "2T")),
     overview(
         "another one has most room, but not for its node",
@@ -70,8 +70,8 @@ SCENES = [
         row("/nodes/pve1/storage", "storage", "nas", **NAS, active=0),
         row("/nodes/pve2/storage", "storage", "nas", **NAS, active=1, total=9 << 40, avail=8 << 40),
     ),
-    at_rest("a dozen are full", "list_storage", full_storages),
-    at_rest(
+    healthy_scenario("a dozen are full", "list_storage", full_storages),
+    healthy_scenario(
         "a Proxmox Backup Server is nearly full",
         "list_storage",
         row("/nodes/pve1/storage", "storage", "pbs", **NAS | PBS),
@@ -80,7 +80,7 @@ SCENES = [
 
 
 def test_each_answer_is_reviewed(monkeypatch: Patch) -> None:
-    review("growth", SCENES, monkeypatch)
+    assert_golden("growth", SCENARIOS, monkeypatch)
 
 
 def history(*days: float, rows: int = 48) -> list[Row]:

@@ -11,27 +11,27 @@ import pytest
 
 from tests.support.mcp_client import Patch
 from tests.support.replay import RECORDINGS, Row, recording
-from tests.support.scenarios import Scene
-from tests.support.transcripts import review
+from tests.support.scenarios import Scenario
+from tests.support.transcripts import assert_golden
 
 NAMES = sorted(path.stem for path in RECORDINGS.glob("states/*.json"))
 
 
-def read_scenes(state: Row) -> list[Scene]:
+def read_scenes(state: Row) -> list[Scenario]:
     """Return a scene for each call of a recorded state."""
     before = {f"/{told['path']}": told for told in state["api"]}
     newest = max(map(int, re.findall(r'"(?:start|end)time": (\d+)', json.dumps(before))))
     day = datetime.fromtimestamp(newest, UTC).date()
-    scenes = []
+    scenarios = []
     for answer in state["answers"]:
         now = datetime.fromisoformat(f"{day}T{answer['at']}Z").timestamp()
         tool, _, arguments = answer["call"].partition(" ")
         recorded = {"before": before, "now": int(now)}
-        scenes.append(Scene(state["truth"], recorded, tool, json.loads(arguments or "{}"), 0))
-    return scenes
+        scenarios.append(Scenario(state["truth"], recorded, tool, json.loads(arguments or "{}"), 0))
+    return scenarios
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_the_lists_tell_what_really_happened(monkeypatch: Patch, name: str) -> None:
     state = recording(f"states/{name}")
-    review(f"states/{name}", read_scenes(state), monkeypatch, state["about"])
+    assert_golden(f"states/{name}", read_scenes(state), monkeypatch, state["about"])

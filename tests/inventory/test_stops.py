@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Edit, answer, resource, row
+from tests.support.overrides import Override, answer, resource, row
 from tests.support.replay import Row, recording
-from tests.support.scenarios import Scene, at_rest, overview
-from tests.support.transcripts import play, review
+from tests.support.scenarios import Scenario, healthy_scenario, overview
+from tests.support.transcripts import assert_golden, play
 
 ALL = "tasks?source=all"
 RECORDED = recording("causes/stopped")["answers"]
@@ -30,22 +30,22 @@ def recorded_tasks(node: str, until: int) -> list[Row]:
     return sorted(rows.values(), key=lambda task: -task["endtime"])
 
 
-def figures(vm_id: int, until: int) -> Edit:
+def figures(vm_id: int, until: int) -> Override:
     """Let the recorded figures of a machine be all that there are at a time."""
     told = next(each for each in FIGURES if f"/{vm_id}/" in each["path"])
     rows = [each for each in told["data"] if each["time"] <= until]
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         for frame in ("hour", "day"):
             answer(f"{told['path']}?timeframe={frame}", rows)(recorded)
 
-    return edit
+    return override
 
 
-def cluster(now: int, tasks: dict[str, list[Row]], machines: list[Row], **up: int) -> Edit:
+def cluster(now: int, tasks: dict[str, list[Row]], machines: list[Row], **up: int) -> Override:
     """Let there be only these machines and tasks. `up` says since when a node is up."""
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         before = recorded["before"]
         recorded["now"] = now
         resources = before["/cluster/resources"]["data"]
@@ -63,7 +63,7 @@ def cluster(now: int, tasks: dict[str, list[Row]], machines: list[Row], **up: in
                 rows = [each for each in machines if (each["node"], each["type"]) == (node, kind)]
                 answer(f"/nodes/{node}/{kind}", rows)(recorded)
 
-    return edit
+    return override
 
 
 def off(vm_id: int, name: str = "", node: str = "pve1", **more: Any) -> Row:
@@ -73,8 +73,8 @@ def off(vm_id: int, name: str = "", node: str = "pve1", **more: Any) -> Row:
     return named | {"status": "stopped"} | more
 
 
-def stopped(title: str, *edits: Edit) -> Scene:
-    return at_rest(title, "list_machines", *edits, status="stopped")
+def stopped(title: str, *overrides: Override) -> Scenario:
+    return healthy_scenario(title, "list_machines", *overrides, status="stopped")
 
 
 NOON = 1_798_034_310
@@ -120,7 +120,7 @@ def task(kind: str, vm_id: int | str, minutes: float, status: str = "OK", **more
     return named | times | {"status": status} | more
 
 
-def ran(vm_id: int, minutes: int, node: str = "pve1") -> Edit:
+def ran(vm_id: int, minutes: int, node: str = "pve1") -> Override:
     """Let the figures of a machine say that it ran for so long after START."""
     rows = [
         {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if time <= START + 60 * minutes else {})
@@ -129,7 +129,7 @@ def ran(vm_id: int, minutes: int, node: str = "pve1") -> Edit:
     return answer(f"/nodes/{node}/{off(vm_id)['type']}/{vm_id}/rrddata?timeframe=day", rows)
 
 
-def memory(minutes: int, percent: int, cache: int | None = 0) -> Edit:
+def memory(minutes: int, percent: int, cache: int | None = 0) -> Override:
     """Let the memory of pve1 have been so full so long after START, and at 40 % since.
 
     `cache` is ZFS's part of it, in percent. Before Proxmox VE 9, that is unknown.
@@ -143,12 +143,12 @@ def memory(minutes: int, percent: int, cache: int | None = 0) -> Edit:
     return answer("/nodes/pve1/rrddata?timeframe=day&cf=MAX", rows)
 
 
-def happened(names: dict[int, str], *tasks: Row, **up: int) -> Edit:
+def happened(names: dict[int, str], *tasks: Row, **up: int) -> Override:
     """Let there be only these machines, off on pve1, after these tasks there."""
     return cluster(LATER, {"pve1": [*tasks]}, [off(*each) for each in names.items()], **up)
 
 
-def stopped_by_backups(*vm_ids: int) -> Edit:
+def stopped_by_backups(*vm_ids: int) -> Override:
     """Let BACKUPS have shut down these machines, and started them again."""
     log = []
     for vm_id in vm_ids:
@@ -344,12 +344,12 @@ TOLD = [
 ]
 
 
-def boots(vm_id: int) -> Edit:
+def boots(vm_id: int) -> Override:
     """Let a VM on pve1 start at boot."""
     return answer(f"/nodes/pve1/qemu/{vm_id}/config", {"onboot": 1})
 
 
-def runs(kind: str, node: str, vm_id: int | str = "") -> Edit:
+def runs(kind: str, node: str, vm_id: int | str = "") -> Override:
     """Let a task run now."""
     task = {"type": kind, "node": node, "id": str(vm_id), "user": "root@pam"}
     return row("/cluster/tasks", "upid", f"{kind}:now", **task, starttime=LATER - 60)
@@ -411,11 +411,13 @@ HEALTH = [
 ]
 
 
-@pytest.mark.parametrize(("name", "scenes"), [("seen", SEEN), ("told", TOLD), ("health", HEALTH)])
+@pytest.mark.parametrize(
+    ("name", "scenarios"), [("seen", SEEN), ("told", TOLD), ("health", HEALTH)]
+)
 def test_who_stopped_machines_is_reviewed(
-    monkeypatch: Patch, name: str, scenes: list[Scene]
+    monkeypatch: Patch, name: str, scenarios: list[Scenario]
 ) -> None:
-    review(f"stops/{name}", scenes, monkeypatch)
+    assert_golden(f"stops/{name}", scenarios, monkeypatch)
 
 
 def test_each_half_says_in_which_minute_a_machine_stopped_by_itself(monkeypatch: Patch) -> None:

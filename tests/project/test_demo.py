@@ -43,7 +43,7 @@ def test_the_demo_serves_settings_that_need_no_file_of_this_computer(
 ) -> None:
     async def ask() -> None:
         async with anyio.create_task_group() as group:
-            group.start_soon(demo.main, True)
+            group.start_soon(demo.run, True)
             printed = ""
             while "For a client" not in printed:
                 await anyio.sleep(0.01)

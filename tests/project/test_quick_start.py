@@ -14,7 +14,7 @@ from dotenv import dotenv_values
 from src.client import ProxmoxClient
 from src.settings import Settings
 from tests.support.certificates import Certificate, serving
-from tests.support.golden import compare
+from tests.support.golden import assert_golden_text
 from tests.support.process import ROOT
 
 README = (ROOT / "README.md").read_text()
@@ -104,7 +104,7 @@ def test_the_block_prints_settings_that_fit_the_node(pve: Path) -> None:
         (pve / f"nodes/pve{number}").mkdir(exist_ok=True)
         copy(pve / "nodes/pve1/pveproxy-ssl.pem", pve / f"nodes/pve{number}")
     add("one wildcard certificate on twenty nodes")
-    compare("quick-start", "\n".join(texts))
+    assert_golden_text("quick-start", "\n".join(texts))
 
 
 def test_a_token_that_must_expire_can_be_created_as_the_readme_says(pve: Path) -> None:

@@ -13,13 +13,13 @@ from src.facts.configuration import read_ip
 from src.facts.guests import read_addresses, read_disks
 from tests.support.cluster import Cluster, populate
 from tests.support.mcp_client import Call, Patch
-from tests.support.overrides import ETHERNET, Edit, answer, disk_on, guest, interface, row
+from tests.support.overrides import ETHERNET, Override, answer, disk_on, guest, interface, row
 from tests.support.process import wait_for
 from tests.support.random_values import QUICK, TEXT
 from tests.support.replay import Row
-from tests.support.scenarios import NOW, Scene, at_rest
+from tests.support.scenarios import NOW, Scenario, healthy_scenario
 from tests.support.tasks import task
-from tests.support.transcripts import review
+from tests.support.transcripts import assert_golden
 
 GIB = 1 << 30
 AGENT = "/nodes/{}/qemu/{}/agent/network-get-interfaces"
@@ -35,8 +35,8 @@ def disk(
     return {"name": name or mountpoint, "mountpoint": mountpoint, "type": kind} | sizes
 
 
-def machines(title: str, *edits: Edit, **arguments: str) -> Scene:
-    return at_rest(title, "list_machines", *edits, **arguments)
+def machines(title: str, *overrides: Override, **arguments: str) -> Scenario:
+    return healthy_scenario(title, "list_machines", *overrides, **arguments)
 
 
 OPENWRT = [
@@ -75,7 +75,7 @@ UBUNTU_DISKS = [
 ]
 GROWN = {"upid": "UPID:pve1:1", "node": "pve1", "type": "resize", "id": "100", "status": "OK"}
 GROWN |= {"user": "ops@pve", "starttime": NOW - 600, "endtime": NOW - 600}
-SCENES = [
+SCENARIOS = [
     machines(
         "OpenWrt, Windows, a router, Kubernetes and a container",
         guest(100, OPENWRT, HOME_ASSISTANT_DISKS),
@@ -120,7 +120,7 @@ SCENES = [
 
 
 def test_what_guests_say_is_reviewed(monkeypatch: Patch) -> None:
-    review("guests", SCENES, monkeypatch)
+    assert_golden("guests", SCENARIOS, monkeypatch)
 
 
 def test_a_search_leaves_the_nodes_a_worker_and_ends_in_time(

@@ -11,9 +11,9 @@ from src import calls
 from src.proxmox.api import Source
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Patch, call_tool
-from tests.support.overrides import Edit, answer, disk_on, resource, row
+from tests.support.overrides import Override, answer, disk_on, resource, row
 from tests.support.replay import Replay, Row
-from tests.support.scenarios import Scene, cluster_at_rest
+from tests.support.scenarios import Scenario, healthy_recording
 from tests.support.transcripts import play
 
 NOON = 1795699800  # when the cluster at rest was recorded
@@ -33,7 +33,7 @@ def task(kind: str, vm_id: int, status: str, ago: int) -> Row:
 
 FAILED = task("qmstart", 102, "start failed: QEMU exited with code 1", 600)
 TASKS = [FAILED, task("qmstart", 101, "OK", 7200)]
-TROUBLE: tuple[Edit, ...] = (  # of all kinds for which a list asks more
+TROUBLE: tuple[Override, ...] = (  # of all kinds for which a list asks more
     resource("qemu/112", status="io-error"),
     disk_on("qemu/112", "fast"),
     disk_on("qemu/100", "fast"),
@@ -80,7 +80,7 @@ def seconds(replay: Replay, call: str, **filters: str) -> float:
     ],
 )
 def test_whatever_hangs_a_list_ends_in_time(monkeypatch: Patch, call: str, filters: Row) -> None:
-    replay = Replay(cluster_at_rest(*TROUBLE), 0)
+    replay = Replay(healthy_recording(*TROUBLE), 0)
     replay.before = known = Asked(replay.before)
     known.paths = set()
     replay.start(monkeypatch)
@@ -106,14 +106,14 @@ def test_a_node_that_is_off_is_not_asked_how_its_storages_grow(
 ) -> None:
     off = row("/nodes", "node", "pve3", status="offline")
     full = resource("storage/pve3/local", disk=60, maxdisk=100)  # as it told five minutes ago
-    replay = Replay(cluster_at_rest(off, full), 0)
+    replay = Replay(healthy_recording(off, full), 0)
     replay.before["/nodes/pve3/storage/local/rrddata?timeframe=week"] = HANGS
     replay.start(monkeypatch)
     assert seconds(replay, call) < 1
 
 
 def test_nodes_that_are_full_are_asked_at_once_what_fills_them(monkeypatch: Patch) -> None:
-    replay = Replay(cluster_at_rest(), 0)
+    replay = Replay(healthy_recording(), 0)
     for node in ("pve1", "pve2", "pve3"):
         memory = {"total": 100, "used": 95}
         replay.before[f"/nodes/{node}/status"] = {"status": 200, "data": {"memory": memory}}
@@ -124,9 +124,9 @@ def test_nodes_that_are_full_are_asked_at_once_what_fills_them(monkeypatch: Patc
 
 
 def test_list_infrastructure_says_that_it_gave_up(monkeypatch: Patch) -> None:
-    recorded = cluster_at_rest(*TROUBLE)
+    recorded = healthy_recording(*TROUBLE)
     recorded["before"]["/nodes/pve1/storage/fast/rrddata?timeframe=week"] = HANGS
-    found, _ = play(Scene("", recorded, "list_infrastructure", {}, 0), monkeypatch)
+    found, _ = play(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
     again = call_tool("list_infrastructure")  # while the first request still hangs
     for text in (found.text, again.text):
         assert "some causes and forecasts on pve1 (no answer in time)" in text
@@ -135,7 +135,7 @@ def test_list_infrastructure_says_that_it_gave_up(monkeypatch: Patch) -> None:
 def test_list_infrastructure_does_not_speak_of_what_another_list_waits_for(
     monkeypatch: Patch,
 ) -> None:
-    replay = Replay(cluster_at_rest(), 0)
+    replay = Replay(healthy_recording(), 0)
     replay.before["/nodes/pve1/disks/list"] = HANGS
     replay.start(monkeypatch)
     calls.client_with.cache_clear()

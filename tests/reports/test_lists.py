@@ -3,25 +3,25 @@
 from src.client import ProxmoxClient
 from src.settings import Settings
 from tests.support.cluster import GIB, Cluster
-from tests.support.golden import compare
+from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Patch
 from tests.support.replay import recording
-from tests.support.scenarios import Scene
+from tests.support.scenarios import Scenario
 from tests.support.transcripts import HEALTHY, describe, play
 
 DYING = recording("9.2/node-dies")
 TROUBLED = [
-    Scene("pve3 lost its power a minute ago", DYING, tool, {}, 70)
+    Scenario("pve3 lost its power a minute ago", DYING, tool, {}, 70)
     for tool in ("list_infrastructure", "list_machines", "list_storage")
 ]
 
 
 def test_a_healthy_and_a_troubled_cluster_are_reviewed_in_full(monkeypatch: Patch) -> None:
     texts = []
-    for scene in [*HEALTHY, *TROUBLED]:
-        answer, replay = play(scene, monkeypatch)
-        texts.append("\n".join([*describe(scene, answer, replay), answer.text, ""]))
-    compare("lists", "\n".join(texts))
+    for scenario in [*HEALTHY, *TROUBLED]:
+        answer, replay = play(scenario, monkeypatch)
+        texts.append("\n".join([*describe(scenario, answer, replay), answer.text, ""]))
+    assert_golden_text("lists", "\n".join(texts))
 
 
 def test_a_program_can_ask_a_single_node(configured: dict[str, str], demo: Cluster) -> None:

@@ -11,21 +11,30 @@ from src.lists.filters import Filters
 from src.lists.machine_text import machine_line
 from src.proxmox.rows import read_machine
 from tests.support.mcp_client import Patch
-from tests.support.overrides import ETHERNET, Edit, answer, guest, health, interface, resource, row
+from tests.support.overrides import (
+    ETHERNET,
+    Override,
+    answer,
+    guest,
+    health,
+    interface,
+    resource,
+    row,
+)
 from tests.support.random_values import QUICK, TEXT
 from tests.support.replay import Row, recording
-from tests.support.scenarios import NOW, Scene, at_rest, lists
+from tests.support.scenarios import NOW, Scenario, healthy_scenario, lists
 from tests.support.tasks import HOUR
-from tests.support.transcripts import news, play, review
+from tests.support.transcripts import assert_golden, diff_from_baseline, play
 
 TOOL = "list_machines"
-SCENES = lists(TOOL, "daemon-hung", "no-quorum", "9.2/lists", "9.2/lists-none", "9.2/node-dies")
+SCENARIOS = lists(TOOL, "daemon-hung", "no-quorum", "9.2/lists", "9.2/lists-none", "9.2/node-dies")
 
 
-def no_agent(reason: str, seconds: float = 0, status: int = 500) -> Edit:
+def no_agent(reason: str, seconds: float = 0, status: int = 500) -> Override:
     """Let every VM's agent fail like this."""
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         for node in ("pve1", "pve2", "pve3"):
             for vm in recorded["before"][f"/nodes/{node}/qemu"]["data"]:
                 failure = {"status": status, "reason": reason, "seconds": seconds}
@@ -33,12 +42,12 @@ def no_agent(reason: str, seconds: float = 0, status: int = 500) -> Edit:
                     path = f"/nodes/{node}/qemu/{vm['vmid']}/agent/{question}"
                     recorded["before"][path] = failure
 
-    return edit
+    return override
 
 
-def add(title: str, *edits: Edit, **arguments: str) -> None:
+def add(title: str, *overrides: Override, **arguments: str) -> None:
     """Add the scene of a list of the cluster at rest, after some changes."""
-    SCENES["9.2/lists"].append(at_rest(title, TOOL, *edits, **arguments))
+    SCENARIOS["9.2/lists"].append(healthy_scenario(title, TOOL, *overrides, **arguments))
 
 
 FORBIDDEN = "Permission check failed (/vms/100, VM.{})"
@@ -121,18 +130,22 @@ LEFT = [
 add("a node was renamed", *LEFT, status="unknown")
 IN_HA = resource("lxc/220", hastate="recovery")
 add("HA manages one of them", *LEFT, IN_HA, status="unknown")
-SCENES["9.2/lists"].append(at_rest("", "start_machine", *LEFT, IN_HA, vm_id=220, node="pve1"))
+SCENARIOS["9.2/lists"].append(
+    healthy_scenario("", "start_machine", *LEFT, IN_HA, vm_id=220, node="pve1")
+)
 for node in ("pve-001", "pve1"):
-    SCENES["9.2/lists"].append(at_rest("", "start_machine", *LEFT, vm_id=120, node=node))
+    SCENARIOS["9.2/lists"].append(
+        healthy_scenario("", "start_machine", *LEFT, vm_id=120, node=node)
+    )
 
 
-def corosync(**votes: str) -> Edit:
+def corosync(**votes: str) -> Override:
     """Let each node have so many votes."""
     rows = [{"node": n, "name": n, "quorum_votes": number} for n, number in votes.items()]
     return answer("/cluster/config/nodes", rows)
 
 
-def options(**ha: str) -> Edit:
+def options(**ha: str) -> Override:
     return answer("/cluster/options", {"mac_prefix": "BC:24:11"} | ({"ha": ha} if ha else {}))
 
 
@@ -200,56 +213,56 @@ def tagged(recorded: Row) -> Row:
 
 
 NAMELESS = [
-    Scene("a name that is not known any more", DEAD, TOOL, {"name": "app2"}, 320),
-    Scene("one that is known", DEAD, TOOL, {"name": "app"}, 320),
-    Scene("an id, which no other machine has", DEAD, TOOL, {"name": "400"}, 320),
-    Scene("a tag", DEAD, TOOL, {"tag": "prod"}, 320),
-    Scene("a tag on another node", DEAD, TOOL, {"tag": "prod", "node": "pve1"}, 320),
-    Scene("a tag that is known", tagged(DEAD), TOOL, {"tag": "prod"}, 320),
+    Scenario("a name that is not known any more", DEAD, TOOL, {"name": "app2"}, 320),
+    Scenario("one that is known", DEAD, TOOL, {"name": "app"}, 320),
+    Scenario("an id, which no other machine has", DEAD, TOOL, {"name": "400"}, 320),
+    Scenario("a tag", DEAD, TOOL, {"tag": "prod"}, 320),
+    Scenario("a tag on another node", DEAD, TOOL, {"tag": "prod", "node": "pve1"}, 320),
+    Scenario("a tag that is known", tagged(DEAD), TOOL, {"tag": "prod"}, 320),
 ]
 
 
-@pytest.mark.parametrize("name", SCENES)
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_each_list_is_reviewed(monkeypatch: Patch, name: str) -> None:
-    review(f"{TOOL}/{name}", SCENES[name], monkeypatch)
+    assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
 
 
 def test_a_filter_says_which_machines_it_may_miss(monkeypatch: Patch) -> None:
-    review(f"{TOOL}/unknown-names", NAMELESS, monkeypatch, about="may match")
+    assert_golden(f"{TOOL}/unknown-names", NAMELESS, monkeypatch, about="may match")
 
 
 @pytest.mark.parametrize(
-    "scene",
+    "scenario",
     [
-        at_rest(
+        healthy_scenario(
             "a console is open, and another node makes a backup",
             TOOL,
             CONSOLE,
             ELSEWHERE,
             node="pve3",
         ),
-        at_rest("a QDevice votes", TOOL, health("qdevice", "healthy"), PAIR, node="pve2"),
+        healthy_scenario("a QDevice votes", TOOL, health("qdevice", "healthy"), PAIR, node="pve2"),
     ],
-    ids=lambda scene: scene.title,
+    ids=lambda scenario: scenario.title,
 )
 def test_what_does_not_matter_to_a_reboot_is_not_mentioned(
-    monkeypatch: Patch, scene: Scene
+    monkeypatch: Patch, scenario: Scenario
 ) -> None:
-    assert not news(scene, monkeypatch)
+    assert not diff_from_baseline(scenario, monkeypatch)
 
 
 def test_the_columns_of_a_single_machine_are_named(monkeypatch: Patch) -> None:
-    found, _ = play(at_rest("", TOOL, name="db"), monkeypatch)
+    found, _ = play(healthy_scenario("", TOOL, name="db"), monkeypatch)
     assert found.text.splitlines()[-2].startswith("vm_id name, ")
 
 
 def test_a_single_host_has_no_quorum_to_lose(monkeypatch: Patch) -> None:
-    found, _ = play(at_rest("", TOOL, alone, node="pve2"), monkeypatch)
+    found, _ = play(healthy_scenario("", TOOL, alone, node="pve2"), monkeypatch)
     assert "quorum" not in found.text
 
 
 def test_each_half_of_the_answer_says_when_a_machine_was_backed_up(monkeypatch: Patch) -> None:
-    found, _ = play(at_rest("", TOOL, name="db"), monkeypatch)
+    found, _ = play(healthy_scenario("", TOOL, name="db"), monkeypatch)
     (machine,) = found.data["machines"]
     assert machine["last_backup"] == NOW - 2 * HOUR + 60
     assert machine["last_backup_time"] == "2026-12-17 17:04 UTC (2 h ago)"
@@ -286,9 +299,9 @@ def test_any_row_is_one_line_and_what_is_unknown_is_null(kind: str, live: Row, t
 
 def test_a_missing_right_is_named_where_it_hides_machines_or_their_past(monkeypatch: Patch) -> None:
     nothing = answer("/access/permissions", {"/vms/100": {"VM.Audit": 1}})
-    found, _ = play(at_rest("", TOOL, nothing, status="stopped"), monkeypatch)
+    found, _ = play(healthy_scenario("", TOOL, nothing, status="stopped"), monkeypatch)
     assert "tasks and backups (needs Sys.Audit on /)" in found.text
-    found, _ = play(at_rest("", TOOL, nothing, tag="absent"), monkeypatch)
+    found, _ = play(healthy_scenario("", TOOL, nothing, tag="absent"), monkeypatch)
     assert "machines (needs VM.Audit on /vms)" in found.text
 
 
@@ -298,7 +311,8 @@ def test_a_crash_is_told_although_many_machines_are_on_the_node(monkeypatch: Pat
     crashed = row("/nodes", "node", "pve1", uptime=600)
     older = answer("/nodes/pve1/tasks?source=all&limit=2000", [job])
     found, _ = play(
-        at_rest("", TOOL, crashed, older, answer("/cluster/tasks", []), node="pve1"), monkeypatch
+        healthy_scenario("", TOOL, crashed, older, answer("/cluster/tasks", []), node="pve1"),
+        monkeypatch,
     )
     assert "Booted without a shutdown" in found.text
     assert len(found.data["machines"]) > 10

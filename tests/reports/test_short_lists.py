@@ -5,22 +5,22 @@ from urllib.parse import urlencode
 
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Call, Patch, call_tool
-from tests.support.overrides import Edit, answer, resource, row
+from tests.support.overrides import Override, answer, resource, row
 from tests.support.replay import Row, key, recording
 from tests.support.scenarios import NOW as AT_REST
-from tests.support.scenarios import Scene, at_rest
+from tests.support.scenarios import Scenario, healthy_scenario
 from tests.support.tasks import HOUR, backup, shutdown, task
-from tests.support.transcripts import play, review
+from tests.support.transcripts import assert_golden, play
 
 TOOL = "list_machines"
 NOW = 1_798_034_400
 TASKS = "/cluster/tasks"
 
 
-def configured(*vm_ids: int) -> Edit:
+def configured(*vm_ids: int) -> Override:
     """Let pve1 have these recorded machines alone, with their configurations and snapshots."""
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         before = recorded["before"]
         recorded["now"] = NOW
         backup(NOW - 2 * HOUR, *vm_ids)(recorded)
@@ -36,15 +36,15 @@ def configured(*vm_ids: int) -> Edit:
             for each in rows:
                 shutdown(each["vmid"], kind, "pve1", NOW - 3 * HOUR)(recorded)
 
-    return edit
+    return override
 
 
-def vm(vm_id: int, **changes: Any) -> Edit:
+def vm(vm_id: int, **changes: Any) -> Override:
     return row("/nodes/pve1/qemu", "vmid", vm_id, **changes)
 
 
-def short(title: str, *edits: Edit, **arguments: str) -> Scene:
-    return at_rest(title, TOOL, *edits, **({"name": "why"} | arguments))
+def short(title: str, *overrides: Override, **arguments: str) -> Scenario:
+    return healthy_scenario(title, TOOL, *overrides, **({"name": "why"} | arguments))
 
 
 def running(vm_id: str, **more: Any) -> Row:
@@ -53,7 +53,7 @@ def running(vm_id: str, **more: Any) -> Row:
     return task | {"starttime": NOW - 3600} | more
 
 
-def joined(*old: int) -> list[Edit]:
+def joined(*old: int) -> list[Override]:
     """Let pve3 have joined the cluster an hour ago, and destroyed its own VMs before that."""
     began = AT_REST - HOUR
     kinds = {f"{vm_id}": "qmdestroy" for vm_id in old} | {"": "clusterjoin"}
@@ -67,7 +67,7 @@ def joined(*old: int) -> list[Edit]:
     ]
 
 
-def failed(kind: str, minutes: int, why: str) -> Edit:
+def failed(kind: str, minutes: int, why: str) -> Override:
     """Let VM 100 have had a task that failed so many minutes ago."""
     began = AT_REST - 60 * minutes
     row = {"upid": f"UPID:pve1:{began}:{kind}:100:", "node": "pve1", "type": kind, "id": "100"}
@@ -76,7 +76,7 @@ def failed(kind: str, minutes: int, why: str) -> Edit:
     return task(row | times | {"user": "root@pam", "status": "migration aborted"}, log)
 
 
-def started(hours: int) -> Edit:
+def started(hours: int) -> Override:
     """Let VM 400, which HA manages, have been started so many hours ago."""
     began = AT_REST - hours * HOUR
     row = {"upid": f"UPID:pve3:{began}", "node": "pve3", "type": "qmstart", "id": "400"}
@@ -95,7 +95,7 @@ def destroyed(recorded: Row) -> None:
 
 
 FROZEN = {"status": "running", "qmpstatus": "io-error"}
-SCENES = [
+SCENARIOS = [
     short(
         "disks, Start at boot and snapshots",
         configured(700, 705, 706, 714),
@@ -165,11 +165,11 @@ SCENES = [
 
 
 def test_what_short_lists_know_is_reviewed(monkeypatch: Patch) -> None:
-    review("short-lists", SCENES, monkeypatch)
+    assert_golden("short-lists", SCENARIOS, monkeypatch)
 
 
 def test_each_half_says_how_old_the_oldest_snapshot_is(monkeypatch: Patch) -> None:
-    found, _ = play(SCENES[0], monkeypatch)
+    found, _ = play(SCENARIOS[0], monkeypatch)
     (machine,) = (each for each in found.data["machines"] if each["vm_id"] == 706)
     assert (machine["snapshots"], machine["oldest_snapshot"]) == (2, 1_798_034_178)
     assert f"2 snapshots, the oldest of {machine['oldest_snapshot_time']}" in found.text
@@ -177,8 +177,8 @@ def test_each_half_says_how_old_the_oldest_snapshot_is(monkeypatch: Patch) -> No
 
 def test_a_changed_option_shows_in_the_next_list(monkeypatch: Patch) -> None:
     path = "/nodes/pve1/qemu/706/config"
-    scene = short("", configured(706), answer(path, {"onboot": 0}))
-    found, replay = play(scene, monkeypatch)
+    scenario = short("", configured(706), answer(path, {"onboot": 0}))
+    found, replay = play(scenario, monkeypatch)
     assert "no start at boot" in found.text
     replay.before[path]["data"]["onboot"] = 1
     replay.clock.sleep(15)

@@ -8,14 +8,14 @@ from src.proxmox.view import RESOURCES, View
 from src.rules.storages import find_troubles
 from tests.support.cluster import Cluster, view_of
 from tests.support.mcp_client import Call, Patch
-from tests.support.overrides import Edit, answer, health, row
+from tests.support.overrides import Override, answer, health, row
 from tests.support.replay import Row, recording
-from tests.support.scenarios import at_rest, lists
-from tests.support.transcripts import play, review
+from tests.support.scenarios import healthy_scenario, lists
+from tests.support.transcripts import assert_golden, play
 
 TOOL = "list_storage"
-SCENES = lists(TOOL, "daemon-hung", "9.2/lists-none", "9.2/node-dies")
-SCENES["9.2/node-dies"] = SCENES["9.2/node-dies"][:2]
+SCENARIOS = lists(TOOL, "daemon-hung", "9.2/lists-none", "9.2/node-dies")
+SCENARIOS["9.2/node-dies"] = SCENARIOS["9.2/node-dies"][:2]
 SMARTCTL = (
     {"health": "OK"},
     {"health": "SMART Disabled"},
@@ -32,7 +32,7 @@ UP = (
 )
 
 
-def disks(changes: Iterable[Row]) -> Edit:
+def disks(changes: Iterable[Row]) -> Override:
     """Let pve1 have these disks, which are healthy SSDs otherwise."""
     disk = {"type": "ssd", "size": 1 << 40, "health": "PASSED", "wearout": 98}
     names = [{"devpath": f"/dev/sd{letter}", "serial": f"SSD-{letter}"} for letter in "abcde"]
@@ -42,17 +42,17 @@ def disks(changes: Iterable[Row]) -> Edit:
 
 HDD = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
 NFS = {"type": "nfs", "content": "images", "shared": 1}
-SCENES["9.2/lists"] = [
-    at_rest("the cluster's own list fails", TOOL, answer("/cluster/resources", None, 500)),
-    at_rest(
+SCENARIOS["9.2/lists"] = [
+    healthy_scenario("the cluster's own list fails", TOOL, answer("/cluster/resources", None, 500)),
+    healthy_scenario(
         "one is for other nodes, another is dead on pve1",
         TOOL,
         row("/nodes/pve1/storage", "storage", "local", enabled=0, active=0),
         row("/nodes/pve1/storage", "storage", "nfs", **NFS, active=0),
         row("/nodes/pve2/storage", "storage", "nfs", **NFS, active=1, total=4 << 40),
     ),
-    at_rest("its disks are well", TOOL, health("disks", "healthy (all real")),
-    at_rest(
+    healthy_scenario("its disks are well", TOOL, health("disks", "healthy (all real")),
+    healthy_scenario(
         "two of its disks fail, one is worn",
         TOOL,
         health("disks", "played"),
@@ -63,20 +63,24 @@ SCENES["9.2/lists"] = [
             {"children": [{"name": HDD, "leaf": 1, "state": "ONLINE"}]},
         ),
     ),
-    at_rest("what smartctl says of SAS disks, and where it cannot look", TOOL, disks(SMARTCTL)),
-    at_rest("SSDs whose wear counts up: new, used, at its end, never counted", TOOL, disks(UP)),
+    healthy_scenario(
+        "what smartctl says of SAS disks, and where it cannot look", TOOL, disks(SMARTCTL)
+    ),
+    healthy_scenario(
+        "SSDs whose wear counts up: new, used, at its end, never counted", TOOL, disks(UP)
+    ),
 ]
 
 
-@pytest.mark.parametrize("name", SCENES)
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_each_list_is_reviewed(monkeypatch: Patch, name: str) -> None:
-    review(f"{TOOL}/{name}", SCENES[name], monkeypatch)
+    assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
 
 
 def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
     full = {"type": "dir", "content": "images", "active": 1, "used": 8 << 30, "total": 10 << 30}
     tank = row("/nodes/pve3/storage", "storage", "tank", **full)
-    found, _ = play(at_rest("", TOOL, tank), monkeypatch)
+    found, _ = play(healthy_scenario("", TOOL, tank), monkeypatch)
     assert found.data["storages"][0]["storage"] == "tank"
 
 

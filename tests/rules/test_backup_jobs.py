@@ -15,14 +15,14 @@ from tests.support.backup_nights import (
     PVE2,
     YESTERDAY,
     broken,
-    scene,
+    scenario,
 )
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Edit
+from tests.support.overrides import Override
 from tests.support.replay import Replay
-from tests.support.scenarios import Scene
+from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, backup, job
-from tests.support.transcripts import play, review
+from tests.support.transcripts import assert_golden, play
 
 OFFSITE = "--all 1 --storage offsite"
 GOOD = (*YESTERDAY, backup(NIGHT, *ALL), PVE2)
@@ -32,8 +32,8 @@ AUTUMN = 1792888200  # 2026-10-25 00:30 UTC: half an hour later, clocks in Europ
 SPRING = 1774745700  # 2026-03-29 00:55 UTC: five minutes later, they are put forward
 
 
-def morning(title: str, *edits: Edit) -> Scene:
-    return scene(title, MORNING, NIGHTLY_JOB, *edits)
+def morning(title: str, *overrides: Override) -> Scenario:
+    return scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
 
 def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
@@ -43,7 +43,7 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
     first = job(NIGHT, vmid="100,101", id="dbs")
     second = job(NIGHT + HOUR, vmid="101,200", id="web", schedule="22:00")
     ids, others = "100 101 --storage nas", "101 200 --storage nas"
-    scenes = [
+    scenarios = [
         morning(
             "the later of two jobs failed, and somebody has backed up db to the other storage",
             *(offsite, *GOOD, backup(LAST + HOUR, *ALL, options=OFFSITE)),
@@ -66,15 +66,17 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
             backup(due + 5, *ALL, options="--all 1 --storage archive", _101="got timeout"),
             backup(due + 5, 300, node="pve2", options="--all 1 --storage archive"),
         ),
-        scene(
+        scenario(
             "two jobs have the same storage, and one of them failed for a machine of both",
             MORNING,
             *(first, second),
             backup(NIGHT, 100, 101, options=ids, _101="got timeout"),
             backup(NIGHT + HOUR, 101, 200, options=others),
         ),
-        scene("the job has another storage now", MORNING, job(NIGHT, all=1, storage="new"), *GOOD),
-        scene(
+        scenario(
+            "the job has another storage now", MORNING, job(NIGHT, all=1, storage="new"), *GOOD
+        ),
+        scenario(
             "the clocks were put back during the backup",
             AUTUMN + 8 * HOUR,
             job(AUTUMN, vmid="100"),
@@ -90,7 +92,7 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
                 endtime=AUTUMN + 2101,
             ),
         ),
-        scene(
+        scenario(
             "they were put forward",
             SPRING + 8 * HOUR,
             job(SPRING, vmid="100"),
@@ -106,7 +108,7 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
                 endtime=SPRING + 601,
             ),
         ),
-        scene(
+        scenario(
             "before it failed, one failed that did not come to name its storage",
             MORNING,
             job(NIGHT, vmid="100"),
@@ -114,7 +116,7 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
             backup(NIGHT, 100, options="100 --storage nas", id="100", _100="no space"),
         ),
     ]
-    review("backups/storages", scenes, monkeypatch)
+    assert_golden("backups/storages", scenarios, monkeypatch)
 
 
 def test_few_logs_are_read_however_many_backups_a_node_remembers(monkeypatch: Patch) -> None:
@@ -149,5 +151,7 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
     monkeypatch.setattr(Replay, "_get", list_runs)
     monkeypatch.setattr("tests.support.replay.FREE", ("limit", "since", "start-time"))
     monthly, good = job(due, 30 * DAY, all=1, schedule="monthly"), backup(due, *ALL)
-    found, _ = play(scene("", MORNING, monthly, good, backup(due, 300, node="pve2")), monkeypatch)
+    found, _ = play(
+        scenario("", MORNING, monthly, good, backup(due, 300, node="pve2")), monkeypatch
+    )
     assert "Backed up to nas: 7 of 7 machines, 2026-11-30" in found.text

@@ -24,15 +24,15 @@ from tests.support.backup_nights import (
     fails,
     log,
     running,
-    scene,
+    scenario,
 )
 from tests.support.mcp_client import Patch, call_tool
-from tests.support.overrides import Edit, answer, answer_of, health, resource, row
+from tests.support.overrides import Override, answer, health, resource, response_for, row
 from tests.support.random_values import QUICK, TEXT
 from tests.support.replay import Row, recording
-from tests.support.scenarios import Scene
+from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, LIST, SCHEDULE, backup, job, storage, task
-from tests.support.transcripts import play, review
+from tests.support.transcripts import assert_golden, play
 
 CASES = {row["case"]: row for row in recording("health/backups")["answers"]}
 TOLD = (  # those that differ in what they tell
@@ -59,7 +59,7 @@ def selection(case: Row) -> Row:
     return {key: options[key] for key in keys if options.get(key)}
 
 
-def recorded_case(name: str) -> Scene:
+def recorded_case(name: str) -> Scenario:
     """Return the scene a minute after a recorded backup, with a good one the night before."""
     case = CASES[name]
     began = case["row"]["starttime"]
@@ -67,7 +67,7 @@ def recorded_case(name: str) -> Scene:
     row = case["row"] | {"endtime": ended, "status": case["status"]["exitstatus"]}
     options = selection(case)
     before = f"--all 1 --storage {options.get('storage', 'nas')}"
-    return scene(
+    return scenario(
         f"{name}: {case['about']}",
         ended + 60,
         job(began, **options),
@@ -78,10 +78,10 @@ def recorded_case(name: str) -> Scene:
 
 
 def test_each_recorded_backup_is_told(monkeypatch: Patch) -> None:
-    review("backups/recorded", [recorded_case(name) for name in TOLD], monkeypatch)
+    assert_golden("backups/recorded", [recorded_case(name) for name in TOLD], monkeypatch)
 
 
-def recorded_state(title: str, name: str, *edits: Edit, after: int = 60) -> Scene:
+def recorded_state(title: str, name: str, *overrides: Override, after: int = 60) -> Scenario:
     """Return the scene of a recorded cluster with its jobs, each of which is due once a day."""
     recorded: Row = {"before": {}}
     health("dead-job")(recorded)  # the same cluster a minute before, with the logs of its tasks
@@ -97,17 +97,17 @@ def recorded_state(title: str, name: str, *edits: Edit, after: int = 60) -> Scen
     for each in recorded["before"]["/cluster/backup"]["data"]:
         runs = [{"timestamp": each["next-run"] + n * DAY} for n in range(-15, 5)]
         answer(SCHEDULE.format(each["schedule"]), runs)(recorded)
-    for edit in edits:
-        edit(recorded)
-    return Scene(title, recorded, "list_infrastructure", {}, after)
+    for override in overrides:
+        override(recorded)
+    return Scenario(title, recorded, "list_infrastructure", {}, after)
 
 
 def test_each_job_is_judged_by_itself(monkeypatch: Patch) -> None:
-    scenes = [
+    scenarios = [
         recorded_state("one of two jobs fails each time", "dead-job"),
         recorded_state("the pool of a job was deleted", "deleted-pool"),
     ]
-    review("backups/each-job", scenes, monkeypatch)
+    assert_golden("backups/each-job", scenarios, monkeypatch)
 
 
 FULL = (
@@ -142,11 +142,11 @@ LOCKED = (
 )
 
 
-def nights() -> list[Scene]:
+def nights() -> list[Scenario]:
     """Return what an administrator may find in the morning, the job having been due at 20:00."""
 
-    def morning(title: str, *edits: Edit) -> Scene:
-        return scene(title, MORNING, NIGHTLY_JOB, *edits)
+    def morning(title: str, *overrides: Override) -> Scenario:
+        return scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
     mail = "INFO: Backup job finished successfully", f"ERROR: {MAIL}", "TASK OK"
     good = (*YESTERDAY, backup(NIGHT, *ALL), PVE2)
@@ -168,7 +168,7 @@ def nights() -> list[Scene]:
             "old backups of db cannot be removed, and that of files not protected",
             *(*YESTERDAY, backup(NIGHT, *ALL, _100=PRUNE, _101=PROTECT), PVE2),
         ),
-        scene(
+        scenario(
             "a hook script failed after the only backup of a job",
             MORNING,
             job(NIGHT, vmid="100"),
@@ -205,7 +205,7 @@ def nights() -> list[Scene]:
             answer("/nodes/pve1/storage", [NAS | {"shared": 0, "active": 0}]),
             answer("/nodes/pve2/storage", [NAS | {"shared": 0}]),
         ),
-        scene(
+        scenario(
             "it is away, and the job was due a minute ago",
             NIGHT + 60,
             NIGHTLY_JOB,
@@ -258,7 +258,7 @@ def nights() -> list[Scene]:
             broken(MORNING - 2 * HOUR, AWAY.replace("nas", "usb")),
             backup(MORNING - HOUR, 101, options="101 --storage nas", id="101", _101="no space"),
         ),
-        scene(
+        scenario(
             "the job was due at 20:00, and is now due at 05:00",
             MORNING,
             job(NIGHT + 9 * HOUR, all=1),
@@ -269,18 +269,18 @@ def nights() -> list[Scene]:
 
 def hide_nas(recorded: Row) -> None:
     """Let the token see no storage but local."""
-    rights = answer_of(recorded, "/access/permissions")["data"]
+    rights = response_for(recorded, "/access/permissions")["data"]
     rights["/storage/local"] = rights.pop("/storage")
     resources = recorded["before"]["/cluster/resources"]
     resources["data"] = [each for each in resources["data"] if each.get("storage") != "nas"]
 
 
-def unseen() -> list[Scene]:
+def unseen() -> list[Scenario]:
     """Return scenes in which not all can be known, which must not be taken for health."""
     good = (*YESTERDAY, backup(NIGHT, *ALL), PVE2)
 
-    def morning(title: str, *edits: Edit) -> Scene:
-        return scene(title, MORNING, NIGHTLY_JOB, *edits)
+    def morning(title: str, *overrides: Override) -> Scenario:
+        return scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
     return [
         morning(
@@ -314,7 +314,7 @@ def renumber(recorded: Row) -> None:
         ]
 
 
-def usual_jobs() -> Scene:
+def usual_jobs() -> Scenario:
     """Return the scene of six recorded jobs, each of which has made its last backups."""
     hours = {"21:00": 24, "mon..fri 06:30": 24, "sun 02:00": 168, "*/4:00": 4}
     hours |= {"22:00": 24, "23:00": 24}
@@ -325,7 +325,7 @@ def usual_jobs() -> Scene:
         runs = [each["next-run"] + n * every for n in range(-5, 2)]
         answer(SCHEDULE.format(each["schedule"]), [{"timestamp": run} for run in runs])(recorded)
     nightly = "--all 1 --exclude 101,102 --storage local"
-    for edit in (
+    for override in (
         backup(LAST, 100, 200, 201, 202, options=nightly),
         backup(LAST, 300, node="pve2", options=nightly),
         backup(LAST + int(9.5 * HOUR), 100, 200, options="--pool prod --storage local"),
@@ -333,12 +333,12 @@ def usual_jobs() -> Scene:
         backup(NIGHT - HOUR, 201, options="201 --storage local", id="201"),
         backup(LAST + 2 * HOUR, 200, options="200 --storage nas", id="200"),
     ):
-        edit(recorded)
+        override(recorded)
     title = "each guest is in a job, 101 in one that is disabled"
-    return Scene(title, recorded, "list_infrastructure", {}, 0)
+    return Scenario(title, recorded, "list_infrastructure", {}, 0)
 
 
-def jobs() -> list[Scene]:
+def jobs() -> list[Scenario]:
     """Return scenes of machines that no job backs up, or not all of them."""
     good = (*YESTERDAY, backup(NIGHT, *ALL), PVE2)
     disks = [
@@ -354,13 +354,13 @@ def jobs() -> list[Scene]:
     gone = {"id": 102, "type": "unknown", "leaf": 1}
     return [
         usual_jobs(),
-        scene("no jobs at all", MORNING, health("backup-jobs", "no jobs at all")),
-        scene(
+        scenario("no jobs at all", MORNING, health("backup-jobs", "no jobs at all")),
+        scenario(
             "a script makes the backups, but not that of old",
             MORNING,
             *(backup(NIGHT, *ALL[:-1]), PVE2, health("backup-jobs", "no jobs")),
         ),
-        scene(
+        scenario(
             "lab was restored as 902, and the job has its old id",
             MORNING,
             job(NIGHT, vmid="100,102", left_out=[gone]),
@@ -368,19 +368,19 @@ def jobs() -> list[Scene]:
             backup(NIGHT, 100, 102, _102="unable to find VM '102'"),
             renumber,
         ),
-        scene("disks are left out", MORNING, job(NIGHT, left_out=left_out, all=1), *good),
+        scenario("disks are left out", MORNING, job(NIGHT, left_out=left_out, all=1), *good),
     ]
 
 
-@pytest.mark.parametrize("scenes", [nights, unseen, jobs])
-def test_what_is_found_in_the_morning_is_told(monkeypatch: Patch, scenes: Any) -> None:
-    review(f"backups/{scenes.__name__}", scenes(), monkeypatch)
+@pytest.mark.parametrize("scenarios", [nights, unseen, jobs])
+def test_what_is_found_in_the_morning_is_told(monkeypatch: Patch, scenarios: Any) -> None:
+    assert_golden(f"backups/{scenarios.__name__}", scenarios(), monkeypatch)
 
 
 def test_a_disk_that_was_added_to_the_backups_is_not_left_out_any_more(monkeypatch: Patch) -> None:
     disk = {"id": "101:scsi1", "included": 0}
     left_out = [{"id": 101, "name": "files", "type": "qemu", "children": [disk]}]
-    first, replay = play(scene("", MORNING, job(NIGHT, left_out=left_out, all=1)), monkeypatch)
+    first, replay = play(scenario("", MORNING, job(NIGHT, left_out=left_out, all=1)), monkeypatch)
     assert "Backups leave out scsi1 of 101 (files)" in first.text
     del replay.before["/cluster/backup/backup-nightly/included_volumes"]
     assert "leave out" not in call_tool("list_infrastructure").text
@@ -389,17 +389,17 @@ def test_a_disk_that_was_added_to_the_backups_is_not_left_out_any_more(monkeypat
 PVE2_OFF = row("/nodes", "node", "pve2", status="offline", uptime=0)
 
 
-def made(kind: str, node: str = "pve1") -> Edit:
+def made(kind: str, node: str = "pve1") -> Override:
     """Let somebody have made, removed or moved VM 100 two hours ago."""
     row = {"upid": f"UPID:{node}:{kind}:100:", "node": node, "type": kind, "id": "100"}
     times = {"starttime": MORNING - 2 * HOUR, "endtime": MORNING - 2 * HOUR + 60}
     return task(row | times | {"user": "root@pam", "status": "OK"}, [])
 
 
-def after(title: str, *edits: Edit, vm: str = "db", name: str = "db") -> Scene:
+def after(title: str, *overrides: Override, vm: str = "db", name: str = "db") -> Scenario:
     """Return the list of a machine after its nightly backup, when it had this name, and more."""
-    recorded = cluster(MORNING, backup(NIGHT, *ALL, name=name), PVE2, *edits)
-    return Scene(title, recorded, "list_machines", {"name": vm}, 0)
+    recorded = cluster(MORNING, backup(NIGHT, *ALL, name=name), PVE2, *overrides)
+    return Scenario(title, recorded, "list_machines", {"name": vm}, 0)
 
 
 def test_a_short_list_of_machines_says_when_each_was_backed_up(monkeypatch: Patch) -> None:
@@ -423,14 +423,16 @@ def test_a_short_list_of_machines_says_when_each_was_backed_up(monkeypatch: Patc
         *(backup(NIGHT + HOUR - n * DAY, 100, 101, **offsite) for n in range(9)),
         backup(NIGHT + HOUR - 9 * DAY, 100, options="--all 1 --storage usb"),
     )
-    scenes = [
-        Scene("", recorded, "list_machines", {}, 0),
-        Scene("no copy to a second storage works", second, "list_machines", {"name": "db"}, 0),
-        Scene("pve2 is slow", slow, "list_machines", {"name": "db"}, 0),
-        Scene("its last one by hand is older", older, "list_machines", {"name": "files"}, 0),
-        Scene("a disk is left out", left_out, "list_machines", {"name": "files"}, 0),
-        Scene("two others are backed up every hour", hourly, "list_machines", {"name": "lab"}, 0),
-        Scene("old ones cannot be removed", pruned, "list_machines", {"name": "db"}, 0),
+    scenarios = [
+        Scenario("", recorded, "list_machines", {}, 0),
+        Scenario("no copy to a second storage works", second, "list_machines", {"name": "db"}, 0),
+        Scenario("pve2 is slow", slow, "list_machines", {"name": "db"}, 0),
+        Scenario("its last one by hand is older", older, "list_machines", {"name": "files"}, 0),
+        Scenario("a disk is left out", left_out, "list_machines", {"name": "files"}, 0),
+        Scenario(
+            "two others are backed up every hour", hourly, "list_machines", {"name": "lab"}, 0
+        ),
+        Scenario("old ones cannot be removed", pruned, "list_machines", {"name": "db"}, 0),
         after("it was restored in place", made("qmrestore")),
         after("another VM was restored over it", made("qmrestore"), name="old"),
         after("it is new, and has the id of a destroyed one", made("qmdestroy"), made("qmcreate")),
@@ -442,7 +444,7 @@ def test_a_short_list_of_machines_says_when_each_was_backed_up(monkeypatch: Patc
             PVE2_OFF,
         ),
     ]
-    review("backups/machines", scenes, monkeypatch)
+    assert_golden("backups/machines", scenarios, monkeypatch)
 
 
 WORDS = TEXT | st.sampled_from(

@@ -6,10 +6,10 @@ import pytest
 
 from src.proxmox.api import Api
 from tests.support.mcp_client import Patch, call_tool
-from tests.support.overrides import Edit, answer, disk_on, health, row
+from tests.support.overrides import Override, answer, disk_on, health, row
 from tests.support.replay import Row
-from tests.support.scenarios import Scene, at_rest, overview
-from tests.support.transcripts import news, play, review
+from tests.support.scenarios import Scenario, healthy_scenario, overview
+from tests.support.transcripts import assert_golden, diff_from_baseline, play
 
 HOUR = 3600
 SAN = "/cluster/san/status"
@@ -22,7 +22,7 @@ MISSING = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "missing"}}}
 OK = {node: {"state": "ok", "time": 1} for node in ("pve1", "pve2", "pve3")}
 
 
-def luns(*rows: Row, **nodes: Row) -> Edit:
+def luns(*rows: Row, **nodes: Row) -> Override:
     """Let the nodes see these LUNs of a SAN, or say why they do not."""
     return answer(SAN, {"nodes": OK | nodes, "luns": list(rows)})
 
@@ -43,18 +43,18 @@ def disk(path: str, serial: str, **changes: Any) -> Row:
     return about | {"health": "PASSED", "wearout": 100} | changes
 
 
-def disks(*rows: Row, node: str = "pve1") -> Edit:
+def disks(*rows: Row, node: str = "pve1") -> Override:
     return answer(f"/nodes/{node}/disks/list", list(rows))
 
 
-def smart(state: str) -> Edit:
+def smart(state: str) -> Override:
     """Let pve1 answer as recorded, but at once: the recorded machine was slow."""
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         health("disks", state)(recorded)
         recorded["before"][LIST]["seconds"] = 0
 
-    return edit
+    return override
 
 
 def hang(recorded: Row) -> None:
@@ -83,7 +83,7 @@ FAILING = (
     disk_on("qemu/103", "local-zfs", "fast"),
     disk_on("qemu/112", "local"),
 )
-SCENES = {
+SCENARIOS = {
     "multipath": [
         overview("some paths are lost", luns(lun(pve1=3, pve2=2))),
         overview("all paths are lost", luns(lun(pve1=0, pve2=0, pve3=0))),
@@ -93,7 +93,7 @@ SCENES = {
     ],
     "disks": [
         overview("two fail, and one is worn", *FAILING),
-        at_rest("the same, of a node", "list_machines", *FAILING, node="pve1"),
+        healthy_scenario("the same, of a node", "list_machines", *FAILING, node="pve1"),
         overview(
             "one has two paths, and is beyond its rated life",
             disks(*(disk(f"/dev/sd{letter}", "SSD1", wearout=-4) for letter in "ab")),
@@ -113,19 +113,19 @@ WELL = [
 ]
 
 
-@pytest.mark.parametrize("name", SCENES)
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_each_answer_is_reviewed(monkeypatch: Patch, name: str) -> None:
-    review(f"health/{name}", SCENES[name], monkeypatch)
+    assert_golden(f"health/{name}", SCENARIOS[name], monkeypatch)
 
 
-@pytest.mark.parametrize("scene", WELL, ids=lambda scene: scene.title)
-def test_what_is_well_is_not_mentioned(monkeypatch: Patch, scene: Scene) -> None:
-    assert not news(scene, monkeypatch)
+@pytest.mark.parametrize("scenario", WELL, ids=lambda scenario: scenario.title)
+def test_what_is_well_is_not_mentioned(monkeypatch: Patch, scenario: Scenario) -> None:
+    assert not diff_from_baseline(scenario, monkeypatch)
 
 
-@pytest.mark.parametrize("edits", [(), (hang,)], ids=["they answer", "one hangs"])
+@pytest.mark.parametrize("overrides", [(), (hang,)], ids=["they answer", "one hangs"])
 def test_list_infrastructure_wakes_disks_once_in_six_hours(
-    monkeypatch: Patch, edits: tuple[Edit, ...]
+    monkeypatch: Patch, overrides: tuple[Override, ...]
 ) -> None:
     """Although list_storage, which looks every ten minutes, is called now and then."""
     woken: list[str] = []
@@ -136,7 +136,7 @@ def test_list_infrastructure_wakes_disks_once_in_six_hours(
         return get(self, path, url)
 
     monkeypatch.setattr(Api, "get", count)
-    _, replay = play(overview("", *edits), monkeypatch)
+    _, replay = play(overview("", *overrides), monkeypatch)
     for half_hours in range(1, 12):
         replay.clock.now = half_hours * HOUR / 2
         tool = "list_storage" if half_hours % 4 == 0 else "list_infrastructure"

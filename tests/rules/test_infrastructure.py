@@ -7,14 +7,14 @@ import pytest
 from src.lists.infrastructure import RULES
 from src.rules.findings import Facts, Finding, Rank, Rule
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Edit, answer, resource, row
+from tests.support.overrides import Override, answer, resource, row
 from tests.support.replay import Row
-from tests.support.scenarios import NOW, at_rest, lists, overview
+from tests.support.scenarios import NOW, healthy_scenario, lists, overview
 from tests.support.tasks import DAY
-from tests.support.transcripts import play, review
+from tests.support.transcripts import assert_golden, play
 
 TOOL = "list_infrastructure"
-SCENES = lists(
+SCENARIOS = lists(
     TOOL,
     "daemon-hung",
     "lists",
@@ -27,9 +27,9 @@ SCENES = lists(
 )
 
 
-def add(title: str, *edits: Edit) -> None:
+def add(title: str, *overrides: Override) -> None:
     """Add the scene of the cluster at rest, after some changes."""
-    SCENES["9.2/lists"].append(at_rest(title, TOOL, *edits))
+    SCENARIOS["9.2/lists"].append(healthy_scenario(title, TOOL, *overrides))
 
 
 def only_nodes(recorded: Row) -> None:
@@ -86,9 +86,9 @@ add("the cluster's own list fails", answer("/cluster/resources", None, 500))
 add("an answer that Proxmox never sends", answer("/cluster/ceph/status", {"health": "?"}))
 
 
-@pytest.mark.parametrize("name", SCENES)
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_each_answer_is_reviewed(monkeypatch: Patch, name: str) -> None:
-    review(f"{TOOL}/{name}", SCENES[name], monkeypatch)
+    assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
 
 
 def test_a_topic_that_fails_still_tells_what_it_found(monkeypatch: Patch) -> None:

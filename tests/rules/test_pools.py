@@ -3,10 +3,10 @@
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Edit, answer, answer_of, health, row
+from tests.support.overrides import Override, answer, health, response_for, row
 from tests.support.replay import Row
-from tests.support.scenarios import Scene, at_rest, overview
-from tests.support.transcripts import play, review
+from tests.support.scenarios import Scenario, healthy_scenario, overview
+from tests.support.transcripts import assert_golden, play
 
 THIN = "/nodes/pve1/disks/lvmthin"
 TANK = "/nodes/pve1/disks/zfs/tank"
@@ -28,7 +28,7 @@ def storage(recorded: Row) -> None:
 
 def damage(recorded: Row) -> None:
     """Let the pool tank have lost files, and forgotten since which disk was to blame."""
-    answer_of(recorded, TANK)["data"]["errors"] = "3 data errors, use '-v' for a list"
+    response_for(recorded, TANK)["data"]["errors"] = "3 data errors, use '-v' for a list"
 
 
 def unplug(recorded: Row) -> None:
@@ -48,11 +48,11 @@ def unplug(recorded: Row) -> None:
     )(recorded)
 
 
-def add_spare(state: str) -> Edit:
+def add_spare(state: str) -> Override:
     """Add a spare disk to the pool tank, as zpool status shows it."""
     spare = {"name": "/dev/sdg1", "state": state, "leaf": 1, "lvl": 2, "msg": ""}
     group = {"name": "spares", "leaf": 0, "lvl": 1, "msg": "", "children": [spare]}
-    return lambda recorded: answer_of(recorded, TANK)["data"]["children"].append(group)
+    return lambda recorded: response_for(recorded, TANK)["data"]["children"].append(group)
 
 
 SCRUBBED, FULL = health("zfs", "healthy, scrubbed"), health("lvmthin", "vmdata is full")
@@ -70,13 +70,13 @@ TROUBLE = [
     overview("its files are damaged, and its disks seem well", SCRUBBED, damage),
     overview("the only disk of a pool is unplugged", SCRUBBED, unplug),
     overview("a hot spare is in use", SCRUBBED, add_spare("INUSE")),
-    at_rest(
+    healthy_scenario(
         "a list of storages, one of them on a pool that has lost a disk",
         "list_storage",
         health("zfs", "one disk of the mirror is offline"),
         row("/nodes/pve1/storage", "storage", "tank", type="zfspool", active=1, content="images"),
     ),
-    at_rest(
+    healthy_scenario(
         "the same, but nobody tells how that pool is",
         "list_storage",
         health("zfs", "one disk of the mirror is offline"),
@@ -97,9 +97,9 @@ WELL = [
 
 
 def test_each_trouble_of_a_pool_is_reviewed(monkeypatch: Patch) -> None:
-    review("pools", TROUBLE, monkeypatch)
+    assert_golden("pools", TROUBLE, monkeypatch)
 
 
-@pytest.mark.parametrize("scene", WELL)
-def test_a_healthy_pool_is_not_mentioned(monkeypatch: Patch, scene: Scene) -> None:
-    assert not play(scene, monkeypatch)[0].data["attention"]
+@pytest.mark.parametrize("scenario", WELL)
+def test_a_healthy_pool_is_not_mentioned(monkeypatch: Patch, scenario: Scenario) -> None:
+    assert not play(scenario, monkeypatch)[0].data["attention"]

@@ -15,20 +15,20 @@ from src.settings import Settings
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Call, Patch, call_tool
 from tests.support.overrides import (
-    Edit,
+    Override,
     answer,
-    answer_of,
     disk_on,
     everywhere,
     health,
     resource,
+    response_for,
     row,
 )
 from tests.support.process import PATIENCE
 from tests.support.replay import ENVIRON, Row, recording
-from tests.support.scenarios import NOW, Scene, at_rest, overview
+from tests.support.scenarios import NOW, Scenario, healthy_scenario, overview
 from tests.support.tasks import storage, task
-from tests.support.transcripts import news, play, review
+from tests.support.transcripts import assert_golden, diff_from_baseline, play
 
 TOOL = "list_infrastructure"
 DAY = 86_400
@@ -37,33 +37,33 @@ CEPH_OF_PVE2 = "/nodes/pve2/ceph/status"
 OWN, UPLOADED = "pve-ssl.pem", "pveproxy-ssl.pem"  # made by Proxmox; by ACME or others
 
 
-def slow_down(path: str, seconds: int) -> Edit:
-    return lambda recorded: answer_of(recorded, path).update(seconds=seconds)
+def slow_down(path: str, seconds: int) -> Override:
+    return lambda recorded: response_for(recorded, path).update(seconds=seconds)
 
 
-def certificate(name: str, days: float, life: int = 365) -> Edit:
+def certificate(name: str, days: float, life: int = 365) -> Override:
     """Let a certificate of pve1, which lives for `life` days, expire in some days."""
     end = NOW + int(days * DAY)
     times = {"notbefore": end - life * DAY, "notafter": end}
     return row("/nodes/pve1/certificates/info", "filename", name, **times)
 
 
-def token_ends(days: int) -> Edit:
+def token_ends(days: int) -> Override:
     tokens = [{"tokenid": "mcp-token", "expire": NOW + days * DAY, "privsep": 1}]
     return row("/access/users?full=1", "userid", "mcp@pve", expire=0, tokens=tokens)
 
 
-def clock(node: str, seconds: int) -> Edit:
+def clock(node: str, seconds: int) -> Override:
     """Let a node's clock differ from that of pve1."""
     return answer(f"/nodes/{node}/time", {"time": 1797534019 + seconds})
 
 
-def network(status: str, node: str = "pve1") -> Edit:
+def network(status: str, node: str = "pve1") -> Override:
     changes = {"type": "network", "network-type": "zone", "network": "evpn", "node": node}
     return resource(f"network/{node}/zone/evpn", status=status, **changes)
 
 
-def service(name: str, **changes: str) -> Edit:
+def service(name: str, **changes: str) -> Override:
     """Let a service of pve1 be enabled and not run."""
     stopped = {"unit-state": "enabled", "active-state": "inactive", "state": "dead"}
     return row("/nodes/pve1/services", "service", name, **stopped | changes)
@@ -71,30 +71,30 @@ def service(name: str, **changes: str) -> Edit:
 
 def no_statistics(recorded: Row) -> None:
     """Let /nodes know nothing of pve3 but that it is there: its pvestatd has stopped."""
-    nodes = answer_of(recorded, "/nodes")
+    nodes = response_for(recorded, "/nodes")
     nodes["data"] = [each for each in nodes["data"] if each["node"] != "pve3"]
     nodes["data"].append({"id": "node/pve3", "node": "pve3", "type": "node", "status": "unknown"})
 
 
-def stamp(daemon: str, words: str) -> Edit:
+def stamp(daemon: str, words: str) -> Override:
     """Let HA say this of a daemon's time stamp."""
     return row(HA, "id", daemon, status=f"pve2 ({words}, Thu Dec 17 20:03:20 2026)")
 
 
 def only_stamps(recorded: Row) -> None:
     """Leave out what HA watches over."""
-    listed = answer_of(recorded, HA)
+    listed = response_for(recorded, HA)
     listed["data"] = [each for each in listed["data"] if each["type"] != "service"]
 
 
-def running(kind: str, vm_id: int) -> Edit:
+def running(kind: str, vm_id: int) -> Override:
     started = {"type": kind, "node": "pve1", "starttime": NOW - 60, "id": str(vm_id)}
     return answer("/cluster/tasks", [started | {"upid": "UPID:pve1:1"}])
 
 
 def done(
     kind: str, vm_id: int | str, minutes: float, status: str = "OK", node: str = "pve1"
-) -> Edit:
+) -> Override:
     """Add a task of root@pam, which ended so many minutes ago."""
     ended = NOW - int(60 * minutes)
     task = {"type": kind, "node": node, "id": str(vm_id), "user": "root@pam", "status": status}
@@ -109,17 +109,17 @@ def search_failed(recorded: Row) -> None:
     task(search | {"starttime": NOW - 3600, "endtime": NOW - 3600}, log)(recorded)
 
 
-def load(*averages: str) -> Edit:
+def load(*averages: str) -> Override:
     """Let this be the load of pve1, which has two cores, in the last 1, 5 and 15 minutes."""
     return answer(STATUS, {"loadavg": averages})
 
 
-def ceph(status: str, *checks: Row, path: str = CEPH) -> Edit:
+def ceph(status: str, *checks: Row, path: str = CEPH) -> Override:
     named = {f"CHECK_{number}": check for number, check in enumerate(checks)}
     return answer(path, {"health": {"status": status, "checks": named}})
 
 
-def cache(size: int | None) -> Edit:
+def cache(size: int | None) -> Override:
     """Let pve1 say how large ZFS's cache is. Proxmox VE 8 does not know."""
     known = {} if size is None else {"arcsize": size}
     return answer("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW - 60} | known, {"time": NOW}])
@@ -155,10 +155,10 @@ def cut_off(recorded: Row) -> None:
     NO_QUORUM(recorded)
 
 
-def nas(status: str, active: int, seconds: float = 0) -> Edit:
+def nas(status: str, active: int, seconds: float = 0) -> Override:
     """Add an NFS storage: what the cluster last heard of it, and what its nodes say."""
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         for node in ("pve1", "pve2", "pve3"):
             size = {"maxdisk": 4 << 40, "disk": 1 << 40} if status == "available" else {}
             heard = {"type": "storage", "storage": "nas", "node": node, "plugintype": "nfs"}
@@ -166,9 +166,9 @@ def nas(status: str, active: int, seconds: float = 0) -> Edit:
             own = {"type": "nfs", "shared": 1, "enabled": 1, "active": active}
             own |= {"total": 4 << 40, "used": 1 << 40} if active else {}
             row(f"/nodes/{node}/storage", "storage", "nas", **own)(recorded)
-            answer_of(recorded, f"/nodes/{node}/storage")["seconds"] = seconds
+            response_for(recorded, f"/nodes/{node}/storage")["seconds"] = seconds
 
-    return edit
+    return override
 
 
 FULL = answer("/nodes/pve1/status", {"memory": {"used": 95 << 30, "total": 100 << 30}})
@@ -195,7 +195,7 @@ STARTS_ALL = {"type": "startall", "node": "pve3", "id": "", "user": "root@pam", 
 OFF = resource("qemu/100", status="shutdown", lock="backup")
 IN_TEN_DAYS = NOW + 10 * DAY
 
-SCENES = {
+SCENARIOS = {
     "replication": [
         overview("all fail", JOBS, health("replication", "failing")),
         overview("one works again", JOBS, health("replication", "105-0")),
@@ -302,8 +302,10 @@ SCENES = {
             stamp("lrm:pve1", DEAD),
         ),
         overview("corosync does not run on pve1", cut_off),
-        at_rest("the same, of a machine elsewhere", "list_machines", cut_off, name="db"),
-        at_rest("and somebody starts it", "start_machine", cut_off, vm_id=300, node="pve2"),
+        healthy_scenario("the same, of a machine elsewhere", "list_machines", cut_off, name="db"),
+        healthy_scenario(
+            "and somebody starts it", "start_machine", cut_off, vm_id=300, node="pve2"
+        ),
     ],
     "ceph": [
         overview("one warning is muted", ceph("HEALTH_WARN", OSD, SCRUB)),
@@ -439,15 +441,15 @@ WELL = [
 ]
 
 
-@pytest.mark.parametrize("name", SCENES)
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_each_answer_is_reviewed(monkeypatch: Patch, name: str) -> None:
-    review(f"health/{name}", SCENES[name], monkeypatch)
+    assert_golden(f"health/{name}", SCENARIOS[name], monkeypatch)
 
 
-@pytest.mark.parametrize("scene", WELL, ids=lambda scene: scene.title)
-def test_what_is_well_is_not_mentioned(monkeypatch: Patch, scene: Scene) -> None:
+@pytest.mark.parametrize("scenario", WELL, ids=lambda scenario: scenario.title)
+def test_what_is_well_is_not_mentioned(monkeypatch: Patch, scenario: Scenario) -> None:
     """But what was done is."""
-    told = news(scene, monkeypatch)
+    told = diff_from_baseline(scenario, monkeypatch)
     assert not [line for line in told if not line.startswith("Done in the last day")]
 
 
@@ -476,8 +478,8 @@ def test_a_list_ends_after_ten_seconds_if_the_nodes_cannot_be_listed(
 ) -> None:
     monkeypatch.setitem(ENVIRON, "PROXMOX_URL", urls)
     for tool in ("list_infrastructure", "list_machines", "list_storage"):
-        scene = at_rest("", tool, *(slow_down(path, 60) for path in hanging))
-        answer, replay = play(scene, monkeypatch)
+        scenario = healthy_scenario("", tool, *(slow_down(path, 60) for path in hanging))
+        answer, replay = play(scenario, monkeypatch)
         assert replay.clock.now < 12.1
         assert answer.text.startswith("No answer came in time")
 

@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from tests.support.overrides import Edit, answer
+from tests.support.overrides import Override, answer
 from tests.support.replay import Row
-from tests.support.scenarios import Scene
+from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, LIST, backup, job, task
 
 NAMES = {100: "db", 101: "files", 102: "lab", 200: "web", 201: "mail", 202: "old", 300: "dns"}
@@ -14,7 +14,7 @@ COMMAND = "INFO: starting new backup job: vzdump --all 1 --storage nas --quiet 1
 AWAY = "could not activate storage 'nas': mount error: Host is down"
 
 
-def cluster(now: int, *edits: Edit) -> Row:
+def cluster(now: int, *overrides: Override) -> Row:
     """Return the cluster of tests/recordings/health at this time, without any backups."""
     recorded: Row = {"before": {}, "now": now}
     resources = [
@@ -41,16 +41,16 @@ def cluster(now: int, *edits: Edit) -> Row:
     for node in ("pve1", "pve2"):
         answer(f"/nodes/{node}/status", {"uptime": 90 * DAY})(recorded)
         answer(LIST.format(node), [])(recorded)
-    for edit in edits:
-        edit(recorded)
+    for override in overrides:
+        override(recorded)
     return recorded
 
 
-def scene(title: str, now: int, *edits: Edit) -> Scene:
-    return Scene(title, cluster(now, *edits), "list_infrastructure", {}, 0)
+def scenario(title: str, now: int, *overrides: Override) -> Scenario:
+    return Scenario(title, cluster(now, *overrides), "list_infrastructure", {}, 0)
 
 
-def broken(began: int, status: str, *lines: str, node: str = "pve1", **options: Any) -> Edit:
+def broken(began: int, status: str, *lines: str, node: str = "pve1", **options: Any) -> Override:
     """Add a backup task that failed as a whole, with these lines or only that in its log."""
     row = {"upid": f"UPID:{node}:{began}:vzdump::root@pam:", "node": node, "type": "vzdump"}
     row |= {"id": "", "user": "root@pam", "starttime": began, "endtime": began + 60}
@@ -58,7 +58,7 @@ def broken(began: int, status: str, *lines: str, node: str = "pve1", **options: 
     return task(row | {"status": status} | options, [{"t": line} for line in log])
 
 
-def running(began: int, *vm_ids: int) -> Edit:
+def running(began: int, *vm_ids: int) -> Override:
     """Add a backup task that runs, and has backed up these machines."""
     return backup(began, *vm_ids, status="RUNNING", endtime=None, end=("INFO: and so on",))
 
@@ -67,7 +67,7 @@ def log(began: int) -> str:
     return f"/nodes/pve1/tasks/UPID:pve1:{began}:vzdump::root@pam:/log"
 
 
-def fails(path: str, status: int, **options: Any) -> Edit:
+def fails(path: str, status: int, **options: Any) -> Override:
     return lambda recorded: recorded["before"].update({path: {"status": status} | options})
 
 

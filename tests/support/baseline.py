@@ -22,7 +22,7 @@ SAYS = says("").removesuffix('""')
 FIGURE = re.compile(r"[\d./]+ ?(%|[KMGT]iB|[dhms]\b)|load .*")
 
 
-class Reader:
+class BaselineDiffer:
     """A reviewer, who knows the answers of a healthy cluster."""
 
     def __init__(self, *healthy: Answer) -> None:

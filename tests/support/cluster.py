@@ -158,7 +158,7 @@ def node_status(usage: Row) -> Row:
     }
 
 
-def furnish(pve: FakePve) -> None:
+def build_demo_cluster(pve: FakePve) -> None:
     """Add three nodes, one offline, with an example of everything that the tools report."""
     pve.cluster_name = "demo"
     for name in ("pve2", "pve3"):

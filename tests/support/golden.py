@@ -9,7 +9,7 @@ from pathlib import Path
 ANSWERS = Path(__file__).parents[1] / "answers"
 
 
-def compare(name: str, text: str) -> None:
+def assert_golden_text(name: str, text: str) -> None:
     """Compare a text with tests/answers/NAME.txt."""
     path = ANSWERS / f"{name}.txt"
     if os.environ.get("UPDATE_ANSWERS"):

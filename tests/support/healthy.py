@@ -1,4 +1,4 @@
-"""What a healthy cluster answers, for both fakes: tests/support/replay.py and tests/support/cluster.py.
+"""What a healthy cluster answers, for both fakes: replay.py and cluster.py.
 
 They ask this table for what a recording or a test does not define. So a path that the source asks
 for the first time needs one entry here. A * stands for one name; the query does not matter.
@@ -42,7 +42,7 @@ ANSWERS: dict[str, Any] = {
     "/nodes/*/time": {"time": 0},
     "/storage": [],
 }
-# For recordings alone: in tests/support/cluster.py, fakepve knows its nodes, machines and tasks by itself.
+# For recordings alone: in cluster.py, fakepve knows its nodes, machines and tasks by itself.
 OF_FAKEPVE: dict[str, Any] = {
     "/cluster/status": [],
     "/cluster/tasks": [],

@@ -8,50 +8,50 @@ from urllib.parse import urlencode
 from tests.support import healthy
 from tests.support.replay import Row, key, recording
 
-Edit = Callable[[Row], None]
+Override = Callable[[Row], None]
 NODES = ("pve1", "pve2", "pve3")
 
 
-def answer_of(recorded: Row, path: str) -> Row:
+def response_for(recorded: Row, path: str) -> Row:
     """Return the answer on a path, to be changed: at first that of a healthy cluster."""
     data = healthy.answer(path.partition("?")[0], healthy.ANSWERS, healthy.OF_FAKEPVE)
     answer: Row = recorded["before"].setdefault(path, {"status": 200, "data": data})
     return answer
 
 
-def row(path: str, key: str, value: Any, **changes: Any) -> Edit:
+def row(path: str, key: str, value: Any, **changes: Any) -> Override:
     """Change the rows of a list in which a key has this value, or add a row."""
 
-    def edit(recorded: Row) -> None:
-        listed = answer_of(recorded, path)["data"]
+    def override(recorded: Row) -> None:
+        listed = response_for(recorded, path)["data"]
         rows = [each for each in listed if each.get(key) == value]
         if not rows:
             listed.append({key: value} | changes)
         for each in rows:
             each |= changes
 
-    return edit
+    return override
 
 
-def answer(path: str, data: Any = None, status: int = 200, reason: str = "") -> Edit:
-    def edit(recorded: Row) -> None:
+def answer(path: str, data: Any = None, status: int = 200, reason: str = "") -> Override:
+    def override(recorded: Row) -> None:
         given = {"status": status, "reason": reason, "data": data}
         recorded["before"][path] = deepcopy(given)
 
-    return edit
+    return override
 
 
-def resource(name: str, **changes: Any) -> Edit:
+def resource(name: str, **changes: Any) -> Override:
     return row("/cluster/resources", "id", name, **changes)
 
 
-def health(name: str, state: str = "") -> Edit:
+def health(name: str, state: str = "") -> Override:
     """Let Proxmox answer as it did in a state of tests/recordings/health/NAME.json.
 
     `state` is how the recorded state begins. The token is one with PVEAuditor.
     """
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         found = [
             each
             for each in recording(f"health/{name}")["answers"]
@@ -61,37 +61,37 @@ def health(name: str, state: str = "") -> Edit:
         for each in found:
             recorded["before"][key(f"{each['path']}?{urlencode(each['query'])}")] = each
 
-    return edit
+    return override
 
 
-def everywhere(path: str, edit: Edit) -> Edit:
+def everywhere(path: str, override: Override) -> Override:
     """Let the other nodes answer on a path as pve1 does."""
 
-    def edit_all(recorded: Row) -> None:
-        edit(recorded)
+    def override_all(recorded: Row) -> None:
+        override(recorded)
         for node in NODES[1:]:
             like = recorded["before"][f"/nodes/pve1/{path}"]
             recorded["before"][f"/nodes/{node}/{path}"] = deepcopy(like)
 
-    return edit_all
+    return override_all
 
 
-def guest(vm_id: int, interfaces: Any, disks: Any = ()) -> Edit:
+def guest(vm_id: int, interfaces: Any, disks: Any = ()) -> Override:
     """Let the guest agent of a VM on pve1 say this."""
 
-    def edit(recorded: Row) -> None:
+    def override(recorded: Row) -> None:
         agent = f"/nodes/pve1/qemu/{vm_id}/agent"
         answer(f"{agent}/network-get-interfaces", {"result": interfaces})(recorded)
         answer(f"{agent}/get-fsinfo", {"result": disks})(recorded)
 
-    return edit
+    return override
 
 
 def interface(name: str, *addresses: str) -> Row:
     return {"name": name, "ip-addresses": [{"ip-address": each} for each in addresses]}
 
 
-def disk_on(machine: str, *storages: str, node: str = "pve1") -> Edit:
+def disk_on(machine: str, *storages: str, node: str = "pve1") -> Override:
     """Let a VM that runs, such as qemu/100, have a disk on each of these storages."""
     disks = {f"scsi{n}": f"{name}:vm-disk-{n},size=32G" for n, name in enumerate(storages)}
     return answer(f"/nodes/{node}/{machine}/config?current=1", disks)

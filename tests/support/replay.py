@@ -213,7 +213,7 @@ def _request(
 ) -> requests.Response:
     """Hand a request over to what sends it.
 
-    All else that proxmoxer and requests do takes longer than a call. tests/transport/test_connection
+    All else that proxmoxer and requests do takes longer than a call. test_connection.py
     sends real requests.
     """
     url = f"{url}?{urlencode(params)}" if params else url

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, NamedTuple
 
-from tests.support.overrides import NODES, Edit, answer_of, resource, row
+from tests.support.overrides import NODES, Override, resource, response_for, row
 from tests.support.replay import Row, recording
 from tests.support.tasks import DAY, HOUR, backup, job, shutdown
 
@@ -21,7 +21,7 @@ MOMENTS: dict[str, tuple[int, ...]] = {  # when the lists are called, in seconds
 }
 
 
-class Scene(NamedTuple):
+class Scenario(NamedTuple):
     """A call of a tool while a recording is replayed.
 
     The recording may be a function that makes it, so that each process of the tests makes only
@@ -39,36 +39,36 @@ class Scene(NamedTuple):
         return self.recording() if callable(self.recording) else self.recording
 
 
-def lists(tool: str, *names: str) -> dict[str, list[Scene]]:
+def lists(tool: str, *names: str) -> dict[str, list[Scenario]]:
     """Return the scenes of a list while these recordings are replayed."""
     return {
         name: [
-            Scene(f"after {at} s" if at else "", partial(recording, name), tool, {}, at)
+            Scenario(f"after {at} s" if at else "", partial(recording, name), tool, {}, at)
             for at in MOMENTS.get(name, (0,))
         ]
         for name in names
     }
 
 
-def at_rest(title: str, tool: str, *edits: Edit, **arguments: Any) -> Scene:
+def healthy_scenario(title: str, tool: str, *overrides: Override, **arguments: Any) -> Scenario:
     """Return the scene of a list of the healthy cluster, after some changes."""
-    return Scene(title, partial(cluster_at_rest, *edits), tool, arguments, 0)
+    return Scenario(title, partial(healthy_recording, *overrides), tool, arguments, 0)
 
 
-def cluster_at_rest(*edits: Edit) -> Row:
+def healthy_recording(*overrides: Override) -> Row:
     """Return the recording of the healthy cluster, after some changes."""
     recorded: Row = json.loads(_healthy())
-    for edit in edits:
-        edit(recorded)
+    for override in overrides:
+        override(recorded)
     for row_ in recorded["before"]["/nodes"].get("data") or ():
-        if own := answer_of(recorded, f"/nodes/{row_['node']}/status").get("data"):
+        if own := response_for(recorded, f"/nodes/{row_['node']}/status").get("data"):
             own["uptime"] = row_.get("uptime")
     return recorded
 
 
-def overview(title: str, *edits: Edit) -> Scene:
+def overview(title: str, *overrides: Override) -> Scenario:
     """Return the scene of list_infrastructure on the healthy cluster, after some changes."""
-    return at_rest(title, "list_infrastructure", *edits)
+    return healthy_scenario(title, "list_infrastructure", *overrides)
 
 
 @cache

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 from typing import Any
 
-from tests.support.overrides import Edit, answer, answer_of, resource
+from tests.support.overrides import Override, answer, resource, response_for
 from tests.support.replay import Row
 
 HOUR, DAY = 3600, 86_400
@@ -13,42 +13,42 @@ SCHEDULE = "/cluster/jobs/schedule-analyze?iterations=100&schedule={}"
 NIGHTLY = {"id": "backup-nightly", "schedule": "21:00", "storage": "nas", "enabled": 1}
 
 
-def job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Edit:
+def job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Override:
     """Add a job that was last due then, and is due each day or as often as is said.
 
     Its storage is added, too.
     """
     row = NIGHTLY | {"next-run": due + every} | options
 
-    def edit(recorded: Row) -> None:
-        answer_of(recorded, "/cluster/backup")["data"].append(row)
+    def override(recorded: Row) -> None:
+        response_for(recorded, "/cluster/backup")["data"].append(row)
         runs = [{"timestamp": due + n * every} for n in range(-15, 2)]
         answer(SCHEDULE.format(row["schedule"]), runs)(recorded)
         volumes = f"/cluster/backup/{row['id']}/included_volumes"
         answer(volumes, {"children": list(left_out)})(recorded)
         storage(row["storage"])(recorded)
 
-    return edit
+    return override
 
 
-def storage(name: str) -> Edit:
+def storage(name: str) -> Override:
     """Let the cluster have heard of a storage of pve1."""
     heard = {"storage": name, "node": "pve1", "type": "storage", "status": "available"}
     heard |= {"plugintype": "nfs", "content": "backup"}
     return resource(f"storage/pve1/{name}", **heard)
 
 
-def task(row: Row, log: list[Row]) -> Edit:
+def task(row: Row, log: list[Row]) -> Override:
     """Add a task."""
 
-    def edit(recorded: Row) -> None:
-        tasks = answer_of(recorded, LIST.format(row["node"]))["data"]
+    def override(recorded: Row) -> None:
+        tasks = response_for(recorded, LIST.format(row["node"]))["data"]
         tasks.append(row)
         tasks.sort(key=lambda task: -(task.get("endtime") or NOW_RUNS))  # as a node lists them
-        answer_of(recorded, "/cluster/tasks")["data"].append(row)
+        response_for(recorded, "/cluster/tasks")["data"].append(row)
         answer(f"/nodes/{row['node']}/tasks/{row['upid']}/log", log)(recorded)
 
-    return edit
+    return override
 
 
 def backup(
@@ -61,7 +61,7 @@ def backup(
     waited: int = 0,
     name: str = "",
     **changes: Any,
-) -> Edit:
+) -> Override:
     """Add a backup of these machines, each of which takes a minute.
 
     `_101` is why that of 101 failed, after lines that come before it. `end` has the log's last
@@ -91,7 +91,7 @@ def backup(
     return task(row | changes, [{"n": n, "t": line} for n, line in enumerate(lines, 1)])
 
 
-def shutdown(vm_id: int, kind: str, node: str, began: int) -> Edit:
+def shutdown(vm_id: int, kind: str, node: str, began: int) -> Override:
     """Let somebody have shut down a machine."""
     what = f"{'vz' if kind == 'lxc' else 'qm'}shutdown"
     row = {"upid": f"UPID:{node}:{began}:{what}:{vm_id}:", "node": node, "type": what}

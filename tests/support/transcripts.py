@@ -9,70 +9,70 @@ from functools import cache
 import pytest
 
 from src import calls
-from tests.support.baseline import Reader
-from tests.support.golden import compare
+from tests.support.baseline import BaselineDiffer
+from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Answer, Patch, call_tool
 from tests.support.replay import Replay
-from tests.support.scenarios import Scene, at_rest
+from tests.support.scenarios import Scenario, healthy_scenario
 
 HEALTHY = [
-    at_rest("", "list_infrastructure"),
-    at_rest("", "list_machines"),
-    at_rest("", "list_machines", node="pve1", status="stopped"),
-    at_rest("", "list_machines", node="pve1", status="running"),
-    at_rest("", "list_machines", node="pve2"),
-    at_rest("", "list_machines", node="pve3"),
-    at_rest("", "list_storage"),
+    healthy_scenario("", "list_infrastructure"),
+    healthy_scenario("", "list_machines"),
+    healthy_scenario("", "list_machines", node="pve1", status="stopped"),
+    healthy_scenario("", "list_machines", node="pve1", status="running"),
+    healthy_scenario("", "list_machines", node="pve2"),
+    healthy_scenario("", "list_machines", node="pve3"),
+    healthy_scenario("", "list_storage"),
 ]
 FACTS = ("status", "changed", "finished")  # of a power action
 
 
-def play(scene: Scene, patch: Patch) -> tuple[Answer, Replay]:
-    replay = Replay(scene.recorded, scene.at)
+def play(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
+    replay = Replay(scenario.recorded, scenario.at)
     replay.start(patch)
     calls.client_with.cache_clear()
-    answer = call_tool(scene.tool, **scene.arguments)
+    answer = call_tool(scenario.tool, **scenario.arguments)
     assert not replay.unknown, (
         f"tests/support/healthy.py and the scene lack {sorted(replay.unknown)}"
     )
     return answer, replay
 
 
-def news(scene: Scene, patch: Patch) -> list[str]:
+def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
     """Return what a list says that it does not say of the healthy cluster."""
-    return _reader().read(play(scene, patch)[0])
+    return _baseline_differ().read(play(scenario, patch)[0])
 
 
-def review(name: str, scenes: list[Scene], patch: Patch, about: str = "") -> None:
+def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str = "") -> None:
     """Compare what the model reads in these scenes with tests/answers/NAME.txt.
 
     If `about` is given, only lines that contain it count.
     """
     texts = []
-    for scene in scenes:
-        answer, replay = play(scene, patch)
-        new = [line for line in _reader().read(answer) if about in line]
-        texts.append("\n".join([*describe(scene, answer, replay), *new, ""]))
-    compare(name, "\n".join(texts))
+    for scenario in scenarios:
+        answer, replay = play(scenario, patch)
+        new = [line for line in _baseline_differ().read(answer) if about in line]
+        texts.append("\n".join([*describe(scenario, answer, replay), *new, ""]))
+    assert_golden_text(name, "\n".join(texts))
 
 
-def describe(scene: Scene, answer: Answer, replay: Replay) -> list[str]:
+def describe(scenario: Scenario, answer: Answer, replay: Replay) -> list[str]:
     """Return the scene's title, the call, what it sent, how long it took, and what came of it."""
-    arguments = ", ".join(f"{k}={json.dumps(v)}" for k, v in scene.arguments.items())
-    lines = [f"# {scene.title}"] if scene.title else []
-    lines.append(f"> {scene.tool}({arguments})")
+    arguments = ", ".join(f"{k}={json.dumps(v)}" for k, v in scenario.arguments.items())
+    lines = [f"# {scenario.title}"] if scenario.title else []
+    lines.append(f"> {scenario.tool}({arguments})")
     for path, body in replay.posts:
         lines.append(" ".join(["POST", path, *(f"{k}={v}" for k, v in body.items())]))
     data = answer.data or {}
     facts = [f"{key} {json.dumps(data[key])}" for key in FACTS if key in data]
     if seconds := round(replay.clock.now):
         facts.insert(0, f"{seconds} s")
-    if scene.arguments and "machines" in data:
+    if scenario.arguments and "machines" in data:
         facts.append(" ".join(["found", *(str(row["vm_id"]) for row in data["machines"])]))
     return [*lines, ", ".join(facts)] if facts else lines
 
 
 @cache
-def _reader() -> Reader:
+def _baseline_differ() -> BaselineDiffer:
     with pytest.MonkeyPatch.context() as patch:
-        return Reader(*(play(scene, patch)[0] for scene in HEALTHY))
+        return BaselineDiffer(*(play(scenario, patch)[0] for scenario in HEALTHY))

@@ -17,7 +17,7 @@ from fakepve import FakePve
 from mcp import Client
 from mcp.client.stdio import StdioServerParameters, stdio_client
 
-from tests.support.cluster import Cluster, add_health, add_stops, furnish, serving
+from tests.support.cluster import Cluster, add_health, add_stops, build_demo_cluster, serving
 from tests.support.process import ROOT
 
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
@@ -69,7 +69,7 @@ def print_settings(entry: dict[str, Any]) -> None:
 
 async def run(serve: bool) -> None:
     cluster = Cluster(FakePve())
-    furnish(cluster.pve)
+    build_demo_cluster(cluster.pve)
     add_health(cluster)
     add_stops(cluster)
     cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60

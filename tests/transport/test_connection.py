@@ -22,7 +22,7 @@ from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.certificates import serving_files
 from tests.support.cluster import Cluster, drop
-from tests.support.golden import compare
+from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
 from tests.support.replay import Clock
 
@@ -125,7 +125,9 @@ def test_each_failure_is_named_with_its_cure(
     for title, error in found.items():
         text = re.sub(r"(127[.\d]+):\d+", r"\1:8006", str(error))
         titles.setdefault(text, []).append(title)
-    compare("connection", "\n".join(f"# {'; '.join(t)}\n{text}\n" for text, t in titles.items()))
+    assert_golden_text(
+        "connection", "\n".join(f"# {'; '.join(t)}\n{text}\n" for text, t in titles.items())
+    )
 
 
 def test_no_proxy_is_judged_for_each_address(

@@ -16,7 +16,7 @@ from src.proxmox.failures import no_answer
 from src.settings import Settings
 from tests.support.certificates import PROXMOXS_CA, Certificate, serving
 from tests.support.cluster import SECRET, SETTINGS, variables
-from tests.support.golden import compare
+from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Patch
 
 PROXMOX = Certificate(PROXMOXS_CA, is_ca=True)
@@ -112,7 +112,7 @@ def test_each_reason_for_no_trust_is_named_with_its_cure(pve: Path) -> None:
     add("an old CA of Proxmox", old.pem, Certificate(issuer=old))
     add("an old CA of a company", companys_old.pem, Certificate(issuer=companys_old))
     add("a wrong clock", PROXMOX.pem, Certificate(issuer=PROXMOX, begins=10))
-    compare("trust", "\n".join(texts))
+    assert_golden_text("trust", "\n".join(texts))
 
 
 def test_a_rare_reason_is_told_in_openssls_words() -> None:

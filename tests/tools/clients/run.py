@@ -23,7 +23,7 @@ from aiohttp.test_utils import TestServer
 from fakepve import FakePve
 from mcp import Client, StdioServerParameters, stdio_client
 
-from tests.support.cluster import Cluster, furnish, serving
+from tests.support.cluster import Cluster, build_demo_cluster, serving
 
 HERE = Path(__file__).parent
 SERVER = [sys.executable, str(HERE.parents[2] / "src/server.py")]
@@ -143,7 +143,7 @@ CLIENTS: dict[str, Callable[[], Awaitable[Answers]]] = {
 async def attempt(client: Callable[[], Awaitable[Answers]]) -> str:
     """Return "right", or what the client got wrong."""
     cluster = Cluster(FakePve())
-    furnish(cluster.pve)
+    build_demo_cluster(cluster.pve)
     cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
     async with serving(cluster) as environ:
         Path(".env").write_text("".join(f"{name}={value}\n" for name, value in environ.items()))
@@ -159,7 +159,7 @@ async def attempt(client: Callable[[], Awaitable[Answers]]) -> str:
     return "right"
 
 
-async def run() -> int:
+async def try_clients() -> int:
     verdicts = []
     for name, client in CLIENTS.items():
         verdicts.append(await attempt(client))
@@ -177,4 +177,4 @@ def main() -> None:
         subprocess.run([sys.executable, "-m", "venv", "env"], check=True)
         packages = [f"mcp=={SDK_1}", "playwright"]
         subprocess.run(["env/bin/pip", "install", "-q", *packages], check=True)
-        sys.exit(asyncio.run(run()))
+        sys.exit(asyncio.run(try_clients()))
