@@ -8,9 +8,10 @@ from typing import Any
 from urllib.parse import quote as escape
 
 from ..models import Machine, ProxmoxError
-from ..proxmox.api import DETAIL_TIMEOUT, Source
+from ..proxmox.cache import Ttl
 from ..proxmox.history import History
 from ..proxmox.rows import Row, flag, integer, rows_of
+from ..proxmox.source import DETAIL_TIMEOUT, Source
 from ..proxmox.task import Task
 from ..proxmox.view import View
 from ..proxmox.vzdump_log import Log, Result, read_log
@@ -45,7 +46,9 @@ def read_jobs(view: View, machines: list[Machine]) -> list[Job]:
     """Read /cluster/backup, and find each job's machines among these."""
     rows = view.rows(JOBS)
     paths = {path for row in rows for path in _schedule_paths(row)}
-    sources = {path: Source(path, "", DETAIL_TIMEOUT, DAY, read=_read_times) for path in paths}
+    sources = {
+        path: Source(path, "", DETAIL_TIMEOUT, Ttl.IMMUTABLE, read=_read_times) for path in paths
+    }
     answers = view.read(sources)
     known = {path: times for path, times in answers.items() if isinstance(times, list)}
     return [_read_job(row, machines, known, view.now) for row in rows]
@@ -144,7 +147,7 @@ def get_logs(view: View, tasks: Iterable[Task]) -> dict[Task, Log]:
             f"{task.path}/log?limit=0",
             "backups",
             seconds=DETAIL_TIMEOUT,
-            keep=DAY if task.ended else 0,
+            keep=Ttl.IMMUTABLE if task.ended else 0,
             is_single=True,
             read=partial(read_log, task),
         )

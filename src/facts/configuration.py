@@ -6,12 +6,11 @@ from ipaddress import ip_interface
 from typing import NamedTuple
 
 from ..models import Machine
-from ..proxmox.api import DETAIL_TIMEOUT, Source
+from ..proxmox.cache import Ttl
 from ..proxmox.rows import Row, flag, number
+from ..proxmox.source import DETAIL_TIMEOUT, Source
 from ..proxmox.view import View
 from ..words import clean
-
-KEEP = 10.0  # seconds: enough for the notes of one answer. Before the next, people change things
 
 UNUSED = "unused disk"  # in no drive, but a snapshot may need it
 VOLUMES = {  # by the option, without its number
@@ -89,7 +88,7 @@ def configuration_of(machine: Machine) -> Source:
     # Without `current`, Proxmox adds the changes that wait for the next start.
     query = "?current=1" if machine.runs else ""
     path = f"{machine.path}/config{query}"
-    return Source(path, seconds=DETAIL_TIMEOUT, keep=KEEP, is_single=True)
+    return Source(path, seconds=DETAIL_TIMEOUT, keep=Ttl.GUEST_CONFIG, is_single=True)
 
 
 def read_configuration(config: Row) -> Configuration:

@@ -6,10 +6,11 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from ..models import Disk, ProxmoxError
-from ..proxmox.api import DETAIL_TIMEOUT, Source
+from ..proxmox.cache import Ttl
 from ..proxmox.rows import Row, flag, integer, rows_of, text
+from ..proxmox.source import DETAIL_TIMEOUT, Cost, Source
 from ..proxmox.view import View
-from ..words import HOUR, MINUTE, clean
+from ..words import clean
 
 WORN = 0.85  # share of the rated life of an SSD
 HEALTHY = ("PASSED", "OK", "UNKNOWN")
@@ -18,13 +19,23 @@ UNKNOWN = ("SMART Disabled", "UNKNOWN!")  # what Proxmox passes on if smartctl c
 COUNTING_UP = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
 # smartctl wakes sleeping disks, and takes 10 s for one that hangs. If a node is late, the next
 # call has its answer. Other lists look SELDOM.
-DISKS = Source("nodes/{node}/disks/list", "disks", 12.0, keep=10 * MINUTE, is_costly=True)
-SELDOM = replace(DISKS, tells="the disks' health", seconds=DETAIL_TIMEOUT, keep=6 * HOUR)
-ZFS_POOLS = Source("nodes/{node}/disks/zfs", "ZFS pools", keep=MINUTE / 2)
+DISKS = Source(
+    "nodes/{node}/disks/list",
+    "disks",
+    12.0,
+    keep=Ttl.DISKS,
+    max_age=Ttl.LISTED_DISKS,
+    cost=Cost.WAKES_DISKS,
+    shows_problem=lambda rows: any(is_failing(read_disk("", row)) for row in rows_of(rows)),
+)
+SELDOM = replace(DISKS, tells="the disks' health", seconds=DETAIL_TIMEOUT, max_age=None)
+ZFS_POOLS = Source("nodes/{node}/disks/zfs", "ZFS pools", keep=Ttl.ZFS_POOLS)
 GROUPS = Source("nodes/{node}/disks/lvm", seconds=5.0)
-CEPH = Source("cluster/ceph/status", keep=10.0)  # of the node that answers
+CEPH = Source("cluster/ceph/status", keep=Ttl.CEPH_STATUS)  # of the node that answers
 CEPH_OF_NODE = Source("nodes/{node}/ceph/status", seconds=8.0)  # a node waits 5 s for Ceph
-CEPH_HOSTS = Source("cluster/ceph/metadata?scope=versions", "Ceph", keep=HOUR)  # all nodes know
+CEPH_HOSTS = Source(
+    "cluster/ceph/metadata?scope=versions", "Ceph", keep=Ttl.CEPH_HOSTS
+)  # all nodes know
 ABSENT = re.compile("not installed|not initialized")
 
 
@@ -91,7 +102,9 @@ def get_pools(view: View, nodes: Collection[str]) -> list[Pool]:
         for node, row in view.node_rows(ZFS_POOLS, nodes)
     }
     sources = {
-        path: Source(path, f"errors of ZFS pool {clean(row.get('name'))}", 5.0, MINUTE)
+        path: Source(
+            path, f"errors of ZFS pool {clean(row.get('name'))}", 5.0, Ttl.ZFS_POOL_DETAILS
+        )
         for path, (_, row) in rows.items()
     }
     told = view.read(sources)

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from ..models import FileSystem, Machine
-from ..proxmox.api import DETAIL_TIMEOUT, Source
 from ..proxmox.rows import Row, integer, rows_of
+from ..proxmox.source import DETAIL_TIMEOUT, Source
 from ..proxmox.view import View
 from ..words import clean
 from .configuration import get_configurations, read_ip, read_mac

@@ -5,9 +5,9 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from ..models import KINDS, Machine
-from ..proxmox.api import DETAIL_TIMEOUT, Source
 from ..proxmox.history import read_history
 from ..proxmox.rows import Row, flag, integer, number, rows_of
+from ..proxmox.source import DETAIL_TIMEOUT, Source
 from ..proxmox.view import RESOURCES, View
 from .configuration import get_configurations
 

@@ -7,9 +7,9 @@ old. So each node that is not offline is asked as well.
 from collections.abc import Collection
 
 from ..models import KINDS, Machine, RunningTask
-from ..proxmox.api import Source
 from ..proxmox.history import History
 from ..proxmox.rows import Row, read_machine
+from ..proxmox.source import Source
 from ..proxmox.view import RESOURCES, View
 from .nodes import is_starting
 

@@ -5,10 +5,10 @@ from collections.abc import Collection, Iterable
 from enum import Enum, auto
 
 from ..models import Machine
-from ..proxmox.api import DETAIL_TIMEOUT, Source
 from ..proxmox.history import History, find_failed_start
 from ..proxmox.rights import find_missing
 from ..proxmox.rows import Row, flag, integer
+from ..proxmox.source import DETAIL_TIMEOUT, Source
 from ..proxmox.view import RESOURCES, RIGHTS, View
 from .configuration import Configuration
 from .storages import find_local, node_storages

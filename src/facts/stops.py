@@ -12,9 +12,10 @@ from itertools import pairwise, takewhile
 from typing import Any, NamedTuple
 
 from ..models import Machine
-from ..proxmox.api import DETAIL_TIMEOUT, Source
+from ..proxmox.cache import Ttl
 from ..proxmox.history import MAKERS, STARTING, STOPPING, History
 from ..proxmox.rows import rows_of
+from ..proxmox.source import DETAIL_TIMEOUT, Source
 from ..proxmox.task import Task
 from ..proxmox.view import View
 from ..words import DAY, MINUTE
@@ -195,7 +196,7 @@ def find_ends(view: View, runs: list[Run], frames: Collection[str]) -> dict[int,
             run.machine.vm_id: Source(
                 f"{run.machine.path}/rrddata?timeframe={frame}",
                 seconds=DETAIL_TIMEOUT,
-                keep=MINUTE,
+                keep=Ttl.STOP_TIME,
                 is_single=True,
                 read=partial(_read_end, run, now),
             )

@@ -4,13 +4,20 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from ..models import Storage
-from ..proxmox.api import DETAIL_TIMEOUT, Source
+from ..proxmox.cache import Ttl
 from ..proxmox.rows import Row, flag, number, read_storage, read_storage_resource, rows_of
+from ..proxmox.source import DETAIL_TIMEOUT, Cost, Source
 from ..proxmox.view import RESOURCES, View
-from ..words import DAY, HOUR
+from ..words import DAY
 
 # A node checks its storages one by one, and needs 4 to 6 s to find out that an NFS server is gone.
-ON_NODES = Source("nodes/{node}/storage", "the state of storages", seconds=7.0, keep=10.0)
+ON_NODES = Source(
+    "nodes/{node}/storage",
+    "the state of storages",
+    seconds=7.0,
+    keep=Ttl.STORAGE_STATUS,
+    cost=Cost.SLOW,
+)
 # What the nodes tell the cluster of their storages. With all other rows, it would take longer.
 LAST_KNOWN = replace(RESOURCES, path="cluster/resources?type=storage")
 HISTORY = "nodes/{node}/storage/{storage}/rrddata?timeframe=week"
@@ -71,7 +78,9 @@ def add_days_left(view: View, storages: Iterable[Storage]) -> None:
         for storage in storages
         if storage.active and storage.used and storage.fullness < BRIM
     }
-    told = view.read({path: Source(path, seconds=DETAIL_TIMEOUT, keep=HOUR) for path in paths})
+    told = view.read(
+        {path: Source(path, seconds=DETAIL_TIMEOUT, keep=Ttl.STORAGE_GROWTH) for path in paths}
+    )
     for path, storage in paths.items():
         free = (storage.total or 0) - (storage.used or 0)
         storage.full_in_days = read_days_left(rows_of(told[path]), free)

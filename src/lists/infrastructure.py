@@ -3,8 +3,9 @@
 from ..facts.nodes import find_boots
 from ..models import Infrastructure, Node, Totals
 from ..proxmox.addresses import open_view
-from ..proxmox.api import LIST_TIMEOUT, Api
+from ..proxmox.api import Api
 from ..proxmox.rights import WATCH, find_missing, grant_missing, write_rights
+from ..proxmox.source import LIST_TIMEOUT
 from ..proxmox.view import LATE, RIGHTS, View
 from ..rules import (
     backups,

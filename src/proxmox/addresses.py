@@ -3,9 +3,10 @@
 from collections.abc import Collection
 
 from ..models import ProxmoxError
-from .api import Api, Source
+from .api import Api
 from .connection import CONNECT_TIMEOUT
 from .rows import flag, text
+from .source import Source
 from .view import HA_STATUS, NODES, STATUS, View, is_node
 
 
@@ -16,7 +17,6 @@ def open_view(
 
     Raises ProxmoxError if /nodes fails.
     """
-    api.clean_up()
     prefer_quorum(api)
     view = View(api, seconds)
     view.ask(NODES)

@@ -3,16 +3,18 @@
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from threading import Lock
 from typing import Any, NamedTuple, TypeVar
 
 from ..models import ProxmoxError
-from .api import DETAIL_TIMEOUT, LIST_TIMEOUT, Api, Source, wait_for
+from .api import Api, wait_for
+from .cache import Request
 from .connection import node_in
 from .rights import PERMISSIONS
 from .rows import Row, integer
+from .source import DETAIL_TIMEOUT, LIST_TIMEOUT, Source
+from .workers import WorkerPool
 
 T = TypeVar("T")
 AFTERWARDS = 1.0  # seconds for each question that a call begins when its time is over
@@ -37,7 +39,7 @@ class Unseen(NamedTuple):
 
 
 class Question(NamedTuple):
-    answer: Future[Any]
+    request: Request
     until: float  # when this call gives up, by this computer's clock
 
 
@@ -50,6 +52,7 @@ class View:
 
     def __init__(self, api: Api, seconds: float = LIST_TIMEOUT, url: str = "") -> None:
         """Take as many seconds. What is asked only then has AFTERWARDS each."""
+        api.clean_up()
         self.api = api
         self.settings = api.settings
         self.nodes: dict[str, Row] = {}  # the rows of /nodes by name, none for a power action
@@ -60,7 +63,7 @@ class View:
         self._asked: dict[tuple[str, object], Question] = {}
         self._missed: set[str] = set()  # paths that are in `unseen`
         self._asking = Lock()  # rules read in several threads
-        self._few = defaultdict[str, ThreadPoolExecutor](lambda: ThreadPoolExecutor(MAX_PER_NODE))
+        self._few = defaultdict[str, WorkerPool](lambda: WorkerPool(MAX_PER_NODE, idle_timeout=0))
 
     @property
     def now(self) -> float:
@@ -70,7 +73,7 @@ class View:
     def ask(self, *sources: Source, nodes: Collection[str] = ()) -> None:
         """Begin to GET sources, those with {node} in their path from each of these nodes."""
         online = [node for node in nodes if node not in self.offline]
-        for source in sources:
+        for source in sorted(sources, key=lambda source: source.cost):
             for node in online if "{node}" in source.path else [""]:
                 self._ask(source.of(node))
 
@@ -80,9 +83,9 @@ class View:
             if source.key not in self._asked:
                 now = time.monotonic()
                 few = self._few[node_in(source.path)] if source.is_single else None
-                answer = self.api.ask(source, self._url, few)
+                request = self.api.ask(source, self._url, few)
                 until = min(now + source.seconds, max(self._until, now + AFTERWARDS))
-                self._asked[source.key] = Question(answer, until)
+                self._asked[source.key] = Question(request, until)
         return self._asked[source.key]
 
     def answer(self, source: Source, node: str = "") -> Any:
@@ -95,11 +98,13 @@ class View:
         if source.tells and isinstance(answer, ProxmoxError) and source.path not in self._missed:
             self._missed.add(source.path)
             self.miss(source.tells, answer, node)
+        if isinstance(answer, ProxmoxError) and answer.lost:
+            return self._ask(source).request.known_problem or answer
         return answer
 
     def _wait(self, source: Source) -> Any:
         request, until = self._ask(source)
-        return wait_for(request, until - time.monotonic())
+        return wait_for(request.response, until - time.monotonic())
 
     def read(self, sources: Mapping[T, Source]) -> dict[T, Any]:
         """GET many sources at once."""
@@ -129,7 +134,7 @@ class View:
 
     def forget(self, source: Source, node: str = "") -> None:
         """Ask for a source again in the next call: what it told may have been put right by then."""
-        self.api.forget(source.of(node))
+        self.api.cache.invalidate(source.of(node))
 
     def miss(self, what: str, why: ProxmoxError | str, node: str = "") -> None:
         """Note that something cannot be seen."""
@@ -142,7 +147,8 @@ class View:
     def find_late(self) -> set[str]:
         """Return the nodes that have not answered all questions yet."""
         asked = list(self._asked.items())  # others may still add to it
-        late = [path for (path, _), (each, _) in asked if each.cancelled() or not each.done()]
+        responses = ((path, question.request.response) for (path, _), question in asked)
+        late = [path for path, response in responses if response.cancelled() or not response.done()]
         return set(map(node_in, late))
 
     @property

@@ -10,14 +10,15 @@ from typing import NamedTuple
 from ..facts.backups import JOBS, NEVER, Job, find_results, last_good, read_jobs, read_logs
 from ..facts.storages import LAST_KNOWN, ON_NODES
 from ..models import Machine, ProxmoxError
-from ..proxmox.api import DETAIL_TIMEOUT, Source
+from ..proxmox.cache import Ttl
 from ..proxmox.history import ALL, RECENT
 from ..proxmox.reasons import kind_of
 from ..proxmox.rights import find_missing
 from ..proxmox.rows import flag, rows_of
+from ..proxmox.source import DETAIL_TIMEOUT, Source
 from ..proxmox.view import RIGHTS
 from ..proxmox.vzdump_log import Log, Result
-from ..words import DAY, HOUR, MINUTE, clean, count, quote, some_of, write_pasts
+from ..words import DAY, MINUTE, clean, count, quote, some_of, write_pasts
 from .findings import Facts, Finding, Rank, Rule
 
 Due = dict[tuple[int, str], tuple[Job, Machine]]  # by vm_id and storage
@@ -227,7 +228,9 @@ def _find_uncovered(facts: Facts, jobs: list[Job], machines: list[Machine]) -> I
 def _find_left_out(facts: Facts, jobs: list[Job]) -> Iterator[Finding]:
     """Yield the disks and mount points that jobs leave out, and the jobs whose pool was deleted."""
     paths = {job.name: f"cluster/backup/{job.id}/included_volumes" for job in jobs}
-    sources = {name: Source(path, "", DETAIL_TIMEOUT, HOUR) for name, path in paths.items()}
+    sources = {
+        name: Source(path, "", DETAIL_TIMEOUT, Ttl.BACKUP_VOLUMES) for name, path in paths.items()
+    }
     left_out: set[str] = set()  # several jobs may leave out the same one
     for name, answer in facts.view.read(sources).items():
         if isinstance(answer, ProxmoxError):

@@ -18,18 +18,19 @@ from ..facts.disks import (
     read_disk,
 )
 from ..models import ProxmoxError, share
-from ..proxmox.api import DETAIL_TIMEOUT, Source
+from ..proxmox.cache import Ttl
 from ..proxmox.rows import Row, flag, integer, number, rows_of
-from ..words import MINUTE, clean, percent, quote, some_of
+from ..proxmox.source import DETAIL_TIMEOUT, Source
+from ..words import clean, percent, quote, some_of
 from .findings import Facts, Finding, Rank, Rule
 
 NO_ERRORS = "No known data errors"
 WELL = ("ONLINE", "AVAIL", "INUSE")  # states of disks in a ZFS pool, the last two of spare ones
 STOPPED = ("SUSPENDED", "UNAVAIL")  # ZFS pools that have lost too many disks
-THIN_POOLS = Source("nodes/{node}/disks/lvmthin", "thin pools", seconds=5.0, keep=5 * MINUTE)
+THIN_POOLS = Source("nodes/{node}/disks/lvmthin", "thin pools", seconds=5.0, keep=Ttl.THIN_POOLS)
 METADATA_FULL = 0.8  # when they are full, the pool takes no more writes
 STORAGES = Source("storage", seconds=DETAIL_TIMEOUT)
-LUNS = Source("cluster/san/status", seconds=5.0, keep=10.0)  # since Proxmox VE 9.3
+LUNS = Source("cluster/san/status", seconds=5.0, keep=Ttl.MULTIPATH_STATUS)  # since Proxmox VE 9.3
 LOST = ("failed", "missing")  # LUNs without any path
 
 
@@ -39,7 +40,6 @@ def _find_failing(facts: Facts) -> Iterator[Finding]:
     for node, row in facts.view.node_rows(SELDOM, facts.online):
         disk = read_disk(node, row)
         if is_failing(disk):
-            facts.view.forget(SELDOM, node)
             why = f"SMART says {quote(disk.health)}"
             if disk.health in HEALTHY:
                 why = f"{percent(disk.worn or 0)} of its rated life is used"

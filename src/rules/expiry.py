@@ -4,15 +4,17 @@ import shlex
 from collections.abc import Iterator
 
 from ..ca import NEW_CA
-from ..proxmox.api import Api, Source
+from ..proxmox.api import Api
+from ..proxmox.cache import Ttl
 from ..proxmox.rows import Row, number, rows_of
+from ..proxmox.source import Source
 from ..proxmox.view import View
 from ..settings import Settings
-from ..words import DAY, HOUR, some_of, write_time
+from ..words import DAY, some_of, write_time
 from .findings import Facts, Finding, Rank, Rule
 
-CERTIFICATES = Source("nodes/{node}/certificates/info", "certificates", keep=HOUR)
-USERS = Source("access/users?full=1", "when the token expires", keep=6 * HOUR)
+CERTIFICATES = Source("nodes/{node}/certificates/info", "certificates", keep=Ttl.CERTIFICATES)
+USERS = Source("access/users?full=1", "when the token expires", keep=Ttl.TOKEN_EXPIRY)
 CA, OWN, CUSTOM = "pve-root-ca.pem", "pve-ssl.pem", "pveproxy-ssl.pem"
 BY_HAND = 30 * DAY  # for certificates that somebody has to renew
 SOON = 14 * DAY  # for the user and the token, which may live for only 30 days

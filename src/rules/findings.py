@@ -10,9 +10,9 @@ from ..facts.machines import add_tasks, read_machines
 from ..facts.nodes import read_nodes
 from ..models import Machine, Node, ProxmoxError
 from ..proxmox.addresses import read_quorum
-from ..proxmox.api import Source
 from ..proxmox.history import History, read_history
 from ..proxmox.rights import find_missing
+from ..proxmox.source import Source
 from ..proxmox.view import RIGHTS, View
 
 P = ParamSpec("P")

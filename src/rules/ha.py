@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from ..facts.nodes import is_starting
-from ..proxmox.api import Source
 from ..proxmox.rows import Row, flag, integer
+from ..proxmox.source import Source
 from ..proxmox.view import HA_STATUS
 from ..words import clean, duration, quote, some_of
 from .findings import Facts, Finding, Rank, Rule

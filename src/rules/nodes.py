@@ -7,9 +7,10 @@ from ..facts.load import get_caches
 from ..facts.nodes import find_boots, find_shutdown, hangs, is_starting
 from ..facts.reboot import QDEVICE
 from ..models import FULL, Node, share
-from ..proxmox.api import Source
+from ..proxmox.cache import Ttl
 from ..proxmox.history import ALL, RECENT
-from ..proxmox.rows import Row
+from ..proxmox.rows import Row, rows_of
+from ..proxmox.source import Source
 from ..proxmox.view import HA_STATUS, LIVE, STATUS
 from ..words import MINUTE, clean, some_of, write_pasts
 from .findings import Facts, Finding, Rank, Rule
@@ -20,7 +21,13 @@ OVERLOAD = 2  # times the cores
 REBOOT = 10 * MINUTE  # that a server may need for one, from the shutdown of its machines on
 SCARCE = 0.8  # from this share of a node's memory in use on, whoever lists it asks what uses that
 # To answer, a node runs systemctl for each of some twenty services.
-SERVICES = Source("nodes/{node}/services", "services", seconds=3.0, keep=10 * MINUTE)
+SERVICES = Source(
+    "nodes/{node}/services",
+    "services",
+    seconds=3.0,
+    keep=Ttl.SERVICES,
+    shows_problem=lambda services: any(map(_is_down, rows_of(services))),
+)
 
 
 def _find_lost_quorum(facts: Facts) -> Iterator[Finding]:
@@ -137,8 +144,7 @@ def _find_services(facts: Facts) -> Iterator[Finding]:
     down: dict[str, list[str]] = {}
     up = [each for each in facts.online if not is_starting(facts.view, facts.history, each)]
     for node, service in facts.view.node_rows(SERVICES, up):
-        if str(service.get("unit-state")).startswith("enabled") and _is_down(service):
-            facts.view.forget(SERVICES, node)
+        if _is_down(service):
             down.setdefault(clean(service.get("service"), 40), []).append(node)
     together: dict[str, list[str]] = {}
     for name, nodes in down.items():
@@ -153,6 +159,8 @@ def _is_down(service: Row) -> bool:
 
     Others may be off for a good reason: corosync on a single host, one of two time servers.
     """
+    if not str(service.get("unit-state")).startswith("enabled"):
+        return False
     is_own = str(service.get("service")).startswith("pve")
     return service.get("active-state") in (("failed", "inactive") if is_own else ("failed",))
 

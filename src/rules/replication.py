@@ -3,14 +3,25 @@
 from collections.abc import Iterator
 
 from ..facts.reboot import REPLICATION
-from ..proxmox.api import Source
+from ..proxmox.cache import Ttl
 from ..proxmox.reasons import get_reason, kind_of
-from ..proxmox.rows import flag, integer, rows_of
-from ..words import MINUTE, clean, quote, some_of, write_pasts
+from ..proxmox.rows import Row, flag, integer, rows_of
+from ..proxmox.source import Source
+from ..words import clean, quote, some_of, write_pasts
 from .findings import Facts, Finding, Rank, Rule
 
 # A job that fails is tried again after 5, 10, 15 and then 30 minutes.
-JOB_STATES = Source("nodes/{node}/replication", "replication", seconds=5.0, keep=10 * MINUTE)
+JOB_STATES = Source(
+    "nodes/{node}/replication",
+    "replication",
+    seconds=5.0,
+    keep=Ttl.REPLICATION_STATUS,
+    shows_problem=lambda jobs: any(map(_is_failing, rows_of(jobs))),
+)
+
+
+def _is_failing(job: Row) -> bool:
+    return bool(job.get("error")) and not flag(job.get("disable"))
 
 
 def _find(facts: Facts) -> Iterator[Finding]:
@@ -28,9 +39,7 @@ def _find(facts: Facts) -> Iterator[Finding]:
     failing: dict[str, list[tuple[str, str]]] = {}
     for node, answer in facts.view.read({node: JOB_STATES.of(node) for node in nodes}).items():
         for job in rows_of(answer):
-            is_on = not flag(job.get("disable"))
-            if job.get("error") and is_on and facts.is_about(job.get("guest")):
-                facts.view.forget(JOB_STATES, node)
+            if _is_failing(job) and facts.is_about(job.get("guest")):
                 guest, last = machines.get(integer(job.get("guest")) or 0), job.get("last_sync")
                 name = guest.label if guest else clean(job.get("guest"), 20)
                 copied = write_pasts([integer(last) or 0], facts.view.now) if last else "never"

@@ -4,15 +4,16 @@ import re
 from collections.abc import Iterator
 
 from ..models import Node
-from ..proxmox.api import Source
+from ..proxmox.cache import Ttl
 from ..proxmox.reasons import get_reason
 from ..proxmox.rows import Row
+from ..proxmox.source import Source
 from ..proxmox.view import LIVE
-from ..words import HOUR, clean, quote, some_of
+from ..words import clean, quote, some_of
 from .findings import Facts, Finding, Rank, Rule
 
 # To answer, a node opens its package cache, which takes about a second.
-PACKAGES = Source("nodes/{node}/apt/versions", "updates", seconds=3.0, keep=6 * HOUR)
+PACKAGES = Source("nodes/{node}/apt/versions", "updates", seconds=3.0, keep=Ttl.PACKAGES)
 KERNEL = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
 
 

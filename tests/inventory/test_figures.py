@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from src.facts.stops import End, Run, find_ends
 from src.models import Machine
-from src.proxmox.api import Source
+from src.proxmox.source import Source
 from src.proxmox.task import Task
 from tests.support.random_values import QUICK
 from tests.support.replay import Row

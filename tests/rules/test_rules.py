@@ -9,7 +9,8 @@ from aiohttp import web
 
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
-from src.proxmox.api import Source, wait_for
+from src.proxmox.api import wait_for
+from src.proxmox.source import Source
 from src.proxmox.view import NODES, View
 from src.settings import Settings
 from tests.support.cluster import Cluster

@@ -63,7 +63,13 @@ class Clock:
         future.done = lambda: future.end <= self.now
         future.running = lambda: not future.done()
         future.result = lambda: self._result(future)
+        future.add_done_callback = lambda callback: self._call_at(future.end, callback, future)
         return future
+
+    def _call_at(self, moment: float, callback: Any, *args: Any) -> None:
+        began, self.now = self.now, moment
+        callback(*args)
+        self.now = began
 
     def _result(self, future: Any) -> Any:
         self.now = max(self.now, future.end)
@@ -103,12 +109,13 @@ class Replay:
         """Answer every request of this process from now on."""
         for name, value in ENVIRON.items():
             patch.setenv(name, value)
-        modules = ("proxmox.api", "proxmox.view", "proxmox.connection")
+        modules = ("proxmox.cache", "proxmox.scheduler", "proxmox.view", "proxmox.connection")
         for module in (*modules, "power.follow", "power.switch"):
             patch.setattr(f"src.{module}.time", self.clock)
         for module in ("api", "view"):
-            patch.setattr(f"src.proxmox.{module}.ThreadPoolExecutor", lambda _: self.clock)
-        patch.setattr("src.proxmox.api.wait", self.clock.wait)
+            patch.setattr(f"src.proxmox.{module}.WorkerPool", lambda *_, **__: self.clock)
+        for module in ("api", "scheduler"):
+            patch.setattr(f"src.proxmox.{module}.wait", self.clock.wait)
         patch.setattr(ProxmoxHttpSession, "request", _request)
         patch.setattr(HTTPAdapter, "send", self.send)
         # Nothing is encrypted here, and reading the public CAs takes longer than most calls.

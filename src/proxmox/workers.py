@@ -1,0 +1,62 @@
+"""A thread pool that shrinks again.
+
+The threads of ThreadPoolExecutor never exit. One hung node would leave hundreds of them behind in
+a server that runs for weeks.
+"""
+
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from threading import Condition, Thread
+from typing import Any, ParamSpec, TypeVar
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+IDLE_TIMEOUT = 10.0
+
+
+class WorkerPool:
+    """Run jobs in up to `max_threads` threads. A thread exits after `idle_timeout` idle seconds."""
+
+    def __init__(self, max_threads: int, idle_timeout: float = IDLE_TIMEOUT) -> None:
+        self._max_threads = max_threads
+        self._idle_timeout = idle_timeout
+        self._jobs: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
+        self._has_jobs = Condition()
+        self._threads = 0
+        self._idle_threads = 0
+
+    def submit(self, job: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        """Queue a job and return its future."""
+        future: Future[T] = Future()
+        with self._has_jobs:
+            self._jobs.append((future, partial(job, *args, **kwargs)))
+            self._has_jobs.notify()
+            if len(self._jobs) <= self._idle_threads or self._threads == self._max_threads:
+                return future
+            self._threads += 1
+        Thread(target=self._work, daemon=True).start()
+        return future
+
+    def _work(self) -> None:
+        while self._run_next_job():
+            pass
+
+    def _run_next_job(self) -> bool:
+        """Wait for a job and run it. Return False if none arrived in time."""
+        with self._has_jobs:
+            self._idle_threads += 1
+            self._has_jobs.wait_for(lambda: self._jobs, self._idle_timeout)
+            self._idle_threads -= 1
+            if not self._jobs:
+                self._threads -= 1
+                return False
+            future, job = self._jobs.popleft()
+        if future.set_running_or_notify_cancel():
+            try:
+                future.set_result(job())
+            except BaseException as error:  # noqa: BLE001 - future.result() raises it again
+                future.set_exception(error)
+        return True
