@@ -6,10 +6,11 @@ from collections.abc import Iterable
 
 from ..models import KINDS, Machine
 from ..proxmox.history import read_history
-from ..proxmox.rows import Row, flag, integer, number, rows_of
+from ..proxmox.rows import Row, integer, number, rows_of
 from ..proxmox.source import DETAIL_TIMEOUT, Source
 from ..proxmox.view import RESOURCES, View
 from .configuration import get_configurations
+from .storages import find_shared
 
 FIGURES = Source("nodes/{node}/rrddata?timeframe=hour", seconds=DETAIL_TIMEOUT)
 METRICS = "cluster/metrics/export?history=1&start-time={since}"
@@ -34,14 +35,14 @@ def read_use(view: View) -> dict[str, dict[int, float]]:
     return use
 
 
-def ask_rates(view: View) -> dict[int, float]:
+def ask_rates(view: View, node: str | None) -> dict[int, float]:
     """GET cluster/metrics/export: how many bytes a second each machine reads and writes now.
 
-    Returns nothing if that is unknown. Containers on ZFS have no figures.
+    Returns nothing if that is unknown. Containers on ZFS have no figures. Pass `node` if only the
+    machines on that node matter.
     """
-    path = METRICS.format(since=int(view.now) - READINGS)
     counted: dict[int, dict[int, float]] = defaultdict(lambda: defaultdict(float))
-    for row in rows_of(view.row(Source(path, seconds=DETAIL_TIMEOUT)).get("data")):
+    for row in _fetch_metrics(view, node):
         if row.get("metric") in ("disk_read", "disk_write"):  # counters
             vm_id = int(row["id"].partition("/")[2])
             counted[vm_id][int(row["timestamp"])] += number(row["value"]) or 0
@@ -51,6 +52,22 @@ def ask_rates(view: View) -> dict[int, float]:
         for vm_id, readings in counted.items()
         if len(readings) > 1
     }
+
+
+def _fetch_metrics(view: View, node: str | None) -> list[Row]:
+    """Fetch the latest metrics of one node, or of all nodes if `node` is None.
+
+    Without `node-list`, one pveproxy worker queries every node in turn and waits up to 20 s for
+    each node that hangs. A standalone host rejects `node-list`, but has no other node to query.
+    """
+    path = METRICS.format(since=int(view.now) - READINGS)
+    source = Source(path, seconds=DETAIL_TIMEOUT)
+    if node and len(view.nodes) > 1:
+        filtered = Source(f"{path}&node-list={node}", seconds=DETAIL_TIMEOUT)
+        error = view.error(filtered)
+        if not error or error.status != 400:  # the parameter is unknown before Proxmox VE 9.0.8
+            source = filtered
+    return rows_of(view.row(source).get("data"))
 
 
 def find_neighbours(
@@ -66,7 +83,7 @@ def find_neighbours(
     if waiting.vm_id not in found:
         return [], []
     storages = found[waiting.vm_id].storages
-    shared = {row["storage"] for row in view.rows(RESOURCES) if flag(row.get("shared"))}
+    shared = find_shared(view)
     restores = {t.id: t.path for t in read_history(view).running if t.word == "restore"}
     near = []
     for machine in some:

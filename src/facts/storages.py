@@ -53,6 +53,11 @@ def find_local(view: View) -> set[str]:
     return {row["storage"] for row in rows if not flag(row.get("shared"))}
 
 
+def find_shared(view: View) -> set[str]:
+    """Return the names of the shared storages."""
+    return {row["storage"] for row in view.rows(RESOURCES) if flag(row.get("shared"))}
+
+
 def merge_storages(view: View, nodes: Collection[str]) -> list[Storage]:
     """Return every storage by name: a shared one once, a local one for each node.
 

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from ..facts.configuration import get_configurations
 from ..facts.load import ask_rates, find_neighbours, read_use
+from ..facts.storages import find_shared
 from ..models import Machine, Node
 from ..proxmox.rows import number
 from ..proxmox.view import View
@@ -79,7 +80,7 @@ def _describe_node_load(view: View, machines: list[Machine], node: str, what: st
 
 def _describe_disk_load(view: View, machines: list[Machine], waiting: Machine) -> str:
     """Say where the disks of a machine are, and which machines read and write most there."""
-    rates = ask_rates(view)
+    rates = ask_rates(view, waiting.node if _has_only_local_disks(view, waiting) else None)
     storages, near = find_neighbours(view, machines, waiting, rates)
     if not storages:
         return "On which storage its disks are is unknown"
@@ -89,6 +90,12 @@ def _describe_disk_load(view: View, machines: list[Machine], waiting: Machine) -
     # What a backup or a clone reads and writes is in no machine's figures.
     tasks = [f"{each.task.type} of {each.short}" for each in near if each.task]
     return f"{text}. Running there: {some_of(tasks)}" if tasks else text
+
+
+def _has_only_local_disks(view: View, machine: Machine) -> bool:
+    """Check that no disk of a machine is on a storage that other nodes can use."""
+    configuration = get_configurations(view, [machine]).get(machine.vm_id)
+    return not configuration or find_shared(view).isdisjoint(configuration.storages)
 
 
 def describe_memory(view: View, machines: list[Machine], node: Node, cache: int | None) -> str:
