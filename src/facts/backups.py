@@ -50,6 +50,9 @@ def read_jobs(view: View, machines: list[Machine]) -> list[Job]:
         path: Source(path, "", DETAIL_TIMEOUT, Ttl.IMMUTABLE, read=_read_times) for path in paths
     }
     answers = view.read(sources)
+    for answer in answers.values():
+        if isinstance(answer, ProxmoxError):
+            view.miss("missed backups", answer)
     known = {path: times for path, times in answers.items() if isinstance(times, list)}
     return [_read_job(row, machines, known, view.now) for row in rows]
 

@@ -186,9 +186,12 @@ def _find_failed_tasks(logs: list[Log], told: set[str], now: float) -> Iterator[
     A hook script may have failed after good backups, or the storage was away.
     """
     last = {(log.task.node, log.storage, log.task.id): log for log in reversed(logs)}
-    for (node, storage, _), log in last.items():
-        if log.error not in ("", *told) and storage and log.task.ended > now - DAY:
-            text = f"A backup task to {storage} failed on {node} at"
+    newest = {(log.task.node, log.task.id): log for log in reversed(logs)}
+    for (node, storage, id_), log in last.items():
+        # A task that failed before it logged its storage is superseded by any later task.
+        is_current = storage or log is newest[node, id_]
+        if log.error not in ("", *told) and is_current and log.task.ended > now - DAY:
+            text = f"A backup task{f' to {storage}' if storage else ''} failed on {node} at"
             text += f" {write_pasts([log.task.ended], now)}: {quote(log.error)}."
             yield Finding(Rank.WARNING, text)
 
