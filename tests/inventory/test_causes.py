@@ -102,7 +102,12 @@ def disk_rates(**mib: int) -> Override:
             ("mem", 9),
         )
     ]
-    return answer(METRICS, {"data": rows})
+
+    def override(recorded: Row) -> None:
+        for path in (METRICS, f"{METRICS}&node-list=pve1"):
+            answer(path, {"data": rows})(recorded)
+
+    return override
 
 
 def shared(storage: str) -> Override:
