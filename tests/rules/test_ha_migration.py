@@ -1,0 +1,36 @@
+"""Test that a live migration of an HA machine is not mistaken for a restart by HA."""
+
+import pytest
+
+from tests.support.scenarios import NOW, overview
+from tests.support.tasks import DAY, task
+from tests.support.transcripts import play
+
+
+def ha_task(kind, node, start, end=None):
+    """Add a task of VM 400, which HA manages on pve3. Without `end`, the task is running."""
+    fields = {"upid": f"UPID:{node}:{start}:{kind}:400:", "node": node, "type": kind, "id": "400"}
+    fields |= {"user": "root@pam", "starttime": start}
+    return task(fields | ({"endtime": end, "status": "OK"} if end else {}), [])
+
+
+FIRST_START = ha_task("qmstart", "pve3", NOW - 3 * DAY, NOW - 3 * DAY + 2)
+TARGET_START = ha_task("qmstart", "pve2", NOW - 57, NOW - 54)
+
+
+def fetch_attention(monkeypatch, *tasks):
+    return play(overview("", FIRST_START, *tasks), monkeypatch)[0].data["attention"]
+
+
+@pytest.mark.parametrize("end", [None, NOW - 10], ids=["running", "finished"])
+def test_the_start_on_the_target_of_a_migration_is_not_a_restart(monkeypatch, end):
+    migration = ha_task("qmigrate", "pve3", NOW - 60, end)
+    assert not fetch_attention(monkeypatch, migration, TARGET_START)
+
+
+def test_a_restart_before_a_running_migration_is_reported(monkeypatch):
+    restart = ha_task("qmstart", "pve3", NOW - 600, NOW - 598)
+    migration = ha_task("qmigrate", "pve3", NOW - 60)
+    (finding,) = fetch_attention(monkeypatch, restart, migration, TARGET_START)
+    assert finding.startswith("WARNING")
+    assert "VM 400" in finding
