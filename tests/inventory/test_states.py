@@ -24,7 +24,7 @@ def read_scenes(state: Row) -> list[Scenario]:
     day = datetime.fromtimestamp(newest, UTC).date()
     scenarios = []
     for answer in state["answers"]:
-        now = datetime.fromisoformat(f"{day}T{answer['at']}Z").timestamp()
+        now = datetime.fromisoformat(f"{answer.get('day', day)}T{answer['at']}Z").timestamp()
         tool, _, arguments = answer["call"].partition(" ")
         recorded = {"before": before, "now": int(now)}
         scenarios.append(Scenario(state["truth"], recorded, tool, json.loads(arguments or "{}"), 0))
