@@ -71,12 +71,15 @@ class Configuration(NamedTuple):
         return list(dict.fromkeys(disk.storage for disk in self.disks))
 
 
-def get_configurations(view: View, machines: Iterable[Machine]) -> dict[int, Configuration]:
+def get_configurations(
+    view: View, machines: Iterable[Machine], subject: str = ""
+) -> dict[int, Configuration]:
     """GET nodes/{node}/{qemu|lxc}/{vm_id}/config of many machines at once, by vm_id.
 
-    Those that cannot be read in time are missing.
+    Those that cannot be read in time are missing. Pass `subject` if a finding depends on them: it
+    is then listed as not checked.
     """
-    answers = view.read({machine.vm_id: configuration_of(machine) for machine in machines})
+    answers = view.read({machine.vm_id: configuration_of(machine, subject) for machine in machines})
     return {
         vm_id: read_configuration(answer)
         for vm_id, answer in answers.items()
@@ -84,11 +87,11 @@ def get_configurations(view: View, machines: Iterable[Machine]) -> dict[int, Con
     }
 
 
-def configuration_of(machine: Machine) -> Source:
+def configuration_of(machine: Machine, subject: str = "") -> Source:
     # Without `current`, Proxmox adds the changes that wait for the next start.
     query = "?current=1" if machine.runs else ""
     path = f"{machine.path}/config{query}"
-    return Source(path, seconds=DETAIL_TIMEOUT, keep=Ttl.GUEST_CONFIG, is_single=True)
+    return Source(path, subject, seconds=DETAIL_TIMEOUT, keep=Ttl.GUEST_CONFIG, is_single=True)
 
 
 def read_configuration(config: Row) -> Configuration:

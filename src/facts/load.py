@@ -12,7 +12,7 @@ from ..proxmox.view import RESOURCES, View
 from .configuration import get_configurations
 from .storages import find_shared
 
-FIGURES = Source("nodes/{node}/rrddata?timeframe=hour", seconds=DETAIL_TIMEOUT)
+FIGURES = Source("nodes/{node}/rrddata?timeframe=hour", "ZFS cache size", seconds=DETAIL_TIMEOUT)
 METRICS = "cluster/metrics/export?history=1&start-time={since}"
 READINGS = 30  # seconds; there is one every 10 s
 CANDIDATES = 20  # machines whose disks are looked up

@@ -11,7 +11,7 @@ from functools import partial
 from itertools import pairwise, takewhile
 from typing import Any, NamedTuple
 
-from ..models import Machine
+from ..models import Machine, ProxmoxError
 from ..proxmox.cache import Ttl
 from ..proxmox.history import MAKERS, STARTING, STOPPING, History
 from ..proxmox.rows import rows_of
@@ -207,6 +207,9 @@ def find_ends(view: View, runs: list[Run], frames: Collection[str]) -> dict[int,
             end, started = told[run.machine.vm_id], run.start.ended if run.start else 0
             if isinstance(end, End) and end.latest >= started:  # else it is of an earlier run
                 ends[run.machine.vm_id] = end
+            # A machine that has never had metrics has no RRD file.
+            elif isinstance(end, ProxmoxError) and "No such file" not in end.cause:
+                view.miss("when machines stopped", end, run.machine.node)
         # A rougher frame shows no later end, and a node that does not answer has none.
         runs = [run for run in runs if told[run.machine.vm_id] is None]
     return ends

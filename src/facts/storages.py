@@ -83,9 +83,11 @@ def add_days_left(view: View, storages: Iterable[Storage]) -> None:
         for storage in storages
         if storage.active and storage.used and storage.fullness < BRIM
     }
-    told = view.read(
-        {path: Source(path, seconds=DETAIL_TIMEOUT, keep=Ttl.STORAGE_GROWTH) for path in paths}
-    )
+    sources = {
+        path: Source(path, "storage forecasts", seconds=DETAIL_TIMEOUT, keep=Ttl.STORAGE_GROWTH)
+        for path in paths
+    }
+    told = view.read(sources)
     for path, storage in paths.items():
         free = (storage.total or 0) - (storage.used or 0)
         storage.full_in_days = read_days_left(rows_of(told[path]), free)

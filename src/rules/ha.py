@@ -9,7 +9,7 @@ from ..proxmox.view import HA_STATUS
 from ..words import clean, duration, quote, some_of
 from .findings import Facts, Finding, Rank, Rule
 
-CLOCK = Source("nodes/{node}/time", seconds=3.0)
+CLOCK = Source("nodes/{node}/time", "node clocks", seconds=3.0)
 # HA's daemons leave their time every ten seconds. If it is old, they are dead, or a clock is late.
 DEAD, DRIFT = "old timestamp", "time drift"  # after 30 s, and from 2 s on
 OLD = 20  # seconds that a clock must be late to look like a dead daemon
@@ -23,8 +23,7 @@ def _find(facts: Facts) -> Iterator[Finding]:
     if any(row.get("armed-state") in ("disarmed", "disarming") for row in rows):
         text = "HA is disarmed: it restarts and moves nothing. When the work that it was disarmed"
         yield Finding(Rank.CRITICAL, f"{text} for is over, arm it in Datacenter > HA.")
-    up = [node.node for node in facts.nodes if node.status == "online"]
-    online = [node for node in up if not is_starting(facts.view, facts.history, node)]
+    online = [node for node in facts.online if not is_starting(facts.view, facts.history, node)]
     # HA keeps the rows of nodes that were removed from the cluster.
     late = [row for row in rows if row.get("node") in online and _is_late(row)]
     behind = _compare_clocks(facts, online) if late else {}

@@ -123,5 +123,5 @@ RULES = (
     Rule("machines", _find_states, (RESOURCES, RECENT, RIGHTS)),
     Rule("machines", _find_what_rows_have),
     Rule("machines", _find_homeless),
-    Rule("machines", _find_locked),
+    Rule("machines", _find_locked, (RECENT,)),
 )

@@ -73,7 +73,7 @@ def _find_stopped(facts: Facts) -> Iterator[Finding]:
         for run in runs
         if (stop := stops[run.machine.vm_id]).time > now - DAY and not stop.was_wanted
     ]
-    found = get_configurations(view, [run.machine for run in missed])
+    found = get_configurations(view, [run.machine for run in missed], "onboot of stopped machines")
     together: dict[tuple[Rank, str], list[str]] = defaultdict(list)
     for run in missed:
         machine, stop = run.machine, stops[run.machine.vm_id]

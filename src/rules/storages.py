@@ -143,7 +143,7 @@ def _find_hanging(facts: Facts, dead: Iterable[Storage]) -> str:
     nodes = {node for _, node in lost}
     # Those that have frozen already are told of as such.
     running = [m for m in facts.machines if m.status == "running" and m.node in nodes]
-    found = get_configurations(facts.view, running)
+    found = get_configurations(facts.view, running, "machines on inactive storages")
     return some_of(
         machine.short
         for machine in running

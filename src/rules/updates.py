@@ -42,7 +42,7 @@ def _read_packages(facts: Facts, node: Node) -> dict[str, Row]:
     )
     packages = {clean(row.get("Package"), 60): row for row in rows}
     manager = str(packages.get("pve-manager", {}).get("ManagerVersion")).partition("/")[0]
-    if not packages or manager == node.version:
+    if not packages or not node.version or manager == node.version:
         return packages
     facts.view.forget(PACKAGES, node.node)
     return {}
@@ -79,4 +79,4 @@ def _find_failed_searches(facts: Facts) -> Iterator[Finding]:
         yield Finding(Rank.NOTICE, f"{text}. Look in Updates > Repositories of the node.")
 
 
-RULES = (Rule("updates", _find, (PACKAGES,)),)
+RULES = (Rule("updates", _find, (PACKAGES, LIVE)),)

@@ -123,13 +123,22 @@ def test_nodes_that_are_full_are_asked_at_once_what_fills_them(monkeypatch: Patc
     assert seconds(replay, "get_overview") < 2
 
 
-def test_list_infrastructure_says_that_it_gave_up(monkeypatch: Patch) -> None:
+@pytest.mark.parametrize(
+    ("path", "subject"),
+    [
+        ("storage/fast/rrddata?timeframe=week", "storage forecasts"),
+        ("qemu/112/config?current=1", "some causes and forecasts"),
+    ],
+)
+def test_list_infrastructure_says_that_it_gave_up(
+    monkeypatch: Patch, path: str, subject: str
+) -> None:
     recorded = healthy_recording(*TROUBLE)
-    recorded["before"]["/nodes/pve1/storage/fast/rrddata?timeframe=week"] = HANGS
+    recorded["before"][f"/nodes/pve1/{path}"] = HANGS
     found, _ = play(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
     again = call_tool("list_infrastructure")  # while the first request still hangs
     for text in (found.text, again.text):
-        assert "some causes and forecasts on pve1 (no answer in time)" in text
+        assert f"{subject} on pve1 (no answer in time)" in text
 
 
 def test_list_infrastructure_does_not_speak_of_what_another_list_waits_for(

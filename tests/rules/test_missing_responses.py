@@ -1,0 +1,301 @@
+"""Test that a missing response never hides a problem without saying so.
+
+Each scenario combines many problems. Every response that list_infrastructure requests is dropped in
+turn, and each problem must still be reported, or its subject must be listed in `not_seen`.
+"""
+
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+import pytest
+
+from src.client import ProxmoxClient
+from src.lists.infrastructure import RULES
+from src.proxmox.addresses import open_view
+from src.proxmox.view import RESOURCES
+from src.rules.findings import Facts, Rank, apply
+from src.settings import Settings
+from tests.support.backup_nights import broken, cluster
+from tests.support.overrides import answer, disk_on, resource, row
+from tests.support.replay import ENVIRON, Replay, key
+from tests.support.scenarios import NOW
+from tests.support.tasks import DAY, HOUR, SCHEDULE, backup, job, task
+
+GIB = 1 << 30
+HA_STATUS = "/cluster/ha/status/current"
+FAULTS = {
+    "timeout": {"status": 200, "hangs": True},
+    "HTTP 500": {"status": 500, "reason": "internal error"},
+}
+
+
+class Problem(NamedTuple):
+    """A finding, identified by its severity and by names or quotes that come from Proxmox."""
+
+    severity: Rank
+    keywords: tuple[str, ...]
+    overrides: tuple
+    subject: str = ""  # a word that may stand for the rule's subject in `not_seen`
+
+    def matches(self, severity, text):
+        return severity <= self.severity and all(word in text for word in self.keywords)
+
+    def is_reported(self, overview):
+        findings = (line.split(": ", 1) for line in overview.attention)
+        return any(self.matches(Rank[severity], text) for severity, text in findings)
+
+
+def finished_task(kind, vm_id, age, status="OK", node="pve1"):
+    """Add a task that ran `age` seconds ago."""
+    fields = {"upid": f"UPID:{node}:{NOW - age}:{kind}:{vm_id}:", "node": node, "type": kind}
+    fields |= {"id": str(vm_id), "user": "root@pam", "status": status}
+    return task(fields | {"starttime": NOW - age, "endtime": NOW - age + 2}, [])
+
+
+def node_status(node, **fields):
+    return lambda recorded: recorded["before"][f"/nodes/{node}/status"]["data"].update(fields)
+
+
+def storage_status(name, **fields):
+    defaults = {"type": "dir", "content": "images", "enabled": 1, "active": 1}
+    return row("/nodes/pve1/storage", "storage", name, **defaults | fields)
+
+
+def package(name, **fields):
+    installed = {"CurrentState": "Installed", "Version": "1", "OldVersion": "1"}
+    return row("/nodes/pve1/apt/versions", "Package", name, **installed | fields)
+
+
+def ha_daemon(status):
+    return row(HA_STATUS, "id", "lrm:pve2", type="lrm", node="pve2", status=status)
+
+
+HA_SERVICE = row(HA_STATUS, "id", "service:vm:100", type="service")
+QUORATE = answer("/cluster/status", [{"type": "cluster", "name": "lab", "quorate": 1}])
+FULL_MEMORY = (
+    node_status("pve1", memory={"used": 95 * GIB, "total": 100 * GIB}),
+    answer("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW, "arcsize": GIB}]),
+)
+HIGH_LOAD = node_status("pve1", loadavg=["77", "77", "77"], cpuinfo={"cpus": 2})
+CRASH = (
+    row("/nodes", "node", "pve2", uptime=HOUR),
+    node_status("pve2", uptime=HOUR),
+    finished_task("startall", "", 9 * DAY, node="pve2"),
+    finished_task("startall", "", HOUR - 30, node="pve2"),
+)
+FAILED_SERVICE = {"service": "pvescheduler", "unit-state": "enabled", "active-state": "failed"}
+QDEVICE = {"State": "Connect failed", "QNetd host": "qnetd.lan:5403"}
+CEPH_HEALTH = {"status": "HEALTH_WARN", "checks": {"OSD": {"summary": {"message": "1 osds down"}}}}
+CEPH_ON_PVE2 = (
+    answer("/cluster/ceph/status", None, 500, "binary not installed: /usr/bin/ceph-mon"),
+    answer("/cluster/ceph/metadata?scope=versions", {"node": {"pve2": {}}}),
+    answer("/nodes/pve2/ceph/status", {"health": CEPH_HEALTH}),
+)
+DAMAGED_POOL = (
+    row("/nodes/pve1/disks/zfs", "name", "tank", health="ONLINE"),
+    answer("/nodes/pve1/disks/zfs/tank", {"errors": "3 data errors"}),
+)
+THIN_POOL = {"vg": "pve", "lv": "thindata", "metadata_used": 9, "metadata_size": 10}
+LUN = {"name": "mpatha", "nodes": {"pve1": {"state": "degraded"}}}
+FAILING_DISK = {"devpath": "/dev/sdx", "health": "FAILED!"}
+BROKEN_ZONE = resource("network/evpn", type="network", network="evpn", node="pve1", status="error")
+CERTIFICATE = {"filename": "pve-ssl.pem", "notbefore": NOW - 365 * DAY, "notafter": NOW + DAY}
+USER = {"userid": "mcp@pve", "tokens": [{"tokenid": "mcp-token", "expire": NOW + DAY}]}
+VERSIONS = (
+    node_status("pve1", pveversion="pve-manager/9.2.11/0", kversion="Linux 6.17.4-2-pve #1"),
+    package("pve-manager", ManagerVersion="9.2.11/0"),
+)
+
+
+def problem(severity, keywords, *overrides, subject=""):
+    return Problem(Rank[severity], tuple(keywords), overrides, subject)
+
+
+NODE_PROBLEMS = [
+    problem("WARNING", ["qnetd.lan"], answer("/cluster/config/qdevice", QDEVICE)),
+    problem("WARNING", ["pve1", "95 %"], *FULL_MEMORY, subject="cache"),
+    problem("WARNING", ["pve1", "77"], HIGH_LOAD),
+    problem("WARNING", ["pve2", "journalctl -b"], *CRASH),
+    problem("WARNING", ["pvescheduler"], answer("/nodes/pve1/services", [FAILED_SERVICE])),
+    problem("CRITICAL", ["pve-ha-lrm"], HA_SERVICE, ha_daemon("old timestamp - dead?")),
+    problem("WARNING", ["Ceph"], *CEPH_ON_PVE2),
+    problem("WARNING", ["tank", "3 data errors"], *DAMAGED_POOL, subject="tank"),
+    problem("WARNING", ["thindata"], answer("/nodes/pve1/disks/lvmthin", [THIN_POOL])),
+    problem("WARNING", ["mpatha"], answer("/cluster/san/status", {"luns": [LUN]})),
+    problem("WARNING", ["/dev/sdx"], answer("/nodes/pve1/disks/list", [FAILING_DISK])),
+    problem("WARNING", ["evpn"], BROKEN_ZONE),
+    problem("WARNING", ["pve1", "ACME"], answer("/nodes/pve1/certificates/info", [CERTIFICATE])),
+    problem("NOTICE", ["pveum user token modify"], answer("/access/users?full=1", [USER])),
+    problem("NOTICE", ["qemu-server"], *VERSIONS, package("qemu-server", Version="2")),
+    problem("NOTICE", ["6.17.9-1-pve"], package("proxmox-kernel-6.17.9-1-pve-signed")),
+    problem("NOTICE", ["401 Unauthorized"], finished_task("aptupdate", "", 60, "401 Unauthorized")),
+]
+
+# VM 102 ran until an hour ago.
+RRD_DATA = [
+    {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if time <= NOW - HOUR else {})
+    for time in range(NOW - 2 * HOUR, NOW, 600)
+]
+STOPPED_ITSELF = (
+    resource("qemu/102", status="stopped"),
+    finished_task("qmstart", 102, 3 * DAY),
+    answer("/nodes/pve1/qemu/102/rrddata?timeframe=day", RRD_DATA),
+)
+RESTARTED_BY_HA = (
+    resource("qemu/300", hastate="started"),
+    finished_task("vzstart", 300, 3 * DAY, node="pve2"),
+    finished_task("vzstart", 300, HOUR, node="pve2"),
+)
+GROWTH = [{"time": NOW - days * DAY, "used": (80 - 5 * days) * GIB} for days in range(7, -1, -1)]
+GROWING_STORAGE = (
+    storage_status("archive", used=80 * GIB, total=100 * GIB),
+    answer("/nodes/pve1/storage/archive/rrddata?timeframe=week", GROWTH),
+)
+ORPHAN = {"vmid": 900, "type": "qemu", "node": "pve9", "status": "unknown"}
+LATE_CLOCK = (
+    HA_SERVICE,
+    ha_daemon("old timestamp - dead?"),
+    answer("/nodes/pve1/time", {"time": NOW}),
+    answer("/nodes/pve2/time", {"time": NOW - 95}),
+)
+GUEST_PROBLEMS = [
+    problem("CRITICAL", ["pve3"], row("/nodes", "node", "pve3", status="offline")),
+    problem("CRITICAL", ["VM 101", "io-error"], resource("qemu/101", status="io-error")),
+    problem("WARNING", ["CT 200", "96 %"], resource("qemu/200", disk=96, maxdisk=100)),
+    problem("WARNING", ["900.conf"], resource("qemu/900", **ORPHAN)),
+    problem("NOTICE", ["pct unlock 201"], resource("qemu/201", lock="rollback")),
+    problem("WARNING", ["VM 102"], *STOPPED_ITSELF, subject="stop"),
+    problem("WARNING", ["CT 300", "HA"], *RESTARTED_BY_HA),
+    problem("WARNING", ["chronyc"], *LATE_CLOCK, subject="clock"),
+    problem("WARNING", ["usbdisk", "99 %"], storage_status("usbdisk", used=99, total=100)),
+    problem("WARNING", ["archive", "80 %"], *GROWING_STORAGE, subject="forecast"),
+    problem("WARNING", ["filer", "pvesm status"], storage_status("filer", active=0)),
+    problem("CRITICAL", ["VM 100"], disk_on("qemu/100", "filer"), subject="storage"),
+    problem("WARNING", ["CT 202", "no space"], finished_task("vzsnapshot", 202, HOUR, "no space")),
+]
+
+EXCLUDED_DISK = {"id": 100, "name": "db", "children": [{"id": "100:scsi7", "included": 0}]}
+DUE = NOW - 6 * HOUR
+FAILED_BACKUP = (
+    job(DUE, vmid="100,101", left_out=[EXCLUDED_DISK]),
+    backup(DUE, 100, 101, _101="Input/output error"),
+)
+FAILED_JOB = (
+    job(DUE + HOUR, id="offsite", schedule="22:00", storage="usb", vmid="300"),
+    broken(DUE + HOUR, "unable to find command 'lvcreate'", node="pve2"),
+)
+MISSED_BACKUP = (
+    job(DUE - HOUR, id="web", schedule="20:00", storage="pbs", vmid="200"),
+    backup(DUE - 3 * DAY, 200, options="200 --storage pbs"),
+)
+REPLICATION_JOB = {"id": "102-0", "guest": 102, "target": "pve2"}
+FAILED_REPLICATION = (
+    answer("/cluster/replication", [REPLICATION_JOB]),
+    answer("/nodes/pve1/replication", [REPLICATION_JOB | {"error": "dataset is busy"}]),
+)
+BACKUP_PROBLEMS = [
+    problem("WARNING", ["VM 101", "Input/output error"], *FAILED_BACKUP, subject="backup"),
+    problem("WARNING", ["lvcreate"], *FAILED_JOB, subject="backup"),
+    problem("WARNING", ["CT 200", "pbs"], *MISSED_BACKUP, subject="backup"),
+    problem("NOTICE", ["scsi7"], subject="backup"),
+    problem("WARNING", ["dataset is busy"], *FAILED_REPLICATION),
+]
+SCENARIOS = {"nodes": NODE_PROBLEMS, "guests": GUEST_PROBLEMS, "backups": BACKUP_PROBLEMS}
+
+
+class FaultyReplay(Replay):
+    """Replay a cluster that has these problems, and record which paths are requested."""
+
+    def __init__(self, problems):
+        overrides = [override for problem in problems for override in problem.overrides]
+        super().__init__(cluster(NOW, QUORATE, *overrides), at=0)
+        self.requested = set()
+
+    def send(self, request, *, timeout):
+        url = urlsplit(request.url)
+        self.requested.add(key(f"{url.path.removeprefix('/api2/json')}?{url.query}"))
+        return super().send(request, timeout=timeout)
+
+    def fetch_overview(self, faults):
+        """Call list_infrastructure on a new client while `faults` replace some responses."""
+        responses = self.before
+        self.before, self.clock.now = responses | faults, 0
+        overview = new_client().get_overview()
+        self.before = responses
+        return overview
+
+
+def new_client():
+    return ProxmoxClient(Settings.parse(ENVIRON))
+
+
+def find_rules(problems):
+    """Return the rule that reports each problem. Its keywords must match exactly one finding."""
+    view = open_view(new_client().api, 10, [])
+    facts = Facts(view, view.nodes, remembering=view.nodes)
+    findings = [(rule, finding) for rule in RULES for finding in apply([rule], facts)]
+    rules = []
+    for problem in problems:
+        matches = [rule for rule, found in findings if problem.matches(found.rank, found.text)]
+        assert len(matches) == 1, f"{problem.keywords} matches {len(matches)} findings"
+        rules += matches
+    return rules
+
+
+def subjects_of(problem, rule):
+    """Return the names under which `not_seen` may say that a problem could not be checked."""
+    sources = (*rule.sources, RESOURCES)  # every rule gets its guests from cluster/resources
+    return {problem.subject, rule.subject, *(source.tells for source in sources)} - {""}
+
+
+def test_every_rule_has_a_problem_in_a_scenario(monkeypatch):
+    covered = []
+    for problems in SCENARIOS.values():
+        FaultyReplay(problems).start(monkeypatch)
+        covered += find_rules(problems)
+    assert not [rule.subject for rule in RULES if rule not in covered]
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_a_problem_is_reported_or_listed_as_not_checked(monkeypatch, caplog, scenario, fault):
+    problems = SCENARIOS[scenario]
+    replay = FaultyReplay(problems)
+    replay.start(monkeypatch)
+    complete = replay.fetch_overview({})
+    assert all(problem.is_reported(complete) for problem in problems)
+    rules = find_rules(problems)
+
+    hidden = []
+    for path in sorted(replay.requested - {"/nodes"}):  # without /nodes, the call fails
+        overview = replay.fetch_overview({path: FAULTS[fault]})
+        not_seen = " ".join(set(overview.not_seen) - set(complete.not_seen))
+        for problem, rule in zip(problems, rules, strict=True):
+            is_listed = any(subject in not_seen for subject in subjects_of(problem, rule))
+            if not (problem.is_reported(overview) or is_listed):
+                hidden.append(f"{path} hides {problem.keywords}; not seen: {not_seen}")
+    assert not hidden, "\n".join(hidden)
+    assert "Traceback" not in caplog.text
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("node", ["pve1", "pve2"])
+def test_updates_and_dead_ha_daemons_are_reported_without_node_status(monkeypatch, node, fault):
+    replay = FaultyReplay(NODE_PROBLEMS)
+    replay.start(monkeypatch)
+    attention = " ".join(replay.fetch_overview({f"/nodes/{node}/status": FAULTS[fault]}).attention)
+    assert "qemu-server" in attention
+    assert "pve-ha-lrm" in attention
+
+
+def test_a_failed_backup_job_is_reported_without_its_schedule(monkeypatch):
+    replay = FaultyReplay(BACKUP_PROBLEMS)
+    replay.start(monkeypatch)
+    overview = replay.fetch_overview({SCHEDULE.format("22:00"): FAULTS["timeout"]})
+    assert "lvcreate" in " ".join(overview.attention)
+
+
+def test_a_failed_backup_task_without_a_storage_is_superseded_by_a_later_one(monkeypatch):
+    tasks = broken(DUE, "unable to find command 'lvcreate'"), backup(DUE + HOUR, 100)
+    Replay(cluster(NOW, *tasks), at=0).start(monkeypatch)
+    assert "lvcreate" not in " ".join(new_client().get_overview().attention)
