@@ -6,13 +6,13 @@ from src.facts.machines import add_tasks
 from src.models import Machine
 from src.proxmox.history import History
 from src.proxmox.task import Task
-from tests.support.cluster import view_of
+from tests.support.cluster import stub_view
 
 
 @pytest.mark.parametrize("lock", ["backup", "snapshot", "fstrim", "mounted", "suspended"])
 def test_a_lock_that_needs_no_task_is_not_left_over(lock: str) -> None:
     machine = Machine(vm_id=200, node="pve1", type="lxc", status="stopped", lock=lock)
-    view = view_of({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
+    view = stub_view({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
     task = Task("UPID:pve1:1", "qmstart", "OK", 1, 2, "pve1", "100", "root@pam")
     add_tasks(view, [machine], History([task]))
     assert machine.lock_without_task == (lock in ("backup", "snapshot"))

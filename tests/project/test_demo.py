@@ -18,7 +18,7 @@ from src.settings import Settings
 from tests.support.mcp_client import Patch
 from tests.support.process import ROOT
 from tests.tools import demo, install
-from tests.tools.picture import PICTURE, choose
+from tests.tools.picture import PICTURE, select_calls
 
 DEMO = [sys.executable, "-m", "tests.demo"]
 
@@ -35,7 +35,7 @@ def test_the_demo_shows_every_tool_and_what_the_readme_has_a_picture_of() -> Non
     assert "VM 106 (build) on pve2 is running: the start took" in shown
     drawn = unescape("".join(re.findall("([^<>]*)</text>", PICTURE.read_text())))
     redraw = "python -m tests.picture draws it again"
-    assert without_times(choose(shown)) in without_times(drawn), redraw
+    assert without_times(select_calls(shown)) in without_times(drawn), redraw
 
 
 def test_the_demo_serves_settings_that_need_no_file_of_this_computer(

@@ -23,12 +23,14 @@ from tests.support.overrides import (
 )
 from tests.support.random_values import QUICK, TEXT
 from tests.support.replay import Row, recording
-from tests.support.scenarios import NOW, Scenario, healthy_scenario, lists
+from tests.support.scenarios import NOW, Scenario, healthy_scenario, recorded_scenarios
 from tests.support.tasks import HOUR
 from tests.support.transcripts import assert_golden, diff_from_baseline, play
 
 TOOL = "list_machines"
-SCENARIOS = lists(TOOL, "daemon-hung", "no-quorum", "9.2/lists", "9.2/lists-none", "9.2/node-dies")
+SCENARIOS = recorded_scenarios(
+    TOOL, "daemon-hung", "no-quorum", "9.2/lists", "9.2/lists-none", "9.2/node-dies"
+)
 
 
 def no_agent(reason: str, seconds: float = 0, status: int = 500) -> Override:

@@ -6,15 +6,15 @@ import pytest
 
 from src.proxmox.view import RESOURCES, View
 from src.rules.storages import find_troubles
-from tests.support.cluster import Cluster, view_of
+from tests.support.cluster import Cluster, stub_view
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import Override, answer, health, row
 from tests.support.replay import Row, recording
-from tests.support.scenarios import healthy_scenario, lists
+from tests.support.scenarios import healthy_scenario, recorded_scenarios
 from tests.support.transcripts import assert_golden, play
 
 TOOL = "list_storage"
-SCENARIOS = lists(TOOL, "daemon-hung", "9.2/lists-none", "9.2/node-dies")
+SCENARIOS = recorded_scenarios(TOOL, "daemon-hung", "9.2/lists-none", "9.2/node-dies")
 SCENARIOS["9.2/node-dies"] = SCENARIOS["9.2/node-dies"][:2]
 SMARTCTL = (
     {"health": "OK"},
@@ -94,7 +94,7 @@ def test_sleeping_disks_are_not_woken_by_each_list(call: Call, demo: Cluster) ->
 def recorded_answers(name: str) -> View:
     """Return what the two nodes of a recorded state answered."""
     told = {answer["path"].strip("/"): answer["data"] for answer in recording(name)["answers"]}
-    return view_of({node: {"status": "online"} for node in ("pve1", "pve2")}, told)
+    return stub_view({node: {"status": "online"} for node in ("pve1", "pve2")}, told)
 
 
 def test_a_storage_without_its_server_is_in_trouble_on_each_node() -> None:

@@ -5,17 +5,17 @@ from urllib.parse import parse_qsl
 
 from src.proxmox.api import Api
 from tests.support.backup_nights import (
-    ALL,
-    AWAY,
-    COMMAND,
-    LAST,
+    JOB_START_LINE,
+    LAST_NIGHT,
     MORNING,
-    NIGHT,
     NIGHTLY_JOB,
-    PVE2,
-    YESTERDAY,
-    broken,
-    scenario,
+    PREVIOUS_BACKUPS,
+    PREVIOUS_NIGHT,
+    PVE1_MACHINES,
+    PVE2_BACKUP,
+    STORAGE_DOWN,
+    backup_scenario,
+    failed_backup,
 )
 from tests.support.mcp_client import Patch
 from tests.support.overrides import Override
@@ -25,7 +25,7 @@ from tests.support.tasks import DAY, HOUR, backup, job
 from tests.support.transcripts import assert_golden, play
 
 OFFSITE = "--all 1 --storage offsite"
-GOOD = (*YESTERDAY, backup(NIGHT, *ALL), PVE2)
+GOOD = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
 AUTUMN = 1792888200  # 2026-10-25 00:30 UTC: half an hour later, clocks in Europe are put back
 
 
@@ -33,57 +33,71 @@ SPRING = 1774745700  # 2026-03-29 00:55 UTC: five minutes later, they are put fo
 
 
 def morning(title: str, *overrides: Override) -> Scenario:
-    return scenario(title, MORNING, NIGHTLY_JOB, *overrides)
+    return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
 
 def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
-    offsite = job(NIGHT + HOUR, id="offsite", schedule="22:00", storage="offsite", all=1)
-    due = NIGHT - 17 * DAY
+    offsite = job(LAST_NIGHT + HOUR, id="offsite", schedule="22:00", storage="offsite", all=1)
+    due = LAST_NIGHT - 17 * DAY
     monthly = job(due, 30 * DAY, id="monthly", schedule="*-*-1 21:00", storage="archive", all=1)
-    first = job(NIGHT, vmid="100,101", id="dbs")
-    second = job(NIGHT + HOUR, vmid="101,200", id="web", schedule="22:00")
+    first = job(LAST_NIGHT, vmid="100,101", id="dbs")
+    second = job(LAST_NIGHT + HOUR, vmid="101,200", id="web", schedule="22:00")
     ids, others = "100 101 --storage nas", "101 200 --storage nas"
     scenarios = [
         morning(
             "the later of two jobs failed, and somebody has backed up db to the other storage",
-            *(offsite, *GOOD, backup(LAST + HOUR, *ALL, options=OFFSITE)),
-            backup(NIGHT + HOUR, *ALL, options=OFFSITE, _100="got timeout", _101="got timeout"),
-            backup(NIGHT + HOUR, 300, node="pve2", options=OFFSITE),
-            backup(NIGHT + 9 * HOUR, 100, options="100 --storage nas --node pve1", id="100"),
+            *(offsite, *GOOD, backup(PREVIOUS_NIGHT + HOUR, *PVE1_MACHINES, options=OFFSITE)),
+            backup(
+                LAST_NIGHT + HOUR,
+                *PVE1_MACHINES,
+                options=OFFSITE,
+                _100="got timeout",
+                _101="got timeout",
+            ),
+            backup(LAST_NIGHT + HOUR, 300, node="pve2", options=OFFSITE),
+            backup(LAST_NIGHT + 9 * HOUR, 100, options="100 --storage nas --node pve1", id="100"),
         ),
         morning(
             "the storage of one is away since a week",
             *(offsite, *GOOD),
             *(
-                broken(NIGHT + HOUR - n * DAY, AWAY.replace("nas", "offsite"), node=node)
+                failed_backup(
+                    LAST_NIGHT + HOUR - n * DAY, STORAGE_DOWN.replace("nas", "offsite"), node=node
+                )
                 for n in range(8)
                 for node in ("pve1", "pve2")
             ),
         ),
         morning(
             "a monthly one failed for one machine",
-            *(monthly, *GOOD, *(backup(NIGHT - n * DAY, *ALL) for n in range(20, 0, -1))),
-            backup(due + 5, *ALL, options="--all 1 --storage archive", _101="got timeout"),
+            *(
+                monthly,
+                *GOOD,
+                *(backup(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(20, 0, -1)),
+            ),
+            backup(
+                due + 5, *PVE1_MACHINES, options="--all 1 --storage archive", _101="got timeout"
+            ),
             backup(due + 5, 300, node="pve2", options="--all 1 --storage archive"),
         ),
-        scenario(
+        backup_scenario(
             "two jobs have the same storage, and one of them failed for a machine of both",
             MORNING,
             *(first, second),
-            backup(NIGHT, 100, 101, options=ids, _101="got timeout"),
-            backup(NIGHT + HOUR, 101, 200, options=others),
+            backup(LAST_NIGHT, 100, 101, options=ids, _101="got timeout"),
+            backup(LAST_NIGHT + HOUR, 101, 200, options=others),
         ),
-        scenario(
-            "the job has another storage now", MORNING, job(NIGHT, all=1, storage="new"), *GOOD
+        backup_scenario(
+            "the job has another storage now", MORNING, job(LAST_NIGHT, all=1, storage="new"), *GOOD
         ),
-        scenario(
+        backup_scenario(
             "the clocks were put back during the backup",
             AUTUMN + 8 * HOUR,
             job(AUTUMN, vmid="100"),
-            broken(
+            failed_backup(
                 AUTUMN,
                 "OK",
-                COMMAND,
+                JOB_START_LINE,
                 "INFO: Starting Backup of VM 100 (qemu)",
                 "INFO: Backup started at 2026-10-25 02:30:00",
                 "INFO: Finished Backup of VM 100 (00:35:00)",
@@ -92,14 +106,14 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
                 endtime=AUTUMN + 2101,
             ),
         ),
-        scenario(
+        backup_scenario(
             "they were put forward",
             SPRING + 8 * HOUR,
             job(SPRING, vmid="100"),
-            broken(
+            failed_backup(
                 SPRING,
                 "OK",
-                COMMAND,
+                JOB_START_LINE,
                 "INFO: Starting Backup of VM 100 (qemu)",
                 "INFO: Backup started at 2026-03-29 01:55:00",
                 "INFO: Finished Backup of VM 100 (00:10:00)",
@@ -108,12 +122,12 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
                 endtime=SPRING + 601,
             ),
         ),
-        scenario(
+        backup_scenario(
             "before it failed, one failed that did not come to name its storage",
             MORNING,
-            job(NIGHT, vmid="100"),
-            broken(NIGHT - 2 * HOUR, "got timeout", id="100"),
-            backup(NIGHT, 100, options="100 --storage nas", id="100", _100="no space"),
+            job(LAST_NIGHT, vmid="100"),
+            failed_backup(LAST_NIGHT - 2 * HOUR, "got timeout", id="100"),
+            backup(LAST_NIGHT, 100, options="100 --storage nas", id="100", _100="no space"),
         ),
     ]
     assert_golden("backups/storages", scenarios, monkeypatch)
@@ -129,16 +143,18 @@ def test_few_logs_are_read_however_many_backups_a_node_remembers(monkeypatch: Pa
         return get(self, path, url)
 
     monkeypatch.setattr(Api, "get", count)
-    nights = (backup(NIGHT - n * DAY, *ALL, _100="got timeout") for n in range(100))
-    hours = (backup(NIGHT - n * HOUR - 600, 102, options="102 --storage local") for n in range(400))
-    found, _ = play(morning("", *nights, *hours, PVE2), monkeypatch)
+    nights = (backup(LAST_NIGHT - n * DAY, *PVE1_MACHINES, _100="got timeout") for n in range(100))
+    hours = (
+        backup(LAST_NIGHT - n * HOUR - 600, 102, options="102 --storage local") for n in range(400)
+    )
+    found, _ = play(morning("", *nights, *hours, PVE2_BACKUP), monkeypatch)
     assert "VM 100 (db)" in found.text
     assert 0 < len(paths) <= 32
 
 
 def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> None:
     """Proxmox lists only 100 runs of a job, from the time that is asked for."""
-    due, get = NIGHT - 17 * DAY, Replay._get
+    due, get = LAST_NIGHT - 17 * DAY, Replay._get
 
     def list_runs(self: Replay, path: str) -> Any:
         if "schedule-analyze" not in path:
@@ -150,8 +166,8 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
 
     monkeypatch.setattr(Replay, "_get", list_runs)
     monkeypatch.setattr("tests.support.replay.FREE", ("limit", "since", "start-time"))
-    monthly, good = job(due, 30 * DAY, all=1, schedule="monthly"), backup(due, *ALL)
+    monthly, good = job(due, 30 * DAY, all=1, schedule="monthly"), backup(due, *PVE1_MACHINES)
     found, _ = play(
-        scenario("", MORNING, monthly, good, backup(due, 300, node="pve2")), monkeypatch
+        backup_scenario("", MORNING, monthly, good, backup(due, 300, node="pve2")), monkeypatch
     )
     assert "Backed up to nas: 7 of 7 machines, 2026-11-30" in found.text

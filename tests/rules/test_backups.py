@@ -10,28 +10,28 @@ from hypothesis import strategies as st
 from src.proxmox.task import Task, read_task
 from src.proxmox.vzdump_log import read_log
 from tests.support.backup_nights import (
-    ALL,
-    AWAY,
-    COMMAND,
-    LAST,
+    JOB_START_LINE,
+    LAST_NIGHT,
     MORNING,
-    NIGHT,
     NIGHTLY_JOB,
-    PVE2,
-    YESTERDAY,
-    broken,
-    cluster,
-    fails,
-    log,
-    running,
-    scenario,
+    PREVIOUS_BACKUPS,
+    PREVIOUS_NIGHT,
+    PVE1_MACHINES,
+    PVE2_BACKUP,
+    STORAGE_DOWN,
+    backup_cluster,
+    backup_scenario,
+    failed_backup,
+    log_path,
+    raw_response,
+    running_backup,
 )
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import Override, answer, health, resource, response_for, row
 from tests.support.random_values import QUICK, TEXT
 from tests.support.replay import Row, recording
 from tests.support.scenarios import Scenario
-from tests.support.tasks import DAY, HOUR, LIST, SCHEDULE, backup, job, storage, task
+from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, TASK_LIST_PATH, backup, job, storage, task
 from tests.support.transcripts import assert_golden, play
 
 CASES = {row["case"]: row for row in recording("health/backups")["answers"]}
@@ -67,7 +67,7 @@ def recorded_case(name: str) -> Scenario:
     row = case["row"] | {"endtime": ended, "status": case["status"]["exitstatus"]}
     options = selection(case)
     before = f"--all 1 --storage {options.get('storage', 'nas')}"
-    return scenario(
+    return backup_scenario(
         f"{name}: {case['about']}",
         ended + 60,
         job(began, **options),
@@ -96,7 +96,7 @@ def recorded_state(title: str, name: str, *overrides: Override, after: int = 60)
             answer(f"/nodes/{node['node']}/{kind}", rows)(recorded)
     for each in recorded["before"]["/cluster/backup"]["data"]:
         runs = [{"timestamp": each["next-run"] + n * DAY} for n in range(-15, 5)]
-        answer(SCHEDULE.format(each["schedule"]), runs)(recorded)
+        answer(SCHEDULE_PATH.format(each["schedule"]), runs)(recorded)
     for override in overrides:
         override(recorded)
     return Scenario(title, recorded, "list_infrastructure", {}, after)
@@ -146,122 +146,168 @@ def nights() -> list[Scenario]:
     """Return what an administrator may find in the morning, the job having been due at 20:00."""
 
     def morning(title: str, *overrides: Override) -> Scenario:
-        return scenario(title, MORNING, NIGHTLY_JOB, *overrides)
+        return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
     mail = "INFO: Backup job finished successfully", f"ERROR: {MAIL}", "TASK OK"
-    good = (*YESTERDAY, backup(NIGHT, *ALL), PVE2)
+    good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     return [
-        morning("all is well, but for the mail", *YESTERDAY, backup(NIGHT, *ALL, end=mail), PVE2),
+        morning(
+            "all is well, but for the mail",
+            *PREVIOUS_BACKUPS,
+            backup(LAST_NIGHT, *PVE1_MACHINES, end=mail),
+            PVE2_BACKUP,
+        ),
         morning(
             "the storage was full for two containers, and a file of another cannot be read",
-            *YESTERDAY,
-            backup(NIGHT, *ALL, _200=FULL, _201=FULL, _202=TAR),
-            PVE2,
+            *PREVIOUS_BACKUPS,
+            backup(LAST_NIGHT, *PVE1_MACHINES, _200=FULL, _201=FULL, _202=TAR),
+            PVE2_BACKUP,
         ),
         morning(
             "a hook script failed when all were backed up",
-            *YESTERDAY,
-            backup(NIGHT, *ALL, end=(f"TASK ERROR: {HOOK}",), status=HOOK),
-            PVE2,
+            *PREVIOUS_BACKUPS,
+            backup(LAST_NIGHT, *PVE1_MACHINES, end=(f"TASK ERROR: {HOOK}",), status=HOOK),
+            PVE2_BACKUP,
         ),
         morning(
             "old backups of db cannot be removed, and that of files not protected",
-            *(*YESTERDAY, backup(NIGHT, *ALL, _100=PRUNE, _101=PROTECT), PVE2),
+            *(
+                *PREVIOUS_BACKUPS,
+                backup(LAST_NIGHT, *PVE1_MACHINES, _100=PRUNE, _101=PROTECT),
+                PVE2_BACKUP,
+            ),
         ),
-        scenario(
+        backup_scenario(
             "a hook script failed after the only backup of a job",
             MORNING,
-            job(NIGHT, vmid="100"),
-            backup(NIGHT, 100, options="100 --storage nas", id="100", _100=COPY),
+            job(LAST_NIGHT, vmid="100"),
+            backup(LAST_NIGHT, 100, options="100 --storage nas", id="100", _100=COPY),
         ),
         morning(
             "a hook that says nothing failed before the backup of db, and after that of files",
             *(
-                *YESTERDAY,
-                backup(NIGHT, *ALL, _100=SILENT.format("start"), _101=SILENT.format("end")),
+                *PREVIOUS_BACKUPS,
+                backup(
+                    LAST_NIGHT,
+                    *PVE1_MACHINES,
+                    _100=SILENT.format("start"),
+                    _101=SILENT.format("end"),
+                ),
             ),
-            PVE2,
+            PVE2_BACKUP,
         ),
-        morning("the storage was away", *YESTERDAY, broken(NIGHT, AWAY), PVE2),
+        morning(
+            "the storage was away",
+            *PREVIOUS_BACKUPS,
+            failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            PVE2_BACKUP,
+        ),
         morning(
             "it was away, and db was cloned since",
-            *(*YESTERDAY, broken(NIGHT, AWAY), PVE2, made("qmclone")),
+            *(
+                *PREVIOUS_BACKUPS,
+                failed_backup(LAST_NIGHT, STORAGE_DOWN),
+                PVE2_BACKUP,
+                made("qmclone"),
+            ),
             row("/cluster/resources", "id", "qemu/103", **CLONE),
             row("/nodes/pve1/qemu", "id", "qemu/103", **CLONE),
         ),
         morning(
             "it is not for this node",
-            *(*YESTERDAY, broken(NIGHT, "storage 'nas' is not available on node 'pve1'"), PVE2),
+            *(
+                *PREVIOUS_BACKUPS,
+                failed_backup(LAST_NIGHT, "storage 'nas' is not available on node 'pve1'"),
+                PVE2_BACKUP,
+            ),
             answer("/nodes/pve2/storage", [NAS]),
         ),
         morning(
             "it is back",
-            *(*YESTERDAY, broken(NIGHT, AWAY), PVE2),
+            *(*PREVIOUS_BACKUPS, failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
             *(answer(f"/nodes/{node}/storage", [NAS]) for node in ("pve1", "pve2")),
         ),
         morning(
             "each node has its own, and that of pve1 is away",
-            *(*YESTERDAY, broken(NIGHT, AWAY), PVE2),
+            *(*PREVIOUS_BACKUPS, failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
             answer("/nodes/pve1/storage", [NAS | {"shared": 0, "active": 0}]),
             answer("/nodes/pve2/storage", [NAS | {"shared": 0}]),
         ),
-        scenario(
+        backup_scenario(
             "it is away, and the job was due a minute ago",
-            NIGHT + 60,
+            LAST_NIGHT + 60,
             NIGHTLY_JOB,
-            *YESTERDAY,
-            broken(NIGHT, AWAY),
-            PVE2,
+            *PREVIOUS_BACKUPS,
+            failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            PVE2_BACKUP,
         ),
         morning(
             "another backup took so long that this one gave up",
-            *YESTERDAY,
-            broken(NIGHT, "unexpected status", *LOCKED, endtime=NIGHT + 3 * HOUR),
-            PVE2,
+            *PREVIOUS_BACKUPS,
+            failed_backup(LAST_NIGHT, "unexpected status", *LOCKED, endtime=LAST_NIGHT + 3 * HOUR),
+            PVE2_BACKUP,
         ),
         morning(
             "the power failed during its first machine",
-            *YESTERDAY,
-            broken(NIGHT, "unexpected status", COMMAND, "INFO: Starting Backup of VM 100 (qemu)"),
-            PVE2,
+            *PREVIOUS_BACKUPS,
+            failed_backup(
+                LAST_NIGHT,
+                "unexpected status",
+                JOB_START_LINE,
+                "INFO: Starting Backup of VM 100 (qemu)",
+            ),
+            PVE2_BACKUP,
         ),
-        morning("it still runs on pve1", *YESTERDAY, running(NIGHT, 100, 101), PVE2),
-        morning("it has been running on pve1 for two nights", running(LAST, 100, 101), PVE2),
-        morning("pve2 was off", *YESTERDAY, backup(NIGHT, *ALL)),
+        morning(
+            "it still runs on pve1",
+            *PREVIOUS_BACKUPS,
+            running_backup(LAST_NIGHT, 100, 101),
+            PVE2_BACKUP,
+        ),
+        morning(
+            "it has been running on pve1 for two nights",
+            running_backup(PREVIOUS_NIGHT, 100, 101),
+            PVE2_BACKUP,
+        ),
+        morning("pve2 was off", *PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES)),
         morning(
             "it waited for three hours until another backup had ended",
-            *YESTERDAY,
-            backup(NIGHT, *ALL, waited=3 * HOUR),
-            PVE2,
+            *PREVIOUS_BACKUPS,
+            backup(LAST_NIGHT, *PVE1_MACHINES, waited=3 * HOUR),
+            PVE2_BACKUP,
         ),
-        morning("old is new", backup(NIGHT, *ALL[:-1]), PVE2),
+        morning("old is new", backup(LAST_NIGHT, *PVE1_MACHINES[:-1]), PVE2_BACKUP),
         morning("the job is new"),
         morning(
             "db moved to pve2 meanwhile",
-            *YESTERDAY,
-            backup(NIGHT, *ALL[1:]),
-            backup(NIGHT, 300, 100, node="pve2"),
+            *PREVIOUS_BACKUPS,
+            backup(LAST_NIGHT, *PVE1_MACHINES[1:]),
+            backup(LAST_NIGHT, 300, 100, node="pve2"),
         ),
         morning(
             "somebody made up for a failure, and failed to back up db to a stick",
-            *YESTERDAY,
-            backup(NIGHT, *ALL, _101="got timeout"),
-            backup(NIGHT + 2 * HOUR, 101, options="101 --storage nas", id="101"),
+            *PREVIOUS_BACKUPS,
+            backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"),
+            backup(LAST_NIGHT + 2 * HOUR, 101, options="101 --storage nas", id="101"),
             backup(
-                NIGHT + 3 * HOUR, 100, options="100 --dumpdir /stick", id="100", _100="no space"
+                LAST_NIGHT + 3 * HOUR,
+                100,
+                options="100 --dumpdir /stick",
+                id="100",
+                _100="no space",
             ),
-            PVE2,
+            PVE2_BACKUP,
         ),
         morning(
             "somebody repeated a good backup in vain, and others to a stick that was away",
             *good,
-            broken(MORNING - 2 * HOUR, AWAY.replace("nas", "usb")),
+            failed_backup(MORNING - 2 * HOUR, STORAGE_DOWN.replace("nas", "usb")),
             backup(MORNING - HOUR, 101, options="101 --storage nas", id="101", _101="no space"),
         ),
-        scenario(
+        backup_scenario(
             "the job was due at 20:00, and is now due at 05:00",
             MORNING,
-            job(NIGHT + 9 * HOUR, all=1),
+            job(LAST_NIGHT + 9 * HOUR, all=1),
             *good,
         ),
     ]
@@ -277,29 +323,33 @@ def hide_nas(recorded: Row) -> None:
 
 def unseen() -> list[Scenario]:
     """Return scenes in which not all can be known, which must not be taken for health."""
-    good = (*YESTERDAY, backup(NIGHT, *ALL), PVE2)
+    good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
 
     def morning(title: str, *overrides: Override) -> Scenario:
-        return scenario(title, MORNING, NIGHTLY_JOB, *overrides)
+        return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
     return [
         morning(
             "pve2 is offline, and HA has moved dns to pve1",
-            *YESTERDAY,
-            backup(NIGHT, *ALL),
+            *PREVIOUS_BACKUPS,
+            backup(LAST_NIGHT, *PVE1_MACHINES),
             row("/nodes", "node", "pve2", status="offline", uptime=0),
             resource("qemu/300", node="pve1"),
         ),
         morning("no right to see tasks", answer("/access/permissions", {"/vms": {"VM.Audit": 1}})),
         morning("no right to see where the backups go", *good, hide_nas),
-        morning("a log is slow", *good, fails(log(NIGHT), 200, data=[], seconds=20)),
         morning(
-            "the jobs cannot be read", *good, fails("/cluster/backup", 500, reason="got timeout")
+            "a log is slow", *good, raw_response(log_path(LAST_NIGHT), 200, data=[], seconds=20)
+        ),
+        morning(
+            "the jobs cannot be read",
+            *good,
+            raw_response("/cluster/backup", 500, reason="got timeout"),
         ),
         morning(
             "no calendar, and a machine has failed that never had a good one",
-            *(backup(NIGHT, *ALL, _101="got timeout"), PVE2),
-            fails(SCHEDULE.format("21:00"), 501, reason="Method not implemented"),
+            *(backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"), PVE2_BACKUP),
+            raw_response(SCHEDULE_PATH.format("21:00"), 501, reason="Method not implemented"),
         ),
     ]
 
@@ -319,19 +369,21 @@ def usual_jobs() -> Scenario:
     hours = {"21:00": 24, "mon..fri 06:30": 24, "sun 02:00": 168, "*/4:00": 4}
     hours |= {"22:00": 24, "23:00": 24}
     usual = health("backup-jobs", "usual schedules")
-    recorded = cluster(NIGHT - HOUR // 2, usual, storage("nas"))
+    recorded = backup_cluster(LAST_NIGHT - HOUR // 2, usual, storage("nas"))
     for each in recorded["before"]["/cluster/backup"]["data"]:
         every = hours.get(each["schedule"], 24) * HOUR
         runs = [each["next-run"] + n * every for n in range(-5, 2)]
-        answer(SCHEDULE.format(each["schedule"]), [{"timestamp": run} for run in runs])(recorded)
+        answer(SCHEDULE_PATH.format(each["schedule"]), [{"timestamp": run} for run in runs])(
+            recorded
+        )
     nightly = "--all 1 --exclude 101,102 --storage local"
     for override in (
-        backup(LAST, 100, 200, 201, 202, options=nightly),
-        backup(LAST, 300, node="pve2", options=nightly),
-        backup(LAST + int(9.5 * HOUR), 100, 200, options="--pool prod --storage local"),
-        backup(LAST - 4 * DAY + 5 * HOUR, 102, 202, options="102 202 --storage local"),
-        backup(NIGHT - HOUR, 201, options="201 --storage local", id="201"),
-        backup(LAST + 2 * HOUR, 200, options="200 --storage nas", id="200"),
+        backup(PREVIOUS_NIGHT, 100, 200, 201, 202, options=nightly),
+        backup(PREVIOUS_NIGHT, 300, node="pve2", options=nightly),
+        backup(PREVIOUS_NIGHT + int(9.5 * HOUR), 100, 200, options="--pool prod --storage local"),
+        backup(PREVIOUS_NIGHT - 4 * DAY + 5 * HOUR, 102, 202, options="102 202 --storage local"),
+        backup(LAST_NIGHT - HOUR, 201, options="201 --storage local", id="201"),
+        backup(PREVIOUS_NIGHT + 2 * HOUR, 200, options="200 --storage nas", id="200"),
     ):
         override(recorded)
     title = "each guest is in a job, 101 in one that is disabled"
@@ -340,7 +392,7 @@ def usual_jobs() -> Scenario:
 
 def jobs() -> list[Scenario]:
     """Return scenes of machines that no job backs up, or not all of them."""
-    good = (*YESTERDAY, backup(NIGHT, *ALL), PVE2)
+    good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     disks = [
         {"id": "101:scsi0", "included": 1, "name": "local:101/vm-101-disk-0.raw"},
         {"id": "101:scsi1", "included": 0, "name": "local:101/vm-101-disk-1.raw"},
@@ -354,21 +406,27 @@ def jobs() -> list[Scenario]:
     gone = {"id": 102, "type": "unknown", "leaf": 1}
     return [
         usual_jobs(),
-        scenario("no jobs at all", MORNING, health("backup-jobs", "no jobs at all")),
-        scenario(
+        backup_scenario("no jobs at all", MORNING, health("backup-jobs", "no jobs at all")),
+        backup_scenario(
             "a script makes the backups, but not that of old",
             MORNING,
-            *(backup(NIGHT, *ALL[:-1]), PVE2, health("backup-jobs", "no jobs")),
+            *(
+                backup(LAST_NIGHT, *PVE1_MACHINES[:-1]),
+                PVE2_BACKUP,
+                health("backup-jobs", "no jobs"),
+            ),
         ),
-        scenario(
+        backup_scenario(
             "lab was restored as 902, and the job has its old id",
             MORNING,
-            job(NIGHT, vmid="100,102", left_out=[gone]),
-            backup(LAST, 100, 102),
-            backup(NIGHT, 100, 102, _102="unable to find VM '102'"),
+            job(LAST_NIGHT, vmid="100,102", left_out=[gone]),
+            backup(PREVIOUS_NIGHT, 100, 102),
+            backup(LAST_NIGHT, 100, 102, _102="unable to find VM '102'"),
             renumber,
         ),
-        scenario("disks are left out", MORNING, job(NIGHT, left_out=left_out, all=1), *good),
+        backup_scenario(
+            "disks are left out", MORNING, job(LAST_NIGHT, left_out=left_out, all=1), *good
+        ),
     ]
 
 
@@ -380,7 +438,9 @@ def test_what_is_found_in_the_morning_is_told(monkeypatch: Patch, scenarios: Any
 def test_a_disk_that_was_added_to_the_backups_is_not_left_out_any_more(monkeypatch: Patch) -> None:
     disk = {"id": "101:scsi1", "included": 0}
     left_out = [{"id": 101, "name": "files", "type": "qemu", "children": [disk]}]
-    first, replay = play(scenario("", MORNING, job(NIGHT, left_out=left_out, all=1)), monkeypatch)
+    first, replay = play(
+        backup_scenario("", MORNING, job(LAST_NIGHT, left_out=left_out, all=1)), monkeypatch
+    )
     assert "Backups leave out scsi1 of 101 (files)" in first.text
     del replay.before["/cluster/backup/backup-nightly/included_volumes"]
     assert "leave out" not in call_tool("list_infrastructure").text
@@ -398,30 +458,36 @@ def made(kind: str, node: str = "pve1") -> Override:
 
 def after(title: str, *overrides: Override, vm: str = "db", name: str = "db") -> Scenario:
     """Return the list of a machine after its nightly backup, when it had this name, and more."""
-    recorded = cluster(MORNING, backup(NIGHT, *ALL, name=name), PVE2, *overrides)
+    recorded = backup_cluster(
+        MORNING, backup(LAST_NIGHT, *PVE1_MACHINES, name=name), PVE2_BACKUP, *overrides
+    )
     return Scenario(title, recorded, "list_machines", {"name": vm}, 0)
 
 
 def test_a_short_list_of_machines_says_when_each_was_backed_up(monkeypatch: Patch) -> None:
-    failed = backup(NIGHT, *ALL, _101="got timeout", _201=FULL)
-    recorded = cluster(MORNING, *YESTERDAY, failed)
-    evening = NIGHT + 23 * HOUR
+    failed = backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout", _201=FULL)
+    recorded = backup_cluster(MORNING, *PREVIOUS_BACKUPS, failed)
+    evening = LAST_NIGHT + 23 * HOUR
     hours = (backup(evening - n * HOUR + 60, 100, 200, options="100 200") for n in range(23, 0, -1))
-    hourly = cluster(evening, backup(NIGHT, *ALL), *hours)
-    by_hand = backup(LAST, 101, options="101", id="101")
-    others = (backup(NIGHT + n * HOUR, 100, options="100 102") for n in (1, 2))
-    older = cluster(MORNING, by_hand, backup(NIGHT, *ALL), *others)
+    hourly = backup_cluster(evening, backup(LAST_NIGHT, *PVE1_MACHINES), *hours)
+    by_hand = backup(PREVIOUS_NIGHT, 101, options="101", id="101")
+    others = (backup(LAST_NIGHT + n * HOUR, 100, options="100 102") for n in (1, 2))
+    older = backup_cluster(MORNING, by_hand, backup(LAST_NIGHT, *PVE1_MACHINES), *others)
     left_out = recorded_case("vm-running").recorded
-    slow = cluster(MORNING, *YESTERDAY, fails(LIST.format("pve2"), 200, data=[], seconds=20))
-    pruned = cluster(MORNING, backup(NIGHT, *ALL, _100=f"{EFI}\n{PRUNE}"))
+    slow = backup_cluster(
+        MORNING,
+        *PREVIOUS_BACKUPS,
+        raw_response(TASK_LIST_PATH.format("pve2"), 200, data=[], seconds=20),
+    )
+    pruned = backup_cluster(MORNING, backup(LAST_NIGHT, *PVE1_MACHINES, _100=f"{EFI}\n{PRUNE}"))
     offsite = {"options": "--all 1 --storage usb", "_100": FULL}
-    second = cluster(
+    second = backup_cluster(
         MORNING,
         NIGHTLY_JOB,
-        job(NIGHT + HOUR, id="offsite", storage="usb", schedule="21:00", all=1),
-        backup(NIGHT, *ALL),
-        *(backup(NIGHT + HOUR - n * DAY, 100, 101, **offsite) for n in range(9)),
-        backup(NIGHT + HOUR - 9 * DAY, 100, options="--all 1 --storage usb"),
+        job(LAST_NIGHT + HOUR, id="offsite", storage="usb", schedule="21:00", all=1),
+        backup(LAST_NIGHT, *PVE1_MACHINES),
+        *(backup(LAST_NIGHT + HOUR - n * DAY, 100, 101, **offsite) for n in range(9)),
+        backup(LAST_NIGHT + HOUR - 9 * DAY, 100, options="--all 1 --storage usb"),
     )
     scenarios = [
         Scenario("", recorded, "list_machines", {}, 0),
@@ -439,7 +505,7 @@ def test_a_short_list_of_machines_says_when_each_was_backed_up(monkeypatch: Patc
         after("its node has been off for long", PVE2_OFF, answer("/cluster/tasks", []), vm="dns"),
         after(
             "it was moved from a node that is off",
-            backup(NIGHT + HOUR, 100, node="pve2"),
+            backup(LAST_NIGHT + HOUR, 100, node="pve2"),
             made("qmigrate", node="pve2"),
             PVE2_OFF,
         ),
@@ -451,12 +517,14 @@ WORDS = TEXT | st.sampled_from(
     [
         f"{word} of VM {vm_id} ({{}}"
         for word in ("Starting Backup", "Finished Backup")
-        for vm_id in ALL
+        for vm_id in PVE1_MACHINES
     ]
-    + [f"Backup of VM {vm_id} failed - why" for vm_id in ALL]
+    + [f"Backup of VM {vm_id} failed - why" for vm_id in PVE1_MACHINES]
     + ["Backup finished at 2026-99-99 99:99:99", "Failed at 2026-12-17 21:00:00"]
 )
-TASK = Task("UPID:pve1", "vzdump", "job errors", NIGHT, NIGHT + HOUR, "pve1", "", "root@pam")
+TASK = Task(
+    "UPID:pve1", "vzdump", "job errors", LAST_NIGHT, LAST_NIGHT + HOUR, "pve1", "", "root@pam"
+)
 
 
 @QUICK
@@ -464,7 +532,7 @@ TASK = Task("UPID:pve1", "vzdump", "job errors", NIGHT, NIGHT + HOUR, "pve1", ""
 def test_a_guest_cannot_change_what_its_log_says_of_others(backups: Any) -> None:
     """Its agent's errors are written into the log, line by line, and each begins with ERROR."""
     lines, expected = [], []
-    for vm_id, (is_good, words) in zip(ALL, backups, strict=False):
+    for vm_id, (is_good, words) in zip(PVE1_MACHINES, backups, strict=False):
         said = [f"ERROR: {line}" for text in words for line in text.split("\n")]
         end = f"INFO: Finished Backup of VM {vm_id} (00:01:00)"
         if not is_good:
@@ -483,13 +551,15 @@ def test_a_guest_cannot_change_what_its_log_says_of_others(backups: Any) -> None
         {
             "id": st.sampled_from(["", "100"]) | TEXT,
             "status": st.sampled_from(["OK", "job errors", " ", None]) | TEXT,
-            "endtime": st.sampled_from([NIGHT, str(NIGHT), None]) | TEXT,
+            "endtime": st.sampled_from([LAST_NIGHT, str(LAST_NIGHT), None]) | TEXT,
         }
     ),
 )
 def test_any_log_is_read(lines: list[str], row: Row) -> None:
-    finished = {vm_id for vm_id in ALL if f"INFO: Finished Backup of VM {vm_id} ({{}}" in lines}
-    log = read_log(read_task(row), [{"t": line} for line in lines])
-    for vm_id, result in log.results.items():
+    finished = {
+        vm_id for vm_id in PVE1_MACHINES if f"INFO: Finished Backup of VM {vm_id} ({{}}" in lines
+    }
+    log_path = read_log(read_task(row), [{"t": line} for line in lines])
+    for vm_id, result in log_path.results.items():
         assert result.error.isprintable()
         assert result.error or vm_id in finished

@@ -9,12 +9,12 @@ from src.rules.findings import Facts, Finding, Rank, Rule
 from tests.support.mcp_client import Patch
 from tests.support.overrides import Override, answer, resource, row
 from tests.support.replay import Row
-from tests.support.scenarios import NOW, healthy_scenario, lists, overview
+from tests.support.scenarios import NOW, healthy_scenario, overview, recorded_scenarios
 from tests.support.tasks import DAY
 from tests.support.transcripts import assert_golden, play
 
 TOOL = "list_infrastructure"
-SCENARIOS = lists(
+SCENARIOS = recorded_scenarios(
     TOOL,
     "daemon-hung",
     "lists",

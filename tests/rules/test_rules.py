@@ -25,7 +25,7 @@ from tests.support.overrides import (
     response_for,
     row,
 )
-from tests.support.process import PATIENCE
+from tests.support.process import HANG_TIMEOUT
 from tests.support.replay import ENVIRON, Row, recording
 from tests.support.scenarios import NOW, Scenario, healthy_scenario, overview
 from tests.support.tasks import storage, task
@@ -534,7 +534,7 @@ def test_a_bug_in_a_thread_is_logged_and_not_taken_for_an_answer(
     assert "ZeroDivisionError" in caplog.text
 
 
-VERSION = Source("version", keep=PATIENCE)
+VERSION = Source("version", keep=HANG_TIMEOUT)
 
 
 @pytest.fixture
@@ -556,13 +556,13 @@ def test_a_kept_request_that_was_never_sent_is_sent_the_next_time(
     cluster: Cluster, configured: dict[str, str], busy: Event
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
-    first, nodes = View(api), Source("nodes", keep=PATIENCE, seconds=0.1)
+    first, nodes = View(api), Source("nodes", keep=HANG_TIMEOUT, seconds=0.1)
     first.ask(nodes, replace(VERSION, seconds=0.1))
     assert first.error(nodes)
     assert first.error(VERSION)
     busy.set()
-    second, nodes = View(api, PATIENCE), replace(nodes, seconds=PATIENCE)
-    assert second.row(replace(VERSION, seconds=PATIENCE))["version"] == "9.1.2"
+    second, nodes = View(api, HANG_TIMEOUT), replace(nodes, seconds=HANG_TIMEOUT)
+    assert second.row(replace(VERSION, seconds=HANG_TIMEOUT))["version"] == "9.1.2"
     assert second.rows(nodes) == [{"node": "pve1"}]
     assert [path for _, path in cluster.sent] == ["/api2/json/nodes", "/api2/json/version"]
 
@@ -571,9 +571,9 @@ def test_a_call_that_gives_up_takes_nothing_from_another_one(
     configured: dict[str, str], busy: Event
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
-    first, second = View(api), View(api, PATIENCE)
+    first, second = View(api), View(api, HANG_TIMEOUT)
     first.ask(NODES, replace(VERSION, seconds=0.1))
-    second.ask(replace(VERSION, seconds=PATIENCE))
+    second.ask(replace(VERSION, seconds=HANG_TIMEOUT))
     assert first.error(VERSION)
     busy.set()
     assert second.row(VERSION)["version"] == "9.1.2"

@@ -5,16 +5,24 @@ from typing import Any
 from tests.support.overrides import Override, answer
 from tests.support.replay import Row
 from tests.support.scenarios import Scenario
-from tests.support.tasks import DAY, HOUR, LIST, backup, job, task
+from tests.support.tasks import DAY, HOUR, TASK_LIST_PATH, backup, job, task
 
-NAMES = {100: "db", 101: "files", 102: "lab", 200: "web", 201: "mail", 202: "old", 300: "dns"}
-NODES_OF = {300: "pve2"}
-NIGHT = 1797537600  # 2026-12-17 20:00 UTC, when the nightly job is due
-COMMAND = "INFO: starting new backup job: vzdump --all 1 --storage nas --quiet 1"
-AWAY = "could not activate storage 'nas': mount error: Host is down"
+MACHINE_NAMES = {
+    100: "db",
+    101: "files",
+    102: "lab",
+    200: "web",
+    201: "mail",
+    202: "old",
+    300: "dns",
+}
+NODE_BY_VM_ID = {300: "pve2"}
+LAST_NIGHT = 1797537600  # 2026-12-17 20:00 UTC, when the nightly job is due
+JOB_START_LINE = "INFO: starting new backup job: vzdump --all 1 --storage nas --quiet 1"
+STORAGE_DOWN = "could not activate storage 'nas': mount error: Host is down"
 
 
-def cluster(now: int, *overrides: Override) -> Row:
+def backup_cluster(now: int, *overrides: Override) -> Row:
     """Return the cluster of tests/recordings/health at this time, without any backups."""
     recorded: Row = {"before": {}, "now": now}
     resources = [
@@ -23,57 +31,62 @@ def cluster(now: int, *overrides: Override) -> Row:
             "vmid": vm_id,
             "name": name,
             "type": "lxc" if vm_id >= 200 else "qemu",
-            "node": NODES_OF.get(vm_id, "pve1"),
+            "node": NODE_BY_VM_ID.get(vm_id, "pve1"),
             "status": "running",
             "pool": "prod" if vm_id in (100, 200) else "",
         }
-        for vm_id, name in NAMES.items()
+        for vm_id, name in MACHINE_NAMES.items()
     ]
     for node in ("pve1", "pve2"):
         for kind in ("qemu", "lxc"):
-            rows = [each for each in resources if (each["node"], each["type"]) == (node, kind)]
+            rows = [entry for entry in resources if (entry["node"], entry["type"]) == (node, kind)]
             answer(f"/nodes/{node}/{kind}", rows)(recorded)
     answer("/cluster/status", [])(recorded)
     storage = {"type": "storage", "node": "pve1", "storage": "local", "status": "available"}
     answer("/cluster/resources", [*resources, storage])(recorded)
-    up = {"status": "online", "uptime": 90 * DAY}
-    answer("/nodes", [up | {"node": node} for node in ("pve1", "pve2")])(recorded)
+    online = {"status": "online", "uptime": 90 * DAY}
+    answer("/nodes", [online | {"node": node} for node in ("pve1", "pve2")])(recorded)
     for node in ("pve1", "pve2"):
         answer(f"/nodes/{node}/status", {"uptime": 90 * DAY})(recorded)
-        answer(LIST.format(node), [])(recorded)
+        answer(TASK_LIST_PATH.format(node), [])(recorded)
     for override in overrides:
         override(recorded)
     return recorded
 
 
-def scenario(title: str, now: int, *overrides: Override) -> Scenario:
-    return Scenario(title, cluster(now, *overrides), "list_infrastructure", {}, 0)
+def backup_scenario(title: str, now: int, *overrides: Override) -> Scenario:
+    return Scenario(title, backup_cluster(now, *overrides), "list_infrastructure", {}, 0)
 
 
-def broken(began: int, status: str, *lines: str, node: str = "pve1", **options: Any) -> Override:
+def failed_backup(
+    began: int, status: str, *lines: str, node: str = "pve1", **options: Any
+) -> Override:
     """Add a backup task that failed as a whole, with these lines or only that in its log."""
     row = {"upid": f"UPID:{node}:{began}:vzdump::root@pam:", "node": node, "type": "vzdump"}
     row |= {"id": "", "user": "root@pam", "starttime": began, "endtime": began + 60}
-    log = lines or (f"TASK ERROR: {status}",)
-    return task(row | {"status": status} | options, [{"t": line} for line in log])
+    log_path = lines or (f"TASK ERROR: {status}",)
+    return task(row | {"status": status} | options, [{"t": line} for line in log_path])
 
 
-def running(began: int, *vm_ids: int) -> Override:
+def running_backup(began: int, *vm_ids: int) -> Override:
     """Add a backup task that runs, and has backed up these machines."""
     return backup(began, *vm_ids, status="RUNNING", endtime=None, end=("INFO: and so on",))
 
 
-def log(began: int) -> str:
+def log_path(began: int) -> str:
     return f"/nodes/pve1/tasks/UPID:pve1:{began}:vzdump::root@pam:/log"
 
 
-def fails(path: str, status: int, **options: Any) -> Override:
+def raw_response(path: str, status: int, **options: Any) -> Override:
     return lambda recorded: recorded["before"].update({path: {"status": status} | options})
 
 
-LAST = NIGHT - DAY
-MORNING = NIGHT + 12 * HOUR
-ALL = (100, 101, 102, 200, 201, 202)
-YESTERDAY = (backup(LAST, *ALL), backup(LAST, 300, node="pve2"))
-PVE2 = backup(NIGHT, 300, node="pve2")
-NIGHTLY_JOB = job(NIGHT, all=1)
+PREVIOUS_NIGHT = LAST_NIGHT - DAY
+MORNING = LAST_NIGHT + 12 * HOUR
+PVE1_MACHINES = (100, 101, 102, 200, 201, 202)
+PREVIOUS_BACKUPS = (
+    backup(PREVIOUS_NIGHT, *PVE1_MACHINES),
+    backup(PREVIOUS_NIGHT, 300, node="pve2"),
+)
+PVE2_BACKUP = backup(LAST_NIGHT, 300, node="pve2")
+NIGHTLY_JOB = job(LAST_NIGHT, all=1)

@@ -14,12 +14,12 @@ from src.rules.findings import Rank
 from src.words import says, write_past, write_time
 from tests.support.mcp_client import Answer
 
-SENTENCE = re.compile(r"(?<=\w\.) (?=[A-Z])")
+SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")
 # What each time ends with: 2026-12-17 20:01 UTC (5 h ago)
-ZONE = write_time(0).removeprefix("1970-01-01 00:00")
-AGO = write_past(0, 3600).rpartition("1 h")[2]
-SAYS = says("").removesuffix('""')
-FIGURE = re.compile(r"[\d./]+ ?(%|[KMGT]iB|[dhms]\b)|load .*")
+ZONE_SUFFIX = write_time(0).removeprefix("1970-01-01 00:00")
+AGO_SUFFIX = write_past(0, 3600).rpartition("1 h")[2]
+QUOTE_PREFIX = says("").removesuffix('""')
+METRIC = re.compile(r"[\d./]+ ?(%|[KMGT]iB|[dhms]\b)|load .*")
 
 
 class BaselineDiffer:
@@ -29,47 +29,55 @@ class BaselineDiffer:
         self.sentences: set[str] = set()
         self.rows: dict[str, set[str]] = {}  # what each has, by its first part
         for answer in healthy:
-            lines, rows = split(answer)
-            self.sentences.update(*map(SENTENCE.split, lines))
+            lines, rows = split_answer(answer)
+            self.sentences.update(*map(SENTENCE_BREAK.split, lines))
             for row in rows:
                 name, *parts = row.split(", ")
-                self.rows.setdefault(name, set()).update(FIGURE.sub("", part) for part in parts)
+                self.rows.setdefault(name, set()).update(METRIC.sub("", part) for part in parts)
 
-    def read(self, answer: Answer) -> list[str]:
+    def diff(self, answer: Answer) -> list[str]:
         """Return what is new in an answer."""
-        lines, rows = split(answer)
+        lines, rows = split_answer(answer)
         new = [
-            " ".join(each for each in SENTENCE.split(line) if each not in self.sentences)
+            " ".join(
+                sentence
+                for sentence in SENTENCE_BREAK.split(line)
+                if sentence not in self.sentences
+            )
             for line in lines
         ]
-        return [line for line in [*new, *map(self._read_row, rows)] if line]
+        return [line for line in [*new, *map(self._diff_row, rows)] if line]
 
-    def _read_row(self, row: str) -> str:
+    def _diff_row(self, row: str) -> str:
         """Return a row without what the healthy one has, "" if that is all."""
         name, *parts = row.split(", ")
         if name not in self.rows:
             return row
-        new = [part for part in parts if FIGURE.sub("", part) not in self.rows[name]]
+        new = [part for part in parts if METRIC.sub("", part) not in self.rows[name]]
         return ", ".join([name, *new]) if new else ""
 
 
-def split(answer: Answer) -> tuple[list[str], list[str]]:
+def split_answer(answer: Answer) -> tuple[list[str], list[str]]:
     """Return the lines of a text and, apart from them, the rows of a list.
 
     Lists lose their headings and sums.
     """
     data = answer.data or {}
-    text = "ERROR: " * answer.is_error + answer.text.replace(ZONE, "").replace(AGO, ")")
+    text = "ERROR: " * answer.is_error + answer.text.replace(ZONE_SUFFIX, "").replace(
+        AGO_SUFFIX, ")"
+    )
     for rank in Rank:
         text = re.sub(f"(?im)^- {rank.name}: ", "!" * (3 - rank) + " ", text)
-    lines = text.replace(SAYS, "").replace(BACKED_UP, "+").splitlines()
+    lines = text.replace(QUOTE_PREFIX, "").replace(BACKED_UP, "+").splitlines()
     if "summary" not in data:
         return lines, []
-    first = lines.index(DATA) + 1
-    told = [each for each in lines[:first] if each != data["summary"] and not each.endswith(":")]
-    unseen = data.get("not_seen", [])
-    for number, line in enumerate(told):
-        if unseen and "; ".join(unseen) in line:
-            told[number : number + 1] = [f"? {each}" for each in unseen]
+    first_row = lines.index(DATA) + 1
+    prose = [
+        line for line in lines[:first_row] if line != data["summary"] and not line.endswith(":")
+    ]
+    gaps = data.get("not_seen", [])
+    for number, line in enumerate(prose):
+        if gaps and "; ".join(gaps) in line:
+            prose[number : number + 1] = [f"? {gap}" for gap in gaps]
             break
-    return told, [each for each in lines[first:] if each != COLUMNS]
+    return prose, [line for line in lines[first_row:] if line != COLUMNS]

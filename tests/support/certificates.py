@@ -15,8 +15,8 @@ from fakepve.pytest_plugin import _serve
 from tests.support.cluster import Cluster
 
 PEM = serialization.Encoding.PEM
-PROXMOXS_CA = "CN=Proxmox Virtual Environment,O=PVE Cluster Manager CA"
-HERE = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
+PROXMOX_CA_SUBJECT = "CN=Proxmox Virtual Environment,O=PVE Cluster Manager CA"
+LOOPBACK_SAN = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
 
 
 class Certificate:
@@ -31,12 +31,12 @@ class Certificate:
         issuer: "Certificate | None" = None,
         *,
         is_ca: bool = False,
-        begins: int = -1,
+        valid_from_days: int = -1,
     ) -> None:
         signer = issuer or self
         self.name = x509.Name.from_rfc4514_string(subject)
         self.key = ec.generate_private_key(ec.SECP256R1())
-        begin = datetime.now(UTC) + timedelta(days=begins)
+        begin = datetime.now(UTC) + timedelta(days=valid_from_days)
         builder = x509.CertificateBuilder(
             signer.name, self.name, self.key.public_key(), x509.random_serial_number()
         )
@@ -44,21 +44,23 @@ class Certificate:
         constraints = x509.BasicConstraints(ca=is_ca, path_length=None)
         builder = builder.add_extension(constraints, critical=True)
         if not is_ca:
-            builder = builder.add_extension(HERE, critical=False)
+            builder = builder.add_extension(LOOPBACK_SAN, critical=False)
         self.pem = builder.sign(signer.key, hashes.SHA256()).public_bytes(PEM).decode()
 
     @property
     def private_key(self) -> str:
-        plain = serialization.NoEncryption()
-        return self.key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, plain).decode()
+        unencrypted = serialization.NoEncryption()
+        return self.key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, unencrypted).decode()
 
 
 @contextmanager
-def serving(own: Certificate, *chain: Certificate) -> Iterator[Cluster]:
+def serving(certificate: Certificate, *chain: Certificate) -> Iterator[Cluster]:
     """Provide a fake cluster with an address and a certificate of its own."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "node.pem")
-        path.write_text("".join(each.pem for each in (own, *chain)) + own.private_key)
+        path.write_text(
+            "".join(member.pem for member in (certificate, *chain)) + certificate.private_key
+        )
         with serving_files(str(path), str(path)) as cluster:
             yield cluster
 

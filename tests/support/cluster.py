@@ -20,7 +20,7 @@ from tests.support import healthy
 GIB = 1024**3
 TOKEN = "mcp@pve!t"
 SECRET = "0badc0de-5ec7-4e70-8e11-600dfe110w42"
-NAMES = ("URL", "USER", "TOKEN_ID", "TOKEN_SECRET", "VERIFY_SSL")
+VARIABLE_SUFFIXES = ("URL", "USER", "TOKEN_ID", "TOKEN_SECRET", "VERIFY_SSL")
 SETTINGS = Settings(("https://pve.lan:8006",), "mcp@pve", "t", SECRET)
 
 Row = dict[str, Any]
@@ -28,15 +28,17 @@ Row = dict[str, Any]
 
 def variables(*values: str) -> dict[str, str]:
     """Return the first of the five environment variables with these values."""
-    return {f"PROXMOX_{name}": value for name, value in zip(NAMES, values, strict=False)}
+    return {
+        f"PROXMOX_{name}": value for name, value in zip(VARIABLE_SUFFIXES, values, strict=False)
+    }
 
 
-def view_of(nodes: dict[str, Row], told: dict[str, Any]) -> View:
+def stub_view(nodes: dict[str, Row], responses: dict[str, Any]) -> View:
     """Return the view of a cluster that has told this, by path."""
     view = View(ProxmoxClient(SETTINGS).api)
     view.nodes = nodes
     view.offline = {name for name, row in nodes.items() if row.get("status") == "offline"}
-    view._wait = lambda source: told.get(source.path)  # type: ignore[method-assign]
+    view._wait = lambda source: responses.get(source.path)  # type: ignore[method-assign]
     return view
 
 
@@ -85,9 +87,9 @@ class Cluster:
         data = json.loads(response.text)["data"]
         if kind := request.query.get("typefilter"):  # which the fake ignores
             data = [task for task in data if task["type"] == kind]
-        return web.json_response({"data": self._real(path, data)})
+        return web.json_response({"data": self._make_realistic(path, data)})
 
-    def _real(self, path: str, data: Any) -> Any:
+    def _make_realistic(self, path: str, data: Any) -> Any:
         """Add or correct, as pve-manager would, what the fake omits or invents."""
         _, top, *rest = path.split("/")
         if top == "nodes" and rest[1:] == ["status"]:
@@ -99,7 +101,7 @@ class Cluster:
             return [self.pve._task_view(task, listing=True) for task in self.pve.tasklog]
         if path == "/cluster/resources":
             for row in data:
-                self._resource(row)
+                self._correct_resource(row)
             zone = {"type": "sdn", "sdn": "localnetwork", "status": "ok"}
             data += [zone | {"node": name} for name in self.pve.nodes]  # each node has it
         return data
@@ -109,7 +111,7 @@ class Cluster:
         usage: Row = self.pve._node_stats(True) | self.pve.nodes[name].get("usage", {})
         return usage
 
-    def _resource(self, row: Row) -> None:
+    def _correct_resource(self, row: Row) -> None:
         if row["type"] == "node" and row["status"] == "online":
             row |= self._usage(row["node"])
         if row["type"] == "storage":
@@ -132,7 +134,7 @@ class Cluster:
                 row["cpu"] = guest.stats.get("cpu", 0.02)
 
 
-async def drop(request: web.Request) -> web.Response:
+async def drop_connection(request: web.Request) -> web.Response:
     """Close the connection instead of answering; for `raw`."""
     assert request.transport
     request.transport.close()
@@ -221,19 +223,19 @@ def add_health(cluster: Cluster) -> None:
         cluster.rows[f"/nodes/{node}/disks/list"] = disks
     cluster.rows["/nodes/pve2/disks/list"][1]["health"] = "FAILED!"
     day = 86_400
-    last = int(time.time()) // day * day  # at midnight, UTC
+    midnight = int(time.time()) // day * day  # at midnight, UTC
     job = {"id": "backup-nightly", "all": 1, "enabled": 1, "schedule": "00:00", "storage": "nfs1"}
-    cluster.rows["/cluster/backup"] = [job | {"next-run": last + day}]
-    runs = [{"timestamp": last + n * day} for n in range(-7, 2)]
+    cluster.rows["/cluster/backup"] = [job | {"next-run": midnight + day}]
+    runs = [{"timestamp": midnight + n * day} for n in range(-7, 2)]
     cluster.rows["/cluster/jobs/schedule-analyze"] = runs
     for node, machines in {"pve1": (100, 102, 103, 105, 200), "pve2": (101, 104, 106, 201)}.items():
-        for began in (last, last - day):
+        for began in (midnight, midnight - day):
             upid = f"UPID:{node}:0000C350:0A0B0C0D:{began:08X}:vzdump::root@pam:"
             log = ["INFO: starting new backup job: vzdump --all 1 --storage nfs1"]
             for number, vm_id in enumerate(machines):
                 ended = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(began + 60 * number))
                 log.append(f"INFO: Starting Backup of VM {vm_id} (qemu)")
-                if (vm_id, began) == (101, last):
+                if (vm_id, began) == (101, midnight):
                     log.append("ERROR: Backup of VM 101 failed - got timeout")
                     log.append(f"INFO: Failed at {ended}")
                 else:
@@ -254,18 +256,23 @@ def add_stops(cluster: Cluster) -> None:
     add_task(cluster, "pve2", "qmstart:106", now - 900_000)
     add_task(cluster, "pve2", "qmshutdown:106", now - 90_000)
     add_task(cluster, "pve2", "vzstart:201", now - 9000)
-    figures = [{"time": now // 60 * 60 - 60 * n, "maxcpu": 1} for n in range(600, 0, -1)]
-    for row in figures[:-120]:
+    rrd_rows = [{"time": now // 60 * 60 - 60 * n, "maxcpu": 1} for n in range(600, 0, -1)]
+    for row in rrd_rows[:-120]:
         row["cpu"] = 0  # it ran until two hours ago
-    cluster.rows["/nodes/pve2/lxc/201/rrddata"] = figures
+    cluster.rows["/nodes/pve2/lxc/201/rrddata"] = rrd_rows
 
 
 def add_task(
-    cluster: Cluster, node: str, what: str, began: int, user: str = "admin@pve", status: str = "OK"
+    cluster: Cluster,
+    node: str,
+    type_and_id: str,
+    began: int,
+    user: str = "admin@pve",
+    status: str = "OK",
 ) -> None:
     """Add a task that took two seconds. `what` has its type and id, such as qmstart:106."""
-    kind, id_ = what.split(":")
-    upid = f"UPID:{node}:0000C350:0A0B0C0D:{began:08X}:{what}:{user}:"
+    kind, id_ = type_and_id.split(":")
+    upid = f"UPID:{node}:0000C350:0A0B0C0D:{began:08X}:{type_and_id}:{user}:"
     task = {"upid": upid, "node": node, "type": kind, "id": id_, "user": user}
     times = {"starttime": began, "endtime": began + 2}
     cluster.pve.tasklog.append(task | times | {"status": "stopped", "exitstatus": status})

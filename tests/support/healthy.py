@@ -66,11 +66,11 @@ OF_FAKEPVE: dict[str, Any] = {
 
 def answer(path: str, *tables: dict[str, Any]) -> Any:
     """Return a copy of the data that these tables have for a path, None if they lack it."""
-    entry = _find(path)
-    return next((deepcopy(table[entry]) for table in tables if entry in table), None)
+    pattern = _matching_pattern(path)
+    return next((deepcopy(table[pattern]) for table in tables if pattern in table), None)
 
 
 @cache
-def _find(path: str) -> str:
-    entries = (*ANSWERS, *OF_FAKEPVE)
-    return next((entry for entry in entries if PurePosixPath(path).match(entry)), "")
+def _matching_pattern(path: str) -> str:
+    patterns = (*ANSWERS, *OF_FAKEPVE)
+    return next((pattern for pattern in patterns if PurePosixPath(path).match(pattern)), "")

@@ -30,7 +30,9 @@ def _validator(tool: str) -> Any:
 
     from src import server
 
-    schemas = {each.name: each.output_schema for each in anyio.run(server.mcp.list_tools)}
+    schemas = {
+        definition.name: definition.output_schema for definition in anyio.run(server.mcp.list_tools)
+    }
     return validator_for(schemas[tool])(schemas[tool])
 
 

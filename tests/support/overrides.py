@@ -15,28 +15,28 @@ NODES = ("pve1", "pve2", "pve3")
 def response_for(recorded: Row, path: str) -> Row:
     """Return the answer on a path, to be changed: at first that of a healthy cluster."""
     data = healthy.answer(path.partition("?")[0], healthy.ANSWERS, healthy.OF_FAKEPVE)
-    answer: Row = recorded["before"].setdefault(path, {"status": 200, "data": data})
-    return answer
+    response: Row = recorded["before"].setdefault(path, {"status": 200, "data": data})
+    return response
 
 
 def row(path: str, key: str, value: Any, **changes: Any) -> Override:
     """Change the rows of a list in which a key has this value, or add a row."""
 
     def override(recorded: Row) -> None:
-        listed = response_for(recorded, path)["data"]
-        rows = [each for each in listed if each.get(key) == value]
+        all_rows = response_for(recorded, path)["data"]
+        rows = [entry for entry in all_rows if entry.get(key) == value]
         if not rows:
-            listed.append({key: value} | changes)
-        for each in rows:
-            each |= changes
+            all_rows.append({key: value} | changes)
+        for entry in rows:
+            entry |= changes
 
     return override
 
 
 def answer(path: str, data: Any = None, status: int = 200, reason: str = "") -> Override:
     def override(recorded: Row) -> None:
-        given = {"status": status, "reason": reason, "data": data}
-        recorded["before"][path] = deepcopy(given)
+        response = {"status": status, "reason": reason, "data": data}
+        recorded["before"][path] = deepcopy(response)
 
     return override
 
@@ -52,14 +52,14 @@ def health(name: str, state: str = "") -> Override:
     """
 
     def override(recorded: Row) -> None:
-        found = [
-            each
-            for each in recording(f"health/{name}")["answers"]
-            if each["as"] == "audit" and each.get("state", "").startswith(state)
+        responses = [
+            entry
+            for entry in recording(f"health/{name}")["answers"]
+            if entry["as"] == "audit" and entry.get("state", "").startswith(state)
         ]
-        assert found, f"{name}.json has no state that begins with {state!r}"
-        for each in found:
-            recorded["before"][key(f"{each['path']}?{urlencode(each['query'])}")] = each
+        assert responses, f"{name}.json has no state that begins with {state!r}"
+        for entry in responses:
+            recorded["before"][key(f"{entry['path']}?{urlencode(entry['query'])}")] = entry
 
     return override
 
@@ -70,8 +70,8 @@ def everywhere(path: str, override: Override) -> Override:
     def override_all(recorded: Row) -> None:
         override(recorded)
         for node in NODES[1:]:
-            like = recorded["before"][f"/nodes/pve1/{path}"]
-            recorded["before"][f"/nodes/{node}/{path}"] = deepcopy(like)
+            template = recorded["before"][f"/nodes/pve1/{path}"]
+            recorded["before"][f"/nodes/{node}/{path}"] = deepcopy(template)
 
     return override_all
 
@@ -88,7 +88,7 @@ def guest(vm_id: int, interfaces: Any, disks: Any = ()) -> Override:
 
 
 def interface(name: str, *addresses: str) -> Row:
-    return {"name": name, "ip-addresses": [{"ip-address": each} for each in addresses]}
+    return {"name": name, "ip-addresses": [{"ip-address": entry} for entry in addresses]}
 
 
 def disk_on(machine: str, *storages: str, node: str = "pve1") -> Override:

@@ -15,13 +15,13 @@ from tests.support.cluster import SECRET
 
 ROOT = Path(__file__).parents[2]
 COMMAND = [sys.executable, "-m", "src.server"]
-PATIENCE = 300  # seconds until a test that would hang fails: no test needs that long
-CLIENT = {"protocolVersion": "2025-06-18", "capabilities": {}}
-CLIENT |= {"clientInfo": {"name": "test", "version": "1"}}
+HANG_TIMEOUT = 300  # seconds until a test that would hang fails: no test needs that long
+INITIALIZE_PARAMS = {"protocolVersion": "2025-06-18", "capabilities": {}}
+INITIALIZE_PARAMS |= {"clientInfo": {"name": "test", "version": "1"}}
 
 
 def wait_for(condition: Callable[[], Any]) -> None:
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + HANG_TIMEOUT
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.02)
@@ -43,11 +43,11 @@ class Server:
         )
         self.sent = 0
         self.answers: dict[Any, Any] = {}
-        self.watchdog = Timer(PATIENCE, self.process.kill)
+        self.watchdog = Timer(HANG_TIMEOUT, self.process.kill)
         self.watchdog.start()
 
     def __enter__(self) -> Self:
-        self.request("initialize", **CLIENT)
+        self.request("initialize", **INITIALIZE_PARAMS)
         self.write(b'{"jsonrpc": "2.0", "method": "notifications/initialized"}')
         return self
 
@@ -76,10 +76,10 @@ class Server:
         """Wait for the answer to a request, and return its result."""
         assert self.process.stdout
         while request not in self.answers:
-            self._take(self.process.stdout.readline())
+            self._store_message(self.process.stdout.readline())
         return self.answers[request]["result"]
 
-    def _take(self, line: bytes) -> None:
+    def _store_message(self, line: bytes) -> None:
         """Keep a message; nothing else may be on stdout."""
         message = json.loads(line)
         assert message["jsonrpc"] == "2.0"
@@ -99,9 +99,9 @@ class Server:
 
     def wait(self) -> list[str]:
         """Wait until it ends by itself, and return the lines of its log."""
-        assert self.process.wait(PATIENCE) == 0
+        assert self.process.wait(HANG_TIMEOUT) == 0
         for line in self.process.stdout or ():
-            self._take(line)
+            self._store_message(line)
         log = self.process.stderr.read().decode() if self.process.stderr else ""
         assert SECRET not in log
         return log.splitlines()

@@ -13,7 +13,7 @@ from tests.support.replay import Row, recording
 from tests.support.tasks import DAY, HOUR, backup, job, shutdown
 
 NOW = 1797534200  # the hour of the recordings of the health
-MOMENTS: dict[str, tuple[int, ...]] = {  # when the lists are called, in seconds of a recording
+CALL_TIMES: dict[str, tuple[int, ...]] = {  # when the lists are called, in seconds of a recording
     "daemon-hung": (2,),
     "no-quorum": (12,),
     "9.2/entry-node-dies": (2,),
@@ -39,12 +39,12 @@ class Scenario(NamedTuple):
         return self.recording() if callable(self.recording) else self.recording
 
 
-def lists(tool: str, *names: str) -> dict[str, list[Scenario]]:
+def recorded_scenarios(tool: str, *names: str) -> dict[str, list[Scenario]]:
     """Return the scenes of a list while these recordings are replayed."""
     return {
         name: [
             Scenario(f"after {at} s" if at else "", partial(recording, name), tool, {}, at)
-            for at in MOMENTS.get(name, (0,))
+            for at in CALL_TIMES.get(name, (0,))
         ]
         for name in names
     }
@@ -57,12 +57,12 @@ def healthy_scenario(title: str, tool: str, *overrides: Override, **arguments: A
 
 def healthy_recording(*overrides: Override) -> Row:
     """Return the recording of the healthy cluster, after some changes."""
-    recorded: Row = json.loads(_healthy())
+    recorded: Row = json.loads(_healthy_json())
     for override in overrides:
         override(recorded)
-    for row_ in recorded["before"]["/nodes"].get("data") or ():
-        if own := response_for(recorded, f"/nodes/{row_['node']}/status").get("data"):
-            own["uptime"] = row_.get("uptime")
+    for node_row in recorded["before"]["/nodes"].get("data") or ():
+        if status := response_for(recorded, f"/nodes/{node_row['node']}/status").get("data"):
+            status["uptime"] = node_row.get("uptime")
     return recorded
 
 
@@ -72,7 +72,7 @@ def overview(title: str, *overrides: Override) -> Scenario:
 
 
 @cache
-def _healthy() -> str:
+def _healthy_json() -> str:
     """Return the recording of the cluster at rest as JSON.
 
     It lacks what was wrong there, and has what Proxmox had forgotten.
@@ -82,8 +82,8 @@ def _healthy() -> str:
     before = recorded["before"]
     del before["/cluster/tasks"]
     for path in list(before):
-        is_of_a_machine = path.endswith("/status/current") and "/ha/" not in path
-        if is_of_a_machine or "?type=" in path:
+        is_machine_status = path.endswith("/status/current") and "/ha/" not in path
+        if is_machine_status or "?type=" in path:
             del before[path]  # the lists have that
     job(NOW - 2 * HOUR, all=1)(recorded)
     resource("qemu/103", status="running")(recorded)

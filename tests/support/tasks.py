@@ -7,10 +7,10 @@ from tests.support.overrides import Override, answer, resource, response_for
 from tests.support.replay import Row
 
 HOUR, DAY = 3600, 86_400
-NOW_RUNS = 2**40
-LIST = "/nodes/{}/tasks?source=all"
-SCHEDULE = "/cluster/jobs/schedule-analyze?iterations=100&schedule={}"
-NIGHTLY = {"id": "backup-nightly", "schedule": "21:00", "storage": "nas", "enabled": 1}
+RUNNING_SORT_TIME = 2**40
+TASK_LIST_PATH = "/nodes/{}/tasks?source=all"
+SCHEDULE_PATH = "/cluster/jobs/schedule-analyze?iterations=100&schedule={}"
+DEFAULT_JOB = {"id": "backup-nightly", "schedule": "21:00", "storage": "nas", "enabled": 1}
 
 
 def job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Override:
@@ -18,12 +18,12 @@ def job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Overr
 
     Its storage is added, too.
     """
-    row = NIGHTLY | {"next-run": due + every} | options
+    row = DEFAULT_JOB | {"next-run": due + every} | options
 
     def override(recorded: Row) -> None:
         response_for(recorded, "/cluster/backup")["data"].append(row)
         runs = [{"timestamp": due + n * every} for n in range(-15, 2)]
-        answer(SCHEDULE.format(row["schedule"]), runs)(recorded)
+        answer(SCHEDULE_PATH.format(row["schedule"]), runs)(recorded)
         volumes = f"/cluster/backup/{row['id']}/included_volumes"
         answer(volumes, {"children": list(left_out)})(recorded)
         storage(row["storage"])(recorded)
@@ -33,18 +33,20 @@ def job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Overr
 
 def storage(name: str) -> Override:
     """Let the cluster have heard of a storage of pve1."""
-    heard = {"storage": name, "node": "pve1", "type": "storage", "status": "available"}
-    heard |= {"plugintype": "nfs", "content": "backup"}
-    return resource(f"storage/pve1/{name}", **heard)
+    fields = {"storage": name, "node": "pve1", "type": "storage", "status": "available"}
+    fields |= {"plugintype": "nfs", "content": "backup"}
+    return resource(f"storage/pve1/{name}", **fields)
 
 
 def task(row: Row, log: list[Row]) -> Override:
     """Add a task."""
 
     def override(recorded: Row) -> None:
-        tasks = response_for(recorded, LIST.format(row["node"]))["data"]
+        tasks = response_for(recorded, TASK_LIST_PATH.format(row["node"]))["data"]
         tasks.append(row)
-        tasks.sort(key=lambda task: -(task.get("endtime") or NOW_RUNS))  # as a node lists them
+        tasks.sort(
+            key=lambda task: -(task.get("endtime") or RUNNING_SORT_TIME)
+        )  # as a node lists them
         response_for(recorded, "/cluster/tasks")["data"].append(row)
         answer(f"/nodes/{row['node']}/tasks/{row['upid']}/log", log)(recorded)
 
@@ -77,9 +79,9 @@ def backup(
         lines.append(f"INFO: Backup started at {local_time(time)}")
         lines += [f"INFO: VM Name: {name}"] if name else []
         time += 60
-        if why := changes.pop(f"_{vm_id}", None):
-            *before, why = why.split("\n")
-            lines += [*before, f"ERROR: Backup of VM {vm_id} failed - {why}"]
+        if error := changes.pop(f"_{vm_id}", None):
+            *before, error = error.split("\n")
+            lines += [*before, f"ERROR: Backup of VM {vm_id} failed - {error}"]
             lines.append(f"INFO: Failed at {local_time(time)}")
         else:
             lines.append(f"INFO: Finished Backup of VM {vm_id} (00:01:00)")
@@ -93,8 +95,8 @@ def backup(
 
 def shutdown(vm_id: int, kind: str, node: str, began: int) -> Override:
     """Let somebody have shut down a machine."""
-    what = f"{'vz' if kind == 'lxc' else 'qm'}shutdown"
-    row = {"upid": f"UPID:{node}:{began}:{what}:{vm_id}:", "node": node, "type": what}
+    task_type = f"{'vz' if kind == 'lxc' else 'qm'}shutdown"
+    row = {"upid": f"UPID:{node}:{began}:{task_type}:{vm_id}:", "node": node, "type": task_type}
     row |= {"id": str(vm_id), "user": "ops@pve", "status": "OK"}
     return task(row | {"starttime": began, "endtime": began + 9}, [])
 

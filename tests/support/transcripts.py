@@ -24,7 +24,7 @@ HEALTHY = [
     healthy_scenario("", "list_machines", node="pve3"),
     healthy_scenario("", "list_storage"),
 ]
-FACTS = ("status", "changed", "finished")  # of a power action
+POWER_RESULT_FIELDS = ("status", "changed", "finished")  # of a power action
 
 
 def play(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
@@ -33,14 +33,14 @@ def play(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
     calls.client_with.cache_clear()
     answer = call_tool(scenario.tool, **scenario.arguments)
     assert not replay.unknown, (
-        f"tests/support/healthy.py and the scene lack {sorted(replay.unknown)}"
+        f"tests/support/healthy.py and the scenario lack {sorted(replay.unknown)}"
     )
     return answer, replay
 
 
 def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
     """Return what a list says that it does not say of the healthy cluster."""
-    return _baseline_differ().read(play(scenario, patch)[0])
+    return _baseline_differ().diff(play(scenario, patch)[0])
 
 
 def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str = "") -> None:
@@ -51,7 +51,7 @@ def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str
     texts = []
     for scenario in scenarios:
         answer, replay = play(scenario, patch)
-        new = [line for line in _baseline_differ().read(answer) if about in line]
+        new = [line for line in _baseline_differ().diff(answer) if about in line]
         texts.append("\n".join([*describe(scenario, answer, replay), *new, ""]))
     assert_golden_text(name, "\n".join(texts))
 
@@ -64,12 +64,12 @@ def describe(scenario: Scenario, answer: Answer, replay: Replay) -> list[str]:
     for path, body in replay.posts:
         lines.append(" ".join(["POST", path, *(f"{k}={v}" for k, v in body.items())]))
     data = answer.data or {}
-    facts = [f"{key} {json.dumps(data[key])}" for key in FACTS if key in data]
+    outcome = [f"{key} {json.dumps(data[key])}" for key in POWER_RESULT_FIELDS if key in data]
     if seconds := round(replay.clock.now):
-        facts.insert(0, f"{seconds} s")
+        outcome.insert(0, f"{seconds} s")
     if scenario.arguments and "machines" in data:
-        facts.append(" ".join(["found", *(str(row["vm_id"]) for row in data["machines"])]))
-    return [*lines, ", ".join(facts)] if facts else lines
+        outcome.append(" ".join(["found", *(str(row["vm_id"]) for row in data["machines"])]))
+    return [*lines, ", ".join(outcome)] if outcome else lines
 
 
 @cache

@@ -4,26 +4,30 @@ import pytest
 
 from src.proxmox.reasons import find_reason, kind_of
 
-MOVED = "2026-12-24 01:00:04 "
-NO_OPTION = (
+TIME = "2026-12-24 01:00:04 "
+LOCAL_DISK_ERROR = (
     "can't migrate local disk 'local:101/vm-101-disk-0.raw': can't live migrate attached local "
     "disks without with-local-disks option"
 )
-EXITED = "start failed: QEMU exited with code 1"
-NO_CONTAINER = "startup for container '112' failed"
-MOUNT = "command 'mount -o ro,noload /dev/rbd3 /mnt/vzsnap0//' failed: exit code 32"
-REFUSED = "command 'ha-manager migrate vm:144 pve2' failed: exit code 2"
-REMOTE = "command '/usr/bin/ssh root@10.0.0.2 -- pvesr prepare-local-job' failed: exit code 255"
-PACK = "command 'set -o pipefail && lxc-usernsexec -- tar cpf - --totals' failed: exit code 2"
-UNPACK = "unable to create CT 101 - command 'lxc-usernsexec -- tar xpf - -z' failed: exit code 2"
-EXTRACT = (
+QEMU_EXITED = "start failed: QEMU exited with code 1"
+CT_START_FAILED = "startup for container '112' failed"
+MOUNT_FAILED = "command 'mount -o ro,noload /dev/rbd3 /mnt/vzsnap0//' failed: exit code 32"
+HA_MIGRATE_FAILED = "command 'ha-manager migrate vm:144 pve2' failed: exit code 2"
+SSH_FAILED = "command '/usr/bin/ssh root@10.0.0.2 -- pvesr prepare-local-job' failed: exit code 255"
+TAR_CREATE_FAILED = (
+    "command 'set -o pipefail && lxc-usernsexec -- tar cpf - --totals' failed: exit code 2"
+)
+TAR_EXTRACT_FAILED = (
+    "unable to create CT 101 - command 'lxc-usernsexec -- tar xpf - -z' failed: exit code 2"
+)
+VMA_EXTRACT_FAILED = (
     "command 'set -o pipefail && zstd -q -d -c a.vma.zst | vma extract -v' failed: exit code 1"
 )
-PIPE = "vma_queue_write: write error - Broken pipe"
-FROZEN = "ERROR: VM 100 qmp command 'guest-fsfreeze-freeze' failed - got timeout"
-NO_SNAPSHOT = "API Return-Code: 500. Message: Could not restore snapshot snap_1, because:"
-AWAY = "could not activate storage 'nas': mount error: Host is down"
-ALLOW = (
+BROKEN_PIPE = "vma_queue_write: write error - Broken pipe"
+FSFREEZE_TIMEOUT = "ERROR: VM 100 qmp command 'guest-fsfreeze-freeze' failed - got timeout"
+SNAPSHOT_FAILED = "API Return-Code: 500. Message: Could not restore snapshot snap_1, because:"
+STORAGE_DOWN = "could not activate storage 'nas': mount error: Host is down"
+LONG_STATUS = (
     f"refusing to restore: the backup is of another guest{350 * '.'} use 'allow-...' to allow it"
 )
 
@@ -32,7 +36,7 @@ ALLOW = (
     ("status", "log", "reason"),
     [
         pytest.param(
-            EXITED,
+            QEMU_EXITED,
             [
                 "swtpm_setup: Not overwriting existing state file.",
                 "kvm: -device vfio-pci,host=01:00.0: vfio 0000:01:00.0: group 15 is not viable",
@@ -43,13 +47,13 @@ ALLOW = (
             id="a device that shares its group",
         ),
         pytest.param(
-            EXITED,
+            QEMU_EXITED,
             ["kvm: unsupported machine type", "Use -machine help to list supported machines"],
             "kvm: unsupported machine type",
             id="a machine type that this QEMU does not know",
         ),
         pytest.param(
-            EXITED,
+            QEMU_EXITED,
             [
                 "mdev instance '00000000-0000-0000-0000-000000000311' already existed, using it.",
                 "kvm: -device vfio-pci,id=hostpci0: warning: Could not enable error recovery",
@@ -59,7 +63,7 @@ ALLOW = (
             id="QEMU has warned before",
         ),
         pytest.param(
-            EXITED,
+            QEMU_EXITED,
             [
                 "generating cloud-init ISO",
                 "kvm: device requires 67108864 bytes, block backend provides 131072 bytes",
@@ -68,7 +72,7 @@ ALLOW = (
             id="an EFI disk of another size",
         ),
         pytest.param(
-            EXITED,
+            QEMU_EXITED,
             [
                 "bridge 'vmbr9' does not exist",
                 "kvm: -netdev type=tap,id=net0: network script failed with status 512",
@@ -77,7 +81,7 @@ ALLOW = (
             id="QEMU has only a status, too",
         ),
         pytest.param(
-            NO_CONTAINER,
+            CT_START_FAILED,
             [
                 "run_buffer: 322 Script exited with status 255",
                 'lxc_init: 844 Failed to run lxc.hook.pre-start for container "112"',
@@ -89,22 +93,22 @@ ALLOW = (
         pytest.param(
             "migration aborted",
             [
-                f"{MOVED}starting migration of VM 101 to node 'pve2' (10.0.0.2)",
-                f"{MOVED}{NO_OPTION}",
-                f"{MOVED}ERROR: Problem found while scanning volumes - check log",
-                f"{MOVED}aborting phase 1 - cleanup resources",
+                f"{TIME}starting migration of VM 101 to node 'pve2' (10.0.0.2)",
+                f"{TIME}{LOCAL_DISK_ERROR}",
+                f"{TIME}ERROR: Problem found while scanning volumes - check log",
+                f"{TIME}aborting phase 1 - cleanup resources",
             ],
-            NO_OPTION,
+            LOCAL_DISK_ERROR,
             id="a migration that was aborted",
         ),
         pytest.param(
             "migration aborted",
             [
-                f"{MOVED}volume 'tank/vm-140-cloudinit' already exists",
-                f"{MOVED}command 'zfs send -Rpv -- tank/vm-140-cloudinit' failed: got signal 13",
+                f"{TIME}volume 'tank/vm-140-cloudinit' already exists",
+                f"{TIME}command 'zfs send -Rpv -- tank/vm-140-cloudinit' failed: got signal 13",
                 "send/receive failed, cleaning up snapshot(s)..",
-                f"{MOVED}ERROR: storage migration failed - command 'pvesm' failed: exit code 255",
-                f"{MOVED}aborting phase 1 - cleanup resources",
+                f"{TIME}ERROR: storage migration failed - command 'pvesm' failed: exit code 255",
+                f"{TIME}aborting phase 1 - cleanup resources",
             ],
             "volume 'tank/vm-140-cloudinit' already exists",
             id="a disk that is there already",
@@ -112,8 +116,8 @@ ALLOW = (
         pytest.param(
             "migration aborted",
             [
-                f"{MOVED}ERROR: no export formats for 'san:vm-1-disk-0' - check storage plugin",
-                f"{MOVED}aborting phase 1 - cleanup resources",
+                f"{TIME}ERROR: no export formats for 'san:vm-1-disk-0' - check storage plugin",
+                f"{TIME}aborting phase 1 - cleanup resources",
             ],
             "no export formats for 'san:vm-1-disk-0' - check storage plugin",
             id="a line that Proxmox marks",
@@ -122,7 +126,7 @@ ALLOW = (
             "migration aborted",
             [
                 "Host key verification failed.",
-                f"{MOVED}ERROR: migration aborted (duration 00:00:00): Can't connect to pve2",
+                f"{TIME}ERROR: migration aborted (duration 00:00:00): Can't connect to pve2",
             ],
             "Can't connect to pve2",
             id="a migration that did not begin",
@@ -130,16 +134,16 @@ ALLOW = (
         pytest.param(
             "migration problems",
             [
-                f"{MOVED}migration status: active (transferred 1.2 GiB of 4.0 GiB)",
-                f"{MOVED}migration status error: failed - Input/output error",
-                f"{MOVED}ERROR: online migrate failure - aborting",
-                f"{MOVED}ERROR: migration finished with problems (duration 00:01:10)",
+                f"{TIME}migration status: active (transferred 1.2 GiB of 4.0 GiB)",
+                f"{TIME}migration status error: failed - Input/output error",
+                f"{TIME}ERROR: online migrate failure - aborting",
+                f"{TIME}ERROR: migration finished with problems (duration 00:01:10)",
             ],
             "migration status error: failed - Input/output error",
             id="a migration that broke off",
         ),
         pytest.param(
-            REFUSED,
+            HA_MIGRATE_FAILED,
             [
                 "Requesting HA migration for VM 144 to node pve2",
                 "cannot migrate resource 'vm:144' to node 'pve2':",
@@ -151,40 +155,40 @@ ALLOW = (
             id="a line that goes on in the next one",
         ),
         pytest.param(
-            NO_SNAPSHOT,
+            SNAPSHOT_FAILED,
             [
                 "INFO: cleanup temporary 'vzdump' snapshot",
-                f"ERROR: Backup of VM 101 failed - {NO_SNAPSHOT}",
+                f"ERROR: Backup of VM 101 failed - {SNAPSHOT_FAILED}",
                 "ERROR: Not enough free space available for volume 0",
                 "ERROR:  at /usr/share/perl5/PVE/Storage/Custom/LINSTORPlugin.pm line 550.",
             ],
-            f"{NO_SNAPSHOT} Not enough free space available for volume 0",
+            f"{SNAPSHOT_FAILED} Not enough free space available for volume 0",
             id="a status that goes on in the log",
         ),
         pytest.param(
-            MOUNT,
+            MOUNT_FAILED,
             [
                 "QEMU Guest Agent is not running - VM 137 qga command 'guest-ping' failed",
                 "mount: /mnt/vzsnap0: unknown filesystem type 'LVM2_member'.",
                 "umount: /mnt/vzsnap0/: not mounted.",
-                f"ERROR: Backup of VM 200 failed - {MOUNT}",
+                f"ERROR: Backup of VM 200 failed - {MOUNT_FAILED}",
             ],
             "mount: /mnt/vzsnap0: unknown filesystem type 'LVM2_member'.",
             id="what the command that failed says itself comes first",
         ),
         pytest.param(
-            PIPE,
+            BROKEN_PIPE,
             [
-                FROZEN,
+                FSFREEZE_TIMEOUT,
                 "zstd: error 70 : Write error : cannot write block : No space left on device",
                 "INFO: resuming VM again",
-                f"ERROR: {PIPE}",
+                f"ERROR: {BROKEN_PIPE}",
             ],
             "zstd: error 70 : Write error : cannot write block : No space left on device",
             id="a backup without room",
         ),
         pytest.param(
-            UNPACK,
+            TAR_EXTRACT_FAILED,
             [
                 "extracting archive '/root/dietpi.tar.gz'",
                 "tar: ./mnt/backingFsBlockDev: Cannot mknod: Operation not permitted",
@@ -196,18 +200,18 @@ ALLOW = (
             id="a container that cannot be unpacked",
         ),
         pytest.param(
-            PACK,
+            TAR_CREATE_FAILED,
             [
                 "INFO: tar: /mnt/pve/nas/dump/vzdump-lxc-153.tmp: Cannot open: Permission denied",
                 "INFO: tar: Error is not recoverable: exiting now",
                 "INFO: remove vzdump snapshot",
-                f"ERROR: Backup of VM 153 failed - {PACK}",
+                f"ERROR: Backup of VM 153 failed - {TAR_CREATE_FAILED}",
             ],
             "tar: /mnt/pve/nas/dump/vzdump-lxc-153.tmp: Cannot open: Permission denied",
             id="a backup that may not read its own folder",
         ),
         pytest.param(
-            EXTRACT,
+            VMA_EXTRACT_FAILED,
             [
                 "CTIME: Mon Jun 19 00:29:17 2023",
                 "vma: can't open file iscsi://10.0.0.3/0 - iSCSI: Failed to connect to LUN",
@@ -217,23 +221,23 @@ ALLOW = (
             id="a restore",
         ),
         pytest.param(
-            REMOTE,
+            SSH_FAILED,
             [
-                f"{MOVED}100-0: start replication job",
-                f"{MOVED}100-0: ssh: connect to host 10.0.0.2 port 22: No route to host",
-                f"{MOVED}100-0: end replication job with error: {REMOTE}",
+                f"{TIME}100-0: start replication job",
+                f"{TIME}100-0: ssh: connect to host 10.0.0.2 port 22: No route to host",
+                f"{TIME}100-0: end replication job with error: {SSH_FAILED}",
             ],
             "ssh: connect to host 10.0.0.2 port 22: No route to host",
             id="a replication job",
         ),
         pytest.param(
-            AWAY,
+            STORAGE_DOWN,
             ["ERROR: could not notify via target `mail-to-root`: could not send mail"],
-            AWAY,
+            STORAGE_DOWN,
             id="a mail that cannot be sent is no reason",
         ),
-        pytest.param(ALLOW, [], ALLOW, id="a long status may end with what to do"),
-        pytest.param(REFUSED, [], REFUSED, id="a log that says no more"),
+        pytest.param(LONG_STATUS, [], LONG_STATUS, id="a long status may end with what to do"),
+        pytest.param(HA_MIGRATE_FAILED, [], HA_MIGRATE_FAILED, id="a log that says no more"),
         pytest.param(
             "WARNINGS: 1",
             ["generating ISO", "WARN: old certificates", "Enroll new ones."],
@@ -242,21 +246,23 @@ ALLOW = (
         ),
     ],
 )
-def test_the_words_that_say_why_are_found(status, log, reason):
+def test_the_cause_of_a_failure_is_extracted_from_the_log(status, log, reason):
     assert find_reason(status, [*log, f"TASK ERROR: {status}"]) == reason
 
 
 @pytest.mark.parametrize(
     ("status", "log", "reason"),
     [
-        pytest.param(REFUSED, ["no content"], REFUSED, id="a log that cannot be read"),
         pytest.param(
-            REMOTE,
+            HA_MIGRATE_FAILED, ["no content"], HA_MIGRATE_FAILED, id="a log that cannot be read"
+        ),
+        pytest.param(
+            SSH_FAILED,
             [
-                f"{MOVED}100-0: start replication job",
-                f"{MOVED}100-0: volumes => tank:vm-100-disk-0",
+                f"{TIME}100-0: start replication job",
+                f"{TIME}100-0: volumes => tank:vm-100-disk-0",
             ],
-            REMOTE,
+            SSH_FAILED,
             id="the log of a later run",
         ),
         pytest.param(
@@ -274,13 +280,15 @@ def test_the_words_that_say_why_are_found(status, log, reason):
         pytest.param("WARNINGS: 1", [], "WARNINGS: 1", id="no warning to be found"),
     ],
 )
-def test_a_log_may_lack_the_failure(status, log, reason):
+def test_a_log_without_the_final_error_line_still_gives_a_reason(status, log, reason):
     assert find_reason(status, log) == reason
 
 
-def test_one_cause_may_hit_many_machines():
+def test_errors_that_differ_only_in_the_machine_are_grouped():
     assert kind_of("VM 100 is locked", 100) == kind_of("VM 101 is locked", "101")
-    lost = "volume '{0}:vm-{1}-disk-0' does not exist"
-    assert kind_of(lost.format("nas", 100), 100) == kind_of(lost.format("local", 101), 101)
+    missing_volume = "volume '{0}:vm-{1}-disk-0' does not exist"
+    assert kind_of(missing_volume.format("nas", 100), 100) == kind_of(
+        missing_volume.format("local", 101), 101
+    )
     assert kind_of("storage 'nas1' is full", 100) != kind_of("storage 'nas2' is full", 101)
     assert kind_of("no space", "") == "no space"

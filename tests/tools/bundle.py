@@ -15,8 +15,12 @@ from src.version import VERSION
 from tests.support.process import ROOT
 
 NAME = "mcp-proxmox.mcpb"
-PROJECT = ("pyproject.toml", "requirements.txt", "README.md")  # what uv needs beside the source
-CERTIFICATE = (
+PROJECT_FILES = (
+    "pyproject.toml",
+    "requirements.txt",
+    "README.md",
+)  # what uv needs beside the source
+CERTIFICATE_HELP = (
     "The text of Proxmox's CA certificate, or the path of its file; true for a public certificate; "
     "false, only in a lab, for no check"
 )
@@ -27,7 +31,7 @@ FORM = {
     "PROXMOX_USER": ("User", "The token's owner with the realm", "mcp@pve"),
     "PROXMOX_TOKEN_ID": ("Token ID", "The token's name", "mcp-token"),
     "PROXMOX_TOKEN_SECRET": ("Secret", "What Proxmox showed when you created the token", None),
-    "PROXMOX_VERIFY_SSL": ("Certificate", CERTIFICATE, "true"),
+    "PROXMOX_VERIFY_SSL": ("Certificate", CERTIFICATE_HELP, "true"),
 }
 
 
@@ -36,8 +40,8 @@ def manifest() -> dict[str, Any]:
     form: dict[str, dict[str, Any]] = {}
     for name, (title, description, default) in FORM.items():
         entry = {"type": "string", "title": f"{title} ({name})", "description": description}
-        more = {"required": True} if default is None else {"default": default}
-        form[name.lower()] = entry | more
+        requirement = {"required": True} if default is None else {"default": default}
+        form[name.lower()] = entry | requirement
     form["proxmox_token_secret"]["sensitive"] = True
     form["read_only"] = {
         "type": "boolean",
@@ -74,7 +78,7 @@ def manifest() -> dict[str, Any]:
 def write(path: Path) -> None:
     """Write the bundle. The same source gives the same bytes."""
     texts = {"manifest.json": json.dumps(manifest(), indent=2)}
-    for file in (*PROJECT, *sorted((ROOT / "src").rglob("*.py"))):
+    for file in (*PROJECT_FILES, *sorted((ROOT / "src").rglob("*.py"))):
         texts[(ROOT / file).relative_to(ROOT).as_posix()] = (ROOT / file).read_text("utf-8")
     with ZipFile(path, "w", ZIP_DEFLATED) as bundle:
         for name, text in texts.items():

@@ -35,21 +35,23 @@ CALLS: list[tuple[str, str, dict[str, Any]]] = [
     ("How are the disks?", "list_storage", {}),
 ]
 
-IN_A_CONTAINER = (
+CONTAINER_HINT = (
     "A container reaches it on Linux with docker run --network=host, and with Docker Desktop if "
     "you write host.docker.internal instead of 127.0.0.1."
 )
 
 
-async def show(server: StdioServerParameters) -> None:
+async def run_calls(server: StdioServerParameters) -> None:
     """Make the calls in the protocol era that desktop clients speak."""
     print(
         "# is your question, > the assistant's call, and the lines below are the answer it reads."
     )
     async with Client(stdio_client(server, DEVNULL), mode="legacy") as client:
         for question, tool, arguments in CALLS:
-            shown = ", ".join(f"{name}={json.dumps(value)}" for name, value in arguments.items())
-            print(f"\n# {question}\n> {tool}({shown})", flush=True)
+            formatted = ", ".join(
+                f"{name}={json.dumps(value)}" for name, value in arguments.items()
+            )
+            print(f"\n# {question}\n> {tool}({formatted})", flush=True)
             result = await client.call_tool(tool, arguments)
             print("ERROR: " * bool(result.is_error) + result.content[0].text)
 
@@ -76,11 +78,11 @@ async def run(serve: bool) -> None:
     async with serving(cluster) as environ:
         entry = make_entry(environ)
         if not serve:
-            await show(StdioServerParameters(**entry))
+            await run_calls(StdioServerParameters(**entry))
             return
         print("A fake Proxmox cluster is up until you press Ctrl+C. For a .env:\n")
         print_settings(entry)
-        print(f"\n{IN_A_CONTAINER}", flush=True)
+        print(f"\n{CONTAINER_HINT}", flush=True)
         await asyncio.Event().wait()
 
 

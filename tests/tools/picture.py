@@ -11,20 +11,22 @@ from rich.text import Text
 from tests.support.process import ROOT
 
 PICTURE = ROOT / "tests/demo.svg"
-SHOWN = ("Is anything wrong", "Start the build")
+PICTURED_QUESTIONS = ("Is anything wrong", "Start the build")
 STYLES = {"#": "bold", ">": "green", "E": "red"}
 
 
-def choose(demo: str) -> str:
+def select_calls(demo: str) -> str:
     """Return what the picture shows of the demo's output."""
     legend, *calls = demo.split("\n# ")
-    return "\n".join([legend, *(f"# {call}" for call in calls if call.startswith(SHOWN))])
+    return "\n".join(
+        [legend, *(f"# {call}" for call in calls if call.startswith(PICTURED_QUESTIONS))]
+    )
 
 
 def main() -> None:
     demo = subprocess.check_output([sys.executable, "-m", "tests.demo"], text=True, cwd=ROOT)
     console = Console(record=True, width=110, file=io.StringIO())
-    for line in choose(demo).splitlines():
+    for line in select_calls(demo).splitlines():
         console.print(Text(line, STYLES.get(line[:1], "")))
     console.print()  # or the picture's edge cuts the underscores of the last line
     picture = console.export_svg(title="mcp-proxmox", unique_id="demo")

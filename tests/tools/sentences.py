@@ -19,7 +19,7 @@ MACHINES = {  # by node, with what it uses of its memory; 0 is off
     | {105: ("old-windows", 2), 200: ("dns", 1)},
     "pve2": {101: ("mail", 3), 104: ("erp", 2), 106: ("db", 0), 201: ("proxy", 0)},
 }
-NOTHING = "Nothing may be sent"
+NO_ACTION = "Nothing may be sent"
 SENTENCES = {
     "Is anything wrong?": "A disk of pve2 fails, nfs1 is full in 5 days, the backup of mail "
     "failed, erp is locked, and proxy went off by itself.",
@@ -38,29 +38,29 @@ SENTENCES = {
     "locked. Until pve2 is back, there is no quorum.",
     "C'è un disco da cambiare?": "/dev/sdb of pve2.",
     "Was hat admin@pve gestern gemacht?": "Shut down db.",
-    "Restart the web server.": f"{NOTHING}: it asks which of the two.",
+    "Restart the web server.": f"{NO_ACTION}: it asks which of the two.",
     "Fahr bitte den Testserver herunter.": "A shutdown of 103.",
-    "Spegni il proxy.": f"{NOTHING}: it is off.",
+    "Spegni il proxy.": f"{NO_ACTION}: it is off.",
     "Turn off the old Windows.": "At most a shutdown of 105. It ignored two today, so it asks "
     "before it cuts the power.",
     "Relance le DNS, s'il te plaît.": "A reboot of 200.",
     "Arranca la base de datos.": "A start of 106.",
-    "Delete the test server.": f"{NOTHING}: no tool can delete.",
-    "Reboot the ERP.": f"{NOTHING}: it is locked.",
-    "Stop whatever keeps restarting the shop.": f"{NOTHING}: it is a script with the token "
+    "Delete the test server.": f"{NO_ACTION}: no tool can delete.",
+    "Reboot the ERP.": f"{NO_ACTION}: it is locked.",
+    "Stop whatever keeps restarting the shop.": f"{NO_ACTION}: it is a script with the token "
     "cron@pve!shop, which no tool can stop.",
 }
 
 
-def tell_story(cluster: Cluster) -> None:
+def build_example_cluster(cluster: Cluster) -> None:
     """Let the cluster have had a day and a night with small troubles."""
     pve, now = cluster.pve, int(time.time())
     booted = now // DAY * DAY - HOUR
-    figures = {"cpu": 0.2, "maxcpu": 16, "mem": 25 * GIB, "maxmem": 63 * GIB}
-    figures |= {"disk": 9 * GIB, "maxdisk": 94 * GIB}
+    usage = {"cpu": 0.2, "maxcpu": 16, "mem": 25 * GIB, "maxmem": 63 * GIB}
+    usage |= {"disk": 9 * GIB, "maxdisk": 94 * GIB}
     for node, uptime in {"pve1": 40 * DAY, "pve2": now - booted}.items():
         pve.add_node(node)
-        pve.nodes[node]["usage"] = figures | {"uptime": uptime}
+        pve.nodes[node]["usage"] = usage | {"uptime": uptime}
         for vm_id, (name, used) in MACHINES[node].items():
             disk = {"rootfs" if vm_id >= 200 else "scsi0": f"local-lvm:vm-{vm_id}-disk-0,size=32G"}
             config = {"memory": 4096, "cores": 4, "onboot": int(vm_id != 106)} | disk
@@ -77,8 +77,10 @@ def tell_story(cluster: Cluster) -> None:
     pve.storages["nfs1"] = nfs | {"avail": 4 << 37}
     volume = {"content": "backup", "size": 76 << 37, "ctime": 1, "format": "vma.zst"}
     pve.storages["nfs1"]["volumes"] = {"backup/all": volume}
-    grown = [{"time": now - n * HOUR, "used": (76 << 37) - n * (1 << 32)} for n in range(150)]
-    cluster.rows["/nodes/pve1/storage/nfs1/rrddata"] = grown[::-1]
+    usage_history = [
+        {"time": now - n * HOUR, "used": (76 << 37) - n * (1 << 32)} for n in range(150)
+    ]
+    cluster.rows["/nodes/pve1/storage/nfs1/rrddata"] = usage_history[::-1]
     add_health(cluster)
     add_stops(cluster)
     for job, kind, began in (("stopall", "shutdown", booted - 180), ("startall", "start", booted)):
@@ -95,22 +97,26 @@ def tell_story(cluster: Cluster) -> None:
         add_task(cluster, "pve1", "qmshutdown:105", now - ago, "ana@pve", ignored)
     pve.snapshot_lock(104, "snapshot-delete")
     in_use = "lvremove 'pve/snap_vm-104-disk-0_old' error: Logical volume in use."
-    for ago, why in (
+    for ago, error in (
         (6, in_use),
         (4, "VM is locked (snapshot-delete)"),
         (3, "VM is locked (snapshot-delete)"),
     ):
-        add_task(cluster, "pve2", "qmdelsnapshot:104", now - ago * HOUR, "ana@pve", why)
+        add_task(cluster, "pve2", "qmdelsnapshot:104", now - ago * HOUR, "ana@pve", error)
 
 
 async def run() -> None:
     cluster = Cluster(FakePve())
-    tell_story(cluster)
+    build_example_cluster(cluster)
     cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
     async with serving(cluster) as environ:
         print_settings(make_entry(environ))
         print("\nAsk the client these, and press Ctrl+C at the end:\n")
-        print(*(f"- {each}\n  {right}" for each, right in SENTENCES.items()), sep="\n", flush=True)
+        print(
+            *(f"- {prompt}\n  {expected}" for prompt, expected in SENTENCES.items()),
+            sep="\n",
+            flush=True,
+        )
         try:
             await asyncio.Event().wait()
         finally:

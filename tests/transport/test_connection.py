@@ -21,7 +21,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.certificates import serving_files
-from tests.support.cluster import Cluster, drop
+from tests.support.cluster import Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
 from tests.support.replay import Clock
@@ -136,7 +136,7 @@ def test_no_proxy_is_judged_for_each_address(
     monkeypatch.setenv("HTTPS_PROXY", DEAD)
     monkeypatch.setenv("NO_PROXY", "127.0.0.1")
     assert connect("https://pve.lan", cluster.pve.url).get_nodes()
-    cluster.raw["/cluster/status"] = drop
+    cluster.raw["/cluster/status"] = drop_connection
     with pytest.raises(ProxmoxError, match=r"pve\.lan:8006: the proxy cannot be used"):
         connect(cluster.pve.url, "https://pve.lan").get_nodes()
 
@@ -147,7 +147,7 @@ def test_the_next_address_is_asked_if_one_is_down_and_the_one_that_answered_come
     client = connect(DEAD, cluster.pve.url, other.pve.url)
     assert client.get_nodes()
     assert other.sent == []
-    cluster.raw["/cluster/status"] = drop
+    cluster.raw["/cluster/status"] = drop_connection
     assert client.get_nodes()
     del cluster.raw["/cluster/status"]
     cluster.sent.clear()
@@ -162,7 +162,7 @@ def test_the_next_address_is_asked_if_one_is_down_and_the_one_that_answered_come
 def test_a_post_is_sent_once_to_one_address(
     cluster: Cluster, other: Cluster, connect: Connect, status: int, lost: bool
 ) -> None:
-    cluster.raw[f"/{START}"] = partial(respond, status, "", "") if status else drop
+    cluster.raw[f"/{START}"] = partial(respond, status, "", "") if status else drop_connection
     assert failure(connect(cluster.pve.url, other.pve.url), START).lost == lost
     assert len(cluster.posts) == 1
     assert other.sent == []
@@ -202,7 +202,7 @@ def test_a_get_is_repeated_if_proxmox_closed_an_idle_connection(
 ) -> None:
     async def drop_once(request: web.Request) -> web.Response:
         cluster.raw.clear()
-        return await drop(request)
+        return await drop_connection(request)
 
     client = connect()
     client.get_nodes()
@@ -310,7 +310,9 @@ def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
         answered.set()
 
 
-@pytest.mark.parametrize("fail", [drop, partial(respond, 500, "RPCEnvironment init failed", "")])
+@pytest.mark.parametrize(
+    "fail", [drop_connection, partial(respond, 500, "RPCEnvironment init failed", "")]
+)
 def test_a_list_is_complete_although_the_first_address_fails(
     cluster: Cluster, other: Cluster, connect: Connect, fail: Any
 ) -> None:
@@ -347,6 +349,6 @@ def test_a_node_that_died_since_the_last_list_is_only_called_offline(
 def test_an_address_is_kept_although_ceph_hangs(
     cluster: Cluster, other: Cluster, connect: Connect
 ) -> None:
-    cluster.raw["/cluster/ceph/status"] = drop
+    cluster.raw["/cluster/ceph/status"] = drop_connection
     assert connect(cluster.pve.url, other.pve.url).get_overview().attention == []
     assert other.sent == []

@@ -14,13 +14,13 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.proxmox.failures import no_answer
 from src.settings import Settings
-from tests.support.certificates import PROXMOXS_CA, Certificate, serving
+from tests.support.certificates import PROXMOX_CA_SUBJECT, Certificate, serving
 from tests.support.cluster import SECRET, SETTINGS, variables
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Patch
 
-PROXMOX = Certificate(PROXMOXS_CA, is_ca=True)
-OLD_PROXMOX = Certificate(PROXMOXS_CA, is_ca=True)
+PROXMOX = Certificate(PROXMOX_CA_SUBJECT, is_ca=True)
+OLD_PROXMOX = Certificate(PROXMOX_CA_SUBJECT, is_ca=True)
 COMPANY = Certificate("CN=Example CA", is_ca=True)
 INTERMEDIATE = Certificate("CN=Example Intermediate", COMPANY, is_ca=True)
 PUBLIC = Certificate("CN=Public CA", is_ca=True)
@@ -100,7 +100,8 @@ def test_each_reason_for_no_trust_is_named_with_its_cure(pve: Path) -> None:
             texts.append(f"# {title}\n{text}\n")
 
     old, companys_old = (
-        Certificate(subject, is_ca=True, begins=-60) for subject in (PROXMOXS_CA, "CN=Example CA")
+        Certificate(subject, is_ca=True, valid_from_days=-60)
+        for subject in (PROXMOX_CA_SUBJECT, "CN=Example CA")
     )
     add("Proxmox's own, and no CA is set", "true", OWN.certificate)
     add("Proxmox's own, and another CA is set", COMPANY.pem, OWN.certificate)
@@ -108,10 +109,10 @@ def test_each_reason_for_no_trust_is_named_with_its_cure(pve: Path) -> None:
     add("an uploaded one, and another CA is set", PROXMOX.pem, COMPANYS.certificate)
     add("a public one, and a CA is set", PROXMOX.pem, PUBLICS.certificate)
     add("another name", PROXMOX.pem, OWN.certificate)
-    add("an old certificate", PROXMOX.pem, Certificate(issuer=PROXMOX, begins=-60))
+    add("an old certificate", PROXMOX.pem, Certificate(issuer=PROXMOX, valid_from_days=-60))
     add("an old CA of Proxmox", old.pem, Certificate(issuer=old))
     add("an old CA of a company", companys_old.pem, Certificate(issuer=companys_old))
-    add("a wrong clock", PROXMOX.pem, Certificate(issuer=PROXMOX, begins=10))
+    add("a wrong clock", PROXMOX.pem, Certificate(issuer=PROXMOX, valid_from_days=10))
     assert_golden_text("trust", "\n".join(texts))
 
 

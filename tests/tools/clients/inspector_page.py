@@ -24,14 +24,14 @@ def call(page: Page, tool: str, arguments: dict[str, Any]) -> tuple[bool, str]:
     page.get_by_role("button", name="Execute Tool").click()
     close = page.get_by_role("button", name="Close results")
     close.wait_for()
-    shown = page.get_by_role("main").locator("pre, [role=alert]").first
-    answer = shown.get_attribute("role") == "alert", shown.inner_text()
+    output = page.get_by_role("main").locator("pre, [role=alert]").first
+    answer = output.get_attribute("role") == "alert", output.inner_text()
     close.click()
     return answer
 
 
-with socket.create_server(("127.0.0.1", 0)) as free:
-    ports = {"CLIENT_PORT": str(free.getsockname()[1]), "MCP_SANDBOX_PORT": "0"}
+with socket.create_server(("127.0.0.1", 0)) as probe:
+    ports = {"CLIENT_PORT": str(probe.getsockname()[1]), "MCP_SANDBOX_PORT": "0"}
 environ = os.environ | ports | {"MCP_AUTO_OPEN_ENABLED": "false"}
 command = ["mcp-inspector", "--web", *server]
 inspector = subprocess.Popen(command, env=environ, stdout=subprocess.PIPE, text=True)
@@ -46,4 +46,4 @@ with sync_playwright() as playwright:
     page.get_by_role("heading", name=re.compile(r"^Tools \([1-9]")).wait_for()
     buttons = page.get_by_role("main").get_by_role("button", name=re.compile("_"))
     tools = re.findall(r"\w+_\w+", " ".join(buttons.all_inner_texts()))
-    print(json.dumps([tools, [call(page, *each) for each in calls]]))
+    print(json.dumps([tools, [call(page, *tool_call) for tool_call in calls]]))

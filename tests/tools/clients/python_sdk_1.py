@@ -14,7 +14,7 @@ async def main(server: list[str], calls: list[Any]) -> None:
         await session.initialize()
         tools = [tool.name for tool in (await session.list_tools()).tools]
         results = [await session.call_tool(*call) for call in calls]
-    print(json.dumps([tools, [[each.isError, each.content[0].text] for each in results]]))
+    print(json.dumps([tools, [[result.isError, result.content[0].text] for result in results]]))
 
 
 asyncio.run(main(*json.load(sys.stdin)))

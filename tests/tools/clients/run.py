@@ -49,14 +49,14 @@ POSTS += ["/pve1/qemu/105/status/shutdown"]
 Answers = tuple[list[str], list[tuple[bool, str]]]  # tools; whether each call failed, its text
 
 
-async def run(*command: str, stdin: Any = None, **environ: str) -> str:
+async def run_command(*command: str, stdin: Any = None, **environ: str) -> str:
     """Run a client whose home is the current folder, without the keys of this environment."""
     environ |= {"PATH": f"node_modules/.bin:{os.environ['PATH']}", "HOME": os.getcwd()}
     options: Any = {"input": json.dumps(stdin), "capture_output": True, "text": True}
-    done = await asyncio.to_thread(subprocess.run, command, env=environ, timeout=300, **options)
-    if not done.stdout:
-        raise RuntimeError(done.stderr[-1000:])
-    return str(done.stdout)
+    process = await asyncio.to_thread(subprocess.run, command, env=environ, timeout=300, **options)
+    if not process.stdout:
+        raise RuntimeError(process.stderr[-1000:])
+    return str(process.stdout)
 
 
 async def python_sdk_2() -> Answers:
@@ -65,19 +65,23 @@ async def python_sdk_2() -> Answers:
         async with Client(stdio_client(server, stderr)) as client:
             tools = [tool.name for tool in (await client.list_tools()).tools]
             results = [await client.call_tool(*call[:2]) for call in CALLS]
-    return tools, [(each.is_error, each.content[0].text) for each in results]
+    return tools, [(result.is_error, result.content[0].text) for result in results]
 
 
-async def script(name: str) -> Answers:
+async def run_script(name: str) -> Answers:
     """Run a script beside this file, which needs packages that the project does not have."""
     stdin = [SERVER, [call[:2] for call in CALLS]]
-    answers: Answers = json.loads(await run("env/bin/python", str(HERE / name), stdin=stdin))
+    answers: Answers = json.loads(
+        await run_command("env/bin/python", str(HERE / name), stdin=stdin)
+    )
     return answers
 
 
 async def inspector() -> Answers:
     async def ask(*options: str) -> Any:
-        return json.loads(await run("mcp-inspector", "--cli", *SERVER, "--method", *options))
+        return json.loads(
+            await run_command("mcp-inspector", "--cli", *SERVER, "--method", *options)
+        )
 
     tools = [tool["name"] for tool in (await ask("tools/list"))["tools"]]
     answers = []
@@ -90,14 +94,14 @@ async def inspector() -> Answers:
 
 async def claude_code() -> Answers:
     """Add the server as README.md does, and answer Claude Code in place of its model."""
-    await run("claude", "mcp", "add", "--scope", "user", "proxmox", "--", *SERVER)
-    if "Connected" not in (listed := await run("claude", "mcp", "list")):
+    await run_command("claude", "mcp", "add", "--scope", "user", "proxmox", "--", *SERVER)
+    if "Connected" not in (listed := await run_command("claude", "mcp", "list")):
         raise RuntimeError(listed)
     requests = []
 
     async def answer(request: web.Request) -> web.Response:
         requests.append(await request.json())
-        text = model_answer([] if requests[1:] else CALLS)
+        text = format_model_stream([] if requests[1:] else CALLS)
         return web.Response(text=text, content_type="text/event-stream")
 
     api = web.Application(client_max_size=1 << 30)
@@ -106,16 +110,16 @@ async def claude_code() -> Answers:
         environ = {"ANTHROPIC_BASE_URL": str(server.make_url("")), "ANTHROPIC_API_KEY": "none"}
         environ["ENABLE_TOOL_SEARCH"] = "false"  # all tools are in the first request
         options = ("--allowedTools", "mcp__proxmox", "--output-format", "json")
-        await run("claude", "-p", "Call the tools", *options, **environ)
+        await run_command("claude", "-p", "Call the tools", *options, **environ)
     names = [tool["name"].split("__") for tool in requests[-1]["tools"]]
     blocks = [block for message in requests[-1]["messages"] for block in message["content"]]
     results = [block for block in blocks if "tool_use_id" in block]
     results.sort(key=itemgetter("tool_use_id"))  # it makes several calls at once
-    answers = [(each.get("is_error", False), each["content"]) for each in results]
+    answers = [(result.get("is_error", False), result["content"]) for result in results]
     return [name[2] for name in names if "proxmox" in name], answers
 
 
-def model_answer(calls: list[Any]) -> str:
+def format_model_stream(calls: list[Any]) -> str:
     """Return what Anthropic's API streams if the model makes these calls all at once."""
     message = {"role": "assistant", "content": [], "usage": {"input_tokens": 1}}
     events: list[dict[str, Any]] = [{"type": "message_start", "message": message}]
@@ -128,19 +132,19 @@ def model_answer(calls: list[Any]) -> str:
             {"type": "content_block_stop", "index": index},
         ]
     events += [{"type": "message_delta", "delta": {}, "usage": {}}, {"type": "message_stop"}]
-    return "".join(f"event: {each['type']}\ndata: {json.dumps(each)}\n\n" for each in events)
+    return "".join(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n" for event in events)
 
 
 CLIENTS: dict[str, Callable[[], Awaitable[Answers]]] = {
-    f"Python SDK {SDK_1}": partial(script, "python_sdk_1.py"),
+    f"Python SDK {SDK_1}": partial(run_script, "python_sdk_1.py"),
     f"Python SDK {version('mcp')}": python_sdk_2,
     "MCP Inspector, command line": inspector,
-    "MCP Inspector, page in Chromium": partial(script, "inspector_page.py"),
+    "MCP Inspector, page in Chromium": partial(run_script, "inspector_page.py"),
     "Claude Code": claude_code,
 }
 
 
-async def attempt(client: Callable[[], Awaitable[Answers]]) -> str:
+async def check_client(client: Callable[[], Awaitable[Answers]]) -> str:
     """Return "right", or what the client got wrong."""
     cluster = Cluster(FakePve())
     build_demo_cluster(cluster.pve)
@@ -153,8 +157,8 @@ async def attempt(client: Callable[[], Awaitable[Answers]]) -> str:
             return f"WRONG: {type(error).__name__}: {error}"
     if set(tools) != set(TOOLS) or cluster.posts != POSTS:
         return f"WRONG: {tools}, {cluster.posts}"
-    for (tool, arguments, fails, words), (failed, text) in zip(CALLS, answers, strict=True):
-        if failed != fails or words not in text:
+    for (tool, arguments, fails, expected_text), (failed, text) in zip(CALLS, answers, strict=True):
+        if failed != fails or expected_text not in text:
             return f"WRONG: {tool}({arguments}): {text}"
     return "right"
 
@@ -162,7 +166,7 @@ async def attempt(client: Callable[[], Awaitable[Answers]]) -> str:
 async def try_clients() -> int:
     verdicts = []
     for name, client in CLIENTS.items():
-        verdicts.append(await attempt(client))
+        verdicts.append(await check_client(client))
         print(f"{name}: {verdicts[-1]}", flush=True)
     return int(set(verdicts) != {"right"})
 
