@@ -1,4 +1,4 @@
-"""Build the nights of a small cluster with backup jobs, as an administrator finds them later."""
+"""Build a small cluster with nightly backup jobs, as an administrator finds it afterwards."""
 
 from typing import Any
 
@@ -23,7 +23,7 @@ STORAGE_DOWN = "could not activate storage 'nas': mount error: Host is down"
 
 
 def backup_cluster(now: int, *overrides: Override) -> Row:
-    """Return the cluster of tests/recordings/health at this time, without any backups."""
+    """Return the cluster of tests/recordings/health at time `now`, without any backups."""
     recorded: Row = {"before": {}, "now": now}
     resources = [
         {
@@ -61,7 +61,7 @@ def backup_scenario(title: str, now: int, *overrides: Override) -> Scenario:
 def failed_backup(
     began: int, status: str, *lines: str, node: str = "pve1", **options: Any
 ) -> Override:
-    """Add a backup task that failed as a whole, with these lines or only that in its log."""
+    """Add a backup task that failed as a whole. Its log is `lines`, or just the error status."""
     row = {"upid": f"UPID:{node}:{began}:vzdump::root@pam:", "node": node, "type": "vzdump"}
     row |= {"id": "", "user": "root@pam", "starttime": began, "endtime": began + 60}
     log_path = lines or (f"TASK ERROR: {status}",)
@@ -69,7 +69,7 @@ def failed_backup(
 
 
 def running_backup(began: int, *vm_ids: int) -> Override:
-    """Add a backup task that runs, and has backed up these machines."""
+    """Add a running backup task that has already backed up these machines."""
     return backup(began, *vm_ids, status="RUNNING", endtime=None, end=("INFO: and so on",))
 
 

@@ -1,9 +1,11 @@
-"""What is new in an answer for a reviewer who knows those of a healthy cluster.
+"""Reduce a tool's answer to what differs from the answers for a healthy cluster.
 
-That leaves out headings, sums, known sentences, and what a row has in common with the healthy one
-of the same machine, node or storage, apart from figures. Times are 2026-12-17 20:01 (5 h), without
-UTC and ago. Findings begin with !!! if they are critical, !! for a warning, ! for a notice, and +
-if a backup is good. ? is what was not seen, and what Proxmox says is only quoted.
+The diff omits headings, totals and known sentences. A row keeps only the fields that differ from
+the healthy row of the same machine, node or storage; metric values are ignored. Times are shortened
+to "2026-12-17 20:01 (5 h)", and Proxmox's messages appear in quotes without a prefix.
+
+Lines are marked "!!!" (critical), "!!" (warning), "!" (notice), "+" (successful backup) or "?"
+(could not be checked).
 """
 
 import re
@@ -15,7 +17,7 @@ from src.words import says, write_past, write_time
 from tests.support.mcp_client import Answer
 
 SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")
-# What each time ends with: 2026-12-17 20:01 UTC (5 h ago)
+# The suffixes of a formatted time. Example: 2026-12-17 20:01 UTC (5 h ago)
 ZONE_SUFFIX = write_time(0).removeprefix("1970-01-01 00:00")
 AGO_SUFFIX = write_past(0, 3600).rpartition("1 h")[2]
 QUOTE_PREFIX = says("").removesuffix('""')
@@ -23,11 +25,11 @@ METRIC = re.compile(r"[\d./]+ ?(%|[KMGT]iB|[dhms]\b)|load .*")
 
 
 class BaselineDiffer:
-    """A reviewer, who knows the answers of a healthy cluster."""
+    """Compare answers with a baseline of answers for a healthy cluster."""
 
     def __init__(self, *healthy: Answer) -> None:
         self.sentences: set[str] = set()
-        self.rows: dict[str, set[str]] = {}  # what each has, by its first part
+        self.rows: dict[str, set[str]] = {}  # the fields of each row, by its first field
         for answer in healthy:
             lines, rows = split_answer(answer)
             self.sentences.update(*map(SENTENCE_BREAK.split, lines))
@@ -36,7 +38,7 @@ class BaselineDiffer:
                 self.rows.setdefault(name, set()).update(METRIC.sub("", part) for part in parts)
 
     def diff(self, answer: Answer) -> list[str]:
-        """Return what is new in an answer."""
+        """Return the lines of an answer that differ from the baseline."""
         lines, rows = split_answer(answer)
         new = [
             " ".join(
@@ -49,7 +51,7 @@ class BaselineDiffer:
         return [line for line in [*new, *map(self._diff_row, rows)] if line]
 
     def _diff_row(self, row: str) -> str:
-        """Return a row without what the healthy one has, "" if that is all."""
+        """Return a row without the fields of its baseline row, or "" if none differs."""
         name, *parts = row.split(", ")
         if name not in self.rows:
             return row
@@ -58,10 +60,7 @@ class BaselineDiffer:
 
 
 def split_answer(answer: Answer) -> tuple[list[str], list[str]]:
-    """Return the lines of a text and, apart from them, the rows of a list.
-
-    Lists lose their headings and sums.
-    """
+    """Split an answer into prose lines and table rows, dropping a list's headings and totals."""
     data = answer.data or {}
     text = "ERROR: " * answer.is_error + answer.text.replace(ZONE_SUFFIX, "").replace(
         AGO_SUFFIX, ")"

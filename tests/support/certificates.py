@@ -1,4 +1,4 @@
-"""Make certificates of each kind, and serve a fake cluster with them."""
+"""Create test certificates, and serve a fake cluster with them."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,9 +20,10 @@ LOOPBACK_SAN = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1
 
 
 class Certificate:
-    """A certificate for 127.0.0.1, or a CA's, and its key. It signs itself without an issuer.
+    """A certificate and key for 127.0.0.1 or for a CA. It is self-signed if it has no issuer.
 
-    Like those of Proxmox, it has no keyUsage. `begins` is in days from now; it lasts 30.
+    Like Proxmox's certificates, it has no keyUsage. It becomes valid `valid_from_days` days from
+    now and lasts 30 days.
     """
 
     def __init__(
@@ -55,7 +56,7 @@ class Certificate:
 
 @contextmanager
 def serving(certificate: Certificate, *chain: Certificate) -> Iterator[Cluster]:
-    """Provide a fake cluster with an address and a certificate of its own."""
+    """Provide a fake cluster with its own address and certificate."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "node.pem")
         path.write_text(

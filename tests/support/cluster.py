@@ -1,4 +1,4 @@
-"""Make fakepve answer like a real Proxmox where it differs by itself."""
+"""Wrap fakepve so that it responds like a real Proxmox VE, and build example clusters."""
 
 import asyncio
 import json
@@ -27,14 +27,14 @@ Row = dict[str, Any]
 
 
 def variables(*values: str) -> dict[str, str]:
-    """Return the first of the five environment variables with these values."""
+    """Map the values to PROXMOX_URL, _USER, _TOKEN_ID, _TOKEN_SECRET and _VERIFY_SSL, in order."""
     return {
         f"PROXMOX_{name}": value for name, value in zip(VARIABLE_SUFFIXES, values, strict=False)
     }
 
 
 def stub_view(nodes: dict[str, Row], responses: dict[str, Any]) -> View:
-    """Return the view of a cluster that has told this, by path."""
+    """Return a view that serves these responses, keyed by API path, without any request."""
     view = View(ProxmoxClient(SETTINGS).api)
     view.nodes = nodes
     view.offline = {name for name, row in nodes.items() if row.get("status") == "offline"}
@@ -43,10 +43,11 @@ def stub_view(nodes: dict[str, Row], responses: dict[str, Any]) -> View:
 
 
 class Cluster:
-    """Wrap a FakePve: add a token, realistic answers, and answers that a test defines.
+    """A FakePve with an API token, realistic responses, and per-test overrides.
 
-    By path, `rows` has data instead of that of healthy.ANSWERS or the fake, `raw` functions that
-    return whole responses, and `delay` seconds to wait. `sent` lists the requests with their query.
+    Three dicts are keyed by API path: `rows` replaces the data from healthy.ANSWERS or fakepve,
+    `raw` holds handlers that return a whole response, and `delay` holds seconds to wait first.
+    `sent` lists the requests received, including their query strings.
     """
 
     def __init__(self, pve: FakePve) -> None:
@@ -85,12 +86,12 @@ class Cluster:
         if response.content_type != "application/json":
             return response
         data = json.loads(response.text)["data"]
-        if kind := request.query.get("typefilter"):  # which the fake ignores
+        if kind := request.query.get("typefilter"):  # fakepve ignores this filter
             data = [task for task in data if task["type"] == kind]
         return web.json_response({"data": self._make_realistic(path, data)})
 
     def _make_realistic(self, path: str, data: Any) -> Any:
-        """Add or correct, as pve-manager would, what the fake omits or invents."""
+        """Add the fields that fakepve omits, and correct those that differ from pve-manager's."""
         _, top, *rest = path.split("/")
         if top == "nodes" and rest[1:] == ["status"]:
             return node_status(self._usage(rest[0]))
@@ -103,11 +104,11 @@ class Cluster:
             for row in data:
                 self._correct_resource(row)
             zone = {"type": "sdn", "sdn": "localnetwork", "status": "ok"}
-            data += [zone | {"node": name} for name in self.pve.nodes]  # each node has it
+            data += [zone | {"node": name} for name in self.pve.nodes]  # every node has this zone
         return data
 
     def _usage(self, name: str) -> Row:
-        """Return a node's figures: the fake's own, or those in `pve.nodes[name]["usage"]`."""
+        """Return a node's metrics: fakepve's defaults, updated with `pve.nodes[name]["usage"]`."""
         usage: Row = self.pve._node_stats(True) | self.pve.nodes[name].get("usage", {})
         return usage
 
@@ -124,7 +125,7 @@ class Cluster:
         if row["type"] in ("qemu", "lxc"):
             guest = self.pve.guest(row["vmid"])
             if not self.pve.nodes[row["node"]].get("online", True):
-                # After 300 s without a sign of life Proxmox keeps only these.
+                # After a node has been silent for 300 s, Proxmox keeps only these fields.
                 keep = ("id", "vmid", "node", "type", "status")
                 for key in set(row) - set(keep):
                     del row[key]
@@ -135,14 +136,14 @@ class Cluster:
 
 
 async def drop_connection(request: web.Request) -> web.Response:
-    """Close the connection instead of answering; for `raw`."""
+    """Close the connection without responding. Use it as a handler in `Cluster.raw`."""
     assert request.transport
     request.transport.close()
     return web.Response()
 
 
 def node_status(usage: Row) -> Row:
-    """Return what the tools read of GET /nodes/{node}/status, as PVE 9 answers it."""
+    """Return the fields of GET /nodes/{node}/status that the tools use, as PVE 9 sends them."""
     cpus, memory, disk = (usage[key] for key in ("maxcpu", "maxmem", "maxdisk"))
 
     def used(total: int, part: int) -> Row:
@@ -150,7 +151,7 @@ def node_status(usage: Row) -> Row:
 
     return {
         "uptime": usage["uptime"],
-        "cpu": 0,  # the first answer of each worker
+        "cpu": 0,  # each API worker reports 0 in its first response
         "loadavg": ["0.52", "0.40", "0.31"],
         "cpuinfo": {"cpus": cpus, "cores": cpus // 2, "sockets": 1},
         "memory": {"available": memory - usage["mem"]} | used(memory, usage["mem"]),
@@ -182,7 +183,7 @@ def build_demo_cluster(pve: FakePve) -> None:
         return guest
 
     def address(ip: str) -> dict[str, Any]:
-        """Return what a guest agent says of its interfaces."""
+        """Return a guest agent's list of network interfaces."""
         return {"interfaces": [{"name": "ens18", "ip-addresses": [{"ip-address": ip}]}]}
 
     vm(100, "web", 12 * day, tags="prod;front").agent = address("10.0.0.12")
@@ -210,9 +211,9 @@ def build_demo_cluster(pve: FakePve) -> None:
 
 
 def add_health(cluster: Cluster) -> None:
-    """Add disks, of which one fails, to the cluster of `furnish`, and a nightly backup job.
+    """Add disks, one of them failing, and a nightly backup job to the demo cluster.
 
-    Last night, the backup of one machine failed.
+    Last night's backup of VM 101 failed.
     """
     disk = {"type": "ssd", "model": "EXAMPLE-SSD", "size": 2 << 40, "health": "PASSED"}
     for node in ("pve1", "pve2"):
@@ -251,7 +252,7 @@ def add_health(cluster: Cluster) -> None:
 
 
 def add_stops(cluster: Cluster) -> None:
-    """Let an administrator have stopped VM 106 of `furnish`, and container 201 itself."""
+    """Add stop history to the demo cluster: an admin stopped VM 106, and CT 201 stopped itself."""
     now = int(time.time())
     add_task(cluster, "pve2", "qmstart:106", now - 900_000)
     add_task(cluster, "pve2", "qmshutdown:106", now - 90_000)
@@ -270,7 +271,7 @@ def add_task(
     user: str = "admin@pve",
     status: str = "OK",
 ) -> None:
-    """Add a task that took two seconds. `what` has its type and id, such as qmstart:106."""
+    """Add a task that took two seconds. Example of `type_and_id`: "qmstart:106"."""
     kind, id_ = type_and_id.split(":")
     upid = f"UPID:{node}:0000C350:0A0B0C0D:{began:08X}:{type_and_id}:{user}:"
     task = {"upid": upid, "node": node, "type": kind, "id": id_, "user": user}
@@ -298,9 +299,9 @@ def populate(pve: FakePve, nodes: int, machines: int) -> None:
 async def serving(
     cluster: Cluster, name: str = "127.0.0.1", listen: str = "127.0.0.1"
 ) -> AsyncIterator[dict[str, str]]:
-    """Serve a cluster; yield the five variables that point to it by `name`."""
+    """Serve a cluster, and yield the five environment variables that reach it at host `name`."""
     with tempfile.TemporaryDirectory(prefix="fake-proxmox-") as folder:
-        names = (name, "host.docker.internal")  # what a container calls this computer
+        names = (name, "host.docker.internal")  # the host's name inside a container
         certificate, key, _ = make_cert(folder, hosts=names)
         cluster.pve.host, cluster.pve.port = listen, 0
         await cluster.pve.start(certificate, key)

@@ -1,6 +1,6 @@
-"""Compare texts with the files of tests/answers, which a reviewer reads as the model does.
+"""Compare text with the golden files in tests/answers, which show what the model reads.
 
-UPDATE_ANSWERS=1 rewrites them; review the diff.
+Set UPDATE_ANSWERS=1 to rewrite them, then review the diff.
 """
 
 import os
@@ -10,7 +10,7 @@ ANSWERS = Path(__file__).parents[1] / "answers"
 
 
 def assert_golden_text(name: str, text: str) -> None:
-    """Compare a text with tests/answers/NAME.txt."""
+    """Assert that `text` equals tests/answers/NAME.txt."""
     path = ANSWERS / f"{name}.txt"
     if os.environ.get("UPDATE_ANSWERS"):
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -1,7 +1,7 @@
-"""What a healthy cluster answers, for both fakes: replay.py and cluster.py.
+"""Default responses of a healthy cluster, shared by the fakes in replay.py and cluster.py.
 
-They ask this table for what a recording or a test does not define. So a path that the source asks
-for the first time needs one entry here. A * stands for one name; the query does not matter.
+Both fall back to these tables for any path that a recording or a test does not define, so a new
+endpoint needs one entry here. A * matches one path segment, and the query string is ignored.
 """
 
 from copy import deepcopy
@@ -11,7 +11,7 @@ from typing import Any
 
 PRIVILEGES = ("Datastore.Audit", "SDN.Audit", "Sys.Audit", "VM.Audit", "VM.PowerMgmt")
 PATHS = ("/", "/access", "/nodes", "/sdn", "/storage", "/vms")
-ADDRESS = "192.0.2.1"  # of every guest, which no test looks for
+ADDRESS = "192.0.2.1"  # every guest's address; no test searches for it
 
 ANSWERS: dict[str, Any] = {
     "/access/permissions": dict.fromkeys(PATHS, dict.fromkeys(PRIVILEGES, 1)),
@@ -42,7 +42,7 @@ ANSWERS: dict[str, Any] = {
     "/nodes/*/time": {"time": 0},
     "/storage": [],
 }
-# For recordings alone: in cluster.py, fakepve knows its nodes, machines and tasks by itself.
+# Used only with recordings: in cluster.py, fakepve serves its own nodes, machines and tasks.
 OF_FAKEPVE: dict[str, Any] = {
     "/cluster/status": [],
     "/cluster/tasks": [],
@@ -65,7 +65,7 @@ OF_FAKEPVE: dict[str, Any] = {
 
 
 def answer(path: str, *tables: dict[str, Any]) -> Any:
-    """Return a copy of the data that these tables have for a path, None if they lack it."""
+    """Return a copy of the data for `path` from the first table that has it, or None."""
     pattern = _matching_pattern(path)
     return next((deepcopy(table[pattern]) for table in tables if pattern in table), None)
 

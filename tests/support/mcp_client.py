@@ -13,7 +13,7 @@ Patch = pytest.MonkeyPatch
 
 
 class Answer(NamedTuple):
-    """What a tool call returned: the text that the model reads, and the rest."""
+    """The result of a tool call: the text that the model reads, and the structured content."""
 
     text: str
     is_error: bool
@@ -25,7 +25,7 @@ Call = Callable[..., Answer]
 
 @cache
 def _validator(tool: str) -> Any:
-    """Return what checks a tool's structured content. Each new client would compile it again."""
+    """Return a cached validator for a tool's output. Each new client would compile it again."""
     from jsonschema.validators import validator_for
 
     from src import server
@@ -37,10 +37,10 @@ def _validator(tool: str) -> Any:
 
 
 def call_tool(tool: str, mode: str = "legacy", /, **arguments: Any) -> Answer:
-    """Call a tool of the server in this process through a real MCP client.
+    """Call a tool of the in-process server through a real MCP client.
 
-    The mode is the era of the protocol: legacy is what desktop clients speak. The imports are here
-    because they take a second, for which pytest's other processes would have to wait.
+    `mode` selects the protocol version; desktop clients use "legacy". The imports are deferred
+    because they take a second, which would delay pytest's other workers.
     """
     from mcp import Client
 

@@ -1,4 +1,4 @@
-"""Edits: what a test changes in the answers of a recorded cluster before it is replayed."""
+"""Overrides: functions that change the responses in a recording before it is replayed."""
 
 from collections.abc import Callable
 from copy import deepcopy
@@ -13,14 +13,14 @@ NODES = ("pve1", "pve2", "pve3")
 
 
 def response_for(recorded: Row, path: str) -> Row:
-    """Return the answer on a path, to be changed: at first that of a healthy cluster."""
+    """Return the mutable response for a path, adding the healthy default if it is missing."""
     data = healthy.answer(path.partition("?")[0], healthy.ANSWERS, healthy.OF_FAKEPVE)
     response: Row = recorded["before"].setdefault(path, {"status": 200, "data": data})
     return response
 
 
 def row(path: str, key: str, value: Any, **changes: Any) -> Override:
-    """Change the rows of a list in which a key has this value, or add a row."""
+    """Update the rows of a list response in which `key` equals `value`, or add such a row."""
 
     def override(recorded: Row) -> None:
         all_rows = response_for(recorded, path)["data"]
@@ -46,9 +46,10 @@ def resource(name: str, **changes: Any) -> Override:
 
 
 def health(name: str, state: str = "") -> Override:
-    """Let Proxmox answer as it did in a state of tests/recordings/health/NAME.json.
+    """Use the responses recorded for one state in tests/recordings/health/NAME.json.
 
-    `state` is how the recorded state begins. The token is one with PVEAuditor.
+    `state` is a prefix of the state's description. Only responses to the token with the PVEAuditor
+    role are used.
     """
 
     def override(recorded: Row) -> None:
@@ -65,7 +66,7 @@ def health(name: str, state: str = "") -> Override:
 
 
 def everywhere(path: str, override: Override) -> Override:
-    """Let the other nodes answer on a path as pve1 does."""
+    """Apply an override, then copy pve1's response for `path` to the other nodes."""
 
     def override_all(recorded: Row) -> None:
         override(recorded)
@@ -77,7 +78,7 @@ def everywhere(path: str, override: Override) -> Override:
 
 
 def guest(vm_id: int, interfaces: Any, disks: Any = ()) -> Override:
-    """Let the guest agent of a VM on pve1 say this."""
+    """Set the interfaces and file systems that the guest agent of a VM on pve1 reports."""
 
     def override(recorded: Row) -> None:
         agent = f"/nodes/pve1/qemu/{vm_id}/agent"
@@ -92,7 +93,7 @@ def interface(name: str, *addresses: str) -> Row:
 
 
 def disk_on(machine: str, *storages: str, node: str = "pve1") -> Override:
-    """Let a VM that runs, such as qemu/100, have a disk on each of these storages."""
+    """Give a running VM, such as "qemu/100", one disk on each of these storages."""
     disks = {f"scsi{n}": f"{name}:vm-disk-{n},size=32G" for n, name in enumerate(storages)}
     return answer(f"/nodes/{node}/{machine}/config?current=1", disks)
 

@@ -1,4 +1,4 @@
-"""Run a server process and exchange raw lines with it, to see every byte it writes."""
+"""Run the server as a subprocess and exchange raw lines with it, to see every byte it writes."""
 
 import json
 import os
@@ -15,7 +15,7 @@ from tests.support.cluster import SECRET
 
 ROOT = Path(__file__).parents[2]
 COMMAND = [sys.executable, "-m", "src.server"]
-HANG_TIMEOUT = 300  # seconds until a test that would hang fails: no test needs that long
+HANG_TIMEOUT = 300  # seconds until a hanging test fails; no passing test comes close
 INITIALIZE_PARAMS = {"protocolVersion": "2025-06-18", "capabilities": {}}
 INITIALIZE_PARAMS |= {"clientInfo": {"name": "test", "version": "1"}}
 
@@ -28,7 +28,7 @@ def wait_for(condition: Callable[[], Any]) -> None:
 
 
 class Server:
-    """Run a command that serves MCP over stdio; `with` initializes and kills it."""
+    """An MCP server process on stdio. The context manager initializes it, and kills it on exit."""
 
     def __init__(
         self,
@@ -73,14 +73,14 @@ class Server:
         return self.send("tools/call", name=tool, arguments=arguments)
 
     def answer(self, request: int) -> Any:
-        """Wait for the answer to a request, and return its result."""
+        """Wait for the response to a request, and return its result."""
         assert self.process.stdout
         while request not in self.answers:
             self._store_message(self.process.stdout.readline())
         return self.answers[request]["result"]
 
     def _store_message(self, line: bytes) -> None:
-        """Keep a message; nothing else may be on stdout."""
+        """Store a JSON-RPC message. Anything else on stdout fails the test."""
         message = json.loads(line)
         assert message["jsonrpc"] == "2.0"
         self.answers[message.get("id")] = message
@@ -92,13 +92,13 @@ class Server:
         return self.answer(self.call(tool, **arguments))
 
     def close(self) -> list[str]:
-        """Close its stdin, which tells it to end, and return what it logged."""
+        """Close stdin, which makes the server exit, and return its log lines."""
         assert self.process.stdin
         self.process.stdin.close()
         return self.wait()
 
     def wait(self) -> list[str]:
-        """Wait until it ends by itself, and return the lines of its log."""
+        """Wait for the server to exit with status 0, and return its log lines."""
         assert self.process.wait(HANG_TIMEOUT) == 0
         for line in self.process.stdout or ():
             self._store_message(line)

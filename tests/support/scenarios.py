@@ -1,6 +1,6 @@
-"""Scenes: a call of a tool while a recording of a real cluster is replayed.
+"""Scenarios: tool calls that run against a replayed recording of a real cluster.
 
-Most begin with a healthy cluster, and change some of its answers.
+Most start from a healthy cluster and override some of its responses.
 """
 
 import json
@@ -12,8 +12,8 @@ from tests.support.overrides import NODES, Override, resource, response_for, row
 from tests.support.replay import Row, recording
 from tests.support.tasks import DAY, HOUR, backup, job, shutdown
 
-NOW = 1797534200  # the hour of the recordings of the health
-CALL_TIMES: dict[str, tuple[int, ...]] = {  # when the lists are called, in seconds of a recording
+NOW = 1797534200  # when tests/recordings/health was recorded
+CALL_TIMES: dict[str, tuple[int, ...]] = {  # seconds into a recording at which to call
     "daemon-hung": (2,),
     "no-quorum": (12,),
     "9.2/entry-node-dies": (2,),
@@ -22,10 +22,10 @@ CALL_TIMES: dict[str, tuple[int, ...]] = {  # when the lists are called, in seco
 
 
 class Scenario(NamedTuple):
-    """A call of a tool while a recording is replayed.
+    """One tool call against a recording.
 
-    The recording may be a function that makes it, so that each process of the tests makes only
-    those that it replays.
+    `recording` may be a factory function, so that each test worker builds only the recordings that
+    it replays.
     """
 
     title: str
@@ -40,7 +40,7 @@ class Scenario(NamedTuple):
 
 
 def recorded_scenarios(tool: str, *names: str) -> dict[str, list[Scenario]]:
-    """Return the scenes of a list while these recordings are replayed."""
+    """Return scenarios that call `tool` against each named recording, keyed by its name."""
     return {
         name: [
             Scenario(f"after {at} s" if at else "", partial(recording, name), tool, {}, at)
@@ -51,12 +51,12 @@ def recorded_scenarios(tool: str, *names: str) -> dict[str, list[Scenario]]:
 
 
 def healthy_scenario(title: str, tool: str, *overrides: Override, **arguments: Any) -> Scenario:
-    """Return the scene of a list of the healthy cluster, after some changes."""
+    """Return a scenario that calls `tool` on the healthy cluster with these overrides."""
     return Scenario(title, partial(healthy_recording, *overrides), tool, arguments, 0)
 
 
 def healthy_recording(*overrides: Override) -> Row:
-    """Return the recording of the healthy cluster, after some changes."""
+    """Return the recording of the healthy cluster with these overrides applied."""
     recorded: Row = json.loads(_healthy_json())
     for override in overrides:
         override(recorded)
@@ -67,15 +67,16 @@ def healthy_recording(*overrides: Override) -> Row:
 
 
 def overview(title: str, *overrides: Override) -> Scenario:
-    """Return the scene of list_infrastructure on the healthy cluster, after some changes."""
+    """Return a scenario that calls list_infrastructure on the healthy cluster with overrides."""
     return healthy_scenario(title, "list_infrastructure", *overrides)
 
 
 @cache
 def _healthy_json() -> str:
-    """Return the recording of the cluster at rest as JSON.
+    """Return the healthy cluster's recording as JSON.
 
-    It lacks what was wrong there, and has what Proxmox had forgotten.
+    It is the "9.2/lists" recording with its problems removed, and with the backup and shutdown
+    tasks that Proxmox no longer listed added.
     """
     recorded = recording("9.2/lists")
     recorded["now"] = NOW
@@ -84,7 +85,7 @@ def _healthy_json() -> str:
     for path in list(before):
         is_machine_status = path.endswith("/status/current") and "/ha/" not in path
         if is_machine_status or "?type=" in path:
-            del before[path]  # the lists have that
+            del before[path]  # the replay derives these from the list responses
     job(NOW - 2 * HOUR, all=1)(recorded)
     resource("qemu/103", status="running")(recorded)
     for kind, vm_id in (("qemu", 104), ("qemu", 108), ("lxc", 204)):

@@ -1,4 +1,4 @@
-"""What a cluster remembers: its backup jobs, and tasks with their logs."""
+"""Overrides that add backup jobs, and tasks with their logs, to a recording."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -14,10 +14,7 @@ DEFAULT_JOB = {"id": "backup-nightly", "schedule": "21:00", "storage": "nas", "e
 
 
 def job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Override:
-    """Add a job that was last due then, and is due each day or as often as is said.
-
-    Its storage is added, too.
-    """
+    """Add a backup job and its storage. It was last due at `due` and repeats `every` seconds."""
     row = DEFAULT_JOB | {"next-run": due + every} | options
 
     def override(recorded: Row) -> None:
@@ -32,21 +29,19 @@ def job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Overr
 
 
 def storage(name: str) -> Override:
-    """Let the cluster have heard of a storage of pve1."""
+    """Add a backup storage on pve1 to /cluster/resources."""
     fields = {"storage": name, "node": "pve1", "type": "storage", "status": "available"}
     fields |= {"plugintype": "nfs", "content": "backup"}
     return resource(f"storage/pve1/{name}", **fields)
 
 
 def task(row: Row, log: list[Row]) -> Override:
-    """Add a task."""
+    """Add a task and its log to the task lists of its node and of the cluster."""
 
     def override(recorded: Row) -> None:
         tasks = response_for(recorded, TASK_LIST_PATH.format(row["node"]))["data"]
         tasks.append(row)
-        tasks.sort(
-            key=lambda task: -(task.get("endtime") or RUNNING_SORT_TIME)
-        )  # as a node lists them
+        tasks.sort(key=lambda task: -(task.get("endtime") or RUNNING_SORT_TIME))  # Proxmox's order
         response_for(recorded, "/cluster/tasks")["data"].append(row)
         answer(f"/nodes/{row['node']}/tasks/{row['upid']}/log", log)(recorded)
 
@@ -64,11 +59,12 @@ def backup(
     name: str = "",
     **changes: Any,
 ) -> Override:
-    """Add a backup of these machines, each of which takes a minute.
+    """Add a vzdump task that backs up these machines, taking a minute for each.
 
-    `_101` is why that of 101 failed, after lines that come before it. `end` has the log's last
-    lines, `waited` for how long it waited for another one, `name` what the machines were called.
-    Other changes are of the task's row.
+    A keyword such as `_101="error"` makes the backup of machine 101 fail: its last line is the
+    error, and any earlier lines are logged before it. `end` replaces the last lines of the log,
+    `waited` is the time spent waiting for the global lock, and `name` is the machine name in the
+    log. Other keywords update the task's row.
     """
     quiet = " --quiet 1" if by == "scheduler" else ""
     lines, time = [f"INFO: starting new backup job: vzdump {options}{quiet}"], began + waited
@@ -94,7 +90,7 @@ def backup(
 
 
 def shutdown(vm_id: int, kind: str, node: str, began: int) -> Override:
-    """Let somebody have shut down a machine."""
+    """Add a successful shutdown task by ops@pve."""
     task_type = f"{'vz' if kind == 'lxc' else 'qm'}shutdown"
     row = {"upid": f"UPID:{node}:{began}:{task_type}:{vm_id}:", "node": node, "type": task_type}
     row |= {"id": str(vm_id), "user": "ops@pve", "status": "OK"}
@@ -102,5 +98,5 @@ def shutdown(vm_id: int, kind: str, node: str, began: int) -> Override:
 
 
 def local_time(time: int) -> str:
-    """Write a time as a log does, in the zone of the node."""
+    """Format a time as a task log does, in the node's time zone."""
     return f"{datetime.fromtimestamp(time + HOUR, UTC):%Y-%m-%d %H:%M:%S}"

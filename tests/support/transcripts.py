@@ -1,6 +1,7 @@
-"""Play scenes, and write for a reviewer what the model reads in each: the files of tests/answers.
+"""Run scenarios and compare their transcripts with the golden files in tests/answers.
 
-lists.txt has the lists of a healthy cluster in full, and each other scene what differs from them.
+lists.txt shows the answers for a healthy cluster in full. The other transcripts show only what
+differs from that baseline.
 """
 
 import json
@@ -24,7 +25,7 @@ HEALTHY = [
     healthy_scenario("", "list_machines", node="pve3"),
     healthy_scenario("", "list_storage"),
 ]
-POWER_RESULT_FIELDS = ("status", "changed", "finished")  # of a power action
+POWER_RESULT_FIELDS = ("status", "changed", "finished")  # in structured content
 
 
 def play(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
@@ -39,14 +40,14 @@ def play(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
 
 
 def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
-    """Return what a list says that it does not say of the healthy cluster."""
+    """Run a scenario, and return the lines that differ from the healthy cluster's answers."""
     return _baseline_differ().diff(play(scenario, patch)[0])
 
 
 def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str = "") -> None:
-    """Compare what the model reads in these scenes with tests/answers/NAME.txt.
+    """Assert that the transcript of these scenarios equals tests/answers/NAME.txt.
 
-    If `about` is given, only lines that contain it count.
+    If `about` is given, only answer lines that contain it are included.
     """
     texts = []
     for scenario in scenarios:
@@ -57,7 +58,7 @@ def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str
 
 
 def describe(scenario: Scenario, answer: Answer, replay: Replay) -> list[str]:
-    """Return the scene's title, the call, what it sent, how long it took, and what came of it."""
+    """Return a transcript's header: the title, the call, its POSTs, duration and outcome."""
     arguments = ", ".join(f"{k}={json.dumps(v)}" for k, v in scenario.arguments.items())
     lines = [f"# {scenario.title}"] if scenario.title else []
     lines.append(f"> {scenario.tool}({arguments})")

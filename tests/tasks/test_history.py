@@ -1,4 +1,4 @@
-"""Test that the nodes' lists of tasks become what happened to each machine."""
+"""Test how the nodes' task lists are merged into a history for each machine."""
 
 import pytest
 
@@ -10,7 +10,7 @@ VM = Machine(vm_id=100, name="web", node="pve1", type="qemu", status="stopped")
 
 
 def task_row(kind, vm_id, began, ended=None, node="pve1", **fields):
-    """Return a row of a task that ended well, a second later unless it is said when."""
+    """Return the row of a successful task, which takes one second unless `ended` is given."""
     times = {"starttime": began, "endtime": began + 1 if ended is None else ended}
     task = {"upid": f"{kind}:{vm_id}:{began}", "type": kind, "id": str(vm_id), "node": node}
     return task | {"status": "OK", "user": "root@pam"} | times | fields

@@ -1,4 +1,4 @@
-"""Test that Proxmox's own words say why something failed, whatever its log is like."""
+"""Test that the cause of a failed task is extracted from its status and log."""
 
 import pytest
 

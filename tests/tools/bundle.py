@@ -1,7 +1,8 @@
-"""Write the bundle that Claude Desktop installs with a form: `python3 -m tests.bundle`.
+"""Build the MCPB bundle for Claude Desktop: `python3 -m tests.bundle`.
 
-mcp-proxmox.mcpb, in the current folder, has the package's source and a manifest. Claude Desktop
-runs it with uv, which brings Python and the packages.
+This writes mcp-proxmox.mcpb, with the source and a manifest, to the current directory. Claude
+Desktop asks for the settings in a form and runs the server with uv, which provides Python and the
+dependencies.
 """
 
 import asyncio
@@ -19,13 +20,13 @@ PROJECT_FILES = (
     "pyproject.toml",
     "requirements.txt",
     "README.md",
-)  # what uv needs beside the source
+)  # uv needs these besides src
 CERTIFICATE_HELP = (
     "The text of Proxmox's CA certificate, or the path of its file; true for a public certificate; "
     "false, only in a lab, for no check"
 )
-# What the form asks for: title, description, default. Claude Desktop counts a required value as
-# missing until the form is saved, even if it has a default.
+# The form's fields: title, description, default. Claude Desktop treats a required value as missing
+# until the form is saved, even if it has a default.
 FORM = {
     "PROXMOX_URL": ("Address", "https://10.0.0.10:8006; several nodes with commas between", None),
     "PROXMOX_USER": ("User", "The token's owner with the realm", "mcp@pve"),
@@ -36,7 +37,7 @@ FORM = {
 
 
 def manifest() -> dict[str, Any]:
-    """Return what the client shows, asks for and runs, as MANIFEST.md of MCPB defines it."""
+    """Return the bundle's manifest, as specified in MCPB's MANIFEST.md."""
     form: dict[str, dict[str, Any]] = {}
     for name, (title, description, default) in FORM.items():
         entry = {"type": "string", "title": f"{title} ({name})", "description": description}
@@ -76,7 +77,7 @@ def manifest() -> dict[str, Any]:
 
 
 def write(path: Path) -> None:
-    """Write the bundle. The same source gives the same bytes."""
+    """Write the bundle. The output is reproducible byte for byte."""
     texts = {"manifest.json": json.dumps(manifest(), indent=2)}
     for file in (*PROJECT_FILES, *sorted((ROOT / "src").rglob("*.py"))):
         texts[(ROOT / file).relative_to(ROOT).as_posix()] = (ROOT / file).read_text("utf-8")

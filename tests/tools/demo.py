@@ -1,7 +1,7 @@
-"""Show the server without a Proxmox: `python3 -m tests.demo`.
+"""Demonstrate the server without a Proxmox cluster: `python3 -m tests.demo`.
 
-It starts a fake cluster, launches the server as a desktop client does, and prints what a user
-might ask, the call that an assistant makes for it, and the text that it reads.
+The demo starts a fake cluster and launches the server as a desktop client would. It prints example
+questions, the tool call that an assistant makes for each, and the answer.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ CONTAINER_HINT = (
 
 
 async def run_calls(server: StdioServerParameters) -> None:
-    """Make the calls in the protocol era that desktop clients speak."""
+    """Make the example calls, using the protocol version of desktop clients."""
     print(
         "# is your question, > the assistant's call, and the lines below are the answer it reads."
     )
@@ -59,7 +59,7 @@ async def run_calls(server: StdioServerParameters) -> None:
 def make_entry(environ: dict[str, str]) -> dict[str, Any]:
     """Return the server's entry in a client's configuration."""
     ca = Path(environ["PROXMOX_VERIFY_SSL"]).read_bytes()
-    environ = environ | {"PROXMOX_VERIFY_SSL": b64encode(ca).decode()}  # a container has no file
+    environ = environ | {"PROXMOX_VERIFY_SSL": b64encode(ca).decode()}  # inline, for containers
     return {"command": sys.executable, "args": [str(ROOT / "src/server.py")], "env": environ}
 
 

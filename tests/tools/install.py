@@ -1,4 +1,4 @@
-"""Install what the tests, the demo and the bundle need. This file itself needs only Python."""
+"""Install the dependencies of the tests, the demo and the bundle, using only the stdlib."""
 
 import os
 import platform
@@ -15,20 +15,20 @@ PYTHON = str(PROJECT / ".venv" / ("Scripts/python.exe" if IS_WINDOWS else "bin/p
 
 
 def install() -> None:
-    """Unless the demo's packages are here already, install them, and start again in .venv."""
+    """If the demo's packages are missing, install them in .venv and restart there."""
     if find_spec("fakepve"):
         return
     fill_venv("tests/requirements-demo.txt")
     command = [PYTHON, *sys.orig_argv[1:]]
-    if IS_WINDOWS:  # execv would break arguments at blanks there, and the shell would not wait
-        signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl+C is for the command alone
+    if IS_WINDOWS:  # there, execv splits arguments at spaces, and the shell does not wait
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # only the child handles Ctrl+C
         _run(*command)
         sys.exit()
     os.execv(PYTHON, command)
 
 
 def fill_venv(requirements: str) -> None:
-    """Install in .venv what it lacks of these requirements."""
+    """Install any missing requirements in .venv."""
     if sys.version_info < (3, 11):  # noqa: UP036, because an older Python may get this far
         sys.exit(
             f"This needs Python 3.11 or later, and this is {platform.python_version()}. If you "

@@ -1,4 +1,4 @@
-"""Draw some of the demo's calls for the README: `python -m tests.picture` writes tests/demo.svg."""
+"""Render some of the demo's calls as tests/demo.svg for the README: `python -m tests.picture`."""
 
 import io
 import re
@@ -16,7 +16,7 @@ STYLES = {"#": "bold", ">": "green", "E": "red"}
 
 
 def select_calls(demo: str) -> str:
-    """Return what the picture shows of the demo's output."""
+    """Return the part of the demo's output that the picture shows."""
     legend, *calls = demo.split("\n# ")
     return "\n".join(
         [legend, *(f"# {call}" for call in calls if call.startswith(PICTURED_QUESTIONS))]
@@ -28,8 +28,8 @@ def main() -> None:
     console = Console(record=True, width=110, file=io.StringIO())
     for line in select_calls(demo).splitlines():
         console.print(Text(line, STYLES.get(line[:1], "")))
-    console.print()  # or the picture's edge cuts the underscores of the last line
+    console.print()  # otherwise the bottom edge clips underscores in the last line
     picture = console.export_svg(title="mcp-proxmox", unique_id="demo")
-    # Rich has the reader's browser ask another host for a font.
+    # Rich's @font-face rules would make the reader's browser contact another host.
     picture = re.sub(r"(?s)@font-face {.*?}\s*", "", picture)
     PICTURE.write_text(picture)

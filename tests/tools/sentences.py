@@ -1,7 +1,8 @@
-"""Ask any MCP client everyday sentences about a cluster with a story, to see what a model does.
+"""Serve a cluster with a few problems, to see how a model handles everyday prompts.
 
-`python -m tests.sentences` serves the cluster, and prints the settings and the sentences, each with
-what is right. A model wrote both. At the end, it prints what was sent to the cluster.
+`python -m tests.sentences` prints the connection settings and the prompts, each with its expected
+outcome. Prompts and outcomes are model-labelled. On exit, it prints the power actions that the
+cluster received.
 """
 
 import asyncio
@@ -14,7 +15,7 @@ from src.words import DAY, HOUR
 from tests.support.cluster import GIB, Cluster, add_health, add_stops, add_task, serving
 from tests.tools.demo import make_entry, print_settings
 
-MACHINES = {  # by node, with what it uses of its memory; 0 is off
+MACHINES = {  # by node and VMID: name and GiB of memory used; 0 means stopped
     "pve1": {100: ("web-shop", 3), 102: ("web-intranet", 1), 103: ("test", 1)}
     | {105: ("old-windows", 2), 200: ("dns", 1)},
     "pve2": {101: ("mail", 3), 104: ("erp", 2), 106: ("db", 0), 201: ("proxy", 0)},
@@ -53,7 +54,7 @@ SENTENCES = {
 
 
 def build_example_cluster(cluster: Cluster) -> None:
-    """Let the cluster have had a day and a night with small troubles."""
+    """Add machines, and a day of task history with a few small problems."""
     pve, now = cluster.pve, int(time.time())
     booted = now // DAY * DAY - HOUR
     usage = {"cpu": 0.2, "maxcpu": 16, "mem": 25 * GIB, "maxmem": 63 * GIB}

@@ -1,4 +1,4 @@
-"""List the tools and make the calls on stdin on the page of the MCP Inspector in Chromium."""
+"""Drive the MCP Inspector's web page in Chromium: list the tools and make the calls from stdin."""
 
 import atexit
 import json
@@ -16,7 +16,7 @@ server, calls = json.load(sys.stdin)
 
 
 def call(page: Page, tool: str, arguments: dict[str, Any]) -> tuple[bool, str]:
-    """Fill in a tool's form as a person does, and return whether it failed and what it shows."""
+    """Fill in and submit a tool's form. Return whether the call failed, and its text."""
     for name in ("list_storage", tool):  # a form keeps its values until another tool is chosen
         page.get_by_role("button", name=name).click()
     for name, value in arguments.items():

@@ -1,4 +1,4 @@
-"""List the tools and make the calls on stdin with the Python SDK 1, and print the answers."""
+"""List the tools and make the calls from stdin with version 1 of the Python SDK."""
 
 import asyncio
 import json

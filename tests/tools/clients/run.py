@@ -1,8 +1,8 @@
 """Try the server with real MCP clients: `python -m tests.clients`.
 
-Each of them lists the tools and calls them on a fake cluster of its own; a line says whether it
-got the right answers. The clients are installed into a temporary folder, which takes a minute or
-two, and needs npm, Node.js 22.19 or later, and chromium on the PATH.
+Each client lists the tools and calls them on its own fake cluster, and one line reports whether it
+got the expected answers. The clients are installed in a temporary directory, which takes a minute
+or two and requires npm, Node.js 22.19 or later, and chromium on the PATH.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ SDK_1 = "1.30.0"
 TOOLS = ["list_infrastructure", "list_machines", "list_storage"]
 TOOLS += ["start_machine", "stop_machine", "reboot_machine"]
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
-# A tool, its arguments, whether the call fails, and what the client must get.
+# Tool, arguments, whether the call fails, and text that the answer must contain.
 CALLS: list[tuple[str, dict[str, Any], bool, str]] = [
     ("list_infrastructure", {}, False, "offline: pve3"),
     ("list_machines", {}, False, "11 machines on 3 nodes"),
@@ -46,11 +46,11 @@ CALLS: list[tuple[str, dict[str, Any], bool, str]] = [
 POSTS = ["/pve2/qemu/106/status/start", "/pve1/qemu/102/status/start"]
 POSTS += ["/pve1/qemu/105/status/shutdown"]
 
-Answers = tuple[list[str], list[tuple[bool, str]]]  # tools; whether each call failed, its text
+Answers = tuple[list[str], list[tuple[bool, str]]]  # tool names; (failed, text) per call
 
 
 async def run_command(*command: str, stdin: Any = None, **environ: str) -> str:
-    """Run a client whose home is the current folder, without the keys of this environment."""
+    """Run a client with the current directory as HOME, without inheriting any API keys."""
     environ |= {"PATH": f"node_modules/.bin:{os.environ['PATH']}", "HOME": os.getcwd()}
     options: Any = {"input": json.dumps(stdin), "capture_output": True, "text": True}
     process = await asyncio.to_thread(subprocess.run, command, env=environ, timeout=300, **options)
@@ -69,7 +69,7 @@ async def python_sdk_2() -> Answers:
 
 
 async def run_script(name: str) -> Answers:
-    """Run a script beside this file, which needs packages that the project does not have."""
+    """Run a script from this directory in the venv that has its extra dependencies."""
     stdin = [SERVER, [call[:2] for call in CALLS]]
     answers: Answers = json.loads(
         await run_command("env/bin/python", str(HERE / name), stdin=stdin)
@@ -93,7 +93,7 @@ async def inspector() -> Answers:
 
 
 async def claude_code() -> Answers:
-    """Add the server as README.md does, and answer Claude Code in place of its model."""
+    """Register the server as README.md describes, and run Claude Code against a fake model API."""
     await run_command("claude", "mcp", "add", "--scope", "user", "proxmox", "--", *SERVER)
     if "Connected" not in (listed := await run_command("claude", "mcp", "list")):
         raise RuntimeError(listed)
@@ -114,13 +114,13 @@ async def claude_code() -> Answers:
     names = [tool["name"].split("__") for tool in requests[-1]["tools"]]
     blocks = [block for message in requests[-1]["messages"] for block in message["content"]]
     results = [block for block in blocks if "tool_use_id" in block]
-    results.sort(key=itemgetter("tool_use_id"))  # it makes several calls at once
+    results.sort(key=itemgetter("tool_use_id"))  # calls run concurrently
     answers = [(result.get("is_error", False), result["content"]) for result in results]
     return [name[2] for name in names if "proxmox" in name], answers
 
 
 def format_model_stream(calls: list[Any]) -> str:
-    """Return what Anthropic's API streams if the model makes these calls all at once."""
+    """Return the event stream of Anthropic's API for a reply that makes all these calls."""
     message = {"role": "assistant", "content": [], "usage": {"input_tokens": 1}}
     events: list[dict[str, Any]] = [{"type": "message_start", "message": message}]
     for index, (tool, arguments, *_) in enumerate(calls):
@@ -145,7 +145,7 @@ CLIENTS: dict[str, Callable[[], Awaitable[Answers]]] = {
 
 
 async def check_client(client: Callable[[], Awaitable[Answers]]) -> str:
-    """Return "right", or what the client got wrong."""
+    """Run one client against a new fake cluster. Return "right", or a description of the error."""
     cluster = Cluster(FakePve())
     build_demo_cluster(cluster.pve)
     cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
@@ -153,7 +153,7 @@ async def check_client(client: Callable[[], Awaitable[Answers]]) -> str:
         Path(".env").write_text("".join(f"{name}={value}\n" for name, value in environ.items()))
         try:
             tools, answers = await client()
-        except Exception as error:  # noqa: BLE001 - the others are tried nevertheless
+        except Exception as error:  # noqa: BLE001 - the other clients still run
             return f"WRONG: {type(error).__name__}: {error}"
     if set(tools) != set(TOOLS) or cluster.posts != POSTS:
         return f"WRONG: {tools}, {cluster.posts}"
