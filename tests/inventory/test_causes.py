@@ -14,18 +14,23 @@ def full_pool(recorded: Row) -> None:
     """Freeze a VM on a full thin pool, and one whose storage has room again."""
     pool = {"type": "lvmthin", "active": 1, "used": 97, "total": 100}
     row("/nodes/pve1/storage", "storage", "fast", **pool)(recorded)
-    for vm_id, storage in ((100, "fast"), (112, "local")):
+    for vm_id, storage_name in ((100, "fast"), (112, "local")):
         resource(f"qemu/{vm_id}", status="io-error")(recorded)
-        disk_on(f"qemu/{vm_id}", storage)(recorded)
+        disk_on(f"qemu/{vm_id}", storage_name)(recorded)
 
 
-NOON = 1795699800  # when the cluster at rest was recorded
-MACHINES = ("/cluster/resources", "id")
-STARTS = recording("causes/start-fails")["answers"]
-STARTED = [each for told in STARTS if told["path"].endswith("/tasks") for each in told["data"]]
+RECORDED_AT = 1795699800  # when the cluster at rest was recorded
+RESOURCES_BY_ID = ("/cluster/resources", "id")
+START_RESPONSES = recording("causes/start-fails")["answers"]
+START_TASKS = [
+    entry
+    for response in START_RESPONSES
+    if response["path"].endswith("/tasks")
+    for entry in response["data"]
+]
 CONFIG = {"scsi0": "local:vm-102-disk-0,size=1G", "scsi1": "nas:vm-102-disk-1,size=8G"}
 CONFIG |= {"ide2": "local:iso/why-gone.iso,media=cdrom,size=400K"}
-HOLDER = {
+CONFLICTING_VM = {
     "vmid": 704,
     "name": "why704",
     "type": "qemu",
@@ -36,7 +41,7 @@ HOLDER = {
 
 
 MOUNTS = {"rootfs": "local:vm-201-disk-0,size=8G", "mp0": "/srv/gone,mp=/data"}
-NOSUCH = row("/nodes/pve1/storage", "storage", "nosuch", type="nfs", enabled=1, active=1)
+RESTORED_STORAGE = row("/nodes/pve1/storage", "storage", "nosuch", type="nfs", enabled=1, active=1)
 
 
 def slow_storages(recorded: Row) -> None:
@@ -45,12 +50,12 @@ def slow_storages(recorded: Row) -> None:
 
 def failed_at_boot(title: str, reason: str, *overrides: Override) -> Scenario:
     """Return list_infrastructure after root@pam started VM 102, which failed."""
-    failed = next(each for each in STARTED if reason in each["status"])
+    failed = next(entry for entry in START_TASKS if reason in entry["status"])
     start = task(failed | {"id": "102", "node": "pve1"}, [])
-    return overview(title, later(failed), start, *overrides)
+    return overview(title, minute_after(failed), start, *overrides)
 
 
-def later(failed: Row) -> Override:
+def minute_after(failed: Row) -> Override:
     """Let it be a minute after a failed task."""
     return lambda recorded: recorded.update(now=failed["endtime"] + 60)
 
@@ -64,12 +69,16 @@ def failed_start(
 ) -> Scenario:
     """Return the list of a machine on pve1 whose last start failed for a recorded reason."""
     vm_id = machine.rpartition("/")[2]
-    failed = next(each for each in STARTED if reason in each["status"])
-    log = [told["data"] for told in STARTS if failed["upid"].split(":")[2] in told["path"]]
+    failed = next(entry for entry in START_TASKS if reason in entry["status"])
+    log = [
+        response["data"]
+        for response in START_RESPONSES
+        if failed["upid"].split(":")[2] in response["path"]
+    ]
     return healthy_scenario(
         title or reason,
         "list_machines",
-        later(failed),
+        minute_after(failed),
         task(failed | {"id": vm_id, "node": "pve1"}, log[0] if log else []),
         answer(f"/nodes/pve1/{machine}/config", config or CONFIG),
         *overrides,
@@ -81,10 +90,10 @@ METRICS = "/cluster/metrics/export?history=1"
 WEB, DB, AGENT = "qemu/100", "qemu/300", "qemu/112"
 
 
-def waits(**pressure: float) -> Override:
+def pressure_stall(**pressure: float) -> Override:
     """Let VM 100 wait: the share of the time, in percent, by what for."""
-    figures = {f"pressure{what}some": percent for what, percent in pressure.items()}
-    return row("/nodes/pve1/qemu", "vmid", 100, **figures)
+    metrics = {f"pressure{what}some": percent for what, percent in pressure.items()}
+    return row("/nodes/pve1/qemu", "vmid", 100, **metrics)
 
 
 def disk_rates(**mib: int) -> Override:
@@ -93,7 +102,7 @@ def disk_rates(**mib: int) -> Override:
     Below 0, the VM was started meanwhile, so that it counted from 0 again.
     """
     rows = [
-        {"id": f"qemu/{vm[2:]}", "metric": metric, "timestamp": NOON + time, "value": value}
+        {"id": f"qemu/{vm[2:]}", "metric": metric, "timestamp": RECORDED_AT + time, "value": value}
         for vm, rate in mib.items()
         for time in (0, 10)
         for metric, value in (
@@ -110,11 +119,11 @@ def disk_rates(**mib: int) -> Override:
     return override
 
 
-def shared(storage: str) -> Override:
+def shared_storage(storage: str) -> Override:
     def override(recorded: Row) -> None:
         for node in ("pve1", "pve2", "pve3"):
-            about = {"type": "storage", "storage": storage, "node": node, "shared": 1}
-            resource(f"storage/{node}/{storage}", status="available", **about)(recorded)
+            fields = {"type": "storage", "storage": storage, "node": node, "shared": 1}
+            resource(f"storage/{node}/{storage}", status="available", **fields)(recorded)
 
     return override
 
@@ -124,22 +133,22 @@ def full_memory(recorded: Row) -> None:
     response_for(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
 
 
-def slow(title: str, *overrides: Override) -> Scenario:
+def slow_vm_scenario(title: str, *overrides: Override) -> Scenario:
     """Return the list of VM 100 while it waits, for its disk if nothing else is said."""
-    return healthy_scenario(title, "list_machines", waits(io=40), *overrides, name="web")
+    return healthy_scenario(title, "list_machines", pressure_stall(io=40), *overrides, name="web")
 
 
 def restore(vm_id: int, storage: str) -> list[Override]:
     """Let a VM be restored to a storage. Until that has ended, its configuration has no disk."""
     upid = f"UPID:pve1:{vm_id}:"
-    about = {"id": f"{vm_id}", "type": "qmrestore", "node": "pve1", "starttime": NOON - 600}
+    fields = {"id": f"{vm_id}", "type": "qmrestore", "node": "pve1", "starttime": RECORDED_AT - 600}
     log = [
         "restore vma archive: zstd -q -d -c /mnt/backup/dump/x.vma.zst | vma extract -v -r x.fifo",
         f"new volume ID is '{storage}:vm-{vm_id}-disk-0'",
         "progress 1% (read 171835392 bytes, duration 1 sec)",
     ]
     return [
-        row("/cluster/tasks", "upid", upid, **about),
+        row("/cluster/tasks", "upid", upid, **fields),
         answer(f"/nodes/pve1/tasks/{upid}/log", [{"t": line} for line in log]),
         answer(f"/nodes/pve1/qemu/{vm_id}/config", {"lock": "create"}),
         row("/nodes/pve1/qemu", "vmid", vm_id, lock="create"),
@@ -147,17 +156,17 @@ def restore(vm_id: int, storage: str) -> list[Override]:
 
 
 ON_NAS = (
-    shared("nas"),
+    shared_storage("nas"),
     disk_on(WEB, "nas"),
     disk_on(DB, "nas", node="pve2"),
     disk_on(AGENT, "fast"),
 )
 SNAPSHOT = {"type": "qmsnapshot", "node": "pve1", "starttime": NOW, "status": "RUNNING"}
-BACKUP = {"type": "vzdump", "node": "pve1", "id": "112", "starttime": NOON - 600}
+BACKUP = {"type": "vzdump", "node": "pve1", "id": "112", "starttime": RECORDED_AT - 600}
 CONFIGS = {
-    (told["path"].split("/")[4], len(told["query"])): told["data"]
-    for told in recording("causes/config")["answers"]
-    if told["path"].endswith("/config")
+    (response["path"].split("/")[4], len(response["query"])): response["data"]
+    for response in recording("causes/config")["answers"]
+    if response["path"].endswith("/config")
 }
 
 
@@ -168,7 +177,9 @@ def config(machine: str, recorded: str, node: str = "pve1", is_on: bool = True) 
     return answer(f"/nodes/{node}/{machine}/config{query}", data)
 
 
-def reboot(title: str, node: str, *overrides: Override, policy: str = "conditional") -> Scenario:
+def reboot_scenario(
+    title: str, node: str, *overrides: Override, policy: str = "conditional"
+) -> Scenario:
     votes = [{"node": name, "name": name, "quorum_votes": "1"} for name in ("pve1", "pve2", "pve3")]
     return healthy_scenario(
         title,
@@ -184,14 +195,16 @@ def reboot(title: str, node: str, *overrides: Override, policy: str = "condition
 def empty_pve3(recorded: Row) -> None:
     for path in ("/nodes/pve3/qemu", "/nodes/pve3/lxc"):
         answer(path, [])(recorded)
-    told = response_for(recorded, "/cluster/resources")
-    told["data"] = [row for row in told["data"] if row.get("node") != "pve3" or "vmid" not in row]
+    resources = response_for(recorded, "/cluster/resources")
+    resources["data"] = [
+        row for row in resources["data"] if row.get("node") != "pve3" or "vmid" not in row
+    ]
 
 
 def hide_storages(recorded: Row) -> None:
     answer("/access/permissions", {"/": {"Sys.Audit": 1, "VM.Audit": 1}})(recorded)
-    told = response_for(recorded, "/cluster/resources")
-    told["data"] = [each for each in told["data"] if each["type"] != "storage"]
+    resources = response_for(recorded, "/cluster/resources")
+    resources["data"] = [entry for entry in resources["data"] if entry["type"] != "storage"]
 
 
 GPU = [
@@ -200,39 +213,42 @@ GPU = [
     ["lxc.mount.entry", "/dev/net/tun dev/net/tun none bind,create=file"],
 ]
 HA_RULE = {"type": "node-affinity", "resources": "ct:402,vm:400", "rule": "gpu", "order": 1}
-RULES = [
+HA_RULES = [
     HA_RULE | {"nodes": "pve3:2,pve2", "strict": 1},
     HA_RULE | {"nodes": "pve3", "strict": 1, "disable": 1},
     {"type": "resource-affinity", "affinity": "negative", "resources": "vm:300,vm:400"},
     {"type": "resource-affinity", "affinity": "positive", "resources": "vm:300,vm:301"},
 ]
-NOT_ON_PVE1 = HA_RULE | {"nodes": "pve1", "affinity": "negative"}
-BROKEN = HA_RULE | {"nodes": "pve9", "errors": {"nodes": ["no such node"]}}
-DISABLED = HA_RULE | {"nodes": "pve2", "disable": 1}
-GROUPS = [
+AVOID_PVE1_RULE = HA_RULE | {"nodes": "pve1", "affinity": "negative"}
+BROKEN_RULE = HA_RULE | {"nodes": "pve9", "errors": {"nodes": ["no such node"]}}
+DISABLED_RULE = HA_RULE | {"nodes": "pve2", "disable": 1}
+HA_GROUPS = [
     {"type": "group", "group": "gpu", "nodes": "pve3:2,pve2", "restricted": 1},
     {"type": "group", "group": "any", "nodes": "pve1"},
 ]
-COPIES = {"summary": {"message": "Degraded data redundancy: 65 pgs undersized"}}
-DEGRADED = {"status": "HEALTH_WARN", "checks": {"PG_DEGRADED": COPIES}}
-LAST_MAN = {"State": "Connected", "Algorithm": "Last man standing"}
-IN_GROUPS = [
+PG_DEGRADED = {"summary": {"message": "Degraded data redundancy: 65 pgs undersized"}}
+CEPH_DEGRADED = {"status": "HEALTH_WARN", "checks": {"PG_DEGRADED": PG_DEGRADED}}
+LAST_MAN_STANDING = {"State": "Connected", "Algorithm": "Last man standing"}
+HA_RESOURCES = [
     {"sid": "vm:400", "type": "vm", "state": "started", "group": "gpu"},
     {"sid": "ct:402", "type": "ct", "state": "started", "group": "any"},
     {"sid": "vm:300", "type": "vm", "state": "started"},
 ]
 
 
-def crowded(title: str, cache: int | None, *overrides: Override) -> Scenario:
+def full_node_scenario(title: str, cache: int | None, *overrides: Override) -> Scenario:
     """Return the list of pve1, which uses 22 of its 23.6 GiB. `cache` is ZFS's, in GiB."""
-    known = {} if cache is None else {"arcsize": cache << 30}
+    arc = {} if cache is None else {"arcsize": cache << 30}
     return healthy_scenario(
         title,
         "list_machines",
         full_memory,
         resource(WEB, memhost=9 << 30),
         resource(DB, memhost=99 << 30),  # on another node
-        answer("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOON} | known, {"time": NOON + 60}]),
+        answer(
+            "/nodes/pve1/rrddata?timeframe=hour",
+            [{"time": RECORDED_AT} | arc, {"time": RECORDED_AT + 60}],
+        ),
         *overrides,
         node="pve1",
         status="running",
@@ -252,18 +268,18 @@ USB = {
 RBD = USB | {"node": "pve2", "storage": "vms", "plugintype": "rbd", "status": "available"}
 SCENARIOS = {
     "memory": [
-        crowded("ZFS's cache fills it", 10),
-        crowded("machines fill it", 1, resource(AGENT, memhost=11 << 30)),
-        crowded("Proxmox VE 8 does not know the cache", None),
+        full_node_scenario("ZFS's cache fills it", 10),
+        full_node_scenario("machines fill it", 1, resource(AGENT, memhost=11 << 30)),
+        full_node_scenario("Proxmox VE 8 does not know the cache", None),
     ],
     "reboot": [
-        reboot(
+        reboot_scenario(
             "no machine is on it",
             "pve3",
             empty_pve3,
             answer("/nodes/pve3/disks/list", [{"devpath": "/dev/sda", "health": "FAILED!"}]),
         ),
-        reboot(
+        reboot_scenario(
             "some start again, some are tied to it",
             "pve1",
             config("qemu/100", "700"),
@@ -286,35 +302,35 @@ SCENARIOS = {
             row("/nodes/pve1/qemu", "vmid", 103, status="paused"),
             task(FAILED_START, []),
         ),
-        reboot(
+        reboot_scenario(
             "Ceph lacks copies",
             "pve2",
             resource("storage/pve2/vms", **RBD),
-            answer("/cluster/ceph/status", {"health": DEGRADED}),
+            answer("/cluster/ceph/status", {"health": CEPH_DEGRADED}),
         ),
-        reboot(
+        reboot_scenario(
             "Ceph does not answer in time, and nothing tells of ZFS",
             "pve2",
             resource("storage/pve2/vms", **RBD),
             answer("/cluster/ceph/status", None, 596, "Connection timed out"),
             answer("/nodes/pve2/disks/zfs", None, 500, "got timeout"),
         ),
-        reboot(
+        reboot_scenario(
             "the other nodes are off, and the token sees no storages",
             "pve1",
             *(row("/nodes", "node", node, status="offline") for node in ("pve2", "pve3")),
             hide_storages,
         ),
-        reboot(
+        reboot_scenario(
             "nobody tells which storages there are",
             "pve1",
             answer("/cluster/resources", None, 500, "got timeout"),
         ),
-        reboot(
+        reboot_scenario(
             "HA moves what it can",
             "pve3",
             answer("/nodes/pve3/lxc/402/config?current=1", {"lxc": GPU}),
-            shared("nas"),
+            shared_storage("nas"),
             answer(
                 "/nodes/pve3/qemu/400/config?current=1",
                 {"ide2": "nas:iso/x.iso,media=cdrom", "scsi0": "nas:vm-400-disk-0,size=8G"},
@@ -324,96 +340,99 @@ SCENARIOS = {
             resource("lxc/403", status="running", hastate="started"),
             policy="migrate",
         ),
-        reboot(
+        reboot_scenario(
             "HA has rules, and no other node takes machines",
             "pve3",
-            answer("/cluster/ha/rules", RULES),
+            answer("/cluster/ha/rules", HA_RULES),
             resource("node/pve1", hastate="maintenance"),
             resource("node/pve2", hastate="maintenance"),
             policy="migrate",
         ),
-        reboot(
+        reboot_scenario(
             "a rule keeps it off a node, others are broken or off",
             "pve3",
-            answer("/cluster/ha/rules", [NOT_ON_PVE1, BROKEN, DISABLED]),
+            answer("/cluster/ha/rules", [AVOID_PVE1_RULE, BROKEN_RULE, DISABLED_RULE]),
             policy="migrate",
         ),
-        reboot(
+        reboot_scenario(
             "Proxmox VE 8 has groups, and a local disk is replicated",
             "pve3",
             answer(
                 "/cluster/ha/rules", None, 501, "Method 'GET /cluster/ha/rules' not implemented"
             ),
-            answer("/cluster/ha/groups", GROUPS),
-            answer("/cluster/ha/resources", IN_GROUPS),
+            answer("/cluster/ha/groups", HA_GROUPS),
+            answer("/cluster/ha/resources", HA_RESOURCES),
             answer(
                 "/cluster/replication",
                 [{"guest": 400, "target": "pve2"}, {"guest": 402, "target": "pve2", "disable": 1}],
             ),
             policy="migrate",
         ),
-        reboot(
+        reboot_scenario(
             "nobody tells what is replicated",
             "pve3",
             answer("/cluster/replication", None, 500, "got timeout"),
             policy="migrate",
         ),
-        reboot(
+        reboot_scenario(
             "a QDevice lets the last node go on",
             "pve2",
-            answer("/cluster/config/qdevice", LAST_MAN),
+            answer("/cluster/config/qdevice", LAST_MAN_STANDING),
             row("/nodes", "node", "pve3", status="offline"),
         ),
     ],
     "slow": [
-        slow(
+        slow_vm_scenario(
             "a VM on another node writes to the same storage",
             *ON_NAS,
             disk_rates(vm100=3, vm112=500, vm300=180),
         ),
-        slow(
+        slow_vm_scenario(
             "that VM was started a moment ago, and counts from 0 again",
             *(*ON_NAS, disk_rates(vm100=3, vm300=-180)),
         ),
-        slow(
+        slow_vm_scenario(
             "the storage is on pve1 alone, and nobody writes but a backup",
             disk_on(WEB, "fast"),
             disk_on(AGENT, "fast"),
             disk_rates(vm100=0, vm112=0),
             row("/cluster/tasks", "upid", "UPID:pve1:1", **BACKUP),
         ),
-        slow(
+        slow_vm_scenario(
             "two backups are restored, one of them to the same storage",
-            shared("nas"),
+            shared_storage("nas"),
             disk_on(WEB, "nas"),
             *restore(105, "nas"),
             *restore(106, "fast"),
             disk_rates(vm100=0),
         ),
-        slow(
+        slow_vm_scenario(
             "another node has a storage of the same name",
-            shared("nas"),
+            shared_storage("nas"),
             disk_on(WEB, "nas", "fast"),
             disk_on(DB, "fast", node="pve2"),
             disk_rates(vm300=180),
         ),
-        slow(
+        slow_vm_scenario(
             "its configuration cannot be read",
             answer("/nodes/pve1/qemu/100/config?current=1", None, 500, "got timeout"),
         ),
-        slow(
+        slow_vm_scenario(
             "others use the CPU, and most is used on another node",
-            waits(cpu=60),
+            pressure_stall(cpu=60),
             resource(AGENT, cpu=0.9, maxcpu=2),
             resource(DB, cpu=0.9, maxcpu=64),
         ),
-        slow(
+        slow_vm_scenario(
             "it may not use more CPU",
-            waits(cpu=60),
+            pressure_stall(cpu=60),
             answer("/nodes/pve1/qemu/100/config?current=1", {"cpulimit": "0.5"}),
         ),
-        slow(
-            "others use the memory", waits(memory=60), full_memory, resource(AGENT, memhost=9 << 30)
+        slow_vm_scenario(
+            "others use the memory",
+            pressure_stall(memory=60),
+            full_memory,
+            resource(AGENT, memhost=9 << 30),
         ),
     ],
     "frozen": [
@@ -432,7 +451,7 @@ SCENARIOS = {
         ),
     ],
     "starts": [
-        failed_start("VMID '704'", row(*MACHINES, "qemu/704", **HOLDER)),
+        failed_start("VMID '704'", row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM)),
         failed_start("why-gone.iso"),
         failed_start("QEMU exited with code 1"),
         failed_start(
@@ -444,33 +463,35 @@ SCENARIOS = {
         failed_start("startup for container", machine="lxc/201", config=MOUNTS),
         failed_start(
             "storage 'nosuch'",
-            NOSUCH,
+            RESTORED_STORAGE,
             slow_storages,
             config={"scsi0": "nosuch:vm-102-disk-0,size=1G"},
             title="the node's storages hang",
         ),
         failed_start("bridge", resource("qemu/102", hastate="error")),
-        failed_at_boot("a start at boot", "VMID '704'", row(*MACHINES, "qemu/704", **HOLDER)),
+        failed_at_boot(
+            "a start at boot", "VMID '704'", row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM)
+        ),
     ],
 }
 
 
-def test_a_long_list_says_who_uses_most(monkeypatch: Patch) -> None:
-    used = healthy_scenario(
+def test_a_long_list_names_the_top_resource_consumers(monkeypatch: Patch) -> None:
+    scenario = healthy_scenario(
         "",
         "list_machines",
         resource(WEB, cpu=0.5, maxcpu=4, memhost=8 << 30, diskread=0, diskwrite=1176 << 20),
         resource(DB, cpu=0.9, maxcpu=1, diskread=0, diskwrite=4860 << 20),
     )
-    found, _ = play(used, monkeypatch)
+    result, _ = play(scenario, monkeypatch)
     assert (
         "Machines that use most CPU: VM 100 (web) on pve1 2.0 cores, VM 300 (db) on pve2 0.9 "
         "cores; memory (as the node sees it): VM 100 (web) on pve1 8.0 GiB; disk (on average since "
         "its start): VM 300 (db) on pve2 10.0 MiB/s, VM 100 (web) on pve1 2.0 MiB/s."
-    ) in found.text
+    ) in result.text
 
 
-def test_a_ballooned_vm_has_what_its_node_left_it(monkeypatch: Patch) -> None:
+def test_a_ballooned_vm_shows_its_reduced_memory(monkeypatch: Patch) -> None:
     status = {"status": "running", "maxmem": 8 << 30, "balloon": 4 << 30}
     scenario = healthy_scenario(
         "",
@@ -480,11 +501,11 @@ def test_a_ballooned_vm_has_what_its_node_left_it(monkeypatch: Patch) -> None:
         answer("/nodes/pve1/qemu/100/status/current", status),
         name="web",
     )
-    found, _ = play(scenario, monkeypatch)
-    assert "VM 100 (web) was ballooned down from 8.0 GiB." in found.text
-    assert "3.0/4.0 GiB" in found.text
+    result, _ = play(scenario, monkeypatch)
+    assert "VM 100 (web) was ballooned down from 8.0 GiB." in result.text
+    assert "3.0/4.0 GiB" in result.text
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_each_answer_is_reviewed(monkeypatch: Patch, name: str) -> None:
+def test_answers_explain_the_cause_of_a_problem(monkeypatch: Patch, name: str) -> None:
     assert_golden(f"causes/{name}", SCENARIOS[name], monkeypatch)

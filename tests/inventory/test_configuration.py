@@ -18,33 +18,37 @@ from tests.support.cluster import Cluster
 from tests.support.replay import recording
 
 MIB, GIB = 1024**2, 1024**3
-RECORDED = [
-    (told["path"].split("/")[4], told["query"], told["data"])
-    for told in recording("causes/config")["answers"]
-    if told["path"].endswith("/config")
+RECORDED_CONFIGS = [
+    (response["path"].split("/")[4], response["query"], response["data"])
+    for response in recording("causes/config")["answers"]
+    if response["path"].endswith("/config")
 ]
 
 
-def recorded(vm_id: int, **query: str) -> Configuration:
+def recorded_config(vm_id: int, **query: str) -> Configuration:
     """Read the first recorded configuration of a machine."""
-    found = (data for each, asked, data in RECORDED if (each, asked) == (str(vm_id), query))
-    return read_configuration(next(found))
+    matches = (
+        data
+        for recorded_id, recorded_query, data in RECORDED_CONFIGS
+        if (recorded_id, recorded_query) == (str(vm_id), query)
+    )
+    return read_configuration(next(matches))
 
 
-def test_a_running_vm_has_two_disks_and_one_of_its_node() -> None:
-    found = recorded(700, current="1")
-    assert found.disks == [
+def test_storage_volumes_are_distinguished_from_a_passed_through_disk() -> None:
+    parsed = recorded_config(700, current="1")
+    assert parsed.disks == [
         Volume("scsi0", "local:700/vm-700-disk-0.raw", "disk", GIB),
         Volume("virtio1", "local:700/vm-700-disk-1.qcow2", "disk", 10486 * 1024),
     ]
-    assert found.storages == ["local"]
-    assert found.devices == ["disk /dev/loop5"]
-    assert found.starts_at_boot
+    assert parsed.storages == ["local"]
+    assert parsed.devices == ["disk /dev/loop5"]
+    assert parsed.starts_at_boot
 
 
 def test_a_stopped_vm_is_tied_to_its_node_by_its_devices() -> None:
-    found = recorded(705)
-    assert found.devices == [
+    parsed = recorded_config(705)
+    assert parsed.devices == [
         "PCI device 0000:01:00.0",
         "PCI device mapping gpu",
         "serial port /dev/ttyS0",
@@ -52,21 +56,21 @@ def test_a_stopped_vm_is_tied_to_its_node_by_its_devices() -> None:
         "USB device mapping stick",
         "directory mapping share",
     ]
-    assert {volume.option: (volume.use, volume.size) for volume in found.volumes} == {
+    assert {volume.option: (volume.use, volume.size) for volume in parsed.volumes} == {
         "efidisk0": ("disk", 528 * 1024),
         "ide2": ("ISO", 400 * 1024),
         "ide3": ("cloud-init drive", 4 * MIB),
         "scsi0": ("disk", GIB),
         "tpmstate0": ("disk", 4 * MIB),
     }
-    assert not found.starts_at_boot
+    assert not parsed.starts_at_boot
 
 
 def test_a_container_uses_a_device_and_a_directory_of_its_node() -> None:
-    found = recorded(714)
-    assert [disk.option for disk in found.disks] == ["mp0", "rootfs"]
-    assert found.devices == ["device /dev/null", "directory /srv/why"]
-    assert found.starts_at_boot
+    parsed = recorded_config(714)
+    assert [disk.option for disk in parsed.disks] == ["mp0", "rootfs"]
+    assert parsed.devices == ["device /dev/null", "directory /srv/why"]
+    assert parsed.starts_at_boot
 
 
 def test_a_container_with_a_vpn_or_fuse_is_not_tied_to_its_node() -> None:
@@ -74,7 +78,7 @@ def test_a_container_with_a_vpn_or_fuse_is_not_tied_to_its_node() -> None:
     assert read_configuration(config).devices == ["device /dev/ttyUSB0"]
 
 
-def test_the_addresses_of_a_machine_are_its_own_and_not_its_gateways() -> None:
+def test_a_machines_addresses_exclude_its_gateways() -> None:
     container = "name=eth0,bridge=vmbr0,gw=10.0.0.1,hwaddr=BC:24:11:00:00:01,ip=10.0.0.13/24"
     assert read_configuration({"net0": container}).addresses == ["bc2411000001", "10.0.0.13"]
     cloud_init = {"net1": "virtio=BC:24:11:00:00:02,tag=5", "ipconfig1": "gw6=fd00::1,ip6=fd00::2"}
@@ -99,11 +103,11 @@ VOLUMES = {
 
 
 @pytest.mark.parametrize(("option", "value"), VOLUMES)
-def test_a_volume_lies_on_a_storage(option: str, value: str) -> None:
-    found = read_configuration({option: value})
-    assert [(volume.use, volume.size) for volume in found.volumes] == [VOLUMES[option, value]]
-    assert found.volumes[0].storage == "S"
-    assert not found.devices
+def test_volume_options_are_parsed_as_storage_volumes(option: str, value: str) -> None:
+    parsed = read_configuration({option: value})
+    assert [(volume.use, volume.size) for volume in parsed.volumes] == [VOLUMES[option, value]]
+    assert parsed.volumes[0].storage == "S"
+    assert not parsed.devices
 
 
 DEVICES = {
@@ -128,17 +132,17 @@ DEVICES = {
 
 
 @pytest.mark.parametrize(("option", "value"), DEVICES)
-def test_a_device_belongs_to_the_node(option: str, value: str) -> None:
-    found = read_configuration({option: value})
+def test_passthrough_options_are_parsed_as_host_devices(option: str, value: str) -> None:
+    parsed = read_configuration({option: value})
     expected = DEVICES[option, value]
-    assert found.devices == ([expected] if expected else [])
-    assert not found.volumes
+    assert parsed.devices == ([expected] if expected else [])
+    assert not parsed.volumes
 
 
-def test_an_answer_serves_again_and_what_cannot_be_read_is_missing(
+def test_configurations_are_cached_and_unreadable_ones_are_omitted(
     cluster: Cluster, configured: dict[str, str]
 ) -> None:
-    configs: dict[int, Any] = {int(vm_id): data for vm_id, _, data in RECORDED}
+    configs: dict[int, Any] = {int(vm_id): data for vm_id, _, data in RECORDED_CONFIGS}
     for vm_id in (700, 705):
         cluster.rows[f"/nodes/pve1/qemu/{vm_id}/config"] = configs[vm_id]
     machines = [
@@ -147,8 +151,8 @@ def test_an_answer_serves_again_and_what_cannot_be_read_is_missing(
         Machine(vm_id=799, node="pve1", type="qemu", status="stopped"),  # gone meanwhile
     ]
     api = ProxmoxClient(Settings.parse(configured)).api
-    found = get_configurations(View(api), machines)
-    assert found.keys() == {700, 705}
-    assert found == get_configurations(View(api), machines)
+    by_vm_id = get_configurations(View(api), machines)
+    assert by_vm_id.keys() == {700, 705}
+    assert by_vm_id == get_configurations(View(api), machines)
     sent = [path.rpartition("/")[2] for _, path in cluster.sent if "/799/" not in path]
     assert sorted(sent) == ["config", "config?current=1"]

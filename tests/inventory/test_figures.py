@@ -13,10 +13,10 @@ from tests.support.replay import Row
 
 NOW = 1_798_034_700
 MINUTE, HOUR, DAY = 60, 3600, 86_400
-FRAMES = {"hour": HOUR, "day": DAY, "week": 7 * DAY, "month": 30 * DAY, "year": 365 * DAY}
-ROWS = {  # the length of a row, by the frame
-    "9.2": dict(zip(FRAMES, (MINUTE, MINUTE, HOUR // 2, HOUR // 2, 6 * HOUR), strict=True)),
-    "8.4": dict(zip(FRAMES, (MINUTE, HOUR // 2, 3 * HOUR, 12 * HOUR, 7 * DAY), strict=True)),
+TIMEFRAMES = {"hour": HOUR, "day": DAY, "week": 7 * DAY, "month": 30 * DAY, "year": 365 * DAY}
+RRD_STEPS = {  # the length of a row, by the frame
+    "9.2": dict(zip(TIMEFRAMES, (MINUTE, MINUTE, HOUR // 2, HOUR // 2, 6 * HOUR), strict=True)),
+    "8.4": dict(zip(TIMEFRAMES, (MINUTE, HOUR // 2, 3 * HOUR, 12 * HOUR, 7 * DAY), strict=True)),
 }
 VM = Machine(vm_id=100, node="pve1", type="qemu", status="stopped")
 
@@ -25,42 +25,42 @@ def task(kind: str, began: int, ended: int) -> Task:
     return Task("UPID:pve1", kind, "OK", began, ended, "pve1", "100", "root@pam")
 
 
-class History:
+class FakeRrd:
     """The figures of a machine that ran at some times, each from a start to an end."""
 
     def __init__(self, version: str, *runs: tuple[int, int]) -> None:
-        self.rows, self.runs, self.now = ROWS[version], runs, NOW
+        self.steps, self.runs, self.now = RRD_STEPS[version], runs, NOW
 
     def read(self, sources: dict[int, Source]) -> dict[int, End | None]:
-        return {vm_id: self._answer(source) for vm_id, source in sources.items()}
+        return {vm_id: self._respond(source) for vm_id, source in sources.items()}
 
-    def _answer(self, source: Source) -> End | None:
-        frame = source.path.partition("timeframe=")[2]
-        length = self.rows[frame]
-        last = NOW // length * length
-        times = range(last - FRAMES[frame], last + 1, length)
-        end: End | None = source.read([self._row(time, length) for time in times])
+    def _respond(self, source: Source) -> End | None:
+        timeframe = source.path.partition("timeframe=")[2]
+        step = self.steps[timeframe]
+        last = NOW // step * step
+        times = range(last - TIMEFRAMES[timeframe], last + 1, step)
+        end: End | None = source.read([self._row(time, step) for time in times])
         return end
 
-    def _row(self, time: int, length: int) -> Row:
+    def _row(self, time: int, step: int) -> Row:
         """Return a row. It has figures if they were measured in at least half of its time."""
-        ran = sum(max(0, min(time, end) - max(time - length, start)) for start, end in self.runs)
-        return {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if ran >= length / 2 else {})
+        ran = sum(max(0, min(time, end) - max(time - step, start)) for start, end in self.runs)
+        return {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if ran >= step / 2 else {})
 
 
-@pytest.mark.parametrize("version", ROWS)
+@pytest.mark.parametrize("version", RRD_STEPS)
 @QUICK
 @given(st.integers(0, 300 * DAY), st.integers(10 * MINUTE, 300 * DAY), st.booleans())
-def test_the_end_of_a_run_is_found_to_a_row(
+def test_the_stop_time_is_accurate_to_one_rrd_step(
     version: str, ago: int, ran: int, backed_up: bool
 ) -> None:
     ended = NOW - 5 * MINUTE - ago
     started = ended - ran
     backup = (ended + ago // 2, ended + ago // 2 + ago // 10)  # it starts QEMU without a task
-    history = History(version, (started, ended), *[backup] * backed_up)
+    rrd = FakeRrd(version, (started, ended), *[backup] * backed_up)
     later = [task("vzdump", *backup)] * backed_up
     run = Run(VM, "pve1", task("qmstart", started, started), later, 0)
-    end = find_ends(history, [run], list(FRAMES)).get(100)  # type: ignore[arg-type]
-    if started > NOW - FRAMES["year"]:  # otherwise only some of its figures are left
+    end = find_ends(rrd, [run], list(TIMEFRAMES)).get(100)  # type: ignore[arg-type]
+    if started > NOW - TIMEFRAMES["year"]:  # otherwise only some of its figures are left
         assert end
         assert abs(end.time - ended) <= 2 * (end.time - end.earliest)  # a row

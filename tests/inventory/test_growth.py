@@ -24,12 +24,12 @@ def tank(percent: int) -> Override:
     used = total * percent // 100
 
     def override(recorded: Row) -> None:
-        heard = {"type": "storage", "storage": "tank", "status": "available", "shared": 0}
-        heard |= TANK | {"maxdisk": total, "disk": used}
-        resource("storage/pve1/tank", **heard)(recorded)
-        own = {"type": "zfspool", "content": TANK["content"], "enabled": 1, "active": 1}
-        own |= {"total": total, "used": used, "avail": total - used}
-        row("/nodes/pve1/storage", "storage", "tank", **own)(recorded)
+        cluster_row = {"type": "storage", "storage": "tank", "status": "available", "shared": 0}
+        cluster_row |= TANK | {"maxdisk": total, "disk": used}
+        resource("storage/pve1/tank", **cluster_row)(recorded)
+        node_row = {"type": "zfspool", "content": TANK["content"], "enabled": 1, "active": 1}
+        node_row |= {"total": total, "used": used, "avail": total - used}
+        row("/nodes/pve1/storage", "storage", "tank", **node_row)(recorded)
 
     return override
 
@@ -54,8 +54,14 @@ def disks(*sizes: str) -> Override:
 def full_storages(recorded: Row) -> None:
     """Let pve1 have a dozen full ones, each on a disk of its own."""
     for n in range(12):
-        own = {"type": "dir", "content": "backup", "active": 1, "total": 100 + n, "used": 99 + n}
-        row("/nodes/pve1/storage", "storage", f"usb{n}", **own)(recorded)
+        node_row = {
+            "type": "dir",
+            "content": "backup",
+            "active": 1,
+            "total": 100 + n,
+            "used": 99 + n,
+        }
+        row("/nodes/pve1/storage", "storage", f"usb{n}", **node_row)(recorded)
 
 
 SCENARIOS = [
@@ -79,11 +85,11 @@ SCENARIOS = [
 ]
 
 
-def test_each_answer_is_reviewed(monkeypatch: Patch) -> None:
+def test_storage_growth_and_its_main_consumers_are_reported(monkeypatch: Patch) -> None:
     assert_golden("growth", SCENARIOS, monkeypatch)
 
 
-def history(*days: float, rows: int = 48) -> list[Row]:
+def usage_history(*days: float, rows: int = 48) -> list[Row]:
     """Return the history of a storage of 100 GiB, with what it has at each day's end."""
     used = [
         before + (after - before) * part / rows
@@ -92,53 +98,55 @@ def history(*days: float, rows: int = 48) -> list[Row]:
     ]
     step = DAY // rows
     return [
-        {"time": n * step, "used": each * GIB, "total": 100 * GIB} for n, each in enumerate(used, 1)
+        {"time": n * step, "used": gib * GIB, "total": 100 * GIB} for n, gib in enumerate(used, 1)
     ]
 
 
 @pytest.mark.parametrize("rows", [48, 8])  # of a day, in Proxmox VE 9 and 8
 def test_only_steady_growth_is_a_trend(rows: int) -> None:
-    def left(*days: float) -> int | None:
-        return read_days_left(history(*days, rows=rows), free=(100 - days[-1]) * GIB)
+    def days_left(*days: float) -> int | None:
+        return read_days_left(usage_history(*days, rows=rows), free=(100 - days[-1]) * GIB)
 
-    assert left(10, 15, 20, 25, 30, 35, 40, 45) in (10, 11)
-    assert left(10, 15, 20, 25, 30, 35, 35, 35) in (18, 19)  # nobody works at the weekend
-    assert left(10, 10, 10, 10, 10, 10, 10, 40) in (1, 2)  # since yesterday, something writes
-    assert left(10, 10, 10, 60, 60, 60, 60, 60) is None  # a new disk
-    assert left(10, 11, 12, 60, 61, 62, 63, 64) in (35, 36)  # that, and a rise of 1 GiB a day
-    assert left(60, 65, 70, 20, 25, 30, 35, 40) in (11, 12)  # old backups were deleted
-    assert left(45, 40, 35, 30, 25, 20, 15, 10) is None
-    assert left(10, 10, 10, 10, 10, 10, 10, 10) is None
-    assert left(10, 10.01, 10.02, 10.03, 10.04, 10.05, 10.06, 10.07) is None  # for years
-    assert left(10, 15) is None  # of less than a day
+    assert days_left(10, 15, 20, 25, 30, 35, 40, 45) in (10, 11)
+    assert days_left(10, 15, 20, 25, 30, 35, 35, 35) in (18, 19)  # nobody works at the weekend
+    assert days_left(10, 10, 10, 10, 10, 10, 10, 40) in (1, 2)  # since yesterday, something writes
+    assert days_left(10, 10, 10, 60, 60, 60, 60, 60) is None  # a new disk
+    assert days_left(10, 11, 12, 60, 61, 62, 63, 64) in (35, 36)  # that, and a rise of 1 GiB a day
+    assert days_left(60, 65, 70, 20, 25, 30, 35, 40) in (11, 12)  # old backups were deleted
+    assert days_left(45, 40, 35, 30, 25, 20, 15, 10) is None
+    assert days_left(10, 10, 10, 10, 10, 10, 10, 10) is None
+    assert days_left(10, 10.01, 10.02, 10.03, 10.04, 10.05, 10.06, 10.07) is None  # for years
+    assert days_left(10, 15) is None  # of less than a day
 
 
-def test_a_sudden_rise_is_no_trend() -> None:
+def test_a_sudden_rise_is_not_a_trend() -> None:
     """A disk that was created an hour ago, and a backup that runs."""
-    jumped = history(10, 10, 10, 10, 10, 10, 10, 10)
-    for each in jumped[-2:]:
-        each["used"] = 80 * GIB
+    jumped = usage_history(10, 10, 10, 10, 10, 10, 10, 10)
+    for point in jumped[-2:]:
+        point["used"] = 80 * GIB
     assert read_days_left(jumped, 20 * GIB) is None
 
 
-def test_a_gap_is_no_trend() -> None:
-    steady = history(10, 15, 20, 25, 30, 35, 40, 45)
-    off = [{"time": each["time"]} if 100 < n < 130 else each for n, each in enumerate(steady)]
-    assert read_days_left(off, GIB) == read_days_left(steady, GIB) == 0
-    assert read_days_left([{"time": each["time"]} for each in steady], GIB) is None
+def test_a_gap_in_the_rrd_data_does_not_change_the_forecast() -> None:
+    steady = usage_history(10, 15, 20, 25, 30, 35, 40, 45)
+    with_gap = [
+        {"time": point["time"]} if 100 < n < 130 else point for n, point in enumerate(steady)
+    ]
+    assert read_days_left(with_gap, GIB) == read_days_left(steady, GIB) == 0
+    assert read_days_left([{"time": point["time"]} for point in steady], GIB) is None
 
 
 def full_disk(recorded: Row) -> None:
     """Let the root disk of pve1 be full, with three storages on it."""
-    figures = {"total": 1000 << 30, "used": 950 << 30}
+    usage = {"total": 1000 << 30, "used": 950 << 30}
     row("/nodes", "node", "pve1", maxdisk=1000 << 30, disk=(950 << 30) + 4096)(recorded)
     for name in ("local", "backup", "iso"):
-        own = {"type": "dir", "enabled": 1, "active": 1, "content": "backup"} | figures
-        row("/nodes/pve1/storage", "storage", name, **own)(recorded)
+        node_row = {"type": "dir", "enabled": 1, "active": 1, "content": "backup"} | usage
+        row("/nodes/pve1/storage", "storage", name, **node_row)(recorded)
 
 
-def test_a_full_disk_is_one_finding(monkeypatch: Patch) -> None:
-    found, _ = play(overview("", full_disk), monkeypatch)
+def test_storages_on_one_full_file_system_are_reported_as_one_finding(monkeypatch: Patch) -> None:
+    result, _ = play(overview("", full_disk), monkeypatch)
     text = "Storage backup on pve1 is 95 % full. On the same file system: iso, local, root disk."
     advice = "It has no disks of machines: look for old backups, ISO images and logs there."
-    assert found.data["attention"] == [f"WARNING: {text} {advice}"]
+    assert result.data["attention"] == [f"WARNING: {text} {advice}"]

@@ -10,7 +10,7 @@ from tests.support.cluster import stub_view
 
 
 @pytest.mark.parametrize("lock", ["backup", "snapshot", "fstrim", "mounted", "suspended"])
-def test_a_lock_that_needs_no_task_is_not_left_over(lock: str) -> None:
+def test_a_lock_is_stale_only_if_it_needs_a_task_and_none_is_running(lock: str) -> None:
     machine = Machine(vm_id=200, node="pve1", type="lxc", status="stopped", lock=lock)
     view = stub_view({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
     task = Task("UPID:pve1:1", "qmstart", "OK", 1, 2, "pve1", "100", "root@pam")

@@ -21,6 +21,6 @@ STORAGE = {"type": "storage", "node": "pve1", "storage": "local", "status": "ava
         pytest.param(STORAGE | {"maxdisk": 9, "disk": 9, "plugintype": "lvm"}, id="none can grow"),
     ],
 )
-def test_a_start_that_lacks_nothing_says_nothing(row: Row) -> None:
+def test_a_start_with_enough_resources_reports_no_shortage(row: Row) -> None:
     machine = Machine(vm_id=1, node="pve1", type="qemu", status="stopped", memory_total=4 << 30)
     assert find_shortages(machine, ["local"], [row]) == []

@@ -14,12 +14,12 @@ from tests.support.replay import RECORDINGS, Row, recording
 from tests.support.scenarios import Scenario
 from tests.support.transcripts import assert_golden
 
-NAMES = sorted(path.stem for path in RECORDINGS.glob("states/*.json"))
+STATE_NAMES = sorted(path.stem for path in RECORDINGS.glob("states/*.json"))
 
 
-def read_scenes(state: Row) -> list[Scenario]:
+def scenarios_for(state: Row) -> list[Scenario]:
     """Return a scene for each call of a recorded state."""
-    before = {f"/{told['path']}": told for told in state["api"]}
+    before = {f"/{response['path']}": response for response in state["api"]}
     newest = max(map(int, re.findall(r'"(?:start|end)time": (\d+)', json.dumps(before))))
     day = datetime.fromtimestamp(newest, UTC).date()
     scenarios = []
@@ -31,7 +31,7 @@ def read_scenes(state: Row) -> list[Scenario]:
     return scenarios
 
 
-@pytest.mark.parametrize("name", NAMES)
-def test_the_lists_tell_what_really_happened(monkeypatch: Patch, name: str) -> None:
+@pytest.mark.parametrize("name", STATE_NAMES)
+def test_the_lists_report_what_really_happened(monkeypatch: Patch, name: str) -> None:
     state = recording(f"states/{name}")
-    assert_golden(f"states/{name}", read_scenes(state), monkeypatch, state["about"])
+    assert_golden(f"states/{name}", scenarios_for(state), monkeypatch, state["about"])

@@ -24,19 +24,21 @@ from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, backup, job
 from tests.support.transcripts import assert_golden, play
 
-OFFSITE = "--all 1 --storage offsite"
-GOOD = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
-AUTUMN = 1792888200  # 2026-10-25 00:30 UTC: half an hour later, clocks in Europe are put back
+OFFSITE_OPTIONS = "--all 1 --storage offsite"
+GOOD_BACKUPS = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
+BEFORE_DST_END = (
+    1792888200  # 2026-10-25 00:30 UTC: half an hour later, clocks in Europe are put back
+)
 
 
-SPRING = 1774745700  # 2026-03-29 00:55 UTC: five minutes later, they are put forward
+BEFORE_DST_START = 1774745700  # 2026-03-29 00:55 UTC: five minutes later, they are put forward
 
 
-def morning(title: str, *overrides: Override) -> Scenario:
+def morning_scenario(title: str, *overrides: Override) -> Scenario:
     return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
 
-def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
+def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
     offsite = job(LAST_NIGHT + HOUR, id="offsite", schedule="22:00", storage="offsite", all=1)
     due = LAST_NIGHT - 17 * DAY
     monthly = job(due, 30 * DAY, id="monthly", schedule="*-*-1 21:00", storage="archive", all=1)
@@ -44,22 +46,26 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
     second = job(LAST_NIGHT + HOUR, vmid="101,200", id="web", schedule="22:00")
     ids, others = "100 101 --storage nas", "101 200 --storage nas"
     scenarios = [
-        morning(
+        morning_scenario(
             "the later of two jobs failed, and somebody has backed up db to the other storage",
-            *(offsite, *GOOD, backup(PREVIOUS_NIGHT + HOUR, *PVE1_MACHINES, options=OFFSITE)),
+            *(
+                offsite,
+                *GOOD_BACKUPS,
+                backup(PREVIOUS_NIGHT + HOUR, *PVE1_MACHINES, options=OFFSITE_OPTIONS),
+            ),
             backup(
                 LAST_NIGHT + HOUR,
                 *PVE1_MACHINES,
-                options=OFFSITE,
+                options=OFFSITE_OPTIONS,
                 _100="got timeout",
                 _101="got timeout",
             ),
-            backup(LAST_NIGHT + HOUR, 300, node="pve2", options=OFFSITE),
+            backup(LAST_NIGHT + HOUR, 300, node="pve2", options=OFFSITE_OPTIONS),
             backup(LAST_NIGHT + 9 * HOUR, 100, options="100 --storage nas --node pve1", id="100"),
         ),
-        morning(
+        morning_scenario(
             "the storage of one is away since a week",
-            *(offsite, *GOOD),
+            *(offsite, *GOOD_BACKUPS),
             *(
                 failed_backup(
                     LAST_NIGHT + HOUR - n * DAY, STORAGE_DOWN.replace("nas", "offsite"), node=node
@@ -68,11 +74,11 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
                 for node in ("pve1", "pve2")
             ),
         ),
-        morning(
+        morning_scenario(
             "a monthly one failed for one machine",
             *(
                 monthly,
-                *GOOD,
+                *GOOD_BACKUPS,
                 *(backup(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(20, 0, -1)),
             ),
             backup(
@@ -88,14 +94,17 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
             backup(LAST_NIGHT + HOUR, 101, 200, options=others),
         ),
         backup_scenario(
-            "the job has another storage now", MORNING, job(LAST_NIGHT, all=1, storage="new"), *GOOD
+            "the job has another storage now",
+            MORNING,
+            job(LAST_NIGHT, all=1, storage="new"),
+            *GOOD_BACKUPS,
         ),
         backup_scenario(
             "the clocks were put back during the backup",
-            AUTUMN + 8 * HOUR,
-            job(AUTUMN, vmid="100"),
+            BEFORE_DST_END + 8 * HOUR,
+            job(BEFORE_DST_END, vmid="100"),
             failed_backup(
-                AUTUMN,
+                BEFORE_DST_END,
                 "OK",
                 JOB_START_LINE,
                 "INFO: Starting Backup of VM 100 (qemu)",
@@ -103,15 +112,15 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
                 "INFO: Finished Backup of VM 100 (00:35:00)",
                 "INFO: Backup finished at 2026-10-25 02:05:00",
                 "TASK OK",
-                endtime=AUTUMN + 2101,
+                endtime=BEFORE_DST_END + 2101,
             ),
         ),
         backup_scenario(
             "they were put forward",
-            SPRING + 8 * HOUR,
-            job(SPRING, vmid="100"),
+            BEFORE_DST_START + 8 * HOUR,
+            job(BEFORE_DST_START, vmid="100"),
             failed_backup(
-                SPRING,
+                BEFORE_DST_START,
                 "OK",
                 JOB_START_LINE,
                 "INFO: Starting Backup of VM 100 (qemu)",
@@ -119,7 +128,7 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
                 "INFO: Finished Backup of VM 100 (00:10:00)",
                 "INFO: Backup finished at 2026-03-29 03:05:00",
                 "TASK OK",
-                endtime=SPRING + 601,
+                endtime=BEFORE_DST_START + 601,
             ),
         ),
         backup_scenario(
@@ -133,22 +142,22 @@ def test_each_storage_is_judged_by_itself(monkeypatch: Patch) -> None:
     assert_golden("backups/storages", scenarios, monkeypatch)
 
 
-def test_few_logs_are_read_however_many_backups_a_node_remembers(monkeypatch: Patch) -> None:
+def test_the_number_of_backup_logs_fetched_is_bounded(monkeypatch: Patch) -> None:
     """One machine has never had a good backup by its nightly job, and a script runs each hour."""
     paths: set[str] = set()
     get = Api.get
 
-    def count(self: Api, path: str, url: str) -> Any:
+    def record_log_requests(self: Api, path: str, url: str) -> Any:
         paths.update([path] if "/log" in path else [])
         return get(self, path, url)
 
-    monkeypatch.setattr(Api, "get", count)
+    monkeypatch.setattr(Api, "get", record_log_requests)
     nights = (backup(LAST_NIGHT - n * DAY, *PVE1_MACHINES, _100="got timeout") for n in range(100))
     hours = (
         backup(LAST_NIGHT - n * HOUR - 600, 102, options="102 --storage local") for n in range(400)
     )
-    found, _ = play(morning("", *nights, *hours, PVE2_BACKUP), monkeypatch)
-    assert "VM 100 (db)" in found.text
+    result, _ = play(morning_scenario("", *nights, *hours, PVE2_BACKUP), monkeypatch)
+    assert "VM 100 (db)" in result.text
     assert 0 < len(paths) <= 32
 
 
@@ -159,15 +168,15 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
     def list_runs(self: Replay, path: str) -> Any:
         if "schedule-analyze" not in path:
             return get(self, path)
-        asked = int(dict(parse_qsl(path.partition("?")[2]))["starttime"])
-        first = due - (due - asked) // (30 * DAY) * 30 * DAY
+        start_time = int(dict(parse_qsl(path.partition("?")[2]))["starttime"])
+        first = due - (due - start_time) // (30 * DAY) * 30 * DAY
         runs = [{"timestamp": first + n * 30 * DAY} for n in range(100)]
         return {"status": 200, "data": runs}, 0.0
 
     monkeypatch.setattr(Replay, "_get", list_runs)
     monkeypatch.setattr("tests.support.replay.FREE", ("limit", "since", "start-time"))
     monthly, good = job(due, 30 * DAY, all=1, schedule="monthly"), backup(due, *PVE1_MACHINES)
-    found, _ = play(
+    result, _ = play(
         backup_scenario("", MORNING, monthly, good, backup(due, 300, node="pve2")), monkeypatch
     )
-    assert "Backed up to nas: 7 of 7 machines, 2026-11-30" in found.text
+    assert "Backed up to nas: 7 of 7 machines, 2026-11-30" in result.text

@@ -35,7 +35,7 @@ from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, TASK_LIST_PATH, backup
 from tests.support.transcripts import assert_golden, play
 
 CASES = {row["case"]: row for row in recording("health/backups")["answers"]}
-TOLD = (  # those that differ in what they tell
+DISTINCT_CASES = (  # those that differ in what they tell
     "one-fails-among-good",
     "unknown-guest",
     "job-storage-away",
@@ -48,7 +48,7 @@ TOLD = (  # those that differ in what they tell
 )
 
 
-def selection(case: Row) -> Row:
+def job_options(case: Row) -> Row:
     """Return which machines a recorded task was for, as a job says it."""
     options = (case.get("post") or {}).get("body", {})
     if command := re.search(r"job: vzdump ([\d ]*)(.*)", " ".join(row["t"] for row in case["log"])):
@@ -65,7 +65,7 @@ def recorded_case(name: str) -> Scenario:
     began = case["row"]["starttime"]
     ended = case["row"].get("endtime") or began + 2
     row = case["row"] | {"endtime": ended, "status": case["status"]["exitstatus"]}
-    options = selection(case)
+    options = job_options(case)
     before = f"--all 1 --storage {options.get('storage', 'nas')}"
     return backup_scenario(
         f"{name}: {case['about']}",
@@ -77,32 +77,34 @@ def recorded_case(name: str) -> Scenario:
     )
 
 
-def test_each_recorded_backup_is_told(monkeypatch: Patch) -> None:
-    assert_golden("backups/recorded", [recorded_case(name) for name in TOLD], monkeypatch)
+def test_recorded_backup_results_are_reported(monkeypatch: Patch) -> None:
+    assert_golden("backups/recorded", [recorded_case(name) for name in DISTINCT_CASES], monkeypatch)
 
 
-def recorded_state(title: str, name: str, *overrides: Override, after: int = 60) -> Scenario:
+def recorded_state(
+    title: str, name: str, *overrides: Override, machine_after_backup: int = 60
+) -> Scenario:
     """Return the scene of a recorded cluster with its jobs, each of which is due once a day."""
     recorded: Row = {"before": {}}
     health("dead-job")(recorded)  # the same cluster a minute before, with the logs of its tasks
     health(name)(recorded)
     resources = recorded["before"]["/cluster/resources"]["data"]
-    nodes = [each for each in resources if each["type"] == "node"]
+    nodes = [entry for entry in resources if entry["type"] == "node"]
     answer("/nodes", nodes)(recorded)
     for node in nodes:
         answer(f"/nodes/{node['node']}/status", {"uptime": node["uptime"]})(recorded)
         for kind in ("qemu", "lxc"):
-            rows = [each for each in resources if each["type"] == kind]
+            rows = [entry for entry in resources if entry["type"] == kind]
             answer(f"/nodes/{node['node']}/{kind}", rows)(recorded)
-    for each in recorded["before"]["/cluster/backup"]["data"]:
-        runs = [{"timestamp": each["next-run"] + n * DAY} for n in range(-15, 5)]
-        answer(SCHEDULE_PATH.format(each["schedule"]), runs)(recorded)
+    for entry in recorded["before"]["/cluster/backup"]["data"]:
+        runs = [{"timestamp": entry["next-run"] + n * DAY} for n in range(-15, 5)]
+        answer(SCHEDULE_PATH.format(entry["schedule"]), runs)(recorded)
     for override in overrides:
         override(recorded)
-    return Scenario(title, recorded, "list_infrastructure", {}, after)
+    return Scenario(title, recorded, "list_infrastructure", {}, machine_after_backup)
 
 
-def test_each_job_is_judged_by_itself(monkeypatch: Patch) -> None:
+def test_each_job_is_evaluated_separately(monkeypatch: Patch) -> None:
     scenarios = [
         recorded_state("one of two jobs fails each time", "dead-job"),
         recorded_state("the pool of a job was deleted", "deleted-pool"),
@@ -110,45 +112,49 @@ def test_each_job_is_judged_by_itself(monkeypatch: Patch) -> None:
     assert_golden("backups/each-job", scenarios, monkeypatch)
 
 
-FULL = (
+NO_SPACE_LOG = (
     "INFO: zstd: error 70 : Write error : cannot write block : No space left on device\n"
     "command 'set -o pipefail && tar cpf - ./ | zstd >/nas/200.tar.dat' failed: exit code 70"
 )
-TAR = (
+TAR_ERROR_LOG = (
     "INFO: tar: ./srv/a: Cannot open: Permission denied\nINFO: Total bytes written: 10240\n"
     "INFO: tar: Exiting with failure status due to previous errors\n"
     "command 'tar cpf - ./' failed: exit code 2"
 )
-MAIL = "could not notify via target `mail-to-root`: could not notify via endpoint(s): mail-to-root"
-HOOK = "command '/usr/local/bin/hook job-end' failed: exit code 3"
-PRUNE = (  # the backup server lets the token add backups, but remove none
+MAIL_ERROR = (
+    "could not notify via target `mail-to-root`: could not notify via endpoint(s): mail-to-root"
+)
+HOOK_ERROR = "command '/usr/local/bin/hook job-end' failed: exit code 3"
+PRUNE_ERROR_LOG = (  # the backup server lets the token add backups, but remove none
     "INFO: prune older backups with retention: keep-daily=7\n"
     "ERROR: prune 'vm/100': Error: permission check failed - missing Datastore.Prune\n"
     "error pruning backups - check log"
 )
-EFI = "INFO: exclude disk 'efidisk0' 'local:100/vm-100-disk-1.raw' (efidisk but no OMVF BIOS)"
+EFI_EXCLUDED = (
+    "INFO: exclude disk 'efidisk0' 'local:100/vm-100-disk-1.raw' (efidisk but no OMVF BIOS)"
+)
 NAS = {"storage": "nas", "type": "nfs", "shared": 1, "active": 1}
 CLONE = {"vmid": 103, "name": "db2", "type": "qemu", "node": "pve1", "status": "stopped"}
-SILENT = "command '/usr/local/bin/hook backup-{} snapshot 100' failed: exit code 3"
-PROTECT = "INFO: marking backup as protected\nunable to set protected flag - got timeout"
-COPY = (  # by a script that takes it elsewhere
+SILENT_HOOK = "command '/usr/local/bin/hook backup-{} snapshot 100' failed: exit code 3"
+PROTECT_ERROR_LOG = "INFO: marking backup as protected\nunable to set protected flag - got timeout"
+COPY_ERROR_LOG = (  # by a script that takes it elsewhere
     "INFO: archive file size: 21MB\n"
     "INFO: ssh: connect to host 10.0.0.9 port 22: No route to host\n"
     "command '/usr/local/bin/hook backup-end snapshot 100' failed: exit code 3"
 )
-LOCKED = (
+LOCK_TIMEOUT_LOG = (
     "INFO: trying to get global lock - waiting...",
     "ERROR: can't acquire lock '/var/run/vzdump.lock' - got timeout",
 )
 
 
-def nights() -> list[Scenario]:
+def nightly_outcomes() -> list[Scenario]:
     """Return what an administrator may find in the morning, the job having been due at 20:00."""
 
     def morning(title: str, *overrides: Override) -> Scenario:
         return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
-    mail = "INFO: Backup job finished successfully", f"ERROR: {MAIL}", "TASK OK"
+    mail = "INFO: Backup job finished successfully", f"ERROR: {MAIL_ERROR}", "TASK OK"
     good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     return [
         morning(
@@ -160,20 +166,24 @@ def nights() -> list[Scenario]:
         morning(
             "the storage was full for two containers, and a file of another cannot be read",
             *PREVIOUS_BACKUPS,
-            backup(LAST_NIGHT, *PVE1_MACHINES, _200=FULL, _201=FULL, _202=TAR),
+            backup(
+                LAST_NIGHT, *PVE1_MACHINES, _200=NO_SPACE_LOG, _201=NO_SPACE_LOG, _202=TAR_ERROR_LOG
+            ),
             PVE2_BACKUP,
         ),
         morning(
             "a hook script failed when all were backed up",
             *PREVIOUS_BACKUPS,
-            backup(LAST_NIGHT, *PVE1_MACHINES, end=(f"TASK ERROR: {HOOK}",), status=HOOK),
+            backup(
+                LAST_NIGHT, *PVE1_MACHINES, end=(f"TASK ERROR: {HOOK_ERROR}",), status=HOOK_ERROR
+            ),
             PVE2_BACKUP,
         ),
         morning(
             "old backups of db cannot be removed, and that of files not protected",
             *(
                 *PREVIOUS_BACKUPS,
-                backup(LAST_NIGHT, *PVE1_MACHINES, _100=PRUNE, _101=PROTECT),
+                backup(LAST_NIGHT, *PVE1_MACHINES, _100=PRUNE_ERROR_LOG, _101=PROTECT_ERROR_LOG),
                 PVE2_BACKUP,
             ),
         ),
@@ -181,7 +191,7 @@ def nights() -> list[Scenario]:
             "a hook script failed after the only backup of a job",
             MORNING,
             job(LAST_NIGHT, vmid="100"),
-            backup(LAST_NIGHT, 100, options="100 --storage nas", id="100", _100=COPY),
+            backup(LAST_NIGHT, 100, options="100 --storage nas", id="100", _100=COPY_ERROR_LOG),
         ),
         morning(
             "a hook that says nothing failed before the backup of db, and after that of files",
@@ -190,8 +200,8 @@ def nights() -> list[Scenario]:
                 backup(
                     LAST_NIGHT,
                     *PVE1_MACHINES,
-                    _100=SILENT.format("start"),
-                    _101=SILENT.format("end"),
+                    _100=SILENT_HOOK.format("start"),
+                    _101=SILENT_HOOK.format("end"),
                 ),
             ),
             PVE2_BACKUP,
@@ -208,7 +218,7 @@ def nights() -> list[Scenario]:
                 *PREVIOUS_BACKUPS,
                 failed_backup(LAST_NIGHT, STORAGE_DOWN),
                 PVE2_BACKUP,
-                made("qmclone"),
+                vm_100_task("qmclone"),
             ),
             row("/cluster/resources", "id", "qemu/103", **CLONE),
             row("/nodes/pve1/qemu", "id", "qemu/103", **CLONE),
@@ -244,7 +254,9 @@ def nights() -> list[Scenario]:
         morning(
             "another backup took so long that this one gave up",
             *PREVIOUS_BACKUPS,
-            failed_backup(LAST_NIGHT, "unexpected status", *LOCKED, endtime=LAST_NIGHT + 3 * HOUR),
+            failed_backup(
+                LAST_NIGHT, "unexpected status", *LOCK_TIMEOUT_LOG, endtime=LAST_NIGHT + 3 * HOUR
+            ),
             PVE2_BACKUP,
         ),
         morning(
@@ -315,13 +327,13 @@ def nights() -> list[Scenario]:
 
 def hide_nas(recorded: Row) -> None:
     """Let the token see no storage but local."""
-    rights = response_for(recorded, "/access/permissions")["data"]
-    rights["/storage/local"] = rights.pop("/storage")
+    permissions = response_for(recorded, "/access/permissions")["data"]
+    permissions["/storage/local"] = permissions.pop("/storage")
     resources = recorded["before"]["/cluster/resources"]
-    resources["data"] = [each for each in resources["data"] if each.get("storage") != "nas"]
+    resources["data"] = [entry for entry in resources["data"] if entry.get("storage") != "nas"]
 
 
-def unseen() -> list[Scenario]:
+def incomplete_data() -> list[Scenario]:
     """Return scenes in which not all can be known, which must not be taken for health."""
     good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
 
@@ -360,20 +372,20 @@ def renumber(recorded: Row) -> None:
         resources = recorded["before"][path]
         other = {"id": "qemu/902", "vmid": 902}
         resources["data"] = [
-            each | other if each.get("vmid") == 102 else each for each in resources["data"]
+            entry | other if entry.get("vmid") == 102 else entry for entry in resources["data"]
         ]
 
 
-def usual_jobs() -> Scenario:
+def typical_jobs() -> Scenario:
     """Return the scene of six recorded jobs, each of which has made its last backups."""
     hours = {"21:00": 24, "mon..fri 06:30": 24, "sun 02:00": 168, "*/4:00": 4}
     hours |= {"22:00": 24, "23:00": 24}
     usual = health("backup-jobs", "usual schedules")
     recorded = backup_cluster(LAST_NIGHT - HOUR // 2, usual, storage("nas"))
-    for each in recorded["before"]["/cluster/backup"]["data"]:
-        every = hours.get(each["schedule"], 24) * HOUR
-        runs = [each["next-run"] + n * every for n in range(-5, 2)]
-        answer(SCHEDULE_PATH.format(each["schedule"]), [{"timestamp": run} for run in runs])(
+    for backup_job in recorded["before"]["/cluster/backup"]["data"]:
+        every = hours.get(backup_job["schedule"], 24) * HOUR
+        runs = [backup_job["next-run"] + n * every for n in range(-5, 2)]
+        answer(SCHEDULE_PATH.format(backup_job["schedule"]), [{"timestamp": run} for run in runs])(
             recorded
         )
     nightly = "--all 1 --exclude 101,102 --storage local"
@@ -390,7 +402,7 @@ def usual_jobs() -> Scenario:
     return Scenario(title, recorded, "list_infrastructure", {}, 0)
 
 
-def jobs() -> list[Scenario]:
+def job_coverage() -> list[Scenario]:
     """Return scenes of machines that no job backs up, or not all of them."""
     good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     disks = [
@@ -405,7 +417,7 @@ def jobs() -> list[Scenario]:
     ]
     gone = {"id": 102, "type": "unknown", "leaf": 1}
     return [
-        usual_jobs(),
+        typical_jobs(),
         backup_scenario("no jobs at all", MORNING, health("backup-jobs", "no jobs at all")),
         backup_scenario(
             "a script makes the backups, but not that of old",
@@ -430,12 +442,17 @@ def jobs() -> list[Scenario]:
     ]
 
 
-@pytest.mark.parametrize("scenarios", [nights, unseen, jobs])
-def test_what_is_found_in_the_morning_is_told(monkeypatch: Patch, scenarios: Any) -> None:
-    assert_golden(f"backups/{scenarios.__name__}", scenarios(), monkeypatch)
+@pytest.mark.parametrize(
+    ("name", "build_scenarios"),
+    [("nights", nightly_outcomes), ("unseen", incomplete_data), ("jobs", job_coverage)],
+)
+def test_the_overview_reports_the_state_of_backups(
+    monkeypatch: Patch, name: str, build_scenarios: Any
+) -> None:
+    assert_golden(f"backups/{name}", build_scenarios(), monkeypatch)
 
 
-def test_a_disk_that_was_added_to_the_backups_is_not_left_out_any_more(monkeypatch: Patch) -> None:
+def test_a_disk_added_to_a_job_is_no_longer_reported_as_excluded(monkeypatch: Patch) -> None:
     disk = {"id": "101:scsi1", "included": 0}
     left_out = [{"id": 101, "name": "files", "type": "qemu", "children": [disk]}]
     first, replay = play(
@@ -446,17 +463,19 @@ def test_a_disk_that_was_added_to_the_backups_is_not_left_out_any_more(monkeypat
     assert "leave out" not in call_tool("list_infrastructure").text
 
 
-PVE2_OFF = row("/nodes", "node", "pve2", status="offline", uptime=0)
+PVE2_OFFLINE = row("/nodes", "node", "pve2", status="offline", uptime=0)
 
 
-def made(kind: str, node: str = "pve1") -> Override:
+def vm_100_task(kind: str, node: str = "pve1") -> Override:
     """Let somebody have made, removed or moved VM 100 two hours ago."""
     row = {"upid": f"UPID:{node}:{kind}:100:", "node": node, "type": kind, "id": "100"}
     times = {"starttime": MORNING - 2 * HOUR, "endtime": MORNING - 2 * HOUR + 60}
     return task(row | times | {"user": "root@pam", "status": "OK"}, [])
 
 
-def after(title: str, *overrides: Override, vm: str = "db", name: str = "db") -> Scenario:
+def machine_after_backup(
+    title: str, *overrides: Override, vm: str = "db", name: str = "db"
+) -> Scenario:
     """Return the list of a machine after its nightly backup, when it had this name, and more."""
     recorded = backup_cluster(
         MORNING, backup(LAST_NIGHT, *PVE1_MACHINES, name=name), PVE2_BACKUP, *overrides
@@ -464,23 +483,25 @@ def after(title: str, *overrides: Override, vm: str = "db", name: str = "db") ->
     return Scenario(title, recorded, "list_machines", {"name": vm}, 0)
 
 
-def test_a_short_list_of_machines_says_when_each_was_backed_up(monkeypatch: Patch) -> None:
-    failed = backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout", _201=FULL)
+def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch) -> None:
+    failed = backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout", _201=NO_SPACE_LOG)
     recorded = backup_cluster(MORNING, *PREVIOUS_BACKUPS, failed)
     evening = LAST_NIGHT + 23 * HOUR
     hours = (backup(evening - n * HOUR + 60, 100, 200, options="100 200") for n in range(23, 0, -1))
     hourly = backup_cluster(evening, backup(LAST_NIGHT, *PVE1_MACHINES), *hours)
-    by_hand = backup(PREVIOUS_NIGHT, 101, options="101", id="101")
+    manual = backup(PREVIOUS_NIGHT, 101, options="101", id="101")
     others = (backup(LAST_NIGHT + n * HOUR, 100, options="100 102") for n in (1, 2))
-    older = backup_cluster(MORNING, by_hand, backup(LAST_NIGHT, *PVE1_MACHINES), *others)
+    older = backup_cluster(MORNING, manual, backup(LAST_NIGHT, *PVE1_MACHINES), *others)
     left_out = recorded_case("vm-running").recorded
     slow = backup_cluster(
         MORNING,
         *PREVIOUS_BACKUPS,
         raw_response(TASK_LIST_PATH.format("pve2"), 200, data=[], seconds=20),
     )
-    pruned = backup_cluster(MORNING, backup(LAST_NIGHT, *PVE1_MACHINES, _100=f"{EFI}\n{PRUNE}"))
-    offsite = {"options": "--all 1 --storage usb", "_100": FULL}
+    pruned = backup_cluster(
+        MORNING, backup(LAST_NIGHT, *PVE1_MACHINES, _100=f"{EFI_EXCLUDED}\n{PRUNE_ERROR_LOG}")
+    )
+    offsite = {"options": "--all 1 --storage usb", "_100": NO_SPACE_LOG}
     second = backup_cluster(
         MORNING,
         NIGHTLY_JOB,
@@ -499,21 +520,29 @@ def test_a_short_list_of_machines_says_when_each_was_backed_up(monkeypatch: Patc
             "two others are backed up every hour", hourly, "list_machines", {"name": "lab"}, 0
         ),
         Scenario("old ones cannot be removed", pruned, "list_machines", {"name": "db"}, 0),
-        after("it was restored in place", made("qmrestore")),
-        after("another VM was restored over it", made("qmrestore"), name="old"),
-        after("it is new, and has the id of a destroyed one", made("qmdestroy"), made("qmcreate")),
-        after("its node has been off for long", PVE2_OFF, answer("/cluster/tasks", []), vm="dns"),
-        after(
+        machine_after_backup("it was restored in place", vm_100_task("qmrestore")),
+        machine_after_backup(
+            "another VM was restored over it", vm_100_task("qmrestore"), name="old"
+        ),
+        machine_after_backup(
+            "it is new, and has the id of a destroyed one",
+            vm_100_task("qmdestroy"),
+            vm_100_task("qmcreate"),
+        ),
+        machine_after_backup(
+            "its node has been off for long", PVE2_OFFLINE, answer("/cluster/tasks", []), vm="dns"
+        ),
+        machine_after_backup(
             "it was moved from a node that is off",
             backup(LAST_NIGHT + HOUR, 100, node="pve2"),
-            made("qmigrate", node="pve2"),
-            PVE2_OFF,
+            vm_100_task("qmigrate", node="pve2"),
+            PVE2_OFFLINE,
         ),
     ]
     assert_golden("backups/machines", scenarios, monkeypatch)
 
 
-WORDS = TEXT | st.sampled_from(
+LOG_TEXT = TEXT | st.sampled_from(
     [
         f"{word} of VM {vm_id} ({{}}"
         for word in ("Starting Backup", "Finished Backup")
@@ -528,16 +557,16 @@ TASK = Task(
 
 
 @QUICK
-@given(st.lists(st.tuples(st.booleans(), st.lists(WORDS)), max_size=6))
-def test_a_guest_cannot_change_what_its_log_says_of_others(backups: Any) -> None:
+@given(st.lists(st.tuples(st.booleans(), st.lists(LOG_TEXT)), max_size=6))
+def test_a_guest_cannot_forge_backup_results_in_the_log(backups: Any) -> None:
     """Its agent's errors are written into the log, line by line, and each begins with ERROR."""
     lines, expected = [], []
     for vm_id, (is_good, words) in zip(PVE1_MACHINES, backups, strict=False):
-        said = [f"ERROR: {line}" for text in words for line in text.split("\n")]
+        agent_lines = [f"ERROR: {line}" for text in words for line in text.split("\n")]
         end = f"INFO: Finished Backup of VM {vm_id} (00:01:00)"
         if not is_good:
             end = f"ERROR: Backup of VM {vm_id} failed - got timeout"
-        lines += [f"INFO: Starting Backup of VM {vm_id} (qemu)", *said, end]
+        lines += [f"INFO: Starting Backup of VM {vm_id} (qemu)", *agent_lines, end]
         lines.append(f"INFO: {'Backup finished' if is_good else 'Failed'} at 2026-12-17 21:00:00")
         expected.append((vm_id, "" if is_good else "got timeout"))
     results = read_log(TASK, [{"t": line} for line in lines]).results
@@ -546,7 +575,7 @@ def test_a_guest_cannot_change_what_its_log_says_of_others(backups: Any) -> None
 
 @QUICK
 @given(
-    st.lists(st.builds("{}{}".format, st.sampled_from(["INFO: ", "ERROR: ", ""]), WORDS)),
+    st.lists(st.builds("{}{}".format, st.sampled_from(["INFO: ", "ERROR: ", ""]), LOG_TEXT)),
     st.fixed_dictionaries(
         {
             "id": st.sampled_from(["", "100"]) | TEXT,
@@ -555,7 +584,7 @@ def test_a_guest_cannot_change_what_its_log_says_of_others(backups: Any) -> None
         }
     ),
 )
-def test_any_log_is_read(lines: list[str], row: Row) -> None:
+def test_any_backup_log_can_be_parsed(lines: list[str], row: Row) -> None:
     finished = {
         vm_id for vm_id in PVE1_MACHINES if f"INFO: Finished Backup of VM {vm_id} ({{}}" in lines
     }

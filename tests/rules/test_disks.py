@@ -12,54 +12,54 @@ from tests.support.scenarios import Scenario, healthy_scenario, overview
 from tests.support.transcripts import assert_golden, diff_from_baseline, play
 
 HOUR = 3600
-SAN = "/cluster/san/status"
-LIST = "/nodes/pve1/disks/list"
-HUNG = {"state": "unavailable", "error": "multipathd is not running or does not respond"}
-ABSENT = {"state": "unavailable", "error": "multipath-tools is not installed"}
-STATES = ("failed", "degraded", "degraded", "degraded", "optimal")  # by the number of paths
-UNKNOWN = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "unknown"}}}
-MISSING = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "missing"}}}
-OK = {node: {"state": "ok", "time": 1} for node in ("pve1", "pve2", "pve3")}
+SAN_STATUS = "/cluster/san/status"
+DISK_LIST = "/nodes/pve1/disks/list"
+MULTIPATHD_HUNG = {"state": "unavailable", "error": "multipathd is not running or does not respond"}
+NO_MULTIPATH = {"state": "unavailable", "error": "multipath-tools is not installed"}
+LUN_STATES = ("failed", "degraded", "degraded", "degraded", "optimal")  # by the number of paths
+UNKNOWN_LUN = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "unknown"}}}
+MISSING_LUN = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "missing"}}}
+NODES_OK = {node: {"state": "ok", "time": 1} for node in ("pve1", "pve2", "pve3")}
 
 
 def luns(*rows: Row, **nodes: Row) -> Override:
     """Let the nodes see these LUNs of a SAN, or say why they do not."""
-    return answer(SAN, {"nodes": OK | nodes, "luns": list(rows)})
+    return answer(SAN_STATUS, {"nodes": NODES_OK | nodes, "luns": list(rows)})
 
 
 def lun(**active: int) -> Row:
     """Return a LUN that should have four paths from each node, and has so many."""
     paths = {
-        node: {"state": STATES[n], "paths-active": n, "paths-expected": 4, "paths-total": n}
-        for node, n in (dict.fromkeys(OK, 4) | active).items()
+        node: {"state": LUN_STATES[n], "paths-active": n, "paths-expected": 4, "paths-total": n}
+        for node, n in (dict.fromkeys(NODES_OK, 4) | active).items()
     }
-    about = {"wwid": "3600a098000f1", "name": "mpatha", "used-by-storage": "san"}
-    return about | {"nodes": paths}
+    fields = {"wwid": "3600a098000f1", "name": "mpatha", "used-by-storage": "san"}
+    return fields | {"nodes": paths}
 
 
 def disk(path: str, serial: str, **changes: Any) -> Row:
     """Return an SSD, healthy and new if nothing else is said."""
-    about = {"devpath": path, "serial": serial, "type": "ssd", "size": 1 << 40, "used": "LVM"}
-    return about | {"health": "PASSED", "wearout": 100} | changes
+    fields = {"devpath": path, "serial": serial, "type": "ssd", "size": 1 << 40, "used": "LVM"}
+    return fields | {"health": "PASSED", "wearout": 100} | changes
 
 
 def disks(*rows: Row, node: str = "pve1") -> Override:
     return answer(f"/nodes/{node}/disks/list", list(rows))
 
 
-def smart(state: str) -> Override:
+def recorded_disks(state: str) -> Override:
     """Let pve1 answer as recorded, but at once: the recorded machine was slow."""
 
     def override(recorded: Row) -> None:
         health("disks", state)(recorded)
-        recorded["before"][LIST]["seconds"] = 0
+        recorded["before"][DISK_LIST]["seconds"] = 0
 
     return override
 
 
-def hang(recorded: Row) -> None:
+def hang_smartctl(recorded: Row) -> None:
     """Let smartctl hang on pve1."""
-    recorded["before"][LIST] = {"status": 200, "hangs": True}
+    recorded["before"][DISK_LIST] = {"status": 200, "hangs": True}
 
 
 STORAGES = answer(
@@ -72,12 +72,12 @@ STORAGES = answer(
     ],
 )
 HDD = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
-PART = {"name": HDD, "leaf": 1, "state": "ONLINE"}
-FAILING = (
-    smart("played"),
+PARTITION = {"name": HDD, "leaf": 1, "state": "ONLINE"}
+FAILING_DISKS = (
+    recorded_disks("played"),
     health("lvmthin", "healthy, empty"),
     row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE"),
-    answer("/nodes/pve1/disks/zfs/rpool", {"children": [PART]}),
+    answer("/nodes/pve1/disks/zfs/rpool", {"children": [PARTITION]}),
     STORAGES,
     disk_on("qemu/100", "fast"),
     disk_on("qemu/103", "local-zfs", "fast"),
@@ -87,58 +87,60 @@ SCENARIOS = {
     "multipath": [
         overview("some paths are lost", luns(lun(pve1=3, pve2=2))),
         overview("all paths are lost", luns(lun(pve1=0, pve2=0, pve3=0))),
-        overview("a node does not tell", luns(UNKNOWN, pve2=HUNG)),
-        overview("it has no map on a node", luns(MISSING)),
-        overview("no right", answer(SAN, None, 403, "Permission check failed (/, Sys.Audit)")),
+        overview("a node does not tell", luns(UNKNOWN_LUN, pve2=MULTIPATHD_HUNG)),
+        overview("it has no map on a node", luns(MISSING_LUN)),
+        overview(
+            "no right", answer(SAN_STATUS, None, 403, "Permission check failed (/, Sys.Audit)")
+        ),
     ],
     "disks": [
-        overview("two fail, and one is worn", *FAILING),
-        healthy_scenario("the same, of a node", "list_machines", *FAILING, node="pve1"),
+        overview("two fail, and one is worn", *FAILING_DISKS),
+        healthy_scenario("the same, of a node", "list_machines", *FAILING_DISKS, node="pve1"),
         overview(
             "one has two paths, and is beyond its rated life",
             disks(*(disk(f"/dev/sd{letter}", "SSD1", wearout=-4) for letter in "ab")),
         ),
         overview(
             "one hangs on pve1, and one of pve2 fails",
-            hang,
+            hang_smartctl,
             disks(disk("/dev/sda", "SSD2", health="FAILED!", osdid=7), node="pve2"),
         ),
     ],
 }
-WELL = [
+HEALTHY_SCENARIOS = [
     overview("a LUN has all its paths", luns(lun())),
-    overview("a node has no multipath-tools, and needs none", luns(lun(), pve2=ABSENT)),
-    overview("an older Proxmox VE knows no LUNs", answer(SAN, None, 501, "not implemented")),
-    overview("disks are well", smart("healthy (all real")),
+    overview("a node has no multipath-tools, and needs none", luns(lun(), pve2=NO_MULTIPATH)),
+    overview("an older Proxmox VE knows no LUNs", answer(SAN_STATUS, None, 501, "not implemented")),
+    overview("disks are well", recorded_disks("healthy (all real")),
 ]
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_each_answer_is_reviewed(monkeypatch: Patch, name: str) -> None:
+def test_disk_and_multipath_problems_are_reported(monkeypatch: Patch, name: str) -> None:
     assert_golden(f"health/{name}", SCENARIOS[name], monkeypatch)
 
 
-@pytest.mark.parametrize("scenario", WELL, ids=lambda scenario: scenario.title)
-def test_what_is_well_is_not_mentioned(monkeypatch: Patch, scenario: Scenario) -> None:
+@pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
+def test_healthy_disks_and_luns_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert not diff_from_baseline(scenario, monkeypatch)
 
 
-@pytest.mark.parametrize("overrides", [(), (hang,)], ids=["they answer", "one hangs"])
+@pytest.mark.parametrize("overrides", [(), (hang_smartctl,)], ids=["they answer", "one hangs"])
 def test_list_infrastructure_wakes_disks_once_in_six_hours(
     monkeypatch: Patch, overrides: tuple[Override, ...]
 ) -> None:
     """Although list_storage, which looks every ten minutes, is called now and then."""
-    woken: list[str] = []
+    waking_tools: list[str] = []
     tool, get = "list_infrastructure", Api.get
 
-    def count(self: Api, path: str, url: str) -> Any:
-        woken.extend([tool] if f"/{path}" == LIST else [])
+    def record_disk_requests(self: Api, path: str, url: str) -> Any:
+        waking_tools.extend([tool] if f"/{path}" == DISK_LIST else [])
         return get(self, path, url)
 
-    monkeypatch.setattr(Api, "get", count)
+    monkeypatch.setattr(Api, "get", record_disk_requests)
     _, replay = play(overview("", *overrides), monkeypatch)
     for half_hours in range(1, 12):
         replay.clock.now = half_hours * HOUR / 2
         tool = "list_storage" if half_hours % 4 == 0 else "list_infrastructure"
         call_tool(tool)
-    assert woken == ["list_infrastructure", "list_storage", "list_storage"]
+    assert waking_tools == ["list_infrastructure", "list_storage", "list_storage"]

@@ -27,7 +27,7 @@ SCENARIOS = recorded_scenarios(
 )
 
 
-def add(title: str, *overrides: Override) -> None:
+def add_scenario(title: str, *overrides: Override) -> None:
     """Add the scene of the cluster at rest, after some changes."""
     SCENARIOS["9.2/lists"].append(healthy_scenario(title, TOOL, *overrides))
 
@@ -35,38 +35,48 @@ def add(title: str, *overrides: Override) -> None:
 def only_nodes(recorded: Row) -> None:
     """Leave out the rows that a token without VM.Audit and Datastore.Audit does not get."""
     resources = recorded["before"]["/cluster/resources"]
-    resources["data"] = [each for each in resources["data"] if each["type"] == "node"]
-    held = {path: {"Sys.Audit": 1} for path in ("/", "/access", "/nodes")}
-    answer("/access/permissions", held)(recorded)
+    resources["data"] = [entry for entry in resources["data"] if entry["type"] == "node"]
+    permissions = {path: {"Sys.Audit": 1} for path in ("/", "/access", "/nodes")}
+    answer("/access/permissions", permissions)(recorded)
 
 
 def no_pvestatd(recorded: Row) -> None:
     """Leave out what it reports. A node's own answer has no use of its CPU at first, but 0."""
-    for each in recorded["before"]["/nodes"]["data"]:
-        node = each["node"]
-        each.clear()
-        each |= {"node": node, "type": "node", "status": "unknown"}
+    for entry in recorded["before"]["/nodes"]["data"]:
+        node = entry["node"]
+        entry.clear()
+        entry |= {"node": node, "type": "node", "status": "unknown"}
         recorded["before"][f"/nodes/{node}/status"]["data"]["cpu"] = 0
 
 
-OLD = {"type": "qmigrate", "status": "migration aborted", "endtime": NOW - 2 * DAY}
-CEPH = {"status": "HEALTH_WARN", "checks": {"OSD_DOWN": {"summary": {"message": "1 osds down"}}}}
-HA = "/cluster/ha/status/current"
-FULL = {"used": 9 << 30, "total": 10 << 30}
-NODE = {"memory": FULL, "swap": FULL, "rootfs": FULL, "pveversion": "pve-manager/9.1.2/9d43"}
-add(
+OLD_FAILED_TASK = {"type": "qmigrate", "status": "migration aborted", "endtime": NOW - 2 * DAY}
+CEPH_WARNING = {
+    "status": "HEALTH_WARN",
+    "checks": {"OSD_DOWN": {"summary": {"message": "1 osds down"}}},
+}
+HA_STATUS = "/cluster/ha/status/current"
+NEARLY_FULL = {"used": 9 << 30, "total": 10 << 30}
+FULL_NODE = {
+    "memory": NEARLY_FULL,
+    "swap": NEARLY_FULL,
+    "rootfs": NEARLY_FULL,
+    "pveversion": "pve-manager/9.1.2/9d43",
+}
+add_scenario(
     "much is wrong",
     row("/nodes", "node", "pve3", status="unknown"),
     row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
     row("/cluster/backup", "id", "backup-nightly", exclude="100"),
-    row(HA, "id", "lrm:pve2", status="pve2 (old timestamp - dead?, Thu Nov 26 13:00:00 2026)"),
-    answer("/cluster/ceph/status", {"health": CEPH}),
-    answer("/nodes/pve1/status", NODE),
+    row(
+        HA_STATUS, "id", "lrm:pve2", status="pve2 (old timestamp - dead?, Thu Nov 26 13:00:00 2026)"
+    ),
+    answer("/cluster/ceph/status", {"health": CEPH_WARNING}),
+    answer("/nodes/pve1/status", FULL_NODE),
     resource("qemu/103", status="paused"),  # by a task that runs
     row("/cluster/tasks", "upid", "1", id="103", node="pve1", type="qmsuspend", starttime=NOW),
     resource("qemu/104", lock="backup"),  # the same
     row("/cluster/tasks", "upid", "2", id="104", node="pve1", type="vzdump", starttime=NOW),
-    row("/cluster/tasks", "upid", "3", id="105", node="pve1", **OLD),
+    row("/cluster/tasks", "upid", "3", id="105", node="pve1", **OLD_FAILED_TASK),
     resource("qemu/100", status="io-error"),
     resource("qemu/300", status="guest-panicked"),
     resource("lxc/200", disk=95, maxdisk=100),
@@ -74,31 +84,31 @@ add(
     resource("storage/pve2/local", status="unknown"),
     row("/nodes/pve2/storage", "storage", "local", active=0),
 )
-add(
+add_scenario(
     "HA is disarmed, and pve2 has just died",
-    row(HA, "id", "fencing", **{"armed-state": "disarmed"}),
+    row(HA_STATUS, "id", "fencing", **{"armed-state": "disarmed"}),
     answer("/nodes/pve2/status", None, 595, "No route to host"),
     answer("/nodes/pve2/tasks?source=all", None, 595, "No route to host"),
 )
-add("no right to see machines and storages", only_nodes)
-add("pvestatd has stopped, so the nodes' own figures are all there is", no_pvestatd)
-add("the cluster's own list fails", answer("/cluster/resources", None, 500))
-add("an answer that Proxmox never sends", answer("/cluster/ceph/status", {"health": "?"}))
+add_scenario("no right to see machines and storages", only_nodes)
+add_scenario("pvestatd has stopped, so the nodes' own figures are all there is", no_pvestatd)
+add_scenario("the cluster's own list fails", answer("/cluster/resources", None, 500))
+add_scenario("an answer that Proxmox never sends", answer("/cluster/ceph/status", {"health": "?"}))
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_each_answer_is_reviewed(monkeypatch: Patch, name: str) -> None:
+def test_the_overview_reports_problems_and_gaps(monkeypatch: Patch, name: str) -> None:
     assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
 
 
-def test_a_topic_that_fails_still_tells_what_it_found(monkeypatch: Patch) -> None:
-    def find(_: Facts) -> Iterator[Finding]:
+def test_a_rule_that_raises_keeps_its_earlier_findings(monkeypatch: Patch) -> None:
+    def failing_rule(_: Facts) -> Iterator[Finding]:
         yield from (Finding(Rank.NOTICE, f"Trouble {number}.") for number in range(30))
         raise KeyError("odd")
 
-    monkeypatch.setattr("src.lists.infrastructure.RULES", [*RULES, Rule("the rest", find)])
-    found, _ = play(overview(""), monkeypatch)
-    lines = found.data["attention"]
+    monkeypatch.setattr("src.lists.infrastructure.RULES", [*RULES, Rule("the rest", failing_rule)])
+    result, _ = play(overview(""), monkeypatch)
+    lines = result.data["attention"]
     assert len(lines) == 20
     assert lines[-2:] == ["NOTICE: Trouble 18.", "And 11 more, none of them worse."]
-    assert "the rest (an unexpected answer" in found.text
+    assert "the rest (an unexpected answer" in result.text

@@ -8,30 +8,34 @@ from tests.support.replay import Row
 from tests.support.scenarios import Scenario, healthy_scenario, overview
 from tests.support.transcripts import assert_golden, play
 
-THIN = "/nodes/pve1/disks/lvmthin"
-TANK = "/nodes/pve1/disks/zfs/tank"
+THIN_POOLS = "/nodes/pve1/disks/lvmthin"
+TANK_DETAILS = "/nodes/pve1/disks/zfs/tank"
 
 
 def full_metadata(recorded: Row) -> None:
-    pool = next(r for r in recorded["before"][THIN]["data"] if r["lv"] == "vmdata")
+    pool = next(
+        entry for entry in recorded["before"][THIN_POOLS]["data"] if entry["lv"] == "vmdata"
+    )
     pool["metadata_used"] = pool["metadata_size"]
 
 
-def storage(recorded: Row) -> None:
+def thin_pool_storage(recorded: Row) -> None:
     """Let vmdata be a storage, which is reported as such."""
-    pool = next(r for r in recorded["before"][THIN]["data"] if r["lv"] == "vmdata")
+    pool = next(
+        entry for entry in recorded["before"][THIN_POOLS]["data"] if entry["lv"] == "vmdata"
+    )
     size = {"maxdisk": pool["lv_size"], "disk": pool["used"]}
-    heard = {"type": "storage", "storage": "vmdata", "node": "pve1", "status": "available"}
+    resource_row = {"type": "storage", "storage": "vmdata", "node": "pve1", "status": "available"}
     rows = recorded["before"]["/cluster/resources"]["data"]
-    rows.append(heard | {"plugintype": "lvmthin", "content": "images"} | size)
+    rows.append(resource_row | {"plugintype": "lvmthin", "content": "images"} | size)
 
 
-def damage(recorded: Row) -> None:
+def damage_files(recorded: Row) -> None:
     """Let the pool tank have lost files, and forgotten since which disk was to blame."""
-    response_for(recorded, TANK)["data"]["errors"] = "3 data errors, use '-v' for a list"
+    response_for(recorded, TANK_DETAILS)["data"]["errors"] = "3 data errors, use '-v' for a list"
 
 
-def unplug(recorded: Row) -> None:
+def unplug_disk(recorded: Row) -> None:
     """Let the disk of the pool backup be gone, while machines write to it."""
     row("/nodes/pve1/disks/zfs", "name", "backup", health="SUSPENDED")(recorded)
     disk = {"name": "/dev/sde1", "leaf": 1, "state": "FAULTED", "write": 3}
@@ -52,11 +56,11 @@ def add_spare(state: str) -> Override:
     """Add a spare disk to the pool tank, as zpool status shows it."""
     spare = {"name": "/dev/sdg1", "state": state, "leaf": 1, "lvl": 2, "msg": ""}
     group = {"name": "spares", "leaf": 0, "lvl": 1, "msg": "", "children": [spare]}
-    return lambda recorded: response_for(recorded, TANK)["data"]["children"].append(group)
+    return lambda recorded: response_for(recorded, TANK_DETAILS)["data"]["children"].append(group)
 
 
-SCRUBBED, FULL = health("zfs", "healthy, scrubbed"), health("lvmthin", "vmdata is full")
-TROUBLE = [
+SCRUBBED, FULL_THIN_POOL = health("zfs", "healthy, scrubbed"), health("lvmthin", "vmdata is full")
+PROBLEM_SCENARIOS = [
     *(
         overview(state, health("zfs", state))
         for state in (
@@ -67,8 +71,8 @@ TROUBLE = [
             "after a reboot",
         )
     ),
-    overview("its files are damaged, and its disks seem well", SCRUBBED, damage),
-    overview("the only disk of a pool is unplugged", SCRUBBED, unplug),
+    overview("its files are damaged, and its disks seem well", SCRUBBED, damage_files),
+    overview("the only disk of a pool is unplugged", SCRUBBED, unplug_disk),
     overview("a hot spare is in use", SCRUBBED, add_spare("INUSE")),
     healthy_scenario(
         "a list of storages, one of them on a pool that has lost a disk",
@@ -80,13 +84,13 @@ TROUBLE = [
         "the same, but nobody tells how that pool is",
         "list_storage",
         health("zfs", "one disk of the mirror is offline"),
-        answer(TANK, None, 500, "got timeout"),
+        answer(TANK_DETAILS, None, 500, "got timeout"),
         row("/nodes/pve1/storage", "storage", "tank", type="zfspool", active=1, content="images"),
     ),
-    overview("the metadata of a thin pool are full", FULL, full_metadata),
-    overview("it is a storage, besides", FULL, full_metadata, storage),
+    overview("the metadata of a thin pool are full", FULL_THIN_POOL, full_metadata),
+    overview("it is a storage, besides", FULL_THIN_POOL, full_metadata, thin_pool_storage),
 ]
-WELL = [
+HEALTHY_SCENARIOS = [
     *(
         overview("", SCRUBBED, health("zfs", state))
         for state in ("healthy, never", "the disk is back", "replaced", "a scrub runs")
@@ -96,10 +100,10 @@ WELL = [
 ]
 
 
-def test_each_trouble_of_a_pool_is_reviewed(monkeypatch: Patch) -> None:
-    assert_golden("pools", TROUBLE, monkeypatch)
+def test_pool_problems_are_reported(monkeypatch: Patch) -> None:
+    assert_golden("pools", PROBLEM_SCENARIOS, monkeypatch)
 
 
-@pytest.mark.parametrize("scenario", WELL)
-def test_a_healthy_pool_is_not_mentioned(monkeypatch: Patch, scenario: Scenario) -> None:
+@pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS)
+def test_a_healthy_pool_is_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert not play(scenario, monkeypatch)[0].data["attention"]
