@@ -1,4 +1,7 @@
-"""Test that the model reads why a machine or a node is as it is, in the answer that says so."""
+"""Test that an answer explains why a machine is slow, frozen or stopped, or a node is full.
+
+The "reboot" scenarios cover what rebooting a node would affect.
+"""
 
 import pytest
 
@@ -11,7 +14,7 @@ from tests.support.transcripts import assert_golden, play
 
 
 def full_pool(recorded: Row) -> None:
-    """Freeze a VM on a full thin pool, and one whose storage has room again."""
+    """Freeze one VM on a full thin pool, and another whose storage has free space again."""
     pool = {"type": "lvmthin", "active": 1, "used": 97, "total": 100}
     row("/nodes/pve1/storage", "storage", "fast", **pool)(recorded)
     for vm_id, storage_name in ((100, "fast"), (112, "local")):
@@ -19,7 +22,7 @@ def full_pool(recorded: Row) -> None:
         disk_on(f"qemu/{vm_id}", storage_name)(recorded)
 
 
-RECORDED_AT = 1795699800  # when the cluster at rest was recorded
+RECORDED_AT = 1795699800  # when the healthy cluster was recorded
 RESOURCES_BY_ID = ("/cluster/resources", "id")
 START_RESPONSES = recording("causes/start-fails")["answers"]
 START_TASKS = [
@@ -49,14 +52,14 @@ def slow_storages(recorded: Row) -> None:
 
 
 def failed_at_boot(title: str, reason: str, *overrides: Override) -> Scenario:
-    """Return list_infrastructure after root@pam started VM 102, which failed."""
+    """Return a list_infrastructure scenario after root@pam failed to start VM 102."""
     failed = next(entry for entry in START_TASKS if reason in entry["status"])
     start = task(failed | {"id": "102", "node": "pve1"}, [])
     return overview(title, minute_after(failed), start, *overrides)
 
 
 def minute_after(failed: Row) -> Override:
-    """Let it be a minute after a failed task."""
+    """Set the current time to one minute after a failed task."""
     return lambda recorded: recorded.update(now=failed["endtime"] + 60)
 
 
@@ -67,7 +70,7 @@ def failed_start(
     config: Row | None = None,
     title: str = "",
 ) -> Scenario:
-    """Return the list of a machine on pve1 whose last start failed for a recorded reason."""
+    """Return a scenario that lists a machine whose last start failed with a recorded error."""
     vm_id = machine.rpartition("/")[2]
     failed = next(entry for entry in START_TASKS if reason in entry["status"])
     log = [
@@ -91,15 +94,15 @@ WEB, DB, AGENT = "qemu/100", "qemu/300", "qemu/112"
 
 
 def pressure_stall(**pressure: float) -> Override:
-    """Let VM 100 wait: the share of the time, in percent, by what for."""
+    """Set VM 100's pressure stall percentages by resource. Example: io=40."""
     metrics = {f"pressure{what}some": percent for what, percent in pressure.items()}
     return row("/nodes/pve1/qemu", "vmid", 100, **metrics)
 
 
 def disk_rates(**mib: int) -> Override:
-    """Let VMs have read and written so many MiB a second: vm300=180.
+    """Set the disk throughput of VMs in MiB/s. Example: vm300=180.
 
-    Below 0, the VM was started meanwhile, so that it counted from 0 again.
+    A negative rate means that the VM was restarted, which reset its counters.
     """
     rows = [
         {"id": f"qemu/{vm[2:]}", "metric": metric, "timestamp": RECORDED_AT + time, "value": value}
@@ -134,12 +137,12 @@ def full_memory(recorded: Row) -> None:
 
 
 def slow_vm_scenario(title: str, *overrides: Override) -> Scenario:
-    """Return the list of VM 100 while it waits, for its disk if nothing else is said."""
+    """Return a scenario that lists VM 100 while it stalls, by default on I/O."""
     return healthy_scenario(title, "list_machines", pressure_stall(io=40), *overrides, name="web")
 
 
 def restore(vm_id: int, storage: str) -> list[Override]:
-    """Let a VM be restored to a storage. Until that has ended, its configuration has no disk."""
+    """Add a running restore to a storage. The VM's config has no disks until it finishes."""
     upid = f"UPID:pve1:{vm_id}:"
     fields = {"id": f"{vm_id}", "type": "qmrestore", "node": "pve1", "starttime": RECORDED_AT - 600}
     log = [
@@ -171,7 +174,7 @@ CONFIGS = {
 
 
 def config(machine: str, recorded: str, node: str = "pve1", is_on: bool = True) -> Override:
-    """Let a machine have the recorded configuration of another one."""
+    """Give a machine the recorded configuration of the VMID `recorded`."""
     data = CONFIGS.get((recorded, 1)) or CONFIGS[recorded, 0]
     query = "?current=1" if is_on else ""
     return answer(f"/nodes/{node}/{machine}/config{query}", data)
@@ -237,7 +240,7 @@ HA_RESOURCES = [
 
 
 def full_node_scenario(title: str, cache: int | None, *overrides: Override) -> Scenario:
-    """Return the list of pve1, which uses 22 of its 23.6 GiB. `cache` is ZFS's, in GiB."""
+    """Return a scenario for pve1 using 22 of 23.6 GiB. `cache` is the ZFS ARC size in GiB."""
     arc = {} if cache is None else {"arcsize": cache << 30}
     return healthy_scenario(
         title,

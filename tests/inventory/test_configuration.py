@@ -1,4 +1,4 @@
-"""Test what we read of a machine's configuration, by every form that Proxmox writes."""
+"""Test parsing of guest configurations, in every form that Proxmox writes."""
 
 from typing import Any
 
@@ -26,7 +26,7 @@ RECORDED_CONFIGS = [
 
 
 def recorded_config(vm_id: int, **query: str) -> Configuration:
-    """Read the first recorded configuration of a machine."""
+    """Parse the first recorded configuration of a machine."""
     matches = (
         data
         for recorded_id, recorded_query, data in RECORDED_CONFIGS
@@ -148,7 +148,7 @@ def test_configurations_are_cached_and_unreadable_ones_are_omitted(
     machines = [
         Machine(vm_id=700, node="pve1", type="qemu", status="running"),
         Machine(vm_id=705, node="pve1", type="qemu", status="stopped"),
-        Machine(vm_id=799, node="pve1", type="qemu", status="stopped"),  # gone meanwhile
+        Machine(vm_id=799, node="pve1", type="qemu", status="stopped"),  # deleted meanwhile
     ]
     api = ProxmoxClient(Settings.parse(configured)).api
     by_vm_id = get_configurations(View(api), machines)

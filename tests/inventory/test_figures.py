@@ -1,4 +1,4 @@
-"""Test that a machine's figures tell when it stopped, as finely as Proxmox keeps them."""
+"""Test that a machine's stop time is inferred from RRD data, to the resolution available."""
 
 import pytest
 from hypothesis import given
@@ -14,7 +14,7 @@ from tests.support.replay import Row
 NOW = 1_798_034_700
 MINUTE, HOUR, DAY = 60, 3600, 86_400
 TIMEFRAMES = {"hour": HOUR, "day": DAY, "week": 7 * DAY, "month": 30 * DAY, "year": 365 * DAY}
-RRD_STEPS = {  # the length of a row, by the frame
+RRD_STEPS = {  # seconds per RRD row, by Proxmox VE version and timeframe
     "9.2": dict(zip(TIMEFRAMES, (MINUTE, MINUTE, HOUR // 2, HOUR // 2, 6 * HOUR), strict=True)),
     "8.4": dict(zip(TIMEFRAMES, (MINUTE, HOUR // 2, 3 * HOUR, 12 * HOUR, 7 * DAY), strict=True)),
 }
@@ -26,7 +26,7 @@ def task(kind: str, began: int, ended: int) -> Task:
 
 
 class FakeRrd:
-    """The figures of a machine that ran at some times, each from a start to an end."""
+    """RRD data for a machine that ran during the given (start, end) intervals."""
 
     def __init__(self, version: str, *runs: tuple[int, int]) -> None:
         self.steps, self.runs, self.now = RRD_STEPS[version], runs, NOW
@@ -43,7 +43,7 @@ class FakeRrd:
         return end
 
     def _row(self, time: int, step: int) -> Row:
-        """Return a row. It has figures if they were measured in at least half of its time."""
+        """Return an RRD row. It has metrics only if the machine ran for at least half of the step."""
         ran = sum(max(0, min(time, end) - max(time - step, start)) for start, end in self.runs)
         return {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if ran >= step / 2 else {})
 
@@ -56,11 +56,11 @@ def test_the_stop_time_is_accurate_to_one_rrd_step(
 ) -> None:
     ended = NOW - 5 * MINUTE - ago
     started = ended - ran
-    backup = (ended + ago // 2, ended + ago // 2 + ago // 10)  # it starts QEMU without a task
+    backup = (ended + ago // 2, ended + ago // 2 + ago // 10)  # starts QEMU without a qmstart task
     rrd = FakeRrd(version, (started, ended), *[backup] * backed_up)
     later = [task("vzdump", *backup)] * backed_up
     run = Run(VM, "pve1", task("qmstart", started, started), later, 0)
     end = find_ends(rrd, [run], list(TIMEFRAMES)).get(100)  # type: ignore[arg-type]
-    if started > NOW - TIMEFRAMES["year"]:  # otherwise only some of its figures are left
+    if started > NOW - TIMEFRAMES["year"]:  # otherwise part of the run has expired from the RRD
         assert end
-        assert abs(end.time - ended) <= 2 * (end.time - end.earliest)  # a row
+        assert abs(end.time - ended) <= 2 * (end.time - end.earliest)  # one RRD step

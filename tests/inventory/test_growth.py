@@ -1,4 +1,4 @@
-"""Test that the model reads when a storage will be full, and what takes most of its room."""
+"""Test the forecast of when a storage will be full, and the report of what uses its space."""
 
 from itertools import pairwise
 
@@ -19,7 +19,7 @@ TANK = {"node": "pve1", "plugintype": "zfspool", "content": "images,rootdir,back
 
 
 def tank(percent: int) -> Override:
-    """Let pve1 have the storage tank of the recorded history, which fills up, this full."""
+    """Add the growing storage "tank" of the recorded history to pve1, `percent` full."""
     total = 2000398934016
     used = total * percent // 100
 
@@ -35,9 +35,9 @@ def tank(percent: int) -> Override:
 
 
 def disks(*sizes: str) -> Override:
-    """Let VM 100 and 112 have disks of these sizes on tank, and one elsewhere.
+    """Give VMs 100 and 112 a disk of these sizes on "tank", and another disk elsewhere.
 
-    VM 101, which is off, has one there, too, an unused one and a snapshot.
+    The stopped VM 101 also has a disk on "tank", an unused disk and a snapshot.
     """
 
     def override(recorded: Row) -> None:
@@ -52,7 +52,7 @@ def disks(*sizes: str) -> Override:
 
 
 def full_storages(recorded: Row) -> None:
-    """Let pve1 have a dozen full ones, each on a disk of its own."""
+    """Add twelve full storages to pve1, each on its own disk."""
     for n in range(12):
         node_row = {
             "type": "dir",
@@ -90,7 +90,7 @@ def test_storage_growth_and_its_main_consumers_are_reported(monkeypatch: Patch) 
 
 
 def usage_history(*days: float, rows: int = 48) -> list[Row]:
-    """Return the history of a storage of 100 GiB, with what it has at each day's end."""
+    """Return RRD data for a 100 GiB storage, given the GiB used at the end of each day."""
     used = [
         before + (after - before) * part / rows
         for before, after in pairwise(days)
@@ -102,25 +102,25 @@ def usage_history(*days: float, rows: int = 48) -> list[Row]:
     ]
 
 
-@pytest.mark.parametrize("rows", [48, 8])  # of a day, in Proxmox VE 9 and 8
+@pytest.mark.parametrize("rows", [48, 8])  # rows per day in Proxmox VE 9 and 8
 def test_only_steady_growth_is_a_trend(rows: int) -> None:
     def days_left(*days: float) -> int | None:
         return read_days_left(usage_history(*days, rows=rows), free=(100 - days[-1]) * GIB)
 
     assert days_left(10, 15, 20, 25, 30, 35, 40, 45) in (10, 11)
-    assert days_left(10, 15, 20, 25, 30, 35, 35, 35) in (18, 19)  # nobody works at the weekend
-    assert days_left(10, 10, 10, 10, 10, 10, 10, 40) in (1, 2)  # since yesterday, something writes
+    assert days_left(10, 15, 20, 25, 30, 35, 35, 35) in (18, 19)  # flat at the weekend
+    assert days_left(10, 10, 10, 10, 10, 10, 10, 40) in (1, 2)  # growing since yesterday
     assert days_left(10, 10, 10, 60, 60, 60, 60, 60) is None  # a new disk
-    assert days_left(10, 11, 12, 60, 61, 62, 63, 64) in (35, 36)  # that, and a rise of 1 GiB a day
+    assert days_left(10, 11, 12, 60, 61, 62, 63, 64) in (35, 36)  # a new disk, plus 1 GiB a day
     assert days_left(60, 65, 70, 20, 25, 30, 35, 40) in (11, 12)  # old backups were deleted
     assert days_left(45, 40, 35, 30, 25, 20, 15, 10) is None
     assert days_left(10, 10, 10, 10, 10, 10, 10, 10) is None
-    assert days_left(10, 10.01, 10.02, 10.03, 10.04, 10.05, 10.06, 10.07) is None  # for years
-    assert days_left(10, 15) is None  # of less than a day
+    assert days_left(10, 10.01, 10.02, 10.03, 10.04, 10.05, 10.06, 10.07) is None  # lasts for years
+    assert days_left(10, 15) is None  # less than a day of data
 
 
 def test_a_sudden_rise_is_not_a_trend() -> None:
-    """A disk that was created an hour ago, and a backup that runs."""
+    """Examples: a disk created an hour ago, or a running backup."""
     jumped = usage_history(10, 10, 10, 10, 10, 10, 10, 10)
     for point in jumped[-2:]:
         point["used"] = 80 * GIB
@@ -137,7 +137,7 @@ def test_a_gap_in_the_rrd_data_does_not_change_the_forecast() -> None:
 
 
 def full_disk(recorded: Row) -> None:
-    """Let the root disk of pve1 be full, with three storages on it."""
+    """Fill pve1's root disk, which holds three storages."""
     usage = {"total": 1000 << 30, "used": 950 << 30}
     row("/nodes", "node", "pve1", maxdisk=1000 << 30, disk=(950 << 30) + 4096)(recorded)
     for name in ("local", "backup", "iso"):

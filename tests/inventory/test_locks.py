@@ -1,4 +1,4 @@
-"""Test which locks are told to be left over."""
+"""Test which locks are reported as stale."""
 
 import pytest
 
@@ -16,5 +16,5 @@ def test_a_lock_is_stale_only_if_it_needs_a_task_and_none_is_running(lock: str) 
     task = Task("UPID:pve1:1", "qmstart", "OK", 1, 2, "pve1", "100", "root@pam")
     add_tasks(view, [machine], History([task]))
     assert machine.lock_without_task == (lock in ("backup", "snapshot"))
-    add_tasks(view, [machine], History([]))  # the token may see no tasks
+    add_tasks(view, [machine], History([]))  # the token may lack permission to see tasks
     assert not machine.lock_without_task

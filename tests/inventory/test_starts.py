@@ -1,4 +1,4 @@
-"""Test when a start says nothing of its node's memory and storages."""
+"""Test the cases in which a start does not warn about the node's memory or storages."""
 
 import pytest
 

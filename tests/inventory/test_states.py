@@ -1,6 +1,6 @@
-"""What the lists say of a real cluster in states that were told wrong once.
+"""Regression tests for states of a real cluster that are easy to misreport.
 
-tests/recordings/states has what Proxmox answered, with what had really happened (`truth`).
+Each file in tests/recordings/states has Proxmox's responses and what really happened (`truth`).
 """
 
 import json
@@ -18,7 +18,7 @@ STATE_NAMES = sorted(path.stem for path in RECORDINGS.glob("states/*.json"))
 
 
 def scenarios_for(state: Row) -> list[Scenario]:
-    """Return a scene for each call of a recorded state."""
+    """Return a scenario for each tool call of a recorded state."""
     before = {f"/{response['path']}": response for response in state["api"]}
     newest = max(map(int, re.findall(r'"(?:start|end)time": (\d+)', json.dumps(before))))
     day = datetime.fromtimestamp(newest, UTC).date()

@@ -1,6 +1,6 @@
-"""Test that the model reads since when machines are off, and who stopped them.
+"""Test that the answers say when machines stopped, and who or what stopped them.
 
-In scenes that are made up, the name of each machine says what happened to it.
+In the synthetic scenarios, each machine's name describes what happened to it.
 """
 
 from typing import Any
@@ -19,7 +19,7 @@ RRD_RESPONSES = recording("causes/rrd-stopped")["answers"]
 
 
 def recorded_tasks(node: str, until: int) -> list[Row]:
-    """Return the recorded tasks of a node, the newest end first, as they were at a time."""
+    """Return a node's recorded tasks that started by `until`, latest end time first."""
     rows = {
         entry["upid"]: entry
         for response in TASK_RESPONSES
@@ -31,7 +31,7 @@ def recorded_tasks(node: str, until: int) -> list[Row]:
 
 
 def recorded_rrd(vm_id: int, until: int) -> Override:
-    """Let the recorded figures of a machine be all that there are at a time."""
+    """Use a machine's recorded RRD data up to the time `until`."""
     response = next(entry for entry in RRD_RESPONSES if f"/{vm_id}/" in entry["path"])
     rows = [entry for entry in response["data"] if entry["time"] <= until]
 
@@ -45,7 +45,7 @@ def recorded_rrd(vm_id: int, until: int) -> Override:
 def replace_cluster(
     now: int, tasks: dict[str, list[Row]], machines: list[Row], **boot_times: int
 ) -> Override:
-    """Let there be only these machines and tasks. `up` says since when a node is up."""
+    """Replace all machines and tasks of the cluster. Keywords set the nodes' boot times."""
 
     def override(recorded: Row) -> None:
         before = recorded["before"]
@@ -73,7 +73,7 @@ def replace_cluster(
 
 
 def stopped_machine(vm_id: int, name: str = "", node: str = "pve1", **fields: Any) -> Row:
-    """Return the row of a VM, or of a container if its id ends with 10 to 19, that is off."""
+    """Return a stopped machine's row: a container if its ID is 201 or ends in 10-19, else a VM."""
     kind = "lxc" if vm_id % 100 in range(10, 20) or vm_id == 201 else "qemu"
     identity = {"vmid": vm_id, "name": name or f"why{vm_id}", "type": kind, "node": node}
     return identity | {"status": "stopped"} | fields
@@ -121,7 +121,7 @@ START = LATER - 5 * HOUR
 
 
 def task(kind: str, vm_id: int | str, minutes: float, status: str = "OK", **fields: Any) -> Row:
-    """Return a task of a minute that began so many minutes after START."""
+    """Return a one-minute task that began `minutes` after START."""
     began = START + int(60 * minutes)
     upid = f"UPID:pve1:00001000:00001000:{began:08X}:{kind}:{vm_id}:root@pam:"
     times = {"starttime": began, "endtime": began + 60}
@@ -130,7 +130,7 @@ def task(kind: str, vm_id: int | str, minutes: float, status: str = "OK", **fiel
 
 
 def ran_for(vm_id: int, minutes: int, node: str = "pve1") -> Override:
-    """Let the figures of a machine say that it ran for so long after START."""
+    """Add RRD data showing that a machine ran until `minutes` after START."""
     rows = [
         {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if time <= START + 60 * minutes else {})
         for time in range(START - 12 * HOUR, LATER, 60)
@@ -141,9 +141,9 @@ def ran_for(vm_id: int, minutes: int, node: str = "pve1") -> Override:
 
 
 def memory_peak(minutes: int, percent: int, cache: int | None = 0) -> Override:
-    """Let the memory of pve1 have been so full so long after START, and at 40 % since.
+    """Set pve1's memory usage to `percent` until `minutes` after START, and to 40 % afterwards.
 
-    `cache` is ZFS's part of it, in percent. Before Proxmox VE 9, that is unknown.
+    `cache` is the ZFS ARC's share in percent. Proxmox VE reports it only since version 9.
     """
     zfs = {} if cache is None else {"arcsize": cache}
     rows = [
@@ -155,7 +155,7 @@ def memory_peak(minutes: int, percent: int, cache: int | None = 0) -> Override:
 
 
 def stopped_after(names: dict[int, str], *tasks: Row, **boot_times: int) -> Override:
-    """Let there be only these machines, off on pve1, after these tasks there."""
+    """Replace the cluster's machines with these stopped ones on pve1, and its tasks with these."""
     return replace_cluster(
         LATER,
         {"pve1": [*tasks]},
@@ -165,7 +165,7 @@ def stopped_after(names: dict[int, str], *tasks: Row, **boot_times: int) -> Over
 
 
 def stopped_by_backups(*vm_ids: int) -> Override:
-    """Let BACKUPS have shut down these machines, and started them again."""
+    """Make the log of BACKUP_TASK say that it shut down these machines to back them up."""
     log = []
     for vm_id in vm_ids:
         log.append({"t": f"INFO: Starting Backup of VM {vm_id} (qemu)"})
@@ -369,12 +369,12 @@ SYNTHETIC_SCENARIOS = [
 
 
 def onboot(vm_id: int) -> Override:
-    """Let a VM on pve1 start at boot."""
+    """Set `onboot` for a VM on pve1."""
     return answer(f"/nodes/pve1/qemu/{vm_id}/config", {"onboot": 1})
 
 
 def running_task(kind: str, node: str, vm_id: int | str = "") -> Override:
-    """Let a task run now."""
+    """Add a running task."""
     task = {"type": kind, "node": node, "id": str(vm_id), "user": "root@pam"}
     return row("/cluster/tasks", "upid", f"{kind}:now", **task, starttime=LATER - 60)
 

@@ -1,4 +1,4 @@
-"""Test that backups are judged by their storage, and told until they are made."""
+"""Test that backups are evaluated per storage, and that a failure is reported until it is fixed."""
 
 from typing import Any
 from urllib.parse import parse_qsl
@@ -26,12 +26,10 @@ from tests.support.transcripts import assert_golden, play
 
 OFFSITE_OPTIONS = "--all 1 --storage offsite"
 GOOD_BACKUPS = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
-BEFORE_DST_END = (
-    1792888200  # 2026-10-25 00:30 UTC: half an hour later, clocks in Europe are put back
-)
+BEFORE_DST_END = 1792888200  # 2026-10-25 00:30 UTC, 30 minutes before European clocks go back
 
 
-BEFORE_DST_START = 1774745700  # 2026-03-29 00:55 UTC: five minutes later, they are put forward
+BEFORE_DST_START = 1774745700  # 2026-03-29 00:55 UTC, 5 minutes before they go forward
 
 
 def morning_scenario(title: str, *overrides: Override) -> Scenario:
@@ -143,7 +141,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
 
 
 def test_the_number_of_backup_logs_fetched_is_bounded(monkeypatch: Patch) -> None:
-    """One machine has never had a good backup by its nightly job, and a script runs each hour."""
+    """The nightly job has never backed up one machine, and a script runs a backup every hour."""
     paths: set[str] = set()
     get = Api.get
 
@@ -162,7 +160,7 @@ def test_the_number_of_backup_logs_fetched_is_bounded(monkeypatch: Patch) -> Non
 
 
 def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> None:
-    """Proxmox lists only 100 runs of a job, from the time that is asked for."""
+    """Proxmox returns only 100 runs of a schedule, from the requested start time."""
     due, get = LAST_NIGHT - 17 * DAY, Replay._get
 
     def list_runs(self: Replay, path: str) -> Any:

@@ -1,4 +1,4 @@
-"""Test that the model can tell whether last night's backups worked."""
+"""Test that the answers show whether last night's backups succeeded."""
 
 import re
 from typing import Any
@@ -35,7 +35,7 @@ from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, TASK_LIST_PATH, backup
 from tests.support.transcripts import assert_golden, play
 
 CASES = {row["case"]: row for row in recording("health/backups")["answers"]}
-DISTINCT_CASES = (  # those that differ in what they tell
+DISTINCT_CASES = (  # the recorded cases that lead to different answers
     "one-fails-among-good",
     "unknown-guest",
     "job-storage-away",
@@ -49,7 +49,7 @@ DISTINCT_CASES = (  # those that differ in what they tell
 
 
 def job_options(case: Row) -> Row:
-    """Return which machines a recorded task was for, as a job says it."""
+    """Return the backup job options that select the same machines as a recorded task."""
     options = (case.get("post") or {}).get("body", {})
     if command := re.search(r"job: vzdump ([\d ]*)(.*)", " ".join(row["t"] for row in case["log"])):
         options = dict(re.findall(r"--(\S+) (\S+)", command[2])) | options
@@ -60,7 +60,7 @@ def job_options(case: Row) -> Row:
 
 
 def recorded_case(name: str) -> Scenario:
-    """Return the scene a minute after a recorded backup, with a good one the night before."""
+    """Return a scenario one minute after a recorded backup, with a good one the night before."""
     case = CASES[name]
     began = case["row"]["starttime"]
     ended = case["row"].get("endtime") or began + 2
@@ -84,9 +84,9 @@ def test_recorded_backup_results_are_reported(monkeypatch: Patch) -> None:
 def recorded_state(
     title: str, name: str, *overrides: Override, machine_after_backup: int = 60
 ) -> Scenario:
-    """Return the scene of a recorded cluster with its jobs, each of which is due once a day."""
+    """Return a scenario for a recorded cluster, with each of its jobs due once a day."""
     recorded: Row = {"before": {}}
-    health("dead-job")(recorded)  # the same cluster a minute before, with the logs of its tasks
+    health("dead-job")(recorded)  # the same cluster a minute earlier, with its task logs
     health(name)(recorded)
     resources = recorded["before"]["/cluster/resources"]["data"]
     nodes = [entry for entry in resources if entry["type"] == "node"]
@@ -125,7 +125,7 @@ MAIL_ERROR = (
     "could not notify via target `mail-to-root`: could not notify via endpoint(s): mail-to-root"
 )
 HOOK_ERROR = "command '/usr/local/bin/hook job-end' failed: exit code 3"
-PRUNE_ERROR_LOG = (  # the backup server lets the token add backups, but remove none
+PRUNE_ERROR_LOG = (  # the token may add backups to the backup server, but not remove them
     "INFO: prune older backups with retention: keep-daily=7\n"
     "ERROR: prune 'vm/100': Error: permission check failed - missing Datastore.Prune\n"
     "error pruning backups - check log"
@@ -137,7 +137,7 @@ NAS = {"storage": "nas", "type": "nfs", "shared": 1, "active": 1}
 CLONE = {"vmid": 103, "name": "db2", "type": "qemu", "node": "pve1", "status": "stopped"}
 SILENT_HOOK = "command '/usr/local/bin/hook backup-{} snapshot 100' failed: exit code 3"
 PROTECT_ERROR_LOG = "INFO: marking backup as protected\nunable to set protected flag - got timeout"
-COPY_ERROR_LOG = (  # by a script that takes it elsewhere
+COPY_ERROR_LOG = (  # from a hook script that copies the backup elsewhere
     "INFO: archive file size: 21MB\n"
     "INFO: ssh: connect to host 10.0.0.9 port 22: No route to host\n"
     "command '/usr/local/bin/hook backup-end snapshot 100' failed: exit code 3"
@@ -149,7 +149,7 @@ LOCK_TIMEOUT_LOG = (
 
 
 def nightly_outcomes() -> list[Scenario]:
-    """Return what an administrator may find in the morning, the job having been due at 20:00."""
+    """Return scenarios for the morning after a job that was due at 20:00."""
 
     def morning(title: str, *overrides: Override) -> Scenario:
         return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
@@ -326,7 +326,7 @@ def nightly_outcomes() -> list[Scenario]:
 
 
 def hide_nas(recorded: Row) -> None:
-    """Let the token see no storage but local."""
+    """Limit the token's storage permissions to "local"."""
     permissions = response_for(recorded, "/access/permissions")["data"]
     permissions["/storage/local"] = permissions.pop("/storage")
     resources = recorded["before"]["/cluster/resources"]
@@ -334,7 +334,7 @@ def hide_nas(recorded: Row) -> None:
 
 
 def incomplete_data() -> list[Scenario]:
-    """Return scenes in which not all can be known, which must not be taken for health."""
+    """Return scenarios with incomplete data, which must not be reported as healthy."""
     good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
 
     def morning(title: str, *overrides: Override) -> Scenario:
@@ -367,7 +367,7 @@ def incomplete_data() -> list[Scenario]:
 
 
 def renumber(recorded: Row) -> None:
-    """Let lab have the id 902 instead of 102, which the job still names."""
+    """Change the VMID of "lab" from 102 to 902. The job still lists 102."""
     for path in ("/cluster/resources", "/nodes/pve1/qemu"):
         resources = recorded["before"][path]
         other = {"id": "qemu/902", "vmid": 902}
@@ -377,7 +377,7 @@ def renumber(recorded: Row) -> None:
 
 
 def typical_jobs() -> Scenario:
-    """Return the scene of six recorded jobs, each of which has made its last backups."""
+    """Return a scenario with six recorded jobs, each of which has made its latest backups."""
     hours = {"21:00": 24, "mon..fri 06:30": 24, "sun 02:00": 168, "*/4:00": 4}
     hours |= {"22:00": 24, "23:00": 24}
     usual = health("backup-jobs", "usual schedules")
@@ -403,7 +403,7 @@ def typical_jobs() -> Scenario:
 
 
 def job_coverage() -> list[Scenario]:
-    """Return scenes of machines that no job backs up, or not all of them."""
+    """Return scenarios in which the jobs leave out machines or disks."""
     good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     disks = [
         {"id": "101:scsi0", "included": 1, "name": "local:101/vm-101-disk-0.raw"},
@@ -467,7 +467,7 @@ PVE2_OFFLINE = row("/nodes", "node", "pve2", status="offline", uptime=0)
 
 
 def vm_100_task(kind: str, node: str = "pve1") -> Override:
-    """Let somebody have made, removed or moved VM 100 two hours ago."""
+    """Add a task for VM 100, such as a restore or a migration, that ran two hours ago."""
     row = {"upid": f"UPID:{node}:{kind}:100:", "node": node, "type": kind, "id": "100"}
     times = {"starttime": MORNING - 2 * HOUR, "endtime": MORNING - 2 * HOUR + 60}
     return task(row | times | {"user": "root@pam", "status": "OK"}, [])
@@ -476,7 +476,7 @@ def vm_100_task(kind: str, node: str = "pve1") -> Override:
 def machine_after_backup(
     title: str, *overrides: Override, vm: str = "db", name: str = "db"
 ) -> Scenario:
-    """Return the list of a machine after its nightly backup, when it had this name, and more."""
+    """Return a scenario that lists machine `vm` after a backup whose log calls it `name`."""
     recorded = backup_cluster(
         MORNING, backup(LAST_NIGHT, *PVE1_MACHINES, name=name), PVE2_BACKUP, *overrides
     )
@@ -559,7 +559,7 @@ TASK = Task(
 @QUICK
 @given(st.lists(st.tuples(st.booleans(), st.lists(LOG_TEXT)), max_size=6))
 def test_a_guest_cannot_forge_backup_results_in_the_log(backups: Any) -> None:
-    """Its agent's errors are written into the log, line by line, and each begins with ERROR."""
+    """Proxmox logs a guest agent's errors line by line, each with the prefix ERROR."""
     lines, expected = [], []
     for vm_id, (is_good, words) in zip(PVE1_MACHINES, backups, strict=False):
         agent_lines = [f"ERROR: {line}" for text in words for line in text.split("\n")]

@@ -1,4 +1,4 @@
-"""Test that the model reads which disks and LUNs of the nodes fail."""
+"""Test that failing disks and SAN LUNs are reported."""
 
 from typing import Any
 
@@ -16,19 +16,19 @@ SAN_STATUS = "/cluster/san/status"
 DISK_LIST = "/nodes/pve1/disks/list"
 MULTIPATHD_HUNG = {"state": "unavailable", "error": "multipathd is not running or does not respond"}
 NO_MULTIPATH = {"state": "unavailable", "error": "multipath-tools is not installed"}
-LUN_STATES = ("failed", "degraded", "degraded", "degraded", "optimal")  # by the number of paths
+LUN_STATES = ("failed", "degraded", "degraded", "degraded", "optimal")  # by number of active paths
 UNKNOWN_LUN = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "unknown"}}}
 MISSING_LUN = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "missing"}}}
 NODES_OK = {node: {"state": "ok", "time": 1} for node in ("pve1", "pve2", "pve3")}
 
 
 def luns(*rows: Row, **nodes: Row) -> Override:
-    """Let the nodes see these LUNs of a SAN, or say why they do not."""
+    """Set the SAN status: these LUNs, and per-node states that replace "ok"."""
     return answer(SAN_STATUS, {"nodes": NODES_OK | nodes, "luns": list(rows)})
 
 
 def lun(**active: int) -> Row:
-    """Return a LUN that should have four paths from each node, and has so many."""
+    """Return a LUN with four expected paths per node. Keywords set a node's active paths."""
     paths = {
         node: {"state": LUN_STATES[n], "paths-active": n, "paths-expected": 4, "paths-total": n}
         for node, n in (dict.fromkeys(NODES_OK, 4) | active).items()
@@ -38,7 +38,7 @@ def lun(**active: int) -> Row:
 
 
 def disk(path: str, serial: str, **changes: Any) -> Row:
-    """Return an SSD, healthy and new if nothing else is said."""
+    """Return the row of an SSD, healthy and unworn by default."""
     fields = {"devpath": path, "serial": serial, "type": "ssd", "size": 1 << 40, "used": "LVM"}
     return fields | {"health": "PASSED", "wearout": 100} | changes
 
@@ -48,7 +48,7 @@ def disks(*rows: Row, node: str = "pve1") -> Override:
 
 
 def recorded_disks(state: str) -> Override:
-    """Let pve1 answer as recorded, but at once: the recorded machine was slow."""
+    """Use pve1's recorded disk list, without the delay of the slow recorded host."""
 
     def override(recorded: Row) -> None:
         health("disks", state)(recorded)
@@ -58,7 +58,7 @@ def recorded_disks(state: str) -> Override:
 
 
 def hang_smartctl(recorded: Row) -> None:
-    """Let smartctl hang on pve1."""
+    """Make pve1's disk list hang, as it does when smartctl hangs."""
     recorded["before"][DISK_LIST] = {"status": 200, "hangs": True}
 
 
@@ -129,7 +129,7 @@ def test_healthy_disks_and_luns_are_not_reported(monkeypatch: Patch, scenario: S
 def test_list_infrastructure_wakes_disks_once_in_six_hours(
     monkeypatch: Patch, overrides: tuple[Override, ...]
 ) -> None:
-    """Although list_storage, which looks every ten minutes, is called now and then."""
+    """This holds even if list_storage, whose cache lasts ten minutes, is called in between."""
     waking_tools: list[str] = []
     tool, get = "list_infrastructure", Api.get
 

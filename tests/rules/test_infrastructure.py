@@ -1,4 +1,4 @@
-"""Test that the model reads what is wrong with the cluster, and what it cannot see."""
+"""Test that list_infrastructure reports the cluster's problems and what it could not check."""
 
 from collections.abc import Iterator
 
@@ -28,12 +28,12 @@ SCENARIOS = recorded_scenarios(
 
 
 def add_scenario(title: str, *overrides: Override) -> None:
-    """Add the scene of the cluster at rest, after some changes."""
+    """Add a scenario for the healthy cluster with these overrides."""
     SCENARIOS["9.2/lists"].append(healthy_scenario(title, TOOL, *overrides))
 
 
 def only_nodes(recorded: Row) -> None:
-    """Leave out the rows that a token without VM.Audit and Datastore.Audit does not get."""
+    """Remove the rows that a token without VM.Audit and Datastore.Audit does not receive."""
     resources = recorded["before"]["/cluster/resources"]
     resources["data"] = [entry for entry in resources["data"] if entry["type"] == "node"]
     permissions = {path: {"Sys.Audit": 1} for path in ("/", "/access", "/nodes")}
@@ -41,7 +41,7 @@ def only_nodes(recorded: Row) -> None:
 
 
 def no_pvestatd(recorded: Row) -> None:
-    """Leave out what it reports. A node's own answer has no use of its CPU at first, but 0."""
+    """Remove the metrics that pvestatd reports. A node's first status response has 0 for CPU."""
     for entry in recorded["before"]["/nodes"]["data"]:
         node = entry["node"]
         entry.clear()
@@ -72,9 +72,9 @@ add_scenario(
     ),
     answer("/cluster/ceph/status", {"health": CEPH_WARNING}),
     answer("/nodes/pve1/status", FULL_NODE),
-    resource("qemu/103", status="paused"),  # by a task that runs
+    resource("qemu/103", status="paused"),  # paused by a running task
     row("/cluster/tasks", "upid", "1", id="103", node="pve1", type="qmsuspend", starttime=NOW),
-    resource("qemu/104", lock="backup"),  # the same
+    resource("qemu/104", lock="backup"),  # locked by a running task
     row("/cluster/tasks", "upid", "2", id="104", node="pve1", type="vzdump", starttime=NOW),
     row("/cluster/tasks", "upid", "3", id="105", node="pve1", **OLD_FAILED_TASK),
     resource("qemu/100", status="io-error"),

@@ -1,4 +1,4 @@
-"""Test that the model reads which pools of the nodes have lost disks or files."""
+"""Test that degraded, damaged or full ZFS and LVM-thin pools are reported."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def full_metadata(recorded: Row) -> None:
 
 
 def thin_pool_storage(recorded: Row) -> None:
-    """Let vmdata be a storage, which is reported as such."""
+    """Also configure the thin pool "vmdata" as a storage, which the storage rule reports."""
     pool = next(
         entry for entry in recorded["before"][THIN_POOLS]["data"] if entry["lv"] == "vmdata"
     )
@@ -31,12 +31,12 @@ def thin_pool_storage(recorded: Row) -> None:
 
 
 def damage_files(recorded: Row) -> None:
-    """Let the pool tank have lost files, and forgotten since which disk was to blame."""
+    """Give the pool "tank" data errors that are no longer attributed to any disk."""
     response_for(recorded, TANK_DETAILS)["data"]["errors"] = "3 data errors, use '-v' for a list"
 
 
 def unplug_disk(recorded: Row) -> None:
-    """Let the disk of the pool backup be gone, while machines write to it."""
+    """Remove the only disk of the pool "backup" while machines write to it."""
     row("/nodes/pve1/disks/zfs", "name", "backup", health="SUSPENDED")(recorded)
     disk = {"name": "/dev/sde1", "leaf": 1, "state": "FAULTED", "write": 3}
     answer(

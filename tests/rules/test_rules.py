@@ -35,7 +35,7 @@ TOOL = "list_infrastructure"
 DAY = 86_400
 HA_STATUS, CEPH_STATUS = "/cluster/ha/status/current", "/cluster/ceph/status"
 PVE2_CEPH_STATUS = "/nodes/pve2/ceph/status"
-DEFAULT_CERT, CUSTOM_CERT = "pve-ssl.pem", "pveproxy-ssl.pem"  # made by Proxmox; by ACME or others
+DEFAULT_CERT, CUSTOM_CERT = "pve-ssl.pem", "pveproxy-ssl.pem"  # issued by Proxmox; ACME or uploaded
 
 
 def slow_down(path: str, seconds: int) -> Override:
@@ -43,7 +43,7 @@ def slow_down(path: str, seconds: int) -> Override:
 
 
 def certificate(name: str, days: float, life: int = 365) -> Override:
-    """Let a certificate of pve1, which lives for `life` days, expire in some days."""
+    """Give pve1 a certificate that is valid for `life` days and expires in `days` days."""
     end = NOW + int(days * DAY)
     times = {"notbefore": end - life * DAY, "notafter": end}
     return row("/nodes/pve1/certificates/info", "filename", name, **times)
@@ -55,7 +55,7 @@ def token_expires(days: int) -> Override:
 
 
 def clock_offset(node: str, seconds: int) -> Override:
-    """Let a node's clock differ from that of pve1."""
+    """Set a node's clock `seconds` ahead of pve1's."""
     return answer(f"/nodes/{node}/time", {"time": 1797534019 + seconds})
 
 
@@ -65,25 +65,25 @@ def network(status: str, node: str = "pve1") -> Override:
 
 
 def stopped_service(name: str, **changes: str) -> Override:
-    """Let a service of pve1 be enabled and not run."""
+    """Make a service on pve1 enabled but not running."""
     stopped = {"unit-state": "enabled", "active-state": "inactive", "state": "dead"}
     return row("/nodes/pve1/services", "service", name, **stopped | changes)
 
 
 def stop_pvestatd(recorded: Row) -> None:
-    """Let /nodes know nothing of pve3 but that it is there: its pvestatd has stopped."""
+    """Stop pvestatd on pve3: /nodes then lists the node without a status or metrics."""
     nodes = response_for(recorded, "/nodes")
     nodes["data"] = [entry for entry in nodes["data"] if entry["node"] != "pve3"]
     nodes["data"].append({"id": "node/pve3", "node": "pve3", "type": "node", "status": "unknown"})
 
 
 def ha_timestamp(daemon: str, state: str) -> Override:
-    """Let HA say this of a daemon's time stamp."""
+    """Set the state that HA reports with a daemon's timestamp."""
     return row(HA_STATUS, "id", daemon, status=f"pve2 ({state}, Thu Dec 17 20:03:20 2026)")
 
 
 def no_ha_resources(recorded: Row) -> None:
-    """Leave out what HA watches over."""
+    """Remove all resources from the HA status."""
     response = response_for(recorded, HA_STATUS)
     response["data"] = [entry for entry in response["data"] if entry["type"] != "service"]
 
@@ -96,14 +96,14 @@ def running_task(kind: str, vm_id: int) -> Override:
 def finished_task(
     kind: str, vm_id: int | str, minutes: float, status: str = "OK", node: str = "pve1"
 ) -> Override:
-    """Add a task of root@pam, which ended so many minutes ago."""
+    """Add a task by root@pam that ended `minutes` ago."""
     ended = NOW - int(60 * minutes)
     task = {"type": kind, "node": node, "id": str(vm_id), "user": "root@pam", "status": status}
     return row("/cluster/tasks", "upid", f"{kind}:{ended}", **task, starttime=ended, endtime=ended)
 
 
 def apt_update_failed(recorded: Row) -> None:
-    """Let pve1 have searched for updates an hour ago, and have failed as it really did once."""
+    """Add a recorded aptupdate task that failed on pve1 an hour ago."""
     responses = {
         response["path"]: response["data"]
         for response in recording("health/aptupdate-failed")["answers"]
@@ -114,7 +114,7 @@ def apt_update_failed(recorded: Row) -> None:
 
 
 def load(*averages: str) -> Override:
-    """Let this be the load of pve1, which has two cores, in the last 1, 5 and 15 minutes."""
+    """Set the 1, 5 and 15 minute load averages of pve1, which has two cores."""
     return answer(PVE1_STATUS, {"loadavg": averages})
 
 
@@ -124,7 +124,7 @@ def ceph(status: str, *checks: Row, path: str = CEPH_STATUS) -> Override:
 
 
 def zfs_arc(size: int | None) -> Override:
-    """Let pve1 say how large ZFS's cache is. Proxmox VE 8 does not know."""
+    """Set the size of pve1's ZFS ARC. Proxmox VE 8 does not report it."""
     arc = {} if size is None else {"arcsize": size}
     return answer("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW - 60} | arc, {"time": NOW}])
 
@@ -135,7 +135,7 @@ def healthy_pool(recorded: Row) -> None:
 
 
 def dead_storage(recorded: Row) -> None:
-    """Let a storage fail on all nodes, and stop the forty machines on it."""
+    """Make a storage fail on all nodes, freezing the forty VMs that use it."""
     for node in ("pve1", "pve2", "pve3"):
         nfs_storage = {"type": "storage", "storage": "nas", "node": node, "shared": 1}
         resource(f"storage/{node}/nas", status="unknown", **nfs_storage)(recorded)
@@ -147,7 +147,7 @@ def dead_storage(recorded: Row) -> None:
 
 
 def stop_corosync(recorded: Row) -> None:
-    """Let pve1 see no other node, as on a single host, but still have their machines' files."""
+    """Make pve1 list no other node, like a standalone host, but keep their guests' configs."""
     for path in ("/nodes", "/cluster/resources"):
         response = recorded["before"][path]
         response["data"] = [
@@ -160,7 +160,7 @@ def stop_corosync(recorded: Row) -> None:
 
 
 def nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
-    """Add an NFS storage: what the cluster last heard of it, and what its nodes say."""
+    """Add an NFS storage. `status` is from /cluster/resources, `active` from each node's list."""
 
     def override(recorded: Row) -> None:
         for node in ("pve1", "pve2", "pve3"):
@@ -187,7 +187,7 @@ NO_CEPH = answer(CEPH_STATUS, None, 500, "binary not installed: /usr/bin/ceph-mo
 CEPH_ON_PVE2 = (NO_CEPH, answer(CEPH_VERSIONS, {"node": {"gone": {}, "pve2": {}}}))
 LRM_DEAD = "old timestamp - dead?, watchdog standby"
 LRM_TIME_DRIFT = "detected time drift!, watchdog standby"
-SYNCED_CLOCKS = everywhere("time", health("time", "Europe"))  # of pve1: 1797534019
+SYNCED_CLOCKS = everywhere("time", health("time", "Europe"))  # pve1 reports 1797534019
 NO_QUORUM = row(HA_STATUS, "id", "quorum", quorate=0, status="No quorum on node 'pve1'!")
 PVE1_STATUS = "/nodes/pve1/status"
 UPDATED_VERSIONS = {"pveversion": "pve-manager/9.2.12/0", "kversion": "Linux 6.17.9-1-pve #1 SMP"}
@@ -520,7 +520,7 @@ def test_each_answer_is_reviewed(monkeypatch: Patch, name: str) -> None:
 
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
 def test_what_is_well_is_not_mentioned(monkeypatch: Patch, scenario: Scenario) -> None:
-    """But what was done is."""
+    """The summary of recent tasks may still appear."""
     lines = diff_from_baseline(scenario, monkeypatch)
     assert not [line for line in lines if not line.startswith("Done in the last day")]
 
@@ -571,7 +571,7 @@ def test_a_fixed_problem_is_not_reported_by_the_next_call(monkeypatch: Patch) ->
 
 
 def test_a_newer_successful_apt_update_clears_the_warning_at_once(monkeypatch: Patch) -> None:
-    """Although the node is not asked for its tasks again."""
+    """The node's own task list is cached, so the newer task comes from /cluster/tasks."""
     apt_update = {"type": "aptupdate", "node": "pve1", "endtime": NOW - DAY}
     failed = apt_update | {"upid": "UPID:pve1:1", "status": "command 'apt-get update' failed"}
     first, replay = play(
@@ -616,7 +616,7 @@ VERSION = Source("version", keep=HANG_TIMEOUT)
 
 @pytest.fixture
 def nodes_released(cluster: Cluster, monkeypatch: Patch) -> Event:
-    """Let there be one thread for requests, which waits for the nodes until this is set."""
+    """Limit requests to one thread, and block GET /nodes until the returned event is set."""
     answered = Event()
 
     async def respond(_: web.Request) -> web.Response:
