@@ -43,7 +43,7 @@ class FakeRrd:
         return end
 
     def _row(self, time: int, step: int) -> Row:
-        """Return an RRD row. It has metrics only if the machine ran for at least half of the step."""
+        """Return an RRD row. It has metrics if the machine ran for half the step or more."""
         ran = sum(max(0, min(time, end) - max(time - step, start)) for start, end in self.runs)
         return {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if ran >= step / 2 else {})
 
@@ -56,7 +56,7 @@ def test_the_stop_time_is_accurate_to_one_rrd_step(
 ) -> None:
     ended = NOW - 5 * MINUTE - ago
     started = ended - ran
-    backup = (ended + ago // 2, ended + ago // 2 + ago // 10)  # starts QEMU without a qmstart task
+    backup = (ended + ago // 2, ended + ago // 2 + ago // 10)  # starts QEMU without a task
     rrd = FakeRrd(version, (started, ended), *[backup] * backed_up)
     later = [task("vzdump", *backup)] * backed_up
     run = Run(VM, "pve1", task("qmstart", started, started), later, 0)

@@ -15,11 +15,11 @@ from src.proxmox.addresses import open_view
 from src.proxmox.view import RESOURCES
 from src.rules.findings import Facts, Rank, apply
 from src.settings import Settings
-from tests.support.backup_nights import broken, cluster
+from tests.support.backup_nights import backup_cluster, failed_backup
 from tests.support.overrides import answer, disk_on, resource, row
 from tests.support.replay import ENVIRON, Replay, key
 from tests.support.scenarios import NOW
-from tests.support.tasks import DAY, HOUR, SCHEDULE, backup, job, task
+from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, backup, job, task
 
 GIB = 1 << 30
 HA_STATUS = "/cluster/ha/status/current"
@@ -182,7 +182,7 @@ FAILED_BACKUP = (
 )
 FAILED_JOB = (
     job(DUE + HOUR, id="offsite", schedule="22:00", storage="usb", vmid="300"),
-    broken(DUE + HOUR, "unable to find command 'lvcreate'", node="pve2"),
+    failed_backup(DUE + HOUR, "unable to find command 'lvcreate'", node="pve2"),
 )
 MISSED_BACKUP = (
     job(DUE - HOUR, id="web", schedule="20:00", storage="pbs", vmid="200"),
@@ -208,7 +208,7 @@ class FaultyReplay(Replay):
 
     def __init__(self, problems):
         overrides = [override for problem in problems for override in problem.overrides]
-        super().__init__(cluster(NOW, QUORATE, *overrides), at=0)
+        super().__init__(backup_cluster(NOW, QUORATE, *overrides), at=0)
         self.requested = set()
 
     def send(self, request, *, timeout):
@@ -291,11 +291,11 @@ def test_updates_and_dead_ha_daemons_are_reported_without_node_status(monkeypatc
 def test_a_failed_backup_job_is_reported_without_its_schedule(monkeypatch):
     replay = FaultyReplay(BACKUP_PROBLEMS)
     replay.start(monkeypatch)
-    overview = replay.fetch_overview({SCHEDULE.format("22:00"): FAULTS["timeout"]})
+    overview = replay.fetch_overview({SCHEDULE_PATH.format("22:00"): FAULTS["timeout"]})
     assert "lvcreate" in " ".join(overview.attention)
 
 
 def test_a_failed_backup_task_without_a_storage_is_superseded_by_a_later_one(monkeypatch):
-    tasks = broken(DUE, "unable to find command 'lvcreate'"), backup(DUE + HOUR, 100)
-    Replay(cluster(NOW, *tasks), at=0).start(monkeypatch)
+    tasks = failed_backup(DUE, "unable to find command 'lvcreate'"), backup(DUE + HOUR, 100)
+    Replay(backup_cluster(NOW, *tasks), at=0).start(monkeypatch)
     assert "lvcreate" not in " ".join(new_client().get_overview().attention)
