@@ -1,25 +1,27 @@
-"""Measure speed and size: `python -m tests.benchmark [FOLDER_OF_ANOTHER_CHECKOUT]`.
+"""Measure the speed and size of the server.
 
-The tools are called over stdio. The fake cluster has its own process, and adds 20 ms to each
+The tools are called over stdio. The fake cluster runs in its own process and adds 20 ms to each
 request. Times are medians, in milliseconds. Two checkouts take turns, so that a busy machine
-slows both; the ratio says how long this one takes if the other one takes 1.
+slows both down equally; the last column is this checkout's figure divided by the other's.
 """
 
 import statistics
 import sys
 import time
+from argparse import ArgumentParser
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 from tests.support.process import ROOT, Server
-from tests.tools.large_cluster import in_a_process
+from tests.tools.large_cluster import serve_in_subprocess
+from tests.tools.soak import run_soak
 
-DELAY = 0.02
+LATENCY = 0.02
 ROUNDS = 30
-# What the SDK itself takes, as our server uses it.
-EMPTY = "from mcp.server import MCPServer; MCPServer(log_level=None).run()"
+# The baseline for the start time: the SDK alone, configured as in this server.
+EMPTY_SERVER = "from mcp.server import MCPServer; MCPServer(log_level=None).run()"
 CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, tool, arguments
     (16, 400, "list_machines", {}),
     (16, 400, "list_machines", {"name": "app-0016"}),
@@ -30,70 +32,86 @@ CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, 
 )
 
 
-def serve(folder: Path, environ: dict[str, str], *options: str) -> Server:
-    """Start the server of a checkout, with that checkout's own Python if it has one.
+def start_server(checkout: Path, environ: dict[str, str], *python_args: str) -> Server:
+    """Start the server of a checkout, in that checkout's virtual environment if it has one.
 
-    `options` are for Python if it is to run something else.
+    With `python_args`, Python runs these instead of the server.
     """
-    own = folder / ".venv/bin/python"
-    python = str(own) if own.exists() else sys.executable
-    # An empty value lets Python keep its bytecode, without which every start is slow.
+    venv_python = checkout / ".venv/bin/python"
+    python = str(venv_python) if venv_python.exists() else sys.executable
+    # An empty value lets Python cache its bytecode, without which every start is slow.
     environ = environ | {"PYTHONDONTWRITEBYTECODE": ""}
-    return Server([python, *(options or ("-m", "src.server"))], environ, cwd=folder)
+    return Server([python, *(python_args or ("-m", "src.server"))], environ, cwd=checkout)
 
 
-def start(folder: Path, environ: dict[str, str], *options: str) -> None:
-    with serve(folder, environ, *options) as server:
+def start_and_list_tools(checkout: Path, environ: dict[str, str], *python_args: str) -> None:
+    with start_server(checkout, environ, *python_args) as server:
         server.request("tools/list")
 
 
-def start_and_call(folder: Path, environ: dict[str, str]) -> None:
-    with serve(folder, environ) as server:
-        call(server, "list_machines")
+def start_and_list_machines(checkout: Path, environ: dict[str, str]) -> None:
+    with start_server(checkout, environ) as server:
+        call_tool(server, "list_machines")
 
 
-def call(server: Server, tool: str, **arguments: str) -> None:
+def call_tool(server: Server, tool: str, **arguments: str) -> None:
     result = server.result(tool, **arguments)
     assert not result.get("isError"), result
 
 
-def time_in_turns(runs: Sequence[Callable[[], None]]) -> list[float]:
-    """Return the median of each. The first round, which fills caches, does not count."""
-    times: list[list[float]] = [[] for _ in runs]
+def median_times(runs: Sequence[Callable[[], None]]) -> list[float]:
+    """Time the functions in turns. The first round only fills caches, and does not count."""
+    times_by_run: list[list[float]] = [[] for _ in runs]
     for _ in range(ROUNDS + 1):
-        for run, taken in zip(runs, times, strict=True):
-            began = time.perf_counter()
+        for run, times in zip(runs, times_by_run, strict=True):
+            started = time.perf_counter()
             run()
-            taken.append(1000 * (time.perf_counter() - began))
-    return [statistics.median(taken[1:]) for taken in times]
+            times.append(1000 * (time.perf_counter() - started))
+    return [statistics.median(times[1:]) for times in times_by_run]
 
 
-def count_lines(folder: Path) -> tuple[int, int]:
-    """Return how many files and lines of Python the folder src has."""
-    files = list((folder / "src").rglob("*.py"))
+def count_source(checkout: Path) -> tuple[int, int]:
+    """Return the number of Python files and lines in src."""
+    files = list((checkout / "src").rglob("*.py"))
     return len(files), sum(len(file.read_text().splitlines()) for file in files)
 
 
-def show(what: str, figures: Sequence[float]) -> None:
+def print_row(label: str, figures: Sequence[float]) -> None:
     ratio = f"{figures[0] / figures[1]:8.2f}" if len(figures) > 1 else ""
-    print(f"{what:46}" + "".join(f"{figure:8,.0f}" for figure in figures) + ratio, flush=True)
+    print(f"{label:46}" + "".join(f"{figure:8,.0f}" for figure in figures) + ratio, flush=True)
+
+
+def measure_starts(checkouts: list[Path]) -> None:
+    with serve_in_subprocess(1, 0, LATENCY) as environ:
+        runs = [partial(start_and_list_tools, checkout, environ) for checkout in checkouts]
+        print_row("start to the tools/list response", median_times(runs))
+        runs = [runs[0], partial(start_and_list_tools, ROOT, environ, "-c", EMPTY_SERVER)]
+        print_row("the same, against an empty SDK server", median_times(runs))
+        runs = [partial(start_and_list_machines, checkout, environ) for checkout in checkouts]
+        print_row("start to the first list_machines", median_times(runs))
+
+
+def measure_calls(checkouts: list[Path]) -> None:
+    for nodes, machines, tool, arguments in CASES:
+        with serve_in_subprocess(nodes, machines, LATENCY) as environ, ExitStack() as stack:
+            servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
+            runs = [partial(call_tool, server, tool, **arguments) for server in servers]
+            call = " ".join([tool, *arguments])
+            print_row(f"{call}, {nodes} nodes, {machines} machines", median_times(runs))
 
 
 def main() -> None:
-    folders = [ROOT, *(Path(name).resolve() for name in sys.argv[1:2])]
-    files, lines = zip(*map(count_lines, folders), strict=True)
-    show("files in src", files)
-    show("lines in src", lines)
-    with in_a_process(1, 0, DELAY) as environ:
-        times = time_in_turns([partial(start, folder, environ) for folder in folders])
-        show("start to the tools/list answer", times)
-        starts = [partial(start, ROOT, environ), partial(start, ROOT, environ, "-c", EMPTY)]
-        show("the same, and an empty server of the SDK", time_in_turns(starts))
-        times = time_in_turns([partial(start_and_call, folder, environ) for folder in folders])
-        show("start to the first list_machines", times)
-    for nodes, machines, tool, arguments in CASES:
-        with in_a_process(nodes, machines, DELAY) as environ, ExitStack() as stack:
-            servers = [stack.enter_context(serve(folder, environ)) for folder in folders]
-            times = time_in_turns([partial(call, server, tool, **arguments) for server in servers])
-            which = " ".join(["", *arguments])
-            show(f"{tool}{which}, {nodes} nodes, {machines} machines", times)
+    parser = ArgumentParser("python -m tests.benchmark", description=__doc__)
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("other", nargs="?", type=Path, help="another checkout to compare with")
+    mode.add_argument("--soak", action="store_true", help="check for resource leaks instead")
+    options = parser.parse_args()
+    if options.soak:
+        sys.exit(0 if run_soak() else 1)
+
+    checkouts = [ROOT, options.other.resolve()] if options.other else [ROOT]
+    files, lines = zip(*map(count_source, checkouts), strict=True)
+    print_row("files in src", files)
+    print_row("lines in src", lines)
+    measure_starts(checkouts)
+    measure_calls(checkouts)

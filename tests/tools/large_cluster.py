@@ -1,7 +1,4 @@
-"""A cluster whose nodes remember as many tasks as they can, in a process of its own.
-
-So it does not share Python's lock with what is measured.
-"""
+"""A large fake cluster whose nodes have a full task history, for the benchmark and the soak run."""
 
 import asyncio
 import json
@@ -19,85 +16,104 @@ from fakepve import FakePve
 from tests.support import healthy
 from tests.support.cluster import Cluster, populate, serving
 
-REMEMBERED = 1_200  # tasks of a node
-RECENT = 25  # of them, those that cluster/tasks has, too
-EVERY = 900  # seconds between two tasks
-TYPES = ("vzdump", "qmstart", "qmshutdown", "qmsnapshot", "qmdelsnapshot", "vncproxy", "aptupdate")
-FOR_ALL = ("vzdump", "aptupdate")
+TASKS_PER_NODE = 1_200
+RECENT_TASKS_PER_NODE = 25  # also listed by cluster/tasks
+TASK_INTERVAL = 900  # seconds
+TASK_TYPES = (
+    "vzdump",
+    "qmstart",
+    "qmshutdown",
+    "qmsnapshot",
+    "qmdelsnapshot",
+    "vncproxy",
+    "aptupdate",
+)
+NODE_TASK_TYPES = ("vzdump", "aptupdate")  # tasks without a machine id
 NOW = int(time.time())
 
 
-@contextmanager
-def in_a_process(nodes: int, machines: int, delay: float) -> Iterator[dict[str, str]]:
-    """Serve a populated cluster that adds `delay` seconds to each request."""
-    figures = map(str, (nodes, machines, delay))
-    command, pipe = [sys.executable, "-m", "tests.tools.large_cluster", *figures], subprocess.PIPE
-    with subprocess.Popen(command, stdout=pipe, stdin=pipe) as fake:
-        assert fake.stdout
-        try:
-            yield json.loads(fake.stdout.readline())
-        finally:
-            fake.terminate()
-
-
 @cache
-def list_tasks(node: str, kind: str | None, most: int, machines: tuple[int, ...]) -> str:
-    """Return the last tasks of a node, of all types or of one."""
+def task_list_json(node: str, type_filter: str | None, limit: int, vm_ids: tuple[int, ...]) -> str:
+    """Return the latest tasks of a node, newest first."""
     rows = []
-    for number in range(REMEMBERED):
-        began, type_ = NOW - EVERY * (number + 1), TYPES[number % len(TYPES)]
-        vm_id = "" if type_ in FOR_ALL or not machines else machines[number % len(machines)]
-        upid = f"UPID:{node}:{number:08X}:{number:08X}:{began:08X}:{type_}:{vm_id}:root@pam:"
-        row = {"upid": upid, "node": node, "type": type_, "id": str(vm_id), "user": "root@pam"}
-        rows.append(row | {"starttime": began, "endtime": began + 60, "status": "OK"})
-    return json.dumps([row for row in rows if kind in (None, row["type"])][:most])
+    for number in range(TASKS_PER_NODE):
+        started = NOW - TASK_INTERVAL * (number + 1)
+        task_type = TASK_TYPES[number % len(TASK_TYPES)]
+        vm_id = "" if task_type in NODE_TASK_TYPES or not vm_ids else vm_ids[number % len(vm_ids)]
+        upid = f"UPID:{node}:{number:08X}:{number:08X}:{started:08X}:{task_type}:{vm_id}:root@pam:"
+        row = {"upid": upid, "node": node, "type": task_type, "id": str(vm_id), "user": "root@pam"}
+        rows.append(row | {"starttime": started, "endtime": started + 60, "status": "OK"})
+    return json.dumps([row for row in rows if type_filter in (None, row["type"])][:limit])
 
 
 @cache
-def read_log(upid: str, machines: tuple[int, ...]) -> str:
-    """Return the log of a backup of all machines on a node."""
-    began = int(upid.split(":")[4], 16)
-    time_ = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(began))
+def backup_log_json(upid: str, vm_ids: tuple[int, ...]) -> str:
+    """Return the log of a successful backup of these machines."""
+    started = int(upid.split(":")[4], 16)
+    timestamp = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(started))
     lines = ["INFO: starting new backup job: vzdump --all 1 --storage nas"]
-    for vm_id in machines:
+    for vm_id in vm_ids:
         lines.append(f"INFO: Starting Backup of VM {vm_id} (qemu)")
-        lines.append(f"INFO: Backup started at {time_}")
-        lines.append(f"INFO: Backup finished at {time_}")
+        lines.append(f"INFO: Backup started at {timestamp}")
+        lines.append(f"INFO: Backup finished at {timestamp}")
     return json.dumps([{"t": line} for line in [*lines, "TASK OK"]])
 
 
-async def main(nodes: int, machines: int, delay: float) -> None:
+def build_cluster(nodes: int, machines: int, latency: float) -> Cluster:
+    """Return a cluster that adds `latency` seconds to each request. Its last node is offline."""
     pve = FakePve()
     cluster = Cluster(pve)
-    original = cluster.original
+    fakepve_respond = cluster.original
     populate(pve, nodes, machines)
-    pve.time_scale = 1.0 if delay else 0.0  # at 0, nothing takes time
-    pve.slow_network(delay)
-    there = {  # as `populate` spreads them
+    pve.time_scale = 1.0 if latency else 0.0  # at 0, requests and tasks take no time
+    pve.slow_network(latency)
+    vm_ids_by_node = {  # as `populate` distributes them
         name: tuple(range(100 + n, 100 + machines, nodes)) for n, name in enumerate(pve.nodes)
     }
 
-    async def answer(request: web.Request, *options: Any) -> web.Response:
-        """Answer without edits, which take time."""
+    async def respond(request: web.Request, *options: Any) -> web.Response:
+        """Respond without the corrections of `Cluster`, which would slow the benchmark down."""
         path = request.path.removeprefix("/api2/json")
         _, top, *rest = path.split("/")
         if path == "/cluster/tasks":
-            lists = [list_tasks(name, None, RECENT, there[name])[1:-1] for name in there]
-            data = f"[{', '.join(lists)}]"
+            task_lists = [
+                task_list_json(node, None, RECENT_TASKS_PER_NODE, vm_ids).strip("[]")
+                for node, vm_ids in vm_ids_by_node.items()
+            ]
+            data = f"[{', '.join(task_lists)}]"
         elif top == "nodes" and rest[1:] == ["tasks"]:
-            query = request.query
-            most = int(query.get("limit", 50))
-            data = list_tasks(rest[0], query.get("typefilter"), most, there[rest[0]])
+            node, limit = rest[0], int(request.query.get("limit", 50))
+            type_filter = request.query.get("typefilter")
+            data = task_list_json(node, type_filter, limit, vm_ids_by_node[node])
         elif top == "nodes" and rest[-1:] == ["log"]:
-            data = read_log(rest[2], there[rest[0]])
-        elif (known := healthy.answer(path, healthy.ANSWERS)) is not None:
-            data = json.dumps(known)
+            data = backup_log_json(rest[2], vm_ids_by_node[rest[0]])
+        elif (healthy_data := healthy.answer(path, healthy.ANSWERS)) is not None:
+            data = json.dumps(healthy_data)
         else:
-            return await original(request, *options)
+            return await fakepve_respond(request, *options)
         return web.Response(text=f'{{"data": {data}}}', content_type="application/json")
 
-    pve._answer = answer
-    async with serving(cluster) as environ:
+    pve._answer = respond
+    return cluster
+
+
+@contextmanager
+def serve_in_subprocess(nodes: int, machines: int, latency: float) -> Iterator[dict[str, str]]:
+    """Serve the cluster, and yield the environment variables that point to it.
+
+    In its own process, the cluster does not share the GIL with the code that measures times.
+    """
+    command = [sys.executable, "-m", __name__, str(nodes), str(machines), str(latency)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.PIPE) as process:
+        assert process.stdout
+        try:
+            yield json.loads(process.stdout.readline())
+        finally:
+            process.terminate()
+
+
+async def main(nodes: int, machines: int, latency: float) -> None:
+    async with serving(build_cluster(nodes, machines, latency)) as environ:
         print(json.dumps(environ), flush=True)
         await asyncio.Event().wait()
 

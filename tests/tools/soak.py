@@ -1,0 +1,149 @@
+"""Check that a long-running server leaks no files, threads or memory.
+
+The server gets 2,000 mixed calls over stdio, in ten rounds. Each round has pauses in which the
+connections go idle, and in some rounds a node hangs. Resource usage is measured after the first
+round and after the last, each time once the hung requests have timed out.
+"""
+
+import asyncio
+import subprocess
+import time
+from random import Random
+from typing import Any
+
+import psutil
+from aiohttp import web
+from fakepve import FakePve
+
+from tests.support.cluster import serving
+from tests.support.process import COMMAND, Server, wait_for
+from tests.tools.large_cluster import build_cluster
+
+NODES, MACHINES = 4, 40  # the last node is offline
+ROUNDS = 10
+CALLS_PER_ROUND = 200
+PAUSES_PER_ROUND = 2
+HUNG_ROUNDS = (1, 5, ROUNDS)
+CALLS_WHILE_HUNG = 20  # sent at once, because each of them waits for its timeout
+HUNG_NODE = "pve02"
+
+# In seconds.
+PAUSE = 4.5  # the server drops connections that have been idle for 4 s
+PROXY_TIMEOUT = 30  # until pveproxy gives up on a hung node
+THREAD_IDLE_TIME = 12  # idle threads exit after 10 s
+
+OPEN_FILES, THREADS, MEMORY = "open files", "threads", "memory (MiB)"
+ALLOWED_GROWTH = {OPEN_FILES: 3, THREADS: 3, MEMORY: 10}
+
+ToolCall = tuple[str, dict[str, Any]]
+Usage = dict[str, int]
+
+
+class HangingNode:
+    """While `hangs` is true, requests to HUNG_NODE time out as if its pvedaemon were stuck."""
+
+    def __init__(self, pve: FakePve) -> None:
+        self.hangs = False
+        self.hung_requests = 0
+        self._respond_normally = pve._answer
+        pve._answer = self._respond
+
+    async def _respond(self, request: web.Request, *options: Any) -> web.Response:
+        if not (self.hangs and f"/nodes/{HUNG_NODE}/" in request.path):
+            return await self._respond_normally(request, *options)
+        self.hung_requests += 1
+        try:
+            await asyncio.sleep(PROXY_TIMEOUT)
+        finally:
+            self.hung_requests -= 1
+        return web.Response(status=596, reason="Connection timed out")
+
+
+class Workload:
+    """Send a repeatable mix of tool calls to a server."""
+
+    def __init__(self, server: Server, node: HangingNode) -> None:
+        self.server = server
+        self.node = node
+        self.random = Random(0)
+
+    def run_round(self, with_hang: bool) -> None:
+        calls = CALLS_PER_ROUND - (CALLS_WHILE_HUNG if with_hang else 0)
+        for _ in range(PAUSES_PER_ROUND):
+            for _ in range(calls // PAUSES_PER_ROUND):
+                is_power_action = self.random.random() < 0.05
+                self._call(
+                    [self._choose_power_action() if is_power_action else self._choose_list()]
+                )
+            time.sleep(PAUSE)
+        if with_hang:
+            self.node.hangs = True
+            self._call([self._choose_list() for _ in range(CALLS_WHILE_HUNG)])
+            self.node.hangs = False
+            wait_for(lambda: not self.node.hung_requests)
+
+    def measure_when_idle(self) -> Usage:
+        time.sleep(THREAD_IDLE_TIME)
+        # Idle connections and the SDK's idle threads are released by the next call.
+        self._call([("start_machine", {"vm_id": 100, "node": "pve01"})])
+        process = psutil.Process(self.server.process.pid)
+        return {
+            OPEN_FILES: process.num_handles() if psutil.WINDOWS else process.num_fds(),
+            THREADS: process.num_threads(),
+            MEMORY: process.memory_info().rss >> 20,
+        }
+
+    def _call(self, calls: list[ToolCall]) -> None:
+        """Send the calls at once, and wait until all have succeeded."""
+        request_ids = [self.server.call(tool, **arguments) for tool, arguments in calls]
+        for call, request_id in zip(calls, request_ids, strict=True):
+            result = self.server.answer(request_id)
+            assert not result.get("isError"), (call, result)
+
+    def _choose_list(self) -> ToolCall:
+        # No VM has a guest agent, so a list of one machine also gets error responses.
+        name = f"app-{self.random.randrange(MACHINES):04}"
+        node = f"pve{self.random.randint(1, NODES):02}"
+        filters = [{}, {"name": name}, {"node": node}, {"status": "stopped"}]
+        machine_lists = [("list_machines", arguments) for arguments in filters]
+        return self.random.choice(
+            [("list_infrastructure", {}), ("list_storage", {}), *machine_lists]
+        )
+
+    def _choose_power_action(self) -> ToolCall:
+        vm_id = self.random.randrange(100, 100 + MACHINES, NODES)  # the machines on pve01
+        tool = self.random.choice(["start_machine", "stop_machine"])
+        return tool, {"vm_id": vm_id, "node": "pve01"}
+
+
+def run_rounds(environ: dict[str, str], node: HangingNode) -> list[Usage]:
+    """Return the server's resource usage after the first round and after the last."""
+    usages = []
+    # Nobody reads the log, which would block the server if it filled a pipe.
+    with Server(COMMAND, environ, stderr=subprocess.DEVNULL) as server:
+        server.watchdog.cancel()  # the run takes longer than a test may
+        workload = Workload(server, node)
+        for number in range(1, ROUNDS + 1):
+            workload.run_round(with_hang=number in HUNG_ROUNDS)
+            print(f"{number * CALLS_PER_ROUND:,} calls", flush=True)
+            if number in (1, ROUNDS):
+                usages.append(workload.measure_when_idle())
+    return usages
+
+
+async def serve_and_run_rounds() -> list[Usage]:
+    cluster = build_cluster(NODES, MACHINES, latency=0)
+    node = HangingNode(cluster.pve)
+    async with serving(cluster) as environ:
+        return await asyncio.to_thread(run_rounds, environ, node)
+
+
+def run_soak() -> bool:
+    """Print the resource usage, and return whether it stayed within the allowed growth."""
+    first, last = asyncio.run(serve_and_run_rounds())
+    leaks = [name for name, growth in ALLOWED_GROWTH.items() if last[name] > first[name] + growth]
+    print(f"{'':14}{'first tenth':>12}{'end':>8}{'limit':>8}")
+    for name, growth in ALLOWED_GROWTH.items():
+        print(f"{name:14}{first[name]:12}{last[name]:8}{first[name] + growth:8}")
+    print(f"Over the limit: {', '.join(leaks)}." if leaks else "Nothing is over the limit.")
+    return not leaks
