@@ -1,0 +1,45 @@
+"""A replayed cluster whose state changes while one client keeps running."""
+
+from typing import Any, NamedTuple
+from urllib.parse import urlsplit
+
+import requests
+
+from src.client import ProxmoxClient
+from src.settings import Settings
+from tests.support.replay import ENVIRON, Replay, Row, key
+
+
+class Exchange(NamedTuple):
+    """A request, with the virtual times at which it was sent and answered."""
+
+    path: str  # without the query
+    sent: float
+    answered: float
+
+
+class ChangingCluster(Replay):
+    """Replay one state after another on the same virtual clock, and log each request."""
+
+    def __init__(self, recorded: Row) -> None:
+        super().__init__(recorded, at=0)
+        self.exchanges: list[Exchange] = []
+
+    def change_to(self, recorded: Row) -> None:
+        """Respond as in another recorded state from now on."""
+        self.before = {key(path): response for path, response in recorded["before"].items()}
+
+    def send(self, request: Any, *, timeout: Any) -> requests.Response:
+        path, sent = urlsplit(request.url).path.removeprefix("/api2/json"), self.clock.now
+        try:
+            return super().send(request, timeout=timeout)
+        finally:
+            self.exchanges.append(Exchange(path, sent, self.clock.now))
+
+    def requests_to(self, path: str) -> list[Exchange]:
+        return [exchange for exchange in self.exchanges if exchange.path == path]
+
+
+def new_client() -> ProxmoxClient:
+    """Return a client of the replayed cluster, with an empty cache."""
+    return ProxmoxClient(Settings.parse(ENVIRON))

@@ -1,0 +1,208 @@
+"""Test that a server that has been running for a long time answers like a fresh one."""
+
+import math
+from dataclasses import asdict
+from operator import methodcaller
+from random import Random
+
+import pytest
+
+from tests.support.backup_nights import running_backup
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.overrides import answer, health, resource, response_for, row
+from tests.support.replay import recording
+from tests.support.scenarios import NOW, healthy_recording
+from tests.support.tasks import HOUR, backup
+
+MINUTE = 60
+# The longest cache lifetimes, plus a margin. Only immutable responses are cached for longer.
+TASK_LIFETIME = 15
+HEALTH_LIFETIME = 6 * HOUR + MINUTE
+
+LISTS = {
+    "infrastructure": methodcaller("get_overview"),
+    "all machines": methodcaller("get_all_machines"),
+    "one machine": methodcaller("get_all_machines", name="101"),
+    "one node": methodcaller("get_all_machines", node="pve1"),
+    "storage": methodcaller("get_all_storage"),
+}
+DISKS = "/nodes/pve1/disks/list"
+DISK = {"devpath": "/dev/sdx", "serial": "SSD1", "type": "ssd", "used": "LVM"}
+FULL_METADATA = {"vg": "pve", "metadata_used": 99, "metadata_size": 100}
+NO_SPACE = "no space left on device"
+
+
+class LongRunningServer:
+    """One client that keeps its cache while the cluster changes."""
+
+    def __init__(self, monkeypatch, *overrides):
+        self.cluster = ChangingCluster(healthy_recording(*overrides))
+        self.cluster.start(monkeypatch)
+        self.clock = self.cluster.clock
+        self.client = new_client()
+
+    def change_to(self, *overrides):
+        self.cluster.change_to(healthy_recording(*overrides))
+
+    def call_all_lists(self):
+        for call in LISTS.values():
+            call(self.client)
+
+    def assert_answers_like_a_fresh_server(self):
+        """Call each list on a new client and on this one, at the same virtual time."""
+        fresh_client = new_client()
+        for name, call in LISTS.items():
+            self.clock.now = start = math.ceil(self.clock.now)
+            expected = asdict(call(fresh_client))
+            self.clock.now = start
+            assert asdict(call(self.client)) == expected, name
+
+    def mentions(self, text):
+        """Return whether a finding of list_infrastructure contains the text."""
+        return any(text in finding for finding in self.client.get_overview().attention)
+
+
+def disk(smart_status, seconds=0):
+    """Give pve1 one disk, and make its disks/list take this long."""
+
+    def override(recorded):
+        disks = [DISK | {"health": smart_status}]
+        response_for(recorded, DISKS).update(data=disks, seconds=seconds)
+
+    return override
+
+
+def pve3_dies(seconds_ago):
+    """Respond as a real cluster did this long after pve3 lost power."""
+
+    def override(recorded):
+        for response in recording("9.2/node-dies")["after"]:
+            if response["t"] <= seconds_ago:
+                recorded["before"][response["path"]] = response
+
+    return override
+
+
+def pve2_hangs(recorded):
+    for path in ("qemu", "lxc", "storage", "disks/list", "disks/zfs", "services"):
+        response_for(recorded, f"/nodes/pve2/{path}").update(hangs=True)
+
+
+def replication_fails(recorded):
+    health("replication", "the same")(recorded)
+    health("replication", "failing")(recorded)
+
+
+PROBLEMS = {
+    "failing disk": disk("FAILED!"),
+    "degraded pool": health("zfs", "one disk of the mirror is offline"),
+    "full thin pool": row("/nodes/pve1/disks/lvmthin", "lv", "data", **FULL_METADATA),
+    "failed service": health("services", "pvestatd fails"),
+    "failed replication": replication_fails,
+    "expired certificate": health("certificates", "pveproxy-ssl.pem"),
+    "expiring user": row("/access/users?full=1", "userid", "mcp@pve", expire=NOW + 200 * HOUR),
+    "Ceph down": answer("/cluster/ceph/status", None, 500, "got timeout"),
+    "frozen VM": resource("qemu/100", status="io-error"),
+}
+PENDING_UPDATES = health("updates", "updates wait")  # cached as long as a healthy state
+OUTAGES = {
+    "node just died": pve3_dies(seconds_ago=5),
+    "node offline": pve3_dies(seconds_ago=320),
+    "daemon hangs": pve2_hangs,
+}
+
+
+@pytest.mark.parametrize("error", [NO_SPACE, None], ids=["fails", "succeeds"])
+def test_a_backup_seen_while_running_is_reported_as_it_ended(monkeypatch, error):
+    began = NOW - 110
+    server = LongRunningServer(monkeypatch, running_backup(began, 100))
+    server.call_all_lists()
+
+    server.change_to(backup(began, 100, 101, _101=error))
+    server.clock.sleep(TASK_LIFETIME)
+
+    assert server.mentions(NO_SPACE) == bool(error)
+    server.assert_answers_like_a_fresh_server()
+
+
+@pytest.mark.parametrize("name", PROBLEMS)
+def test_a_problem_is_reported_when_it_appears_and_dropped_when_it_is_repaired(monkeypatch, name):
+    server = LongRunningServer(monkeypatch)
+    assert not server.client.get_overview().attention
+
+    server.change_to(PROBLEMS[name])
+    server.clock.sleep(HEALTH_LIFETIME)
+    assert server.client.get_overview().attention
+
+    server.change_to()
+    server.clock.sleep(11 * MINUTE)  # a problem is checked again sooner than a healthy state
+    assert not server.client.get_overview().attention
+
+
+def test_all_lists_recover_when_all_problems_are_repaired(monkeypatch):
+    server = LongRunningServer(monkeypatch, *PROBLEMS.values(), PENDING_UPDATES)
+    server.call_all_lists()
+
+    server.change_to()
+    server.clock.sleep(HEALTH_LIFETIME)
+
+    server.assert_answers_like_a_fresh_server()
+
+
+@pytest.mark.parametrize("name", OUTAGES)
+def test_all_lists_follow_a_node_that_goes_down_and_comes_back(monkeypatch, name):
+    server = LongRunningServer(monkeypatch)
+    server.call_all_lists()
+
+    server.change_to(OUTAGES[name])
+    server.clock.sleep(HEALTH_LIFETIME)
+    server.assert_answers_like_a_fresh_server()
+    assert server.client.get_overview().attention
+
+    server.change_to()
+    server.clock.sleep(HEALTH_LIFETIME)
+    server.assert_answers_like_a_fresh_server()
+    assert not server.client.get_overview().attention
+
+
+def test_a_failing_disk_is_reported_on_every_call_although_smart_is_slow(monkeypatch):
+    server = LongRunningServer(monkeypatch, disk("FAILED!", seconds=8))
+    server.client.get_overview()  # does not wait for the disks
+
+    for minute in range(1, 26, 3):
+        server.clock.now = minute * MINUTE
+        assert server.mentions(DISK["devpath"]), f"after {minute} minutes"
+    assert len(server.cluster.requests_to(DISKS)) <= 3  # each request wakes the disks
+
+    server.change_to(disk("PASSED", seconds=8))
+    server.clock.sleep(11 * MINUTE)
+    assert server.mentions(DISK["devpath"])  # the newer response has not arrived yet
+    server.clock.sleep(MINUTE)
+    assert not server.mentions(DISK["devpath"])
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_no_sequence_of_states_leaves_stale_answers(monkeypatch, seed):
+    random = Random(seed)
+    server = LongRunningServer(monkeypatch)
+    faults = [*PROBLEMS.values(), *OUTAGES.values(), PENDING_UPDATES]
+    finished_backups = []
+
+    def call_some_lists(*overrides):
+        server.change_to(*finished_backups, *overrides)
+        for call in random.sample([*LISTS.values()], 2):
+            call(server.client)
+            server.clock.sleep(random.choice([0, 5, MINUTE, HOUR]))
+
+    for _ in range(3):
+        began = int(server.clock.time()) - 2 * MINUTE
+        call_some_lists(*random.sample(faults, 3), running_backup(began, 100))
+        finished_backups.append(backup(began, 100, 101, _101=random.choice([NO_SPACE, None])))
+        call_some_lists(*random.sample(faults, 3))
+
+    # Calls in between must not extend the lifetime of what they read from the cache.
+    server.change_to(*finished_backups, *random.sample(faults, 2))
+    for _ in range(2):
+        random.choice([*LISTS.values()])(server.client)
+        server.clock.sleep(HEALTH_LIFETIME / 2)
+    server.assert_answers_like_a_fresh_server()

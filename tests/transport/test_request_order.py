@@ -1,0 +1,49 @@
+"""Test that a slow request cannot delay the cheap requests to the same node.
+
+A pvedaemon worker accepts all waiting connections and serves them in turn, so requests that
+arrive together wait for the slowest of them.
+"""
+
+from operator import methodcaller
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.overrides import response_for
+from tests.support.scenarios import healthy_recording
+from tests.support.tasks import DAY
+
+# Short enough to be awaited: a slow request is held back only until a worker has accepted the rest.
+DURATIONS = {"qemu": 0.2, "services": 0.2, "disks/zfs": 0.1, "storage": 0.1, "disks/list": 8}
+
+
+def slow_responses(recorded):
+    for path, seconds in DURATIONS.items():
+        response_for(recorded, f"/nodes/pve1/{path}").update(seconds=seconds)
+
+
+@pytest.mark.parametrize(
+    ("call", "cheap_paths"),
+    [
+        (methodcaller("get_overview"), ["services", "disks/zfs"]),
+        (methodcaller("get_all_machines", node="pve1"), ["qemu", "disks/zfs"]),
+        (methodcaller("get_all_storage"), ["disks/zfs"]),
+    ],
+    ids=["infrastructure", "one node", "storage"],
+)
+def test_a_node_gets_cheap_requests_first_then_storage_then_disks(monkeypatch, call, cheap_paths):
+    cluster = ChangingCluster(healthy_recording(slow_responses))
+    cluster.start(monkeypatch)
+    client = new_client()
+
+    for _ in range(2):  # the second call already knows the nodes, and does not wait for /nodes
+        call(client)
+        (storage,) = cluster.requests_to("/nodes/pve1/storage")
+        (disks,) = cluster.requests_to("/nodes/pve1/disks/list")
+        for path in cheap_paths:
+            (cheap,) = cluster.requests_to(f"/nodes/pve1/{path}")
+            assert cheap.answered <= storage.sent, path
+        assert storage.answered <= disks.sent
+
+        cluster.exchanges.clear()
+        cluster.clock.sleep(DAY)
