@@ -44,6 +44,12 @@ def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
     return _baseline_differ().diff(play(scenario, patch)[0])
 
 
+def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
+    """Assert that the answer equals the healthy cluster's, except for the recent task summary."""
+    lines = diff_from_baseline(scenario, patch)
+    assert not [line for line in lines if not line.startswith("Done in the last day")]
+
+
 def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str = "") -> None:
     """Assert that the transcript of these scenarios equals tests/answers/NAME.txt.
 

@@ -21,13 +21,12 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.certificates import serving_files
-from tests.support.cluster import Cluster, drop_connection
+from tests.support.cluster import CUT_OFF, DEAD, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
 from tests.support.replay import Clock
 
 Connect = Callable[..., ProxmoxClient]
-DEAD = "https://127.0.0.1:1"
 START = "nodes/pve1/qemu/100/status/start"
 STATUS = "nodes/pve1/status"
 
@@ -226,12 +225,6 @@ def test_a_connection_that_was_slow_to_make_is_used_again(
     client = connect()
     assert client.get_nodes() == client.get_nodes()
     assert len(made) == 1
-
-
-CUT_OFF: dict[str, list[dict[str, Any]]] = {  # as corosync does not run there
-    "/cluster/status": [{"type": "node", "name": "pve1", "online": 1}],
-    "/cluster/ha/status/current": [{"type": "quorum", "quorate": 0}],
-}
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,64 @@
+"""Test that failed tasks are reported unless a later task resolved them."""
+
+import pytest
+
+from tests.support.faults import PVE3_OFFLINE, finished_task
+from tests.support.mcp_client import Patch
+from tests.support.overrides import answer
+from tests.support.scenarios import Scenario, overview
+from tests.support.transcripts import assert_golden, assert_no_findings
+
+SCENARIOS = [
+    overview("the start of a machine failed", finished_task("qmstart", 108, 30, "no space")),
+    overview(
+        "it failed on another node, too",
+        finished_task("qmstart", 108, 30, "no space"),
+        finished_task("qmstart", 108, 29, "no space", "pve2"),
+    ),
+    overview(
+        "three could not be restored, of which one runs, nor a disk be moved",
+        finished_task("vzrestore", 704, 30, "no space"),
+        finished_task("qmrestore", 108, 30, "no space"),
+        finished_task("qmrestore", 112, 31, "no space"),
+        answer("/nodes/pve1/qemu/108/config", {"memory": 512}),
+        answer("/nodes/pve1/qemu/112/config?current=1", {"scsi0": "/dev/sdb"}),
+        finished_task("qmmove", 100, 30, "no space"),
+    ),
+    overview(
+        "nothing could be made, and no backups be pruned",
+        finished_task("qmcreate", 704, 30, "no space"),
+        finished_task("prunebackups", "nas", 30, "Read-only file system"),
+    ),
+    overview(
+        "a start and a backup failed on a node that is off now",
+        finished_task("qmstart", 400, 30, "no space", "pve3"),
+        finished_task("vzdump", "", 20, "job errors", "pve3"),
+        PVE3_OFFLINE,
+    ),
+]
+HEALTHY_SCENARIOS = [
+    overview(
+        "tasks: HA started it on another node, and somebody stopped it since",
+        finished_task("qmstart", 108, 30, "no space"),
+        finished_task("qmstart", 108, 29, node="pve2"),
+    ),
+    overview(
+        "tasks: it was deleted since",
+        finished_task("qmstart", 704, 30, "no space"),
+        finished_task("qmdestroy", 704, 29),
+    ),
+    overview(
+        "tasks: a machine ran already, and was shut down later",
+        finished_task("qmstart", 108, 30, "VM 108 already running"),
+        finished_task("qmshutdown", 108, 10),
+    ),
+]
+
+
+def test_task_problems_are_reported(monkeypatch: Patch) -> None:
+    assert_golden("health/tasks", SCENARIOS, monkeypatch)
+
+
+@pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
+def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
+    assert_no_findings(scenario, monkeypatch)

@@ -1,0 +1,136 @@
+"""Test that problems with HA, quorum, the QDevice and node clocks are reported."""
+
+import pytest
+
+from tests.support.faults import PVE3_OFFLINE, STANDALONE, finished_task
+from tests.support.mcp_client import Patch
+from tests.support.overrides import (
+    Override,
+    answer,
+    everywhere,
+    health,
+    resource,
+    response_for,
+    row,
+)
+from tests.support.replay import Row
+from tests.support.scenarios import Scenario, healthy_scenario, overview
+from tests.support.tasks import DAY
+from tests.support.transcripts import assert_golden, assert_no_findings
+
+HA_STATUS = "/cluster/ha/status/current"
+
+
+def clock_offset(node: str, seconds: int) -> Override:
+    """Set a node's clock `seconds` ahead of pve1's."""
+    return answer(f"/nodes/{node}/time", {"time": 1797534019 + seconds})
+
+
+def ha_timestamp(daemon: str, state: str) -> Override:
+    """Set the state that HA reports with a daemon's timestamp."""
+    return row(HA_STATUS, "id", daemon, status=f"pve2 ({state}, Thu Dec 17 20:03:20 2026)")
+
+
+def no_ha_resources(recorded: Row) -> None:
+    """Remove all resources from the HA status."""
+    response = response_for(recorded, HA_STATUS)
+    response["data"] = [entry for entry in response["data"] if entry["type"] != "service"]
+
+
+def stop_corosync(recorded: Row) -> None:
+    """Make pve1 list no other node, like a standalone host, but keep their guests' configs."""
+    for path in ("/nodes", "/cluster/resources"):
+        response = recorded["before"][path]
+        response["data"] = [
+            entry
+            for entry in response["data"]
+            if entry["type"] in ("qemu", "lxc") or entry["node"] == "pve1"
+        ]
+    STANDALONE(recorded)
+    NO_QUORUM(recorded)
+
+
+LRM_DEAD = "old timestamp - dead?, watchdog standby"
+LRM_TIME_DRIFT = "detected time drift!, watchdog standby"
+SYNCED_CLOCKS = everywhere("time", health("time", "Europe"))  # pve1 reports 1797534019
+NO_QUORUM = row(HA_STATUS, "id", "quorum", quorate=0, status="No quorum on node 'pve1'!")
+SCENARIOS = {
+    "qdevice": [
+        overview("its host does not answer", health("qdevice", "the QNetd host")),
+    ],
+    "restarts": [
+        overview(
+            "HA started it again",
+            *(finished_task("qmstart", 400, n, node="pve3") for n in (300, 30)),
+        ),
+    ],
+    "time": [
+        overview(
+            "clocks agree, HA is dead",
+            ha_timestamp("lrm:pve2", LRM_DEAD),
+            SYNCED_CLOCKS,
+            clock_offset("pve2", 1),
+        ),
+        overview(
+            "a clock is late",
+            ha_timestamp("lrm:pve2", LRM_DEAD),
+            SYNCED_CLOCKS,
+            clock_offset("pve2", -95),
+        ),
+        overview(
+            "a clock is ahead",
+            ha_timestamp("lrm:pve2", LRM_TIME_DRIFT),
+            SYNCED_CLOCKS,
+            clock_offset("pve2", 30),
+        ),
+    ],
+    "no-quorum": [
+        overview(
+            "pve1 is alone",
+            health("no-quorum"),
+            *(row("/nodes", "node", "pve1", uptime=30 * DAY), PVE3_OFFLINE, NO_QUORUM),
+            ha_timestamp("lrm:pve1", LRM_DEAD),
+        ),
+        overview("corosync does not run on pve1", stop_corosync),
+        healthy_scenario(
+            "the same, of a machine elsewhere", "list_machines", stop_corosync, name="db"
+        ),
+        healthy_scenario(
+            "and somebody starts it", "start_machine", stop_corosync, vm_id=300, node="pve2"
+        ),
+    ],
+    "removed-node": [
+        overview(
+            "with two machines", resource("qemu/105", node="pve9"), resource("lxc/204", node="pve9")
+        ),
+    ],
+}
+HEALTHY_SCENARIOS = [
+    overview("qdevice: healthy", health("qdevice", "healthy")),
+    overview(
+        "ha: a node was removed",
+        row(HA_STATUS, "id", "lrm:pve9", type="lrm", node="pve9", status=LRM_DEAD),
+    ),
+    overview("ha: nothing to watch over", no_ha_resources, ha_timestamp("lrm:pve2", LRM_DEAD)),
+    overview(
+        "ha: it was moved while it ran",
+        finished_task("qmstart", 400, 300),
+        finished_task("qmigrate", 400, 30),
+        finished_task("qmstart", 400, 30, node="pve3"),
+    ),
+    overview("ha: not in use", answer(HA_STATUS, [{"type": "quorum", "quorate": 1}])),
+    overview(
+        "ha: it moves a machine from a node that was removed",
+        resource("qemu/100", node="pve9", hastate="started"),
+    ),
+]
+
+
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_ha_and_quorum_problems_are_reported(monkeypatch: Patch, name: str) -> None:
+    assert_golden(f"health/{name}", SCENARIOS[name], monkeypatch)
+
+
+@pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
+def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
+    assert_no_findings(scenario, monkeypatch)

@@ -1,0 +1,56 @@
+"""Test that pending updates and failed package index updates are reported."""
+
+from tests.support.faults import PVE1_STATUS, finished_task
+from tests.support.mcp_client import Patch, call_tool
+from tests.support.overrides import answer, health
+from tests.support.replay import Row, recording
+from tests.support.scenarios import NOW, overview
+from tests.support.tasks import DAY, task
+from tests.support.transcripts import assert_golden, play
+
+
+def apt_update_failed(recorded: Row) -> None:
+    """Add a recorded aptupdate task that failed on pve1 an hour ago."""
+    responses = {
+        response["path"]: response["data"]
+        for response in recording("health/aptupdate-failed")["answers"]
+    }
+    apt_update = next(task for task in responses["/cluster/tasks"] if task["type"] == "aptupdate")
+    log = responses[f"/nodes/pve1/tasks/{apt_update['upid']}/log"]
+    task(apt_update | {"starttime": NOW - 3600, "endtime": NOW - 3600}, log)(recorded)
+
+
+UPDATED_VERSIONS = {"pveversion": "pve-manager/9.2.12/0", "kversion": "Linux 6.17.9-1-pve #1 SMP"}
+SCENARIOS = [
+    overview("updates and a reboot wait", health("updates", "updates wait")),
+    overview("old daemons", health("updates", "pve-manager was")),
+    overview("the enterprise repository needs a subscription", apt_update_failed),
+    overview("it was disabled since", apt_update_failed, finished_task("aptupdate", "", 5)),
+    overview(
+        "the last search is no longer among the cluster's tasks",
+        apt_update_failed,
+        answer("/cluster/tasks", []),
+    ),
+    overview(
+        "updated since",
+        health("updates", "updates wait"),
+        answer(PVE1_STATUS, UPDATED_VERSIONS),
+    ),
+]
+
+
+def test_update_problems_are_reported(monkeypatch: Patch) -> None:
+    assert_golden("health/updates", SCENARIOS, monkeypatch)
+
+
+def test_a_newer_successful_apt_update_clears_the_warning_at_once(monkeypatch: Patch) -> None:
+    """The node's own task list is cached, so the newer task comes from /cluster/tasks."""
+    apt_update = {"type": "aptupdate", "node": "pve1", "endtime": NOW - DAY}
+    failed = apt_update | {"upid": "UPID:pve1:1", "status": "command 'apt-get update' failed"}
+    first, replay = play(
+        overview("", answer("/nodes/pve1/tasks?source=all", [failed])), monkeypatch
+    )
+    assert "apt-get update" in first.text
+    newer = apt_update | {"upid": "UPID:pve1:2", "status": "OK", "endtime": NOW - 60}
+    replay.before["/cluster/tasks"] = {"status": 200, "data": [newer]}
+    assert "apt-get" not in call_tool("list_infrastructure").text

@@ -1,0 +1,119 @@
+"""Test that responses are cached and shared between calls, without keeping stale problems."""
+
+import asyncio
+from dataclasses import replace
+from threading import Event
+
+import pytest
+from aiohttp import web
+
+from src.client import ProxmoxClient
+from src.models import ProxmoxError
+from src.proxmox.api import wait_for
+from src.proxmox.source import Source
+from src.proxmox.view import NODES, View
+from src.settings import Settings
+from tests.support.cluster import Cluster
+from tests.support.faults import DEFAULT_CERT, REPLICATION_JOBS, certificate, slow_down
+from tests.support.mcp_client import Call, Patch, call_tool
+from tests.support.overrides import health, row
+from tests.support.process import HANG_TIMEOUT
+from tests.support.scenarios import overview
+from tests.support.transcripts import play
+
+VERSION = Source("version", keep=HANG_TIMEOUT)
+
+
+@pytest.fixture
+def nodes_released(cluster: Cluster, monkeypatch: Patch) -> Event:
+    """Limit requests to one thread, and block GET /nodes until the returned event is set."""
+    answered = Event()
+
+    async def respond(_: web.Request) -> web.Response:
+        while not answered.is_set():
+            await asyncio.sleep(0.01)
+        return web.json_response({"data": [{"node": "pve1"}]})
+
+    cluster.raw["/nodes"] = respond
+    monkeypatch.setattr("src.proxmox.api.MAX_REQUESTS", 1)
+    return answered
+
+
+def test_a_slow_response_is_used_by_the_next_call(monkeypatch: Patch) -> None:
+    path, versions = "/nodes/pve2/apt/versions", {"Version": "9.2.12", "OldVersion": "9.2.11"}
+    package = {"CurrentState": "Installed", "ManagerVersion": "9.2.11/1"} | versions
+    slowed = overview("", row(path, "Package", "pve-manager", **package), slow_down(path, 5))
+    first, _ = play(slowed, monkeypatch)
+    assert "updates on pve2 (no answer in time)" in first.text
+    second = call_tool("list_infrastructure")
+    assert "Updates wait on pve2: pve-manager" in second.text
+    assert "no answer" not in second.text
+
+
+def test_a_fixed_problem_is_not_reported_by_the_next_call(monkeypatch: Patch) -> None:
+    broken = [
+        REPLICATION_JOBS,
+        health("replication", "failing"),
+        health("services", "pvestatd fails"),
+        certificate(DEFAULT_CERT, 3),
+    ]
+    first, replay = play(overview("", *broken), monkeypatch)
+    assert first.text.count("WARNING") == 4
+    for path in [path for path in replay.before if path.startswith("/nodes/pve1/")]:
+        del replay.before[path]
+    assert "WARNING" not in call_tool("list_infrastructure").text
+
+
+def test_slowly_changing_data_is_cached_between_calls(cluster: Cluster, call: Call) -> None:
+    call("list_infrastructure")
+    first = {path for _, path in cluster.sent}
+    cluster.sent.clear()
+    call("list_infrastructure")
+    again = {path for _, path in cluster.sent}
+    cached_paths = ("/apt/versions", "/certificates/info", "/services", "/metadata?scope=versions")
+    cached_paths += (
+        "/disks/list",
+        "/disks/lvmthin",
+        "/disks/zfs",
+        "/storage",
+        "/access/users?full=1",
+    )
+    cached_paths += ("/tasks?source=all&limit=2000", "/ceph/status", "/san/status")
+    assert {path for path in first if path.endswith(cached_paths)} == first - again
+    assert len(first - again) == len(cached_paths)
+
+
+def test_an_exception_in_a_worker_thread_is_logged_and_returned_as_an_error(
+    configured: dict[str, str], caplog: pytest.LogCaptureFixture
+) -> None:
+    api = ProxmoxClient(Settings.parse(configured)).api
+    assert isinstance(wait_for(api.submit(divmod, 1, 0), 5), ProxmoxError)
+    assert wait_for(api.submit(int, 5), 5) == 5
+    assert "ZeroDivisionError" in caplog.text
+
+
+def test_a_cached_request_that_was_never_sent_is_sent_by_the_next_call(
+    cluster: Cluster, configured: dict[str, str], nodes_released: Event
+) -> None:
+    api = ProxmoxClient(Settings.parse(configured)).api
+    first, nodes = View(api), Source("nodes", keep=HANG_TIMEOUT, seconds=0.1)
+    first.ask(nodes, replace(VERSION, seconds=0.1))
+    assert first.error(nodes)
+    assert first.error(VERSION)
+    nodes_released.set()
+    second, nodes = View(api, HANG_TIMEOUT), replace(nodes, seconds=HANG_TIMEOUT)
+    assert second.row(replace(VERSION, seconds=HANG_TIMEOUT))["version"] == "9.1.2"
+    assert second.rows(nodes) == [{"node": "pve1"}]
+    assert [path for _, path in cluster.sent] == ["/api2/json/nodes", "/api2/json/version"]
+
+
+def test_a_call_that_times_out_does_not_cancel_a_request_shared_with_another(
+    configured: dict[str, str], nodes_released: Event
+) -> None:
+    api = ProxmoxClient(Settings.parse(configured)).api
+    first, second = View(api), View(api, HANG_TIMEOUT)
+    first.ask(NODES, replace(VERSION, seconds=0.1))
+    second.ask(replace(VERSION, seconds=HANG_TIMEOUT))
+    assert first.error(VERSION)
+    nodes_released.set()
+    assert second.row(VERSION)["version"] == "9.1.2"

@@ -1,0 +1,29 @@
+"""Test that hanging endpoints do not delay a call beyond its deadline."""
+
+import pytest
+
+from tests.support.faults import slow_down
+from tests.support.mcp_client import Patch
+from tests.support.replay import ENVIRON
+from tests.support.scenarios import healthy_scenario, overview
+from tests.support.transcripts import play
+
+
+def test_hanging_endpoints_are_awaited_concurrently(monkeypatch: Patch) -> None:
+    slow = [slow_down(f"/nodes/pve2/{path}", 60) for path in ("apt/versions", "status")]
+    answer, replay = play(overview("", *slow), monkeypatch)
+    assert "the nodes' live figures, updates on pve2 (no answer in time)" in answer.text
+    assert replay.clock.now < 11
+
+
+@pytest.mark.parametrize("hanging", [("/nodes",), ("/nodes", "/cluster/status")])
+@pytest.mark.parametrize("urls", ["https://pve1.lan", "https://pve1.lan, https://pve2.lan"])
+def test_a_list_ends_after_ten_seconds_if_the_nodes_cannot_be_listed(
+    monkeypatch: Patch, urls: str, hanging: tuple[str, ...]
+) -> None:
+    monkeypatch.setitem(ENVIRON, "PROXMOX_URL", urls)
+    for tool in ("list_infrastructure", "list_machines", "list_storage"):
+        scenario = healthy_scenario("", tool, *(slow_down(path, 60) for path in hanging))
+        answer, replay = play(scenario, monkeypatch)
+        assert replay.clock.now < 12.1
+        assert answer.text.startswith("No answer came in time")
