@@ -172,7 +172,7 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
         return {"status": 200, "data": runs}, 0.0
 
     monkeypatch.setattr(Replay, "_get", list_runs)
-    monkeypatch.setattr("tests.support.replay.FREE", ("limit", "since", "start-time"))
+    monkeypatch.setattr("tests.support.replay.IGNORED_PARAMS", ("limit", "since", "start-time"))
     monthly, good = job(due, 30 * DAY, all=1, schedule="monthly"), backup(due, *PVE1_MACHINES)
     result, _ = play(
         backup_scenario("", MORNING, monthly, good, backup(due, 300, node="pve2")), monkeypatch
