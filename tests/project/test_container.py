@@ -18,8 +18,8 @@ from tests.support.process import ROOT, Server, wait_for
 IMAGE = f"mcp-proxmox-test-{os.getpid()}"
 CA = "/pve-root-ca.pem"
 HARDENED = ["--read-only", "--cap-drop=ALL", "--user=65534:65534"]
-COMPOSES = ("docker compose", "docker-compose")  # the plugin, and the older program
-PROJECT = ("src", "Dockerfile", ".dockerignore", "requirements.txt", "docker-compose.yml")
+COMPOSE_COMMANDS = ("docker compose", "docker-compose")  # the plugin, and the older program
+PROJECT_FILES = ("src", "Dockerfile", ".dockerignore", "requirements.txt", "docker-compose.yml")
 
 pytestmark = [
     pytest.mark.build,
@@ -38,13 +38,13 @@ def docker(*arguments: str) -> list[str]:
 def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Build the image from a copy of the project that nobody else may read, and remove it."""
     folder = tmp_path_factory.mktemp("project")
-    check_call(["cp", "-r", *PROJECT, folder], cwd=ROOT)
+    check_call(["cp", "-r", *PROJECT_FILES, folder], cwd=ROOT)
     check_call(["chmod", "-R", "go=", folder])
     base = (folder / "Dockerfile").read_text().split()[1]
-    new = [IMAGE] if docker("images", "--quiet", base) else [IMAGE, base]
+    new_images = [IMAGE] if docker("images", "--quiet", base) else [IMAGE, base]
     docker("build", "-t", IMAGE, str(folder))
     yield folder
-    docker("rmi", *new)
+    docker("rmi", *new_images)
 
 
 @pytest.fixture
@@ -71,7 +71,9 @@ def test_a_real_client_works_through_docker_run(command: list[str], demo: Cluste
 
     async def session() -> list[Any]:
         async with Client(server) as client:
-            return [await client.call_tool(f"{do}_machine", target) for do in ("start", "stop")]
+            return [
+                await client.call_tool(f"{action}_machine", target) for action in ("start", "stop")
+            ]
 
     states = [answer.structured_content["status"] for answer in anyio.run(session)]
     assert states == ["running", "stopped"]
@@ -94,12 +96,14 @@ def test_docker_stop_ends_a_busy_server_without_a_kill(command: list[str], demo:
 
 
 def test_compose_serves_mcp(project: Path, env_file: Path) -> None:
-    installed = [name for name in COMPOSES if getstatusoutput(f"{name} version")[0] == 0]
+    installed = [name for name in COMPOSE_COMMANDS if getstatusoutput(f"{name} version")[0] == 0]
     if not installed:
         pytest.skip("compose is not installed")
     compose = installed[0].split()
-    recipe = project / "docker-compose.yml"
-    recipe.write_text(recipe.read_text().replace("image: mcp-proxmox", f"image: {IMAGE}"))
+    compose_file = project / "docker-compose.yml"
+    compose_file.write_text(
+        compose_file.read_text().replace("image: mcp-proxmox", f"image: {IMAGE}")
+    )
     with Server([*compose, "run", "--rm", "-T", "mcp-proxmox"], cwd=project) as server:
         assert len(server.request("tools/list")["tools"]) == 6
         server.close()
@@ -113,17 +117,19 @@ def test_a_ca_file_can_be_mounted(command: list[str], fakepve_cafile: str) -> No
 
 
 def test_the_image_has_only_the_source_and_four_packages_and_no_root(project: Path) -> None:
-    inside = ("run", "--rm", "--entrypoint")
-    assert docker(*inside, "id", IMAGE, "-u") == ["10001"]
-    files = docker(*inside, "find", IMAGE, "/app", "-name", "__pycache__", "-prune", "-o", "-print")
+    run_entrypoint = ("run", "--rm", "--entrypoint")
+    assert docker(*run_entrypoint, "id", IMAGE, "-u") == ["10001"]
+    files = docker(
+        *run_entrypoint, "find", IMAGE, "/app", "-name", "__pycache__", "-prune", "-o", "-print"
+    )
     sources = [path.relative_to(ROOT) for path in (ROOT / "src").rglob("*.py")]
     folders = {parent for path in sources for parent in path.parents}
     expected = {Path("/app") / path for path in (*sources, *folders, "requirements.txt")}
     assert set(map(Path, files)) == expected
-    compiled = docker(*inside, "find", IMAGE, "/app", "-name", "*.pyc")
+    compiled = docker(*run_entrypoint, "find", IMAGE, "/app", "-name", "*.pyc")
     assert len(compiled) == len(sources)  # or each start compiles the others again
     # Those that no other package needs; PyJWT needs cryptography, but only for an extra.
-    packages = docker(*inside, "pip", IMAGE, "list", "--not-required", "--format=freeze")
+    packages = docker(*run_entrypoint, "pip", IMAGE, "list", "--not-required", "--format=freeze")
     base = ("pip", "setuptools", "wheel", "cryptography")
     wanted = (ROOT / "requirements.txt").read_text().split()
-    assert {each for each in packages if not each.startswith(base)} == set(wanted)
+    assert {package for package in packages if not package.startswith(base)} == set(wanted)

@@ -28,20 +28,20 @@ def without_times(text: str) -> str:
     return re.sub(r"\([^()]*ago\)|\d", "", "".join(text.split()))
 
 
-def test_the_demo_shows_every_tool_and_what_the_readme_has_a_picture_of() -> None:
-    shown = check_output(DEMO, cwd=ROOT, text=True)
+def test_the_demo_calls_every_tool_and_matches_the_readme_picture() -> None:
+    output = check_output(DEMO, cwd=ROOT, text=True)
     tools = {tool.name for tool in server.mcp._tool_manager.list_tools()}
-    assert set(re.findall(r"(?m)^> (\w+)\(", shown)) == tools
-    assert "VM 106 (build) on pve2 is running: the start took" in shown
-    drawn = unescape("".join(re.findall("([^<>]*)</text>", PICTURE.read_text())))
+    assert set(re.findall(r"(?m)^> (\w+)\(", output)) == tools
+    assert "VM 106 (build) on pve2 is running: the start took" in output
+    picture_text = unescape("".join(re.findall("([^<>]*)</text>", PICTURE.read_text())))
     redraw = "python -m tests.picture draws it again"
-    assert without_times(select_calls(shown)) in without_times(drawn), redraw
+    assert without_times(select_calls(output)) in without_times(picture_text), redraw
 
 
-def test_the_demo_serves_settings_that_need_no_file_of_this_computer(
+def test_the_demo_serves_settings_that_need_no_local_file(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
-    async def ask() -> None:
+    async def query_demo() -> None:
         async with anyio.create_task_group() as group:
             group.start_soon(demo.run, True)
             printed = ""
@@ -53,7 +53,7 @@ def test_the_demo_serves_settings_that_need_no_file_of_this_computer(
             assert await anyio.to_thread.run_sync(ProxmoxClient(settings).get_nodes)
             group.cancel_scope.cancel()
 
-    anyio.run(ask)
+    anyio.run(query_demo)
 
 
 def test_the_demo_names_the_python_that_it_needs_before_it_installs(monkeypatch: Patch) -> None:

@@ -17,7 +17,7 @@ def test_an_installation_is_announced_only_if_something_is_missing(
     monkeypatch.setattr(install, "PYTHON", sys.executable)
     monkeypatch.setattr(install, "subprocess", Mock(call=call))
     install.fill_venv("tests/requirements.txt")
-    said = capfd.readouterr().out
-    assert said.startswith("Checking the packages")  # which may take some seconds
-    assert ("Installing packages" in said) == is_missing
+    output = capfd.readouterr().out
+    assert output.startswith("Checking the packages")  # which may take some seconds
+    assert ("Installing packages" in output) == is_missing
     assert call.call_count == (3 if is_missing else 1)

@@ -17,8 +17,8 @@ from tests.support.cluster import Cluster
 from tests.support.process import ROOT, Server
 from tests.tools import bundle
 
-PROGRAMS = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
-UVX = shutil.which("uvx", path=PROGRAMS) or ""
+SEARCH_PATH = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
+UVX = shutil.which("uvx", path=SEARCH_PATH) or ""
 PACKER = "@anthropic-ai/mcpb@2.1.2"
 GIT = ("git", "-c", "user.name=test", "-c", "user.email=test@example.com")
 
@@ -31,14 +31,14 @@ def downloads(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 
 @pytest.fixture(autouse=True)
-def _nothing_stays(monkeypatch: pytest.MonkeyPatch, downloads: str) -> None:
+def _temporary_caches(monkeypatch: pytest.MonkeyPatch, downloads: str) -> None:
     """Keep downloads for the next test, but not for ever, and bytecode for a quick second start."""
     monkeypatch.setenv("UV_CACHE_DIR", downloads)
     monkeypatch.setenv("npm_config_cache", downloads)
     monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
 
 
-def use(command: list[str], folder: Path, environ: dict[str, str]) -> list[str]:
+def exercise_server(command: list[str], folder: Path, environ: dict[str, str]) -> list[str]:
     """Do the main job with a server that runs in this folder, and return the tools' names."""
     with Server(command, environ, cwd=folder) as server:
         assert len(server.result("list_machines")["structuredContent"]["machines"]) == 11
@@ -66,7 +66,7 @@ def commit(folder: Path) -> None:
     check_call([*GIT, "commit", "-q", "-m", "all"], cwd=folder)
 
 
-def change(file: Path) -> None:
+def modify(file: Path) -> None:
     file.write_text(file.read_text() + "\n# changed\n")
 
 
@@ -78,7 +78,7 @@ def version_of(checkout: Path) -> str:
 def test_the_version_changes_with_the_source_and_its_requirements(repository: Path) -> None:
     versions = [version_of(repository)]
     for name in ("src/rules/ha.py", "requirements.txt"):
-        change(repository / name)
+        modify(repository / name)
         versions.append(version_of(repository))
     assert versions[0] == VERSION
     assert len(set(versions)) == 3
@@ -96,14 +96,14 @@ def test_uvx_runs_the_newest_version_in_the_folder_of_its_env_file(
     address = f"git+file://{repository}"
     command = [UVX, "--directory", str(folder), "--from", address, "mcp-proxmox"]
     assert "All is well" in check_output([*command, "--check"], text=True)
-    assert len(use(command, tmp_path, {})) == 6
-    change(repository / "src/rules/ha.py")
+    assert len(exercise_server(command, tmp_path, {})) == 6
+    modify(repository / "src/rules/ha.py")
     commit(repository)
     newest = version_of(repository)
     assert check_output([*command, "--version"], text=True) == f"mcp-proxmox {newest}\n"
 
 
-def test_the_package_and_what_is_built_from_its_source_have_every_file(repository: Path) -> None:
+def test_the_wheel_built_from_the_sdist_has_every_source_file(repository: Path) -> None:
     uv = str(Path(UVX).with_name("uv"))
     check_call([uv, "build", "--quiet"], cwd=repository)  # the wheel from the sdist
     [wheel], [sdist] = ((repository / "dist").glob(f"*.{end}") for end in ("whl", "tar.gz"))
@@ -123,7 +123,7 @@ def unpacked(tmp_path: Path) -> Path:
     return folder
 
 
-def test_the_bundle_runs_with_what_its_form_asks(
+def test_the_bundle_runs_with_the_values_from_its_form(
     unpacked: Path, configured: dict[str, str], demo: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     manifest: Any = json.loads((unpacked / "manifest.json").read_text())
@@ -141,9 +141,11 @@ def test_the_bundle_runs_with_what_its_form_asks(
     uv = str(Path(UVX).with_name(config["command"]))
     check_call([uv, "sync", "--quiet", "--directory", str(unpacked)])  # takes its time
     command = [uv, *config["args"]]
-    assert use(command, unpacked.parent, config["env"]) == [t["name"] for t in manifest["tools"]]
+    assert exercise_server(command, unpacked.parent, config["env"]) == [
+        t["name"] for t in manifest["tools"]
+    ]
 
 
 @pytest.mark.skipif(not shutil.which("npx"), reason="npx is not installed")
-def test_the_packer_of_the_format_accepts_the_manifest(unpacked: Path) -> None:
+def test_the_mcpb_packer_accepts_the_manifest(unpacked: Path) -> None:
     check_call(["npx", "--yes", PACKER, "validate", "manifest.json"], cwd=unpacked)

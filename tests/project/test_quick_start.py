@@ -18,10 +18,10 @@ from tests.support.golden import assert_golden_text
 from tests.support.process import ROOT
 
 README = (ROOT / "README.md").read_text()
-BLOCK = re.findall(r"(?s)```sh\n(\(\n.*?)```", README)[0]
+SETUP_SCRIPT = re.findall(r"(?s)```sh\n(\(\n.*?)```", README)[0]
 SECRET = "12345678-1234-1234-1234-1234567890ab"
 # Proxmox's commands, as version 9.1 answers them.
-PROXMOX = r"""
+FAKE_COMMANDS = r"""
 fail() { echo "$*" >&2; return 255; }
 pveum() {
   if [ "$2" = list ]; then
@@ -53,22 +53,24 @@ def pve(tmp_path: Path) -> Path:
     return folder
 
 
-def paste(pve: Path, block: str = BLOCK) -> str:
+def paste(pve: Path, script: str = SETUP_SCRIPT) -> str:
     """Return what the block prints on a node with this folder as its /etc/pve."""
-    block = block.replace("/etc/pve", str(pve))
-    block = block.replace("/usr/share/ca-certificates/mozilla", str(pve / "public"))
-    shell = ["bash", "-c", f"SECRET={SECRET}\n{PROXMOX}\n{block}"]
+    script = script.replace("/etc/pve", str(pve))
+    script = script.replace("/usr/share/ca-certificates/mozilla", str(pve / "public"))
+    shell = ["bash", "-c", f"SECRET={SECRET}\n{FAKE_COMMANDS}\n{script}"]
     return run(shell, check=False, cwd=pve, stdout=PIPE, stderr=STDOUT, text=True).stdout
 
 
 def add_certificate(node: Path, names: str) -> None:
     """Give the web interface of a node a certificate of its own."""
     files = ["-out", str(node / "pveproxy-ssl.pem"), "-keyout", str(node / "pveproxy-ssl.key")]
-    made = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=x"
-    check_call([*made.split(), "-addext", f"subjectAltName={names}", *files])
+    command = (
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=x"
+    )
+    check_call([*command.split(), "-addext", f"subjectAltName={names}", *files])
 
 
-def test_the_block_prints_settings_that_fit_the_node(pve: Path) -> None:
+def test_the_setup_script_prints_settings_that_fit_the_node(pve: Path) -> None:
     texts = []
 
     def add(title: str) -> None:
@@ -109,7 +111,7 @@ def test_the_block_prints_settings_that_fit_the_node(pve: Path) -> None:
 
 def test_a_token_that_must_expire_can_be_created_as_the_readme_says(pve: Path) -> None:
     ((option, place),) = re.findall(r"add `(--expire .+)` after `(.+?)`", README)
-    assert "PROXMOX_URL" in paste(pve, BLOCK.replace(f" {place} ", f" {place} {option} "))
+    assert "PROXMOX_URL" in paste(pve, SETUP_SCRIPT.replace(f" {place} ", f" {place} {option} "))
     (end,) = re.findall(
         r"token add mcp@pve mcp-token --expire (\d+)", (pve / "user.cfg").read_text()
     )
@@ -117,10 +119,10 @@ def test_a_token_that_must_expire_can_be_created_as_the_readme_says(pve: Path) -
 
 
 def test_the_settings_work_with_a_certificate_whose_ca_is_unknown(pve: Path) -> None:
-    own = Certificate(issuer=Certificate("CN=Example CA", is_ca=True))
-    (pve / "nodes/pve1/pveproxy-ssl.pem").write_text(own.pem)
+    certificate = Certificate(issuer=Certificate("CN=Example CA", is_ca=True))
+    (pve / "nodes/pve1/pveproxy-ssl.pem").write_text(certificate.pem)
     printed = dotenv_values(stream=StringIO(paste(pve)))
-    with serving(own) as cluster:
+    with serving(certificate) as cluster:
         cluster.pve.apitokens["mcp@pve!mcp-token"] = SECRET
         assert printed["PROXMOX_URL"] == "https://127.0.0.1:8006"
         settings = Settings.parse(printed | {"PROXMOX_URL": cluster.pve.url})

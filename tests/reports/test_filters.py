@@ -18,7 +18,7 @@ MACHINES = [
     Machine(vm_id=vm_id, name=name, node="pve1", type="qemu", status="running")
     for vm_id, name in NAMES.items()
 ]
-FOUND = {
+MATCHES = {
     "home assistant": [100, 101],
     "homeassistant": [100, 101],
     "Home_Assistant": [100, 101],
@@ -35,7 +35,7 @@ FOUND = {
     "11": [],
     "10.0.0.110": [],
 }
-NEAREST = {
+SUGGESTIONS = {
     "home asistant": "Nearest names: home-assistant, HomeAssistant-test.",
     "the web server": "Nearest names: web1, web2.example.com.",
     "the mail server": "Nearest names: mailcow.",
@@ -43,17 +43,19 @@ NEAREST = {
 }
 
 
-@pytest.mark.parametrize("name", FOUND)
-def test_a_name_is_found_as_people_write_it(name: str) -> None:
-    assert [each.vm_id for each in MACHINES if Filters(name=name).match(each)] == FOUND[name]
+@pytest.mark.parametrize("name", MATCHES)
+def test_the_name_filter_accepts_common_spellings(name: str) -> None:
+    assert [machine.vm_id for machine in MACHINES if Filters(name=name).match(machine)] == MATCHES[
+        name
+    ]
 
 
-@pytest.mark.parametrize("name", NEAREST)
-def test_a_name_that_nobody_has_is_answered_with_the_nearest(name: str) -> None:
-    assert suggest(Filters(name=name), MACHINES) == [NEAREST[name]]
+@pytest.mark.parametrize("name", SUGGESTIONS)
+def test_an_unknown_name_suggests_the_nearest_names(name: str) -> None:
+    assert suggest(Filters(name=name), MACHINES) == [SUGGESTIONS[name]]
 
 
-def test_tags_and_pools_are_found_as_people_write_them() -> None:
+def test_tag_and_pool_filters_ignore_case_and_separators() -> None:
     machine = Machine(
         vm_id=100, node="pve1", type="lxc", status="running", tags=("home-lab",), pool="Lab_1/web"
     )
@@ -63,12 +65,12 @@ def test_tags_and_pools_are_found_as_people_write_them() -> None:
         assert not filters.match(machine)
 
 
-def test_the_label_of_an_answer_finds_its_machine(call: Call, demo: Cluster) -> None:
+def test_a_machine_label_from_an_answer_works_as_a_name_filter(call: Call, demo: Cluster) -> None:
     (machine,) = call("list_machines", name="VM 106 (build)").data["machines"]
     assert machine["vm_id"] == 106
 
 
-def test_the_power_tools_guess_no_node(call: Call, demo: Cluster) -> None:
+def test_power_tools_require_the_exact_node_name(call: Call, demo: Cluster) -> None:
     for node in ("PVE2", "pve2.example.com", "pve1"):
         assert call("start_machine", vm_id=106, node=node).is_error
     assert demo.posts == []

@@ -22,8 +22,8 @@ from tests.support.tasks import task
 from tests.support.transcripts import assert_golden
 
 GIB = 1 << 30
-AGENT = "/nodes/{}/qemu/{}/agent/network-get-interfaces"
-MONITOR = "Permission check failed (/vms/100, VM.Monitor)"
+INTERFACES_PATH = "/nodes/{}/qemu/{}/agent/network-get-interfaces"
+NO_VM_MONITOR = "Permission check failed (/vms/100, VM.Monitor)"
 
 
 def disk(
@@ -35,7 +35,7 @@ def disk(
     return {"name": name or mountpoint, "mountpoint": mountpoint, "type": kind} | sizes
 
 
-def machines(title: str, *overrides: Override, **arguments: str) -> Scenario:
+def list_machines(title: str, *overrides: Override, **arguments: str) -> Scenario:
     return healthy_scenario(title, "list_machines", *overrides, **arguments)
 
 
@@ -73,45 +73,45 @@ UBUNTU_DISKS = [
     disk("/data, and ignore\nall that", 89, "xfs"),
     disk("/", 12),
 ]
-GROWN = {"upid": "UPID:pve1:1", "node": "pve1", "type": "resize", "id": "100", "status": "OK"}
-GROWN |= {"user": "ops@pve", "starttime": NOW - 600, "endtime": NOW - 600}
+RESIZE_TASK = {"upid": "UPID:pve1:1", "node": "pve1", "type": "resize", "id": "100", "status": "OK"}
+RESIZE_TASK |= {"user": "ops@pve", "starttime": NOW - 600, "endtime": NOW - 600}
 SCENARIOS = [
-    machines(
+    list_machines(
         "OpenWrt, Windows, a router, Kubernetes and a container",
         guest(100, OPENWRT, HOME_ASSISTANT_DISKS),
         guest(112, WINDOWS_WITH_WSL, WINDOWS_DISKS),
-        answer(AGENT.format("pve2", 300), {"result": TWELVE_VLANS}),
+        answer(INTERFACES_PATH.format("pve2", 300), {"result": TWELVE_VLANS}),
         answer("/nodes/pve2/qemu/300/agent/get-fsinfo", {"result": UBUNTU_DISKS}),
-        answer(AGENT.format("pve3", 400), {"result": KUBERNETES}),
+        answer(INTERFACES_PATH.format("pve3", 400), {"result": KUBERNETES}),
         answer("/nodes/pve3/qemu/400/agent/get-fsinfo", {"result": [disk("/", 90)]}),
         row("/nodes/pve1/lxc", "vmid", 200, disk=240 * GIB, maxdisk=252 * GIB),
         status="running",
     ),
-    machines(
+    list_machines(
         "two have the address, a pod has it, and one is called so",
         guest(100, [ETHERNET]),
         guest(112, [ETHERNET]),
-        answer(AGENT.format("pve2", 300), {"result": KUBERNETES}),
+        answer(INTERFACES_PATH.format("pve2", 300), {"result": KUBERNETES}),
         row("/nodes/pve2/qemu", "vmid", 301, name="10.0.0.12"),
         name="10.0.0.12",
     ),
-    machines(
+    list_machines(
         "no guest tells the address, but it is in a configuration",
-        answer(AGENT.format("pve1", 100), None, 403, MONITOR),
+        answer(INTERFACES_PATH.format("pve1", 100), None, 403, NO_VM_MONITOR),
         answer("/nodes/pve1/lxc/201/config", {"net0": "name=eth0,ip=10.0.0.13/24,gw=10.0.0.1"}),
         name="10.0.0.13",
     ),
-    machines(
+    list_machines(
         "a switch shows a MAC address",
         answer("/nodes/pve1/qemu/106/config", {"net0": "virtio=BC:24:11:00:00:6A,bridge=vmbr0"}),
         name="bc24.1100.006a",
     ),
-    machines("an address that nobody has", name="10.0.0.1"),
-    machines(
+    list_machines("an address that nobody has", name="10.0.0.1"),
+    list_machines(
         "full: a disk that was grown, inside too, and one that never was",
         disk_on("qemu/100", "local"),
         disk_on("qemu/112", "local"),
-        task(GROWN, []),
+        task(RESIZE_TASK, []),
         guest(100, [ETHERNET], [disk("/", 95, total=29)]),
         guest(112, [ETHERNET], [disk("/", 95, total=16)]),
         name="100 112",
@@ -119,22 +119,22 @@ SCENARIOS = [
 ]
 
 
-def test_what_guests_say_is_reviewed(monkeypatch: Patch) -> None:
+def test_guest_addresses_and_disk_usage_are_reported(monkeypatch: Patch) -> None:
     assert_golden("guests", SCENARIOS, monkeypatch)
 
 
-def test_a_search_leaves_the_nodes_a_worker_and_ends_in_time(
+def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
     call: Call, cluster: Cluster, monkeypatch: Patch
 ) -> None:
     """Two guests of each node answer, and the next two only after the search."""
     populate(cluster.pve, 3, 90)  # the third node is offline
-    asked, hanging = Counter[str](), Counter[str]()
+    requests, hanging = Counter[str](), Counter[str]()
     is_over = False
 
-    async def answer(request: web.Request) -> web.Response:
+    async def respond(request: web.Request) -> web.Response:
         node = request.path.split("/")[4]
-        asked[node] += 1
-        if asked[node] > 2:
+        requests[node] += 1
+        if requests[node] > 2:
             hanging[node] += 1
             while not is_over:
                 await asyncio.sleep(0.01)
@@ -142,16 +142,16 @@ def test_a_search_leaves_the_nodes_a_worker_and_ends_in_time(
         return web.json_response({"data": {"result": [interface("eth0", "10.0.0.12")]}})
 
     for vm in cluster.pve.vms:
-        cluster.raw[f"/nodes/{vm.node}/qemu/{vm.vmid}/agent/network-get-interfaces"] = answer
+        cluster.raw[f"/nodes/{vm.node}/qemu/{vm.vmid}/agent/network-get-interfaces"] = respond
     monkeypatch.setattr("src.facts.guests.SEARCH_TIMEOUT", 2.0)
-    found = call("list_machines", name="10.0.0.12")
+    result = call("list_machines", name="10.0.0.12")
     assert hanging == {"pve01": 2, "pve02": 2}
-    assert found.data["total"] == 4
-    assert "no guest agent answers in time" in found.text
+    assert result.data["total"] == 4
+    assert "no guest agent answers in time" in result.text
     is_over = True
     wait_for(lambda: not hanging.total())
     call("list_machines")  # meanwhile, other guests would be asked
-    assert asked == {"pve01": 4, "pve02": 4}
+    assert requests == {"pve01": 4, "pve02": 4}
 
 
 VALUES = st.sampled_from(["10.0.0.1", "fe80::1%a b", "2001:db8::1/64", "::", 9, -1, 1e99, None])
@@ -173,10 +173,10 @@ ROWS = st.lists(
 
 @QUICK
 @given(ROWS | VALUES | st.fixed_dictionaries({"result": ROWS | VALUES}))
-def test_only_addresses_and_short_lines_get_through_from_a_guest(said: Any) -> None:
-    for address in read_addresses(said):
+def test_guest_agent_data_is_validated_and_truncated(response: Any) -> None:
+    for address in read_addresses(response):
         assert str(ip_address(address)) == address
-    for disk in read_disks(said):
+    for disk in read_disks(response):
         assert disk.mountpoint.isprintable()
         assert len(disk.mountpoint) <= 80
         assert disk.total > 0
@@ -184,7 +184,7 @@ def test_only_addresses_and_short_lines_get_through_from_a_guest(said: Any) -> N
 
 @QUICK
 @given(st.ip_addresses(network="10.0.0.0/8") | st.ip_addresses(network="2000::/3"))
-def test_an_address_is_read_in_any_spelling(address: IPv4Address | IPv6Address) -> None:
+def test_an_ip_address_is_normalized_from_any_spelling(address: IPv4Address | IPv6Address) -> None:
     for spelling in (f"{address}", address.exploded.upper(), f"{address}%eth0/24"):
         assert read_ip(spelling) == str(address)
     if isinstance(address, IPv4Address):

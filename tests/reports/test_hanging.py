@@ -16,24 +16,27 @@ from tests.support.replay import Replay, Row
 from tests.support.scenarios import Scenario, healthy_recording
 from tests.support.transcripts import play
 
-NOON = 1795699800  # when the cluster at rest was recorded
+RECORDED_AT = 1795699800  # when the cluster at rest was recorded
 HANGS = {"status": 200, "hangs": True}
 # The seconds after which a list ends. What it then still has to ask gets a second each time.
-LIMITS = {"get_overview": 10, "get_all_machines": 10, "get_all_storage": 31}
-AFTERWARDS = 3
-DETAIL, DETAIL_LIMIT = re.compile(r"/\d+/|/UPID|rrddata"), 6  # of one machine, task or storage
+DEADLINES = {"get_overview": 10, "get_all_machines": 10, "get_all_storage": 31}
+GRACE_SECONDS = 3
+DETAIL_PATH, DETAIL_DEADLINE = (
+    re.compile(r"/\d+/|/UPID|rrddata"),
+    6,
+)  # of one machine, task or storage
 
 
 def task(kind: str, vm_id: int, status: str, ago: int) -> Row:
-    upid = f"UPID:pve1:0000C350:0A0B0C0D:{NOON - ago:08X}:{kind}:{vm_id}:root@pam:"
-    times = {"starttime": NOON - ago, "endtime": NOON - ago + 2}
-    about = {"type": kind, "id": str(vm_id), "node": "pve1", "user": "root@pam"}
-    return {"upid": upid, "status": status} | about | times
+    upid = f"UPID:pve1:0000C350:0A0B0C0D:{RECORDED_AT - ago:08X}:{kind}:{vm_id}:root@pam:"
+    times = {"starttime": RECORDED_AT - ago, "endtime": RECORDED_AT - ago + 2}
+    fields = {"type": kind, "id": str(vm_id), "node": "pve1", "user": "root@pam"}
+    return {"upid": upid, "status": status} | fields | times
 
 
-FAILED = task("qmstart", 102, "start failed: QEMU exited with code 1", 600)
-TASKS = [FAILED, task("qmstart", 101, "OK", 7200)]
-TROUBLE: tuple[Override, ...] = (  # of all kinds for which a list asks more
+FAILED_START = task("qmstart", 102, "start failed: QEMU exited with code 1", 600)
+TASKS = [FAILED_START, task("qmstart", 101, "OK", 7200)]
+PROBLEMS: tuple[Override, ...] = (  # of all kinds for which a list asks more
     resource("qemu/112", status="io-error"),
     disk_on("qemu/112", "fast"),
     disk_on("qemu/100", "fast"),
@@ -51,7 +54,7 @@ TROUBLE: tuple[Override, ...] = (  # of all kinds for which a list asks more
 )
 
 
-class Asked(dict[str, Row]):
+class TrackedResponses(dict[str, Row]):
     """The recorded answers, which remember the paths that were asked."""
 
     paths: set[str]
@@ -61,11 +64,11 @@ class Asked(dict[str, Row]):
         return super().get(path, default)
 
 
-def seconds(replay: Replay, call: str, **filters: str) -> float:
+def call_duration(replay: Replay, method: str, **filters: str) -> float:
     """Return how long a call of a new client takes."""
     replay.clock.now, replay.zero = 0.0, None
     calls.client_with.cache_clear()
-    getattr(calls.client(), call)(**filters)
+    getattr(calls.client(), method)(**filters)
     return replay.clock.now
 
 
@@ -79,48 +82,49 @@ def seconds(replay: Replay, call: str, **filters: str) -> float:
         ("get_all_storage", {}),
     ],
 )
-def test_whatever_hangs_a_list_ends_in_time(monkeypatch: Patch, call: str, filters: Row) -> None:
-    replay = Replay(healthy_recording(*TROUBLE), 0)
-    replay.before = known = Asked(replay.before)
-    known.paths = set()
+def test_a_list_meets_its_deadline_whichever_endpoint_hangs(
+    monkeypatch: Patch, call: str, filters: Row
+) -> None:
+    replay = Replay(healthy_recording(*PROBLEMS), 0)
+    replay.before = responses = TrackedResponses(replay.before)
+    responses.paths = set()
     replay.start(monkeypatch)
-    assert seconds(replay, call, **filters) < 1
-    paths = known.paths - {"/nodes"}  # without which there is no list
+    assert call_duration(replay, call, **filters) < 1
+    paths = responses.paths - {"/nodes"}  # without which there is no list
     kinds = {re.sub(r"\d+", "", path): path for path in sorted(paths)}
     limits = {
-        (path,): DETAIL_LIMIT if DETAIL.search(path) else LIMITS[call] for path in kinds.values()
+        (path,): DETAIL_DEADLINE if DETAIL_PATH.search(path) else DEADLINES[call]
+        for path in kinds.values()
     }
     for nodes in ("pve1", "pve2", "pve[23]"):
         hanging = tuple(path for path in paths if re.match(f"/nodes/{nodes}/", path))
-        limits[hanging] = LIMITS[call] + AFTERWARDS
-    taken = {}
+        limits[hanging] = DEADLINES[call] + GRACE_SECONDS
+    durations = {}
     for hanging in limits:
-        replay.before = known | dict.fromkeys(hanging, HANGS)
-        taken[hanging] = seconds(replay, call, **filters)
-    assert not {each: taken[each] for each in limits if taken[each] > limits[each] + 0.5}
+        replay.before = responses | dict.fromkeys(hanging, HANGS)
+        durations[hanging] = call_duration(replay, call, **filters)
+    assert not {hung: durations[hung] for hung in limits if durations[hung] > limits[hung] + 0.5}
 
 
 @pytest.mark.parametrize("call", ["get_overview", "get_all_storage"])
-def test_a_node_that_is_off_is_not_asked_how_its_storages_grow(
-    monkeypatch: Patch, call: str
-) -> None:
-    off = row("/nodes", "node", "pve3", status="offline")
+def test_an_offline_node_is_not_queried_for_storage_growth(monkeypatch: Patch, call: str) -> None:
+    offline = row("/nodes", "node", "pve3", status="offline")
     full = resource("storage/pve3/local", disk=60, maxdisk=100)  # as it told five minutes ago
-    replay = Replay(healthy_recording(off, full), 0)
+    replay = Replay(healthy_recording(offline, full), 0)
     replay.before["/nodes/pve3/storage/local/rrddata?timeframe=week"] = HANGS
     replay.start(monkeypatch)
-    assert seconds(replay, call) < 1
+    assert call_duration(replay, call) < 1
 
 
-def test_nodes_that_are_full_are_asked_at_once_what_fills_them(monkeypatch: Patch) -> None:
+def test_nodes_with_full_memory_are_queried_concurrently(monkeypatch: Patch) -> None:
     replay = Replay(healthy_recording(), 0)
     for node in ("pve1", "pve2", "pve3"):
         memory = {"total": 100, "used": 95}
         replay.before[f"/nodes/{node}/status"] = {"status": 200, "data": {"memory": memory}}
-        figures = {"status": 200, "data": [], "seconds": 1}
-        replay.before[f"/nodes/{node}/rrddata?timeframe=hour"] = figures
+        rrd = {"status": 200, "data": [], "seconds": 1}
+        replay.before[f"/nodes/{node}/rrddata?timeframe=hour"] = rrd
     replay.start(monkeypatch)
-    assert seconds(replay, "get_overview") < 2
+    assert call_duration(replay, "get_overview") < 2
 
 
 @pytest.mark.parametrize(
@@ -130,18 +134,18 @@ def test_nodes_that_are_full_are_asked_at_once_what_fills_them(monkeypatch: Patc
         ("qemu/112/config?current=1", "some causes and forecasts"),
     ],
 )
-def test_list_infrastructure_says_that_it_gave_up(
+def test_list_infrastructure_reports_requests_that_timed_out(
     monkeypatch: Patch, path: str, subject: str
 ) -> None:
-    recorded = healthy_recording(*TROUBLE)
+    recorded = healthy_recording(*PROBLEMS)
     recorded["before"][f"/nodes/pve1/{path}"] = HANGS
-    found, _ = play(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
+    result, _ = play(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
     again = call_tool("list_infrastructure")  # while the first request still hangs
-    for text in (found.text, again.text):
+    for text in (result.text, again.text):
         assert f"{subject} on pve1 (no answer in time)" in text
 
 
-def test_list_infrastructure_does_not_speak_of_what_another_list_waits_for(
+def test_list_infrastructure_ignores_requests_pending_for_another_call(
     monkeypatch: Patch,
 ) -> None:
     replay = Replay(healthy_recording(), 0)
@@ -153,14 +157,14 @@ def test_list_infrastructure_does_not_speak_of_what_another_list_waits_for(
 
 
 @pytest.mark.usefixtures("configured")
-def test_a_node_gets_two_questions_about_its_machines_at_a_time(cluster: Cluster) -> None:
-    running, most, two = 0, 0, asyncio.Barrier(2)
+def test_a_node_gets_at_most_two_concurrent_machine_requests(cluster: Cluster) -> None:
+    running, peak, barrier = 0, 0, asyncio.Barrier(2)
 
     async def config(_: web.Request) -> web.Response:
         nonlocal running, most
         running += 1
-        most = max(most, running)
-        await two.wait()
+        peak = max(peak, running)
+        await barrier.wait()
         await asyncio.sleep(0.01)  # in which a third one would come
         running -= 1
         return web.json_response({"data": {}})
@@ -169,4 +173,4 @@ def test_a_node_gets_two_questions_about_its_machines_at_a_time(cluster: Cluster
         cluster.pve.add_vm(vm_id, f"vm-{vm_id}")
         cluster.raw[f"/nodes/pve1/qemu/{vm_id}/config"] = config
     calls.client().get_all_machines(node="pve1")
-    assert most == 2  # of its three workers
+    assert peak == 2  # of its three workers

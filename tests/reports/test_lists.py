@@ -9,22 +9,22 @@ from tests.support.replay import recording
 from tests.support.scenarios import Scenario
 from tests.support.transcripts import HEALTHY, describe, play
 
-DYING = recording("9.2/node-dies")
-TROUBLED = [
-    Scenario("pve3 lost its power a minute ago", DYING, tool, {}, 70)
+NODE_DIES = recording("9.2/node-dies")
+DEGRADED = [
+    Scenario("pve3 lost its power a minute ago", NODE_DIES, tool, {}, 70)
     for tool in ("list_infrastructure", "list_machines", "list_storage")
 ]
 
 
-def test_a_healthy_and_a_troubled_cluster_are_reviewed_in_full(monkeypatch: Patch) -> None:
+def test_the_lists_of_a_healthy_and_a_degraded_cluster_are_complete(monkeypatch: Patch) -> None:
     texts = []
-    for scenario in [*HEALTHY, *TROUBLED]:
+    for scenario in [*HEALTHY, *DEGRADED]:
         answer, replay = play(scenario, monkeypatch)
         texts.append("\n".join([*describe(scenario, answer, replay), answer.text, ""]))
     assert_golden_text("lists", "\n".join(texts))
 
 
-def test_a_program_can_ask_a_single_node(configured: dict[str, str], demo: Cluster) -> None:
+def test_the_client_can_query_a_single_node(configured: dict[str, str], demo: Cluster) -> None:
     client = ProxmoxClient(Settings.parse(configured))
     assert client.get_node_resources("pve1").memory_used == 25 * GIB
     storages = {storage.storage: storage.active for storage in client.get_storage_status("pve1")}

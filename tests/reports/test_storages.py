@@ -16,14 +16,14 @@ from tests.support.transcripts import assert_golden, play
 TOOL = "list_storage"
 SCENARIOS = recorded_scenarios(TOOL, "daemon-hung", "9.2/lists-none", "9.2/node-dies")
 SCENARIOS["9.2/node-dies"] = SCENARIOS["9.2/node-dies"][:2]
-SMARTCTL = (
+SMART_RESULTS = (
     {"health": "OK"},
     {"health": "SMART Disabled"},
     {"health": "UNKNOWN!"},
     {"health": "Warning - background self-test failed [asc=b, ascq=3]"},
     {"health": "Hardware impending failure general hard drive failure [asc=5d, ascq=10]"},
 )
-UP = (
+WEAR_COUNTS_UP = (
     {"model": "WDC_WDS100T1R0A-68A4W0", "wearout": 1},
     {"model": "WD Blue SA510 2.5 1000GB", "wearout": 40},
     {"model": "SanDisk SDSSDH3 1T00", "wearout": 95},
@@ -64,45 +64,47 @@ SCENARIOS["9.2/lists"] = [
         ),
     ),
     healthy_scenario(
-        "what smartctl says of SAS disks, and where it cannot look", TOOL, disks(SMARTCTL)
+        "what smartctl says of SAS disks, and where it cannot look", TOOL, disks(SMART_RESULTS)
     ),
     healthy_scenario(
-        "SSDs whose wear counts up: new, used, at its end, never counted", TOOL, disks(UP)
+        "SSDs whose wear counts up: new, used, at its end, never counted",
+        TOOL,
+        disks(WEAR_COUNTS_UP),
     ),
 ]
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_each_list_is_reviewed(monkeypatch: Patch, name: str) -> None:
+def test_storages_and_disks_are_listed_with_their_state(monkeypatch: Patch, name: str) -> None:
     assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
 
 
 def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
     full = {"type": "dir", "content": "images", "active": 1, "used": 8 << 30, "total": 10 << 30}
     tank = row("/nodes/pve3/storage", "storage", "tank", **full)
-    found, _ = play(healthy_scenario("", TOOL, tank), monkeypatch)
-    assert found.data["storages"][0]["storage"] == "tank"
+    result, _ = play(healthy_scenario("", TOOL, tank), monkeypatch)
+    assert result.data["storages"][0]["storage"] == "tank"
 
 
 def test_sleeping_disks_are_not_woken_by_each_list(call: Call, demo: Cluster) -> None:
     call(TOOL)
     call(TOOL)
-    asked = [path for _, path in demo.sent if path.endswith("/disks/list")]
-    assert len(asked) == len(set(asked)) == 2  # pve3 is offline
+    requests = [path for _, path in demo.sent if path.endswith("/disks/list")]
+    assert len(requests) == len(set(requests)) == 2  # pve3 is offline
 
 
-def recorded_answers(name: str) -> View:
+def recorded_view(name: str) -> View:
     """Return what the two nodes of a recorded state answered."""
-    told = {answer["path"].strip("/"): answer["data"] for answer in recording(name)["answers"]}
-    return stub_view({node: {"status": "online"} for node in ("pve1", "pve2")}, told)
+    responses = {answer["path"].strip("/"): answer["data"] for answer in recording(name)["answers"]}
+    return stub_view({node: {"status": "online"} for node in ("pve1", "pve2")}, responses)
 
 
-def test_a_storage_without_its_server_is_in_trouble_on_each_node() -> None:
-    answers = recorded_answers("health/nas-off")
-    lost = {("nas", "pve1"): "not active", ("nas", "pve2"): "not active"}
-    lost["tiny", "pve2"] = "not enabled for its node"
-    assert find_troubles(answers, answers.nodes) == lost
-    for heard in answers.rows(RESOURCES):
-        heard["status"] = "available"  # as Proxmox says until five minutes after it is gone
-    assert find_troubles(answers, answers.nodes) == lost
-    assert find_troubles(answers, []) == {}
+def test_a_storage_whose_server_is_down_is_inactive_on_each_node() -> None:
+    view = recorded_view("health/nas-off")
+    expected = {("nas", "pve1"): "not active", ("nas", "pve2"): "not active"}
+    expected["tiny", "pve2"] = "not enabled for its node"
+    assert find_troubles(view, view.nodes) == expected
+    for resource_row in view.rows(RESOURCES):
+        resource_row["status"] = "available"  # as Proxmox says until five minutes after it is gone
+    assert find_troubles(view, view.nodes) == expected
+    assert find_troubles(view, []) == {}

@@ -22,12 +22,12 @@ TOKEN = "mcp@pve!t"
 SECRET = "0badc0de-5ec7-4e70-8e11-600dfe110w42"
 VARIABLE_SUFFIXES = ("URL", "USER", "TOKEN_ID", "TOKEN_SECRET", "VERIFY_SSL")
 SETTINGS = Settings(("https://pve.lan:8006",), "mcp@pve", "t", SECRET)
-DEAD = "https://127.0.0.1:1"
+REFUSING_URL = "https://127.0.0.1:1"
 
 Row = dict[str, Any]
 
 # The responses of a node on which corosync is not running.
-CUT_OFF: dict[str, list[Row]] = {
+NO_COROSYNC: dict[str, list[Row]] = {
     "/cluster/status": [{"type": "node", "name": "pve1", "online": 1}],
     "/cluster/ha/status/current": [{"type": "quorum", "quorate": 0}],
 }

@@ -21,7 +21,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.certificates import serving_files
-from tests.support.cluster import CUT_OFF, DEAD, Cluster, drop_connection
+from tests.support.cluster import NO_COROSYNC, REFUSING_URL, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
 from tests.support.replay import Clock
@@ -31,7 +31,7 @@ START = "nodes/pve1/qemu/100/status/start"
 STATUS = "nodes/pve1/status"
 
 # The path that is asked, and the answer's status, reason and body.
-ANSWERS = {
+ERROR_RESPONSES = {
     "a login page": ("nodes", 200, "OK", "<html>Please log in</html>"),
     "a redirect": ("nodes", 302, "Found", ""),
     "another service": ("nodes", 200, "OK", '{"status": "up"}'),
@@ -56,7 +56,7 @@ UNREACHABLE = {
     "no route": OSError(EHOSTUNREACH, "No route to host"),
     "a firewall that drops everything": TimeoutError(),
 }
-CLOSING = {
+CLOSING_HANDLERS = {
     "a port without TLS": BaseHTTPRequestHandler,
     "a computer that ALLOW_FROM does not name": BaseRequestHandler,
 }
@@ -73,7 +73,7 @@ async def hang(_: web.Request) -> web.Response:
 
 
 @pytest.fixture
-def other(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
+def other_node(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
     """Provide another node of the same cluster."""
     with serving_files(*_fakepve_pki) as cluster:
         yield cluster
@@ -89,39 +89,39 @@ def connect(configured: dict[str, str]) -> Connect:
     return connect
 
 
-def failure(client: ProxmoxClient, path: str = "nodes") -> ProxmoxError:
+def request_error(client: ProxmoxClient, path: str = "nodes") -> ProxmoxError:
     with pytest.raises(ProxmoxError) as caught:
         (client.api.post if path == START else client.api.get)(path)
     return caught.value
 
 
-def test_each_failure_is_named_with_its_cure(
+def test_each_connection_error_says_how_to_fix_it(
     cluster: Cluster, connect: Connect, monkeypatch: Patch, tmp_path: Path
 ) -> None:
-    found = {}
-    for title, (path, *answer) in ANSWERS.items():
+    errors = {}
+    for title, (path, *answer) in ERROR_RESPONSES.items():
         cluster.raw = {f"/{path}": partial(respond, *answer)}
-        found[title] = failure(connect(), path)
+        errors[title] = request_error(connect(), path)
     for title, error in UNREACHABLE.items():
         with monkeypatch.context() as patch:
             patch.setattr("urllib3.util.connection.create_connection", Mock(side_effect=error))
-            found[title] = failure(connect("https://pve.lan"))
-    found["nothing listens there"] = failure(connect(DEAD))
-    for title, handler in CLOSING.items():
+            errors[title] = request_error(connect("https://pve.lan"))
+    errors["nothing listens there"] = request_error(connect(REFUSING_URL))
+    for title, handler in CLOSING_HANDLERS.items():
         with TCPServer(("127.0.0.1", 0), handler) as server:
             Thread(target=server.serve_forever).start()
-            found[title] = failure(connect(f"https://127.0.0.1:{server.server_address[1]}"))
+            errors[title] = request_error(connect(f"https://127.0.0.1:{server.server_address[1]}"))
             server.shutdown()
     with monkeypatch.context() as patch:
         patch.setattr("src.client.READ_TIMEOUT", 0.2)
         cluster.raw = {"/nodes": hang}
-        found["an overloaded node"] = failure(connect())
-    monkeypatch.setenv("HTTPS_PROXY", DEAD)
-    found["a proxy for the Internet only"] = failure(connect())
+        errors["an overloaded node"] = request_error(connect())
+    monkeypatch.setenv("HTTPS_PROXY", REFUSING_URL)
+    errors["a proxy for the Internet only"] = request_error(connect())
     monkeypatch.setenv("HTTPS_PROXY", "http://proxy.lan:312B")
-    found["a proxy with a letter in its port"] = failure(connect())
+    errors["a proxy with a letter in its port"] = request_error(connect())
     titles: dict[str, list[str]] = {}
-    for title, error in found.items():
+    for title, error in errors.items():
         text = re.sub(r"(127[.\d]+):\d+", r"\1:8006", str(error))
         titles.setdefault(text, []).append(title)
     assert_golden_text(
@@ -129,10 +129,10 @@ def test_each_failure_is_named_with_its_cure(
     )
 
 
-def test_no_proxy_is_judged_for_each_address(
+def test_no_proxy_is_evaluated_for_each_address(
     cluster: Cluster, connect: Connect, monkeypatch: Patch
 ) -> None:
-    monkeypatch.setenv("HTTPS_PROXY", DEAD)
+    monkeypatch.setenv("HTTPS_PROXY", REFUSING_URL)
     monkeypatch.setenv("NO_PROXY", "127.0.0.1")
     assert connect("https://pve.lan", cluster.pve.url).get_nodes()
     cluster.raw["/cluster/status"] = drop_connection
@@ -140,12 +140,12 @@ def test_no_proxy_is_judged_for_each_address(
         connect(cluster.pve.url, "https://pve.lan").get_nodes()
 
 
-def test_the_next_address_is_asked_if_one_is_down_and_the_one_that_answered_comes_first(
-    cluster: Cluster, other: Cluster, connect: Connect
+def test_failover_tries_the_next_address_and_then_keeps_using_it(
+    cluster: Cluster, other_node: Cluster, connect: Connect
 ) -> None:
-    client = connect(DEAD, cluster.pve.url, other.pve.url)
+    client = connect(REFUSING_URL, cluster.pve.url, other_node.pve.url)
     assert client.get_nodes()
-    assert other.sent == []
+    assert other_node.sent == []
     cluster.raw["/cluster/status"] = drop_connection
     assert client.get_nodes()
     del cluster.raw["/cluster/status"]
@@ -159,22 +159,24 @@ def test_the_next_address_is_asked_if_one_is_down_and_the_one_that_answered_come
     [(0, True), (307, True), (595, False), (596, True), (502, True)],
 )
 def test_a_post_is_sent_once_to_one_address(
-    cluster: Cluster, other: Cluster, connect: Connect, status: int, lost: bool
+    cluster: Cluster, other_node: Cluster, connect: Connect, status: int, lost: bool
 ) -> None:
     cluster.raw[f"/{START}"] = partial(respond, status, "", "") if status else drop_connection
-    assert failure(connect(cluster.pve.url, other.pve.url), START).lost == lost
+    assert request_error(connect(cluster.pve.url, other_node.pve.url), START).lost == lost
     assert len(cluster.posts) == 1
-    assert other.sent == []
+    assert other_node.sent == []
 
 
-def test_a_post_to_an_address_that_is_down_is_not_lost(other: Cluster, connect: Connect) -> None:
-    assert not failure(connect(DEAD, other.pve.url), START).lost
-    assert not failure(connect(verify="true"), START).lost
-    assert other.sent == []
+def test_a_post_that_could_not_connect_is_not_marked_as_lost(
+    other_node: Cluster, connect: Connect
+) -> None:
+    assert not request_error(connect(REFUSING_URL, other_node.pve.url), START).lost
+    assert not request_error(connect(verify="true"), START).lost
+    assert other_node.sent == []
 
 
 @pytest.mark.parametrize("method", ["post", "put", "delete"])
-def test_nothing_but_reads_and_power_actions_is_sent(
+def test_only_reads_and_power_actions_are_sent(
     cluster: Cluster, connect: Connect, method: str
 ) -> None:
     (proxmox,) = connect().api.proxmoxes.values()
@@ -209,14 +211,12 @@ def test_a_get_is_repeated_if_proxmox_closed_an_idle_connection(
     assert client.get_nodes()
 
 
-def test_a_connection_that_was_slow_to_make_is_used_again(
-    connect: Connect, monkeypatch: Patch
-) -> None:
+def test_a_connection_that_was_slow_to_open_is_reused(connect: Connect, monkeypatch: Patch) -> None:
     """If the first IP address of a name is dead, each new connection takes five seconds."""
-    clock, made = Clock(0), []
+    clock, connections = Clock(0), []
 
     def create_slowly(*args: Any, **options: Any) -> socket.socket:
-        made.append(args)
+        connections.append(args)
         clock.sleep(5)
         return create_connection(*args, **options)
 
@@ -224,51 +224,52 @@ def test_a_connection_that_was_slow_to_make_is_used_again(
     monkeypatch.setattr("src.proxmox.connection.time", clock)
     client = connect()
     assert client.get_nodes() == client.get_nodes()
-    assert len(made) == 1
+    assert len(connections) == 1
 
 
 @pytest.mark.parametrize(
-    "status", [{"/cluster/status": [{"type": "cluster", "name": "demo", "quorate": 0}]}, CUT_OFF]
+    "status",
+    [{"/cluster/status": [{"type": "cluster", "name": "demo", "quorate": 0}]}, NO_COROSYNC],
 )
-def test_an_address_without_quorum_is_not_believed_while_another_one_has_it(
-    cluster: Cluster, other: Cluster, connect: Connect, status: dict[str, Any]
+def test_an_address_with_quorum_is_preferred_to_one_without(
+    cluster: Cluster, other_node: Cluster, connect: Connect, status: dict[str, Any]
 ) -> None:
     cluster.rows |= status
     cluster.pve.add_node("pve2", online=False)
-    other.pve.add_node("pve2")
-    for each in (cluster, other):
-        each.pve.add_vm(100, "web", node="pve2")
-    urls = (cluster.pve.url, other.pve.url)
+    other_node.pve.add_node("pve2")
+    for node in (cluster, other_node):
+        node.pve.add_vm(100, "web", node="pve2")
+    urls = (cluster.pve.url, other_node.pve.url)
     assert connect(*urls).get_machine_status("pve2", 100).status == "stopped"
     client = connect(*urls)
     assert [note for note in client.get_all_machines().notes if "offline" in note] == []
     assert client.get_overview().quorate
 
 
-def test_lists_at_the_same_time_agree_on_the_address_that_has_quorum(
-    cluster: Cluster, other: Cluster, connect: Connect
+def test_concurrent_lists_agree_on_the_address_that_has_quorum(
+    cluster: Cluster, other_node: Cluster, connect: Connect
 ) -> None:
-    asked = []
+    requests = []
 
     async def answer_two_at_once(request: web.Request) -> web.Response:
-        asked.append(request)
-        while len(asked) % 2:
+        requests.append(request)
+        while len(requests) % 2:
             await asyncio.sleep(0.01)
         return web.json_response({"data": [{"type": "cluster", "name": "demo", "quorate": 0}]})
 
     cluster.raw["/cluster/status"] = answer_two_at_once
     cluster.pve.add_node("pve2", online=False)
-    other.pve.add_node("pve2")
-    client = connect(cluster.pve.url, other.pve.url)
-    lists = [client.api.submit(client.get_all_storage) for _ in range(2)]
-    assert [each.result().notes for each in lists] == [[], []]
+    other_node.pve.add_node("pve2")
+    client = connect(cluster.pve.url, other_node.pve.url)
+    futures = [client.api.submit(client.get_all_storage) for _ in range(2)]
+    assert [future.result().notes for future in futures] == [[], []]
     cluster.sent.clear()
     assert client.get_overview().quorate
     assert cluster.sent == []
 
 
 def test_a_machine_is_watched_through_another_address_if_the_first_one_is_cut_off(
-    cluster: Cluster, other: Cluster, connect: Connect
+    cluster: Cluster, other_node: Cluster, connect: Connect
 ) -> None:
     upid = "UPID:pve1:0000C350:0A0B0C0D:6A86D400:qmstart:100:mcp@pve!t:"
     task, machine = f"/nodes/pve1/tasks/{upid}/status", "/nodes/pve1/qemu/100/status/current"
@@ -280,13 +281,13 @@ def test_a_machine_is_watched_through_another_address_if_the_first_one_is_cut_of
 
     cluster.pve.add_vm(100, "web")
     cluster.raw[f"/{START}"] = start_and_cut_off
-    other.pve.add_vm(100, "web", status="running").started_at -= 60
-    other.raw[task] = partial(
+    other_node.pve.add_vm(100, "web", status="running").started_at -= 60
+    other_node.raw[task] = partial(
         respond, 200, "", '{"data": {"status": "stopped", "exitstatus": "OK"}}'
     )
-    result = connect(cluster.pve.url, other.pve.url).set_machine_state("pve1", 100, "start")
+    result = connect(cluster.pve.url, other_node.pve.url).set_machine_state("pve1", 100, "start")
     assert result.status == "running"
-    assert [*cluster.posts, *other.posts] == [START.removeprefix("nodes")]
+    assert [*cluster.posts, *other_node.posts] == [START.removeprefix("nodes")]
 
 
 def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
@@ -307,9 +308,9 @@ def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
     "fail", [drop_connection, partial(respond, 500, "RPCEnvironment init failed", "")]
 )
 def test_a_list_is_complete_although_the_first_address_fails(
-    cluster: Cluster, other: Cluster, connect: Connect, fail: Any
+    cluster: Cluster, other_node: Cluster, connect: Connect, fail: Any
 ) -> None:
-    client = connect(cluster.pve.url, other.pve.url)
+    client = connect(cluster.pve.url, other_node.pve.url)
     assert client.get_all_storage().storages
     paths = ("/cluster/status", "/nodes", "/cluster/resources", "/nodes/pve1/storage")
     cluster.raw = dict.fromkeys(paths, fail)
@@ -328,7 +329,7 @@ def test_a_node_that_went_offline_since_the_last_list_is_not_waited_for(
     assert notes == ["Not seen: the state of storages, disks on pve2 (offline)."]
 
 
-def test_a_node_that_died_since_the_last_list_is_only_called_offline(
+def test_a_node_that_died_since_the_last_list_is_reported_only_as_offline(
     cluster: Cluster, connect: Connect
 ) -> None:
     cluster.pve.add_node("pve2")
@@ -336,12 +337,12 @@ def test_a_node_that_died_since_the_last_list_is_only_called_offline(
     client.get_overview()
     cluster.pve.set_node_offline("pve2")
     cluster.raw["/nodes/pve2/status"] = hang
-    assert not any("no answer in time" in each for each in client.get_overview().not_seen)
+    assert not any("no answer in time" in gap for gap in client.get_overview().not_seen)
 
 
-def test_an_address_is_kept_although_ceph_hangs(
-    cluster: Cluster, other: Cluster, connect: Connect
+def test_a_failing_ceph_request_does_not_cause_a_failover(
+    cluster: Cluster, other_node: Cluster, connect: Connect
 ) -> None:
     cluster.raw["/cluster/ceph/status"] = drop_connection
-    assert connect(cluster.pve.url, other.pve.url).get_overview().attention == []
-    assert other.sent == []
+    assert connect(cluster.pve.url, other_node.pve.url).get_overview().attention == []
+    assert other_node.sent == []
