@@ -1,4 +1,4 @@
-"""Test the image that desktop clients launch, through the real docker client."""
+"""Test the container image that desktop clients launch, using the real docker client."""
 
 import os
 from base64 import b64encode
@@ -36,7 +36,7 @@ def docker(*arguments: str) -> list[str]:
 
 @pytest.fixture(scope="session")
 def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """Build the image from a copy of the project that nobody else may read, and remove it."""
+    """Build the image from a copy of the project that only its owner can read, then remove it."""
     folder = tmp_path_factory.mktemp("project")
     check_call(["cp", "-r", *PROJECT_FILES, folder], cwd=ROOT)
     check_call(["chmod", "-R", "go=", folder])
@@ -49,7 +49,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture
 def env_file(project: Path, configured: dict[str, str], fakepve_cafile: str) -> Path:
-    """Write the .env, with the CA itself, and with quotes, which docker does not remove."""
+    """Write a .env with an inline CA certificate, and with quotes, which docker does not strip."""
     ca = b64encode(Path(fakepve_cafile).read_bytes()).decode()
     values = configured | {"PROXMOX_VERIFY_SSL": ca}
     path = project / ".env"
@@ -59,7 +59,7 @@ def env_file(project: Path, configured: dict[str, str], fakepve_cafile: str) -> 
 
 @pytest.fixture
 def command(env_file: Path) -> list[str]:
-    """Return the README's command, with fewer rights, and a network with the fake cluster."""
+    """Return the README's command, with fewer privileges and access to the fake cluster."""
     words = ["docker", "run", "-i", "--rm", "--env-file", str(env_file)]
     return [*words, "--network=host", *HARDENED, IMAGE]
 
@@ -127,8 +127,8 @@ def test_the_image_has_only_the_source_and_four_packages_and_no_root(project: Pa
     expected = {Path("/app") / path for path in (*sources, *folders, "requirements.txt")}
     assert set(map(Path, files)) == expected
     compiled = docker(*run_entrypoint, "find", IMAGE, "/app", "-name", "*.pyc")
-    assert len(compiled) == len(sources)  # or each start compiles the others again
-    # Those that no other package needs; PyJWT needs cryptography, but only for an extra.
+    assert len(compiled) == len(sources)  # otherwise every start recompiles
+    # List the top-level packages. cryptography appears because PyJWT needs it only for an extra.
     packages = docker(*run_entrypoint, "pip", IMAGE, "list", "--not-required", "--format=freeze")
     base = ("pip", "setuptools", "wheel", "cryptography")
     wanted = (ROOT / "requirements.txt").read_text().split()

@@ -1,4 +1,4 @@
-"""Test the README's first command, in the environment of the tests."""
+"""Test the demo, which is the README's first command, in the test environment."""
 
 import re
 import sys
@@ -24,7 +24,7 @@ DEMO = [sys.executable, "-m", "tests.demo"]
 
 
 def without_times(text: str) -> str:
-    """Leave out blanks, too: the picture has its own ends of lines."""
+    """Remove times, digits and whitespace. The picture wraps lines differently."""
     return re.sub(r"\([^()]*ago\)|\d", "", "".join(text.split()))
 
 
@@ -64,7 +64,7 @@ def test_the_demo_names_the_python_that_it_needs_before_it_installs(monkeypatch:
 
 
 def test_on_windows_the_demo_runs_as_a_child_after_its_installation(monkeypatch: Patch) -> None:
-    """execv there breaks arguments at blanks, and the shell does not wait for what it starts."""
+    """On Windows, execv splits arguments at spaces, and the shell does not wait for the child."""
     subprocess = Mock(call=Mock(return_value=0))
     monkeypatch.setattr(install, "IS_WINDOWS", True)
     monkeypatch.setattr(install, "find_spec", lambda _: None)

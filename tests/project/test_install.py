@@ -1,4 +1,4 @@
-"""Test the first step of the README's commands, without an installation."""
+"""Test the README's installation step, without installing anything."""
 
 import sys
 from unittest.mock import Mock
@@ -13,11 +13,11 @@ from tests.tools import install
 def test_an_installation_is_announced_only_if_something_is_missing(
     monkeypatch: Patch, capfd: pytest.CaptureFixture[str], is_missing: bool
 ) -> None:
-    call = Mock(side_effect=[int(is_missing), 0, 0])  # look, make .venv, install
+    call = Mock(side_effect=[int(is_missing), 0, 0])  # check, create .venv, install
     monkeypatch.setattr(install, "PYTHON", sys.executable)
     monkeypatch.setattr(install, "subprocess", Mock(call=call))
     install.fill_venv("tests/requirements.txt")
     output = capfd.readouterr().out
-    assert output.startswith("Checking the packages")  # which may take some seconds
+    assert output.startswith("Checking the packages")  # the check can take seconds
     assert ("Installing packages" in output) == is_missing
     assert call.call_count == (3 if is_missing else 1)

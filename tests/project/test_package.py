@@ -1,4 +1,4 @@
-"""Test the package outside the checkout, in empty environments that uv makes for it."""
+"""Test the package outside the checkout, in clean environments created by uv."""
 
 import json
 import os
@@ -32,14 +32,14 @@ def downloads(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 @pytest.fixture(autouse=True)
 def _temporary_caches(monkeypatch: pytest.MonkeyPatch, downloads: str) -> None:
-    """Keep downloads for the next test, but not for ever, and bytecode for a quick second start."""
+    """Share downloads within this test session only, and allow bytecode for faster restarts."""
     monkeypatch.setenv("UV_CACHE_DIR", downloads)
     monkeypatch.setenv("npm_config_cache", downloads)
     monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
 
 
 def exercise_server(command: list[str], folder: Path, environ: dict[str, str]) -> list[str]:
-    """Do the main job with a server that runs in this folder, and return the tools' names."""
+    """Start a server in `folder`, list and start machines, and return the tools' names."""
     with Server(command, environ, cwd=folder) as server:
         assert len(server.result("list_machines")["structuredContent"]["machines"]) == 11
         assert server.result("start_machine", vm_id=106, node="pve2")["structuredContent"][
@@ -50,7 +50,7 @@ def exercise_server(command: list[str], folder: Path, environ: dict[str, str]) -
 
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
-    """Provide a git repository with what this checkout has for the package."""
+    """Provide a git repository with a copy of this checkout's package files."""
     folder = tmp_path / "repository"
     for name in ("src", "tests"):
         shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
@@ -105,18 +105,19 @@ def test_uvx_runs_the_newest_version_in_the_folder_of_its_env_file(
 
 def test_the_wheel_built_from_the_sdist_has_every_source_file(repository: Path) -> None:
     uv = str(Path(UVX).with_name("uv"))
-    check_call([uv, "build", "--quiet"], cwd=repository)  # the wheel from the sdist
+    check_call([uv, "build", "--quiet"], cwd=repository)  # builds the wheel from the sdist
     [wheel], [sdist] = ((repository / "dist").glob(f"*.{end}") for end in ("whl", "tar.gz"))
     files = {path.relative_to(ROOT / "src") for path in (ROOT / "src").rglob("*.py")}
     packed = {Path(name) for name in ZipFile(wheel).namelist() if "dist-info" not in name}
     assert packed == {"mcp_proxmox" / file for file in files}
     with tarfile.open(sdist) as source:
-        assert not [name for name in source.getnames() if "tests" in name]  # some would be missing
+        # they would be incomplete
+        assert not [name for name in source.getnames() if "tests" in name]
 
 
 @pytest.fixture
 def unpacked(tmp_path: Path) -> Path:
-    """Provide what the bundle contains, in a folder with a space in its name."""
+    """Provide the unpacked bundle, in a directory with a space in its name."""
     folder = tmp_path / "an extension"
     bundle.write(tmp_path / bundle.NAME)
     ZipFile(tmp_path / bundle.NAME).extractall(folder)
@@ -139,7 +140,7 @@ def test_the_bundle_runs_with_the_values_from_its_form(
     for name in configured:
         monkeypatch.delenv(name)
     uv = str(Path(UVX).with_name(config["command"]))
-    check_call([uv, "sync", "--quiet", "--directory", str(unpacked)])  # takes its time
+    check_call([uv, "sync", "--quiet", "--directory", str(unpacked)])  # slow, so do it first
     command = [uv, *config["args"]]
     assert exercise_server(command, unpacked.parent, config["env"]) == [
         t["name"] for t in manifest["tools"]

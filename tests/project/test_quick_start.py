@@ -1,4 +1,4 @@
-"""Test what the README has people paste into a root shell on a node."""
+"""Test the README's setup script, which users paste into a root shell on a node."""
 
 import re
 import time
@@ -20,7 +20,7 @@ from tests.support.process import ROOT
 README = (ROOT / "README.md").read_text()
 SETUP_SCRIPT = re.findall(r"(?s)```sh\n(\(\n.*?)```", README)[0]
 SECRET = "12345678-1234-1234-1234-1234567890ab"
-# Proxmox's commands, as version 9.1 answers them.
+# Shell functions that imitate the commands of Proxmox VE 9.1.
 FAKE_COMMANDS = r"""
 fail() { echo "$*" >&2; return 255; }
 pveum() {
@@ -54,7 +54,7 @@ def pve(tmp_path: Path) -> Path:
 
 
 def paste(pve: Path, script: str = SETUP_SCRIPT) -> str:
-    """Return what the block prints on a node with this folder as its /etc/pve."""
+    """Run the script with `pve` as /etc/pve, and return its output."""
     script = script.replace("/etc/pve", str(pve))
     script = script.replace("/usr/share/ca-certificates/mozilla", str(pve / "public"))
     shell = ["bash", "-c", f"SECRET={SECRET}\n{FAKE_COMMANDS}\n{script}"]
@@ -62,7 +62,7 @@ def paste(pve: Path, script: str = SETUP_SCRIPT) -> str:
 
 
 def add_certificate(node: Path, names: str) -> None:
-    """Give the web interface of a node a certificate of its own."""
+    """Give a node's web interface a custom certificate."""
     files = ["-out", str(node / "pveproxy-ssl.pem"), "-keyout", str(node / "pveproxy-ssl.key")]
     command = (
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=x"

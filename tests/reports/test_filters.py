@@ -1,4 +1,4 @@
-"""Test that machines and nodes are found by the names that people say."""
+"""Test that filters match names the way users type them."""
 
 import pytest
 

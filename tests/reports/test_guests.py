@@ -1,4 +1,4 @@
-"""Test that the model reads what guests say: addresses, full disks, and who has an address."""
+"""Test the data that comes from guests: IP addresses, disk usage, and search by address."""
 
 import asyncio
 from collections import Counter
@@ -29,7 +29,7 @@ NO_VM_MONITOR = "Permission check failed (/vms/100, VM.Monitor)"
 def disk(
     mountpoint: str, percent: int, kind: str = "ext4", name: str = "", total: int = 100
 ) -> Row:
-    """Return a file system as an agent describes it. Its sizes are in GiB."""
+    """Return a file system as a guest agent reports it. `total` is in GiB."""
     used = total * GIB * percent // 100
     sizes = {"total-bytes": total * GIB, "used-bytes": used}
     return {"name": name or mountpoint, "mountpoint": mountpoint, "type": kind} | sizes
@@ -126,7 +126,7 @@ def test_guest_addresses_and_disk_usage_are_reported(monkeypatch: Patch) -> None
 def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
     call: Call, cluster: Cluster, monkeypatch: Patch
 ) -> None:
-    """Two guests of each node answer, and the next two only after the search."""
+    """On each node, two guests respond at once and the next two hang until the search ends."""
     populate(cluster.pve, 3, 90)  # the third node is offline
     requests, hanging = Counter[str](), Counter[str]()
     is_over = False
@@ -150,7 +150,7 @@ def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
     assert "no guest agent answers in time" in result.text
     is_over = True
     wait_for(lambda: not hanging.total())
-    call("list_machines")  # meanwhile, other guests would be asked
+    call("list_machines")  # leaves time for any stray request to arrive
     assert requests == {"pve01": 4, "pve02": 4}
 
 

@@ -1,4 +1,4 @@
-"""Test that no list takes long if something does not answer, and that none overloads a node."""
+"""Test that a hanging endpoint never delays a list for long, and that no list overloads a node."""
 
 import asyncio
 import re
@@ -16,15 +16,15 @@ from tests.support.replay import Replay, Row
 from tests.support.scenarios import Scenario, healthy_recording
 from tests.support.transcripts import play
 
-RECORDED_AT = 1795699800  # when the cluster at rest was recorded
+RECORDED_AT = 1795699800  # when the healthy cluster was recorded
 HANGS = {"status": 200, "hangs": True}
-# The seconds after which a list ends. What it then still has to ask gets a second each time.
+# Each list's deadline in seconds. Every request started after it gets one more second.
 DEADLINES = {"get_overview": 10, "get_all_machines": 10, "get_all_storage": 31}
 GRACE_SECONDS = 3
 DETAIL_PATH, DETAIL_DEADLINE = (
     re.compile(r"/\d+/|/UPID|rrddata"),
     6,
-)  # of one machine, task or storage
+)  # requests about a single machine, task or storage
 
 
 def task(kind: str, vm_id: int, status: str, ago: int) -> Row:
@@ -36,7 +36,7 @@ def task(kind: str, vm_id: int, status: str, ago: int) -> Row:
 
 FAILED_START = task("qmstart", 102, "start failed: QEMU exited with code 1", 600)
 TASKS = [FAILED_START, task("qmstart", 101, "OK", 7200)]
-PROBLEMS: tuple[Override, ...] = (  # of all kinds for which a list asks more
+PROBLEMS: tuple[Override, ...] = (  # every kind that triggers follow-up requests
     resource("qemu/112", status="io-error"),
     disk_on("qemu/112", "fast"),
     disk_on("qemu/100", "fast"),
@@ -55,7 +55,7 @@ PROBLEMS: tuple[Override, ...] = (  # of all kinds for which a list asks more
 
 
 class TrackedResponses(dict[str, Row]):
-    """The recorded answers, which remember the paths that were asked."""
+    """Recorded responses that track which paths were requested."""
 
     paths: set[str]
 
@@ -65,7 +65,7 @@ class TrackedResponses(dict[str, Row]):
 
 
 def call_duration(replay: Replay, method: str, **filters: str) -> float:
-    """Return how long a call of a new client takes."""
+    """Return the virtual seconds that a method takes on a new client."""
     replay.clock.now, replay.zero = 0.0, None
     calls.client_with.cache_clear()
     getattr(calls.client(), method)(**filters)
@@ -90,7 +90,7 @@ def test_a_list_meets_its_deadline_whichever_endpoint_hangs(
     responses.paths = set()
     replay.start(monkeypatch)
     assert call_duration(replay, call, **filters) < 1
-    paths = responses.paths - {"/nodes"}  # without which there is no list
+    paths = responses.paths - {"/nodes"}  # every list depends on /nodes
     kinds = {re.sub(r"\d+", "", path): path for path in sorted(paths)}
     limits = {
         (path,): DETAIL_DEADLINE if DETAIL_PATH.search(path) else DEADLINES[call]
@@ -109,7 +109,7 @@ def test_a_list_meets_its_deadline_whichever_endpoint_hangs(
 @pytest.mark.parametrize("call", ["get_overview", "get_all_storage"])
 def test_an_offline_node_is_not_queried_for_storage_growth(monkeypatch: Patch, call: str) -> None:
     offline = row("/nodes", "node", "pve3", status="offline")
-    full = resource("storage/pve3/local", disk=60, maxdisk=100)  # as it told five minutes ago
+    full = resource("storage/pve3/local", disk=60, maxdisk=100)  # last reported five minutes ago
     replay = Replay(healthy_recording(offline, full), 0)
     replay.before["/nodes/pve3/storage/local/rrddata?timeframe=week"] = HANGS
     replay.start(monkeypatch)
@@ -165,7 +165,7 @@ def test_a_node_gets_at_most_two_concurrent_machine_requests(cluster: Cluster) -
         running += 1
         peak = max(peak, running)
         await barrier.wait()
-        await asyncio.sleep(0.01)  # in which a third one would come
+        await asyncio.sleep(0.01)  # time for a third request to arrive
         running -= 1
         return web.json_response({"data": {}})
 
@@ -173,4 +173,4 @@ def test_a_node_gets_at_most_two_concurrent_machine_requests(cluster: Cluster) -
         cluster.pve.add_vm(vm_id, f"vm-{vm_id}")
         cluster.raw[f"/nodes/pve1/qemu/{vm_id}/config"] = config
     calls.client().get_all_machines(node="pve1")
-    assert peak == 2  # of its three workers
+    assert peak == 2  # a node has three API workers

@@ -1,4 +1,4 @@
-"""Test what the model reads, in full. Other answers show what differs from a healthy cluster."""
+"""Test the full text of the lists. Other golden files show only differences from this baseline."""
 
 from src.client import ProxmoxClient
 from src.settings import Settings

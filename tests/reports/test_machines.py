@@ -1,4 +1,4 @@
-"""Test that the model reads which machines there are, and what is unknown about them."""
+"""Test that list_machines reports the machines, and what is unknown about them."""
 
 from copy import deepcopy
 from dataclasses import fields
@@ -34,7 +34,7 @@ SCENARIOS = recorded_scenarios(
 
 
 def no_agent(reason: str, seconds: float = 0, status: int = 500) -> Override:
-    """Let every VM's agent fail like this."""
+    """Make every VM's guest agent fail with this error."""
 
     def override(recorded: Row) -> None:
         for node in ("pve1", "pve2", "pve3"):
@@ -48,7 +48,7 @@ def no_agent(reason: str, seconds: float = 0, status: int = 500) -> Override:
 
 
 def add_scenario(title: str, *overrides: Override, **arguments: str) -> None:
-    """Add the scene of a list of the cluster at rest, after some changes."""
+    """Add a list_machines scenario for the healthy cluster with these overrides."""
     SCENARIOS["9.2/lists"].append(healthy_scenario(title, TOOL, *overrides, **arguments))
 
 
@@ -116,7 +116,7 @@ add_scenario(
 for privilege in ("GuestAgent.Audit", "Monitor"):
     add_scenario(privilege, no_agent(FORBIDDEN.format(privilege), 0, 403), name="web")
 add_scenario(
-    "some have to wait",  # VM 100 as recorded in vm-stop, CT 200 in a container's strings
+    "some have to wait",  # VM 100 as recorded in vm-stop; containers report strings
     row("/nodes/pve1/qemu", "vmid", 100, pressurecpusome=55.56, pressurecpufull=54.51),
     row("/nodes/pve1/lxc", "vmid", 200, pressureiosome="92.10", pressurememorysome="31.07"),
     row("/nodes/pve1/qemu", "vmid", 112, pressureiosome=24.99),
@@ -148,7 +148,7 @@ for node in ("pve-001", "pve1"):
 
 
 def corosync(**votes: str) -> Override:
-    """Let each node have so many votes."""
+    """Set each node's number of corosync votes."""
     rows = [{"node": n, "name": n, "quorum_votes": number} for n, number in votes.items()]
     return answer("/cluster/config/nodes", rows)
 
@@ -204,7 +204,7 @@ add_scenario(
 
 
 def standalone_host(recorded: Row) -> None:
-    """Leave only pve2, as a single host."""
+    """Remove all nodes but pve2, making it a standalone host."""
     for path in ("/nodes", "/cluster/resources"):
         response = recorded["before"][path]
         response["data"] = [entry for entry in response["data"] if entry.get("node") == "pve2"]
@@ -215,7 +215,7 @@ NODE_DIES = recording("9.2/node-dies")
 
 
 def tagged(recorded: Row) -> Row:
-    """Let the only machine of the dead node have a tag, which the cluster still knows."""
+    """Return a copy in which /cluster/resources still has a tag for CT 401 on the dead node."""
     recorded = deepcopy(recorded)
     for response in recorded["after"]:
         for entry in response["data"] if response["path"] == "/cluster/resources" else []:

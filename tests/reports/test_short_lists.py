@@ -1,4 +1,4 @@
-"""Test what only a short list says: storages, Start at boot, snapshots, and who holds a lock."""
+"""Test the details that only short lists include: storages, onboot, snapshots and lock holders."""
 
 from typing import Any
 from urllib.parse import urlencode
@@ -18,7 +18,7 @@ TASKS = "/cluster/tasks"
 
 
 def recorded_machines(*vm_ids: int) -> Override:
-    """Let pve1 have these recorded machines alone, with their configurations and snapshots."""
+    """Replace pve1's machines with these recorded ones, including configs and snapshots."""
 
     def override(recorded: Row) -> None:
         before = recorded["before"]
@@ -54,7 +54,7 @@ def running_task(vm_id: str, **fields: Any) -> Row:
 
 
 def pve3_joined(*destroyed_ids: int) -> list[Override]:
-    """Let pve3 have joined the cluster an hour ago, and destroyed its own VMs before that."""
+    """Add tasks showing that pve3 destroyed these VMs, then joined the cluster an hour ago."""
     began = HEALTHY_NOW - HOUR
     kinds = {f"{vm_id}": "qmdestroy" for vm_id in destroyed_ids} | {"": "clusterjoin"}
     return [
@@ -68,7 +68,7 @@ def pve3_joined(*destroyed_ids: int) -> list[Override]:
 
 
 def failed_task(kind: str, minutes: int, error: str) -> Override:
-    """Let VM 100 have had a task that failed so many minutes ago."""
+    """Add a task for VM 100 that failed `minutes` ago."""
     began = HEALTHY_NOW - 60 * minutes
     row = {"upid": f"UPID:pve1:{began}:{kind}:100:", "node": "pve1", "type": kind, "id": "100"}
     times = {"starttime": began, "endtime": began + 5}
@@ -77,7 +77,7 @@ def failed_task(kind: str, minutes: int, error: str) -> Override:
 
 
 def ha_start(hours: int) -> Override:
-    """Let VM 400, which HA manages, have been started so many hours ago."""
+    """Add a start of the HA-managed VM 400, `hours` ago."""
     began = HEALTHY_NOW - hours * HOUR
     row = {"upid": f"UPID:pve3:{began}", "node": "pve3", "type": "qmstart", "id": "400"}
     times = {"starttime": began, "endtime": began + 3}
@@ -85,7 +85,7 @@ def ha_start(hours: int) -> Override:
 
 
 def destroy_vm_100(recorded: Row) -> None:
-    """Let somebody have destroyed VM 100 an hour ago."""
+    """Remove VM 100, and add the task that destroyed it an hour ago."""
     for path in ("/cluster/resources", "/nodes/pve1/qemu"):
         response = recorded["before"][path]
         response["data"] = [entry for entry in response["data"] if entry.get("vmid") != 100]

@@ -1,4 +1,4 @@
-"""Test that the model reads how the storages are."""
+"""Test that list_storage reports the state of storages and disks."""
 
 from collections.abc import Iterable
 
@@ -33,7 +33,7 @@ WEAR_COUNTS_UP = (
 
 
 def disks(changes: Iterable[Row]) -> Override:
-    """Let pve1 have these disks, which are healthy SSDs otherwise."""
+    """Give pve1 five healthy SSDs, each updated with one of these changes."""
     disk = {"type": "ssd", "size": 1 << 40, "health": "PASSED", "wearout": 98}
     names = [{"devpath": f"/dev/sd{letter}", "serial": f"SSD-{letter}"} for letter in "abcde"]
     rows = [disk | name | change for name, change in zip(names, changes, strict=True)]
@@ -94,7 +94,7 @@ def test_sleeping_disks_are_not_woken_by_each_list(call: Call, demo: Cluster) ->
 
 
 def recorded_view(name: str) -> View:
-    """Return what the two nodes of a recorded state answered."""
+    """Return a view that serves the responses of a recorded two-node cluster."""
     responses = {answer["path"].strip("/"): answer["data"] for answer in recording(name)["answers"]}
     return stub_view({node: {"status": "online"} for node in ("pve1", "pve2")}, responses)
 
@@ -105,6 +105,7 @@ def test_a_storage_whose_server_is_down_is_inactive_on_each_node() -> None:
     expected["tiny", "pve2"] = "not enabled for its node"
     assert find_troubles(view, view.nodes) == expected
     for resource_row in view.rows(RESOURCES):
-        resource_row["status"] = "available"  # as Proxmox says until five minutes after it is gone
+        # Proxmox reports this for five minutes after the outage
+        resource_row["status"] = "available"
     assert find_troubles(view, view.nodes) == expected
     assert find_troubles(view, []) == {}

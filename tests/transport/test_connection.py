@@ -1,4 +1,4 @@
-"""Test what can go wrong between this server and Proxmox, over real connections."""
+"""Test connection errors and failover between addresses, over real connections."""
 
 import asyncio
 import re
@@ -30,7 +30,7 @@ Connect = Callable[..., ProxmoxClient]
 START = "nodes/pve1/qemu/100/status/start"
 STATUS = "nodes/pve1/status"
 
-# The path that is asked, and the answer's status, reason and body.
+# The requested path, and the response's status, reason and body.
 ERROR_RESPONSES = {
     "a login page": ("nodes", 200, "OK", "<html>Please log in</html>"),
     "a redirect": ("nodes", 302, "Found", ""),
@@ -67,7 +67,7 @@ async def respond(status: int, reason: str, body: str, _: web.Request) -> web.Re
 
 
 async def hang(_: web.Request) -> web.Response:
-    """Answer nothing until the server is stopped."""
+    """Never respond."""
     await asyncio.Event().wait()
     raise AssertionError
 
@@ -212,7 +212,7 @@ def test_a_get_is_repeated_if_proxmox_closed_an_idle_connection(
 
 
 def test_a_connection_that_was_slow_to_open_is_reused(connect: Connect, monkeypatch: Patch) -> None:
-    """If the first IP address of a name is dead, each new connection takes five seconds."""
+    """If a host name's first IP address is unreachable, each new connection takes five seconds."""
     clock, connections = Clock(0), []
 
     def create_slowly(*args: Any, **options: Any) -> socket.socket:
@@ -293,7 +293,7 @@ def test_a_machine_is_watched_through_another_address_if_the_first_one_is_cut_of
 def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
     cluster: Cluster, connect: Connect
 ) -> None:
-    """Three lists have asked each of 32 nodes for its storages."""
+    """Three list calls have each requested the storages of 32 nodes."""
     cluster.pve.add_vm(100, "web")
     client, answered = connect(), Event()
     for _ in range(3 * 32):

@@ -1,4 +1,4 @@
-"""Test which certificates are trusted, and that each cure for one that is not ends the trouble."""
+"""Test which certificates are trusted, and that the advice for an untrusted one works."""
 
 import re
 import ssl
@@ -28,7 +28,7 @@ SELF_SIGNED = Certificate()
 
 
 class Node(NamedTuple):
-    """What a node serves."""
+    """The certificate and chain that a node serves."""
 
     certificate: Certificate
     chain: tuple[Certificate, ...] = ()
@@ -38,7 +38,7 @@ DEFAULT_NODE = Node(Certificate(issuer=PROXMOX_CA))
 COMPANY_NODE = Node(Certificate(issuer=INTERMEDIATE_CA), (INTERMEDIATE_CA,))
 NO_CHAIN_NODE = Node(COMPANY_NODE.certificate)
 PUBLIC_NODE = Node(Certificate(issuer=PUBLIC_CA))
-# What a node serves, and what PROXMOX_VERIFY_SSL has.
+# The node's certificates, and the value of PROXMOX_VERIFY_SSL.
 MISTAKES = {
     "Proxmox's own": (DEFAULT_NODE, "true"),
     "a new CA of Proxmox": (DEFAULT_NODE, OLD_PROXMOX_CA.pem),
@@ -52,7 +52,7 @@ MISTAKES = {
 
 
 def tls_error(url: str, trusted: str) -> str:
-    """Return why an address cannot be used, "" if it can."""
+    """Return the error from connecting to `url`, or "" if the connection works."""
     client = ProxmoxClient(Settings.parse(variables(url, "mcp@pve", "t", SECRET, trusted)))
     try:
         client.get_version()
@@ -63,7 +63,7 @@ def tls_error(url: str, trusted: str) -> str:
 
 @pytest.fixture
 def pve(monkeypatch: Patch, tmp_path: Path) -> Path:
-    """Provide /etc/pve, and let PUBLIC be the only public CA."""
+    """Provide a fake /etc/pve, and make PUBLIC_CA the only public CA."""
     (tmp_path / "pve-root-ca.pem").write_text(PROXMOX_CA.pem)
     (tmp_path / "public.pem").write_text(PUBLIC_CA.pem)
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(tmp_path / "public.pem"))
@@ -149,7 +149,7 @@ def test_a_ca_bundle_from_the_environment_replaces_the_public_cas(
         for path in (tmp_path / "ca.pem", tmp_path):
             monkeypatch.setenv(variable, str(path))
             assert not tls_error(node.pve.url, "true")
-            # It counts only without a CA in the settings.
+            # The bundle applies only if the settings have no CA.
             assert "is not trusted" in tls_error(node.pve.url, PROXMOX_CA.pem)
     monkeypatch.setenv(variable, __file__)
     with pytest.raises(ProxmoxError, match=f"has no certificates.* correct .*{variable}"):
