@@ -161,7 +161,7 @@ def test_a_node_gets_at_most_two_concurrent_machine_requests(cluster: Cluster) -
     running, peak, barrier = 0, 0, asyncio.Barrier(2)
 
     async def config(_: web.Request) -> web.Response:
-        nonlocal running, most
+        nonlocal running, peak
         running += 1
         peak = max(peak, running)
         await barrier.wait()

@@ -215,7 +215,7 @@ NODE_DIES = recording("9.2/node-dies")
 
 
 def tagged(recorded: Row) -> Row:
-    """Return a copy in which /cluster/resources still has a tag for CT 401 on the dead node."""
+    """Return a copy in which /cluster/resources still has a tag for VM 401 on the dead node."""
     recorded = deepcopy(recorded)
     for response in recorded["after"]:
         for entry in response["data"] if response["path"] == "/cluster/resources" else []:
