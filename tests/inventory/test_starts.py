@@ -14,11 +14,19 @@ STORAGE = {"type": "storage", "node": "pve1", "storage": "local", "status": "ava
     "row",
     [
         pytest.param(NODE, id="the token lacks Sys.Audit"),
-        pytest.param(NODE | {"maxmem": 8 << 30, "mem": 4 << 30}, id="as much as it takes is left"),
+        pytest.param(
+            NODE | {"maxmem": 8 << 30, "mem": 4 << 30}, id="exactly enough memory is free"
+        ),
         pytest.param(NODE | {"maxmem": 8, "mem": 8, "node": "pve2"}, id="another node is full"),
-        pytest.param(STORAGE | {"maxdisk": 100, "disk": 89}, id="there is room"),
-        pytest.param(STORAGE | {"maxdisk": 9, "disk": 9, "storage": "nas"}, id="no disk is there"),
-        pytest.param(STORAGE | {"maxdisk": 9, "disk": 9, "plugintype": "lvm"}, id="none can grow"),
+        pytest.param(STORAGE | {"maxdisk": 100, "disk": 89}, id="the storage has free space"),
+        pytest.param(
+            STORAGE | {"maxdisk": 9, "disk": 9, "storage": "nas"},
+            id="the full storage has none of its disks",
+        ),
+        pytest.param(
+            STORAGE | {"maxdisk": 9, "disk": 9, "plugintype": "lvm"},
+            id="the storage is not thin-provisioned",
+        ),
     ],
 )
 def test_a_start_with_enough_resources_reports_no_shortage(row: Row) -> None:

@@ -109,9 +109,11 @@ SCENARIOS = {
 }
 HEALTHY_SCENARIOS = [
     overview("a LUN has all its paths", luns(lun())),
-    overview("a node has no multipath-tools, and needs none", luns(lun(), pve2=NO_MULTIPATH)),
-    overview("an older Proxmox VE knows no LUNs", answer(SAN_STATUS, None, 501, "not implemented")),
-    overview("disks are well", recorded_disks("healthy (all real")),
+    overview("a node without LUNs lacks multipath-tools", luns(lun(), pve2=NO_MULTIPATH)),
+    overview(
+        "an older Proxmox VE has no SAN endpoint", answer(SAN_STATUS, None, 501, "not implemented")
+    ),
+    overview("healthy disks", recorded_disks("healthy (all real")),
 ]
 
 
@@ -125,7 +127,7 @@ def test_healthy_disks_and_luns_are_not_reported(monkeypatch: Patch, scenario: S
     assert not diff_from_baseline(scenario, monkeypatch)
 
 
-@pytest.mark.parametrize("overrides", [(), (hang_smartctl,)], ids=["they answer", "one hangs"])
+@pytest.mark.parametrize("overrides", [(), (hang_smartctl,)], ids=["disks respond", "one hangs"])
 def test_list_infrastructure_wakes_disks_once_in_six_hours(
     monkeypatch: Patch, overrides: tuple[Override, ...]
 ) -> None:

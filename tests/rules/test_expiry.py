@@ -40,16 +40,16 @@ SCENARIOS = {
 }
 HEALTHY_SCENARIOS = [
     overview(
-        "certificates: a custom one is well",
+        "certificates: a valid custom one replaces an expired default",
         certificate(CUSTOM_CERT, 80),
         certificate(DEFAULT_CERT, -1),
     ),
     overview(
-        "certificates: one that lives for a week will be renewed",
+        "certificates: a one-week certificate will be renewed",
         certificate(CUSTOM_CERT, 2.2, life=7),
     ),
     overview("certificates: Proxmox will renew its own", certificate(DEFAULT_CERT, 13.5)),
-    overview("expiry: no right to see users", answer("/access/users?full=1", [])),
+    overview("expiry: no permission to list users", answer("/access/users?full=1", [])),
     overview("expiry: the token, in 15 days", token_expires(15)),
 ]
 

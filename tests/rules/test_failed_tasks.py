@@ -38,17 +38,17 @@ SCENARIOS = [
 ]
 HEALTHY_SCENARIOS = [
     overview(
-        "tasks: HA started it on another node, and somebody stopped it since",
+        "tasks: a failed start succeeded on another node",
         finished_task("qmstart", 108, 30, "no space"),
         finished_task("qmstart", 108, 29, node="pve2"),
     ),
     overview(
-        "tasks: it was deleted since",
+        "tasks: the machine was deleted after the failure",
         finished_task("qmstart", 704, 30, "no space"),
         finished_task("qmdestroy", 704, 29),
     ),
     overview(
-        "tasks: a machine ran already, and was shut down later",
+        "tasks: a start failed because the machine was running",
         finished_task("qmstart", 108, 30, "VM 108 already running"),
         finished_task("qmshutdown", 108, 10),
     ),

@@ -111,16 +111,16 @@ HEALTHY_SCENARIOS = [
         "ha: a node was removed",
         row(HA_STATUS, "id", "lrm:pve9", type="lrm", node="pve9", status=LRM_DEAD),
     ),
-    overview("ha: nothing to watch over", no_ha_resources, ha_timestamp("lrm:pve2", LRM_DEAD)),
+    overview("ha: no resources", no_ha_resources, ha_timestamp("lrm:pve2", LRM_DEAD)),
     overview(
-        "ha: it was moved while it ran",
+        "ha: a live migration",
         finished_task("qmstart", 400, 300),
         finished_task("qmigrate", 400, 30),
         finished_task("qmstart", 400, 30, node="pve3"),
     ),
     overview("ha: not in use", answer(HA_STATUS, [{"type": "quorum", "quorate": 1}])),
     overview(
-        "ha: it moves a machine from a node that was removed",
+        "ha: a resource is recovered from a removed node",
         resource("qemu/100", node="pve9", hastate="started"),
     ),
 ]

@@ -36,7 +36,9 @@ SCENARIOS = {
 }
 HEALTHY_SCENARIOS = [
     overview(
-        "locks: a clone is made", resource("qemu/105", lock="clone"), running_task("qmclone", 100)
+        "locks: a clone is in progress",
+        resource("qemu/105", lock="clone"),
+        running_task("qmclone", 100),
     ),
     overview("locks: a container is mounted", resource("lxc/204", lock="mounted")),
 ]

@@ -129,9 +129,9 @@ HEALTHY_SCENARIOS = [
         stopped_service("systemd-timesyncd", **{"active-state": "active"}, state="running"),
     ),
     overview("load: a peak", load("9.20", "7.10", "4.00")),
-    overview("load: it is over", load("0.70", "4.10", "9.20")),
+    overview("load: back to normal", load("0.70", "4.10", "9.20")),
     overview("memory: full of ZFS's cache", FULL_MEMORY, healthy_pool, zfs_arc(50 << 30)),
-    overview("networks: well", network("available")),
+    overview("networks: available", network("available")),
 ]
 
 

@@ -48,7 +48,7 @@ SCENARIOS = {
     ],
 }
 HEALTHY_SCENARIOS = [
-    overview("storages: it was added a moment ago", nfs_storage("unknown", 1)),
+    overview("storages: newly added", nfs_storage("unknown", 1)),
 ]
 
 

@@ -60,11 +60,13 @@ def test_the_creation_time_that_proxmox_reports_is_used():
     [
         pytest.param([], "old", True, id="it was renamed"),
         pytest.param(["qmdestroy"], "web", False, id="a clone has the id of a destroyed one"),
-        pytest.param(["qmdestroy", "qmcreate"], "web", False, id="it was made anew"),
+        pytest.param(["qmdestroy", "qmcreate"], "web", False, id="it was destroyed and recreated"),
         pytest.param(["qmrestore"], "web", True, id="it was restored in place"),
         pytest.param(["qmdestroy", "qmrestore"], "web", True, id="it was destroyed and restored"),
         pytest.param(["qmdestroy", "qmrestore"], "", True, id="the log does not name it"),
-        pytest.param(["qmdestroy", "qmrestore"], "old", False, id="another one was restored"),
+        pytest.param(
+            ["qmdestroy", "qmrestore"], "old", False, id="a different machine was restored"
+        ),
     ],
 )
 def test_a_backup_older_than_a_machine_counts_only_if_it_was_restored(reset_types, name, is_own):

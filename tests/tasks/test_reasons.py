@@ -44,7 +44,7 @@ LONG_STATUS = (
                 "stopping swtpm instance (pid 4711) due to QEMU startup error",
             ],
             "kvm: -device vfio-pci,host=01:00.0: vfio 0000:01:00.0: group 15 is not viable",
-            id="a device that shares its group",
+            id="a device that shares its IOMMU group",
         ),
         pytest.param(
             QEMU_EXITED,
@@ -60,7 +60,7 @@ LONG_STATUS = (
                 "kvm: -device vfio-pci,id=hostpci0: failed to read device config: Bad address",
             ],
             "kvm: -device vfio-pci,id=hostpci0: failed to read device config: Bad address",
-            id="QEMU has warned before",
+            id="a QEMU warning precedes the error",
         ),
         pytest.param(
             QEMU_EXITED,
@@ -78,7 +78,7 @@ LONG_STATUS = (
                 "kvm: -netdev type=tap,id=net0: network script failed with status 512",
             ],
             "bridge 'vmbr9' does not exist",
-            id="QEMU has only a status, too",
+            id="QEMU's own error is only an exit status",
         ),
         pytest.param(
             CT_START_FAILED,
@@ -111,7 +111,7 @@ LONG_STATUS = (
                 f"{TIME}aborting phase 1 - cleanup resources",
             ],
             "volume 'tank/vm-140-cloudinit' already exists",
-            id="a disk that is there already",
+            id="a disk that already exists on the target",
         ),
         pytest.param(
             "migration aborted",
@@ -120,7 +120,7 @@ LONG_STATUS = (
                 f"{TIME}aborting phase 1 - cleanup resources",
             ],
             "no export formats for 'san:vm-1-disk-0' - check storage plugin",
-            id="a line that Proxmox marks",
+            id="a line marked ERROR",
         ),
         pytest.param(
             "migration aborted",
@@ -140,7 +140,7 @@ LONG_STATUS = (
                 f"{TIME}ERROR: migration finished with problems (duration 00:01:10)",
             ],
             "migration status error: failed - Input/output error",
-            id="a migration that broke off",
+            id="a migration that failed midway",
         ),
         pytest.param(
             HA_MIGRATE_FAILED,
@@ -152,7 +152,7 @@ LONG_STATUS = (
             ],
             "cannot migrate resource 'vm:144' to node 'pve2': - resource 'vm:101' on target node "
             "'pve2' in negative affinity with 'vm:144'",
-            id="a line that goes on in the next one",
+            id="a message that spans several lines",
         ),
         pytest.param(
             SNAPSHOT_FAILED,
@@ -163,7 +163,7 @@ LONG_STATUS = (
                 "ERROR:  at /usr/share/perl5/PVE/Storage/Custom/LINSTORPlugin.pm line 550.",
             ],
             f"{SNAPSHOT_FAILED} Not enough free space available for volume 0",
-            id="a status that goes on in the log",
+            id="a status that continues in the log",
         ),
         pytest.param(
             MOUNT_FAILED,
@@ -174,7 +174,7 @@ LONG_STATUS = (
                 f"ERROR: Backup of VM 200 failed - {MOUNT_FAILED}",
             ],
             "mount: /mnt/vzsnap0: unknown filesystem type 'LVM2_member'.",
-            id="what the command that failed says itself comes first",
+            id="the failed command's own message is preferred",
         ),
         pytest.param(
             BROKEN_PIPE,
@@ -185,7 +185,7 @@ LONG_STATUS = (
                 f"ERROR: {BROKEN_PIPE}",
             ],
             "zstd: error 70 : Write error : cannot write block : No space left on device",
-            id="a backup without room",
+            id="a backup to a full storage",
         ),
         pytest.param(
             TAR_EXTRACT_FAILED,
@@ -234,10 +234,10 @@ LONG_STATUS = (
             STORAGE_DOWN,
             ["ERROR: could not notify via target `mail-to-root`: could not send mail"],
             STORAGE_DOWN,
-            id="a mail that cannot be sent is no reason",
+            id="a failed notification is not the cause",
         ),
-        pytest.param(LONG_STATUS, [], LONG_STATUS, id="a long status may end with what to do"),
-        pytest.param(HA_MIGRATE_FAILED, [], HA_MIGRATE_FAILED, id="a log that says no more"),
+        pytest.param(LONG_STATUS, [], LONG_STATUS, id="a long status keeps the advice at its end"),
+        pytest.param(HA_MIGRATE_FAILED, [], HA_MIGRATE_FAILED, id="a log without further details"),
         pytest.param(
             "WARNINGS: 1",
             ["generating ISO", "WARN: old certificates", "Enroll new ones."],
@@ -275,9 +275,9 @@ def test_the_cause_of_a_failure_is_extracted_from_the_log(status, log, reason):
             "unexpected status",
             ["ERROR: can't acquire lock '/var/run/vzdump.lock' - got timeout"],
             "can't acquire lock '/var/run/vzdump.lock' - got timeout",
-            id="a task that gave up",
+            id="a task that timed out on a lock",
         ),
-        pytest.param("WARNINGS: 1", [], "WARNINGS: 1", id="no warning to be found"),
+        pytest.param("WARNINGS: 1", [], "WARNINGS: 1", id="a log without the warning"),
     ],
 )
 def test_a_log_without_the_final_error_line_still_gives_a_reason(status, log, reason):
