@@ -55,6 +55,7 @@ def backup_cluster(now: int, *overrides: Override) -> Row:
 
 
 def backup_scenario(title: str, now: int, *overrides: Override) -> Scenario:
+    """Return a scenario that calls list_infrastructure on the backup cluster at time `now`."""
     return Scenario(title, backup_cluster(now, *overrides), "list_infrastructure", {}, 0)
 
 

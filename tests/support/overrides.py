@@ -34,6 +34,8 @@ def row(path: str, key: str, value: Any, **changes: Any) -> Override:
 
 
 def answer(path: str, data: Any = None, status: int = 200, reason: str = "") -> Override:
+    """Replace the response for a path."""
+
     def override(recorded: Row) -> None:
         response = {"status": status, "reason": reason, "data": data}
         recorded["before"][path] = deepcopy(response)
@@ -42,6 +44,7 @@ def answer(path: str, data: Any = None, status: int = 200, reason: str = "") -> 
 
 
 def resource(name: str, **changes: Any) -> Override:
+    """Update or add the /cluster/resources row with this ID. Example: "qemu/100"."""
     return row("/cluster/resources", "id", name, **changes)
 
 

@@ -29,6 +29,7 @@ POWER_RESULT_FIELDS = ("status", "changed", "finished")  # in structured content
 
 
 def play(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
+    """Run a scenario with a new client. Return the answer and the replay that served it."""
     replay = Replay(scenario.recorded, scenario.at)
     replay.start(patch)
     calls.client_with.cache_clear()
