@@ -5,8 +5,8 @@ from collections.abc import Callable
 from functools import lru_cache
 from threading import Lock
 
-from .answers import Answer, Found, write_answer
 from .client import ProxmoxClient
+from .rendering.response import Answer, Found, write_answer
 from .settings import Settings
 
 log = logging.getLogger("mcp-proxmox")

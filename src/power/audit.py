@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from threading import Lock
 
 from ..models import Action
-from ..words import clean
+from ..text.sanitize import clean
 
 NOT_ANSWERED = (
     "unknown: it was sent, but this server ended before Proxmox answered. See the machine's tasks "

@@ -1,1 +1,1 @@
-"""What list_infrastructure looks for: one file for each topic, with what it asks and finds."""
+"""Health checks, one module per subject."""

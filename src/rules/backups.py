@@ -7,19 +7,22 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from ..facts.backups import JOBS, NEVER, Job, find_results, last_good, read_jobs, read_logs
-from ..facts.storages import LAST_KNOWN, ON_NODES
+from ..inventory.backups import JOBS, NEVER, Job, find_results, last_good, read_jobs, read_logs
+from ..inventory.storages import LAST_KNOWN, ON_NODES
 from ..models import Machine, ProxmoxError
-from ..proxmox.cache import Ttl
-from ..proxmox.history import ALL, RECENT
-from ..proxmox.reasons import kind_of
-from ..proxmox.rights import find_missing
-from ..proxmox.rows import flag, rows_of
-from ..proxmox.source import DETAIL_TIMEOUT, Source
-from ..proxmox.view import RIGHTS
-from ..proxmox.vzdump_log import Log, Result
-from ..words import DAY, MINUTE, clean, count, quote, some_of, write_pasts
-from .findings import Facts, Finding, Rank, Rule
+from ..tasks.failure_reasons import kind_of
+from ..tasks.history import ALL, RECENT
+from ..tasks.vzdump_log import Log, Result
+from ..text.formatting import count, some_of
+from ..text.sanitize import clean, quote
+from ..text.times import DAY, MINUTE, write_pasts
+from ..transport.cache import Ttl
+from ..transport.endpoint import DETAIL_TIMEOUT, Source
+from ..transport.endpoints import RIGHTS
+from ..transport.permissions import find_missing
+from ..transport.values import flag, rows_of
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 Due = dict[tuple[int, str], tuple[Job, Machine]]  # by vm_id and storage
 BACKED_UP = "Backed up to"

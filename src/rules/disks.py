@@ -3,8 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from ..facts.configuration import get_configurations
-from ..facts.disks import (
+from ..inventory.disks import (
     CEPH,
     CEPH_HOSTS,
     HEALTHY,
@@ -17,12 +16,15 @@ from ..facts.disks import (
     is_failing,
     read_disk,
 )
+from ..inventory.guest_config import get_configurations
 from ..models import ProxmoxError, share
-from ..proxmox.cache import Ttl
-from ..proxmox.rows import Row, flag, integer, number, rows_of
-from ..proxmox.source import DETAIL_TIMEOUT, Source
-from ..words import clean, percent, quote, some_of
-from .findings import Facts, Finding, Rank, Rule
+from ..text.formatting import percent, some_of
+from ..text.sanitize import clean, quote
+from ..transport.cache import Ttl
+from ..transport.endpoint import DETAIL_TIMEOUT, Source
+from ..transport.values import Row, flag, integer, number, rows_of
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 NO_ERRORS = "No known data errors"
 WELL = ("ONLINE", "AVAIL", "INUSE")  # states of disks in a ZFS pool, the last two of spare ones

@@ -3,15 +3,17 @@
 import shlex
 from collections.abc import Iterator
 
-from ..ca import NEW_CA
-from ..proxmox.api import Api
-from ..proxmox.cache import Ttl
-from ..proxmox.rows import Row, number, rows_of
-from ..proxmox.source import Source
-from ..proxmox.view import View
 from ..settings import Settings
-from ..words import DAY, some_of, write_time
-from .findings import Facts, Finding, Rank, Rule
+from ..text.formatting import some_of
+from ..text.times import DAY, write_time
+from ..tls import NEW_CA
+from ..transport.api import Api
+from ..transport.cache import Ttl
+from ..transport.endpoint import Source
+from ..transport.reader import View
+from ..transport.values import Row, number, rows_of
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 CERTIFICATES = Source("nodes/{node}/certificates/info", "certificates", keep=Ttl.CERTIFICATES)
 USERS = Source("access/users?full=1", "when the token expires", keep=Ttl.TOKEN_EXPIRY)

@@ -2,12 +2,14 @@
 
 from collections.abc import Iterator
 
-from ..facts.nodes import is_starting
-from ..proxmox.rows import Row, flag, integer
-from ..proxmox.source import Source
-from ..proxmox.view import HA_STATUS
-from ..words import clean, duration, quote, some_of
-from .findings import Facts, Finding, Rank, Rule
+from ..inventory.nodes import is_starting
+from ..text.formatting import duration, some_of
+from ..text.sanitize import clean, quote
+from ..transport.endpoint import Source
+from ..transport.endpoints import HA_STATUS
+from ..transport.values import Row, flag, integer
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 CLOCK = Source("nodes/{node}/time", "node clocks", seconds=3.0)
 # HA's daemons leave their time every ten seconds. If it is old, they are dead, or a clock is late.

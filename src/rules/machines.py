@@ -1,16 +1,18 @@
 """Machines that do not run as they should, are locked, or whose node is gone."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
-from ..facts.configuration import get_configurations
-from ..facts.machines import MAKING
-from ..models import BROKEN, FULL, HA_STATES, KINDS, Machine, ProxmoxError, share
-from ..proxmox.history import RECENT
-from ..proxmox.view import RESOURCES, RIGHTS
-from ..words import percent, some_of
-from .findings import Facts, Finding, Rank, Rule
-from .storages import describe_disks
+from ..explanations.machines import advise_unlock, left_behind, lost_cluster
+from ..explanations.storages import describe_disks
+from ..inventory.guest_config import get_configurations
+from ..inventory.machines import MAKING
+from ..models import BROKEN, FULL, HA_STATES, Machine, share
+from ..tasks.history import RECENT
+from ..text.formatting import percent, some_of
+from ..transport.endpoints import RESOURCES, RIGHTS
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 PAUSED = ("paused", "suspended")  # by a person, or by a task for a while
 
@@ -67,14 +69,6 @@ def _find_locked(facts: Facts) -> Iterator[Finding]:
         yield Finding(Rank.NOTICE, text)
 
 
-def advise_unlock(*machines: Machine) -> str:
-    """Say what to do about machines with locks of one kind that no task holds."""
-    if machines[0].lock in MAKING:
-        return "Half made, because a clone or restore broke off: to be removed, or restored again."
-    unlock = ", ".join(f"{KINDS[each.type].command} unlock {each.vm_id}" for each in machines)
-    return f"Look at what the last task has left half done, then run there: {unlock}."
-
-
 def _find_homeless(facts: Facts) -> Iterator[Finding]:
     """Yield the machines whose node the cluster does not have any more."""
     homeless: dict[str, list[Machine]] = defaultdict(list)
@@ -88,35 +82,6 @@ def _find_homeless(facts: Facts) -> Iterator[Finding]:
     for node, machines in homeless.items():
         if any(not machine.managed for machine in machines):
             yield Finding(Rank.WARNING, str(left_behind(node, machines)))
-
-
-def lost_cluster(nodes: Iterable[str]) -> ProxmoxError:
-    """Say that the only node that is seen is cut off from its cluster."""
-    return ProxmoxError(
-        f"{some_of(nodes)} has lost its cluster: it sees no other node, and can "
-        "start nothing. What runs elsewhere is unknown",
-        "Run systemctl status corosync there. Move no machine's files: it may run on its node.",
-    )
-
-
-def left_behind(node: str, machines: list[Machine]) -> ProxmoxError:
-    """Say how to get back machines whose files lie on a node that the cluster does not have."""
-    by_hand = [machine for machine in machines if not machine.managed]
-    if not by_hand:
-        names = some_of(machine.short for machine in machines)
-        cause = f"The cluster has no node {node} any more, and HA moves {names} to another one"
-        return ProxmoxError(cause, "Look again in 3 minutes.")
-    files = (
-        f"/etc/pve/nodes/{node}/{KINDS[machine.type].folder}/{machine.vm_id}.conf"
-        for machine in by_hand
-    )
-    return ProxmoxError(
-        f"The cluster has no node {node} any more, but still has files of "
-        f"{some_of(machine.short for machine in by_hand)} there",
-        f"If {node} is switched off for good or was renamed, an administrator must move "
-        f"{some_of(files)} to the same folder of the node that has the disks, as root on a node "
-        "with quorum.",
-    )
 
 
 RULES = (

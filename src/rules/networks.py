@@ -2,9 +2,11 @@
 
 from collections.abc import Iterator
 
-from ..proxmox.view import RESOURCES
-from ..words import clean, some_of
-from .findings import Facts, Finding, Rank, Rule
+from ..text.formatting import some_of
+from ..text.sanitize import clean
+from ..transport.endpoints import RESOURCES
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 TYPES = ("sdn", "network")  # sdn before Proxmox VE 9
 WELL = ("ok", "available")

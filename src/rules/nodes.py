@@ -2,20 +2,22 @@
 
 from collections.abc import Iterator
 
-from ..facts.disks import ZFS_POOLS
-from ..facts.load import get_caches
-from ..facts.nodes import find_boots, find_shutdown, hangs, is_starting
-from ..facts.reboot import QDEVICE
+from ..explanations.load import describe_memory, find_busiest
+from ..explanations.machines import lost_cluster
+from ..inventory.disks import ZFS_POOLS
+from ..inventory.load import get_caches
+from ..inventory.nodes import find_boots, find_shutdown, hangs, is_starting
 from ..models import FULL, Node, share
-from ..proxmox.cache import Ttl
-from ..proxmox.history import ALL, RECENT
-from ..proxmox.rows import Row, rows_of
-from ..proxmox.source import Source
-from ..proxmox.view import HA_STATUS, LIVE, STATUS
-from ..words import MINUTE, clean, some_of, write_pasts
-from .findings import Facts, Finding, Rank, Rule
-from .load import describe_memory, find_busiest
-from .machines import lost_cluster
+from ..tasks.history import ALL, RECENT
+from ..text.formatting import some_of
+from ..text.sanitize import clean
+from ..text.times import MINUTE, write_pasts
+from ..transport.cache import Ttl
+from ..transport.endpoint import Source
+from ..transport.endpoints import HA_STATUS, LIVE, QDEVICE, STATUS
+from ..transport.values import Row, rows_of
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 OVERLOAD = 2  # times the cores
 REBOOT = 10 * MINUTE  # that a server may need for one, from the shutdown of its machines on

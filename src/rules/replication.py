@@ -2,13 +2,16 @@
 
 from collections.abc import Iterator
 
-from ..facts.reboot import REPLICATION
-from ..proxmox.cache import Ttl
-from ..proxmox.reasons import get_reason, kind_of
-from ..proxmox.rows import Row, flag, integer, rows_of
-from ..proxmox.source import Source
-from ..words import clean, quote, some_of, write_pasts
-from .findings import Facts, Finding, Rank, Rule
+from ..tasks.failure_reasons import get_reason, kind_of
+from ..text.formatting import some_of
+from ..text.sanitize import clean, quote
+from ..text.times import write_pasts
+from ..transport.cache import Ttl
+from ..transport.endpoint import Source
+from ..transport.endpoints import REPLICATION
+from ..transport.values import Row, flag, integer, rows_of
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 # A job that fails is tried again after 5, 10, 15 and then 30 minutes.
 JOB_STATES = Source(

@@ -1,11 +1,13 @@
 """Storages and root disks that are full or soon will be, and storages that are not active."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain
 
-from ..facts.configuration import UNUSED, Configuration, get_configurations
-from ..facts.nodes import hangs
-from ..facts.storages import (
+from ..explanations.storages import write_days_left
+from ..inventory.guest_config import UNUSED, get_configurations
+from ..inventory.nodes import hangs
+from ..inventory.parsing import read_node
+from ..inventory.storages import (
     LAST_KNOWN,
     ON_NODES,
     add_days_left,
@@ -14,11 +16,12 @@ from ..facts.storages import (
     node_storages,
 )
 from ..models import Machine, Storage
-from ..proxmox.history import RECENT
-from ..proxmox.rows import flag, read_node
-from ..proxmox.view import View
-from ..words import count, percent, quote, size, some_of, write_time
-from .findings import Facts, Finding, Rank, Rule
+from ..tasks.history import RECENT
+from ..text.formatting import percent, size, some_of
+from ..text.sanitize import quote
+from ..text.times import write_time
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 FOR_MACHINES = {"images", "rootdir"}  # the content of a storage that may have machines' disks
 HALF = 0.5  # emptier storages get no forecast: there is time
@@ -54,12 +57,6 @@ def _write_fullness(group: list[Storage]) -> str:
         text += f", {write_days_left(first.full_in_days)}"
     same = ", ".join(storage.storage for storage in others)
     return f"{text}. On the same file system: {same}." if same else f"{text}."
-
-
-def write_days_left(days: int) -> str:
-    """Write full in about 3 days at its recent rate."""
-    when = f"in about {count(days, 'day')}" if days else "within a day"
-    return f"full {when} at its recent rate"
 
 
 def _make_room(facts: Facts, group: list[Storage]) -> str:
@@ -150,46 +147,6 @@ def _find_hanging(facts: Facts, dead: Iterable[Storage]) -> str:
         if machine.vm_id in found
         and any((storage, machine.node) in lost for storage in found[machine.vm_id].storages)
     )
-
-
-def find_troubles(view: View, nodes: Collection[str]) -> dict[tuple[str, str], str]:
-    """Say what is wrong with each storage, by its id and node: not active, 97 % full.
-
-    A storage without trouble, or of which nothing is known, is missing.
-    """
-    troubles = {
-        (str(row["storage"]), node): "not enabled for its node"
-        for node, row in view.node_rows(ON_NODES, nodes)
-        if not flag(row.get("enabled", 1))
-    }
-    for storage in node_storages(view, nodes):
-        if storage.active is False:
-            troubles[storage.storage, storage.nodes[0]] = "not active"
-        elif storage.is_full:
-            troubles[storage.storage, storage.nodes[0]] = f"{percent(storage.fullness)} full"
-    return troubles
-
-
-def describe_disks(
-    view: View,
-    machines: Collection[Machine],
-    configurations: dict[int, Configuration],
-) -> dict[int, str]:
-    """Say on which storages the disks of machines are, and what is wrong there, by vm_id.
-
-    nas (not active) and local. GETs nodes/{node}/storage, since the cluster calls a storage
-    available for five minutes after it was lost. Machines without a configuration are missing.
-    """
-    if not machines:
-        return {}
-    troubles = find_troubles(view, {machine.node for machine in machines})
-    described = {}
-    for machine in machines:
-        if found := configurations.get(machine.vm_id):
-            each = {storage: troubles.get((storage, machine.node)) for storage in found.storages}
-            parts = [f"{name} ({trouble})" if trouble else name for name, trouble in each.items()]
-            described[machine.vm_id] = " and ".join(parts) or "no storage"
-    return described
 
 
 RULES = (

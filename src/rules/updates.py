@@ -4,13 +4,15 @@ import re
 from collections.abc import Iterator
 
 from ..models import Node
-from ..proxmox.cache import Ttl
-from ..proxmox.reasons import get_reason
-from ..proxmox.rows import Row
-from ..proxmox.source import Source
-from ..proxmox.view import LIVE
-from ..words import clean, quote, some_of
-from .findings import Facts, Finding, Rank, Rule
+from ..tasks.failure_reasons import get_reason
+from ..text.formatting import some_of
+from ..text.sanitize import clean, quote
+from ..transport.cache import Ttl
+from ..transport.endpoint import Source
+from ..transport.endpoints import LIVE
+from ..transport.values import Row
+from .base import Finding, Rank, Rule
+from .context import Facts
 
 # To answer, a node opens its package cache, which takes about a second.
 PACKAGES = Source("nodes/{node}/apt/versions", "updates", seconds=3.0, keep=Ttl.PACKAGES)

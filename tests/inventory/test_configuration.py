@@ -5,15 +5,15 @@ from typing import Any
 import pytest
 
 from src.client import ProxmoxClient
-from src.facts.configuration import (
+from src.inventory.guest_config import (
     Configuration,
     Volume,
     get_configurations,
     read_configuration,
 )
 from src.models import Machine
-from src.proxmox.view import View
 from src.settings import Settings
+from src.transport.reader import View
 from tests.support.cluster import Cluster
 from tests.support.replay import recording
 

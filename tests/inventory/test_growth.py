@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from src.facts.storages import read_days_left
+from src.inventory.storages import read_days_left
 from tests.support.mcp_client import Patch
 from tests.support.overrides import Override, answer, health, resource, row
 from tests.support.replay import Row

@@ -2,10 +2,10 @@
 
 import pytest
 
-from src.facts.machines import add_tasks
+from src.inventory.machines import add_tasks
 from src.models import Machine
-from src.proxmox.history import History
-from src.proxmox.task import Task
+from src.tasks.history import History
+from src.tasks.task import Task
 from tests.support.cluster import stub_view
 
 

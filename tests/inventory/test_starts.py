@@ -2,9 +2,9 @@
 
 import pytest
 
+from src.explanations.start_failures import find_shortages
 from src.models import Machine
-from src.proxmox.rows import Row
-from src.rules.starts import find_shortages
+from src.transport.values import Row
 
 NODE = {"type": "node", "node": "pve1"}
 STORAGE = {"type": "storage", "node": "pve1", "storage": "local", "status": "available"}

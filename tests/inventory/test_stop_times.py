@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.facts.stops import End, Run, find_ends
+from src.inventory.stops import End, Run, find_ends
 from src.models import Machine
-from src.proxmox.source import Source
-from src.proxmox.task import Task
+from src.tasks.task import Task
+from src.transport.endpoint import Source
 from tests.support.random_values import QUICK
 from tests.support.replay import Row
 

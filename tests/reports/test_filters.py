@@ -2,8 +2,8 @@
 
 import pytest
 
-from src.lists.filters import Filters, suggest
 from src.models import Machine
+from src.reports.filters import Filters, suggest
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Call
 

@@ -9,8 +9,8 @@ from aiohttp import web
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.facts.configuration import read_ip
-from src.facts.guests import read_addresses, read_disks
+from src.inventory.guest_agent import read_addresses, read_disks
+from src.inventory.guest_config import read_ip
 from tests.support.cluster import Cluster, populate
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import ETHERNET, Override, answer, disk_on, guest, interface, row
@@ -143,7 +143,7 @@ def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
 
     for vm in cluster.pve.vms:
         cluster.raw[f"/nodes/{vm.node}/qemu/{vm.vmid}/agent/network-get-interfaces"] = respond
-    monkeypatch.setattr("src.facts.guests.SEARCH_TIMEOUT", 2.0)
+    monkeypatch.setattr("src.inventory.guest_agent.SEARCH_TIMEOUT", 2.0)
     result = call("list_machines", name="10.0.0.12")
     assert hanging == {"pve01": 2, "pve02": 2}
     assert result.data["total"] == 4

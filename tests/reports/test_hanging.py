@@ -8,7 +8,7 @@ import pytest
 from aiohttp import web
 
 from src import calls
-from src.proxmox.source import Source
+from src.transport.endpoint import Source
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import Override, answer, disk_on, resource, row

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.lists.filters import Filters
-from src.lists.machine_text import machine_line
-from src.proxmox.rows import read_machine
+from src.inventory.parsing import read_machine
+from src.rendering.rows import machine_line
+from src.reports.filters import Filters
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     ETHERNET,

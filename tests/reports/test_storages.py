@@ -4,8 +4,9 @@ from collections.abc import Iterable
 
 import pytest
 
-from src.proxmox.view import RESOURCES, View
-from src.rules.storages import find_troubles
+from src.explanations.storages import find_troubles
+from src.transport.endpoints import RESOURCES
+from src.transport.reader import View
 from tests.support.cluster import Cluster, stub_view
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import Override, answer, health, row

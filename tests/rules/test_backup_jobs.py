@@ -3,7 +3,7 @@
 from typing import Any
 from urllib.parse import parse_qsl
 
-from src.proxmox.api import Api
+from src.transport.api import Api
 from tests.support.backup_nights import (
     JOB_START_LINE,
     LAST_NIGHT,

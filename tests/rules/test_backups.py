@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.proxmox.task import Task, read_task
-from src.proxmox.vzdump_log import read_log
+from src.tasks.task import Task, read_task
+from src.tasks.vzdump_log import read_log
 from tests.support.backup_nights import (
     JOB_START_LINE,
     LAST_NIGHT,

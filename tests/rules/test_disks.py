@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from src.proxmox.api import Api
+from src.transport.api import Api
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import Override, answer, disk_on, health, row
 from tests.support.replay import Row

@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from src.lists.infrastructure import RULES
-from src.rules.findings import Facts, Finding, Rank, Rule
+from src.rules.base import Finding, Rank, Rule
+from src.rules.context import Facts
+from src.rules.registry import ALL_RULES
 from tests.support.mcp_client import Patch
 from tests.support.overrides import Override, answer, resource, row
 from tests.support.replay import Row
@@ -106,7 +107,9 @@ def test_a_rule_that_raises_keeps_its_earlier_findings(monkeypatch: Patch) -> No
         yield from (Finding(Rank.NOTICE, f"Trouble {number}.") for number in range(30))
         raise KeyError("odd")
 
-    monkeypatch.setattr("src.lists.infrastructure.RULES", [*RULES, Rule("the rest", failing_rule)])
+    monkeypatch.setattr(
+        "src.reports.infrastructure.ALL_RULES", [*ALL_RULES, Rule("the rest", failing_rule)]
+    )
     result, _ = play(overview(""), monkeypatch)
     lines = result.data["attention"]
     assert len(lines) == 20

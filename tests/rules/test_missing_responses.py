@@ -10,11 +10,13 @@ from urllib.parse import urlsplit
 import pytest
 
 from src.client import ProxmoxClient
-from src.lists.infrastructure import RULES
-from src.proxmox.addresses import open_view
-from src.proxmox.view import RESOURCES
-from src.rules.findings import Facts, Rank, apply
+from src.rules.base import Rank
+from src.rules.context import Facts
+from src.rules.registry import ALL_RULES
+from src.rules.runner import apply
 from src.settings import Settings
+from src.transport.endpoints import RESOURCES
+from src.transport.failover import open_view
 from tests.support.backup_nights import backup_cluster, failed_backup
 from tests.support.overrides import answer, disk_on, resource, row
 from tests.support.replay import ENVIRON, Replay, key
@@ -233,7 +235,7 @@ def find_rules(problems):
     """Return the rule that reports each problem. Its keywords must match exactly one finding."""
     view = open_view(new_client().api, 10, [])
     facts = Facts(view, view.nodes, remembering=view.nodes)
-    findings = [(rule, finding) for rule in RULES for finding in apply([rule], facts)]
+    findings = [(rule, finding) for rule in ALL_RULES for finding in apply([rule], facts)]
     rules = []
     for problem in problems:
         matches = [rule for rule, found in findings if problem.matches(found.rank, found.text)]
@@ -253,7 +255,7 @@ def test_every_rule_has_a_problem_in_a_scenario(monkeypatch):
     for problems in SCENARIOS.values():
         FaultyReplay(problems).start(monkeypatch)
         covered += find_rules(problems)
-    assert not [rule.subject for rule in RULES if rule not in covered]
+    assert not [rule.subject for rule in ALL_RULES if rule not in covered]
 
 
 @pytest.mark.parametrize("fault", FAULTS)

@@ -10,10 +10,11 @@ Lines are marked "!!!" (critical), "!!" (warning), "!" (notice), "+" (successful
 
 import re
 
-from src.answers import COLUMNS, DATA
+from src.rendering.response import COLUMNS, DATA
 from src.rules.backups import BACKED_UP
-from src.rules.findings import Rank
-from src.words import says, write_past, write_time
+from src.rules.base import Rank
+from src.text.sanitize import says
+from src.text.times import write_past, write_time
 from tests.support.mcp_client import Answer
 
 SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")

@@ -13,8 +13,8 @@ from fakepve import FakePve
 from fakepve.certs import make_cert
 
 from src.client import ProxmoxClient
-from src.proxmox.view import View
 from src.settings import Settings
+from src.transport.reader import View
 from tests.support import healthy
 
 GIB = 1024**3

@@ -110,17 +110,22 @@ class Replay:
         """Intercept every request of this process from now on."""
         for name, value in ENVIRON.items():
             patch.setenv(name, value)
-        modules = ("proxmox.cache", "proxmox.scheduler", "proxmox.view", "proxmox.connection")
-        for module in (*modules, "power.follow", "power.switch"):
+        modules = (
+            "transport.cache",
+            "transport.scheduler",
+            "transport.reader",
+            "transport.connection",
+        )
+        for module in (*modules, "power.wait", "power.execute"):
             patch.setattr(f"src.{module}.time", self.clock)
-        for module in ("api", "view"):
-            patch.setattr(f"src.proxmox.{module}.WorkerPool", lambda *_, **__: self.clock)
+        for module in ("api", "reader"):
+            patch.setattr(f"src.transport.{module}.WorkerPool", lambda *_, **__: self.clock)
         for module in ("api", "scheduler"):
-            patch.setattr(f"src.proxmox.{module}.wait", self.clock.wait)
+            patch.setattr(f"src.transport.{module}.wait", self.clock.wait)
         patch.setattr(ProxmoxHttpSession, "request", _request)
         patch.setattr(HTTPAdapter, "send", self.send)
         # Nothing is encrypted here, and reading the public CAs takes longer than most calls.
-        patch.setattr("src.proxmox.connection.tls_context", lambda *_: None)
+        patch.setattr("src.transport.connection.tls_context", lambda *_: None)
 
     def send(self, request: Any, *, timeout: Any) -> requests.Response:
         self.clock.sleep(ROUND_TRIP)

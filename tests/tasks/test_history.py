@@ -3,7 +3,7 @@
 import pytest
 
 from src.models import Machine
-from src.proxmox.history import ALL, REMEMBERED, History, read_history, read_memory, read_tasks
+from src.tasks.history import ALL, REMEMBERED, History, read_history, read_memory, read_tasks
 from tests.support.cluster import stub_view
 
 VM = Machine(vm_id=100, name="web", node="pve1", type="qemu", status="stopped")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from src.proxmox.reasons import find_reason, kind_of
+from src.tasks.failure_reasons import find_reason, kind_of
 
 TIME = "2026-12-24 01:00:04 "
 LOCAL_DISK_ERROR = (

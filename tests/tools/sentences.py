@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from fakepve import FakePve
 
-from src.words import DAY, HOUR
+from src.text.times import DAY, HOUR
 from tests.support.cluster import GIB, Cluster, add_health, add_stops, add_task, serving
 from tests.tools.demo import make_entry, print_settings
 

@@ -9,10 +9,11 @@ from aiohttp import web
 
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
-from src.proxmox.api import wait_for
-from src.proxmox.source import Source
-from src.proxmox.view import NODES, View
 from src.settings import Settings
+from src.transport.api import wait_for
+from src.transport.endpoint import Source
+from src.transport.endpoints import NODES
+from src.transport.reader import View
 from tests.support.cluster import Cluster
 from tests.support.faults import DEFAULT_CERT, REPLICATION_JOBS, certificate, slow_down
 from tests.support.mcp_client import Call, Patch, call_tool
@@ -35,7 +36,7 @@ def nodes_released(cluster: Cluster, monkeypatch: Patch) -> Event:
         return web.json_response({"data": [{"node": "pve1"}]})
 
     cluster.raw["/nodes"] = respond
-    monkeypatch.setattr("src.proxmox.api.MAX_REQUESTS", 1)
+    monkeypatch.setattr("src.transport.api.MAX_REQUESTS", 1)
     return answered
 
 

@@ -221,7 +221,7 @@ def test_a_connection_that_was_slow_to_open_is_reused(connect: Connect, monkeypa
         return create_connection(*args, **options)
 
     monkeypatch.setattr("urllib3.util.connection.create_connection", create_slowly)
-    monkeypatch.setattr("src.proxmox.connection.time", clock)
+    monkeypatch.setattr("src.transport.connection.time", clock)
     client = connect()
     assert client.get_nodes() == client.get_nodes()
     assert len(connections) == 1

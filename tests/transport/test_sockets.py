@@ -17,7 +17,7 @@ def count_sockets_to(port):
 
 def test_idle_connections_are_closed_although_errors_are_cached(cluster, configured, monkeypatch):
     clock = Clock(0)
-    monkeypatch.setattr("src.proxmox.connection.time", clock)
+    monkeypatch.setattr("src.transport.connection.time", clock)
     names = {vm_id: f"vm-{vm_id}" for vm_id in (100, 101, 102)}
     for vm_id, name in names.items():
         cluster.pve.add_vm(vm_id, name, status="running")  # no guest agent: its requests fail

@@ -9,11 +9,11 @@ from typing import Any, NamedTuple
 import pytest
 from requests.exceptions import SSLError
 
-from src.ca import CA_BUNDLES
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
-from src.proxmox.failures import no_answer
 from src.settings import Settings
+from src.tls import CA_BUNDLES
+from src.transport.errors import no_answer
 from tests.support.certificates import PROXMOX_CA_SUBJECT, Certificate, serving
 from tests.support.cluster import SECRET, SETTINGS, variables
 from tests.support.golden import assert_golden_text

@@ -1,0 +1,126 @@
+"""The record of what was done, by whom and when: the reader may see in it what no rule foresees."""
+
+import math
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+
+from ..inventory.nodes import Boot
+from ..models import Machine
+from ..tasks.failure_reasons import get_reason, kind_of
+from ..tasks.history import REPORTED, History
+from ..tasks.task import Task
+from ..text.formatting import count, some_of
+from ..text.sanitize import clean, quote
+from ..text.times import DAY, write_pasts
+from ..transport.reader import View
+
+IN_FULL = 3  # machines whose whole record is told; of more, the last day
+MOST = 8  # of what was done, in one record
+NAMED = 3  # machines for which the same was done: more are only counted
+ROOT = "root@pam"  # a person, a script or Proxmox itself
+OF_HA = re.compile("(qm|vz)(start|stop|shutdown|migrate)|qmigrate")  # what it does as that user
+AFTER_REBOOT = 5  # seconds after which Proxmox starts a VM that went off for a reboot
+# What is told elsewhere, or changes nothing that people ask about.
+ROUTINE = ("backup", "bulk start", "bulk shutdown", "aptupdate", "srvreload")
+
+
+def record_machines(
+    view: View, history: History, machines: Collection[Machine], told: Collection[str]
+) -> list[str]:
+    """Return what was done to these machines, without the tasks whose UPIDs are in `told`."""
+    if len(machines) > IN_FULL:
+        ids = {str(machine.vm_id) for machine in machines}
+        tasks = [task for task in history.since(view.now - DAY) if task.id in ids]
+        return _record(view, history, tasks, machines, told)
+    records = []
+    for machine in machines:
+        tasks = history.since_made(str(machine.vm_id))
+        own = [task for task in tasks if task.word != "destroy"]  # of the one that had its id
+        records += _record(view, history, own, [machine], told, machine.short)
+    return records
+
+
+def record_day(view: View, history: History, machines: Collection[Machine]) -> list[str]:
+    """Return what people, jobs and HA did in the last day, without the failures that rules tell."""
+    tasks = history.since(view.now - DAY)
+    done = [task for task in tasks if task.succeeded or not REPORTED.fullmatch(task.type)]
+    return _record(view, history, done, machines)
+
+
+def _record(
+    view: View,
+    history: History,
+    tasks: Iterable[Task],
+    machines: Collection[Machine],
+    told: Collection[str] = (),
+    whose: str = "",
+) -> list[str]:
+    """Write each kind of task once, the last first. `whose` names the machine if it is only one.
+
+    start of VM 100 (web) by ana@pve 3 times at 07:06 to 09:06 UTC (3 h to 1 h ago); shutdown ...
+    """
+    known = {str(machine.vm_id): machine for machine in machines}
+    kinds: dict[tuple[str, str, str], list[Task]] = defaultdict(list)
+    tasks = sorted(tasks, key=lambda task: -task.began)
+    reboots = [(task.id, task.ended) for task in tasks if task.type == "qmreboot"]
+    for task in tasks:
+        if task.runs or task.word in ROUTINE or task.upid in told:
+            continue
+        if task.type == "qmstart" and any(
+            id_ == task.id and 0 <= task.began - ended < AFTER_REBOOT for id_, ended in reboots
+        ):
+            continue  # it belongs to the reboot
+        machine = known.get(task.id)
+        word = task.word
+        if task.type == "qmshutdown" and machine and _is_in_backup(history, task):
+            word += " during a backup"  # which may have ordered it
+        status = "" if task.succeeded else kind_of(str(task.status), task.id)
+        kinds[word, _find_actor(view, task, machine), status].append(task)
+    done = []
+    for (word, actor, status), same in list(kinds.items())[:MOST]:
+        tasks_of = {task.id: task for task in same if task.id}
+        some = count(len(tasks_of), "machine")
+        if len(tasks_of) <= NAMED:
+            some = some_of(_name(history, task, known) for task in tasks_of.values())
+        text = f"{word} of {some} by {actor}" if some and not whose else f"{word} by {actor}"
+        text += " failed" if status else ""
+        text += f" {len(same)} times" if len(same) > max(1, len(tasks_of)) else ""
+        text += f" at {write_pasts((task.began for task in same), view.now)}"
+        if status:
+            text += f": {quote(get_reason(view, same[0].path, same[0].status))}"
+        done.append(text)
+    if others := len(kinds) - len(done):
+        done.append(f"and {count(others, 'other kind')} of tasks")
+    title = f"Done to {whose}" if whose else "Done in the last day"
+    return [f"{title}: {'; '.join(done)}."] if done else []
+
+
+def _is_in_backup(history: History, task: Task) -> bool:
+    return any(
+        each.type == "vzdump" and each.began <= task.began <= (each.ended or math.inf)
+        for each in (*history.jobs.get(task.node, ()), *history.about(task.id))
+    )
+
+
+def _find_actor(view: View, task: Task, machine: Machine | None) -> str:
+    """Return who did something. What root@pam does with a machine that HA manages, HA did."""
+    if machine and machine.managed and task.user == ROOT and OF_HA.fullmatch(task.type):
+        return "HA"
+    is_own = task.user == view.settings.token_id
+    return f"{clean(task.user, 80)}{' (this server)' if is_own else ''}"
+
+
+def _name(history: History, task: Task, machines: dict[str, Machine]) -> str:
+    """Name the machine of a task, by its id alone if an earlier machine had that."""
+    is_own = task.id in machines and task.word != "destroy" and task in history.since_made(task.id)
+    return machines[task.id].short if is_own else clean(task.id, 40)
+
+
+def record_boots(view: View, boots: Iterable[Boot]) -> list[str]:
+    """Return when nodes booted: pve1, pve2 at about 20:01 UTC (5 h ago)."""
+    nodes: dict[str, list[str]] = defaultdict(list)
+    for boot in boots:
+        nodes[write_pasts([boot.time], view.now)].append(boot.node)
+    told = [f"{some_of(names)} at about {when}" for when, names in nodes.items()]
+    return [f"Booted: {some_of(told)}."] if told else []

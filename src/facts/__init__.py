@@ -1,1 +1,0 @@
-"""Why a machine, a storage or a node is as it is."""

@@ -1,0 +1,174 @@
+"""What a machine's configuration says: its disks, its CD drive, and what ties it to its node."""
+
+import re
+from collections.abc import Iterable
+from ipaddress import ip_interface
+from typing import NamedTuple
+
+from ..models import Machine
+from ..text.sanitize import clean
+from ..transport.cache import Ttl
+from ..transport.endpoint import DETAIL_TIMEOUT, Source
+from ..transport.reader import View
+from ..transport.values import Row, flag, number
+
+UNUSED = "unused disk"  # in no drive, but a snapshot may need it
+VOLUMES = {  # by the option, without its number
+    **dict.fromkeys(("scsi", "virtio", "sata", "ide", "efidisk", "tpmstate"), "disk"),
+    **dict.fromkeys(("rootfs", "mp"), "disk"),
+    "unused": UNUSED,
+    "vmstate": "saved memory",  # of a VM that hibernates
+}
+DEVICES = {
+    "hostpci": "PCI device",
+    "usb": "USB device",
+    "serial": "serial port",
+    "parallel": "parallel port",
+    "virtiofs": "directory",
+    "dev": "device",
+}
+# Instead of a device: nothing, a virtual one, or one that every node has.
+NO_DEVICES = ("none", "socket", "spice", "/dev/fuse", "/dev/kvm", "/dev/net/tun", "/lib/modules")
+# The keys that the first part of an option may have. Mostly it has none.
+FIRST = ("", "file", "volume", "host", "path", "dirid", "mapping")
+
+
+class Volume(NamedTuple):
+    """A disk, CD or the like of a machine that lies on a storage."""
+
+    option: str  # scsi0, ide2, rootfs
+    name: str  # local:100/vm-100-disk-0.qcow2
+    use: str  # disk, ISO, saved memory
+    size: int | None  # as configured, in bytes
+
+    @property
+    def storage(self) -> str:
+        return self.name.partition(":")[0]
+
+
+class Configuration(NamedTuple):
+    """What matters of a machine's configuration."""
+
+    volumes: list[Volume]
+    devices: list[str]  # devices, disks and directories of its node: PCI device 0000:01:00.0
+    starts_at_boot: bool  # unless HA manages it
+    addresses: list[str]  # MAC addresses, and IP addresses that are fixed here
+    has_snapshots: bool
+    cpu_limit: float  # in cores, 0 if it has none
+
+    @property
+    def disks(self) -> list[Volume]:
+        return [volume for volume in self.volumes if volume.use == "disk"]
+
+    @property
+    def needs(self) -> set[str]:
+        """The storages without which it does not start."""
+        return {volume.storage for volume in self.volumes if volume.use != UNUSED}
+
+    @property
+    def storages(self) -> list[str]:
+        """The storages of its disks, each once."""
+        return list(dict.fromkeys(disk.storage for disk in self.disks))
+
+
+def get_configurations(
+    view: View, machines: Iterable[Machine], subject: str = ""
+) -> dict[int, Configuration]:
+    """GET nodes/{node}/{qemu|lxc}/{vm_id}/config of many machines at once, by vm_id.
+
+    Those that cannot be read in time are missing. Pass `subject` if a finding depends on them: it
+    is then listed as not checked.
+    """
+    answers = view.read({machine.vm_id: configuration_of(machine, subject) for machine in machines})
+    return {
+        vm_id: read_configuration(answer)
+        for vm_id, answer in answers.items()
+        if isinstance(answer, dict)
+    }
+
+
+def configuration_of(machine: Machine, subject: str = "") -> Source:
+    # Without `current`, Proxmox adds the changes that wait for the next start.
+    query = "?current=1" if machine.runs else ""
+    path = f"{machine.path}/config{query}"
+    return Source(path, subject, seconds=DETAIL_TIMEOUT, keep=Ttl.GUEST_CONFIG, is_single=True)
+
+
+def read_configuration(config: Row) -> Configuration:
+    """Read the configuration of a VM or a container."""
+    volumes, devices = [], []
+    for option, value in sorted(config.items()):
+        kind = option.rstrip("0123456789")
+        if kind not in VOLUMES and kind not in DEVICES:
+            continue
+        parts = dict(map(_read_part, str(value).split(",")))
+        key = next((key for key in FIRST if key in parts), "")
+        name = clean(parts.get(key, ""))
+        if name in NO_DEVICES:
+            continue
+        if kind in DEVICES:
+            # Other nodes may have what is mapped, too: Datacenter > Resource Mappings says so.
+            is_mapped = kind == "virtiofs" or key == "mapping"
+            devices.append(f"{DEVICES[kind]} {'mapping ' if is_mapped else ''}{name}")
+        elif name == "cdrom":
+            devices.append("CD drive")
+        elif not name.startswith("/"):
+            volumes.append(Volume(option, name, _use(kind, parts, name), _size(parts)))
+        elif not flag(parts.get("shared")):  # else it is said to be on all nodes
+            devices.append(f"{'directory' if kind == 'mp' else 'disk'} {name}")
+    for key, value in config.get("lxc") or ():  # what Proxmox only passes on: [key, value]
+        path = clean(str(value).partition(" ")[0])
+        if key == "lxc.mount.entry" and path.startswith("/") and path not in NO_DEVICES:
+            devices.append(f"{'device' if path.startswith('/dev/') else 'directory'} {path}")
+    return Configuration(
+        volumes,
+        devices,
+        starts_at_boot=flag(config.get("onboot")),
+        addresses=_read_addresses(config),
+        has_snapshots="parent" in config,
+        cpu_limit=number(config.get("cpulimit")) or 0,
+    )
+
+
+def _read_addresses(config: Row) -> list[str]:
+    found: list[str] = []
+    for option, value in config.items():
+        if re.fullmatch(r"(net|ipconfig)\d+", option):  # the latter is for cloud-init
+            parts = map(_read_part, str(value).split(","))
+            own = [text for key, text in parts if key not in ("gw", "gw6")]
+            found += filter(None, [*map(read_mac, own), *map(read_ip, own)])
+    return found
+
+
+def read_mac(value: object) -> str | None:
+    """Read BC:24:11:00:00:01, also with hyphens, or as a switch writes it: bc24.1100.0001."""
+    text = str(value).lower()
+    return re.sub(r"\W", "", text) if re.fullmatch(r"([0-9a-f]{2}[:.-]?){6}", text) else None
+
+
+def read_ip(value: object) -> str | None:
+    """Read 10.0.0.12, 10.0.0.13/24 or 2001:DB8:0::12%eth0, None if others do not reach it."""
+    try:
+        address = ip_interface(str(value).partition("%")[0]).ip
+    except ValueError:
+        return None
+    if address.is_loopback or address.is_link_local or address.is_unspecified:
+        return None
+    return str(getattr(address, "ipv4_mapped", None) or address)  # logs have ::ffff:10.0.0.12
+
+
+def _read_part(part: str) -> tuple[str, str]:
+    """Return the key and the value of size=1G. The key is "" if there is none."""
+    key, equals, value = part.partition("=")
+    return (key, value) if equals else ("", key)
+
+
+def _use(kind: str, parts: dict[str, str], name: str) -> str:
+    if parts.get("media") != "cdrom":
+        return VOLUMES[kind]
+    return "ISO" if ":iso/" in name else "cloud-init drive"
+
+
+def _size(parts: dict[str, str]) -> int | None:
+    match = re.fullmatch(r"(\d+)([KMGT])", parts.get("size", ""))
+    return int(match[1]) * 1024 ** ("KMGT".index(match[2]) + 1) if match else None

@@ -1,0 +1,133 @@
+"""A power action, its machine, and the tasks of Proxmox that carry out such actions."""
+
+from dataclasses import dataclass, field
+
+from ..explanations.machines import left_behind, lost_cluster
+from ..inventory.machines import read_state
+from ..inventory.parsing import read_machine
+from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
+from ..tasks.history import get_tasks
+from ..tasks.task import Task
+from ..transport.api import Api
+from ..transport.failover import find_quorum, prefer_quorum
+from ..transport.reader import View, unknown_node
+from ..transport.values import Row, integer
+
+GOALS: dict[Action, Goal] = {  # the status that each action leads to
+    "start": "running",
+    "stop": "stopped",
+    "shutdown": "stopped",
+    "reboot": "running",
+}
+TASKS: dict[str, Action] = {  # what a type of task does
+    f"{kind.task}{action}": action for kind in KINDS.values() for action in GOALS
+}
+TASKS |= {"hastart": "start", "hastop": "shutdown"}
+
+
+@dataclass
+class Order:
+    """An action, the machine as it was before, and the task that carries the action out."""
+
+    action: Action
+    before: Machine
+    notes: list[str] = field(default_factory=list)  # what a start changes, and what it meets
+    task: str = ""
+    is_joined: bool = False  # the task was under way already, so nothing was sent
+
+    @property
+    def goal(self) -> Goal:
+        return GOALS[self.action]
+
+    @property
+    def is_needless(self) -> bool:
+        return self.before.status == self.goal and self.action != "reboot"
+
+    @property
+    def needs_ha(self) -> bool:
+        """Whether HA has to act for it. A container's reboot starts it again by itself."""
+        return self.before.managed and (self.action != "reboot" or self.before.type == "qemu")
+
+    def is_reached(self, after: Machine, seconds: float) -> bool:
+        """Whether the machine is as it should be, after so many seconds.
+
+        If it should run, it must have run for a second: a container that fails to start seems
+        to run for a moment. After a reboot it has run for less time than we have waited.
+        """
+        if after.status != self.goal or self.goal == "stopped":
+            return after.status == self.goal
+        uptime = after.uptime or 0
+        return uptime > 0 and (self.action != "reboot" or uptime <= seconds)
+
+    def result(self, after: Machine, message: str, finished: bool = True) -> PowerResult:
+        """Say what became of it."""
+        return PowerResult(
+            vm_id=after.vm_id,
+            name=after.name,
+            node=after.node,
+            type=after.type,
+            action=self.action,
+            status=after.status,
+            changed=after.status != self.before.status or (self.action == "reboot" and finished),
+            finished=finished,
+            task=self.task or None,
+            message=message,
+        )
+
+    def __str__(self) -> str:
+        """forced stop of VM 100 (web) on pve1"""
+        return f"{name_of(self.action)} of {self.before.label}"
+
+
+def name_of(action: Action) -> str:
+    return "forced stop" if action == "stop" else action
+
+
+def power_tasks(api: Api, machine: Machine) -> list[Task]:
+    """GET /nodes/{node}/tasks: the machine's power tasks, newest first."""
+    return [task for task in get_tasks(View(api), machine) if task.type in TASKS]
+
+
+def later_tasks(api: Api, machine: Machine, upid: str) -> list[Task]:
+    """Return what began since a task, newest first: the start after a reboot, or what HA does."""
+    began = int(upid.split(":")[4], 16)
+    return [task for task in power_tasks(api, machine) if task.began >= began and task.upid != upid]
+
+
+def find_machine(api: Api, vm_id: int, node: str = "") -> Machine:
+    """GET /cluster/resources: the machine as it was some seconds ago.
+
+    Raises ProxmoxError if it is not on `node`, and says where it is.
+    """
+    prefer_quorum(api)
+    rows = api.get("cluster/resources")
+    nodes = {str(row["node"]): row.get("status") for row in rows if row["type"] == "node"}
+    found = [row for row in rows if row["type"] in KINDS and integer(row["vmid"]) == vm_id]
+    if found and found[0]["node"] not in nodes:
+        if not find_quorum(api):
+            raise lost_cluster(nodes)
+        raise left_behind(found[0]["node"], [read_machine(None, found[0])])
+    if node and node not in nodes:
+        raise unknown_node(node, nodes)
+    if not found:
+        raise ProxmoxError(
+            f"There is no machine {vm_id}, or the token {api.settings.token_id} lacks VM.Audit on "
+            f"/vms/{vm_id}",
+            "Call list_machines to see what there is.",
+        )
+    machine = read_machine(None, found[0])
+    if node and machine.node != node:
+        raise ProxmoxError(
+            f"{machine.short} is not on {node} but on {machine.node}",
+            f'If you mean that machine, call again with node="{machine.node}".',
+        )
+    if nodes.get(machine.node) == "offline":
+        advice = "Look at the node's power. If HA manages the machine, list it in 3 minutes."
+        raise ProxmoxError(f"{machine.node}, the node of {machine.short}, is offline", advice)
+    return machine
+
+
+def get_state(api: Api, machine: Machine) -> tuple[Machine, Row]:
+    """GET /nodes/{node}/{qemu|lxc}/{vm_id}/status/current: the machine, live, and its row."""
+    row = api.get(f"{machine.path}/status/current")
+    return read_state(row, machine), row

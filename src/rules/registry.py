@@ -1,0 +1,37 @@
+"""Which rules each list runs."""
+
+from . import (
+    backups,
+    disks,
+    expiry,
+    failed_tasks,
+    ha,
+    machines,
+    networks,
+    nodes,
+    replication,
+    stops,
+    storages,
+    updates,
+)
+
+# Findings of the same severity appear in this order.
+ALL_RULES = (
+    *nodes.QUORUM_RULES,
+    *nodes.RULES,
+    *machines.RULES,
+    *stops.RULES,
+    *ha.RULES,
+    *disks.RULES,
+    *storages.RULES,
+    *failed_tasks.RULES,
+    *backups.RULES,
+    *replication.RULES,
+    *networks.RULES,
+    *expiry.RULES,
+    *updates.RULES,
+)
+MACHINE_LIST_RULES = machines.RULES
+DETAILED_LIST_RULES = (*backups.RULES, *replication.RULES)
+STORAGE_RULES = (*storages.RULES, *disks.RULES)
+NODE_RULES = (*nodes.RULES, *STORAGE_RULES)

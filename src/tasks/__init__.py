@@ -1,0 +1,1 @@
+"""Proxmox's task history and task logs."""

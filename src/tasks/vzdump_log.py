@@ -1,0 +1,121 @@
+"""What the log of a backup task tells: which machines it backed up, and why others failed."""
+
+import re
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from ..models import ProxmoxError
+from ..transport.values import rows_of, text
+from .failure_reasons import find_reason
+from .task import Task
+
+STORAGE = re.compile(r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)")
+BEGINS = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
+FAILED = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
+TIME = re.compile(  # a hook script may write the same words with another kind of date
+    r"INFO: (Backup started|Backup finished|Failed) at (\d{4}-[01]\d-[0-3]\d [0-2]\d:\d\d:\d\d)$"
+)
+NAME = re.compile(r"INFO: (?:VM|CT) Name: (.*)")
+STOPS = "INFO: stopping virtual guest"
+LEFT_OUT = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
+# What Proxmox does with a backup that is complete, and the last hook that it calls.
+COMPLETE = re.compile(
+    r"INFO: (archive file size:|adding notes|marking backup|prune older)|ERROR: .* backup-end "
+)
+
+
+class Result(NamedTuple):
+    """How a machine's backup ended. `error` is "" if all went well."""
+
+    ended: int
+    error: str
+    is_good: bool = False  # the backup is complete, even if something failed after it
+    name: str = ""  # the machine's then, if the log has it
+    left_out: tuple[str, ...] = ()  # disks and mount points: scsi1, mp0
+
+
+class Log(NamedTuple):
+    """What a backup task tells."""
+
+    task: Task
+    storage: str  # "" if the task failed before it named that
+    results: dict[int, Result]  # by vm_id
+    error: str  # why the task itself failed, so that it may not have come to all of its machines
+    stopped: set[int]  # the machines that it shut down to back them up
+    unread: ProxmoxError | None = None  # why the log cannot be read
+    waits: bool = False  # for another backup to end
+
+
+def read_log(task: Task, answer: Any) -> Log:
+    """Read the log of a task, which may still run."""
+    lines = [str(row.get("t")) for row in rows_of(answer)]
+    results: dict[int, Result] = {}
+    stopped: set[int] = set()
+    offset = _find_offset(task, lines)
+    part: list[str] = []  # the lines since the last machine's end
+    for line in lines:
+        part.append(line)
+        if line == STOPS:
+            stopped.add(_find_machine(part)[0])
+        if (match := TIME.match(line)) and match[1] != "Backup started":
+            ended = max(_read_time(match) + offset, task.began)
+            ended = min(ended, task.ended or ended)  # clocks may have been put back or forward
+            vm_id, status = _find_machine(part)
+            why = (status or "no reason given") if match[1] == "Failed" else ""
+            results[vm_id] = _read_result(part[:-1], ended, why)
+            part = []
+    named = (match[1] for line in lines if (match := STORAGE.search(line)))
+    storage = next(named, "local" if results else "")
+    error = find_reason(str(task.status), part) if task.failed else ""
+    vm_id, status = _find_machine(part)
+    if not results and task.id.isdecimal():
+        vm_id = int(task.id)  # it may have failed before it began with its only machine
+    if vm_id and error:
+        results[vm_id] = _read_result(part, task.began, status or str(task.status))
+    waits = lines == ["INFO: trying to get global lock - waiting..."]
+    error = "" if task.status == "job errors" else error
+    return Log(task, storage, results, error, stopped, waits=waits)
+
+
+def _find_machine(lines: list[str]) -> tuple[int, str]:
+    """Return whose backup these lines are about, and with which words it failed.
+
+    A line with any other id is a guest's word: the errors of its agent stand in the log, too.
+    """
+    vm_id, status = 0, ""
+    for line in lines:
+        if match := BEGINS.match(line):
+            vm_id = int(match[1])
+        elif (match := FAILED.match(line)) and vm_id in (0, int(match[1])):
+            vm_id, status = int(match[1]), match[2]
+    return vm_id, status
+
+
+def _read_result(lines: list[str], ended: int, status: str) -> Result:
+    names = (text(match[1]) for line in lines if (match := NAME.match(line)))
+    # They stand there twice if vzdump had to try another mode.
+    left_out = dict.fromkeys(LEFT_OUT.findall("\n".join(lines)))
+    return Result(
+        ended,
+        error=find_reason(status, lines) if status else "",
+        is_good=not status or any(map(COMPLETE.match, lines)),
+        name=next(names, None) or "",
+        left_out=tuple(left_out),
+    )
+
+
+def _find_offset(task: Task, lines: list[str]) -> int:
+    """Return how far UTC is from the times of a log, which are local ones without their zone.
+
+    The task began with its first machine, unless it waited for another backup to end.
+    """
+    times = [_read_time(match) for line in lines if (match := TIME.match(line))]
+    if not times:
+        return 0
+    if "INFO: got global lock" in lines and task.ended:
+        return task.ended - times[-1]
+    return task.began - times[0]
+
+
+def _read_time(match: re.Match[str]) -> int:
+    return int(datetime.fromisoformat(match[2]).replace(tzinfo=UTC).timestamp())

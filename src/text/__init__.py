@@ -1,0 +1,1 @@
+"""Formatting of numbers and times, and sanitising of untrusted text."""

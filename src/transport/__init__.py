@@ -1,0 +1,1 @@
+"""Requests to the Proxmox VE API: connections, caching, timeouts and errors."""

@@ -1,0 +1,130 @@
+"""The responses that are reused between tool calls, and how long each of them is valid."""
+
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from threading import Lock
+from typing import Any, NamedTuple
+
+from ..models import ProxmoxError
+from ..text.times import DAY, HOUR, MINUTE
+from .endpoint import DETAIL_TIMEOUT, Cost, Source
+
+
+class Ttl:
+    """Every cache lifetime, in seconds. All other responses are requested again by each call."""
+
+    NODE_TASKS = 10  # newer tasks come from cluster/tasks, which is not cached
+    GUEST_CONFIG = 10
+    STORAGE_STATUS = 10
+    LISTED_STORAGE_STATUS = 1  # in list_storage
+    CEPH_STATUS = 10
+    MULTIPATH_STATUS = 10
+    ZFS_POOLS = 30
+    ZFS_POOL_DETAILS = MINUTE
+    STOP_TIME = MINUTE  # when a machine stopped, according to its RRD data
+    THIN_POOLS = 5 * MINUTE
+    SERVICES = 10 * MINUTE
+    REPLICATION_STATUS = 10 * MINUTE
+    LISTED_DISKS = 10 * MINUTE  # in list_storage, and for a failing disk that is slow to query
+    BACKUP_VOLUMES = HOUR
+    CEPH_HOSTS = HOUR
+    CERTIFICATES = HOUR
+    STORAGE_GROWTH = HOUR
+    DISKS = 6 * HOUR  # also after a timeout, because SMART queries wake sleeping disks
+    PACKAGES = 6 * HOUR
+    TOKEN_EXPIRY = 6 * HOUR
+    IMMUTABLE = DAY  # the log of a finished task, and the run times of a schedule
+
+
+class Request(NamedTuple):
+    """A request that has been started, possibly by an earlier call."""
+
+    response: Future[Any]
+    known_problem: Any = None  # the previous response, if it showed a problem
+
+
+@dataclass
+class _Entry:
+    source: Source  # as it was when the entry was stored, which fixes the lifetime
+    request: Request
+    started: tuple[float, float] = field(default_factory=lambda: (time.monotonic(), time.time()))
+    duration: float = 0.0
+
+    @property
+    def age(self) -> float:
+        """The monotonic clock stops while a laptop sleeps, and the wall clock can be set back."""
+        monotonic, wall_clock = self.started
+        return max(time.monotonic() - monotonic, time.time() - wall_clock)
+
+    @property
+    def has_response(self) -> bool:
+        response = self.request.response
+        return response.done() and not response.cancelled() and not response.exception()
+
+    @property
+    def problem(self) -> Any:
+        """The most recent response if it shows a problem, otherwise None."""
+        if not self.has_response:
+            return self.request.known_problem
+        response = self.request.response.result()
+        return response if self.source.shows_problem(response) else None
+
+    @property
+    def ttl(self) -> float:
+        """The remaining use of the entry, as an age limit. 0 means that it must not be reused."""
+        response = self.request.response
+        wakes_disks = self.source.cost is Cost.WAKES_DISKS
+        if response.running():
+            return self.source.keep
+        if response.cancelled() or not response.done():
+            return 0  # a queued request is cancelled when the call that queued it gives up
+        if error := response.exception():
+            was_sent = isinstance(error, ProxmoxError) and error.lost
+            return self.source.keep if wakes_disks and was_sent else 0
+        if self.problem is None:
+            return self.source.keep
+        return Ttl.LISTED_DISKS if wakes_disks and self.duration > DETAIL_TIMEOUT else 0
+
+
+class ResponseCache:
+    """A thread-safe cache of requests, so that a late response still serves the next call.
+
+    A response that shows a problem is requested again by the next call, so that a repair is
+    noticed at once. It remains available as `known_problem` until a newer response replaces it.
+    """
+
+    def __init__(self) -> None:
+        self._entries: dict[tuple[str, object], _Entry] = {}
+        self._lock = Lock()
+
+    def get_or_start(self, source: Source, start: Callable[[], Future[Any]]) -> Request:
+        """Return the cached request if it is still valid, otherwise the one that `start` sends."""
+        if not source.keep:
+            return Request(start())
+        max_age = source.keep if source.max_age is None else source.max_age
+        with self._lock:
+            cached = self._entries.get(source.key)
+            if cached and cached.age < min(cached.ttl, max_age):
+                return cached.request
+            entry = _Entry(source, Request(start(), cached.problem if cached else None))
+            self._entries[source.key] = entry
+        entry.request.response.add_done_callback(lambda _: setattr(entry, "duration", entry.age))
+        return entry.request
+
+    def invalidate(self, source: Source) -> None:
+        """Make the next call request this endpoint again."""
+        with self._lock:
+            self._entries.pop(source.key, None)
+
+    def evict_expired(self) -> None:
+        """Remove the entries that no call can use any more."""
+        with self._lock:
+            self._entries = {
+                key: entry
+                for key, entry in self._entries.items()
+                if entry.age < entry.source.keep
+                or not entry.request.response.done()
+                or entry.problem is not None
+            }

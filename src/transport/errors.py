@@ -1,0 +1,183 @@
+"""What can go wrong between this server and Proxmox: each failure with its cure."""
+
+import re
+import socket
+import ssl
+from collections.abc import Iterator
+from typing import Any
+
+import requests
+from proxmoxer import ResourceException  # type: ignore[import-untyped]
+from urllib3.exceptions import NewConnectionError
+
+from ..models import ProxmoxError
+from ..settings import Settings
+from ..text.sanitize import clean, says
+from ..tls import GET_CA, NEW_CA
+from .permissions import POWER, lacks_privilege
+
+PROXY_FAILS = (requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
+UNREACHABLE = (NewConnectionError, requests.ConnectTimeout)
+NOT_SENT = (*PROXY_FAILS, *UNREACHABLE, requests.exceptions.SSLError)
+# What no answer means, and what to do. The first row that fits counts.
+NO_ANSWER: tuple[tuple[Any, str, str], ...] = (
+    (
+        PROXY_FAILS,
+        "the proxy cannot be used",
+        (
+            "Add the host in PROXMOX_URL to NO_PROXY, or correct the proxy (http://host:port) in "
+            "HTTPS_PROXY, ALL_PROXY or this computer's settings."
+        ),
+    ),
+    (
+        socket.gaierror,
+        "its name does not resolve",
+        "Correct the name in PROXMOX_URL, or use the node's IP address.",
+    ),
+    (
+        ConnectionRefusedError,
+        "it refuses the connection",
+        "Check the port (usually 8006) and pveproxy. In a container, 127.0.0.1 is the container.",
+    ),
+    (
+        UNREACHABLE,
+        "it cannot be reached",
+        (
+            "Check the node, the network and PROXMOX_URL, which may name several nodes. On macOS, "
+            "allow the client in Privacy & Security > Local Network."
+        ),
+    ),
+    (
+        requests.Timeout,
+        "it does not answer in time",
+        "Proxmox may be overloaded, or a node down: look again in a minute.",
+    ),
+    (
+        Exception,
+        "it closed the connection, or does not speak HTTPS",
+        "Try again, or check the port (usually 8006) and ALLOW_FROM in /etc/default/pveproxy.",
+    ),
+)
+
+# Why a certificate is not trusted, and what to do, by OpenSSL's verify_code: its words change.
+WRONG_NAME = (
+    "it is for another name",
+    "In PROXMOX_URL, use a name or address that the node's System > Certificates shows.",
+)
+UNTRUSTED = {
+    9: ("it is not valid yet", "Correct the clock of this computer or of the node."),
+    10: (
+        "it has expired",
+        (
+            "On the node, run pvecm updatecerts --force and systemctl reload-or-restart pveproxy "
+            "(with ACME: pvenode acme cert renew), or upload a new one. If Proxmox's own CA has "
+            f"expired, {NEW_CA}; then {GET_CA}."
+        ),
+    ),
+    62: WRONG_NAME,
+    64: WRONG_NAME,
+}
+UNKNOWN_CA = (18, 19, 20, 21)  # the codes for that, and for one that signed itself
+OTHER_CA = (
+    f"For Proxmox's own certificate, {GET_CA}. If you uploaded another one to the node, write "
+    "/etc/pve/local/pveproxy-ssl.pem in this command"
+)
+
+
+def no_answer(error: Exception, url: str, node: str, settings: Settings) -> ProxmoxError:
+    """Say why no answer came. The error is `lost` if the request may have arrived."""
+    causes = list(_causes(error))
+    lost = not any(isinstance(cause, NOT_SENT) for cause in causes)
+    where = f"node {node} through {url}" if node and lost else url
+    for cause in causes:
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            why, cure = _not_trusted(cause, settings)
+            return ProxmoxError(
+                f"Cannot talk to {url}: its certificate is not trusted: {why}",
+                f"{cure} {settings.about}".strip(),
+            )
+    fits = (row for row in NO_ANSWER if any(isinstance(cause, row[0]) for cause in causes))
+    _, why, cure = next(fits)
+    return ProxmoxError(f"Cannot talk to {where}: {why}", cure, lost=lost)
+
+
+def _not_trusted(error: ssl.SSLCertVerificationError, settings: Settings) -> tuple[str, str]:
+    """Say why a certificate is not trusted, and what to do."""
+    if error.verify_code in UNTRUSTED:
+        return UNTRUSTED[error.verify_code]
+    if settings.ca:
+        public = "if a public CA signed it, set PROXMOX_VERIFY_SSL=true."
+        return "the CA in PROXMOX_VERIFY_SSL did not sign it", f"{OTHER_CA} or, {public}"
+    if error.verify_code in UNKNOWN_CA:
+        return "this computer does not know the CA that signed it", f"{OTHER_CA}."
+    return error.verify_message, f"{OTHER_CA}."
+
+
+def _causes(error: Any) -> Iterator[BaseException]:
+    """Yield the exception, and those that requests and urllib3 have wrapped in it."""
+    while isinstance(error, BaseException):
+        yield error
+        error = error.__cause__ or next(iter(error.args), None)
+
+
+def not_the_api(url: str, status: int = 0) -> ProxmoxError:
+    return ProxmoxError(
+        f"{url} answers, but not as a Proxmox VE API: it may be a login page, a proxy or another "
+        "service",
+        "Check that, or point PROXMOX_URL at Proxmox itself, usually port 8006.",
+        status,
+        lost=True,
+    )
+
+
+def refused(error: ResourceException, url: str, node: str, settings: Settings) -> ProxmoxError:
+    """Say what an HTTP status of 400 or more means."""
+    status, words = int(error.status_code), str(error.content or "")
+    if isinstance(error.errors, dict):  # with bytes for an empty body
+        words += "".join(f" {k}: {why}" for k, why in error.errors.items() if isinstance(why, str))
+    words = clean(words.replace(settings.token_secret, "***"), 300)
+    told = says(words) if words else "Proxmox gives no reason"
+    if status == 401:
+        rejected = f"{url} rejects the API token {settings.token_id}. {told}"
+        if "access expired" in words:  # the token's or its user's
+            cure = "In Datacenter > Permissions, give it a later expiry date."
+            return ProxmoxError(rejected, cure, status)
+        return ProxmoxError(
+            rejected,
+            f"In Datacenter > Permissions, see whether the user {settings.user}, with this realm, "
+            "or its token is missing, disabled or expired; if neither is, PROXMOX_TOKEN_SECRET is "
+            "wrong: copy it again, or create a new token. If there is a proxy or a login page in "
+            "front of Proxmox, it must let /api2/json and the header Authorization pass.",
+            status,
+        )
+    if status == 403:
+        if missing := re.search(rf"\((/\S*), ([\w.]+\.Audit|{POWER})", words):
+            return lacks_privilege(missing[1], missing[2], settings)
+        if words == "Permission check failed":  # one of several rights would do, as this does
+            return lacks_privilege("/", "Sys.Audit", settings)
+        advice = "Check the token's privileges, and that no proxy or firewall answers instead."
+        return ProxmoxError(f"{url} does not allow this. {told}", advice, status)
+    if status in (400, 501):  # 501: this version does not have that path
+        return ProxmoxError(told, status=status)
+    if status == 500:
+        advice = "Try again in a minute; if that does not help, look at the node's system log."
+        if "no quorum" in words:
+            advice = "A start needs a majority of the nodes: bring back those that are offline."
+        return ProxmoxError(told, advice, status)
+    if status >= 595 and "certificate" in words:
+        return ProxmoxError(
+            f"Other nodes refuse to talk to node {node}. {told}",
+            f"Run pvecm updatecerts on {node}, and systemctl reload-or-restart pveproxy on all "
+            "nodes.",
+            status,
+        )
+    if status >= 595:  # 595: no connection was made
+        return ProxmoxError(
+            f"Proxmox could not reach {f'node {node}' if node else f'pvedaemon at {url}'}. {told}",
+            # A mere restart would end the backups and migrations that it runs.
+            f"If {node or 'it'} is online, run systemctl reload-or-restart pveproxy pvedaemon "
+            "there.",
+            status,
+            lost=status > 595,
+        )
+    return not_the_api(url, status)

@@ -1,0 +1,97 @@
+"""Keep cheap requests from queueing behind a slow one on the same node.
+
+A pvedaemon worker accepts all connections that are waiting, then serves them one after the other
+(`accept_connections` in pve-http-server). A cheap request that arrives together with a slow one
+can therefore time out, and make a healthy node look dead. Once a worker is busy it accepts no more
+connections, so it is enough that a slow request arrives alone.
+"""
+
+import time
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from dataclasses import dataclass
+from threading import Lock
+from typing import Any, TypeVar
+
+from .connection import node_in
+from .endpoint import Cost, Source
+from .workers import WorkerPool
+
+T = TypeVar("T")
+
+ACCEPT_TIME = 0.4  # seconds after which a worker has accepted a request, even if it is unanswered
+MAX_DELAY = 1.0  # so that a steady stream of cheap requests cannot hold up a slow one
+POLL_INTERVAL = 0.05
+HEAD_START = 0.1  # seconds for a slow request to reach its worker before the next one is sent
+
+
+@dataclass(eq=False)
+class _Request:
+    node: str  # "" for a cluster-wide path, which the node that we connect to serves
+    cost: Cost
+    future: Future[Any] | None = None
+    sent: float | None = None
+
+    @property
+    def age(self) -> float:
+        """Seconds since the request was sent, or 0 if it has not been sent yet."""
+        return 0 if self.sent is None else time.monotonic() - self.sent
+
+    def shares_node_with(self, other: "_Request") -> bool:
+        return self.node == other.node or not self.node or not other.node
+
+
+class Scheduler:
+    """Start requests in the background, on each node in the order of their cost."""
+
+    def __init__(self) -> None:
+        self._requests: dict[Cost, list[_Request]] = {cost: [] for cost in Cost}
+        self._lock = Lock()
+
+    def submit(self, pool: WorkerPool, source: Source, send: Callable[[], T]) -> Future[T]:
+        """Call `send` in a thread of the pool when it is the request's turn."""
+        request = _Request(node_in(source.path), source.cost)
+        request.future = future = pool.submit(self._send_in_turn, request, send)
+        with self._lock:
+            self._requests[request.cost].append(request)
+        return future
+
+    def discard_finished(self) -> None:
+        """Stop tracking the requests that have finished."""
+        with self._lock:
+            for requests in self._requests.values():
+                requests[:] = [r for r in requests if r.future and not r.future.done()]
+
+    def _send_in_turn(self, request: _Request, send: Callable[[], T]) -> T:
+        if request.cost is not Cost.CHEAP:
+            self._wait_for_cheaper(request)
+        self._give_head_start(request)
+        request.sent = time.monotonic()
+        return send()
+
+    def _wait_for_cheaper(self, request: _Request) -> None:
+        """Wait until every cheaper request has been answered, or at least accepted."""
+        deadline = time.monotonic() + MAX_DELAY
+        cheaper = [cost for cost in Cost if cost < request.cost]
+        while (remaining := deadline - time.monotonic()) > 0:
+            pending = self._pending(request, cheaper)
+            recent = [future for other, future in pending.items() if other.age < ACCEPT_TIME]
+            if not recent:
+                return
+            wait(recent, min(remaining, POLL_INTERVAL))
+
+    def _give_head_start(self, request: _Request) -> None:
+        """Wait if a slow request has only just been sent."""
+        for other, future in self._pending(request, [Cost.SLOW, Cost.WAKES_DISKS]).items():
+            if other.sent is not None and 0 <= other.age < HEAD_START:
+                wait([future], HEAD_START - other.age)
+
+    def _pending(self, request: _Request, costs: list[Cost]) -> dict[_Request, Future[Any]]:
+        """Return the unfinished requests of these costs that compete for the same workers."""
+        with self._lock:
+            others = [other for cost in costs for other in self._requests[cost]]
+        return {
+            other: other.future
+            for other in others
+            if other.shares_node_with(request) and other.future and not other.future.done()
+        }
