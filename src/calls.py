@@ -6,16 +6,16 @@ from functools import lru_cache
 from threading import Lock
 
 from .client import ProxmoxClient
-from .rendering.response import Answer, Found, write_answer
+from .rendering.response import Rendered, Result, render
 from .settings import Settings
 
 log = logging.getLogger("mcp-proxmox")
 _creating = Lock()  # a client may make many calls at once
 
 
-def answer(call: Callable[[ProxmoxClient], Found]) -> Answer:
+def answer(call: Callable[[ProxmoxClient], Result]) -> Rendered:
     """Make a call, and write what it found."""
-    return write_answer(call(client()))
+    return render(call(client()))
 
 
 def client() -> ProxmoxClient:

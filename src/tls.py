@@ -9,7 +9,7 @@ from pathlib import Path
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
 
 from .models import ProxmoxError
-from .text.sanitize import clean
+from .text.sanitize import sanitize
 
 CA_BUNDLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # a company's CAs, beside the public ones
 CA_FILE = "/etc/pve/pve-root-ca.pem"
@@ -31,13 +31,13 @@ ESCAPES = str.maketrans(  # what double quotes in .env make of C:\Users\bob\new.
 UUID = r"[\da-fA-F]{8}(-[\da-fA-F]{4}){3}-[\da-fA-F]{12}"
 
 
-def names_a_file(value: str) -> bool:
+def is_file_path(value: str) -> bool:
     """Whether a value is a path: not true, false or a certificate."""
     is_certificate = value.startswith("-----") or re.fullmatch(BASE64, value)
     return not is_certificate and value.lower() not in ("", "true", "false")
 
 
-def read_ca(value: str) -> str:
+def load_ca(value: str) -> str:
     """Return the certificates that a value contains or names, "" for true and false.
 
     Raises ValueError, which says what to do.
@@ -47,10 +47,12 @@ def read_ca(value: str) -> str:
     what, text = "only a part of a certificate", value
     cure = "write all of it on one line, also what is on the lines below"  # mail programs break it
     try:
-        if names_a_file(value):
+        if is_file_path(value):
             cure = GET_CA
             path = os.path.expanduser(value.translate(ESCAPES))
-            shown = clean(re.sub(UUID, "***", path), 80)  # the secret, if two values were mixed up
+            shown = sanitize(
+                re.sub(UUID, "***", path), 80
+            )  # the secret, if two values were mixed up
             what = (
                 f"{shown}, but must be true, false or the path of a certificate that this user can "
                 "read"

@@ -7,13 +7,13 @@ from collections.abc import Collection, Iterable
 
 from ..inventory.nodes import Boot
 from ..models import Machine
-from ..tasks.failure_reasons import get_reason, kind_of
-from ..tasks.history import REPORTED, History
+from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
+from ..tasks.history import REPORTED_TYPES, TaskHistory
 from ..tasks.task import Task
-from ..text.formatting import count, some_of
-from ..text.sanitize import clean, quote
+from ..text.formatting import join_truncated, pluralize
+from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, write_pasts
-from ..transport.reader import View
+from ..transport.reader import ClusterReader
 
 IN_FULL = 3  # machines whose whole record is told; of more, the last day
 MOST = 8  # of what was done, in one record
@@ -25,32 +25,37 @@ AFTER_REBOOT = 5  # seconds after which Proxmox starts a VM that went off for a 
 ROUTINE = ("backup", "bulk start", "bulk shutdown", "aptupdate", "srvreload")
 
 
-def record_machines(
-    view: View, history: History, machines: Collection[Machine], told: Collection[str]
+def explain_machine_activity(
+    reader: ClusterReader,
+    history: TaskHistory,
+    machines: Collection[Machine],
+    told: Collection[str],
 ) -> list[str]:
     """Return what was done to these machines, without the tasks whose UPIDs are in `told`."""
     if len(machines) > IN_FULL:
         ids = {str(machine.vm_id) for machine in machines}
-        tasks = [task for task in history.since(view.now - DAY) if task.id in ids]
-        return _record(view, history, tasks, machines, told)
+        tasks = [task for task in history.since(reader.now - DAY) if task.id in ids]
+        return _record(reader, history, tasks, machines, told)
     records = []
     for machine in machines:
-        tasks = history.since_made(str(machine.vm_id))
+        tasks = history.since_creation(str(machine.vm_id))
         own = [task for task in tasks if task.word != "destroy"]  # of the one that had its id
-        records += _record(view, history, own, [machine], told, machine.short)
+        records += _record(reader, history, own, [machine], told, machine.short)
     return records
 
 
-def record_day(view: View, history: History, machines: Collection[Machine]) -> list[str]:
+def explain_recent_activity(
+    reader: ClusterReader, history: TaskHistory, machines: Collection[Machine]
+) -> list[str]:
     """Return what people, jobs and HA did in the last day, without the failures that rules tell."""
-    tasks = history.since(view.now - DAY)
-    done = [task for task in tasks if task.succeeded or not REPORTED.fullmatch(task.type)]
-    return _record(view, history, done, machines)
+    tasks = history.since(reader.now - DAY)
+    done = [task for task in tasks if task.succeeded or not REPORTED_TYPES.fullmatch(task.type)]
+    return _record(reader, history, done, machines)
 
 
 def _record(
-    view: View,
-    history: History,
+    reader: ClusterReader,
+    history: TaskHistory,
     tasks: Iterable[Task],
     machines: Collection[Machine],
     told: Collection[str] = (),
@@ -62,65 +67,67 @@ def _record(
     """
     known = {str(machine.vm_id): machine for machine in machines}
     kinds: dict[tuple[str, str, str], list[Task]] = defaultdict(list)
-    tasks = sorted(tasks, key=lambda task: -task.began)
-    reboots = [(task.id, task.ended) for task in tasks if task.type == "qmreboot"]
+    tasks = sorted(tasks, key=lambda task: -task.start_time)
+    reboots = [(task.id, task.end_time) for task in tasks if task.type == "qmreboot"]
     for task in tasks:
-        if task.runs or task.word in ROUTINE or task.upid in told:
+        if task.is_running or task.word in ROUTINE or task.upid in told:
             continue
         if task.type == "qmstart" and any(
-            id_ == task.id and 0 <= task.began - ended < AFTER_REBOOT for id_, ended in reboots
+            id_ == task.id and 0 <= task.start_time - ended < AFTER_REBOOT for id_, ended in reboots
         ):
             continue  # it belongs to the reboot
         machine = known.get(task.id)
         word = task.word
         if task.type == "qmshutdown" and machine and _is_in_backup(history, task):
             word += " during a backup"  # which may have ordered it
-        status = "" if task.succeeded else kind_of(str(task.status), task.id)
-        kinds[word, _find_actor(view, task, machine), status].append(task)
+        status = "" if task.succeeded else normalize_error(str(task.status), task.id)
+        kinds[word, _find_actor(reader, task, machine), status].append(task)
     done = []
     for (word, actor, status), same in list(kinds.items())[:MOST]:
         tasks_of = {task.id: task for task in same if task.id}
-        some = count(len(tasks_of), "machine")
+        some = pluralize(len(tasks_of), "machine")
         if len(tasks_of) <= NAMED:
-            some = some_of(_name(history, task, known) for task in tasks_of.values())
+            some = join_truncated(_name(history, task, known) for task in tasks_of.values())
         text = f"{word} of {some} by {actor}" if some and not whose else f"{word} by {actor}"
         text += " failed" if status else ""
         text += f" {len(same)} times" if len(same) > max(1, len(tasks_of)) else ""
-        text += f" at {write_pasts((task.began for task in same), view.now)}"
+        text += f" at {write_pasts((task.start_time for task in same), reader.now)}"
         if status:
-            text += f": {quote(get_reason(view, same[0].path, same[0].status))}"
+            text += f": {quote(fetch_failure_reason(reader, same[0].path, same[0].status))}"
         done.append(text)
     if others := len(kinds) - len(done):
-        done.append(f"and {count(others, 'other kind')} of tasks")
+        done.append(f"and {pluralize(others, 'other kind')} of tasks")
     title = f"Done to {whose}" if whose else "Done in the last day"
     return [f"{title}: {'; '.join(done)}."] if done else []
 
 
-def _is_in_backup(history: History, task: Task) -> bool:
+def _is_in_backup(history: TaskHistory, task: Task) -> bool:
     return any(
-        each.type == "vzdump" and each.began <= task.began <= (each.ended or math.inf)
-        for each in (*history.jobs.get(task.node, ()), *history.about(task.id))
+        each.type == "vzdump" and each.start_time <= task.start_time <= (each.end_time or math.inf)
+        for each in (*history.node_level_tasks.get(task.node, ()), *history.for_id(task.id))
     )
 
 
-def _find_actor(view: View, task: Task, machine: Machine | None) -> str:
+def _find_actor(reader: ClusterReader, task: Task, machine: Machine | None) -> str:
     """Return who did something. What root@pam does with a machine that HA manages, HA did."""
     if machine and machine.managed and task.user == ROOT and OF_HA.fullmatch(task.type):
         return "HA"
-    is_own = task.user == view.settings.token_id
-    return f"{clean(task.user, 80)}{' (this server)' if is_own else ''}"
+    is_own = task.user == reader.settings.token_id
+    return f"{sanitize(task.user, 80)}{' (this server)' if is_own else ''}"
 
 
-def _name(history: History, task: Task, machines: dict[str, Machine]) -> str:
+def _name(history: TaskHistory, task: Task, machines: dict[str, Machine]) -> str:
     """Name the machine of a task, by its id alone if an earlier machine had that."""
-    is_own = task.id in machines and task.word != "destroy" and task in history.since_made(task.id)
-    return machines[task.id].short if is_own else clean(task.id, 40)
+    is_own = (
+        task.id in machines and task.word != "destroy" and task in history.since_creation(task.id)
+    )
+    return machines[task.id].short if is_own else sanitize(task.id, 40)
 
 
-def record_boots(view: View, boots: Iterable[Boot]) -> list[str]:
+def describe_boots(reader: ClusterReader, boots: Iterable[Boot]) -> list[str]:
     """Return when nodes booted: pve1, pve2 at about 20:01 UTC (5 h ago)."""
     nodes: dict[str, list[str]] = defaultdict(list)
     for boot in boots:
-        nodes[write_pasts([boot.time], view.now)].append(boot.node)
-    told = [f"{some_of(names)} at about {when}" for when, names in nodes.items()]
-    return [f"Booted: {some_of(told)}."] if told else []
+        nodes[write_pasts([boot.time], reader.now)].append(boot.node)
+    told = [f"{join_truncated(names)} at about {when}" for when, names in nodes.items()]
+    return [f"Booted: {join_truncated(told)}."] if told else []

@@ -3,13 +3,13 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 
-from ..inventory.guest_config import get_configurations
-from ..inventory.load import ask_rates, find_neighbours, read_use
+from ..inventory.guest_config import fetch_configs
+from ..inventory.load import fetch_current_usage, fetch_disk_rates, fetch_storage_neighbours
 from ..inventory.storages import find_shared
 from ..models import Machine, Node
-from ..text.formatting import percent, size, some_of
-from ..transport.reader import View
-from ..transport.values import number
+from ..text.formatting import format_bytes, format_percent, join_truncated
+from ..transport.reader import ClusterReader
+from ..transport.values import parse_number
 
 SHOWN = 3
 LITTLE = {"CPU": 0.1, "memory": 1 << 30, "disk": 1 << 20}  # what is not worth telling
@@ -17,10 +17,13 @@ LITTLE = {"CPU": 0.1, "memory": 1 << 30, "disk": 1 << 20}  # what is not worth t
 HOW = {"CPU": "", "memory": " (as the node sees it)", "disk": " (on average since its start)"}
 
 
-def find_busiest(view: View, machines: Iterable[Machine]) -> list[str]:
+def explain_busiest(reader: ClusterReader, machines: Iterable[Machine]) -> list[str]:
     """Say in one line which machines use most CPU, memory and disk."""
     running = [machine for machine in machines if machine.runs]
-    tops = {what: _write_top(running, what, used, True) for what, used in read_use(view).items()}
+    tops = {
+        what: _write_top(running, what, used, True)
+        for what, used in fetch_current_usage(reader).items()
+    }
     told = "; ".join(f"{what}{HOW[what]}: {top}" for what, top in tops.items() if top)
     return [f"Machines that use most {told}."] if told else []
 
@@ -38,10 +41,12 @@ def _write_top(
 def _write(what: str, figure: float) -> str:
     if what == "CPU":
         return f"{figure:.1f} cores"
-    return f"{size(figure)}/s" if what == "disk" else size(figure)
+    return f"{format_bytes(figure)}/s" if what == "disk" else format_bytes(figure)
 
 
-def explain_waits(view: View, machines: list[Machine], waiting: Collection[Machine]) -> list[str]:
+def explain_waits(
+    reader: ClusterReader, machines: list[Machine], waiting: Collection[Machine]
+) -> list[str]:
     """Say what these machines wait for most, and who uses most of that.
 
     `machines` are those of the whole cluster.
@@ -50,38 +55,47 @@ def explain_waits(view: View, machines: list[Machine], waiting: Collection[Machi
     for machine in waiting:
         what = next(iter(machine.waits))
         if what == "disk":
-            load = _describe_disk_load(view, machines, machine)
+            load = _describe_disk_load(reader, machines, machine)
         else:
-            load = _describe_node_load(view, machines, machine.node, what)
-            found = get_configurations(view, [machine]) if what == "CPU" else {}
+            load = _describe_node_load(reader, machines, machine.node, what)
+            found = fetch_configs(reader, [machine]) if what == "CPU" else {}
             if limit := found[machine.vm_id].cpu_limit if found else 0:
                 load = f"Its configuration limits it to {limit:g} cores. {load}"
         waits[load].append(f"{machine.short} for {what}")
     return [
-        f"Waiting most in the last 10 s: {some_of(names)}. {load}." for load, names in waits.items()
+        f"Waiting most in the last 10 s: {join_truncated(names)}. {load}."
+        for load, names in waits.items()
     ]
 
 
-def _describe_node_load(view: View, machines: list[Machine], node: str, what: str) -> str:
+def _describe_node_load(
+    reader: ClusterReader, machines: list[Machine], node: str, what: str
+) -> str:
     """Say how much CPU or memory the machines on a node use, and how much the whole node does."""
-    used = read_use(view)[what]
+    used = fetch_current_usage(reader)[what]
     here = [machine for machine in machines if machine.node == node]
     theirs = sum(used.get(machine.vm_id, 0) for machine in here)
     top = _write_top(here, what, used)
     text = f"The machines on {node} use {_write(what, theirs)}{': ' if top else ''}{top}"
-    row = view.nodes.get(node, {})
-    total = number(row.get("maxcpu" if what == "CPU" else "maxmem")) or 0
-    whole = (number(row.get("cpu")) or 0) * total if what == "CPU" else number(row.get("mem")) or 0
+    row = reader.nodes.get(node, {})
+    total = parse_number(row.get("maxcpu" if what == "CPU" else "maxmem")) or 0
+    whole = (
+        (parse_number(row.get("cpu")) or 0) * total
+        if what == "CPU"
+        else parse_number(row.get("mem")) or 0
+    )
     if not whole:  # without Sys.Audit
         return text
-    text += f". The whole node uses {_write(what, whole)}, {percent(whole / total)}"
+    text += f". The whole node uses {_write(what, whole)}, {format_percent(whole / total)}"
     return f"{text}: run top there" if what == "CPU" and theirs < whole / 2 else text
 
 
-def _describe_disk_load(view: View, machines: list[Machine], waiting: Machine) -> str:
+def _describe_disk_load(reader: ClusterReader, machines: list[Machine], waiting: Machine) -> str:
     """Say where the disks of a machine are, and which machines read and write most there."""
-    rates = ask_rates(view, waiting.node if _has_only_local_disks(view, waiting) else None)
-    storages, near = find_neighbours(view, machines, waiting, rates)
+    rates = fetch_disk_rates(
+        reader, waiting.node if _has_only_local_disks(reader, waiting) else None
+    )
+    storages, near = fetch_storage_neighbours(reader, machines, waiting, rates)
     if not storages:
         return "On which storage its disks are is unknown"
     text = f"Its disks are on {', '.join(storages)}"
@@ -89,23 +103,29 @@ def _describe_disk_load(view: View, machines: list[Machine], waiting: Machine) -
         text += f". Of the machines with disks there, these read and write most: {top}"
     # What a backup or a clone reads and writes is in no machine's figures.
     tasks = [f"{each.task.type} of {each.short}" for each in near if each.task]
-    return f"{text}. Running there: {some_of(tasks)}" if tasks else text
+    return f"{text}. Running there: {join_truncated(tasks)}" if tasks else text
 
 
-def _has_only_local_disks(view: View, machine: Machine) -> bool:
+def _has_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
     """Check that no disk of a machine is on a storage that other nodes can use."""
-    configuration = get_configurations(view, [machine]).get(machine.vm_id)
-    return not configuration or find_shared(view).isdisjoint(configuration.storages)
+    configuration = fetch_configs(reader, [machine]).get(machine.vm_id)
+    return not configuration or find_shared(reader).isdisjoint(configuration.storages)
 
 
-def describe_memory(view: View, machines: list[Machine], node: Node, cache: int | None) -> str:
+def explain_memory(
+    reader: ClusterReader, machines: list[Machine], node: Node, cache: int | None
+) -> str:
     """Write 95 % of 64.0 GiB used, 8.0 GiB by ZFS's cache, 50.0 GiB by machines, and by which."""
-    use, used, total = read_use(view)["memory"], node.memory_used or 0, node.memory_total or 1
-    zfs = "an unknown part" if cache is None else size(cache)
-    text = f"{percent(used / total)} of {size(total)} used, {zfs} by ZFS's cache"
+    use, used, total = (
+        fetch_current_usage(reader)["memory"],
+        node.memory_used or 0,
+        node.memory_total or 1,
+    )
+    zfs = "an unknown part" if cache is None else format_bytes(cache)
+    text = f"{format_percent(used / total)} of {format_bytes(total)} used, {zfs} by ZFS's cache"
     here = [machine for machine in machines if machine.node == node.node and machine.runs]
     if here and not use.keys() & {machine.vm_id for machine in here}:
         return text  # the node tells nothing of its machines
-    theirs = size(sum(use.get(machine.vm_id, 0) for machine in here))
+    theirs = format_bytes(sum(use.get(machine.vm_id, 0) for machine in here))
     top = _write_top(here, "memory", use)
     return f"{text}, {theirs} by machines{': ' if top else ''}{top}"

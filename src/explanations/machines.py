@@ -2,33 +2,33 @@
 
 from collections.abc import Iterable
 
-from ..inventory.machines import MAKING
+from ..inventory.machines import CREATION_LOCKS
 from ..models import KINDS, Machine, ProxmoxError
-from ..text.formatting import some_of
+from ..text.formatting import join_truncated
 
 
-def advise_unlock(*machines: Machine) -> str:
+def unlock_advice(*machines: Machine) -> str:
     """Say what to do about machines with locks of one kind that no task holds."""
-    if machines[0].lock in MAKING:
+    if machines[0].lock in CREATION_LOCKS:
         return "Half made, because a clone or restore broke off: to be removed, or restored again."
     unlock = ", ".join(f"{KINDS[each.type].command} unlock {each.vm_id}" for each in machines)
     return f"Look at what the last task has left half done, then run there: {unlock}."
 
 
-def lost_cluster(nodes: Iterable[str]) -> ProxmoxError:
+def describe_lost_cluster(nodes: Iterable[str]) -> ProxmoxError:
     """Say that the only node that is seen is cut off from its cluster."""
     return ProxmoxError(
-        f"{some_of(nodes)} has lost its cluster: it sees no other node, and can "
+        f"{join_truncated(nodes)} has lost its cluster: it sees no other node, and can "
         "start nothing. What runs elsewhere is unknown",
         "Run systemctl status corosync there. Move no machine's files: it may run on its node.",
     )
 
 
-def left_behind(node: str, machines: list[Machine]) -> ProxmoxError:
+def describe_orphaned_machines(node: str, machines: list[Machine]) -> ProxmoxError:
     """Say how to get back machines whose files lie on a node that the cluster does not have."""
     by_hand = [machine for machine in machines if not machine.managed]
     if not by_hand:
-        names = some_of(machine.short for machine in machines)
+        names = join_truncated(machine.short for machine in machines)
         cause = f"The cluster has no node {node} any more, and HA moves {names} to another one"
         return ProxmoxError(cause, "Look again in 3 minutes.")
     files = (
@@ -37,8 +37,8 @@ def left_behind(node: str, machines: list[Machine]) -> ProxmoxError:
     )
     return ProxmoxError(
         f"The cluster has no node {node} any more, but still has files of "
-        f"{some_of(machine.short for machine in by_hand)} there",
+        f"{join_truncated(machine.short for machine in by_hand)} there",
         f"If {node} is switched off for good or was renamed, an administrator must move "
-        f"{some_of(files)} to the same folder of the node that has the disks, as root on a node "
+        f"{join_truncated(files)} to the same folder of the node that has the disks, as root on a node "
         "with quorum.",
     )

@@ -2,42 +2,44 @@
 
 from collections.abc import Collection
 
-from ..inventory.guest_config import Configuration
-from ..inventory.storages import ON_NODES, node_storages
+from ..inventory.guest_config import GuestConfig
+from ..inventory.storages import NODE_STORAGE, fetch_node_storages
 from ..models import Machine
-from ..text.formatting import count, percent
-from ..transport.reader import View
-from ..transport.values import flag
+from ..text.formatting import format_percent, pluralize
+from ..transport.reader import ClusterReader
+from ..transport.values import parse_bool
 
 
-def write_days_left(days: int) -> str:
+def format_days_left(days: int) -> str:
     """Write full in about 3 days at its recent rate."""
-    when = f"in about {count(days, 'day')}" if days else "within a day"
+    when = f"in about {pluralize(days, 'day')}" if days else "within a day"
     return f"full {when} at its recent rate"
 
 
-def find_troubles(view: View, nodes: Collection[str]) -> dict[tuple[str, str], str]:
+def fetch_storage_problems(
+    reader: ClusterReader, nodes: Collection[str]
+) -> dict[tuple[str, str], str]:
     """Say what is wrong with each storage, by its id and node: not active, 97 % full.
 
     A storage without trouble, or of which nothing is known, is missing.
     """
     troubles = {
         (str(row["storage"]), node): "not enabled for its node"
-        for node, row in view.node_rows(ON_NODES, nodes)
-        if not flag(row.get("enabled", 1))
+        for node, row in reader.fetch_node_rows(NODE_STORAGE, nodes)
+        if not parse_bool(row.get("enabled", 1))
     }
-    for storage in node_storages(view, nodes):
+    for storage in fetch_node_storages(reader, nodes):
         if storage.active is False:
             troubles[storage.storage, storage.nodes[0]] = "not active"
         elif storage.is_full:
-            troubles[storage.storage, storage.nodes[0]] = f"{percent(storage.fullness)} full"
+            troubles[storage.storage, storage.nodes[0]] = f"{format_percent(storage.fullness)} full"
     return troubles
 
 
-def describe_disks(
-    view: View,
+def explain_disk_storages(
+    reader: ClusterReader,
     machines: Collection[Machine],
-    configurations: dict[int, Configuration],
+    configurations: dict[int, GuestConfig],
 ) -> dict[int, str]:
     """Say on which storages the disks of machines are, and what is wrong there, by vm_id.
 
@@ -46,7 +48,7 @@ def describe_disks(
     """
     if not machines:
         return {}
-    troubles = find_troubles(view, {machine.node for machine in machines})
+    troubles = fetch_storage_problems(reader, {machine.node for machine in machines})
     described = {}
     for machine in machines:
         if found := configurations.get(machine.vm_id):

@@ -6,55 +6,64 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from ..models import Disk, ProxmoxError
-from ..text.sanitize import clean
+from ..text.sanitize import sanitize
 from ..transport.cache import Ttl
-from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Source
-from ..transport.reader import View
-from ..transport.values import Row, flag, integer, rows_of, text
+from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ..transport.reader import ClusterReader
+from ..transport.values import Row, parse_bool, parse_int, parse_rows, parse_text
 
 WORN = 0.85  # share of the rated life of an SSD
-HEALTHY = ("PASSED", "OK", "UNKNOWN")
+HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
 UNKNOWN = ("SMART Disabled", "UNKNOWN!")  # what Proxmox passes on if smartctl could not read it
 # SATA SSDs whose wearout is the share of their life that is used. Some of them say 100 for ever.
 COUNTING_UP = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
 # smartctl wakes sleeping disks, and takes 10 s for one that hangs. If a node is late, the next
 # call has its answer. Other lists look SELDOM.
-DISKS = Source(
+LISTED_DISKS = Endpoint(
     "nodes/{node}/disks/list",
     "disks",
     12.0,
-    keep=Ttl.DISKS,
+    cache_ttl=Ttl.DISKS,
     max_age=Ttl.LISTED_DISKS,
     cost=Cost.WAKES_DISKS,
-    shows_problem=lambda rows: any(is_failing(read_disk("", row)) for row in rows_of(rows)),
+    shows_problem=lambda rows: any(is_failing(parse_disk("", row)) for row in parse_rows(rows)),
 )
-SELDOM = replace(DISKS, tells="the disks' health", seconds=DETAIL_TIMEOUT, max_age=None)
-ZFS_POOLS = Source("nodes/{node}/disks/zfs", "ZFS pools", keep=Ttl.ZFS_POOLS)
-GROUPS = Source("nodes/{node}/disks/lvm", seconds=5.0)
-CEPH = Source("cluster/ceph/status", keep=Ttl.CEPH_STATUS)  # of the node that answers
-CEPH_OF_NODE = Source("nodes/{node}/ceph/status", seconds=8.0)  # a node waits 5 s for Ceph
-CEPH_HOSTS = Source(
-    "cluster/ceph/metadata?scope=versions", "Ceph", keep=Ttl.CEPH_HOSTS
+DISK_HEALTH = replace(
+    LISTED_DISKS, gap_label="the disks' health", timeout=DETAIL_TIMEOUT, max_age=None
+)
+ZFS_POOLS = Endpoint("nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS)
+VOLUME_GROUPS = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
+CEPH_STATUS = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)  # of the node that answers
+CEPH_OF_NODE = Endpoint("nodes/{node}/ceph/status", timeout=8.0)  # a node waits 5 s for Ceph
+CEPH_HOSTS = Endpoint(
+    "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
 )  # all nodes know
 ABSENT = re.compile("not installed|not initialized")
 
 
-def read_disks(view: View, nodes: Collection[str]) -> list[Disk]:
+def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
     """Return the disks of these nodes: failing ones first, then the most worn."""
-    disks = [read_disk(node, row) for node, row in view.node_rows(DISKS, nodes)]
-    disks.sort(key=lambda disk: (disk.health in HEALTHY, -(disk.worn or 0), disk.node, disk.device))
+    disks = [parse_disk(node, row) for node, row in reader.fetch_node_rows(LISTED_DISKS, nodes)]
+    disks.sort(
+        key=lambda disk: (
+            disk.health in HEALTHY_SMART_STATES,
+            -(disk.worn or 0),
+            disk.node,
+            disk.device,
+        )
+    )
     return disks
 
 
-def read_disk(node: str, row: Row) -> Disk:
-    health = clean(row.get("health") or "UNKNOWN", 100)
+def parse_disk(node: str, row: Row) -> Disk:
+    health = sanitize(row.get("health") or "UNKNOWN", 100)
     return Disk(
         node=node,
-        device=clean(row.get("devpath"), 40),
+        device=sanitize(row.get("devpath"), 40),
         model=_known(row.get("model")),
         serial=_known(row.get("serial")),
-        type=clean(row.get("type"), 20),
-        size=integer(row.get("size")),
+        type=sanitize(row.get("type"), 20),
+        size=parse_int(row.get("size")),
         health="UNKNOWN" if health in UNKNOWN else health,
         worn=_read_wear(row),
     )
@@ -75,14 +84,14 @@ def _read_wear(row: Row) -> float | None:
 
 
 def _known(value: Any) -> str | None:
-    return None if value == "unknown" else text(value)
+    return None if value == "unknown" else parse_text(value)
 
 
 def is_failing(disk: Disk) -> bool:
-    return disk.health not in HEALTHY or (disk.worn or 0) >= WORN
+    return disk.health not in HEALTHY_SMART_STATES or (disk.worn or 0) >= WORN
 
 
-class Pool(NamedTuple):
+class ZfsPool(NamedTuple):
     """A ZFS pool. `details` has its disks and errors, or is the ProxmoxError instead of them."""
 
     node: str
@@ -92,45 +101,45 @@ class Pool(NamedTuple):
 
     @property
     def disks(self) -> list[Row]:
-        return list(find_disks(self.details)) if isinstance(self.details, dict) else []
+        return list(leaf_devices(self.details)) if isinstance(self.details, dict) else []
 
 
-def get_pools(view: View, nodes: Collection[str]) -> list[Pool]:
+def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
     """GET nodes/{node}/disks/zfs/{pool}: a pool may be ONLINE although files are damaged."""
     rows = {
-        f"nodes/{node}/disks/zfs/{clean(row.get('name'))}": (node, row)
-        for node, row in view.node_rows(ZFS_POOLS, nodes)
+        f"nodes/{node}/disks/zfs/{sanitize(row.get('name'))}": (node, row)
+        for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes)
     }
-    sources = {
-        path: Source(
-            path, f"errors of ZFS pool {clean(row.get('name'))}", 5.0, Ttl.ZFS_POOL_DETAILS
+    endpoints = {
+        path: Endpoint(
+            path, f"errors of ZFS pool {sanitize(row.get('name'))}", 5.0, Ttl.ZFS_POOL_DETAILS
         )
         for path, (_, row) in rows.items()
     }
-    told = view.read(sources)
+    told = reader.fetch_many(endpoints)
     return [
-        Pool(node, clean(row.get("name")), clean(row.get("health")), told[path])
+        ZfsPool(node, sanitize(row.get("name")), sanitize(row.get("health")), told[path])
         for path, (node, row) in rows.items()
     ]
 
 
-def find_disks(group: Row) -> Iterator[Row]:
+def leaf_devices(group: Row) -> Iterator[Row]:
     """Yield the disks of a ZFS pool or a volume group, which may have them in groups."""
-    if flag(group.get("leaf")):
+    if parse_bool(group.get("leaf")):
         yield group
-    for child in rows_of(group.get("children")):
-        yield from find_disks(child)
+    for child in parse_rows(group.get("children")):
+        yield from leaf_devices(child)
 
 
-def find_group(view: View, node: str, disk: Row) -> tuple[str, str] | None:
+def fetch_disk_group(reader: ClusterReader, node: str, disk: Row) -> tuple[str, str] | None:
     """GET the pools and volume groups of a node: return the kind and the name of a disk's.
 
     Those call it by its path, or by an id that has its serial number or WWN.
     """
-    view.ask(GROUPS, nodes=[node])
-    groups = {("ZFS pool", pool.name): pool.disks for pool in get_pools(view, [node])}
-    for group in rows_of(view.row(GROUPS, node).get("children")):
-        groups["volume group", clean(group.get("name"))] = list(find_disks(group))
+    reader.prefetch(VOLUME_GROUPS, nodes=[node])
+    groups = {("ZFS pool", pool.name): pool.disks for pool in fetch_zfs_pools(reader, [node])}
+    for group in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
+        groups["volume group", sanitize(group.get("name"))] = list(leaf_devices(group))
     ids = [str(disk[key]) for key in ("serial", "wwn") if disk.get(key, "unknown") != "unknown"]
     path = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
     for name, parts in groups.items():
@@ -140,12 +149,12 @@ def find_group(view: View, node: str, disk: Row) -> tuple[str, str] | None:
     return None
 
 
-def get_ceph(view: View) -> Any:
+def fetch_ceph_status(reader: ClusterReader) -> Any:
     """Return Ceph's status, the ProxmoxError instead of it, or None if no node has Ceph."""
-    status = view.answer(CEPH)
+    status = reader.fetch(CEPH_STATUS)
     if isinstance(status, ProxmoxError) and ABSENT.search(status.cause):
-        hosts = view.row(CEPH_HOSTS).get("node") or {}
-        if not (host := next((node for node in view.online if node in hosts), None)):
+        hosts = reader.fetch_dict(CEPH_HOSTS).get("node") or {}
+        if not (host := next((node for node in reader.online if node in hosts), None)):
             return None
-        return view.answer(CEPH_OF_NODE, host)
+        return reader.fetch(CEPH_OF_NODE, host)
     return status

@@ -6,11 +6,11 @@ from ipaddress import ip_interface
 from typing import NamedTuple
 
 from ..models import Machine
-from ..text.sanitize import clean
+from ..text.sanitize import sanitize
 from ..transport.cache import Ttl
-from ..transport.endpoint import DETAIL_TIMEOUT, Source
-from ..transport.reader import View
-from ..transport.values import Row, flag, number
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.reader import ClusterReader
+from ..transport.values import Row, parse_bool, parse_number
 
 UNUSED = "unused disk"  # in no drive, but a snapshot may need it
 VOLUMES = {  # by the option, without its number
@@ -46,7 +46,7 @@ class Volume(NamedTuple):
         return self.name.partition(":")[0]
 
 
-class Configuration(NamedTuple):
+class GuestConfig(NamedTuple):
     """What matters of a machine's configuration."""
 
     volumes: list[Volume]
@@ -71,30 +71,32 @@ class Configuration(NamedTuple):
         return list(dict.fromkeys(disk.storage for disk in self.disks))
 
 
-def get_configurations(
-    view: View, machines: Iterable[Machine], subject: str = ""
-) -> dict[int, Configuration]:
+def fetch_configs(
+    reader: ClusterReader, machines: Iterable[Machine], subject: str = ""
+) -> dict[int, GuestConfig]:
     """GET nodes/{node}/{qemu|lxc}/{vm_id}/config of many machines at once, by vm_id.
 
     Those that cannot be read in time are missing. Pass `subject` if a finding depends on them: it
     is then listed as not checked.
     """
-    answers = view.read({machine.vm_id: configuration_of(machine, subject) for machine in machines})
+    answers = reader.fetch_many(
+        {machine.vm_id: config_endpoint(machine, subject) for machine in machines}
+    )
     return {
-        vm_id: read_configuration(answer)
-        for vm_id, answer in answers.items()
-        if isinstance(answer, dict)
+        vm_id: parse_config(answer) for vm_id, answer in answers.items() if isinstance(answer, dict)
     }
 
 
-def configuration_of(machine: Machine, subject: str = "") -> Source:
+def config_endpoint(machine: Machine, subject: str = "") -> Endpoint:
     # Without `current`, Proxmox adds the changes that wait for the next start.
     query = "?current=1" if machine.runs else ""
     path = f"{machine.path}/config{query}"
-    return Source(path, subject, seconds=DETAIL_TIMEOUT, keep=Ttl.GUEST_CONFIG, is_single=True)
+    return Endpoint(
+        path, subject, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.GUEST_CONFIG, throttle_per_node=True
+    )
 
 
-def read_configuration(config: Row) -> Configuration:
+def parse_config(config: Row) -> GuestConfig:
     """Read the configuration of a VM or a container."""
     volumes, devices = [], []
     for option, value in sorted(config.items()):
@@ -103,7 +105,7 @@ def read_configuration(config: Row) -> Configuration:
             continue
         parts = dict(map(_read_part, str(value).split(",")))
         key = next((key for key in FIRST if key in parts), "")
-        name = clean(parts.get(key, ""))
+        name = sanitize(parts.get(key, ""))
         if name in NO_DEVICES:
             continue
         if kind in DEVICES:
@@ -114,19 +116,19 @@ def read_configuration(config: Row) -> Configuration:
             devices.append("CD drive")
         elif not name.startswith("/"):
             volumes.append(Volume(option, name, _use(kind, parts, name), _size(parts)))
-        elif not flag(parts.get("shared")):  # else it is said to be on all nodes
+        elif not parse_bool(parts.get("shared")):  # else it is said to be on all nodes
             devices.append(f"{'directory' if kind == 'mp' else 'disk'} {name}")
     for key, value in config.get("lxc") or ():  # what Proxmox only passes on: [key, value]
-        path = clean(str(value).partition(" ")[0])
+        path = sanitize(str(value).partition(" ")[0])
         if key == "lxc.mount.entry" and path.startswith("/") and path not in NO_DEVICES:
             devices.append(f"{'device' if path.startswith('/dev/') else 'directory'} {path}")
-    return Configuration(
+    return GuestConfig(
         volumes,
         devices,
-        starts_at_boot=flag(config.get("onboot")),
+        starts_at_boot=parse_bool(config.get("onboot")),
         addresses=_read_addresses(config),
         has_snapshots="parent" in config,
-        cpu_limit=number(config.get("cpulimit")) or 0,
+        cpu_limit=parse_number(config.get("cpulimit")) or 0,
     )
 
 
@@ -136,17 +138,17 @@ def _read_addresses(config: Row) -> list[str]:
         if re.fullmatch(r"(net|ipconfig)\d+", option):  # the latter is for cloud-init
             parts = map(_read_part, str(value).split(","))
             own = [text for key, text in parts if key not in ("gw", "gw6")]
-            found += filter(None, [*map(read_mac, own), *map(read_ip, own)])
+            found += filter(None, [*map(parse_mac, own), *map(parse_ip, own)])
     return found
 
 
-def read_mac(value: object) -> str | None:
+def parse_mac(value: object) -> str | None:
     """Read BC:24:11:00:00:01, also with hyphens, or as a switch writes it: bc24.1100.0001."""
     text = str(value).lower()
     return re.sub(r"\W", "", text) if re.fullmatch(r"([0-9a-f]{2}[:.-]?){6}", text) else None
 
 
-def read_ip(value: object) -> str | None:
+def parse_ip(value: object) -> str | None:
     """Read 10.0.0.12, 10.0.0.13/24 or 2001:DB8:0::12%eth0, None if others do not reach it."""
     try:
         address = ip_interface(str(value).partition("%")[0]).ip

@@ -7,30 +7,32 @@ old. So each node that is not offline is asked as well.
 from collections.abc import Collection
 
 from ..models import KINDS, Machine, RunningTask
-from ..tasks.history import History
-from ..transport.endpoint import Source
+from ..tasks.history import TaskHistory
+from ..transport.endpoint import Endpoint
 from ..transport.endpoints import RESOURCES
-from ..transport.reader import View
+from ..transport.reader import ClusterReader
 from ..transport.values import Row
-from .nodes import is_starting
-from .parsing import read_machine
+from .nodes import probe_booting
+from .parsing import parse_machine
 
 # If one of them moves away while it is read, the whole list fails.
-LISTS = {
-    kind: Source(f"nodes/{{node}}/{kind}", "the live state of machines", is_racy=True)
+MACHINE_LISTS = {
+    kind: Endpoint(f"nodes/{{node}}/{kind}", "the live state of machines", retry_on_500=True)
     for kind in KINDS
 }
 SNAPSHOTS = ("snapshot", "snapshot-delete")  # locks
 WITHOUT_TASK = ("fstrim", "mounted", "suspended")  # by pct fstrim, pct mount, and hibernation
-MAKING = ("clone", "create")  # restoring is creating, too
+CREATION_LOCKS = ("clone", "create")  # restoring is creating, too
 
 
-def read_machines(view: View, live_on: Collection[str] = ()) -> list[Machine]:
+def fetch_machines(reader: ClusterReader, live_on: Collection[str] = ()) -> list[Machine]:
     """Return every machine once, by vm_id. The nodes in `live_on` tell of theirs themselves."""
-    known = {int(row["vmid"]): row for row in view.rows(RESOURCES) if row.get("type") in KINDS}
+    known = {
+        int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
+    }
     live: dict[int, Row] = {}
-    for kind, source in LISTS.items():
-        for node, row in view.node_rows(source, live_on):
+    for kind, endpoint in MACHINE_LISTS.items():
+        for node, row in reader.fetch_node_rows(endpoint, live_on):
             vm_id = int(row["vmid"])
             # A machine that migrates meanwhile may be in the answers of both nodes.
             if vm_id not in live or known.get(vm_id, {}).get("node") == node:
@@ -38,12 +40,14 @@ def read_machines(view: View, live_on: Collection[str] = ()) -> list[Machine]:
     machines = []
     for vm_id in sorted(known.keys() | live.keys()):
         resource = known.get(vm_id, {})
-        is_lost = vm_id not in live and resource["node"] not in view.online
-        machines.append(read_machine(live.get(vm_id), resource, is_lost))
+        is_lost = vm_id not in live and resource["node"] not in reader.online
+        machines.append(parse_machine(live.get(vm_id), resource, is_lost))
     return machines
 
 
-def add_tasks(view: View, machines: list[Machine], history: History) -> None:
+def fetch_running_tasks(
+    reader: ClusterReader, machines: list[Machine], history: TaskHistory
+) -> None:
     """Add to each machine the task that runs on it: one with its id, or else its node's backup."""
     by_id = {task.id: task for task in history.running}  # of several, the oldest
     backups = {job.node: job for job in history.running if job.type == "vzdump" and not job.id}
@@ -52,28 +56,28 @@ def add_tasks(view: View, machines: list[Machine], history: History) -> None:
         # A backup of a container makes and removes a snapshot, too.
         if machine.lock == "backup" or (machine.type == "lxc" and machine.lock in SNAPSHOTS):
             task = task or backups.get(machine.node)
-        machine.task = RunningTask(task.word, task.began, task.user) if task else None
-        machine.lock_without_task = _is_left_over(view, machine, history)
+        machine.task = RunningTask(task.word, task.start_time, task.user) if task else None
+        machine.lock_without_task = _is_left_over(reader, machine, history)
 
 
-def _is_left_over(view: View, machine: Machine, history: History) -> bool:
+def _is_left_over(reader: ClusterReader, machine: Machine, history: TaskHistory) -> bool:
     """Whether a machine is locked, but no task holds the lock."""
     if not machine.lock or machine.lock in WITHOUT_TASK or machine.task:
         return False
     if machine.status == "unknown" or history.is_empty:  # a token without Sys.Audit sees no tasks
         return False
-    if machine.lock == "backup" and is_starting(view, history, machine.node):
+    if machine.lock == "backup" and probe_booting(reader, history, machine.node):
         return False  # Proxmox removes that before it starts the machine
     # The machine that a clone makes has no task: that one has the id of the cloned machine.
     clones = {task.node for task in history.running if task.word == "clone"}
-    return machine.lock not in MAKING or machine.node not in clones
+    return machine.lock not in CREATION_LOCKS or machine.node not in clones
 
 
-def state_of(machine: Machine) -> Source:
+def live_status_endpoint(machine: Machine) -> Endpoint:
     """Return the source of a machine's live state, which does not say whose it is."""
-    return Source(f"{machine.path}/status/current", seconds=5.0)
+    return Endpoint(f"{machine.path}/status/current", timeout=5.0)
 
 
-def read_state(row: Row, machine: Machine) -> Machine:
+def parse_live_status(row: Row, machine: Machine) -> Machine:
     """Read a row of status/current."""
-    return read_machine(row, {"node": machine.node, "type": machine.type, "vmid": machine.vm_id})
+    return parse_machine(row, {"node": machine.node, "type": machine.type, "vmid": machine.vm_id})

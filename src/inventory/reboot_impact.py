@@ -5,27 +5,27 @@ from collections.abc import Collection, Iterable
 from enum import Enum, auto
 
 from ..models import Machine
-from ..tasks.history import History, find_failed_start
-from ..transport.endpoint import DETAIL_TIMEOUT, Source
-from ..transport.endpoints import QDEVICE, REPLICATION, RESOURCES, RIGHTS
-from ..transport.permissions import find_missing
-from ..transport.reader import View
-from ..transport.values import Row, flag, integer
-from .guest_config import Configuration
-from .storages import find_local, node_storages
+from ..tasks.history import TaskHistory, last_failed_start
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.endpoints import PERMISSIONS, QDEVICE, REPLICATION_JOBS, RESOURCES
+from ..transport.permissions import missing_privileges
+from ..transport.reader import ClusterReader
+from ..transport.values import Row, parse_bool, parse_int
+from .guest_config import GuestConfig
+from .storages import fetch_local_storage_names, fetch_node_storages
 
-OPTIONS = Source("cluster/options", seconds=DETAIL_TIMEOUT)
-HA_RULES = Source("cluster/ha/rules", seconds=DETAIL_TIMEOUT)
+CLUSTER_OPTIONS = Endpoint("cluster/options", timeout=DETAIL_TIMEOUT)
+HA_RULES = Endpoint("cluster/ha/rules", timeout=DETAIL_TIMEOUT)
 # Proxmox VE 8 has these instead.
-HA_GROUPS = Source("cluster/ha/groups", seconds=DETAIL_TIMEOUT)
-HA_RESOURCES = Source("cluster/ha/resources", seconds=DETAIL_TIMEOUT)
-VOTES = Source("cluster/config/nodes", seconds=DETAIL_TIMEOUT)
-SOURCES = (OPTIONS, HA_RULES, VOTES, QDEVICE, RIGHTS)
+HA_GROUPS = Endpoint("cluster/ha/groups", timeout=DETAIL_TIMEOUT)
+HA_RESOURCES = Endpoint("cluster/ha/resources", timeout=DETAIL_TIMEOUT)
+COROSYNC_NODES = Endpoint("cluster/config/nodes", timeout=DETAIL_TIMEOUT)
+REBOOT_ENDPOINTS = (CLUSTER_OPTIONS, HA_RULES, COROSYNC_NODES, QDEVICE, PERMISSIONS)
 
-Configurations = dict[int, Configuration]  # by vm_id
+GuestConfigs = dict[int, GuestConfig]  # by vm_id
 
 
-class Fate(Enum):
+class RebootOutcome(Enum):
     """What a reboot of its node does to a machine that HA does not manage."""
 
     IS_LOCKED = auto()  # so that the node does not start it
@@ -39,45 +39,49 @@ class Fate(Enum):
 
 
 BY_BOOT = {  # by whether a machine runs, and whether it starts at boot. None is unknown
-    (True, True): Fate.RESTARTS,
-    (True, None): Fate.GOES_DOWN,
-    (True, False): Fate.STAYS_OFF,
-    (False, True): Fate.STARTS,
+    (True, True): RebootOutcome.RESTARTS,
+    (True, None): RebootOutcome.GOES_DOWN,
+    (True, False): RebootOutcome.STAYS_OFF,
+    (False, True): RebootOutcome.STARTS,
 }
 
 
-def find_fates(
-    view: View, node: str, machines: list[Machine], history: History, found: Configurations
-) -> tuple[dict[Fate, list[Machine]], list[str]]:
+def fetch_reboot_outcomes(
+    reader: ClusterReader,
+    node: str,
+    machines: list[Machine],
+    history: TaskHistory,
+    found: GuestConfigs,
+) -> tuple[dict[RebootOutcome, list[Machine]], list[str]]:
     """Return what happens to a node's machines, and the storages that some lack for their start."""
-    lacking = _find_lacking(view, node, found)
-    fates: dict[Fate, list[Machine]] = {fate: [] for fate in Fate}
+    lacking = _find_lacking(reader, node, found)
+    fates: dict[RebootOutcome, list[Machine]] = {fate: [] for fate in RebootOutcome}
     for machine in machines:
         boots = found[machine.vm_id].starts_at_boot if machine.vm_id in found else None
         if machine.trouble:
-            fates[Fate.LOSES_POWER].append(machine)
+            fates[RebootOutcome.LOSES_POWER].append(machine)
         # Before a node starts its machines, Proxmox removes the locks of backups.
         if boots and machine.lock_without_task and machine.lock != "backup":
-            fates[Fate.IS_LOCKED].append(machine)
+            fates[RebootOutcome.IS_LOCKED].append(machine)
         elif machine.managed:
             continue
         elif boots and lacking[machine.vm_id]:
-            fates[Fate.LACKS_STORAGE].append(machine)
-        elif boots and not machine.runs and find_failed_start(history.of(machine)):
-            fates[Fate.MAY_FAIL].append(machine)
+            fates[RebootOutcome.LACKS_STORAGE].append(machine)
+        elif boots and not machine.runs and last_failed_start(history.for_machine(machine)):
+            fates[RebootOutcome.MAY_FAIL].append(machine)
         elif fate := BY_BOOT.get((machine.runs, boots)):
             fates[fate].append(machine)
-    lost = (lacking[machine.vm_id] for machine in fates[Fate.LACKS_STORAGE])
+    lost = (lacking[machine.vm_id] for machine in fates[RebootOutcome.LACKS_STORAGE])
     return fates, sorted(set[str]().union(*lost))
 
 
-def _find_lacking(view: View, node: str, found: Configurations) -> dict[int, set[str]]:
+def _find_lacking(reader: ClusterReader, node: str, found: GuestConfigs) -> dict[int, set[str]]:
     """Return the storages that machines need and their node cannot use, by vm_id."""
-    own = [storage for storage in node_storages(view, [node]) if storage.nodes[0] == node]
+    own = [storage for storage in fetch_node_storages(reader, [node]) if storage.nodes[0] == node]
     usable = {storage.storage for storage in own if storage.active is not False}
     dead = {storage.storage for storage in own if storage.active is False}
     # Those that the cluster does not have any more. Others may be hidden from the token.
-    hidden = find_missing(view.answer(RIGHTS), {"/storage": "Datastore.Audit"})
+    hidden = missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"})
     sees_all = own and not hidden  # a node has storages, so none means that no list came
     # A VM does not start without its ISO either.
     return {
@@ -86,11 +90,11 @@ def _find_lacking(view: View, node: str, found: Configurations) -> dict[int, set
     }
 
 
-def find_ties(
-    view: View, machines: Iterable[Machine], found: Configurations
+def fetch_node_dependencies(
+    reader: ClusterReader, machines: Iterable[Machine], found: GuestConfigs
 ) -> dict[str, list[Machine]]:
     """Group machines by what ties them to their node: its devices, and ISOs that only it has."""
-    local, ties = find_local(view), dict[str, list[Machine]]()
+    local, ties = fetch_local_storage_names(reader), dict[str, list[Machine]]()
     for machine in machines:
         if own := found.get(machine.vm_id):
             isos = [v for v in own.volumes if v.use == "ISO" and v.storage in local]
@@ -99,12 +103,15 @@ def find_ties(
     return ties
 
 
-def count_votes(view: View, node: str) -> tuple[int, int, int]:
+def fetch_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
     """Return the votes that remain without a node, its own, and all, from cluster/config/nodes."""
-    votes = {row["node"]: integer(row.get("quorum_votes", 1)) or 0 for row in view.rows(VOTES)}
+    votes = {
+        row["node"]: parse_int(row.get("quorum_votes", 1)) or 0
+        for row in reader.fetch_list(COROSYNC_NODES)
+    }
     total = sum(votes.values())
-    remaining = sum(votes[name] for name in votes if name not in {node, *view.offline})
-    if device := view.row(QDEVICE):
+    remaining = sum(votes[name] for name in votes if name not in {node, *reader.offline})
+    if device := reader.fetch_dict(QDEVICE):
         # With "Last man standing", it has so many votes that any node can go on alone with it.
         own = len(votes) - 1 if "last" in str(device.get("Algorithm")).lower() else 1
         total += own
@@ -112,29 +119,33 @@ def count_votes(view: View, node: str) -> tuple[int, int, int]:
     return remaining, votes.get(node, 0), total
 
 
-def find_resting(view: View) -> list[str]:
+def fetch_nodes_in_maintenance(reader: ClusterReader) -> list[str]:
     """Return the nodes in HA maintenance."""
-    rows = [row for row in view.rows(RESOURCES) if row["type"] == "node"]
+    rows = [row for row in reader.fetch_list(RESOURCES) if row["type"] == "node"]
     return sorted(row["node"] for row in rows if row.get("hastate") == "maintenance")
 
 
-def find_stuck(view: View, machines: Collection[Machine], found: Configurations) -> list[Machine]:
+def fetch_unreplicated(
+    reader: ClusterReader, machines: Collection[Machine], found: GuestConfigs
+) -> list[Machine]:
     """Return the machines with a disk that only their node has. GETs cluster/replication."""
-    local = find_local(view)
+    local = fetch_local_storage_names(reader)
     tied = [m for m in machines if m.vm_id in found and local.intersection(found[m.vm_id].storages)]
-    if not tied or view.error(REPLICATION):
+    if not tied or reader.fetch_error(REPLICATION_JOBS):
         return []  # it is unknown what is replicated
     copied = {
-        str(job.get("guest")) for job in view.rows(REPLICATION) if not flag(job.get("disable"))
+        str(job.get("guest"))
+        for job in reader.fetch_list(REPLICATION_JOBS)
+        if not parse_bool(job.get("disable"))
     }
     return [machine for machine in tied if str(machine.vm_id) not in copied]
 
 
-def read_ha_rules(view: View, machines: Iterable[Machine]) -> list[Row]:
+def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[Row]:
     """Return HA's rules in force for these machines. Groups are rules that bind if restricted."""
-    rules = view.rows(HA_RULES)
-    if (error := view.error(HA_RULES)) and error.status == 501:
-        view.ask(HA_GROUPS, HA_RESOURCES)
+    rules = reader.fetch_list(HA_RULES)
+    if (error := reader.fetch_error(HA_RULES)) and error.status == 501:
+        reader.prefetch(HA_GROUPS, HA_RESOURCES)
         rules = [
             {
                 "type": "node-affinity",
@@ -142,16 +153,16 @@ def read_ha_rules(view: View, machines: Iterable[Machine]) -> list[Row]:
                 "strict": group.get("restricted"),
                 "resources": ",".join(
                     str(each.get("sid"))
-                    for each in view.rows(HA_RESOURCES)
+                    for each in reader.fetch_list(HA_RESOURCES)
                     if each.get("group") == group.get("group")
                 ),
             }
-            for group in view.rows(HA_GROUPS)
+            for group in reader.fetch_list(HA_GROUPS)
         ]
     ids = {str(machine.vm_id) for machine in machines}
     return [
         rule
         for rule in rules
-        if not (flag(rule.get("disable")) or rule.get("errors"))
+        if not (parse_bool(rule.get("disable")) or rule.get("errors"))
         and ids.intersection(re.findall(r"\d+", str(rule.get("resources"))))
     ]

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from threading import Lock
 
 from ..models import Action
-from ..text.sanitize import clean
+from ..text.sanitize import sanitize
 
 NOT_ANSWERED = (
     "unknown: it was sent, but this server ended before Proxmox answered. See the machine's tasks "
@@ -44,7 +44,7 @@ class Audit:
     def _log(self, outcome: str) -> None:
         about = f"action={self.action} machine={self.vm_id} node={json.dumps(self.node)}"
         task = self.task or "none"
-        log.info("audit %s task=%s outcome=%s", about, task, json.dumps(clean(outcome)))
+        log.info("audit %s task=%s outcome=%s", about, task, json.dumps(sanitize(outcome)))
 
 
 _unfinished: set[Audit] = set()

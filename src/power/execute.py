@@ -7,30 +7,40 @@ request, and follow it.
 import time
 from collections.abc import Callable
 
-from ..explanations.start_failures import find_shortages
-from ..inventory.guest_config import read_configuration
-from ..inventory.machines import add_tasks
+from ..explanations.start_failures import describe_shortages
+from ..inventory.guest_config import parse_config
+from ..inventory.machines import fetch_running_tasks
 from ..models import Action, Machine, PowerResult, ProxmoxError
-from ..tasks.history import read_history
+from ..tasks.history import fetch_history
 from ..tasks.task import Task
-from ..text.formatting import some_of
-from ..text.sanitize import clean
+from ..text.formatting import join_truncated
+from ..text.sanitize import sanitize
 from ..text.times import write_past
 from ..transport.api import Api
-from ..transport.endpoint import DETAIL_TIMEOUT, Source
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
-from ..transport.failover import find_quorum
-from ..transport.reader import View
+from ..transport.failover import connect_to_quorate_node
+from ..transport.reader import ClusterReader
 from ..transport.values import Row
 from .advice import look_later, refuse_during, refuse_what_cannot_work
 from .audit import Audit
-from .request import GOALS, TASKS, Order, find_machine, get_state, name_of, power_tasks
-from .wait import follow
+from .request import (
+    GOALS,
+    POWER_TASK_ACTIONS,
+    PowerRequest,
+    action_label,
+    fetch_live_state,
+    fetch_machine,
+    fetch_power_tasks,
+)
+from .wait import wait_for_outcome
 
-FOLLOWS = 30  # seconds in which HA acts on a request, or a VM starts again after its reboot task
+FOLLOW_UP_WINDOW = (
+    30  # seconds in which HA acts on a request, or a VM starts again after its reboot task
+)
 
 
-def switch(
+def execute_power_action(
     api: Api, node: str, vm_id: int, action: Action, cancelled: Callable[[], bool]
 ) -> PowerResult:
     """Carry out the action and wait for its outcome, for TIMEOUT at most.
@@ -41,21 +51,21 @@ def switch(
     began = time.monotonic()
     audit, outcome = Audit(action, vm_id, node), "unknown, because of an unexpected error"
     try:
-        order = _prepare(api, node, vm_id, action)
-        if order.is_needless and not order.task:
-            result = order.result(order.before, _nothing_to_do(order.before))
-        elif order.is_joined:
-            audit.write("is under way", order.task)
-            result = follow(api, order, began)
-            under_way = f"A {name_of(action)} was under way already, so nothing was sent."
+        request = _prepare(api, node, vm_id, action)
+        if request.is_needless and not request.task:
+            result = request.result(request.before, _nothing_to_do(request.before))
+        elif request.is_joined:
+            audit.write("is under way", request.task)
+            result = wait_for_outcome(api, request, began)
+            under_way = f"A {action_label(action)} was under way already, so nothing was sent."
             result.message = f"{under_way} {result.message}"
         else:
             if cancelled():
-                raise ProxmoxError(f"The {order} was cancelled. Nothing was sent")
+                raise ProxmoxError(f"The {request} was cancelled. Nothing was sent")
             audit.write("is being sent")
-            order.task = _send(api, order)
-            audit.write("is under way", order.task)
-            result = follow(api, order, began)
+            request.task = _send(api, request)
+            audit.write("is under way", request.task)
+            result = wait_for_outcome(api, request, began)
         outcome = result.message
         return result
     except ProxmoxError as error:
@@ -65,34 +75,34 @@ def switch(
         audit.close(outcome)
 
 
-def _prepare(api: Api, node: str, vm_id: int, action: Action) -> Order:
+def _prepare(api: Api, node: str, vm_id: int, action: Action) -> PowerRequest:
     """Return the order to send, with a task if one does the same already.
 
     Raises ProxmoxError if it cannot work.
     """
     try:
-        machine, row = get_state(api, find_machine(api, vm_id, node))
-        order = Order(action, machine)
+        machine, row = fetch_live_state(api, fetch_machine(api, vm_id, node))
+        request = PowerRequest(action, machine)
         # Its backup shuts it down and starts it again by tasks like ours.
         other = None if machine.lock == "backup" else _under_way(api, machine)
-        if other and TASKS[other.type] == action:
-            order.task, order.is_joined = other.upid, True
-            return order
+        if other and POWER_TASK_ACTIONS[other.type] == action:
+            request.task, request.is_joined = other.upid, True
+            return request
         if other:
-            refuse_during(order, TASKS[other.type])
-        if not order.is_needless:
+            refuse_during(request, POWER_TASK_ACTIONS[other.type])
+        if not request.is_needless:
             if machine.lock:
-                view = View(api)
-                add_tasks(view, [machine], read_history(view))
-            refuse_what_cannot_work(order, _disk_use(api, row))
-            if action == "reboot" and not find_quorum(api):
+                reader = ClusterReader(api)
+                fetch_running_tasks(reader, [machine], fetch_history(reader))
+            refuse_what_cannot_work(request, _disk_use(api, row))
+            if action == "reboot" and not connect_to_quorate_node(api):
                 raise ProxmoxError(
                     f"The cluster has no quorum, so {machine.label} would go down and stay down",
                     "Call list_infrastructure to see which nodes are missing.",
                 )
-            if order.goal == "running":
-                order.notes = _look_ahead(api, order)
-        return order
+            if request.goal == "running":
+                request.notes = _look_ahead(api, request)
+        return request
     except ProxmoxError as error:
         cause = f"{error.cause} Nothing was sent"
         raise ProxmoxError(cause, error.advice or look_later(vm_id), error.status) from None
@@ -105,35 +115,35 @@ def _disk_use(api: Api, row: Row) -> str:
     return f"It has used no disk since {write_past(api.now - min(idle), api.now)}." if idle else ""
 
 
-def _look_ahead(api: Api, order: Order) -> list[str]:
+def _look_ahead(api: Api, request: PowerRequest) -> list[str]:
     """GET {machine}/pending and cluster/resources: say what a start changes, and what it meets."""
-    machine = order.before
-    view, pending = View(api, DETAIL_TIMEOUT), Source(f"{machine.path}/pending")
-    view.ask(pending, RESOURCES)
-    options, resources = view.rows(pending), view.rows(RESOURCES)
+    machine = request.before
+    reader, pending = ClusterReader(api, DETAIL_TIMEOUT), Endpoint(f"{machine.path}/pending")
+    reader.prefetch(pending, RESOURCES)
+    options, resources = reader.fetch_list(pending), reader.fetch_list(RESOURCES)
     notes = []
     changes = [row["key"] for row in options if "pending" in row or "delete" in row]
     if changes and not machine.lock:  # a hibernated VM goes on as it was
-        names = some_of(clean(key, 40) for key in changes)
+        names = join_truncated(sanitize(key, 40) for key in changes)
         notes.append(f"Its start applies pending changes: {names}.")
-    if order.action == "start":
+    if request.action == "start":
         config = {row["key"]: row.get("pending", row.get("value")) for row in options}
-        notes += find_shortages(machine, read_configuration(config).storages, resources)
+        notes += describe_shortages(machine, parse_config(config).storages, resources)
     return notes
 
 
 def _under_way(api: Api, machine: Machine) -> Task | None:
     """Return the power task that runs on the machine, or that Proxmox will act on soon."""
-    tasks = power_tasks(api, machine)
-    if running := [task for task in tasks if task.runs]:
+    tasks = fetch_power_tasks(api, machine)
+    if running := [task for task in tasks if task.is_running]:
         return running[0]
     if not tasks or tasks[0].status != "OK":
         return None
     # A VM's reboot task ends when it is down, and HA's when it has queued the request.
     last = tasks[0]
-    is_recent = abs(api.now - last.ended) < FOLLOWS
+    is_recent = abs(api.now - last.end_time) < FOLLOW_UP_WINDOW
     is_done = last.type not in ("qmreboot", "hastart", "hastop")
-    is_done = is_done or GOALS[TASKS[last.type]] == machine.status
+    is_done = is_done or GOALS[POWER_TASK_ACTIONS[last.type]] == machine.status
     return last if is_recent and not is_done else None
 
 
@@ -146,20 +156,20 @@ def _nothing_to_do(machine: Machine) -> str:
     return message
 
 
-def _send(api: Api, order: Order) -> str:
+def _send(api: Api, request: PowerRequest) -> str:
     """POST the action once, and return the task's UPID."""
-    machine, path = order.before, f"{order.before.path}/status/{order.action}"
+    machine, path = request.before, f"{request.before.path}/status/{request.action}"
     try:
-        if order.action == "stop" and not machine.managed:
+        if request.action == "stop" and not machine.managed:
             return _post_stop(api, path)
         return str(api.post(path))
     except ProxmoxError as error:
         if not error.lost:
-            cause = f"Proxmox did not carry out the {order}. {error.cause}"
+            cause = f"Proxmox did not carry out the {request}. {error.cause}"
             advice = error.advice or look_later(machine.vm_id)
             raise ProxmoxError(cause, advice, error.status) from None
         raise ProxmoxError(
-            f"The answer to the {order} was lost, so its outcome is unknown: Proxmox may still "
+            f"The answer to the {request} was lost, so its outcome is unknown: Proxmox may still "
             f"carry it out. {error.cause}",
             f'Call list_machines(name="{machine.vm_id}") before you try again.',
             error.status,

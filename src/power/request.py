@@ -2,16 +2,16 @@
 
 from dataclasses import dataclass, field
 
-from ..explanations.machines import left_behind, lost_cluster
-from ..inventory.machines import read_state
-from ..inventory.parsing import read_machine
+from ..explanations.machines import describe_lost_cluster, describe_orphaned_machines
+from ..inventory.machines import parse_live_status
+from ..inventory.parsing import parse_machine
 from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
-from ..tasks.history import get_tasks
+from ..tasks.history import fetch_machine_tasks
 from ..tasks.task import Task
 from ..transport.api import Api
-from ..transport.failover import find_quorum, prefer_quorum
-from ..transport.reader import View, unknown_node
-from ..transport.values import Row, integer
+from ..transport.failover import connect_to_quorate_node, fail_over
+from ..transport.reader import ClusterReader, unknown_node_error
+from ..transport.values import Row, parse_int
 
 GOALS: dict[Action, Goal] = {  # the status that each action leads to
     "start": "running",
@@ -19,14 +19,14 @@ GOALS: dict[Action, Goal] = {  # the status that each action leads to
     "shutdown": "stopped",
     "reboot": "running",
 }
-TASKS: dict[str, Action] = {  # what a type of task does
+POWER_TASK_ACTIONS: dict[str, Action] = {  # what a type of task does
     f"{kind.task}{action}": action for kind in KINDS.values() for action in GOALS
 }
-TASKS |= {"hastart": "start", "hastop": "shutdown"}
+POWER_TASK_ACTIONS |= {"hastart": "start", "hastop": "shutdown"}
 
 
 @dataclass
-class Order:
+class PowerRequest:
     """An action, the machine as it was before, and the task that carries the action out."""
 
     action: Action
@@ -76,46 +76,54 @@ class Order:
 
     def __str__(self) -> str:
         """forced stop of VM 100 (web) on pve1"""
-        return f"{name_of(self.action)} of {self.before.label}"
+        return f"{action_label(self.action)} of {self.before.label}"
 
 
-def name_of(action: Action) -> str:
+def action_label(action: Action) -> str:
     return "forced stop" if action == "stop" else action
 
 
-def power_tasks(api: Api, machine: Machine) -> list[Task]:
+def fetch_power_tasks(api: Api, machine: Machine) -> list[Task]:
     """GET /nodes/{node}/tasks: the machine's power tasks, newest first."""
-    return [task for task in get_tasks(View(api), machine) if task.type in TASKS]
+    return [
+        task
+        for task in fetch_machine_tasks(ClusterReader(api), machine)
+        if task.type in POWER_TASK_ACTIONS
+    ]
 
 
-def later_tasks(api: Api, machine: Machine, upid: str) -> list[Task]:
+def fetch_later_tasks(api: Api, machine: Machine, upid: str) -> list[Task]:
     """Return what began since a task, newest first: the start after a reboot, or what HA does."""
     began = int(upid.split(":")[4], 16)
-    return [task for task in power_tasks(api, machine) if task.began >= began and task.upid != upid]
+    return [
+        task
+        for task in fetch_power_tasks(api, machine)
+        if task.start_time >= began and task.upid != upid
+    ]
 
 
-def find_machine(api: Api, vm_id: int, node: str = "") -> Machine:
+def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
     """GET /cluster/resources: the machine as it was some seconds ago.
 
     Raises ProxmoxError if it is not on `node`, and says where it is.
     """
-    prefer_quorum(api)
+    fail_over(api)
     rows = api.get("cluster/resources")
     nodes = {str(row["node"]): row.get("status") for row in rows if row["type"] == "node"}
-    found = [row for row in rows if row["type"] in KINDS and integer(row["vmid"]) == vm_id]
+    found = [row for row in rows if row["type"] in KINDS and parse_int(row["vmid"]) == vm_id]
     if found and found[0]["node"] not in nodes:
-        if not find_quorum(api):
-            raise lost_cluster(nodes)
-        raise left_behind(found[0]["node"], [read_machine(None, found[0])])
+        if not connect_to_quorate_node(api):
+            raise describe_lost_cluster(nodes)
+        raise describe_orphaned_machines(found[0]["node"], [parse_machine(None, found[0])])
     if node and node not in nodes:
-        raise unknown_node(node, nodes)
+        raise unknown_node_error(node, nodes)
     if not found:
         raise ProxmoxError(
             f"There is no machine {vm_id}, or the token {api.settings.token_id} lacks VM.Audit on "
             f"/vms/{vm_id}",
             "Call list_machines to see what there is.",
         )
-    machine = read_machine(None, found[0])
+    machine = parse_machine(None, found[0])
     if node and machine.node != node:
         raise ProxmoxError(
             f"{machine.short} is not on {node} but on {machine.node}",
@@ -127,7 +135,7 @@ def find_machine(api: Api, vm_id: int, node: str = "") -> Machine:
     return machine
 
 
-def get_state(api: Api, machine: Machine) -> tuple[Machine, Row]:
+def fetch_live_state(api: Api, machine: Machine) -> tuple[Machine, Row]:
     """GET /nodes/{node}/{qemu|lxc}/{vm_id}/status/current: the machine, live, and its row."""
     row = api.get(f"{machine.path}/status/current")
-    return read_state(row, machine), row
+    return parse_live_status(row, machine), row

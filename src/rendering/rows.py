@@ -1,18 +1,18 @@
 """How machines are written: one as a line, and many as a tally."""
 
-from ..explanations.storages import write_days_left
+from ..explanations.storages import format_days_left
 from ..inventory.disks import is_failing
 from ..models import Disk, Machine, Node, Storage
-from ..text.formatting import count, duration, line, percent, size
+from ..text.formatting import format_bytes, format_duration, format_percent, join_present, pluralize
 from ..text.sanitize import quote
 from ..text.times import write_time
 
 BOOT = {True: "starts at boot", False: "no start at boot", None: None}
 
 
-def machine_line(machine: Machine) -> str:
+def format_machine(machine: Machine) -> str:
     cpu, cpus, total, task = machine.cpu, machine.cpus, machine.memory_total, machine.task
-    waits = [f"for {what} {percent(share)}" for what, share in machine.waits.items()]
+    waits = [f"for {what} {format_percent(share)}" for what, share in machine.waits.items()]
     fullest, free = machine.fullest_disk, machine.node_memory_free
     if fullest and (fullest.used, fullest.total) == (machine.disk_used, machine.disk_total):
         fullest = None  # the root disk, which is there already
@@ -22,18 +22,19 @@ def machine_line(machine: Machine) -> str:
         which = ", the oldest" if machine.snapshots != 1 else ""
         oldest = f"{which} of {machine.oldest_snapshot_time}"
     is_asleep = machine.status == "stopped" and machine.lock == "suspended"
-    return line(
+    return join_present(
         f"{machine.vm_id} {machine.name or '(name unknown)'}",
         machine.node,
         machine.type,
         machine.status,
-        cpus and (f"{cpus:g} CPU" if cpu is None else f"{percent(cpu)} of {cpus:g}"),
-        total and size(total, machine.memory_used),
-        machine.uptime and duration(machine.uptime),
+        cpus and (f"{cpus:g} CPU" if cpu is None else f"{format_percent(cpu)} of {cpus:g}"),
+        total and format_bytes(total, machine.memory_used),
+        machine.uptime and format_duration(machine.uptime),
         machine.addresses and " ".join(machine.addresses),
         machine.more_addresses and f"{machine.more_addresses} more addresses",
-        machine.disk_total and f"root disk {size(machine.disk_total, machine.disk_used)}",
-        fullest and f"fullest disk {quote(fullest.mountpoint)} {size(fullest.total, fullest.used)}",
+        machine.disk_total and f"root disk {format_bytes(machine.disk_total, machine.disk_used)}",
+        fullest
+        and f"fullest disk {quote(fullest.mountpoint)} {format_bytes(fullest.total, fullest.used)}",
         waits and f"waits {' and '.join(waits)} of the time",
         machine.template and "template",
         is_asleep and "hibernated: a start resumes it",
@@ -45,10 +46,10 @@ def machine_line(machine: Machine) -> str:
         machine.stopped_by,
         machine.start_error
         and f"start failed {machine.start_error_time}: {quote(machine.start_error)}",
-        free is not None and f"node has {size(free)} memory free",
+        free is not None and f"node has {format_bytes(free)} memory free",
         machine.disks_on and f"disks on {machine.disks_on}",
         BOOT[machine.starts_at_boot],
-        machine.snapshots and f"{count(machine.snapshots, 'snapshot')}{oldest}",
+        machine.snapshots and f"{pluralize(machine.snapshots, 'snapshot')}{oldest}",
         machine.last_backup_time and f"backed up {machine.last_backup_time}",
         machine.backup_leaves_out and f"without {' '.join(machine.backup_leaves_out)}",
         machine.tags and "tags " + ";".join(machine.tags),
@@ -57,41 +58,41 @@ def machine_line(machine: Machine) -> str:
     )
 
 
-def node_line(node: Node) -> str:
-    return line(
+def format_node(node: Node) -> str:
+    return join_present(
         f"{node.node} {node.status}",
         node.maintenance and "in HA maintenance",
-        node.cpu is not None and f"CPU {percent(node.cpu)} of {node.cpus} cores",
-        node.memory_total and f"memory {size(node.memory_total, node.memory_used)}",
-        node.disk_total and f"root disk {size(node.disk_total, node.disk_used)}",
+        node.cpu is not None and f"CPU {format_percent(node.cpu)} of {node.cpus} cores",
+        node.memory_total and f"memory {format_bytes(node.memory_total, node.memory_used)}",
+        node.disk_total and f"root disk {format_bytes(node.disk_total, node.disk_used)}",
         node.load and f"load {node.load[-1]:.1f}",
-        node.uptime and f"up {duration(node.uptime)}",
+        node.uptime and f"up {format_duration(node.uptime)}",
         node.version and f"version {node.version}",
     )
 
 
-def storage_line(storage: Storage) -> str:
+def format_storage(storage: Storage) -> str:
     total, free = storage.total, storage.available
-    return line(
+    return join_present(
         storage.storage,
         storage.type,
         storage.state,
-        total and f"{percent(storage.fullness)} of {size(total)} used",
-        free is not None and f"{size(free)} free",
-        storage.full_in_days is not None and write_days_left(storage.full_in_days),
+        total and f"{format_percent(storage.fullness)} of {format_bytes(total)} used",
+        free is not None and f"{format_bytes(free)} free",
+        storage.full_in_days is not None and format_days_left(storage.full_in_days),
         "for " + " ".join(storage.content),
         ("shared by " if storage.shared else "on ") + " ".join(storage.nodes),
         storage.inactive_on and f"but not active on {' '.join(storage.inactive_on)}",
     )
 
 
-def disk_line(disk: Disk) -> str:
-    return line(
+def format_disk(disk: Disk) -> str:
+    return join_present(
         f"{disk.node} {disk.device}",
         disk.type != "unknown" and disk.type,
         disk.model,
         disk.serial and is_failing(disk) and f"serial {disk.serial}",
-        disk.size and size(disk.size),
+        disk.size and format_bytes(disk.size),
         "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
-        disk.worn is not None and f"{percent(disk.worn)} worn",
+        disk.worn is not None and f"{format_percent(disk.worn)} worn",
     )

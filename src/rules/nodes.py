@@ -2,158 +2,172 @@
 
 from collections.abc import Iterator
 
-from ..explanations.load import describe_memory, find_busiest
-from ..explanations.machines import lost_cluster
+from ..explanations.load import explain_busiest, explain_memory
+from ..explanations.machines import describe_lost_cluster
 from ..inventory.disks import ZFS_POOLS
-from ..inventory.load import get_caches
-from ..inventory.nodes import find_boots, find_shutdown, hangs, is_starting
+from ..inventory.load import fetch_arc_sizes
+from ..inventory.nodes import fetch_recent_boots, final_shutdown, probe_booting, probe_unresponsive
 from ..models import FULL, Node, share
-from ..tasks.history import ALL, RECENT
-from ..text.formatting import some_of
-from ..text.sanitize import clean
+from ..tasks.history import CLUSTER_TASKS, NODE_TASKS
+from ..text.formatting import join_truncated
+from ..text.sanitize import sanitize
 from ..text.times import MINUTE, write_pasts
 from ..transport.cache import Ttl
-from ..transport.endpoint import Source
-from ..transport.endpoints import HA_STATUS, LIVE, QDEVICE, STATUS
-from ..transport.values import Row, rows_of
-from .base import Finding, Rank, Rule
-from .context import Facts
+from ..transport.endpoint import Endpoint
+from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS, QDEVICE
+from ..transport.values import Row, parse_rows
+from .base import Finding, Rule, Severity
+from .context import RuleContext
 
 OVERLOAD = 2  # times the cores
 REBOOT = 10 * MINUTE  # that a server may need for one, from the shutdown of its machines on
 SCARCE = 0.8  # from this share of a node's memory in use on, whoever lists it asks what uses that
 # To answer, a node runs systemctl for each of some twenty services.
-SERVICES = Source(
+SERVICES = Endpoint(
     "nodes/{node}/services",
     "services",
-    seconds=3.0,
-    keep=Ttl.SERVICES,
-    shows_problem=lambda services: any(map(_is_down, rows_of(services))),
+    timeout=3.0,
+    cache_ttl=Ttl.SERVICES,
+    shows_problem=lambda services: any(map(_is_down, parse_rows(services))),
 )
 
 
-def _find_lost_quorum(facts: Facts) -> Iterator[Finding]:
+def _find_lost_quorum(context: RuleContext) -> Iterator[Finding]:
     """Yield if the cluster has no quorum, or may lose it with its next node.
 
     Proxmox sends {} without a QDevice, and also if the node that is asked does not run it.
     """
-    name, quorate = facts.cluster
+    name, quorate = context.quorum
     if quorate is False and name:
         text = "The cluster has NO QUORUM: nothing can be started. Run pvecm status on a node."
-        yield Finding(Rank.CRITICAL, text)
+        yield Finding(Severity.CRITICAL, text)
     elif quorate is False:
-        yield Finding(Rank.CRITICAL, str(lost_cluster(facts.view.nodes)))
-    device = facts.view.row(QDEVICE)
-    state = clean(device.get("State", "Connected"), 60)
+        yield Finding(Severity.CRITICAL, str(describe_lost_cluster(context.reader.nodes)))
+    device = context.reader.fetch_dict(QDEVICE)
+    state = sanitize(device.get("State", "Connected"), 60)
     if state != "Connected":
-        host = clean(device.get("QNetd host"), 80)
+        host = sanitize(device.get("QNetd host"), 80)
         text = f"The cluster cannot reach its QDevice at {host} ({state}), so it may lose quorum if"
         text += " a node fails. Run systemctl status corosync-qnetd on that host."
-        yield Finding(Rank.WARNING, text)
+        yield Finding(Severity.WARNING, text)
 
 
-def _find_absent(facts: Facts) -> Iterator[Finding]:
+def _find_absent(context: RuleContext) -> Iterator[Finding]:
     """Yield the nodes that do not answer, or not to all that they are asked."""
-    together: dict[tuple[Rank, str, str], list[str]] = {}
-    for node in facts.nodes:
-        if found := _find_trouble(facts, node):
+    together: dict[tuple[Severity, str, str], list[str]] = {}
+    for node in context.nodes:
+        if found := _find_trouble(context, node):
             together.setdefault(found, []).append(node.node)
-    for (rank, trouble, advice), names in together.items():
-        lost = [machine.short for machine in facts.machines if machine.node in names]
-        theirs = f" Machines there: {some_of(lost)}." if lost and rank != Rank.WARNING else ""
-        yield Finding(rank, f"{trouble}: {some_of(names)}.{theirs} {advice}")
+    for (severity, trouble, advice), names in together.items():
+        lost = [machine.short for machine in context.machines if machine.node in names]
+        theirs = (
+            f" Machines there: {join_truncated(lost)}."
+            if lost and severity != Severity.WARNING
+            else ""
+        )
+        yield Finding(severity, f"{trouble}: {join_truncated(names)}.{theirs} {advice}")
 
 
-def _find_trouble(facts: Facts, node: Node) -> tuple[Rank, str, str] | None:
+def _find_trouble(context: RuleContext, node: Node) -> tuple[Severity, str, str] | None:
     """Return how bad it is if a node fails to answer, in which way, and what to do."""
-    view = facts.view
+    reader = context.reader
     # A task of an offline node is in no history if it seems to run.
-    jobs = [task for task in view.rows(RECENT) if task.node == node.node and not task.id]
-    shutdown = find_shutdown(jobs)
-    is_down = node.status == "offline" or hangs(view, node.node)
-    if is_down and shutdown and shutdown.began > view.now - REBOOT:
+    jobs = [
+        task for task in reader.fetch_list(CLUSTER_TASKS) if task.node == node.node and not task.id
+    ]
+    shutdown = final_shutdown(jobs)
+    is_down = node.status == "offline" or probe_unresponsive(reader, node.node)
+    if is_down and shutdown and shutdown.start_time > reader.now - REBOOT:
         advice = "Look again in some minutes."
-        return Rank.NOTICE, "Nodes that are being shut down or rebooted", advice
+        return Severity.NOTICE, "Nodes that are being shut down or rebooted", advice
     if node.status == "offline":
         advice = "Look at power, console and network."
         if shutdown:
-            when = write_pasts([shutdown.began], view.now)
+            when = write_pasts([shutdown.start_time], reader.now)
             advice = f"Shut down at {when}, maybe on purpose. Else: look at power and console."
-        return Rank.CRITICAL, "Nodes that are offline", advice
-    error = view.error(LIVE, node.node)
+        return Severity.CRITICAL, "Nodes that are offline", advice
+    error = reader.fetch_error(NODE_STATUS, node.node)
     if error and error.status == 596 and not error.lost:
         words = error.cause.partition(": ")[2].rstrip(".")
-        return Rank.WARNING, f"Nodes that others refuse to talk to ({words})", error.advice
-    if hangs(view, node.node):
+        return Severity.WARNING, f"Nodes that others refuse to talk to ({words})", error.advice
+    if probe_unresponsive(reader, node.node):
         advice = "Look at the console, and run systemctl status pveproxy pvedaemon there."
-        return Rank.CRITICAL, "Nodes that do not answer, or only in part", advice
-    if view.nodes[node.node].get("status") == "unknown":
+        return Severity.CRITICAL, "Nodes that do not answer, or only in part", advice
+    if reader.nodes[node.node].get("status") == "unknown":
         advice = "Run systemctl status pvestatd there."
-        return Rank.WARNING, "Nodes that send no news of machines and storages", advice
+        return Severity.WARNING, "Nodes that send no news of machines and storages", advice
     return None
 
 
-def _find_overload(facts: Facts) -> Iterator[Finding]:
+def _find_overload(context: RuleContext) -> Iterator[Finding]:
     """Yield the nodes on which more processes wait than run, and what is busiest there."""
     busy = {
         node.node: f"{node.node} ({node.load[-1]:.0f} on {node.cpus} cores)"
-        for node in facts.nodes
+        for node in context.nodes
         if node.cpus and node.load and node.load[-1] > OVERLOAD * node.cpus
         if node.load[0] > node.cpus  # else it is over
     }
     if busy:
         text = "The load of the last 15 min is too high, so that programs wait for CPU or disks"
-        there = find_busiest(facts.view, [m for m in facts.machines if m.node in busy])
+        there = explain_busiest(context.reader, [m for m in context.machines if m.node in busy])
         why = there[0] if there else "Run top on the node to see why."
-        yield Finding(Rank.WARNING, f"{text}: {some_of(busy.values())}. {why}")
+        yield Finding(Severity.WARNING, f"{text}: {join_truncated(busy.values())}. {why}")
 
 
-def _find_full_memory(facts: Facts) -> Iterator[Finding]:
+def _find_full_memory(context: RuleContext) -> Iterator[Finding]:
     """Yield what uses the memory of nodes that have little left.
 
     Of the whole cluster, only those count that ZFS's cache does not fill: it shrinks.
     """
-    scarce = FULL if facts.is_whole else SCARCE
-    full = [node for node in facts.nodes if share(node.memory_used, node.memory_total) >= scarce]
-    caches = get_caches(facts.view, [node.node for node in full])
+    scarce = FULL if context.is_cluster_wide else SCARCE
+    full = [node for node in context.nodes if share(node.memory_used, node.memory_total) >= scarce]
+    caches = fetch_arc_sizes(context.reader, [node.node for node in full])
     for node in full:
         cache = caches[node.node]
         is_full = share((node.memory_used or 0) - (cache or 0), node.memory_total) >= FULL
-        if is_full or not facts.is_whole:
+        if is_full or not context.is_cluster_wide:
             # Before Proxmox VE 9, ZFS's cache may be most of it.
-            rank = Rank.WARNING if is_full and cache is not None else Rank.NOTICE
-            text = describe_memory(facts.view, facts.machines, node, cache)
-            yield Finding(rank, f"Memory of {node.node}: {text}.")
+            severity = Severity.WARNING if is_full and cache is not None else Severity.NOTICE
+            text = explain_memory(context.reader, context.machines, node, cache)
+            yield Finding(severity, f"Memory of {node.node}: {text}.")
 
 
-def _find_boots(facts: Facts) -> Iterator[Finding]:
-    view, history = facts.view, facts.history
+def _find_boots(context: RuleContext) -> Iterator[Finding]:
+    reader, history = context.reader, context.history
     for task in history.running:
-        if find_shutdown([task]):
+        if final_shutdown([task]):
             text = f"A bulk shutdown has been running on {task.node} since"
-            text += f" {write_pasts([task.began], view.now)}: the node may go down next."
-            yield Finding(Rank.NOTICE, text)
-    boots = [boot for boot in find_boots(view, history, facts.online) if boot.is_crash]
-    crashed = [f"{each.node} at about {write_pasts([each.time], view.now)}" for each in boots]
+            text += f" {write_pasts([task.start_time], reader.now)}: the node may go down next."
+            yield Finding(Severity.NOTICE, text)
+    boots = [boot for boot in fetch_recent_boots(reader, history, context.online) if boot.is_crash]
+    crashed = [f"{each.node} at about {write_pasts([each.time], reader.now)}" for each in boots]
     if crashed:
-        text = f"Booted without a shutdown, as after a crash or power cut: {some_of(crashed)}."
-        if len(crashed) > 1 and any(row.get("type") == "service" for row in view.rows(HA_STATUS)):
+        text = (
+            f"Booted without a shutdown, as after a crash or power cut: {join_truncated(crashed)}."
+        )
+        if len(crashed) > 1 and any(
+            row.get("type") == "service" for row in reader.fetch_list(HA_STATUS)
+        ):
             text += " HA also resets nodes that lose quorum."
-        yield Finding(Rank.WARNING, f"{text} Run journalctl -b -1 -e there to see what was before.")
+        yield Finding(
+            Severity.WARNING, f"{text} Run journalctl -b -1 -e there to see what was before."
+        )
 
 
-def _find_services(facts: Facts) -> Iterator[Finding]:
+def _find_services(context: RuleContext) -> Iterator[Finding]:
     down: dict[str, list[str]] = {}
-    up = [each for each in facts.online if not is_starting(facts.view, facts.history, each)]
-    for node, service in facts.view.node_rows(SERVICES, up):
+    up = [
+        each for each in context.online if not probe_booting(context.reader, context.history, each)
+    ]
+    for node, service in context.reader.fetch_node_rows(SERVICES, up):
         if _is_down(service):
-            down.setdefault(clean(service.get("service"), 40), []).append(node)
+            down.setdefault(sanitize(service.get("service"), 40), []).append(node)
     together: dict[str, list[str]] = {}
     for name, nodes in down.items():
-        together.setdefault(some_of(nodes), []).append(name)
+        together.setdefault(join_truncated(nodes), []).append(name)
     for where, names in together.items():
-        text = f"Enabled, but not running on {where}: {some_of(names)}"
-        yield Finding(Rank.WARNING, f"{text}. Run systemctl status {' '.join(names)} there.")
+        text = f"Enabled, but not running on {where}: {join_truncated(names)}"
+        yield Finding(Severity.WARNING, f"{text}. Run systemctl status {' '.join(names)} there.")
 
 
 def _is_down(service: Row) -> bool:
@@ -167,11 +181,11 @@ def _is_down(service: Row) -> bool:
     return service.get("active-state") in (("failed", "inactive") if is_own else ("failed",))
 
 
-QUORUM_RULES = (Rule("quorum", _find_lost_quorum, (STATUS, HA_STATUS, QDEVICE)),)
+QUORUM_RULES = (Rule("quorum", _find_lost_quorum, (CLUSTER_STATUS, HA_STATUS, QDEVICE)),)
 RULES = (
-    Rule("nodes", _find_absent, (LIVE, RECENT, ZFS_POOLS)),
-    Rule("memory", _find_full_memory, (LIVE,)),
-    Rule("load", _find_overload, (LIVE,)),
-    Rule("crashes of nodes", _find_boots, (RECENT, ALL)),
+    Rule("nodes", _find_absent, (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS)),
+    Rule("memory", _find_full_memory, (NODE_STATUS,)),
+    Rule("load", _find_overload, (NODE_STATUS,)),
+    Rule("crashes of nodes", _find_boots, (CLUSTER_TASKS, NODE_TASKS)),
     Rule("services", _find_services, (SERVICES,)),
 )

@@ -3,71 +3,71 @@
 from collections import defaultdict
 from collections.abc import Iterator
 
-from ..explanations.stops import write_stop
-from ..inventory.guest_config import get_configurations
-from ..inventory.nodes import is_starting
-from ..inventory.stops import find_restarts, find_runs, find_stops
-from ..tasks.history import ALL
-from ..text.formatting import some_of
+from ..explanations.stops import describe_stop
+from ..inventory.guest_config import fetch_configs
+from ..inventory.nodes import probe_booting
+from ..inventory.stops import fetch_ha_restarts, fetch_last_runs, fetch_stops
+from ..tasks.history import NODE_TASKS
+from ..text.formatting import join_truncated
 from ..text.times import DAY, write_pasts
-from .base import Finding, Rank, Rule
-from .context import Facts
+from .base import Finding, Rule, Severity
+from .context import RuleContext
 
 ADVICE = {
-    Rank.WARNING: "Start at boot is set, so it should run.",
-    Rank.NOTICE: "Ask the user what should run.",
+    Severity.WARNING: "Start at boot is set, so it should run.",
+    Severity.NOTICE: "Ask the user what should run.",
 }
 
 
-def _find_stopped(facts: Facts) -> Iterator[Finding]:
+def _find_stopped(context: RuleContext) -> Iterator[Finding]:
     """Yield those that start at boot, so that they should run, apart from the others.
 
     Leaves out what HA manages, and what a task or its node may be about to start.
     """
-    view, now = facts.view, facts.view.now
-    starting = {node for node in facts.online if is_starting(view, facts.history, node)}
+    reader, now = context.reader, context.reader.now
+    starting = {node for node in context.online if probe_booting(reader, context.history, node)}
     off = [
         machine
-        for machine in facts.machines
+        for machine in context.machines
         if machine.status == "stopped"
         and not (machine.template or machine.managed or machine.task)
         and machine.node not in starting
     ]
-    runs = find_runs(view, facts.history, off)
+    runs = fetch_last_runs(reader, context.history, off)
     # If a node has forgotten a start, figures tell only who went down with it. It tells no tasks if
     # the token may see none.
     runs = [run for run in runs if run.start or (run.later and run.booted > now - DAY)]
-    stops = find_stops(view, runs, ["day"])
+    stops = fetch_stops(reader, runs, ["day"])
     missed = [
         run
         for run in runs
         if (stop := stops[run.machine.vm_id]).time > now - DAY and not stop.was_wanted
     ]
-    found = get_configurations(view, [run.machine for run in missed], "onboot of stopped machines")
-    together: dict[tuple[Rank, str], list[str]] = defaultdict(list)
+    found = fetch_configs(reader, [run.machine for run in missed], "onboot of stopped machines")
+    together: dict[tuple[Severity, str], list[str]] = defaultdict(list)
     for run in missed:
         machine, stop = run.machine, stops[run.machine.vm_id]
         should_run = machine.vm_id in found and found[machine.vm_id].starts_at_boot
-        rank = Rank.WARNING if should_run else Rank.NOTICE
+        severity = Severity.WARNING if should_run else Severity.NOTICE
         name = f"{machine.label} since about {write_pasts([stop.time], now)}"
-        together[rank, write_stop(run, stop)].append(name)
-    for (rank, by), names in together.items():
-        yield Finding(rank, f"Off ({by}): {some_of(names)}. {ADVICE[rank]}")
+        together[severity, describe_stop(run, stop)].append(name)
+    for (severity, by), names in together.items():
+        yield Finding(severity, f"Off ({by}): {join_truncated(names)}. {ADVICE[severity]}")
 
 
-def _find_restarts(facts: Facts) -> Iterator[Finding]:
+def _find_restarts(context: RuleContext) -> Iterator[Finding]:
     told = []
-    for machine in facts.machines:
+    for machine in context.machines:
         is_kept_on = machine.runs and machine.managed
-        if times := is_kept_on and find_restarts(facts.view, facts.history, machine):
+        if times := is_kept_on and fetch_ha_restarts(context.reader, context.history, machine):
             often = f" {len(times)} times" if len(times) > 1 else ""
-            told.append(f"{machine.short}{often} at {write_pasts(times, facts.view.now)}")
+            told.append(f"{machine.short}{often} at {write_pasts(times, context.reader.now)}")
     if told:
-        text = f"Went off without a request, so that HA started them again: {some_of(told)}."
-        yield Finding(Rank.WARNING, text)
+        text = f"Went off without a request, so that HA started them again: {join_truncated(told)}."
+        yield Finding(Severity.WARNING, text)
 
 
 RULES = (
-    Rule("machines that stopped by themselves", _find_stopped, (ALL,)),
-    Rule("restarts by HA", _find_restarts, (ALL,)),
+    Rule("machines that stopped by themselves", _find_stopped, (NODE_TASKS,)),
+    Rule("restarts by HA", _find_restarts, (NODE_TASKS,)),
 )

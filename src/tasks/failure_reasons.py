@@ -4,10 +4,10 @@ import re
 from collections.abc import Iterable
 from itertools import dropwhile
 
-from ..text.sanitize import clean
-from ..transport.endpoint import Source
-from ..transport.reader import View
-from .task import LONGEST, succeeded
+from ..text.sanitize import sanitize
+from ..transport.endpoint import Endpoint
+from ..transport.reader import ClusterReader
+from .task import MAX_STATUS_CHARS, is_success
 
 # What only says that something failed. The reason stands before it.
 VAGUE = re.compile(
@@ -23,31 +23,31 @@ LINE = re.compile(  # its mark and its words: 2026-12-24 01:00:04 ERROR: no such
 UNNAMED = ("kvm", "zstd")  # programs that a status does not name if they fail
 
 
-def get_reason(view: View, path: str, status: object) -> str:
+def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> str:
     """Return the status with which a task or a replication job ended, or what says more.
 
     GETs {path}/log if the status is vague.
     """
     said = str(status)
-    is_vague = VAGUE.search(said) or succeeded(said)
-    rows = view.rows(Source(f"{path}/log?limit=0", seconds=5.0)) if is_vague else []
-    return find_reason(said, [str(row.get("t")) for row in rows])
+    is_vague = VAGUE.search(said) or is_success(said)
+    rows = reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=5.0)) if is_vague else []
+    return parse_failure_reason(said, [str(row.get("t")) for row in rows])
 
 
-def find_reason(status: str, log: Iterable[str]) -> str:
+def parse_failure_reason(status: str, log: Iterable[str]) -> str:
     """Return an exit status or, if that is vague, what the log says before the first failure.
 
     Of a task that only warned, all is returned from the first warning on.
     """
-    if succeeded(status):
+    if is_success(status):
         warnings = dropwhile(lambda line: not line.startswith("WARN"), log)
         words = " ".join(line for line in warnings if not line.startswith(("INFO", "TASK ")))
-        return clean(words.removeprefix("WARN: ") or status, LONGEST)
+        return sanitize(words.removeprefix("WARN: ") or status, MAX_STATUS_CHARS)
     if not VAGUE.search(status):
-        return clean(status, LONGEST)
+        return sanitize(status, MAX_STATUS_CHARS)
     if status == "unexpected status":
         status += ": its process was killed"
-    return clean(_search(log, [*re.findall(r"[\w.-]+", status), *UNNAMED]) or status)
+    return sanitize(_search(log, [*re.findall(r"[\w.-]+", status), *UNNAMED]) or status)
 
 
 def _search(log: Iterable[str], programs: list[str]) -> str:
@@ -70,7 +70,7 @@ def _search(log: Iterable[str], programs: list[str]) -> str:
     return marked  # without a failure, it is the log of a later run
 
 
-def kind_of(reason: str, vm_id: object) -> str:
+def normalize_error(reason: str, vm_id: object) -> str:
     """Return a reason without the id of its machine and the names that have it, such as its disks.
 
     One cause may hit many machines.

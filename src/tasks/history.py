@@ -9,29 +9,33 @@ from typing import Any, NamedTuple
 
 from ..models import Machine
 from ..transport.cache import Ttl
-from ..transport.endpoint import DETAIL_TIMEOUT, Source
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
-from ..transport.reader import View
-from ..transport.values import number, rows_of
-from .task import Task, read_task
+from ..transport.reader import ClusterReader
+from ..transport.values import parse_number, parse_rows
+from .task import Task, parse_task
 
-CONSOLES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")  # do nothing
-MAKERS = ("create", "restore", "destroy")  # from then on, an id belongs to another machine
-OF_A_MOVE = ("qmstart", "qmstop", "vzstart")  # where a machine moves to, as a part of that
-STARTING = ("qmstart", "vzstart", "qmresume", "vzreboot")  # after these, a machine runs
-STOPPING = (  # after these, it does not
+CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")  # do nothing
+IDENTITY_RESETS = ("create", "restore", "destroy")  # from then on, an id belongs to another machine
+MIGRATION_SUBTASK_TYPES = (
+    "qmstart",
+    "qmstop",
+    "vzstart",
+)  # where a machine moves to, as a part of that
+START_TYPES = ("qmstart", "vzstart", "qmresume", "vzreboot")  # after these, a machine runs
+STOP_TYPES = (  # after these, it does not
     *("qmshutdown", "vzshutdown", "qmstop", "vzstop", "hastop", "qmreboot", "qmsuspend"),
     *("qmrollback", "vzrollback"),
 )
 # Others are told of elsewhere, or somebody sees them fail, such as uploads.
-REPORTED = re.compile(
+REPORTED_TYPES = re.compile(
     r"(qm|vz)start|vzdump|.*(migrate|restore|clone|snapshot|rollback)|startall|bulk.*|prune.*"
     r"|qmmove|move_volume|resize|(qm|vz)(create|destroy|template)|acme.*|ceph.*"
 )
-REMEMBERED = 400  # tasks, all of them: only a node that has more may have forgotten some
+MIN_RETAINED_TASKS = 400  # tasks, all of them: only a node that has more may have forgotten some
 
 
-class Memory(NamedTuple):
+class NodeTaskIndex(NamedTuple):
     """What a node remembers."""
 
     tasks: dict[str, list[Task]]  # by id, the last one first
@@ -40,55 +44,55 @@ class Memory(NamedTuple):
     joined: int = 0  # when it joined the cluster. Before that, ids belonged to other machines
 
 
-def read_tasks(answer: Any) -> list[Task]:
+def parse_tasks(answer: Any) -> list[Task]:
     """Read a list of tasks, the last one first."""
-    tasks = map(read_task, rows_of(answer))
-    return [task for task in tasks if task.type not in CONSOLES]
+    tasks = map(parse_task, parse_rows(answer))
+    return [task for task in tasks if task.type not in CONSOLE_TYPES]
 
 
-def read_memory(answer: Any) -> Memory:
+def parse_task_index(answer: Any) -> NodeTaskIndex:
     """Read all tasks of a node."""
-    tasks, by_id = read_tasks(answer), defaultdict[str, list[Task]](list)
+    tasks, by_id = parse_tasks(answer), defaultdict[str, list[Task]](list)
     for task in tasks:
         by_id[task.id].append(task)
-    since = tasks[-1].ended if tasks and len(rows_of(answer)) > REMEMBERED else 0
+    since = tasks[-1].end_time if tasks and len(parse_rows(answer)) > MIN_RETAINED_TASKS else 0
     failed = frozenset(task.id for task in tasks if task.failed)
-    joins = (task.began for task in tasks if task.type == "clusterjoin" and task.succeeded)
-    return Memory(dict(by_id), since, failed, joined=next(joins, 0))
+    joins = (task.start_time for task in tasks if task.type == "clusterjoin" and task.succeeded)
+    return NodeTaskIndex(dict(by_id), since, failed, joined=next(joins, 0))
 
 
 # All that runs in the cluster, and the last 25 others of each node, also of one that is offline.
-RECENT = Source("cluster/tasks", "tasks", read=read_tasks)
+CLUSTER_TASKS = Endpoint("cluster/tasks", "tasks", parse=parse_tasks)
 # A node remembers its last 500 to 1,200 tasks. What is newer than this answer is in RECENT,
 # unless more than 25 have ended since.
-ALL = Source(
+NODE_TASKS = Endpoint(
     "nodes/{node}/tasks?source=all&limit=2000",
     "older tasks and backups",
-    seconds=DETAIL_TIMEOUT,
-    keep=Ttl.NODE_TASKS,
-    read=read_memory,
+    timeout=DETAIL_TIMEOUT,
+    cache_ttl=Ttl.NODE_TASKS,
+    parse=parse_task_index,
 )
 
 
-class History:
+class TaskHistory:
     """The tasks of machines since each was made or restored, and of nodes."""
 
     def __init__(
         self,
         recent: Iterable[Task],
-        memories: Mapping[str, Memory] | None = None,
+        memories: Mapping[str, NodeTaskIndex] | None = None,
         made: Mapping[str, float] | None = None,
     ) -> None:
         """Join what the nodes remember with what the cluster has heard since.
 
         `made` says by id when machines were made or restored, as Proxmox VE 9.3 does.
         """
-        self.memories = memories or {}
-        recent = sorted(recent, key=lambda task: -task.began)
-        self.running = [task for task in recent if task.runs]  # the last one first
+        self.indexes = memories or {}
+        recent = sorted(recent, key=lambda task: -task.start_time)
+        self.running = [task for task in recent if task.is_running]  # the last one first
         # The ids of tasks that failed, "" for those of several machines, or of none.
         self.failed = {task.id for task in recent if task.failed}
-        self.failed = self.failed.union(*(memory.failed for memory in self.memories.values()))
+        self.failed = self.failed.union(*(memory.failed for memory in self.indexes.values()))
         # As without the right to see tasks: a node tells a token its own ones even then.
         self.is_empty = not recent
         self._made = made or {}
@@ -98,92 +102,96 @@ class History:
         for task in recent:
             self._recent[task.node].setdefault(task.id, []).append(task)
 
-    def about(self, id_: str) -> list[Task]:
+    def for_id(self, id_: str) -> list[Task]:
         """Return all tasks with an id, in the order in which they ended, but no parts of others."""
         if id_ not in self._told:
             nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
-            nodes |= {node for node, memory in self.memories.items() if id_ in memory.tasks}
+            nodes |= {node for node, memory in self.indexes.items() if id_ in memory.tasks}
             tasks = [task for node in nodes for task in self._remember(node, id_)]
             moves = [task for task in tasks if task.word == "migration"]
             tasks = [task for task in tasks if not any(_is_part(task, move) for move in moves)]
-            tasks.sort(key=lambda task: (task.ended or math.inf, task.began))
+            tasks.sort(key=lambda task: (task.end_time or math.inf, task.start_time))
             self._told[id_] = tasks
         return self._told[id_]
 
     def _remember(self, node: str, id_: str) -> list[Task]:
         """Return the tasks of a node with an id."""
-        memory = self.memories.get(node, Memory({}))
+        memory = self.indexes.get(node, NodeTaskIndex({}))
         own = memory.tasks.get(id_, [])
         recent = self._recent.get(node, {}).get(id_, [])
-        known = {task.upid for task in own if not task.runs}
+        known = {task.upid for task in own if not task.is_running}
         tasks = [task for task in recent if task.upid not in known]
         for task in own:
-            if not (task.runs and node in self._recent):  # else RECENT has it, or it has ended
+            if not (
+                task.is_running and node in self._recent
+            ):  # else RECENT has it, or it has ended
                 # An old one has the name that the node had then.
                 tasks.append(task if task.node == node else task._replace(node=node))
-        return [task for task in tasks if task.began >= memory.joined]
+        return [task for task in tasks if task.start_time >= memory.joined]
 
     def since(self, time: float) -> list[Task]:
         """Return what began after a time, of all machines and nodes, the last first."""
-        told = [tasks for memory in self.memories.values() for tasks in memory.tasks.values()]
+        told = [tasks for memory in self.indexes.values() for tasks in memory.tasks.values()]
         told += [tasks for own in self._recent.values() for tasks in own.values()]  # the newer ones
-        found = {task.upid: task for tasks in told for task in tasks if task.began > time}
+        found = {task.upid: task for tasks in told for task in tasks if task.start_time > time}
         moves = [task for task in found.values() if task.word == "migration"]
         return [
             task
-            for task in sorted(found.values(), key=lambda task: (-task.began, task.upid))
+            for task in sorted(found.values(), key=lambda task: (-task.start_time, task.upid))
             if not any(task.id == move.id and _is_part(task, move) for move in moves)
         ]
 
-    def since_made(self, id_: str) -> list[Task]:
+    def since_creation(self, id_: str) -> list[Task]:
         """Return the tasks with an id since its machine was made or restored, that one first."""
         if id_ not in self._own:
-            tasks, made = self.about(id_), self._made.get(id_, 0)
-            makers = [n for n, task in enumerate(tasks) if task.word in MAKERS and task.succeeded]
+            tasks, made = self.for_id(id_), self._made.get(id_, 0)
+            makers = [
+                n for n, task in enumerate(tasks) if task.word in IDENTITY_RESETS and task.succeeded
+            ]
             own = tasks[makers[-1] :] if makers else tasks
-            self._own[id_] = [task for task in own if (task.ended or math.inf) >= made]
+            self._own[id_] = [task for task in own if (task.end_time or math.inf) >= made]
         return self._own[id_]
 
-    def of(self, machine: Machine) -> list[Task]:
+    def for_machine(self, machine: Machine) -> list[Task]:
         """Return the tasks of a machine since it was made or restored, that one first.
 
         Those of a former node are left out if its present one may have forgotten later ones.
         """
-        since = self.memories.get(machine.node, Memory({})).since
-        own = self.since_made(str(machine.vm_id))
-        return [task for task in own if task.node == machine.node or not 0 < task.ended < since]
+        since = self.indexes.get(machine.node, NodeTaskIndex({})).since
+        own = self.since_creation(str(machine.vm_id))
+        return [task for task in own if task.node == machine.node or not 0 < task.end_time < since]
 
-    def is_whole(self, nodes: Iterable[str]) -> bool:
+    def is_complete(self, nodes: Iterable[str]) -> bool:
         """Whether it has all tasks that these nodes ever ran."""
-        known = [node in self.memories and not self.memories[node].since for node in nodes]
+        known = [node in self.indexes and not self.indexes[node].since for node in nodes]
         return all(known) and not self.is_empty
 
     @cached_property
-    def jobs(self) -> dict[str, list[Task]]:
+    def node_level_tasks(self) -> dict[str, list[Task]]:
         """The tasks for several machines, or for none, by node."""
         jobs: dict[str, list[Task]] = defaultdict(list)
-        for task in self.about(""):
+        for task in self.for_id(""):
             jobs[task.node].append(task)
         return jobs
 
     def backups_of(self, machine: Machine) -> list[Task]:
         """Return the tasks that may have backed up a machine, the last one first."""
-        own = self.about(str(machine.vm_id))
+        own = self.for_id(str(machine.vm_id))
         nodes = {machine.node, *(task.node for task in own)}
-        tasks = [*own, *(job for node in nodes for job in self.jobs.get(node, ()))]
+        tasks = [*own, *(job for node in nodes for job in self.node_level_tasks.get(node, ()))]
         found = [task for task in tasks if task.type == "vzdump"]
-        return sorted(found, key=lambda task: (-task.began, task.upid))
+        return sorted(found, key=lambda task: (-task.start_time, task.upid))
 
-    def is_own(self, machine: Machine, name: str, ended: float) -> bool:
+    def owns_backup(self, machine: Machine, name: str, ended: float) -> bool:
         """Whether a backup is of this machine, rather than of an earlier one with its id.
 
         One that is older than the machine counts if that was restored, and has the same name.
         `name` is the one in the backup's log, "" if that has none.
         """
         id_ = str(machine.vm_id)
-        first = next(iter(self.since_made(id_)), None)
-        maker = first if first and first.word in MAKERS and first.succeeded else None
-        if ended >= max(self._made.get(id_, 0), maker.ended if maker else 0):
+        first = next(iter(self.since_creation(id_)), None)
+        maker = first if first and first.word in IDENTITY_RESETS and first.succeeded else None
+        if ended >= max(self._made.get(id_, 0), maker.end_time if maker else 0):
             return True
         return bool(maker and maker.word == "restore") and name in ("", machine.name)
 
@@ -191,38 +199,46 @@ class History:
 def _is_part(task: Task, move: Task) -> bool:
     """Whether a task started a machine, or stopped it again, where it moved to."""
     # The target's qmstart ends while a live migration is still running.
-    is_there = task.node != move.node and move.began <= task.began <= (move.ended or math.inf)
-    return is_there and task.succeeded and task.type in OF_A_MOVE
+    is_there = task.node != move.node and move.start_time <= task.start_time <= (
+        move.end_time or math.inf
+    )
+    return is_there and task.succeeded and task.type in MIGRATION_SUBTASK_TYPES
 
 
-def read_history(view: View, nodes: Collection[str] = ()) -> History:
+def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHistory:
     """GET /cluster/tasks, and all tasks that these nodes remember."""
-    view.ask(RECENT, ALL, nodes=nodes)
-    recent = [task for task in view.rows(RECENT) if not (task.runs and _is_dead(view, task))]
-    told = {node: view.answer(ALL, node) for node in nodes}
+    reader.prefetch(CLUSTER_TASKS, NODE_TASKS, nodes=nodes)
+    recent = [
+        task
+        for task in reader.fetch_list(CLUSTER_TASKS)
+        if not (task.is_running and _is_dead(reader, task))
+    ]
+    told = {node: reader.fetch(NODE_TASKS, node) for node in nodes}
     made = {
-        str(row["vmid"]): (number(row["rtime"]) or 0) / 1000
-        for row in view.rows(RESOURCES)
+        str(row["vmid"]): (parse_number(row["rtime"]) or 0) / 1000
+        for row in reader.fetch_list(RESOURCES)
         if "rtime" in row
     }
-    return History(recent, {n: each for n, each in told.items() if isinstance(each, Memory)}, made)
+    return TaskHistory(
+        recent, {n: each for n, each in told.items() if isinstance(each, NodeTaskIndex)}, made
+    )
 
 
-def _is_dead(view: View, task: Task) -> bool:
+def _is_dead(reader: ClusterReader, task: Task) -> bool:
     """Whether a task that seems to run has ended with its node, which nobody has noted."""
-    return task.node in view.offline or task.began < view.find_boot(task.node)
+    return task.node in reader.offline or task.start_time < reader.fetch_boot_time(task.node)
 
 
-def find_failed(tasks: Iterable[Task], machine: Machine | None) -> list[Task]:
+def unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[Task]:
     """Return the last tasks of their kind if they failed, from tasks in the order of their end.
 
     HA goes on to start a machine elsewhere, so a start does not count if the machine runs.
     """
     failed: dict[tuple[str, str], Task] = {}
     for task in tasks:
-        if task.type in STOPPING and task.succeeded:  # whoever stopped it did not miss the start
+        if task.type in STOP_TYPES and task.succeeded:  # whoever stopped it did not miss the start
             failed.pop(("start", ""), None)
-        if REPORTED.fullmatch(task.type):
+        if REPORTED_TYPES.fullmatch(task.type):
             key = (task.word, "" if task.id else task.node)
             earlier = failed.pop(key, None)
             if task.failed and not (task.word == "start" and machine and machine.runs):
@@ -231,17 +247,17 @@ def find_failed(tasks: Iterable[Task], machine: Machine | None) -> list[Task]:
     return list(failed.values())
 
 
-def find_failed_start(tasks: Iterable[Task]) -> Task | None:
+def last_failed_start(tasks: Iterable[Task]) -> Task | None:
     """Return a machine's last start if it failed, None if it did not, or if it ran since."""
     ended = [task for task in tasks if task.status]
-    starts = [task for task in ended if task.type in STARTING]
-    stops = [task for task in ended if task.type in STOPPING and task.succeeded]
-    last = max(starts + stops, key=lambda task: task.began, default=None)
+    starts = [task for task in ended if task.type in START_TYPES]
+    stops = [task for task in ended if task.type in STOP_TYPES and task.succeeded]
+    last = max(starts + stops, key=lambda task: task.start_time, default=None)
     return last if last and last.failed else None
 
 
-def get_tasks(view: View, machine: Machine) -> list[Task]:
+def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task]:
     """GET /nodes/{node}/tasks: a machine's last tasks on its node now, newest first."""
     path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit=20"
-    rows = view.rows(Source(path, seconds=5.0))
-    return sorted(read_tasks(rows), key=lambda task: -task.began)
+    rows = reader.fetch_list(Endpoint(path, timeout=5.0))
+    return sorted(parse_tasks(rows), key=lambda task: -task.start_time)

@@ -5,8 +5,8 @@ from functools import cache
 from typing import NamedTuple
 
 from ..models import KINDS
-from ..text.sanitize import clean
-from ..transport.values import Row, integer
+from ..text.sanitize import sanitize
+from ..transport.values import Row, parse_int
 
 WORDS = {  # what some types of tasks do; others say it after the kind of machine, as in qmstart
     "vzdump": "backup",
@@ -21,7 +21,7 @@ WORDS = {  # what some types of tasks do; others say it after the kind of machin
     "qmsuspend": "hibernation",
 }
 KIND = re.compile("^(ha|" + "|".join(kind.task for kind in KINDS.values()) + ")")
-LONGEST = 1_000  # characters of an exit status: its end may say what to do
+MAX_STATUS_CHARS = 1_000  # characters of an exit status: its end may say what to do
 
 
 class Task(NamedTuple):
@@ -32,8 +32,8 @@ class Task(NamedTuple):
     upid: str
     type: str
     status: str | None
-    began: int
-    ended: int
+    start_time: int
+    end_time: int
     node: str
     id: str
     user: str
@@ -43,16 +43,16 @@ class Task(NamedTuple):
         return f"nodes/{self.node}/tasks/{self.upid}"
 
     @property
-    def runs(self) -> bool:
+    def is_running(self) -> bool:
         return self.status is None
 
     @property
     def succeeded(self) -> bool:
-        return self.status is not None and succeeded(self.status)
+        return self.status is not None and is_success(self.status)
 
     @property
     def failed(self) -> bool:
-        return self.status is not None and not succeeded(self.status)
+        return self.status is not None and not is_success(self.status)
 
     @property
     def word(self) -> str:
@@ -65,12 +65,12 @@ def word_for(kind: str) -> str:
     return WORDS.get(kind) or KIND.sub("", kind)
 
 
-def succeeded(status: str) -> bool:
+def is_success(status: str) -> bool:
     """Whether an exit status means success: OK, WARNINGS: 2, or VM 100 already running."""
     return status == "OK" or status.startswith("WARNINGS") or status.endswith("already running")
 
 
-def read_task(row: Row) -> Task:
+def parse_task(row: Row) -> Task:
     """Read a row of a list of tasks. Only `status` is free text."""
     status, user = str(row.get("status") or "RUNNING"), str(row.get("user") or "")
     if row.get("tokenid") and "!" not in user:  # while a task runs, the user has it already
@@ -78,9 +78,9 @@ def read_task(row: Row) -> Task:
     return Task(
         upid=str(row.get("upid") or ""),
         type=str(row.get("type") or ""),
-        status=None if status == "RUNNING" else clean(status, LONGEST),
-        began=integer(row.get("starttime")) or 0,
-        ended=integer(row.get("endtime")) or 0,
+        status=None if status == "RUNNING" else sanitize(status, MAX_STATUS_CHARS),
+        start_time=parse_int(row.get("starttime")) or 0,
+        end_time=parse_int(row.get("endtime")) or 0,
         node=str(row.get("node") or ""),
         id=str(row.get("id") or ""),
         user=user,

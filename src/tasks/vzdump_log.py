@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from ..models import ProxmoxError
-from ..transport.values import rows_of, text
-from .failure_reasons import find_reason
+from ..transport.values import parse_rows, parse_text
+from .failure_reasons import parse_failure_reason
 from .task import Task
 
 STORAGE = re.compile(r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)")
@@ -24,32 +24,32 @@ COMPLETE = re.compile(
 )
 
 
-class Result(NamedTuple):
+class BackupResult(NamedTuple):
     """How a machine's backup ended. `error` is "" if all went well."""
 
-    ended: int
+    end_time: int
     error: str
     is_good: bool = False  # the backup is complete, even if something failed after it
     name: str = ""  # the machine's then, if the log has it
     left_out: tuple[str, ...] = ()  # disks and mount points: scsi1, mp0
 
 
-class Log(NamedTuple):
+class BackupLog(NamedTuple):
     """What a backup task tells."""
 
     task: Task
     storage: str  # "" if the task failed before it named that
-    results: dict[int, Result]  # by vm_id
+    results: dict[int, BackupResult]  # by vm_id
     error: str  # why the task itself failed, so that it may not have come to all of its machines
     stopped: set[int]  # the machines that it shut down to back them up
     unread: ProxmoxError | None = None  # why the log cannot be read
     waits: bool = False  # for another backup to end
 
 
-def read_log(task: Task, answer: Any) -> Log:
+def parse_backup_log(task: Task, answer: Any) -> BackupLog:
     """Read the log of a task, which may still run."""
-    lines = [str(row.get("t")) for row in rows_of(answer)]
-    results: dict[int, Result] = {}
+    lines = [str(row.get("t")) for row in parse_rows(answer)]
+    results: dict[int, BackupResult] = {}
     stopped: set[int] = set()
     offset = _find_offset(task, lines)
     part: list[str] = []  # the lines since the last machine's end
@@ -58,23 +58,23 @@ def read_log(task: Task, answer: Any) -> Log:
         if line == STOPS:
             stopped.add(_find_machine(part)[0])
         if (match := TIME.match(line)) and match[1] != "Backup started":
-            ended = max(_read_time(match) + offset, task.began)
-            ended = min(ended, task.ended or ended)  # clocks may have been put back or forward
+            ended = max(_read_time(match) + offset, task.start_time)
+            ended = min(ended, task.end_time or ended)  # clocks may have been put back or forward
             vm_id, status = _find_machine(part)
             why = (status or "no reason given") if match[1] == "Failed" else ""
             results[vm_id] = _read_result(part[:-1], ended, why)
             part = []
     named = (match[1] for line in lines if (match := STORAGE.search(line)))
     storage = next(named, "local" if results else "")
-    error = find_reason(str(task.status), part) if task.failed else ""
+    error = parse_failure_reason(str(task.status), part) if task.failed else ""
     vm_id, status = _find_machine(part)
     if not results and task.id.isdecimal():
         vm_id = int(task.id)  # it may have failed before it began with its only machine
     if vm_id and error:
-        results[vm_id] = _read_result(part, task.began, status or str(task.status))
+        results[vm_id] = _read_result(part, task.start_time, status or str(task.status))
     waits = lines == ["INFO: trying to get global lock - waiting..."]
     error = "" if task.status == "job errors" else error
-    return Log(task, storage, results, error, stopped, waits=waits)
+    return BackupLog(task, storage, results, error, stopped, waits=waits)
 
 
 def _find_machine(lines: list[str]) -> tuple[int, str]:
@@ -91,13 +91,13 @@ def _find_machine(lines: list[str]) -> tuple[int, str]:
     return vm_id, status
 
 
-def _read_result(lines: list[str], ended: int, status: str) -> Result:
-    names = (text(match[1]) for line in lines if (match := NAME.match(line)))
+def _read_result(lines: list[str], ended: int, status: str) -> BackupResult:
+    names = (parse_text(match[1]) for line in lines if (match := NAME.match(line)))
     # They stand there twice if vzdump had to try another mode.
     left_out = dict.fromkeys(LEFT_OUT.findall("\n".join(lines)))
-    return Result(
+    return BackupResult(
         ended,
-        error=find_reason(status, lines) if status else "",
+        error=parse_failure_reason(status, lines) if status else "",
         is_good=not status or any(map(COMPLETE.match, lines)),
         name=next(names, None) or "",
         left_out=tuple(left_out),
@@ -112,9 +112,9 @@ def _find_offset(task: Task, lines: list[str]) -> int:
     times = [_read_time(match) for line in lines if (match := TIME.match(line))]
     if not times:
         return 0
-    if "INFO: got global lock" in lines and task.ended:
-        return task.ended - times[-1]
-    return task.began - times[0]
+    if "INFO: got global lock" in lines and task.end_time:
+        return task.end_time - times[-1]
+    return task.start_time - times[0]
 
 
 def _read_time(match: re.Match[str]) -> int:

@@ -2,14 +2,14 @@
 
 import re
 
-ANSI = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
+ANSI_ESCAPE = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
 
 
-def clean(value: object, most: int = 200) -> str:
+def sanitize(value: object, most: int = 200) -> str:
     """Return one short line without control characters: a guest's owner may have written it."""
     line = str(value)
     if not line.isprintable():
-        line = ANSI.sub("", shorten(line, 4 * most))
+        line = ANSI_ESCAPE.sub("", shorten(line, 4 * most))
         line = "".join(c if c.isprintable() else " " for c in line)
     return shorten(" ".join(line.split()), most)
 
@@ -31,6 +31,6 @@ def quote(words: str) -> str:
     return '"' + words.replace('"', "'") + '"'
 
 
-def says(words: str) -> str:
+def quote_proxmox(words: str) -> str:
     """Quote Proxmox."""
     return f"Proxmox says: {quote(words)}"

@@ -13,9 +13,9 @@ from requests.utils import get_environ_proxies
 from ..models import ProxmoxError
 from ..settings import Settings
 from .cache import Request, ResponseCache
-from .connection import Connection, node_in
-from .endpoint import Source
-from .errors import no_answer, not_the_api, refused
+from .connection import Connection, parse_node_from_path
+from .endpoint import Endpoint
+from .errors import error_from_exception, error_from_response, not_proxmox_error
 from .scheduler import Scheduler
 from .workers import WorkerPool
 
@@ -66,20 +66,22 @@ class Api:
         """POST once, never again."""
         return self._call("post", path, self.urls[0], **params)
 
-    def ask(self, source: Source, url: str = "", pool: WorkerPool | None = None) -> Request:
+    def start_get(
+        self, endpoint: Endpoint, url: str = "", pool: WorkerPool | None = None
+    ) -> Request:
         """Start a GET in the background, or return the cached request if it is still valid."""
-        send = partial(self._fetch, source, url)
-        start = partial(self._scheduler.submit, pool or self._threads, source, send)
-        return self.cache.get_or_start(source, start)
+        send = partial(self._fetch, endpoint, url)
+        start = partial(self._scheduler.submit, pool or self._threads, endpoint, send)
+        return self.cache.get_or_start(endpoint, start)
 
-    def _fetch(self, source: Source, url: str) -> Any:
+    def _fetch(self, endpoint: Endpoint, url: str) -> Any:
         try:
-            answer = self.get(source.path, url)
+            answer = self.get(endpoint.path, url)
         except ProxmoxError as error:
-            if not (source.is_racy and error.status == 500):
+            if not (endpoint.retry_on_500 and error.status == 500):
                 raise
-            answer = self.get(source.path, url)
-        return source.read(answer)
+            answer = self.get(endpoint.path, url)
+        return endpoint.parse(answer)
 
     def clean_up(self) -> None:
         """Release expired responses and finished requests."""
@@ -92,21 +94,21 @@ class Api:
 
     def _call(self, method: str, path: str, url: str, **params: Any) -> Any:
         """Send a request to an address in PROXMOX_URL."""
-        node = node_in(path)
+        node = parse_node_from_path(path)
         try:
             answer = getattr(self.proxmoxes[url](path), method)(**params)
         except ResourceException as error:
-            raise refused(error, url, node, self.settings) from None
+            raise error_from_response(error, url, node, self.settings) from None
         except (requests.TooManyRedirects, KeyError, TypeError, AttributeError):
-            raise not_the_api(url) from None  # a redirect, or another service's JSON
+            raise not_proxmox_error(url) from None  # a redirect, or another service's JSON
         except requests.RequestException as error:
-            raise no_answer(error, url, node, self.settings) from None
+            raise error_from_exception(error, url, node, self.settings) from None
         if isinstance(answer, dict) and isinstance(answer.get("errors"), bytes):  # it is not JSON
-            raise not_the_api(url)
+            raise not_proxmox_error(url)
         return answer
 
 
-def wait_for(request: Future[Any], seconds: float) -> Any:
+def wait_for_result(request: Future[Any], seconds: float) -> Any:
     """Return the answer, or the ProxmoxError instead of it if it fails or takes longer."""
     wait([request], max(seconds, 0))
     if request.cancel() or not request.done():

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from ..models import ProxmoxError
 from ..text.times import DAY, HOUR, MINUTE
-from .endpoint import DETAIL_TIMEOUT, Cost, Source
+from .endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 
 
 class Ttl:
@@ -47,7 +47,7 @@ class Request(NamedTuple):
 
 @dataclass
 class _Entry:
-    source: Source  # as it was when the entry was stored, which fixes the lifetime
+    endpoint: Endpoint  # as it was when the entry was stored, which fixes the lifetime
     request: Request
     started: tuple[float, float] = field(default_factory=lambda: (time.monotonic(), time.time()))
     duration: float = 0.0
@@ -69,22 +69,22 @@ class _Entry:
         if not self.has_response:
             return self.request.known_problem
         response = self.request.response.result()
-        return response if self.source.shows_problem(response) else None
+        return response if self.endpoint.shows_problem(response) else None
 
     @property
     def ttl(self) -> float:
         """The remaining use of the entry, as an age limit. 0 means that it must not be reused."""
         response = self.request.response
-        wakes_disks = self.source.cost is Cost.WAKES_DISKS
+        wakes_disks = self.endpoint.cost is Cost.WAKES_DISKS
         if response.running():
-            return self.source.keep
+            return self.endpoint.cache_ttl
         if response.cancelled() or not response.done():
             return 0  # a queued request is cancelled when the call that queued it gives up
         if error := response.exception():
             was_sent = isinstance(error, ProxmoxError) and error.lost
-            return self.source.keep if wakes_disks and was_sent else 0
+            return self.endpoint.cache_ttl if wakes_disks and was_sent else 0
         if self.problem is None:
-            return self.source.keep
+            return self.endpoint.cache_ttl
         return Ttl.LISTED_DISKS if wakes_disks and self.duration > DETAIL_TIMEOUT else 0
 
 
@@ -99,24 +99,24 @@ class ResponseCache:
         self._entries: dict[tuple[str, object], _Entry] = {}
         self._lock = Lock()
 
-    def get_or_start(self, source: Source, start: Callable[[], Future[Any]]) -> Request:
+    def get_or_start(self, endpoint: Endpoint, start: Callable[[], Future[Any]]) -> Request:
         """Return the cached request if it is still valid, otherwise the one that `start` sends."""
-        if not source.keep:
+        if not endpoint.cache_ttl:
             return Request(start())
-        max_age = source.keep if source.max_age is None else source.max_age
+        max_age = endpoint.cache_ttl if endpoint.max_age is None else endpoint.max_age
         with self._lock:
-            cached = self._entries.get(source.key)
+            cached = self._entries.get(endpoint.key)
             if cached and cached.age < min(cached.ttl, max_age):
                 return cached.request
-            entry = _Entry(source, Request(start(), cached.problem if cached else None))
-            self._entries[source.key] = entry
+            entry = _Entry(endpoint, Request(start(), cached.problem if cached else None))
+            self._entries[endpoint.key] = entry
         entry.request.response.add_done_callback(lambda _: setattr(entry, "duration", entry.age))
         return entry.request
 
-    def invalidate(self, source: Source) -> None:
+    def invalidate(self, endpoint: Endpoint) -> None:
         """Make the next call request this endpoint again."""
         with self._lock:
-            self._entries.pop(source.key, None)
+            self._entries.pop(endpoint.key, None)
 
     def evict_expired(self) -> None:
         """Remove the entries that no call can use any more."""
@@ -124,7 +124,7 @@ class ResponseCache:
             self._entries = {
                 key: entry
                 for key, entry in self._entries.items()
-                if entry.age < entry.source.keep
+                if entry.age < entry.endpoint.cache_ttl
                 or not entry.request.response.done()
                 or entry.problem is not None
             }

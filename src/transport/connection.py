@@ -18,9 +18,11 @@ from ..tls import tls_context
 
 CONNECT_TIMEOUT = 5.0
 READ_TIMEOUT = 31.0  # after 30 s Proxmox gives up waiting for another node, and says so
-MAX_IDLE = 4.0  # Proxmox closes a connection after 5 s, which a laptop that sleeps never learns
+MAX_IDLE_TIME = (
+    4.0  # Proxmox closes a connection after 5 s, which a laptop that sleeps never learns
+)
 MAX_CONNECTIONS = 128  # that are kept open for the next requests
-ALLOWED = re.compile(  # all that can be sent
+ALLOWED_REQUESTS = re.compile(  # all that can be sent
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )
 
@@ -42,7 +44,7 @@ class Connection(HTTPAdapter):
 
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # type: ignore[override]
         """Send a request if it is allowed, and a GET again if the connection breaks."""
-        if not ALLOWED.fullmatch(f"{request.method} {request.url}"):
+        if not ALLOWED_REQUESTS.fullmatch(f"{request.method} {request.url}"):
             raise ProxmoxError(f"This server never sends {request.method} {request.url}")
         self._close_if_idle()
         try:
@@ -66,7 +68,7 @@ class Connection(HTTPAdapter):
         as something refers to them, such as the traceback of an error.
         """
         with self._idle_lock:
-            if time.time() - self._used > MAX_IDLE:
+            if time.time() - self._used > MAX_IDLE_TIME:
                 for manager in (self.poolmanager, *self.proxy_manager.values()):
                     for key in manager.pools.keys():  # noqa: SIM118 - the container is not iterable
                         manager.pools.pop(key).close()
@@ -82,7 +84,7 @@ class Connection(HTTPAdapter):
         """Do nothing: the TLS context has the CAs, and requests would add the public ones."""
 
 
-def node_in(path: str) -> str:
+def parse_node_from_path(path: str) -> str:
     """Return the node that a path is about, or ""."""
     match = re.search(r"\bnodes/([\w-]+)", path)
     return match[1] if match else ""

@@ -18,7 +18,7 @@ class Cost(IntEnum):
 
 
 @dataclass(frozen=True)
-class Source:
+class Endpoint:
     """A path of the API, and how to read it. {node} in it stands for each node.
 
     `seconds` is how long to wait for it. What `read` makes of the response is cached for `keep`
@@ -26,21 +26,23 @@ class Source:
     """
 
     path: str
-    tells: str = ""  # what is not seen without it
-    seconds: float = LIST_TIMEOUT
-    keep: float = 0.0
+    gap_label: str = ""  # what is not seen without it
+    timeout: float = LIST_TIMEOUT
+    cache_ttl: float = 0.0
     max_age: float | None = None
     cost: Cost = Cost.CHEAP
-    is_single: bool = False  # about a single machine: a node gets only a few of these at once
-    read: Callable[[Any], Any] = lambda answer: answer
-    is_racy: bool = False  # it may fail while something moves: then it is asked once more
+    throttle_per_node: bool = (
+        False  # about a single machine: a node gets only a few of these at once
+    )
+    parse: Callable[[Any], Any] = lambda answer: answer
+    retry_on_500: bool = False  # it may fail while something moves: then it is asked once more
     shows_problem: Callable[[Any], bool] = lambda response: False  # see ResponseCache
 
-    def of(self, node: str) -> "Source":
+    def for_node(self, node: str) -> "Endpoint":
         """Return the source of one node."""
         return replace(self, path=self.path.replace("{node}", node)) if node else self
 
     @property
     def key(self) -> tuple[str, object]:
         """What its answer is kept under: two sources may read one path in different ways."""
-        return self.path, getattr(self.read, "func", self.read)
+        return self.path, getattr(self.parse, "func", self.parse)

@@ -1,14 +1,14 @@
 """The endpoints that several modules use. Others are defined where they are parsed."""
 
-from .endpoint import DETAIL_TIMEOUT, Source
-from .permissions import PERMISSIONS
+from .endpoint import DETAIL_TIMEOUT, Endpoint
+from .permissions import PERMISSIONS_PATH
 
-NODES = Source("nodes")
+NODES = Endpoint("nodes")
 # What the nodes tell the cluster about their machines and storages. It can be five minutes old.
-RESOURCES = Source("cluster/resources", "the cluster's list of machines and storages")
-RIGHTS = Source(PERMISSIONS)
-STATUS = Source("cluster/status", "quorum")
-HA_STATUS = Source("cluster/ha/status/current", "HA")
-LIVE = Source("nodes/{node}/status", "the nodes' live figures")
-REPLICATION = Source("cluster/replication", "replication jobs", seconds=DETAIL_TIMEOUT)
-QDEVICE = Source("cluster/config/qdevice", "the QDevice")
+RESOURCES = Endpoint("cluster/resources", "the cluster's list of machines and storages")
+PERMISSIONS = Endpoint(PERMISSIONS_PATH)
+CLUSTER_STATUS = Endpoint("cluster/status", "quorum")
+HA_STATUS = Endpoint("cluster/ha/status/current", "HA")
+NODE_STATUS = Endpoint("nodes/{node}/status", "the nodes' live figures")
+REPLICATION_JOBS = Endpoint("cluster/replication", "replication jobs", timeout=DETAIL_TIMEOUT)
+QDEVICE = Endpoint("cluster/config/qdevice", "the QDevice")

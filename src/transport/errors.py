@@ -12,9 +12,9 @@ from urllib3.exceptions import NewConnectionError
 
 from ..models import ProxmoxError
 from ..settings import Settings
-from ..text.sanitize import clean, says
+from ..text.sanitize import quote_proxmox, sanitize
 from ..tls import GET_CA, NEW_CA
-from .permissions import POWER, lacks_privilege
+from .permissions import POWER_PRIVILEGE, missing_privilege_error
 
 PROXY_FAILS = (requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
 UNREACHABLE = (NewConnectionError, requests.ConnectTimeout)
@@ -84,7 +84,7 @@ OTHER_CA = (
 )
 
 
-def no_answer(error: Exception, url: str, node: str, settings: Settings) -> ProxmoxError:
+def error_from_exception(error: Exception, url: str, node: str, settings: Settings) -> ProxmoxError:
     """Say why no answer came. The error is `lost` if the request may have arrived."""
     causes = list(_causes(error))
     lost = not any(isinstance(cause, NOT_SENT) for cause in causes)
@@ -120,7 +120,7 @@ def _causes(error: Any) -> Iterator[BaseException]:
         error = error.__cause__ or next(iter(error.args), None)
 
 
-def not_the_api(url: str, status: int = 0) -> ProxmoxError:
+def not_proxmox_error(url: str, status: int = 0) -> ProxmoxError:
     return ProxmoxError(
         f"{url} answers, but not as a Proxmox VE API: it may be a login page, a proxy or another "
         "service",
@@ -130,13 +130,15 @@ def not_the_api(url: str, status: int = 0) -> ProxmoxError:
     )
 
 
-def refused(error: ResourceException, url: str, node: str, settings: Settings) -> ProxmoxError:
+def error_from_response(
+    error: ResourceException, url: str, node: str, settings: Settings
+) -> ProxmoxError:
     """Say what an HTTP status of 400 or more means."""
     status, words = int(error.status_code), str(error.content or "")
     if isinstance(error.errors, dict):  # with bytes for an empty body
         words += "".join(f" {k}: {why}" for k, why in error.errors.items() if isinstance(why, str))
-    words = clean(words.replace(settings.token_secret, "***"), 300)
-    told = says(words) if words else "Proxmox gives no reason"
+    words = sanitize(words.replace(settings.token_secret, "***"), 300)
+    told = quote_proxmox(words) if words else "Proxmox gives no reason"
     if status == 401:
         rejected = f"{url} rejects the API token {settings.token_id}. {told}"
         if "access expired" in words:  # the token's or its user's
@@ -151,10 +153,10 @@ def refused(error: ResourceException, url: str, node: str, settings: Settings) -
             status,
         )
     if status == 403:
-        if missing := re.search(rf"\((/\S*), ([\w.]+\.Audit|{POWER})", words):
-            return lacks_privilege(missing[1], missing[2], settings)
+        if missing := re.search(rf"\((/\S*), ([\w.]+\.Audit|{POWER_PRIVILEGE})", words):
+            return missing_privilege_error(missing[1], missing[2], settings)
         if words == "Permission check failed":  # one of several rights would do, as this does
-            return lacks_privilege("/", "Sys.Audit", settings)
+            return missing_privilege_error("/", "Sys.Audit", settings)
         advice = "Check the token's privileges, and that no proxy or firewall answers instead."
         return ProxmoxError(f"{url} does not allow this. {told}", advice, status)
     if status in (400, 501):  # 501: this version does not have that path
@@ -180,4 +182,4 @@ def refused(error: ResourceException, url: str, node: str, settings: Settings) -
             status,
             lost=status > 595,
         )
-    return not_the_api(url, status)
+    return not_proxmox_error(url, status)

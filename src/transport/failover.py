@@ -5,55 +5,59 @@ from collections.abc import Collection
 from ..models import ProxmoxError
 from .api import Api
 from .connection import CONNECT_TIMEOUT
-from .endpoint import Source
-from .endpoints import HA_STATUS, NODES, STATUS
-from .reader import View, is_node
-from .values import flag, text
+from .endpoint import Endpoint
+from .endpoints import CLUSTER_STATUS, HA_STATUS, NODES
+from .reader import ClusterReader, matches_node_name
+from .values import parse_bool, parse_text
 
 
-def open_view(
-    api: Api, seconds: float, sources: Collection[Source], only: str | None = None
-) -> View:
+def open_reader(
+    api: Api, seconds: float, endpoints: Collection[Endpoint], only: str | None = None
+) -> ClusterReader:
     """Choose an address, and ask for /nodes and these sources: from `only` one node, if given.
 
     Raises ProxmoxError if /nodes fails.
     """
-    prefer_quorum(api)
-    view = View(api, seconds)
-    view.ask(NODES)
+    fail_over(api)
+    reader = ClusterReader(api, seconds)
+    reader.prefetch(NODES)
     # Do not wait for /nodes if another call has told which nodes there are.
-    view.ask(*sources, nodes=[n for n in api.last_nodes if only is None or is_node(n, only)])
-    if error := view.error(NODES):
+    reader.prefetch(
+        *endpoints, nodes=[n for n in api.last_nodes if only is None or matches_node_name(n, only)]
+    )
+    if error := reader.fetch_error(NODES):
         raise error
-    view.nodes = {str(row["node"]): row for row in view.rows(NODES)}
-    view.offline = {name for name, row in view.nodes.items() if row.get("status") == "offline"}
-    api.last_nodes[:] = view.online
-    view.ask(*sources, nodes=[n for n in view.online if only is None or is_node(n, only)])
-    return view
+    reader.nodes = {str(row["node"]): row for row in reader.fetch_list(NODES)}
+    reader.offline = {name for name, row in reader.nodes.items() if row.get("status") == "offline"}
+    api.last_nodes[:] = reader.online
+    reader.prefetch(
+        *endpoints, nodes=[n for n in reader.online if only is None or matches_node_name(n, only)]
+    )
+    return reader
 
 
-def prefer_quorum(api: Api) -> None:
+def fail_over(api: Api) -> None:
     """If PROXMOX_URL has several addresses, ask one that has quorum from now on.
 
     A node that is cut off calls all the others offline.
     """
     if len(api.settings.urls) > 1:
-        find_quorum(api)
+        connect_to_quorate_node(api)
 
 
-def find_quorum(api: Api) -> bool:
+def connect_to_quorate_node(api: Api) -> bool:
     """Go on with an address in PROXMOX_URL that answers, and has quorum if one has it.
 
     Returns whether it has, and raises ProxmoxError if no address answers.
     """
     answering, failures = [], []
     for url in list(api.urls):
-        view = View(api, CONNECT_TIMEOUT + 1, url)
-        error = view.error(STATUS)
+        reader = ClusterReader(api, CONNECT_TIMEOUT + 1, url)
+        error = reader.fetch_error(CLUSTER_STATUS)
         if error and (error.status >= 500 or not error.status):
             failures.append(error)
         # Without Sys.Audit, it tells nothing. Then Proxmox decides.
-        elif not error and read_quorum(view)[1] is False:
+        elif not error and fetch_quorum(reader)[1] is False:
             answering.append(url)
         else:
             api.prefer(url)
@@ -65,12 +69,14 @@ def find_quorum(api: Api) -> bool:
     return False
 
 
-def read_quorum(view: View) -> tuple[str | None, bool | None]:
+def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:
     """Return the cluster's name and whether it has quorum, both None for a single host.
 
     A node on which corosync does not run looks like a single host. But then HA has no quorum.
     """
-    for row in view.rows(STATUS):
+    for row in reader.fetch_list(CLUSTER_STATUS):
         if row.get("type") == "cluster":
-            return text(row.get("name")), flag(row.get("quorate"))
-    return None, False if any(row.get("quorate") == 0 for row in view.rows(HA_STATUS)) else None
+            return parse_text(row.get("name")), parse_bool(row.get("quorate"))
+    return None, False if any(
+        row.get("quorate") == 0 for row in reader.fetch_list(HA_STATUS)
+    ) else None

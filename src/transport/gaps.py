@@ -4,26 +4,30 @@ from typing import NamedTuple
 
 from ..models import ProxmoxError
 
-LATE, CUT_OFF = "no answer in time", "the node cannot be reached"
+TIMED_OUT, UNREACHABLE_NODE = "no answer in time", "the node cannot be reached"
 
 
-class Unseen(NamedTuple):
+class Gap(NamedTuple):
     """What cannot be seen, why, on which node if it is about one, and what to do about it."""
 
-    what: str
-    why: str
+    subject: str
+    reason: str
     node: str = ""
-    cure: str = ""
+    advice: str = ""
 
 
-def why_not_seen(error: ProxmoxError) -> str:
+def describe_error(error: ProxmoxError) -> str:
     """Say in a few words why a source has no answer."""
     if error.privilege:
         return f"needs {error.privilege}"
     if error.status == 501:
         return "unknown to this version of Proxmox VE"
     if error.lost:
-        return LATE
+        return TIMED_OUT
     if error.status >= 595:
-        return "others do not trust its certificate" if "certificate" in error.cause else CUT_OFF
+        return (
+            "others do not trust its certificate"
+            if "certificate" in error.cause
+            else UNREACHABLE_NODE
+        )
     return error.cause.rstrip(".")

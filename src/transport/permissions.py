@@ -7,10 +7,10 @@ from typing import Any
 from ..models import ProxmoxError
 from ..settings import Settings
 
-PERMISSIONS = "access/permissions"
-POWER = "VM.PowerMgmt"
+PERMISSIONS_PATH = "access/permissions"
+POWER_PRIVILEGE = "VM.PowerMgmt"
 # The privilege that the lists need on each path. PVEAuditor on / has them all.
-WATCH = {
+AUDIT_PRIVILEGES = {
     "/": "Sys.Audit",
     "/nodes": "Sys.Audit",
     "/vms": "VM.Audit",
@@ -18,7 +18,7 @@ WATCH = {
 }
 
 
-def find_missing(held: Any, wanted: dict[str, str]) -> dict[str, str]:
+def missing_privileges(held: Any, wanted: dict[str, str]) -> dict[str, str]:
     """Return those of the wanted privileges that the token lacks, from access/permissions.
 
     Without them, Proxmox leaves out rows, which looks as if there were none.
@@ -37,26 +37,26 @@ def has_privilege(held: dict[str, dict[str, int]], path: str, privilege: str) ->
     return bool(reach) if re.fullmatch(r"/\w+", path) else reach is not None
 
 
-def grant_missing(held: dict[str, dict[str, int]], settings: Settings) -> list[str]:
+def audit_grant_commands(held: dict[str, dict[str, int]], settings: Settings) -> list[str]:
     """Return the commands that grant what the token lacks to watch.
 
     That is PVEAuditor on /, unless it is there already: then other roles on a path replace it.
     """
     places: dict[str, str] = {}
-    for path, privilege in find_missing(held, WATCH).items():
+    for path, privilege in missing_privileges(held, AUDIT_PRIVILEGES).items():
         places.setdefault(path if held.get("/", {}).get(privilege) else "/", privilege)
-    return grant(places, settings)
+    return grant_commands(places, settings)
 
 
-def write_rights(privileges: dict[str, str]) -> str:
+def format_privileges(privileges: dict[str, str]) -> str:
     """Sys.Audit on /, VM.Audit on /vms"""
     return ", ".join(f"{privilege} on {path}" for path, privilege in privileges.items())
 
 
-def lacks_privilege(path: str, privilege: str, settings: Settings) -> ProxmoxError:
+def missing_privilege_error(path: str, privilege: str, settings: Settings) -> ProxmoxError:
     """Say how to grant the token what it lacks on a path."""
     base = "/vms" if privilege.startswith("VM.") else "/"
-    commands = grant({path if privilege == POWER else base: privilege}, settings)
+    commands = grant_commands({path if privilege == POWER_PRIVILEGE else base: privilege}, settings)
     advice = f"To grant it, run on a node as root: {'; '.join(commands)}"
     if privilege == "VM.GuestAgent.Audit":  # it sees the machine, maybe through a pool alone
         advice = (
@@ -67,7 +67,7 @@ def lacks_privilege(path: str, privilege: str, settings: Settings) -> ProxmoxErr
     return ProxmoxError(message, advice, 403, privilege=privilege)
 
 
-def grant(privileges: dict[str, str], settings: Settings) -> list[str]:
+def grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
     """Return the commands that grant privileges, by their path, to the token and to its user.
 
     A role on a path replaces those inherited from above, and a user's own role those of its
@@ -77,9 +77,9 @@ def grant(privileges: dict[str, str], settings: Settings) -> list[str]:
     commands = []
     for path, privilege in privileges.items():
         roles = "PVEAuditor"
-        if privilege == POWER:
+        if privilege == POWER_PRIVILEGE:
             roles += ",McpPower"
-            commands.append(f"pveum role add McpPower --privs {POWER}")
+            commands.append(f"pveum role add McpPower --privs {POWER_PRIVILEGE}")
         # The asterisk marks what counts below the path, too.
         has_it = f"pveum user permissions {user} --path {path} | grep -qF '{privilege} (*)'"
         commands += [

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from threading import Lock
 from typing import Any, TypeVar
 
-from .connection import node_in
-from .endpoint import Cost, Source
+from .connection import parse_node_from_path
+from .endpoint import Cost, Endpoint
 from .workers import WorkerPool
 
 T = TypeVar("T")
@@ -48,9 +48,9 @@ class Scheduler:
         self._requests: dict[Cost, list[_Request]] = {cost: [] for cost in Cost}
         self._lock = Lock()
 
-    def submit(self, pool: WorkerPool, source: Source, send: Callable[[], T]) -> Future[T]:
+    def submit(self, pool: WorkerPool, endpoint: Endpoint, send: Callable[[], T]) -> Future[T]:
         """Call `send` in a thread of the pool when it is the request's turn."""
-        request = _Request(node_in(source.path), source.cost)
+        request = _Request(parse_node_from_path(endpoint.path), endpoint.cost)
         request.future = future = pool.submit(self._send_in_turn, request, send)
         with self._lock:
             self._requests[request.cost].append(request)

@@ -6,14 +6,14 @@ import pytest
 
 from src.client import ProxmoxClient
 from src.inventory.guest_config import (
-    Configuration,
+    GuestConfig,
     Volume,
-    get_configurations,
-    read_configuration,
+    fetch_configs,
+    parse_config,
 )
 from src.models import Machine
 from src.settings import Settings
-from src.transport.reader import View
+from src.transport.reader import ClusterReader
 from tests.support.cluster import Cluster
 from tests.support.replay import recording
 
@@ -25,14 +25,14 @@ RECORDED_CONFIGS = [
 ]
 
 
-def recorded_config(vm_id: int, **query: str) -> Configuration:
+def recorded_config(vm_id: int, **query: str) -> GuestConfig:
     """Parse the first recorded configuration of a machine."""
     matches = (
         data
         for recorded_id, recorded_query, data in RECORDED_CONFIGS
         if (recorded_id, recorded_query) == (str(vm_id), query)
     )
-    return read_configuration(next(matches))
+    return parse_config(next(matches))
 
 
 def test_storage_volumes_are_distinguished_from_a_passed_through_disk() -> None:
@@ -75,14 +75,14 @@ def test_a_container_uses_a_device_and_a_directory_of_its_node() -> None:
 
 def test_a_container_with_a_vpn_or_fuse_is_not_tied_to_its_node() -> None:
     config = {"dev0": "/dev/net/tun,mode=0666", "dev1": "path=/dev/fuse", "dev2": "/dev/ttyUSB0"}
-    assert read_configuration(config).devices == ["device /dev/ttyUSB0"]
+    assert parse_config(config).devices == ["device /dev/ttyUSB0"]
 
 
 def test_a_machines_addresses_exclude_its_gateways() -> None:
     container = "name=eth0,bridge=vmbr0,gw=10.0.0.1,hwaddr=BC:24:11:00:00:01,ip=10.0.0.13/24"
-    assert read_configuration({"net0": container}).addresses == ["bc2411000001", "10.0.0.13"]
+    assert parse_config({"net0": container}).addresses == ["bc2411000001", "10.0.0.13"]
     cloud_init = {"net1": "virtio=BC:24:11:00:00:02,tag=5", "ipconfig1": "gw6=fd00::1,ip6=fd00::2"}
-    assert read_configuration(cloud_init).addresses == ["bc2411000002", "fd00::2"]
+    assert parse_config(cloud_init).addresses == ["bc2411000002", "fd00::2"]
 
 
 VOLUMES = {
@@ -104,7 +104,7 @@ VOLUMES = {
 
 @pytest.mark.parametrize(("option", "value"), VOLUMES)
 def test_volume_options_are_parsed_as_storage_volumes(option: str, value: str) -> None:
-    parsed = read_configuration({option: value})
+    parsed = parse_config({option: value})
     assert [(volume.use, volume.size) for volume in parsed.volumes] == [VOLUMES[option, value]]
     assert parsed.volumes[0].storage == "S"
     assert not parsed.devices
@@ -133,7 +133,7 @@ DEVICES = {
 
 @pytest.mark.parametrize(("option", "value"), DEVICES)
 def test_passthrough_options_are_parsed_as_host_devices(option: str, value: str) -> None:
-    parsed = read_configuration({option: value})
+    parsed = parse_config({option: value})
     expected = DEVICES[option, value]
     assert parsed.devices == ([expected] if expected else [])
     assert not parsed.volumes
@@ -151,8 +151,8 @@ def test_configurations_are_cached_and_unreadable_ones_are_omitted(
         Machine(vm_id=799, node="pve1", type="qemu", status="stopped"),  # deleted meanwhile
     ]
     api = ProxmoxClient(Settings.parse(configured)).api
-    by_vm_id = get_configurations(View(api), machines)
+    by_vm_id = fetch_configs(ClusterReader(api), machines)
     assert by_vm_id.keys() == {700, 705}
-    assert by_vm_id == get_configurations(View(api), machines)
+    assert by_vm_id == fetch_configs(ClusterReader(api), machines)
     sent = [path.rpartition("/")[2] for _, path in cluster.sent if "/799/" not in path]
     assert sorted(sent) == ["config", "config?current=1"]

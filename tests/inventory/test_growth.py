@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from src.inventory.storages import read_days_left
+from src.inventory.storages import forecast_days_left
 from tests.support.mcp_client import Patch
 from tests.support.overrides import Override, answer, health, resource, row
 from tests.support.replay import Row
@@ -105,7 +105,7 @@ def usage_history(*days: float, rows: int = 48) -> list[Row]:
 @pytest.mark.parametrize("rows", [48, 8])  # rows per day in Proxmox VE 9 and 8
 def test_only_steady_growth_is_a_trend(rows: int) -> None:
     def days_left(*days: float) -> int | None:
-        return read_days_left(usage_history(*days, rows=rows), free=(100 - days[-1]) * GIB)
+        return forecast_days_left(usage_history(*days, rows=rows), free=(100 - days[-1]) * GIB)
 
     assert days_left(10, 15, 20, 25, 30, 35, 40, 45) in (10, 11)
     assert days_left(10, 15, 20, 25, 30, 35, 35, 35) in (18, 19)  # flat at the weekend
@@ -124,7 +124,7 @@ def test_a_sudden_rise_is_not_a_trend() -> None:
     jumped = usage_history(10, 10, 10, 10, 10, 10, 10, 10)
     for point in jumped[-2:]:
         point["used"] = 80 * GIB
-    assert read_days_left(jumped, 20 * GIB) is None
+    assert forecast_days_left(jumped, 20 * GIB) is None
 
 
 def test_a_gap_in_the_rrd_data_does_not_change_the_forecast() -> None:
@@ -132,8 +132,8 @@ def test_a_gap_in_the_rrd_data_does_not_change_the_forecast() -> None:
     with_gap = [
         {"time": point["time"]} if 100 < n < 130 else point for n, point in enumerate(steady)
     ]
-    assert read_days_left(with_gap, GIB) == read_days_left(steady, GIB) == 0
-    assert read_days_left([{"time": point["time"]} for point in steady], GIB) is None
+    assert forecast_days_left(with_gap, GIB) == forecast_days_left(steady, GIB) == 0
+    assert forecast_days_left([{"time": point["time"]} for point in steady], GIB) is None
 
 
 def full_disk(recorded: Row) -> None:

@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.inventory.stops import End, Run, find_ends
+from src.inventory.stops import LastRun, StopWindow, fetch_stop_windows
 from src.models import Machine
 from src.tasks.task import Task
-from src.transport.endpoint import Source
+from src.transport.endpoint import Endpoint
 from tests.support.random_values import QUICK
 from tests.support.replay import Row
 
@@ -31,15 +31,15 @@ class FakeRrd:
     def __init__(self, version: str, *runs: tuple[int, int]) -> None:
         self.steps, self.runs, self.now = RRD_STEPS[version], runs, NOW
 
-    def read(self, sources: dict[int, Source]) -> dict[int, End | None]:
+    def fetch_many(self, sources: dict[int, Endpoint]) -> dict[int, StopWindow | None]:
         return {vm_id: self._respond(source) for vm_id, source in sources.items()}
 
-    def _respond(self, source: Source) -> End | None:
+    def _respond(self, source: Endpoint) -> StopWindow | None:
         timeframe = source.path.partition("timeframe=")[2]
         step = self.steps[timeframe]
         last = NOW // step * step
         times = range(last - TIMEFRAMES[timeframe], last + 1, step)
-        end: End | None = source.read([self._row(time, step) for time in times])
+        end: StopWindow | None = source.parse([self._row(time, step) for time in times])
         return end
 
     def _row(self, time: int, step: int) -> Row:
@@ -59,8 +59,8 @@ def test_the_stop_time_is_accurate_to_one_rrd_step(
     backup = (ended + ago // 2, ended + ago // 2 + ago // 10)  # starts QEMU without a task
     rrd = FakeRrd(version, (started, ended), *[backup] * backed_up)
     later = [task("vzdump", *backup)] * backed_up
-    run = Run(VM, "pve1", task("qmstart", started, started), later, 0)
-    end = find_ends(rrd, [run], list(TIMEFRAMES)).get(100)  # type: ignore[arg-type]
+    run = LastRun(VM, "pve1", task("qmstart", started, started), later, 0)
+    end = fetch_stop_windows(rrd, [run], list(TIMEFRAMES)).get(100)  # type: ignore[arg-type]
     if started > NOW - TIMEFRAMES["year"]:  # otherwise part of the run has expired from the RRD
         assert end
         assert abs(end.time - ended) <= 2 * (end.time - end.earliest)  # one RRD step

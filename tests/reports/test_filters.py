@@ -3,7 +3,7 @@
 import pytest
 
 from src.models import Machine
-from src.reports.filters import Filters, suggest
+from src.reports.filters import Filters, suggest_alternatives
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Call
 
@@ -52,7 +52,7 @@ def test_the_name_filter_accepts_common_spellings(name: str) -> None:
 
 @pytest.mark.parametrize("name", SUGGESTIONS)
 def test_an_unknown_name_suggests_the_nearest_names(name: str) -> None:
-    assert suggest(Filters(name=name), MACHINES) == [SUGGESTIONS[name]]
+    assert suggest_alternatives(Filters(name=name), MACHINES) == [SUGGESTIONS[name]]
 
 
 def test_tag_and_pool_filters_ignore_case_and_separators() -> None:

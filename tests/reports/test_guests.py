@@ -9,8 +9,8 @@ from aiohttp import web
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.inventory.guest_agent import read_addresses, read_disks
-from src.inventory.guest_config import read_ip
+from src.inventory.guest_agent import parse_addresses, parse_file_systems
+from src.inventory.guest_config import parse_ip
 from tests.support.cluster import Cluster, populate
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import ETHERNET, Override, answer, disk_on, guest, interface, row
@@ -174,9 +174,9 @@ ROWS = st.lists(
 @QUICK
 @given(ROWS | VALUES | st.fixed_dictionaries({"result": ROWS | VALUES}))
 def test_guest_agent_data_is_validated_and_truncated(response: Any) -> None:
-    for address in read_addresses(response):
+    for address in parse_addresses(response):
         assert str(ip_address(address)) == address
-    for disk in read_disks(response):
+    for disk in parse_file_systems(response):
         assert disk.mountpoint.isprintable()
         assert len(disk.mountpoint) <= 80
         assert disk.total > 0
@@ -186,6 +186,6 @@ def test_guest_agent_data_is_validated_and_truncated(response: Any) -> None:
 @given(st.ip_addresses(network="10.0.0.0/8") | st.ip_addresses(network="2000::/3"))
 def test_an_ip_address_is_normalized_from_any_spelling(address: IPv4Address | IPv6Address) -> None:
     for spelling in (f"{address}", address.exploded.upper(), f"{address}%eth0/24"):
-        assert read_ip(spelling) == str(address)
+        assert parse_ip(spelling) == str(address)
     if isinstance(address, IPv4Address):
-        assert read_ip(f"::ffff:{address}") == str(address)
+        assert parse_ip(f"::ffff:{address}") == str(address)

@@ -8,7 +8,7 @@ import pytest
 from aiohttp import web
 
 from src import calls
-from src.transport.endpoint import Source
+from src.transport.endpoint import Endpoint
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import Override, answer, disk_on, resource, row
@@ -152,7 +152,7 @@ def test_list_infrastructure_ignores_requests_pending_for_another_call(
     replay.before["/nodes/pve1/disks/list"] = HANGS
     replay.start(monkeypatch)
     calls.client_with.cache_clear()
-    calls.client().api.ask(Source("nodes/pve1/disks/list"))
+    calls.client().api.start_get(Endpoint("nodes/pve1/disks/list"))
     assert "some causes and forecasts" not in call_tool("list_infrastructure").text
 
 

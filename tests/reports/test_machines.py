@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.inventory.parsing import read_machine
-from src.rendering.rows import machine_line
+from src.inventory.parsing import parse_machine
+from src.rendering.rows import format_machine
 from src.reports.filters import Filters
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
@@ -284,9 +284,13 @@ def test_text_and_structured_content_give_the_time_of_the_last_backup(monkeypatc
 
 
 def test_reboot_impact_requires_a_list_of_all_running_machines_on_one_node() -> None:
-    assert Filters("pve3").whole_node == Filters("pve3", status="running").whole_node == "pve3"
+    assert (
+        Filters("pve3").reboot_candidate
+        == Filters("pve3", status="running").reboot_candidate
+        == "pve3"
+    )
     for field in fields(Filters)[1:]:
-        assert Filters("pve3", **{field.name: "other"}).whole_node is None
+        assert Filters("pve3", **{field.name: "other"}).reboot_candidate is None
 
 
 TEXT_FIELDS = ("name", "lock", "tags", "pool", "hastate", "qmpstatus")
@@ -302,8 +306,8 @@ ANYTHING = st.none() | st.floats() | st.integers() | TEXT | st.sampled_from(["0.
 )
 def test_any_row_is_one_line_and_what_is_unknown_is_null(kind: str, live: Row, cached: Row) -> None:
     identity = {"vmid": 100, "node": "pve1", "type": kind, "status": "running"}
-    machine = read_machine(live | identity, cached | identity)
-    assert machine_line(machine).isprintable()
+    machine = parse_machine(live | identity, cached | identity)
+    assert format_machine(machine).isprintable()
     assert Filters(name="100").match(machine)
     sizes = (machine.memory_used, machine.memory_total, machine.disk_used, machine.disk_total)
     assert 0 not in sizes

@@ -4,9 +4,9 @@ from collections.abc import Iterable
 
 import pytest
 
-from src.explanations.storages import find_troubles
+from src.explanations.storages import fetch_storage_problems
 from src.transport.endpoints import RESOURCES
-from src.transport.reader import View
+from src.transport.reader import ClusterReader
 from tests.support.cluster import Cluster, stub_view
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import Override, answer, health, row
@@ -94,19 +94,19 @@ def test_sleeping_disks_are_not_woken_by_each_list(call: Call, demo: Cluster) ->
     assert len(requests) == len(set(requests)) == 2  # pve3 is offline
 
 
-def recorded_view(name: str) -> View:
+def recorded_view(name: str) -> ClusterReader:
     """Return a view that serves the responses of a recorded two-node cluster."""
     responses = {answer["path"].strip("/"): answer["data"] for answer in recording(name)["answers"]}
     return stub_view({node: {"status": "online"} for node in ("pve1", "pve2")}, responses)
 
 
 def test_a_storage_whose_server_is_down_is_inactive_on_each_node() -> None:
-    view = recorded_view("health/nas-off")
+    reader = recorded_view("health/nas-off")
     expected = {("nas", "pve1"): "not active", ("nas", "pve2"): "not active"}
     expected["tiny", "pve2"] = "not enabled for its node"
-    assert find_troubles(view, view.nodes) == expected
-    for resource_row in view.rows(RESOURCES):
+    assert fetch_storage_problems(reader, reader.nodes) == expected
+    for resource_row in reader.fetch_list(RESOURCES):
         # Proxmox reports this for five minutes after the outage
         resource_row["status"] = "available"
-    assert find_troubles(view, view.nodes) == expected
-    assert find_troubles(view, []) == {}
+    assert fetch_storage_problems(reader, reader.nodes) == expected
+    assert fetch_storage_problems(reader, []) == {}

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.tasks.task import Task, read_task
-from src.tasks.vzdump_log import read_log
+from src.tasks.task import Task, parse_task
+from src.tasks.vzdump_log import parse_backup_log
 from tests.support.backup_nights import (
     JOB_START_LINE,
     LAST_NIGHT,
@@ -569,7 +569,7 @@ def test_a_guest_cannot_forge_backup_results_in_the_log(backups: Any) -> None:
         lines += [f"INFO: Starting Backup of VM {vm_id} (qemu)", *agent_lines, end]
         lines.append(f"INFO: {'Backup finished' if is_good else 'Failed'} at 2026-12-17 21:00:00")
         expected.append((vm_id, "" if is_good else "got timeout"))
-    results = read_log(TASK, [{"t": line} for line in lines]).results
+    results = parse_backup_log(TASK, [{"t": line} for line in lines]).results
     assert [(vm_id, result.error) for vm_id, result in results.items()] == expected
 
 
@@ -588,7 +588,7 @@ def test_any_backup_log_can_be_parsed(lines: list[str], row: Row) -> None:
     finished = {
         vm_id for vm_id in PVE1_MACHINES if f"INFO: Finished Backup of VM {vm_id} ({{}}" in lines
     }
-    log_path = read_log(read_task(row), [{"t": line} for line in lines])
+    log_path = parse_backup_log(parse_task(row), [{"t": line} for line in lines])
     for vm_id, result in log_path.results.items():
         assert result.error.isprintable()
         assert result.error or vm_id in finished

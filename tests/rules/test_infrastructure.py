@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from src.rules.base import Finding, Rank, Rule
-from src.rules.context import Facts
+from src.rules.base import Finding, Rule, Severity
+from src.rules.context import RuleContext
 from src.rules.registry import ALL_RULES
 from tests.support.mcp_client import Patch
 from tests.support.overrides import Override, answer, resource, row
@@ -103,8 +103,8 @@ def test_the_overview_reports_problems_and_gaps(monkeypatch: Patch, name: str) -
 
 
 def test_a_rule_that_raises_keeps_its_earlier_findings(monkeypatch: Patch) -> None:
-    def failing_rule(_: Facts) -> Iterator[Finding]:
-        yield from (Finding(Rank.NOTICE, f"Trouble {number}.") for number in range(30))
+    def failing_rule(_: RuleContext) -> Iterator[Finding]:
+        yield from (Finding(Severity.NOTICE, f"Trouble {number}.") for number in range(30))
         raise KeyError("odd")
 
     monkeypatch.setattr(

@@ -10,13 +10,13 @@ from urllib.parse import urlsplit
 import pytest
 
 from src.client import ProxmoxClient
-from src.rules.base import Rank
-from src.rules.context import Facts
+from src.rules.base import Severity
+from src.rules.context import RuleContext
 from src.rules.registry import ALL_RULES
-from src.rules.runner import apply
+from src.rules.runner import run_rules
 from src.settings import Settings
 from src.transport.endpoints import RESOURCES
-from src.transport.failover import open_view
+from src.transport.failover import open_reader
 from tests.support.backup_nights import backup_cluster, failed_backup
 from tests.support.overrides import answer, disk_on, resource, row
 from tests.support.replay import ENVIRON, Replay, key
@@ -34,7 +34,7 @@ FAULTS = {
 class Problem(NamedTuple):
     """A finding, identified by its severity and by names or quotes that come from Proxmox."""
 
-    severity: Rank
+    severity: Severity
     keywords: tuple[str, ...]
     overrides: tuple
     subject: str = ""  # a word that may stand for the rule's subject in `not_seen`
@@ -44,7 +44,7 @@ class Problem(NamedTuple):
 
     def is_reported(self, overview):
         findings = (line.split(": ", 1) for line in overview.attention)
-        return any(self.matches(Rank[severity], text) for severity, text in findings)
+        return any(self.matches(Severity[severity], text) for severity, text in findings)
 
 
 def finished_task(kind, vm_id, age, status="OK", node="pve1"):
@@ -110,7 +110,7 @@ VERSIONS = (
 
 
 def problem(severity, keywords, *overrides, subject=""):
-    return Problem(Rank[severity], tuple(keywords), overrides, subject)
+    return Problem(Severity[severity], tuple(keywords), overrides, subject)
 
 
 NODE_PROBLEMS = [
@@ -233,12 +233,12 @@ def new_client():
 
 def find_rules(problems):
     """Return the rule that reports each problem. Its keywords must match exactly one finding."""
-    view = open_view(new_client().api, 10, [])
-    facts = Facts(view, view.nodes, remembering=view.nodes)
-    findings = [(rule, finding) for rule in ALL_RULES for finding in apply([rule], facts)]
+    reader = open_reader(new_client().api, 10, [])
+    facts = RuleContext(reader, reader.nodes, full_history_nodes=reader.nodes)
+    findings = [(rule, finding) for rule in ALL_RULES for finding in run_rules([rule], facts)]
     rules = []
     for problem in problems:
-        matches = [rule for rule, found in findings if problem.matches(found.rank, found.text)]
+        matches = [rule for rule, found in findings if problem.matches(found.severity, found.text)]
         assert len(matches) == 1, f"{problem.keywords} matches {len(matches)} findings"
         rules += matches
     return rules
@@ -246,8 +246,8 @@ def find_rules(problems):
 
 def subjects_of(problem, rule):
     """Return the names under which `not_seen` may say that a problem could not be checked."""
-    sources = (*rule.sources, RESOURCES)  # every rule gets its guests from cluster/resources
-    return {problem.subject, rule.subject, *(source.tells for source in sources)} - {""}
+    sources = (*rule.endpoints, RESOURCES)  # every rule gets its guests from cluster/resources
+    return {problem.subject, rule.subject, *(source.gap_label for source in sources)} - {""}
 
 
 def test_every_rule_has_a_problem_in_a_scenario(monkeypatch):

@@ -10,10 +10,10 @@ Lines are marked "!!!" (critical), "!!" (warning), "!" (notice), "+" (successful
 
 import re
 
-from src.rendering.response import COLUMNS, DATA
+from src.rendering.response import COLUMNS, UNTRUSTED_DATA_NOTE
 from src.rules.backups import BACKED_UP
-from src.rules.base import Rank
-from src.text.sanitize import says
+from src.rules.base import Severity
+from src.text.sanitize import quote_proxmox
 from src.text.times import write_past, write_time
 from tests.support.mcp_client import Answer
 
@@ -21,7 +21,7 @@ SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")
 # The suffixes of a formatted time. Example: 2026-12-17 20:01 UTC (5 h ago)
 ZONE_SUFFIX = write_time(0).removeprefix("1970-01-01 00:00")
 AGO_SUFFIX = write_past(0, 3600).rpartition("1 h")[2]
-QUOTE_PREFIX = says("").removesuffix('""')
+QUOTE_PREFIX = quote_proxmox("").removesuffix('""')
 METRIC = re.compile(r"[\d./]+ ?(%|[KMGT]iB|[dhms]\b)|load .*")
 
 
@@ -66,12 +66,12 @@ def split_answer(answer: Answer) -> tuple[list[str], list[str]]:
     text = "ERROR: " * answer.is_error + answer.text.replace(ZONE_SUFFIX, "").replace(
         AGO_SUFFIX, ")"
     )
-    for rank in Rank:
+    for rank in Severity:
         text = re.sub(f"(?im)^- {rank.name}: ", "!" * (3 - rank) + " ", text)
     lines = text.replace(QUOTE_PREFIX, "").replace(BACKED_UP, "+").splitlines()
     if "summary" not in data:
         return lines, []
-    first_row = lines.index(DATA) + 1
+    first_row = lines.index(UNTRUSTED_DATA_NOTE) + 1
     prose = [
         line for line in lines[:first_row] if line != data["summary"] and not line.endswith(":")
     ]

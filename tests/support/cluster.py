@@ -14,7 +14,7 @@ from fakepve.certs import make_cert
 
 from src.client import ProxmoxClient
 from src.settings import Settings
-from src.transport.reader import View
+from src.transport.reader import ClusterReader
 from tests.support import healthy
 
 GIB = 1024**3
@@ -40,13 +40,13 @@ def variables(*values: str) -> dict[str, str]:
     }
 
 
-def stub_view(nodes: dict[str, Row], responses: dict[str, Any]) -> View:
+def stub_view(nodes: dict[str, Row], responses: dict[str, Any]) -> ClusterReader:
     """Return a view that serves these responses, keyed by API path, without any request."""
-    view = View(ProxmoxClient(SETTINGS).api)
-    view.nodes = nodes
-    view.offline = {name for name, row in nodes.items() if row.get("status") == "offline"}
-    view._wait = lambda source: responses.get(source.path)  # type: ignore[method-assign]
-    return view
+    reader = ClusterReader(ProxmoxClient(SETTINGS).api)
+    reader.nodes = nodes
+    reader.offline = {name for name, row in nodes.items() if row.get("status") == "offline"}
+    reader._wait = lambda source: responses.get(source.path)  # type: ignore[method-assign]
+    return reader
 
 
 class Cluster:

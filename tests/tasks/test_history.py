@@ -3,7 +3,14 @@
 import pytest
 
 from src.models import Machine
-from src.tasks.history import ALL, REMEMBERED, History, read_history, read_memory, read_tasks
+from src.tasks.history import (
+    MIN_RETAINED_TASKS,
+    NODE_TASKS,
+    TaskHistory,
+    fetch_history,
+    parse_task_index,
+    parse_tasks,
+)
 from tests.support.cluster import stub_view
 
 VM = Machine(vm_id=100, name="web", node="pve1", type="qemu", status="stopped")
@@ -17,11 +24,13 @@ def task_row(kind, vm_id, began, ended=None, node="pve1", **fields):
 
 
 def make_history(recent=(), made=None, **lists):
-    return History(read_tasks(list(recent)), {n: read_memory(r) for n, r in lists.items()}, made)
+    return TaskHistory(
+        parse_tasks(list(recent)), {n: parse_task_index(r) for n, r in lists.items()}, made
+    )
 
 
 def task_types(history):
-    return [task.type for task in history.of(VM)]
+    return [task.type for task in history.for_machine(VM)]
 
 
 def test_a_machines_tasks_from_all_nodes_are_merged_in_order():
@@ -47,12 +56,12 @@ def test_tasks_from_before_a_machine_was_created_are_dropped(task_type):
 def test_the_creation_time_that_proxmox_reports_is_used():
     resources = [{"type": "qemu", "vmid": 100, "rtime": 25_000}]
     lists = {
-        ALL.of("pve1").path: read_memory(
+        NODE_TASKS.for_node("pve1").path: parse_task_index(
             [task_row("qmstart", 100, 30), task_row("qmstop", 100, 20)]
         )
     }
     cluster = stub_view({"pve1": {}}, {"cluster/resources": resources} | lists)
-    assert task_types(read_history(cluster, ["pve1"])) == ["qmstart"]
+    assert task_types(fetch_history(cluster, ["pve1"])) == ["qmstart"]
 
 
 @pytest.mark.parametrize(
@@ -72,13 +81,13 @@ def test_the_creation_time_that_proxmox_reports_is_used():
 def test_a_backup_older_than_a_machine_counts_only_if_it_was_restored(reset_types, name, is_own):
     rows = [task_row(task_type, 100, 20 + n) for n, task_type in enumerate(reset_types)]
     history = make_history(pve1=rows[::-1])
-    assert history.is_own(VM, name, 10) == is_own
-    assert history.is_own(VM, name, 30)
+    assert history.owns_backup(VM, name, 10) == is_own
+    assert history.owns_backup(VM, name, 30)
 
 
 def test_a_clone_does_not_inherit_the_backups_of_a_restored_machine():
     history = make_history(made={"100": 50.0}, pve1=[task_row("qmrestore", 100, 20)])
-    assert not history.is_own(VM, "web", 10)
+    assert not history.owns_backup(VM, "web", 10)
 
 
 def test_the_cluster_task_list_updates_a_nodes_cached_list():
@@ -100,14 +109,17 @@ def test_tasks_of_an_offline_node_come_from_the_cluster_task_list():
         task_row("qmstop", 100, 30, 31, "pve2"),
     ]
     nodes = {"pve1": {"status": "online"}, "pve2": {"status": "offline"}}
-    history = read_history(stub_view(nodes, {"cluster/tasks": read_tasks(recent)}))
+    history = fetch_history(stub_view(nodes, {"cluster/tasks": parse_tasks(recent)}))
     assert task_types(history) == ["qmstop"]
     assert not history.running
 
 
 def test_tasks_from_a_previous_node_are_dropped_if_the_history_has_a_gap():
     pve2_tasks = [task_row("qmigrate", 100, 30), task_row("qmshutdown", 100, 20)]
-    for number, expected in ((REMEMBERED, ["qmshutdown", "qmigrate"]), (REMEMBERED + 1, [])):
+    for number, expected in (
+        (MIN_RETAINED_TASKS, ["qmshutdown", "qmigrate"]),
+        (MIN_RETAINED_TASKS + 1, []),
+    ):
         recent = [task_row("qmsnapshot", 101, 2000 - n) for n in range(number)]
         assert task_types(make_history(pve1=recent, pve2=pve2_tasks)) == expected
 
@@ -116,4 +128,4 @@ def test_backups_are_searched_on_every_node_that_hosted_the_machine():
     moved = [task_row("vzdump", "", 50), task_row("qmigrate", 100, 30), task_row("vzdump", 100, 20)]
     elsewhere = [task_row("vzdump", "", 40), task_row("vzdump", 101, 10)]
     history = make_history(pve1=[task_row("vzdump", "", 60)], pve2=moved, pve3=elsewhere)
-    assert [task.began for task in history.backups_of(VM)] == [60, 50, 20]
+    assert [task.start_time for task in history.backups_of(VM)] == [60, 50, 20]

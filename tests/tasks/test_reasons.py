@@ -2,7 +2,7 @@
 
 import pytest
 
-from src.tasks.failure_reasons import find_reason, kind_of
+from src.tasks.failure_reasons import normalize_error, parse_failure_reason
 
 TIME = "2026-12-24 01:00:04 "
 LOCAL_DISK_ERROR = (
@@ -247,7 +247,7 @@ LONG_STATUS = (
     ],
 )
 def test_the_cause_of_a_failure_is_extracted_from_the_log(status, log, reason):
-    assert find_reason(status, [*log, f"TASK ERROR: {status}"]) == reason
+    assert parse_failure_reason(status, [*log, f"TASK ERROR: {status}"]) == reason
 
 
 @pytest.mark.parametrize(
@@ -281,14 +281,16 @@ def test_the_cause_of_a_failure_is_extracted_from_the_log(status, log, reason):
     ],
 )
 def test_a_log_without_the_final_error_line_still_gives_a_reason(status, log, reason):
-    assert find_reason(status, log) == reason
+    assert parse_failure_reason(status, log) == reason
 
 
 def test_errors_that_differ_only_in_the_machine_are_grouped():
-    assert kind_of("VM 100 is locked", 100) == kind_of("VM 101 is locked", "101")
+    assert normalize_error("VM 100 is locked", 100) == normalize_error("VM 101 is locked", "101")
     missing_volume = "volume '{0}:vm-{1}-disk-0' does not exist"
-    assert kind_of(missing_volume.format("nas", 100), 100) == kind_of(
+    assert normalize_error(missing_volume.format("nas", 100), 100) == normalize_error(
         missing_volume.format("local", 101), 101
     )
-    assert kind_of("storage 'nas1' is full", 100) != kind_of("storage 'nas2' is full", 101)
-    assert kind_of("no space", "") == "no space"
+    assert normalize_error("storage 'nas1' is full", 100) != normalize_error(
+        "storage 'nas2' is full", 101
+    )
+    assert normalize_error("no space", "") == "no space"

@@ -10,10 +10,10 @@ from aiohttp import web
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
-from src.transport.api import wait_for
-from src.transport.endpoint import Source
+from src.transport.api import wait_for_result
+from src.transport.endpoint import Endpoint
 from src.transport.endpoints import NODES
-from src.transport.reader import View
+from src.transport.reader import ClusterReader
 from tests.support.cluster import Cluster
 from tests.support.faults import DEFAULT_CERT, REPLICATION_JOBS, certificate, slow_down
 from tests.support.mcp_client import Call, Patch, call_tool
@@ -22,7 +22,7 @@ from tests.support.process import HANG_TIMEOUT
 from tests.support.scenarios import overview
 from tests.support.transcripts import play
 
-VERSION = Source("version", keep=HANG_TIMEOUT)
+VERSION = Endpoint("version", cache_ttl=HANG_TIMEOUT)
 
 
 @pytest.fixture
@@ -88,8 +88,8 @@ def test_an_exception_in_a_worker_thread_is_logged_and_returned_as_an_error(
     configured: dict[str, str], caplog: pytest.LogCaptureFixture
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
-    assert isinstance(wait_for(api.submit(divmod, 1, 0), 5), ProxmoxError)
-    assert wait_for(api.submit(int, 5), 5) == 5
+    assert isinstance(wait_for_result(api.submit(divmod, 1, 0), 5), ProxmoxError)
+    assert wait_for_result(api.submit(int, 5), 5) == 5
     assert "ZeroDivisionError" in caplog.text
 
 
@@ -97,14 +97,14 @@ def test_a_cached_request_that_was_never_sent_is_sent_by_the_next_call(
     cluster: Cluster, configured: dict[str, str], nodes_released: Event
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
-    first, nodes = View(api), Source("nodes", keep=HANG_TIMEOUT, seconds=0.1)
-    first.ask(nodes, replace(VERSION, seconds=0.1))
-    assert first.error(nodes)
-    assert first.error(VERSION)
+    first, nodes = ClusterReader(api), Endpoint("nodes", cache_ttl=HANG_TIMEOUT, timeout=0.1)
+    first.prefetch(nodes, replace(VERSION, timeout=0.1))
+    assert first.fetch_error(nodes)
+    assert first.fetch_error(VERSION)
     nodes_released.set()
-    second, nodes = View(api, HANG_TIMEOUT), replace(nodes, seconds=HANG_TIMEOUT)
-    assert second.row(replace(VERSION, seconds=HANG_TIMEOUT))["version"] == "9.1.2"
-    assert second.rows(nodes) == [{"node": "pve1"}]
+    second, nodes = ClusterReader(api, HANG_TIMEOUT), replace(nodes, timeout=HANG_TIMEOUT)
+    assert second.fetch_dict(replace(VERSION, timeout=HANG_TIMEOUT))["version"] == "9.1.2"
+    assert second.fetch_list(nodes) == [{"node": "pve1"}]
     assert [path for _, path in cluster.sent] == ["/api2/json/nodes", "/api2/json/version"]
 
 
@@ -112,9 +112,9 @@ def test_a_call_that_times_out_does_not_cancel_a_request_shared_with_another(
     configured: dict[str, str], nodes_released: Event
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
-    first, second = View(api), View(api, HANG_TIMEOUT)
-    first.ask(NODES, replace(VERSION, seconds=0.1))
-    second.ask(replace(VERSION, seconds=HANG_TIMEOUT))
-    assert first.error(VERSION)
+    first, second = ClusterReader(api), ClusterReader(api, HANG_TIMEOUT)
+    first.prefetch(NODES, replace(VERSION, timeout=0.1))
+    second.prefetch(replace(VERSION, timeout=HANG_TIMEOUT))
+    assert first.fetch_error(VERSION)
     nodes_released.set()
-    assert second.row(VERSION)["version"] == "9.1.2"
+    assert second.fetch_dict(VERSION)["version"] == "9.1.2"

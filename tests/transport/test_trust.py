@@ -13,7 +13,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from src.tls import CA_BUNDLES
-from src.transport.errors import no_answer
+from src.transport.errors import error_from_exception
 from tests.support.certificates import PROXMOX_CA_SUBJECT, Certificate, serving
 from tests.support.cluster import SECRET, SETTINGS, variables
 from tests.support.golden import assert_golden_text
@@ -120,7 +120,7 @@ def test_a_rare_certificate_error_quotes_openssl() -> None:
     error = ssl.SSLCertVerificationError()
     error.verify_code, error.verify_message = 66, "EE certificate key too weak"
     assert "not trusted: EE certificate key too weak. For" in str(
-        no_answer(SSLError(error), "https://pve.lan:8006", "", SETTINGS)
+        error_from_exception(SSLError(error), "https://pve.lan:8006", "", SETTINGS)
     )
 
 
