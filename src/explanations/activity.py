@@ -9,7 +9,7 @@ from ..inventory.nodes import Boot
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ..tasks.history import REPORTED_TYPES, TaskHistory
-from ..tasks.task import Task
+from ..tasks.task import Operation, Task
 from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, write_pasts
@@ -22,7 +22,7 @@ ROOT = "root@pam"  # a person, a script or Proxmox itself
 OF_HA = re.compile("(qm|vz)(start|stop|shutdown|migrate)|qmigrate")  # what it does as that user
 AFTER_REBOOT = 5  # seconds after which Proxmox starts a VM that went off for a reboot
 # What is told elsewhere, or changes nothing that people ask about.
-ROUTINE = ("backup", "bulk start", "bulk shutdown", "aptupdate", "srvreload")
+ROUTINE = ("vzdump", "startall", "stopall", "aptupdate", "srvreload")
 
 
 def explain_machine_activity(
@@ -39,7 +39,9 @@ def explain_machine_activity(
     records = []
     for machine in machines:
         tasks = history.since_creation(str(machine.vm_id))
-        own = [task for task in tasks if task.word != "destroy"]  # of the one that had its id
+        own = [
+            task for task in tasks if task.operation is not Operation.DESTROY
+        ]  # of the one that had its id
         records += _record(reader, history, own, [machine], told, machine.short)
     return records
 
@@ -70,14 +72,14 @@ def _record(
     tasks = sorted(tasks, key=lambda task: -task.start_time)
     reboots = [(task.id, task.end_time) for task in tasks if task.type == "qmreboot"]
     for task in tasks:
-        if task.is_running or task.word in ROUTINE or task.upid in told:
+        if task.is_running or task.type in ROUTINE or task.upid in told:
             continue
         if task.type == "qmstart" and any(
             id_ == task.id and 0 <= task.start_time - ended < AFTER_REBOOT for id_, ended in reboots
         ):
             continue  # it belongs to the reboot
         machine = known.get(task.id)
-        word = task.word
+        word = task.label
         if task.type == "qmshutdown" and machine and _is_in_backup(history, task):
             word += " during a backup"  # which may have ordered it
         status = "" if task.succeeded else normalize_error(str(task.status), task.id)
@@ -119,7 +121,9 @@ def _find_actor(reader: ClusterReader, task: Task, machine: Machine | None) -> s
 def _name(history: TaskHistory, task: Task, machines: dict[str, Machine]) -> str:
     """Name the machine of a task, by its id alone if an earlier machine had that."""
     is_own = (
-        task.id in machines and task.word != "destroy" and task in history.since_creation(task.id)
+        task.id in machines
+        and task.operation is not Operation.DESTROY
+        and task in history.since_creation(task.id)
     )
     return machines[task.id].short if is_own else sanitize(task.id, 40)
 

@@ -4,6 +4,7 @@ import math
 
 from ..inventory.stops import LastRun, StopCause, StopInfo
 from ..models import FULL
+from ..tasks.task import Operation
 from ..text.formatting import format_percent
 from ..text.times import write_time
 
@@ -25,10 +26,14 @@ def describe_stop(run: LastRun, stop: StopInfo) -> str:
     task, text = stop.task, TOLD.get(stop.cause, "")
     if stop.cause in (StopCause.BY_TASK, StopCause.IN_BULK) and task:
         bulk = " in a bulk shutdown" if stop.cause is StopCause.IN_BULK else ""
-        text = f"{'failed ' if task.failed else ''}{task.word} by {task.user}{bulk}"
-        if task.word in ("migration", "reboot", "rollback"):  # it was to run again afterwards
+        text = f"{'failed ' if task.failed else ''}{task.label} by {task.user}{bulk}"
+        if task.operation in (
+            Operation.MIGRATE,
+            Operation.REBOOT,
+            Operation.ROLLBACK,
+        ):  # it was to run again afterwards
             text = f"after its {text}"
-    elif task and task.word == "backup":
+    elif task and task.operation is Operation.BACKUP:
         text += f"; a backup by {task.user} had shut it down"
     elif stop.cause is StopCause.NO_STOP_TASK and not stop.booted:
         text += ": shut down from inside, or its process ended"

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from ..models import KINDS, Machine
 from ..tasks.history import fetch_history
+from ..tasks.task import Operation
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
@@ -91,7 +92,9 @@ def fetch_storage_neighbours(
         return [], []
     storages = found[waiting.vm_id].storages
     shared = find_shared(reader)
-    restores = {t.id: t.path for t in fetch_history(reader).running if t.word == "restore"}
+    restores = {
+        t.id: t.path for t in fetch_history(reader).running if t.operation is Operation.RESTORE
+    }
     near = []
     for machine in some:
         # A local storage has the same name on each node.

@@ -8,6 +8,7 @@ from collections.abc import Collection
 
 from ..models import KINDS, Machine, RunningTask
 from ..tasks.history import TaskHistory
+from ..tasks.task import Operation
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
@@ -56,7 +57,7 @@ def fetch_running_tasks(
         # A backup of a container makes and removes a snapshot, too.
         if machine.lock == "backup" or (machine.type == "lxc" and machine.lock in SNAPSHOTS):
             task = task or backups.get(machine.node)
-        machine.task = RunningTask(task.word, task.start_time, task.user) if task else None
+        machine.task = RunningTask(task.label, task.start_time, task.user) if task else None
         machine.lock_without_task = _is_left_over(reader, machine, history)
 
 
@@ -69,7 +70,7 @@ def _is_left_over(reader: ClusterReader, machine: Machine, history: TaskHistory)
     if machine.lock == "backup" and probe_booting(reader, history, machine.node):
         return False  # Proxmox removes that before it starts the machine
     # The machine that a clone makes has no task: that one has the id of the cloned machine.
-    clones = {task.node for task in history.running if task.word == "clone"}
+    clones = {task.node for task in history.running if task.operation is Operation.CLONE}
     return machine.lock not in CREATION_LOCKS or machine.node not in clones
 
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from ..models import Machine, ProxmoxError
 from ..tasks.history import IDENTITY_RESETS, START_TYPES, STOP_TYPES, TaskHistory
-from ..tasks.task import Task
+from ..tasks.task import Operation, Task
 from ..text.times import DAY, MINUTE
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
@@ -77,11 +77,13 @@ class StopInfo(NamedTuple):
     def was_wanted(self) -> bool:
         """Whether somebody wanted it to be off, as far as that is known."""
         if self.cause is StopCause.NO_STOP_TASK:  # the guest may have obeyed late
-            return bool(self.task and self.task.word == "shutdown")
+            return bool(self.task and self.task.operation is Operation.SHUTDOWN)
         if self.cause is StopCause.IN_BULK:
             return not self.booted
         if self.cause is StopCause.BY_TASK:
-            return bool(self.task and self.task.succeeded and self.task.word != "rollback")
+            return bool(
+                self.task and self.task.succeeded and self.task.operation is not Operation.ROLLBACK
+            )
         return self.cause is not StopCause.WITH_NODE
 
 
@@ -93,13 +95,13 @@ def fetch_last_runs(
     for machine in machines:
         start, later = None, list[Task]()
         for task in history.for_machine(machine):
-            if task.succeeded and (task.type in START_TYPES or task.word in IDENTITY_RESETS):
+            if task.succeeded and (task.type in START_TYPES or task.operation in IDENTITY_RESETS):
                 start, later = task, []
             else:
                 later.append(task)
         # After a migration, it runs on without a task there. Without one, HA has moved it.
         ran = takewhile(lambda task: task.type not in STOP_TYPES or task.failed, later)
-        has_moved = any(task.word == "migration" and task.succeeded for task in ran)
+        has_moved = any(task.operation is Operation.MIGRATE and task.succeeded for task in ran)
         node = machine.node if has_moved or not start else start.node
         booted = math.inf if node in reader.offline else reader.fetch_boot_time(node)
         is_known = booted > 0 and (bool(start) or is_whole)  # 0 without the right to see tasks
@@ -126,12 +128,18 @@ def fetch_stops(
 
 def _read_stop(reader: ClusterReader, run: LastRun) -> StopInfo:
     """Return the first stop after the last start: what is off can be stopped again."""
-    if run.start and run.start.word in IDENTITY_RESETS:
-        return StopInfo(StopCause.RESTORED if run.start.word == "restore" else StopCause.NEVER_RAN)
+    if run.start and run.start.operation in IDENTITY_RESETS:
+        return StopInfo(
+            StopCause.RESTORED if run.start.operation is Operation.RESTORE else StopCause.NEVER_RAN
+        )
     stops = [task for task in run.later if task.type in STOP_TYPES and task.succeeded]
     # After a rollback, it may have gone on from saved memory. So what came later counts first.
-    last = max((n for n, task in enumerate(stops, 1) if task.word == "rollback"), default=0)
-    for stop in stops[last:] + sorted(stops[:last], key=lambda task: task.word == "rollback"):
+    last = max(
+        (n for n, task in enumerate(stops, 1) if task.operation is Operation.ROLLBACK), default=0
+    )
+    for stop in stops[last:] + sorted(
+        stops[:last], key=lambda task: task.operation is Operation.ROLLBACK
+    ):
         jobs = [
             job
             for job in run.later
@@ -167,7 +175,11 @@ def _explain(reader: ClusterReader, run: LastRun, end: StopWindow | None) -> Sto
             return StopInfo(StopCause.BY_TASK, time, own[0])
         if backup := _find_backup(reader, during, run.machine):
             return StopInfo(StopCause.NO_STOP_TASK, time, backup)
-    failed = [task for task in run.later if task.failed and task.word in ("shutdown", "reboot")]
+    failed = [
+        task
+        for task in run.later
+        if task.failed and task.operation in (Operation.SHUTDOWN, Operation.REBOOT)
+    ]
     ran_before = not run.start or run.start.start_time < run.booted
     booted = run.booted if ran_before and not end else 0
     memory = _find_fullness(reader, run.node, time) if end else 0

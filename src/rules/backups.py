@@ -20,6 +20,7 @@ from ..inventory.storages import CLUSTER_STORAGE, NODE_STORAGE
 from ..models import Machine, ProxmoxError
 from ..tasks.failure_reasons import normalize_error
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS
+from ..tasks.task import Operation
 from ..tasks.vzdump_log import BackupLog, BackupResult
 from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
@@ -188,7 +189,7 @@ def _may_be_cloned(context: RuleContext, machine: Machine, since: float) -> bool
     """Whether a machine may be a clone that was made since: that task has the id of its source."""
     if any(task.start_time < since for task in context.history.for_id(str(machine.vm_id))):
         return False
-    return any(task.word == "clone" for task in context.history.since(since))
+    return any(task.operation is Operation.CLONE for task in context.history.since(since))
 
 
 def _was_to_back_up(log: BackupLog, job: BackupJob, machine: Machine) -> bool:

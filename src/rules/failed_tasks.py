@@ -7,7 +7,7 @@ from ..inventory.guest_config import fetch_configs
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS, START_TYPES, unresolved_failures
-from ..tasks.task import Task
+from ..tasks.task import Operation, Task
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote
 from ..text.times import DAY, write_pasts
@@ -25,9 +25,9 @@ def _find(context: RuleContext) -> Iterator[Finding]:
         for task in unresolved_failures(context.history.since_creation(id_), machines.get(id_))
         if task.end_time > reader.now - DAY and _matters(context, task, machines.get(id_))
     }
-    same: dict[tuple[str, str], list[Task]] = {}
+    same: dict[tuple[Operation | str, str], list[Task]] = {}
     for task, reason in asked.items():
-        same.setdefault((task.word, normalize_error(reason.result(), task.id)), []).append(task)
+        same.setdefault((task.kind, normalize_error(reason.result(), task.id)), []).append(task)
     for tasks in same.values():
         last = max(tasks, key=lambda task: task.end_time)
         why, machine = asked[last].result(), machines.get(last.id)
@@ -46,7 +46,7 @@ def _matters(context: RuleContext, task: Task, machine: Machine | None) -> bool:
     If the machine is gone, it only matters that it could not be made or restored.
     """
     if task.id.isdecimal() and not machine:
-        return task.word in ("restore", "create")
+        return task.operation in (Operation.RESTORE, Operation.CREATE)
     return task.type != "vzdump" or task.node not in context.history.indexes
 
 
@@ -57,7 +57,7 @@ def _describe(
 
     Start of VM 100 (web) failed on pve1 at 20:01 UTC (5 h ago): "got timeout".
     """
-    what = tasks[0].word.capitalize()
+    what = tasks[0].label.capitalize()
     names = [machines[t.id].short if t.id in machines else t.id for t in tasks if t.id]
     whose = f" of {join_truncated(names)}" if names else ""
     where = join_truncated(sorted({task.node for task in tasks}))
@@ -70,7 +70,7 @@ def _find_lost(
     reader: ClusterReader, tasks: Iterable[Task], machines: Mapping[str, Machine]
 ) -> str:
     """Say whose disks failed restores have removed."""
-    ids = [task.id for task in tasks if task.word == "restore"]
+    ids = [task.id for task in tasks if task.operation is Operation.RESTORE]
     off = [machines[id_] for id_ in ids if id_ in machines and not machines[id_].runs]
     found = fetch_configs(reader, off)
     empty = [each.short for each in off if each.vm_id in found and not found[each.vm_id].disks]

@@ -13,10 +13,11 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_number, parse_rows
-from .task import Task, parse_task
+from .task import Operation, Task, parse_task
 
 CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")  # do nothing
-IDENTITY_RESETS = ("create", "restore", "destroy")  # from then on, an id belongs to another machine
+# After one of these, the ID belongs to a different machine.
+IDENTITY_RESETS = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
 MIGRATION_SUBTASK_TYPES = (
     "qmstart",
     "qmstop",
@@ -108,7 +109,7 @@ class TaskHistory:
             nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
             nodes |= {node for node, memory in self.indexes.items() if id_ in memory.tasks}
             tasks = [task for node in nodes for task in self._remember(node, id_)]
-            moves = [task for task in tasks if task.word == "migration"]
+            moves = [task for task in tasks if task.operation is Operation.MIGRATE]
             tasks = [task for task in tasks if not any(_is_part(task, move) for move in moves)]
             tasks.sort(key=lambda task: (task.end_time or math.inf, task.start_time))
             self._told[id_] = tasks
@@ -134,7 +135,7 @@ class TaskHistory:
         told = [tasks for memory in self.indexes.values() for tasks in memory.tasks.values()]
         told += [tasks for own in self._recent.values() for tasks in own.values()]  # the newer ones
         found = {task.upid: task for tasks in told for task in tasks if task.start_time > time}
-        moves = [task for task in found.values() if task.word == "migration"]
+        moves = [task for task in found.values() if task.operation is Operation.MIGRATE]
         return [
             task
             for task in sorted(found.values(), key=lambda task: (-task.start_time, task.upid))
@@ -146,7 +147,9 @@ class TaskHistory:
         if id_ not in self._own:
             tasks, made = self.for_id(id_), self._made.get(id_, 0)
             makers = [
-                n for n, task in enumerate(tasks) if task.word in IDENTITY_RESETS and task.succeeded
+                n
+                for n, task in enumerate(tasks)
+                if task.operation in IDENTITY_RESETS and task.succeeded
             ]
             own = tasks[makers[-1] :] if makers else tasks
             self._own[id_] = [task for task in own if (task.end_time or math.inf) >= made]
@@ -190,10 +193,10 @@ class TaskHistory:
         """
         id_ = str(machine.vm_id)
         first = next(iter(self.since_creation(id_)), None)
-        maker = first if first and first.word in IDENTITY_RESETS and first.succeeded else None
+        maker = first if first and first.operation in IDENTITY_RESETS and first.succeeded else None
         if ended >= max(self._made.get(id_, 0), maker.end_time if maker else 0):
             return True
-        return bool(maker and maker.word == "restore") and name in ("", machine.name)
+        return bool(maker and maker.operation is Operation.RESTORE) and name in ("", machine.name)
 
 
 def _is_part(task: Task, move: Task) -> bool:
@@ -234,14 +237,14 @@ def unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[
 
     HA goes on to start a machine elsewhere, so a start does not count if the machine runs.
     """
-    failed: dict[tuple[str, str], Task] = {}
+    failed: dict[tuple[Operation | str, str], Task] = {}
     for task in tasks:
         if task.type in STOP_TYPES and task.succeeded:  # whoever stopped it did not miss the start
-            failed.pop(("start", ""), None)
+            failed.pop((Operation.START, ""), None)
         if REPORTED_TYPES.fullmatch(task.type):
-            key = (task.word, "" if task.id else task.node)
+            key = (task.kind, "" if task.id else task.node)
             earlier = failed.pop(key, None)
-            if task.failed and not (task.word == "start" and machine and machine.runs):
+            if task.failed and not (task.operation is Operation.START and machine and machine.runs):
                 # The lock that is left over from the first one only stops the next.
                 failed[key] = earlier if earlier and "is locked" in str(task.status) else task
     return list(failed.values())

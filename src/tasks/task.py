@@ -1,27 +1,51 @@
 """A task of Proxmox: what it does, when, and how it ended."""
 
 import re
-from functools import cache
+from enum import Enum
 from typing import NamedTuple
 
-from ..models import KINDS
 from ..text.sanitize import sanitize
 from ..transport.values import Row, parse_int
 
-WORDS = {  # what some types of tasks do; others say it after the kind of machine, as in qmstart
-    "vzdump": "backup",
-    "qmigrate": "migration",
-    "vzmigrate": "migration",
-    "hamigrate": "migration",
-    "startall": "bulk start",
-    "stopall": "bulk shutdown",
-    **dict.fromkeys(("qmstop", "vzstop"), "forced stop"),
-    **dict.fromkeys(("qmdelsnapshot", "vzdelsnapshot"), "removal of a snapshot"),
-    "hastop": "stop through HA",  # which shuts it down, or cuts its power
-    "qmsuspend": "hibernation",
-}
-KIND = re.compile("^(ha|" + "|".join(kind.task for kind in KINDS.values()) + ")")
 MAX_STATUS_CHARS = 1_000  # characters of an exit status: its end may say what to do
+
+
+class Operation(Enum):
+    """What a task does, whether to a VM, to a container or through HA."""
+
+    START = ("qmstart", "vzstart", "hastart")
+    SHUTDOWN = ("qmshutdown", "vzshutdown")
+    STOP = ("qmstop", "vzstop")
+    HA_STOP = ("hastop",)  # a shutdown or a forced stop: the task does not say which
+    REBOOT = ("qmreboot", "vzreboot")
+    HIBERNATE = ("qmsuspend",)
+    BULK_START = ("startall",)
+    BULK_SHUTDOWN = ("stopall",)
+    BACKUP = ("vzdump",)
+    RESTORE = ("qmrestore", "vzrestore")
+    MIGRATE = ("qmigrate", "vzmigrate", "hamigrate")
+    CREATE = ("qmcreate", "vzcreate")
+    CLONE = ("qmclone", "vzclone")
+    DESTROY = ("qmdestroy", "vzdestroy")
+    CONVERT_TO_TEMPLATE = ("qmtemplate", "vztemplate")
+    SNAPSHOT = ("qmsnapshot", "vzsnapshot")
+    DELETE_SNAPSHOT = ("qmdelsnapshot", "vzdelsnapshot")
+    ROLLBACK = ("qmrollback", "vzrollback")
+    OTHER = ()
+
+
+OPERATIONS = {type_: operation for operation in Operation for type_ in operation.value}
+LABELS = {  # any other task is labelled with its type, minus the prefix
+    Operation.BACKUP: "backup",
+    Operation.MIGRATE: "migration",
+    Operation.BULK_START: "bulk start",
+    Operation.BULK_SHUTDOWN: "bulk shutdown",
+    Operation.STOP: "forced stop",
+    Operation.DELETE_SNAPSHOT: "removal of a snapshot",
+    Operation.HA_STOP: "stop through HA",
+    Operation.HIBERNATE: "hibernation",
+}
+TYPE_PREFIX = re.compile("^(ha|qm|vz)")
 
 
 class Task(NamedTuple):
@@ -55,14 +79,18 @@ class Task(NamedTuple):
         return self.status is not None and not is_success(self.status)
 
     @property
-    def word(self) -> str:
-        return word_for(self.type)
+    def operation(self) -> Operation:
+        return OPERATIONS.get(self.type, Operation.OTHER)
 
+    @property
+    def kind(self) -> Operation | str:
+        """A key that is equal for tasks that do the same thing."""
+        return OPERATIONS.get(self.type, self.type)
 
-@cache
-def word_for(kind: str) -> str:
-    """Say what a type of task does: backup, migration, or the type without the machine's kind."""
-    return WORDS.get(kind) or KIND.sub("", kind)
+    @property
+    def label(self) -> str:
+        """A noun for display, such as "backup". Logic uses `operation` instead."""
+        return LABELS.get(self.operation) or TYPE_PREFIX.sub("", self.type)
 
 
 def is_success(status: str) -> bool:
