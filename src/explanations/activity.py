@@ -12,7 +12,7 @@ from ..tasks.history import REPORTED_TYPES, TaskHistory
 from ..tasks.task import Operation, Task
 from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
-from ..text.times import DAY, write_pasts
+from ..text.times import DAY
 from ..transport.reader import ClusterReader
 
 IN_FULL = 3  # machines whose whole record is told; of more, the last day
@@ -93,7 +93,7 @@ def _record(
         text = f"{word} of {some} by {actor}" if some and not whose else f"{word} by {actor}"
         text += " failed" if status else ""
         text += f" {len(same)} times" if len(same) > max(1, len(tasks_of)) else ""
-        text += f" at {write_pasts((task.start_time for task in same), reader.now)}"
+        text += f" at {reader.times.format_range((task.start_time for task in same))}"
         if status:
             text += f": {quote(fetch_failure_reason(reader, same[0].path, same[0].status))}"
         done.append(text)
@@ -132,6 +132,6 @@ def describe_boots(reader: ClusterReader, boots: Iterable[Boot]) -> list[str]:
     """Return when nodes booted: pve1, pve2 at about 20:01 UTC (5 h ago)."""
     nodes: dict[str, list[str]] = defaultdict(list)
     for boot in boots:
-        nodes[write_pasts([boot.time], reader.now)].append(boot.node)
+        nodes[reader.times.format_range([boot.time])].append(boot.node)
     told = [f"{join_truncated(names)} at about {when}" for when, names in nodes.items()]
     return [f"Booted: {join_truncated(told)}."] if told else []

@@ -12,7 +12,6 @@ from ..tasks.failure_reasons import fetch_failure_reason
 from ..tasks.history import fetch_machine_tasks, last_failed_start
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
-from ..text.times import write_past
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_bool
@@ -29,7 +28,7 @@ def explain_last_start(reader: ClusterReader, machine: Machine) -> str:
     if not failed:
         return ""
     reason = fetch_failure_reason(reader, failed.path, failed.status)
-    text = f"Its last start failed at {write_past(failed.end_time, reader.now)}: {quote(reason)}."
+    text = f"Its last start failed at {reader.times.format_with_age(failed.end_time)}: {quote(reason)}."
     return f"{text} {explain_start_error(reader, machine, reason)}".strip()
 
 

@@ -6,7 +6,7 @@ from ..inventory.stops import LastRun, StopCause, StopInfo
 from ..models import FULL
 from ..tasks.task import Operation
 from ..text.formatting import format_percent
-from ..text.times import write_time
+from ..text.times import TimeFormatter
 
 TOLD = {
     StopCause.UNKNOWN: "",
@@ -18,7 +18,7 @@ TOLD = {
 }
 
 
-def describe_stop(run: LastRun, stop: StopInfo) -> str:
+def describe_stop(run: LastRun, stop: StopInfo, times: TimeFormatter) -> str:
     """Write who or what stopped a machine, "" if that is unknown.
 
     shutdown by admin@pve, went down with its node; pve1 booted at about 2026-12-17 20:01 UTC
@@ -42,4 +42,6 @@ def describe_stop(run: LastRun, stop: StopInfo) -> str:
         text += f"; {full}, so Linux may have killed it"
     if stop.booted == math.inf:
         return f"{text}; {run.node} is offline"
-    return f"{text}; {run.node} booted at about {write_time(stop.booted)}" if stop.booted else text
+    return (
+        f"{text}; {run.node} booted at about {times.format(stop.booted)}" if stop.booted else text
+    )

@@ -8,7 +8,8 @@ from collections.abc import Collection
 
 from ..models import KINDS, Machine, RunningTask
 from ..tasks.history import TaskHistory
-from ..tasks.task import Operation
+from ..tasks.task import Operation, Task
+from ..text.times import TimeFormatter
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
@@ -57,8 +58,12 @@ def fetch_running_tasks(
         # A backup of a container makes and removes a snapshot, too.
         if machine.lock == "backup" or (machine.type == "lxc" and machine.lock in SNAPSHOTS):
             task = task or backups.get(machine.node)
-        machine.task = RunningTask(task.label, task.start_time, task.user) if task else None
+        machine.task = _to_running_task(task, reader.times) if task else None
         machine.lock_without_task = _is_left_over(reader, machine, history)
+
+
+def _to_running_task(task: Task, times: TimeFormatter) -> RunningTask:
+    return RunningTask(task.label, task.start_time, task.user, times.format(task.start_time))
 
 
 def _is_left_over(reader: ClusterReader, machine: Machine, history: TaskHistory) -> bool:

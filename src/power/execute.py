@@ -15,7 +15,6 @@ from ..tasks.history import fetch_history
 from ..tasks.task import Task
 from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
-from ..text.times import write_past
 from ..transport.api import Api
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
@@ -112,7 +111,10 @@ def _disk_use(api: Api, row: Row) -> str:
     """Say since when a VM has used no disk: in state io-error, that is when QEMU froze it."""
     disks = row.get("blockstat", {}).values()
     idle = [disk["idle_time_ns"] / 1e9 for disk in disks if "idle_time_ns" in disk]
-    return f"It has used no disk since {write_past(api.now - min(idle), api.now)}." if idle else ""
+    if not idle:
+        return ""
+    times = ClusterReader(api).times
+    return f"It has used no disk since {times.format_with_age(times.now - min(idle))}."
 
 
 def _look_ahead(api: Api, request: PowerRequest) -> list[str]:

@@ -5,7 +5,6 @@ from ..inventory.disks import is_failing
 from ..models import Disk, Machine, Node, Storage
 from ..text.formatting import format_bytes, format_duration, format_percent, join_present, pluralize
 from ..text.sanitize import quote
-from ..text.times import write_time
 
 BOOT = {True: "starts at boot", False: "no start at boot", None: None}
 
@@ -40,7 +39,7 @@ def format_machine(machine: Machine) -> str:
         is_asleep and "hibernated: a start resumes it",
         machine.lock and not is_asleep and f"locked ({machine.lock})",
         machine.lock_without_task and "no task",
-        task and f"{task.type} since {write_time(task.since)}{by}",
+        task and f"{task.type} since {task.since_time}{by}",
         machine.ha and f"HA {machine.ha}",
         machine.off_since_time and f"off since {machine.off_since_time}",
         machine.stopped_by,

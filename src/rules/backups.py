@@ -24,7 +24,7 @@ from ..tasks.task import Operation
 from ..tasks.vzdump_log import BackupLog, BackupResult
 from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
-from ..text.times import DAY, MINUTE, write_pasts
+from ..text.times import DAY, MINUTE, TimeFormatter
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS
@@ -68,7 +68,7 @@ def _find(context: RuleContext) -> Iterator[Finding]:
         yield from _find_running(context, logs)
     yield from _find_last(context, due, logs)
     if not due:
-        yield from _find_scripted(machines, logs, context.reader.now)
+        yield from _find_scripted(machines, logs, context.reader.times)
     yield from _find_without_storage(context, jobs)
     if off := [job.name for job in jobs if not job.enabled]:
         yield Finding(Severity.NOTICE, f"Backup jobs that are switched off: {join_truncated(off)}.")
@@ -82,7 +82,7 @@ def _find_running(context: RuleContext, logs: list[BackupLog]) -> Iterator[Findi
         if task.type == "vzdump":
             does = "waiting for another" if task.upid in waiting else "running"
             text = f"A backup has been {does} on {task.node} since"
-            text += f" {write_pasts([task.start_time], now)}."
+            text += f" {context.reader.times.format_range([task.start_time])}."
             if task.start_time < now - DAY:
                 yield Finding(Severity.WARNING, f"{text} It may hang: see its log there.")
             else:
@@ -107,15 +107,17 @@ def _find_without_storage(context: RuleContext, jobs: list[BackupJob]) -> Iterat
             yield Finding(Severity.WARNING, text)
 
 
-def _find_scripted(machines: list[Machine], logs: list[BackupLog], now: float) -> Iterator[Finding]:
+def _find_scripted(
+    machines: list[Machine], logs: list[BackupLog], times: TimeFormatter
+) -> Iterator[Finding]:
     """Yield how many machines have a backup of the last week although no job is seen to make it."""
     ended = {
         each.short: last_good_backup(backup_results(logs, each.vm_id)).end_time for each in machines
     }
-    recent = {name: time for name, time in ended.items() if time and time > now - 7 * DAY}
+    recent = {name: time for name, time in ended.items() if time and time > times.now - 7 * DAY}
     if recent:
         text = f"Backed up in the last week: {len(recent)} of {pluralize(len(machines), 'machine')}"
-        text += f", {write_pasts(recent.values(), now)}."
+        text += f", {times.format_range(recent.values())}."
         if others := [name for name in ended if name not in recent]:
             text += f" Not so: {join_truncated(others)}."
         yield Finding(Severity.OK, text)
@@ -140,14 +142,14 @@ def _find_last(context: RuleContext, due: Due, logs: list[BackupLog]) -> Iterato
     failed += _find_failed(
         context.machines, logs, context.reader.now - DAY if context.is_cluster_wide else 0
     )
-    yield from _write_failed(dict.fromkeys(failed), context.reader.now)
+    yield from _write_failed(dict.fromkeys(failed), context.reader.times)
     yield from _find_failed_tasks(
-        logs, {backup.last.error for backup in failed}, context.reader.now
+        logs, {backup.last.error for backup in failed}, context.reader.times
     )
     totals = Counter(storage for _, storage in due)
-    for storage, times in good.items():
-        text = f"{BACKED_UP} {storage}: {len(times)} of {pluralize(totals[storage], 'machine')}"
-        yield Finding(Severity.OK, f"{text}, {write_pasts(times, context.reader.now)}.")
+    for storage, end_times in good.items():
+        text = f"{BACKED_UP} {storage}: {len(end_times)} of {pluralize(totals[storage], 'machine')}"
+        yield Finding(Severity.OK, f"{text}, {context.reader.times.format_range(end_times)}.")
     for storage, names in unknown.items():
         yield Finding(Severity.OK, f"No backup to {storage} is known yet: {join_truncated(names)}.")
 
@@ -218,7 +220,9 @@ def _find_failed(machines: list[Machine], logs: list[BackupLog], since: float) -
                 yield Backup(machine.vm_id, machine.short, storage, results[0], good)
 
 
-def _find_failed_tasks(logs: list[BackupLog], told: set[str], now: float) -> Iterator[Finding]:
+def _find_failed_tasks(
+    logs: list[BackupLog], told: set[str], times: TimeFormatter
+) -> Iterator[Finding]:
     """Yield why the last task to a storage failed, unless `told` has that reason already.
 
     A hook script may have failed after good backups, or the storage was away.
@@ -228,13 +232,13 @@ def _find_failed_tasks(logs: list[BackupLog], told: set[str], now: float) -> Ite
     for (node, storage, id_), log in last.items():
         # A task that failed before it logged its storage is superseded by any later task.
         is_current = storage or log is newest[node, id_]
-        if log.error not in ("", *told) and is_current and log.task.end_time > now - DAY:
+        if log.error not in ("", *told) and is_current and log.task.end_time > times.now - DAY:
             text = f"A backup task{f' to {storage}' if storage else ''} failed on {node} at"
-            text += f" {write_pasts([log.task.end_time], now)}: {quote(log.error)}."
+            text += f" {times.format_range([log.task.end_time])}: {quote(log.error)}."
             yield Finding(Severity.WARNING, text)
 
 
-def _write_failed(backups: Iterable[Backup], now: float) -> Iterator[Finding]:
+def _write_failed(backups: Iterable[Backup], times: TimeFormatter) -> Iterator[Finding]:
     """Write a line for each reason."""
     same: dict[tuple[str, str, bool, bool], list[Backup]] = defaultdict(list)
     for backup in backups:
@@ -243,16 +247,16 @@ def _write_failed(backups: Iterable[Backup], now: float) -> Iterator[Finding]:
     for (storage, _, is_good, has_good), group in same.items():
         to = f" to {storage}" if storage else ""  # else it failed before it named that
         names = join_truncated(backup.machine for backup in group)
-        times = write_pasts((backup.last.end_time for backup in group), now)
+        when = times.format_range((backup.last.end_time for backup in group))
         good = f"No good one{to} is known."
         if has_good:
-            good = f"Last good: {write_pasts((backup.good for backup in group), now)}."
+            good = f"Last good: {times.format_range((backup.good for backup in group))}."
         why = group[0].last.error
-        text = f"Backup{to} failed for {names} at {times}: {quote(why)}. {good}"
+        text = f"Backup{to} failed for {names} at {when}: {quote(why)}. {good}"
         if is_good:
-            text = f"After backing up {names}{to} at {times}, this failed: {quote(why)}."
+            text = f"After backing up {names}{to} at {when}, this failed: {quote(why)}."
         elif why == MISSED:
-            text = f"No backup{to} was made of {names} when due at {times}, unless they are new"
+            text = f"No backup{to} was made of {names} when due at {when}, unless they are new"
             text += f" in the job. {good} {HINT}"
         yield Finding(Severity.WARNING, text)
 

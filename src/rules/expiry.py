@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from ..settings import Settings
 from ..text.formatting import join_truncated
-from ..text.times import DAY, write_time
+from ..text.times import DAY
 from ..tls import NEW_CA
 from ..transport.api import Api
 from ..transport.cache import Ttl
@@ -40,7 +40,9 @@ def _find_certificates(context: RuleContext) -> Iterator[Finding]:
             soon = BY_HAND if name == CA else min(BY_ITSELF, LEFT * ((end or 0) - (begin or 0)))
             if end and end < now + soon:
                 context.reader.invalidate(CERTIFICATES, node)
-                when = f"{'expired' if end < now else 'expires'} at {write_time(end)}"
+                when = (
+                    f"{'expired' if end < now else 'expires'} at {context.reader.times.format(end)}"
+                )
                 together.setdefault((name, when), []).append(node)
     for (name, when), nodes in together.items():
         if name == CA:
@@ -66,15 +68,16 @@ def _find_token(context: RuleContext) -> Iterator[Finding]:
         if end and end < context.reader.now + SOON:
             context.reader.invalidate(USERS)
             cure = f"pveum user {command} --expire $(date -d '30 days' +%s)"
-            text = f"The {what} expires at {write_time(end)}. To extend that, run on a node"
+            text = f"The {what} expires at {context.reader.times.format(end)}. To extend that, run on a node"
             yield Finding(Severity.NOTICE, f"{text}: {cure}")
 
 
 def explain_token_expiry(api: Api) -> Iterator[str]:
     """Yield when the token expires, if it does."""
-    _, token = _read_token(ClusterReader(api), api.settings)
+    reader = ClusterReader(api)
+    _, token = _read_token(reader, api.settings)
     if end := parse_number(token.get("expire")):
-        yield f"The token expires at {write_time(end)}."
+        yield f"The token expires at {reader.times.format(end)}."
 
 
 def _read_token(reader: ClusterReader, settings: Settings) -> tuple[Row, Row]:

@@ -10,7 +10,7 @@ from ..tasks.history import CLUSTER_TASKS, NODE_TASKS, START_TYPES, unresolved_f
 from ..tasks.task import Operation, Task
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote
-from ..text.times import DAY, write_pasts
+from ..text.times import DAY
 from ..transport.reader import ClusterReader
 from .base import Finding, Rule, Severity
 from .context import RuleContext
@@ -61,7 +61,7 @@ def _describe(
     names = [machines[t.id].short if t.id in machines else t.id for t in tasks if t.id]
     whose = f" of {join_truncated(names)}" if names else ""
     where = join_truncated(sorted({task.node for task in tasks}))
-    times = write_pasts((task.end_time for task in tasks), reader.now)
+    times = reader.times.format_range((task.end_time for task in tasks))
     lost = _find_lost(reader, tasks, machines)
     return f"{what}{whose} failed on {where} at {times}: {quote(why)}.{lost}"
 

@@ -11,7 +11,7 @@ from ..models import FULL, Node, share
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS
 from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
-from ..text.times import MINUTE, write_pasts
+from ..text.times import MINUTE
 from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS, QDEVICE
@@ -83,7 +83,7 @@ def _find_trouble(context: RuleContext, node: Node) -> tuple[Severity, str, str]
     if node.status == "offline":
         advice = "Look at power, console and network."
         if shutdown:
-            when = write_pasts([shutdown.start_time], reader.now)
+            when = reader.times.format_range([shutdown.start_time])
             advice = f"Shut down at {when}, maybe on purpose. Else: look at power and console."
         return Severity.CRITICAL, "Nodes that are offline", advice
     error = reader.fetch_error(NODE_STATUS, node.node)
@@ -137,10 +137,10 @@ def _find_boots(context: RuleContext) -> Iterator[Finding]:
     for task in history.running:
         if final_shutdown([task]):
             text = f"A bulk shutdown has been running on {task.node} since"
-            text += f" {write_pasts([task.start_time], reader.now)}: the node may go down next."
+            text += f" {reader.times.format_range([task.start_time])}: the node may go down next."
             yield Finding(Severity.NOTICE, text)
     boots = [boot for boot in fetch_recent_boots(reader, history, context.online) if boot.is_crash]
-    crashed = [f"{each.node} at about {write_pasts([each.time], reader.now)}" for each in boots]
+    crashed = [f"{each.node} at about {reader.times.format_range([each.time])}" for each in boots]
     if crashed:
         text = (
             f"Booted without a shutdown, as after a crash or power cut: {join_truncated(crashed)}."

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
-from ..text.times import write_pasts
 from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import REPLICATION_JOBS
@@ -52,7 +51,7 @@ def _find(context: RuleContext) -> Iterator[Finding]:
                 guest, last = machines.get(parse_int(job.get("guest")) or 0), job.get("last_sync")
                 name = guest.label if guest else sanitize(job.get("guest"), 20)
                 copied = (
-                    write_pasts([parse_int(last) or 0], context.reader.now) if last else "never"
+                    context.reader.times.format_range([parse_int(last) or 0]) if last else "never"
                 )
                 text = f"{name} to {sanitize(job.get('target'), 63)} (last copied: {copied})"
                 why = fetch_failure_reason(

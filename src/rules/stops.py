@@ -9,7 +9,7 @@ from ..inventory.nodes import probe_booting
 from ..inventory.stops import fetch_ha_restarts, fetch_last_runs, fetch_stops
 from ..tasks.history import NODE_TASKS
 from ..text.formatting import join_truncated
-from ..text.times import DAY, write_pasts
+from ..text.times import DAY
 from .base import Finding, Rule, Severity
 from .context import RuleContext
 
@@ -49,8 +49,8 @@ def _find_stopped(context: RuleContext) -> Iterator[Finding]:
         machine, stop = run.machine, stops[run.machine.vm_id]
         should_run = machine.vm_id in found and found[machine.vm_id].starts_at_boot
         severity = Severity.WARNING if should_run else Severity.NOTICE
-        name = f"{machine.label} since about {write_pasts([stop.time], now)}"
-        together[severity, describe_stop(run, stop)].append(name)
+        name = f"{machine.label} since about {reader.times.format_range([stop.time])}"
+        together[severity, describe_stop(run, stop, reader.times)].append(name)
     for (severity, by), names in together.items():
         yield Finding(severity, f"Off ({by}): {join_truncated(names)}. {ADVICE[severity]}")
 
@@ -61,7 +61,7 @@ def _find_restarts(context: RuleContext) -> Iterator[Finding]:
         is_kept_on = machine.runs and machine.managed
         if times := is_kept_on and fetch_ha_restarts(context.reader, context.history, machine):
             often = f" {len(times)} times" if len(times) > 1 else ""
-            told.append(f"{machine.short}{often} at {write_pasts(times, context.reader.now)}")
+            told.append(f"{machine.short}{often} at {context.reader.times.format_range(times)}")
     if told:
         text = f"Went off without a request, so that HA started them again: {join_truncated(told)}."
         yield Finding(Severity.WARNING, text)

@@ -19,7 +19,6 @@ from ..models import Machine, Storage
 from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
-from ..text.times import write_time
 from .base import Finding, Rule, Severity
 from .context import RuleContext
 
@@ -119,7 +118,7 @@ def _find_inactive(context: RuleContext) -> Iterator[Finding]:
         failed = [task for task in tasks if any(words in str(task.status) for words in told)]
         why = "Run pvesm status there to see why."
         if last := max(failed, key=lambda task: task.end_time, default=None):
-            why = f"A task failed there at {write_time(last.end_time)}: {quote(str(last.status))}."
+            why = f"A task failed there at {context.reader.times.format(last.end_time)}: {quote(str(last.status))}."
         text = (
             f"Storage {name} ({storages[0].type}) is not active on {join_truncated(nodes)}. {why}"
         )

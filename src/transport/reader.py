@@ -8,6 +8,7 @@ from threading import Lock
 from typing import Any, NamedTuple, TypeVar
 
 from ..models import ProxmoxError
+from ..text.times import TimeFormatter
 from .api import Api, wait_for_result
 from .cache import Request
 from .connection import parse_node_from_path
@@ -57,6 +58,11 @@ class ClusterReader:
     def now(self) -> float:
         """The time by Proxmox's clock, in seconds since 1970."""
         return self.api.now
+
+    @property
+    def times(self) -> TimeFormatter:
+        """The formatter for all times in this call's answer."""
+        return TimeFormatter(self.now)
 
     def prefetch(self, *endpoints: Endpoint, nodes: Collection[str] = ()) -> None:
         """Begin to GET sources, those with {node} in their path from each of these nodes."""

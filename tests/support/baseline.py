@@ -14,13 +14,13 @@ from src.rendering.response import COLUMNS, UNTRUSTED_DATA_NOTE
 from src.rules.backups import BACKED_UP
 from src.rules.base import Severity
 from src.text.sanitize import quote_proxmox
-from src.text.times import write_past, write_time
+from src.text.times import TimeFormatter
 from tests.support.mcp_client import Answer
 
 SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")
 # The suffixes of a formatted time. Example: 2026-12-17 20:01 UTC (5 h ago)
-ZONE_SUFFIX = write_time(0).removeprefix("1970-01-01 00:00")
-AGO_SUFFIX = write_past(0, 3600).rpartition("1 h")[2]
+ZONE_SUFFIX = TimeFormatter(0).format(0).removeprefix("1970-01-01 00:00")
+AGO_SUFFIX = TimeFormatter(3600).format_with_age(0).rpartition("1 h")[2]
 QUOTE_PREFIX = quote_proxmox("").removesuffix('""')
 METRIC = re.compile(r"[\d./]+ ?(%|[KMGT]iB|[dhms]\b)|load .*")
 
