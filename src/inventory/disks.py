@@ -152,7 +152,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: Row) -> tuple[str, 
 def fetch_ceph_status(reader: ClusterReader) -> Any:
     """Return Ceph's status, the ProxmoxError instead of it, or None if no node has Ceph."""
     status = reader.fetch(CEPH_STATUS)
-    if isinstance(status, ProxmoxError) and ABSENT.search(status.cause):
+    if isinstance(status, ProxmoxError) and ABSENT.search(status.detail):
         hosts = reader.fetch_dict(CEPH_HOSTS).get("node") or {}
         if not (host := next((node for node in reader.online if node in hosts), None)):
             return None

@@ -10,7 +10,7 @@ from typing import Any
 from ..models import Infrastructure, Machine, Machines, PowerResult, Storages
 from ..reports.filters import Filters
 from ..text.formatting import pluralize
-from .rows import format_disk, format_machine, format_node, format_storage
+from .rows import format_disk, format_machine, format_node, format_storage, merge_identical_storages
 
 MAX_RESPONSE_CHARS = 39_900  # characters
 FULL_ROW_LIMIT = 50  # machines; in a longer list, a row leaves out what has its default value
@@ -65,30 +65,25 @@ def _write_lists(
 
     `writers` has a function for each field with rows. It writes a row as a line.
     """
-    notes = [
-        found.summary,
-        *found.notes,
-        UNTRUSTED_DATA_NOTE,
-    ]  # programs read the tally as the first of them
+    notes = [found.summary, *found.notes, UNTRUSTED_DATA_NOTE]  # programs read the tally first
     head = [*top, *notes]
     room = MAX_RESPONSE_CHARS - sum(map(len, head)) - 500  # for what is added below
     lines: list[str] = []
     rows: dict[str, list[dict[str, Any]]] = {}
     left_out = 0
     for key, write in writers.items():
-        things, rows[key] = getattr(found, key), []
+        things, shown, rows[key] = getattr(found, key), [], []
         for thing in things:
-            line, row = write(thing), _content(thing, len(things) <= FULL_ROW_LIMIT)
-            room -= max(len(line), len(str(row))) + 1
+            row = _content(thing, len(things) <= FULL_ROW_LIMIT)
+            room -= max(len(write(thing)), len(str(row))) + 1
             if room < 0:
                 left_out += 1
             else:
-                lines.append(line)
+                shown.append(thing)
                 rows[key].append(row)
+        lines += map(write, merge_identical_storages(shown) if key == "storages" else shown)
     if columns and lines:
         head.append(columns)
-    if isinstance(found, Storages):
-        lines = _join_nodes(lines)
     if left_out:
         more = f"And {pluralize(left_out, 'more row')}, not shown."
         if isinstance(found, Machines):
@@ -97,15 +92,6 @@ def _write_lists(
         notes.append(more)
     content = vars(found) | rows | {"notes": notes, "not_shown": left_out}
     return "\n".join([*head, *lines]), content
-
-
-def _join_nodes(lines: list[str]) -> list[str]:
-    """Write one line for local storages that differ only in their nodes, which stand last."""
-    nodes: dict[str, list[str]] = {}
-    for line in lines:
-        text, on, node = line.rpartition(", on ")
-        nodes.setdefault(f"{text}{on}" or line, []).append(node if on else "")
-    return [text + " ".join(names) for text, names in nodes.items()]
 
 
 def _content(thing: Any, has_all: bool) -> dict[str, Any]:

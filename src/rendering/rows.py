@@ -1,5 +1,7 @@
 """How machines are written: one as a line, and many as a tally."""
 
+from dataclasses import replace
+
 from ..explanations.storages import format_days_left
 from ..inventory.disks import is_failing
 from ..models import Disk, Machine, Node, Storage
@@ -95,3 +97,13 @@ def format_disk(disk: Disk) -> str:
         "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
         disk.worn is not None and f"{format_percent(disk.worn)} worn",
     )
+
+
+def merge_identical_storages(storages: list[Storage]) -> list[Storage]:
+    """Merge local storages whose rows would differ only in the node."""
+    merged: dict[tuple[str, bool], Storage] = {}
+    for storage in storages:
+        key = format_storage(replace(storage, nodes=[])), storage.shared
+        earlier_nodes = merged[key].nodes if key in merged else []
+        merged[key] = replace(storage, nodes=earlier_nodes + storage.nodes)
+    return list(merged.values())

@@ -283,7 +283,7 @@ def _find_left_out(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Find
     left_out: set[str] = set()  # several jobs may leave out the same one
     for name, answer in context.reader.fetch_many(endpoints).items():
         if isinstance(answer, ProxmoxError):
-            if "does not exist" in answer.cause:
+            if "does not exist" in answer.detail:
                 text = f"The backup job {name} never runs. {answer.cause}"
                 yield Finding(Severity.WARNING, f"{text} Edit or remove it in Datacenter > Backup.")
             else:

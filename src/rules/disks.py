@@ -43,15 +43,18 @@ LOST = ("failed", "missing")  # LUNs without any path
 def _find_failing(context: RuleContext) -> Iterator[Finding]:
     """Yield the disks that fail or are worn out, and what lies on them."""
     bad: dict[object, str] = {}  # by serial number: a disk may be there twice, on two paths
+    is_used = False
     for node, row in context.reader.fetch_node_rows(DISK_HEALTH, context.online):
         disk = parse_disk(node, row)
         if is_failing(disk):
             why = f"SMART says {quote(disk.health)}"
             if disk.health in HEALTHY_SMART_STATES:
                 why = f"{format_percent(disk.worn or 0)} of its rated life is used"
-            text = f"{disk.device} on {node} ({_describe_use(context, node, row)}): {why}"
-            bad.setdefault(disk.serial or (node, disk.device), text)
-    is_used = any("(unused)" not in text for text in bad.values())
+            key = disk.serial or (node, disk.device)
+            if key not in bad:
+                use = _describe_use(context, node, row)
+                is_used = is_used or use is not None
+                bad[key] = f"{disk.device} on {node} ({use or 'unused'}): {why}"
     first = ", and first save what is on them" if is_used else ""
     if bad:
         yield Finding(
@@ -59,7 +62,7 @@ def _find_failing(context: RuleContext) -> Iterator[Finding]:
         )
 
 
-def _describe_use(context: RuleContext, node: str, disk: Row) -> str:
+def _describe_use(context: RuleContext, node: str, disk: Row) -> str | None:
     """Say what a disk of nodes/{node}/disks/list is used for, with the storages and machines on it.
 
     ZFS pool tank, storage fast: VM 100 (db), CT 201 (web)
@@ -67,7 +70,7 @@ def _describe_use(context: RuleContext, node: str, disk: Row) -> str:
     if (osd := parse_int(disk.get("osdid"))) is not None:
         return f"OSD {osd}"
     if not (group := fetch_disk_group(context.reader, node, disk)):
-        return f"used for {sanitize(disk['used'])}" if disk.get("used") else "unused"
+        return f"used for {sanitize(disk['used'])}" if disk.get("used") else None
     kind, name = group
     storages = {
         str(row["storage"])

@@ -10,7 +10,7 @@ from ..inventory.nodes import fetch_recent_boots, final_shutdown, probe_booting,
 from ..models import FULL, Node, share
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS
 from ..text.formatting import join_truncated
-from ..text.sanitize import sanitize
+from ..text.sanitize import quote, sanitize
 from ..text.times import MINUTE
 from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
@@ -88,7 +88,7 @@ def _find_trouble(context: RuleContext, node: Node) -> tuple[Severity, str, str]
         return Severity.CRITICAL, "Nodes that are offline", advice
     error = reader.fetch_error(NODE_STATUS, node.node)
     if error and error.status == 596 and not error.lost:
-        words = error.cause.partition(": ")[2].rstrip(".")
+        words = quote(error.detail)
         return Severity.WARNING, f"Nodes that others refuse to talk to ({words})", error.advice
     if probe_unresponsive(reader, node.node):
         advice = "Look at the console, and run systemctl status pveproxy pvedaemon there."

@@ -138,6 +138,14 @@ def error_from_response(
     if isinstance(error.errors, dict):  # with bytes for an empty body
         words += "".join(f" {k}: {why}" for k, why in error.errors.items() if isinstance(why, str))
     words = sanitize(words.replace(settings.token_secret, "***"), 300)
+    result = _error_for_status(status, words, url, node, settings)
+    result.detail = words
+    return result
+
+
+def _error_for_status(
+    status: int, words: str, url: str, node: str, settings: Settings
+) -> ProxmoxError:
     told = quote_proxmox(words) if words else "Proxmox gives no reason"
     if status == 401:
         rejected = f"{url} rejects the API token {settings.token_id}. {told}"

@@ -27,7 +27,7 @@ def describe_error(error: ProxmoxError) -> str:
     if error.status >= 595:
         return (
             "others do not trust its certificate"
-            if "certificate" in error.cause
+            if "certificate" in error.detail
             else UNREACHABLE_NODE
         )
     return error.cause.rstrip(".")
