@@ -53,7 +53,7 @@ def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[Ba
     answers = reader.fetch_many(endpoints)
     for answer in answers.values():
         if isinstance(answer, ProxmoxError):
-            reader.record_gap("missed backups", answer)
+            reader.gaps.add("missed backups", answer)
     known = {path: times for path, times in answers.items() if isinstance(times, list)}
     return [_read_job(row, machines, known, reader.now) for row in rows]
 

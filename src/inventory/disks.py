@@ -21,16 +21,14 @@ COUNTING_UP = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
 # call has its answer. Other lists look SELDOM.
 LISTED_DISKS = Endpoint(
     "nodes/{node}/disks/list",
-    "disks",
+    "the disks' health",
     12.0,
     cache_ttl=Ttl.DISKS,
     max_age=Ttl.LISTED_DISKS,
     cost=Cost.WAKES_DISKS,
     shows_problem=lambda rows: any(is_failing(parse_disk("", row)) for row in parse_rows(rows)),
 )
-DISK_HEALTH = replace(
-    LISTED_DISKS, gap_label="the disks' health", timeout=DETAIL_TIMEOUT, max_age=None
-)
+DISK_HEALTH = replace(LISTED_DISKS, timeout=DETAIL_TIMEOUT, max_age=None)
 ZFS_POOLS = Endpoint("nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS)
 VOLUME_GROUPS = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
 CEPH_STATUS = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)  # of the node that answers

@@ -245,7 +245,7 @@ def fetch_stop_windows(
                 ends[run.machine.vm_id] = end
             # A machine that has never had metrics has no RRD file.
             elif isinstance(end, ProxmoxError) and "No such file" not in end.detail:
-                reader.record_gap("when machines stopped", end, run.machine.node)
+                reader.gaps.add("when machines stopped", end, run.machine.node)
         # A rougher frame shows no later end, and a node that does not answer has none.
         runs = [run for run in runs if told[run.machine.vm_id] is None]
     return ends

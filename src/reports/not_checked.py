@@ -2,7 +2,6 @@
 
 from ..text.formatting import join_truncated
 from ..transport.endpoints import PERMISSIONS
-from ..transport.gaps import TIMED_OUT
 from ..transport.permissions import missing_privileges
 from ..transport.reader import ClusterReader
 
@@ -19,7 +18,7 @@ HIDDEN = {
 def format_gaps(reader: ClusterReader) -> list[str]:
     """Write what was not seen. What has the same reason and the same nodes is named together."""
     nodes: dict[tuple[str, str], list[str]] = {}
-    for what, why, node, _ in dict.fromkeys(reader.gaps):
+    for what, why, node in dict.fromkeys(gap[:3] for gap in reader.gaps):
         nodes.setdefault((what, why), []).extend([node] if node else [])
     together: dict[tuple[str, str], list[str]] = {}
     for (what, why), names in nodes.items():
@@ -32,10 +31,10 @@ def format_gaps(reader: ClusterReader) -> list[str]:
 
 def format_gap_notes(reader: ClusterReader) -> list[str]:
     """Return a note on what a list lacks and what to do about it, none if that is nothing."""
-    if not reader.gaps:
+    if not any(reader.gaps):
         return []
     cures = [each.advice for each in reader.gaps if each.advice]
-    if any(each.reason == TIMED_OUT for each in reader.gaps):
+    if any(each.timed_out for each in reader.gaps):
         cures.append("Call again in a minute, or list_infrastructure to see what is wrong there.")
     return [" ".join([f"Not seen: {'; '.join(format_gaps(reader))}.", *dict.fromkeys(cures)])]
 
@@ -44,7 +43,7 @@ def record_hidden(reader: ClusterReader, *paths: str) -> None:
     """Note what Proxmox leaves out because the token lacks a right on these paths."""
     wanted = {path: HIDDEN[path][0] for path in paths}
     for path, privilege in missing_privileges(reader.fetch(PERMISSIONS), wanted).items():
-        reader.record_gap(HIDDEN[path][1], f"needs {privilege} on {path}")
+        reader.gaps.add(HIDDEN[path][1], f"needs {privilege} on {path}")
 
 
 def describe_empty_list(reader: ClusterReader, things: str, privilege: str) -> str:

@@ -172,7 +172,7 @@ def _judge(
         last = BackupResult(run.task.start_time, run.error)
     elif last == NO_BACKUP or last.end_time < job.oldest:
         if run and run.task.is_running:
-            context.reader.record_gap("backups", "one still runs", machine.node)
+            context.reader.gaps.add("backups", "one still runs", machine.node)
         # Of a machine that has moved, another node may have made it.
         if (
             run
@@ -287,7 +287,7 @@ def _find_left_out(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Find
                 text = f"The backup job {name} never runs. {answer.cause}"
                 yield Finding(Severity.WARNING, f"{text} Edit or remove it in Datacenter > Backup.")
             else:
-                context.reader.record_gap("disks that backups leave out", answer)
+                context.reader.gaps.add("disks that backups leave out", answer)
             continue
         guests = parse_rows(answer.get("children") if answer else None)
         for guest in (each for each in guests if context.covers(each.get("id"))):

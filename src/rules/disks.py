@@ -135,12 +135,12 @@ def _find_lost_paths(context: RuleContext) -> Iterator[Finding]:
     """Yield the LUNs of a SAN that have lost paths: with the last one, their storages are gone."""
     error = context.reader.fetch_error(LUNS)
     if error and error.status != 501:  # an older Proxmox VE does not know it
-        context.reader.record_gap("multipath LUNs", error)
+        context.reader.gaps.add("multipath LUNs", error)
     for lun in parse_rows(context.reader.fetch_dict(LUNS).get("luns")):
         states = {node: row.get("state") for node, row in (lun.get("nodes") or {}).items()}
         for node in context.online:
             if states.get(node) == "unknown":
-                context.reader.record_gap("multipath LUNs", "its multipathd does not tell", node)
+                context.reader.gaps.add("multipath LUNs", "its multipathd does not tell", node)
         bad = {node: state for node, state in states.items() if state in ("degraded", *LOST)}
         if here := sorted(bad.keys() & {*context.node_names}):
             storage = lun.get("used-by-storage")
@@ -158,7 +158,7 @@ def _find_ceph(context: RuleContext) -> Iterator[Finding]:
     if text := _describe_ceph(status):
         yield Finding(Severity.CRITICAL if failed else Severity.WARNING, text)
     elif failed:
-        context.reader.record_gap("Ceph", status)
+        context.reader.gaps.add("Ceph", status)
 
 
 def _describe_ceph(status: Any) -> str:

@@ -40,7 +40,7 @@ def _find(context: RuleContext) -> Iterator[Finding]:
     guests = (machines.get(parse_int(job.get("guest")) or 0) for job in jobs)
     nodes = sorted({guest.node for guest in guests if guest} - context.reader.offline)
     if nodes and context.quorum[1] is False:
-        context.reader.record_gap("replication", "needs quorum")
+        context.reader.gaps.add("replication", "needs quorum")
         return
     failing: dict[str, list[tuple[str, str]]] = {}
     for node, answer in context.reader.fetch_many(

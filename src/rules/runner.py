@@ -43,8 +43,8 @@ def run_guarded(
     try:
         found.extend(find(*args, **options))
     except ProxmoxError as error:
-        reader.record_gap(subject, error)
+        reader.gaps.add(subject, error)
     except Exception:
         log.exception("This should not happen. Please report it:")
-        reader.record_gap(subject, "an unexpected answer from Proxmox; the server's log has it")
+        reader.gaps.add(subject, "an unexpected answer from Proxmox; the server's log has it")
     return found

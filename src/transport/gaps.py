@@ -1,33 +1,54 @@
 """What a call could not check, and why."""
 
+from collections.abc import Iterator
+from threading import Lock
 from typing import NamedTuple
 
 from ..models import ProxmoxError
 
-TIMED_OUT, UNREACHABLE_NODE = "no answer in time", "the node cannot be reached"
-
 
 class Gap(NamedTuple):
-    """What cannot be seen, why, on which node if it is about one, and what to do about it."""
+    """Something that a call could not check."""
 
     subject: str
     reason: str
-    node: str = ""
+    node: str = ""  # empty if the gap is not specific to a node
     advice: str = ""
+    timed_out: bool = False
 
 
-def describe_error(error: ProxmoxError) -> str:
-    """Say in a few words why a source has no answer."""
+class GapLog:
+    """The gaps of one call. It is a sorted set, so thread timing cannot change an answer."""
+
+    def __init__(self) -> None:
+        self._gaps: set[Gap] = set()
+        self._lock = Lock()
+
+    def add(self, subject: str, reason: ProxmoxError | str, node: str = "") -> None:
+        """Record that `subject` could not be checked."""
+        if isinstance(reason, str):
+            gap = Gap(subject, reason, node)
+        else:
+            advice = reason.advice if reason.status >= 595 and not reason.lost else ""
+            gap = Gap(subject, _describe_error(reason), node, advice, reason.lost)
+        with self._lock:
+            self._gaps.add(gap)
+
+    def __iter__(self) -> Iterator[Gap]:
+        with self._lock:
+            return iter(sorted(self._gaps))
+
+
+def _describe_error(error: ProxmoxError) -> str:
+    """Summarise in a few words why a request failed."""
     if error.privilege:
         return f"needs {error.privilege}"
     if error.status == 501:
         return "unknown to this version of Proxmox VE"
     if error.lost:
-        return TIMED_OUT
+        return "no answer in time"
+    if error.status >= 595 and "certificate" in error.detail:
+        return "others do not trust its certificate"
     if error.status >= 595:
-        return (
-            "others do not trust its certificate"
-            if "certificate" in error.detail
-            else UNREACHABLE_NODE
-        )
+        return "the node cannot be reached"
     return error.cause.rstrip(".")

@@ -1,188 +1,188 @@
-"""Proxmox as one call of a tool sees it, and what that call could not see."""
+"""Read access to the cluster for the duration of one tool call."""
 
 import time
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from threading import Lock
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, cast
 
 from ..models import ProxmoxError
 from ..text.times import TimeFormatter
 from .api import Api, wait_for_result
 from .cache import Request
 from .connection import parse_node_from_path
-from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, Endpoint
+from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Endpoint
 from .endpoints import NODE_STATUS
-from .gaps import Gap, describe_error
+from .gaps import GapLog
 from .values import Row, parse_int
 from .workers import WorkerPool
 
 T = TypeVar("T")
-GRACE_TIMEOUT = 1.0  # seconds for each question that a call begins when its time is over
-MAX_THROTTLED_PER_NODE = (
-    2  # questions about single machines at once: a node has three workers for all
-)
+K = TypeVar("K")
+D = TypeVar("D", bound=Mapping[str, object])
+
+GRACE_TIMEOUT = 1.0  # seconds for a request that starts near or after the call's deadline
+MAX_THROTTLED_PER_NODE = 2  # leaves one of a node's three pvedaemon workers for other clients
+BOOT_TIME = replace(NODE_STATUS, gap_label="", timeout=DETAIL_TIMEOUT)
 
 
 class PendingRequest(NamedTuple):
+    """A request, and the monotonic time at which this call stops waiting for it."""
+
     request: Request
-    until: float  # when this call gives up, by this computer's clock
+    deadline: float
 
 
 class ClusterReader:
-    """Proxmox as one call of a tool sees it: from one address, and each path asked once.
+    """Fetches responses for one call: from one address, before one deadline, each path once.
 
-    `ask` begins to ask, so that answers come at the same time. Whoever reads one waits for that
-    alone, and what hangs keeps nothing else waiting. What cannot be read is in `unseen`.
+    `prefetch` starts requests in the background. Each `fetch` waits only for the response that it
+    needs, so a hung request delays nothing else. The reader is thread-safe.
+
+    Attributes:
+        nodes: The rows of /nodes by name. Filled in by `open_reader`, otherwise empty.
+        offline: The nodes that the cluster reports as offline. They are never queried.
+        gaps: What could not be checked.
+        timeouts: The first timeout of each node, including those of optional requests.
     """
 
-    def __init__(self, api: Api, seconds: float = LIST_TIMEOUT, url: str = "") -> None:
-        """Take as many seconds. What is asked only then has AFTERWARDS each."""
+    def __init__(self, api: Api, timeout: float = LIST_TIMEOUT, url: str = "") -> None:
+        """Set the deadline `timeout` seconds from now."""
         api.clean_up()
         self.api = api
         self.settings = api.settings
-        self.nodes: dict[str, Row] = {}  # the rows of /nodes by name, none for a power action
+        self.nodes: dict[str, Row] = {}
         self.offline: set[str] = set()
-        self.gaps: list[Gap] = []
-        self._url = url or api.urls[0]  # whatever another call prefers meanwhile
-        self._until = time.monotonic() + seconds
-        self._asked: dict[tuple[str, object], PendingRequest] = {}
-        self._missed: set[str] = set()  # paths that are in `unseen`
-        self._asking = Lock()  # rules read in several threads
-        self._few = defaultdict[str, WorkerPool](
-            lambda: WorkerPool(MAX_THROTTLED_PER_NODE, idle_timeout=0)
-        )
+        self.gaps = GapLog()
+        self.timeouts: dict[str, ProxmoxError] = {}
+        self._url = url or api.urls[0]  # fixed, even if another call fails over meanwhile
+        self._deadline = time.monotonic() + timeout
+        self._now: float | None = None
+        self._requests: dict[CacheKey, PendingRequest] = {}
+        self._throttled_pools: dict[str, WorkerPool] = {}
+        self._lock = Lock()
 
     @property
     def now(self) -> float:
-        """The time by Proxmox's clock, in seconds since 1970."""
-        return self.api.now
+        """Proxmox's time in seconds since 1970. It is fixed when the call first uses it."""
+        if self._now is None:
+            self._now = self.api.now
+        return self._now
 
     @property
     def times(self) -> TimeFormatter:
         """The formatter for all times in this call's answer."""
         return TimeFormatter(self.now)
 
-    def prefetch(self, *endpoints: Endpoint, nodes: Collection[str] = ()) -> None:
-        """Begin to GET sources, those with {node} in their path from each of these nodes."""
-        online = [node for node in nodes if node not in self.offline]
-        for endpoint in sorted(endpoints, key=lambda endpoint: endpoint.cost):
-            for node in online if "{node}" in endpoint.path else [""]:
-                self._ask(endpoint.for_node(node))
-
-    def _ask(self, endpoint: Endpoint) -> PendingRequest:
-        """Ask for a path unless that was done. Whoever is first says how long to wait."""
-        with self._asking:
-            if endpoint.key not in self._asked:
-                now = time.monotonic()
-                few = (
-                    self._few[parse_node_from_path(endpoint.path)]
-                    if endpoint.throttle_per_node
-                    else None
-                )
-                request = self.api.start_get(endpoint, self._url, few)
-                until = min(now + endpoint.timeout, max(self._until, now + GRACE_TIMEOUT))
-                self._asked[endpoint.key] = PendingRequest(request, until)
-        return self._asked[endpoint.key]
-
-    def fetch(self, endpoint: Endpoint, node: str = "") -> Any:
-        """Return what a source tells, or the ProxmoxError instead of it.
-
-        A node that is offline is not asked.
-        """
-        endpoint, node = endpoint.for_node(node), node or parse_node_from_path(endpoint.path)
-        answer = self._wait(endpoint) if node not in self.offline else ProxmoxError("offline")
-        if (
-            endpoint.gap_label
-            and isinstance(answer, ProxmoxError)
-            and endpoint.path not in self._missed
-        ):
-            self._missed.add(endpoint.path)
-            self.record_gap(endpoint.gap_label, answer, node)
-        if isinstance(answer, ProxmoxError) and answer.lost:
-            return self._ask(endpoint).request.known_problem or answer
-        return answer
-
-    def _wait(self, endpoint: Endpoint) -> Any:
-        request, until = self._ask(endpoint)
-        return wait_for_result(request.response, until - time.monotonic())
-
-    def fetch_many(self, endpoints: Mapping[T, Endpoint]) -> dict[T, Any]:
-        """GET many sources at once."""
-        self.prefetch(*endpoints.values())
-        return {key: self.fetch(endpoint) for key, endpoint in endpoints.items()}
-
-    def fetch_dict(self, endpoint: Endpoint, node: str = "") -> dict[str, Any]:
-        """Return the object that a source tells, an empty one if it fails."""
-        answer = self.fetch(endpoint, node)
-        return answer if isinstance(answer, dict) else {}
-
-    def fetch_list(self, endpoint: Endpoint, node: str = "") -> list[Any]:
-        """Return the rows that a source tells, or what is read from them, [] if it fails."""
-        answer = self.fetch(endpoint, node)
-        return answer if isinstance(answer, list) else []
-
-    def fetch_error(self, endpoint: Endpoint, node: str = "") -> ProxmoxError | None:
-        answer = self.fetch(endpoint, node)
-        return answer if isinstance(answer, ProxmoxError) else None
-
-    def fetch_node_rows(
-        self, endpoint: Endpoint, nodes: Collection[str]
-    ) -> Iterator[tuple[str, Row]]:
-        """Yield each row that these nodes tell, with its node."""
-        self.prefetch(endpoint, nodes=nodes)
-        for node in nodes:
-            for row in self.fetch_list(endpoint, node):
-                yield node, row
-
-    def invalidate(self, endpoint: Endpoint, node: str = "") -> None:
-        """Ask for a source again in the next call: what it told may have been put right by then."""
-        self.api.cache.invalidate(endpoint.for_node(node))
-
-    def record_gap(self, what: str, why: ProxmoxError | str, node: str = "") -> None:
-        """Note that something cannot be seen."""
-        if isinstance(why, str):
-            self.gaps.append(Gap(what, why, node))
-        else:
-            cure = why.advice if why.status >= 595 and not why.lost else ""
-            self.gaps.append(Gap(what, describe_error(why), node, cure))
-
-    def late_nodes(self) -> set[str]:
-        """Return the nodes that have not answered all questions yet."""
-        asked = list(self._asked.items())  # others may still add to it
-        responses = ((path, question.request.response) for (path, _), question in asked)
-        late = [path for path, response in responses if response.cancelled() or not response.done()]
-        return set(map(parse_node_from_path, late))
-
     @property
     def online(self) -> list[str]:
+        """The nodes that are not offline, sorted by name."""
         return sorted(self.nodes.keys() - self.offline)
 
     @property
     def reporting(self) -> set[str]:
-        """The nodes that tell the cluster about themselves. What it has of others is old."""
+        """The nodes whose pvestatd broadcasts status. The cluster's data on others is stale."""
         return {name for name, row in self.nodes.items() if row.get("status") == "online"}
 
     def resolve_node(self, name: str) -> str:
-        """Return the node that somebody calls so. Raises ProxmoxError if there is none."""
+        """Return the node that a user means by `name`. Raises ProxmoxError if there is none."""
         for node in self.nodes:
             if matches_node_name(node, name):
                 return node
         raise unknown_node_error(name, self.nodes)
 
-    def fetch_boot_time(self, node: str) -> float:
-        """GET nodes/{node}/status: when it booted, in seconds since 1970, 0 if that is unknown.
+    def prefetch(self, *endpoints: Endpoint[Any], nodes: Collection[str] = ()) -> None:
+        """Start requests in the background. A path with {node} is requested from each node."""
+        online = [node for node in nodes if node not in self.offline]
+        for endpoint in sorted(endpoints, key=lambda endpoint: endpoint.cost):
+            for node in online if "{node}" in endpoint.path else [""]:
+                self._start(endpoint.for_node(node))
 
-        The cluster tells the old uptime for some seconds after a boot.
+    def fetch(self, endpoint: Endpoint[T], node: str = "") -> T | ProxmoxError:
+        """Return the parsed response, or the error. An error is also recorded as a gap.
+
+        After a timeout, an earlier response is returned instead if it showed a problem.
         """
-        told = self.fetch_dict(replace(NODE_STATUS, gap_label="", timeout=DETAIL_TIMEOUT), node)
-        uptime = parse_int(told.get("uptime", self.nodes.get(node, {}).get("uptime")))
+        endpoint, node = endpoint.for_node(node), node or parse_node_from_path(endpoint.path)
+        result = ProxmoxError("offline") if node in self.offline else self._wait(endpoint)
+        if not isinstance(result, ProxmoxError):
+            return result
+        if endpoint.gap_label:
+            self.gaps.add(endpoint.gap_label, result, node)
+        if result.lost:
+            self.timeouts.setdefault(node, result)
+            return self._start(endpoint).request.known_problem or result
+        return result
+
+    def fetch_many(self, endpoints: Mapping[K, Endpoint[T]]) -> dict[K, T | ProxmoxError]:
+        """Fetch several endpoints concurrently, and return the results under the same keys."""
+        self.prefetch(*endpoints.values())
+        return {key: self.fetch(endpoint) for key, endpoint in endpoints.items()}
+
+    def fetch_dict(self, endpoint: Endpoint[D], node: str = "") -> D:
+        """Return a response that is an object, or an empty one if the request fails."""
+        result = self.fetch(endpoint, node)
+        return cast(D, result if isinstance(result, dict) else {})
+
+    def fetch_list(self, endpoint: Endpoint[list[T]], node: str = "") -> list[T]:
+        """Return a response that is a list, or an empty one if the request fails."""
+        result = self.fetch(endpoint, node)
+        return result if isinstance(result, list) else []
+
+    def fetch_error(self, endpoint: Endpoint[Any], node: str = "") -> ProxmoxError | None:
+        """Return the error if the request fails, otherwise None."""
+        result = self.fetch(endpoint, node)
+        return result if isinstance(result, ProxmoxError) else None
+
+    def fetch_node_rows(
+        self, endpoint: Endpoint[list[T]], nodes: Collection[str]
+    ) -> Iterator[tuple[str, T]]:
+        """Query several nodes concurrently, and yield each row with the name of its node."""
+        self.prefetch(endpoint, nodes=nodes)
+        for node in nodes:
+            for row in self.fetch_list(endpoint, node):
+                yield node, row
+
+    def fetch_boot_time(self, node: str) -> float:
+        """Return when a node booted, in seconds since 1970, or 0 if that is unknown.
+
+        The node's own status is preferred: /nodes has the old uptime for 15 s after a boot.
+        """
+        status = self.fetch_dict(BOOT_TIME, node)
+        uptime = parse_int(status.get("uptime", self.nodes.get(node, {}).get("uptime")))
         return self.now - uptime if uptime else 0
+
+    def invalidate(self, endpoint: Endpoint[Any], node: str = "") -> None:
+        """Make the next call request an endpoint again, because its response may change soon."""
+        self.api.cache.invalidate(endpoint.for_node(node))
+
+    def _start(self, endpoint: Endpoint[Any]) -> PendingRequest:
+        """Start a request unless this call already has. The first caller's timeout applies."""
+        with self._lock:
+            if endpoint.key not in self._requests:
+                now = time.monotonic()
+                request = self.api.start_get(endpoint, self._url, self._pool_for(endpoint))
+                deadline = min(now + endpoint.timeout, max(self._deadline, now + GRACE_TIMEOUT))
+                self._requests[endpoint.key] = PendingRequest(request, deadline)
+            return self._requests[endpoint.key]
+
+    def _pool_for(self, endpoint: Endpoint[Any]) -> WorkerPool | None:
+        """Return the small pool that throttles this request, or None if it is not throttled."""
+        if not endpoint.throttle_per_node:
+            return None
+        node = parse_node_from_path(endpoint.path)
+        if node not in self._throttled_pools:
+            self._throttled_pools[node] = WorkerPool(MAX_THROTTLED_PER_NODE, idle_timeout=0)
+        return self._throttled_pools[node]
+
+    def _wait(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
+        request, deadline = self._start(endpoint)
+        result: T | ProxmoxError = wait_for_result(request.response, deadline - time.monotonic())
+        return result
 
 
 def matches_node_name(node: str, name: str) -> bool:
-    """Compare a node with its name in any capitals, with or without the domain."""
+    """Compare a node's name with user input, ignoring case and any domain."""
     return node.lower() == name.partition(".")[0].lower()
 
 
