@@ -33,15 +33,19 @@ def fetch_addresses(
     is_search: bool = False,
 ) -> AddressResponses:
     """Ask these guests for their addresses: a VM's agent or a container's node tells them."""
-    endpoints = {}
-    for machine in sorted(machines, key=lambda machine: machine.type):  # containers answer at once
-        what = "agent/network-get-interfaces" if machine.type == "qemu" else "interfaces"
-        path = f"{machine.path}/{what}"
-        endpoint = Endpoint(
-            path, timeout=seconds, throttle_per_node=is_search, parse=parse_addresses
-        )
-        endpoints[machine.vm_id] = endpoint
-    return reader.fetch_many(endpoints)
+    containers_first = sorted(machines, key=lambda machine: machine.type)  # they respond at once
+    return reader.fetch_many(
+        {m.vm_id: addresses_endpoint(m, seconds, is_search) for m in containers_first}
+    )
+
+
+def addresses_endpoint(
+    machine: Machine, timeout: float = DETAIL_TIMEOUT, throttle: bool = False
+) -> Endpoint[tuple[str, ...]]:
+    """Return the endpoint for a guest's IP addresses."""
+    resource = "agent/network-get-interfaces" if machine.type == "qemu" else "interfaces"
+    path = f"{machine.path}/{resource}"
+    return Endpoint(path, timeout=timeout, throttle_per_node=throttle, parse=parse_addresses)
 
 
 def fetch_address_owners(

@@ -86,7 +86,9 @@ def fetch_storage_neighbours(
     `rates` has what machines read and write now. Also busy is what a task runs on.
     """
     busy = sorted(rates, key=lambda vm_id: -rates[vm_id])[:CANDIDATES]
-    some = [each for each in machines if each is waiting or each.vm_id in busy or each.task]
+    some = [
+        each for each in machines if each.vm_id == waiting.vm_id or each.vm_id in busy or each.task
+    ]
     found = fetch_configs(reader, some)
     if waiting.vm_id not in found:
         return [], []

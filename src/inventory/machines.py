@@ -4,7 +4,8 @@ The nodes tell the cluster about themselves every 10 s, but what it heard can be
 old. So each node that is not offline is asked as well.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from dataclasses import replace
 
 from ..models import KINDS, Machine, RunningTask
 from ..tasks.history import TaskHistory
@@ -48,18 +49,27 @@ def fetch_machines(reader: ClusterReader, live_on: Collection[str] = ()) -> list
 
 
 def fetch_running_tasks(
-    reader: ClusterReader, machines: list[Machine], history: TaskHistory
-) -> None:
-    """Add to each machine the task that runs on it: one with its id, or else its node's backup."""
-    by_id = {task.id: task for task in history.running}  # of several, the oldest
-    backups = {job.node: job for job in history.running if job.type == "vzdump" and not job.id}
+    reader: ClusterReader, machines: Iterable[Machine], history: TaskHistory
+) -> list[Machine]:
+    """Return the machines with `task` and `lock_without_task` filled in.
+
+    A machine's task is the oldest running one with its ID, or else its node's backup job.
+    """
+    tasks_by_id = {task.id: task for task in history.running}
+    backup_jobs = {t.node: t for t in history.running if t.type == "vzdump" and not t.id}
+    result = []
     for machine in machines:
-        task = by_id.get(str(machine.vm_id))
-        # A backup of a container makes and removes a snapshot, too.
+        task = tasks_by_id.get(str(machine.vm_id))
+        # The backup of a container also creates and deletes a snapshot.
         if machine.lock == "backup" or (machine.type == "lxc" and machine.lock in SNAPSHOTS):
-            task = task or backups.get(machine.node)
-        machine.task = _to_running_task(task, reader.times) if task else None
-        machine.lock_without_task = _is_left_over(reader, machine, history)
+            task = task or backup_jobs.get(machine.node)
+        if task:
+            result.append(replace(machine, task=_to_running_task(task, reader.times)))
+        elif _is_left_over(reader, machine, history):
+            result.append(replace(machine, lock_without_task=True))
+        else:
+            result.append(machine)
+    return result
 
 
 def _to_running_task(task: Task, times: TimeFormatter) -> RunningTask:
@@ -68,7 +78,7 @@ def _to_running_task(task: Task, times: TimeFormatter) -> RunningTask:
 
 def _is_left_over(reader: ClusterReader, machine: Machine, history: TaskHistory) -> bool:
     """Whether a machine is locked, but no task holds the lock."""
-    if not machine.lock or machine.lock in WITHOUT_TASK or machine.task:
+    if not machine.lock or machine.lock in WITHOUT_TASK:
         return False
     if machine.status == "unknown" or history.is_empty:  # a token without Sys.Audit sees no tasks
         return False

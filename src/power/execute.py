@@ -92,7 +92,7 @@ def _prepare(api: Api, node: str, vm_id: int, action: Action) -> PowerRequest:
         if not request.is_needless:
             if machine.lock:
                 reader = ClusterReader(api)
-                fetch_running_tasks(reader, [machine], fetch_history(reader))
+                (request.before,) = fetch_running_tasks(reader, [machine], fetch_history(reader))
             refuse_what_cannot_work(request, _disk_use(api, row))
             if action == "reboot" and not connect_to_quorate_node(api):
                 raise ProxmoxError(

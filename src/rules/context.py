@@ -1,7 +1,8 @@
 """The nodes and machines that the rules of one call examine."""
 
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from threading import RLock
 
 from ..inventory.machines import fetch_machines, fetch_running_tasks
 from ..inventory.nodes import fetch_nodes
@@ -17,8 +18,8 @@ from ..transport.reader import ClusterReader
 class RuleContext:
     """What a call is about: rules ask for no other machines and nodes, and speak of no others.
 
-    What takes time is read when the first rule needs it. Several may do so at once, which does no
-    harm: each request is sent once.
+    The history and the machines are fetched when the first rule needs them, so that a rule that
+    needs neither does not wait for them.
     """
 
     reader: ClusterReader
@@ -27,6 +28,7 @@ class RuleContext:
     full_history_nodes: Collection[str] = ()  # the nodes that are asked for all tasks they remember
     _history: TaskHistory | None = None
     _machines: list[Machine] | None = None
+    _lock: RLock = field(default_factory=RLock)
 
     @property
     def is_cluster_wide(self) -> bool:
@@ -39,19 +41,20 @@ class RuleContext:
 
     @property
     def history(self) -> TaskHistory:
-        if self._history is None:
-            self._history = fetch_history(self.reader, self.full_history_nodes)
-        return self._history
+        with self._lock:
+            if self._history is None:
+                self._history = fetch_history(self.reader, self.full_history_nodes)
+            return self._history
 
     @property
     def machines(self) -> list[Machine]:
         if self.selected_machines is not None:
             return self.selected_machines
-        if self._machines is None:
-            machines = fetch_machines(self.reader)
-            fetch_running_tasks(self.reader, machines, self.history)
-            self._machines = machines
-        return self._machines
+        with self._lock:
+            if self._machines is None:
+                machines = fetch_machines(self.reader)
+                self._machines = fetch_running_tasks(self.reader, machines, self.history)
+            return self._machines
 
     @property
     def nodes(self) -> list[Node]:

@@ -1,8 +1,8 @@
 """Run rules concurrently, so that one that fails or waits does not affect the others."""
 
 import logging
-from collections.abc import Callable, Iterable
-from typing import ParamSpec, TypeVar
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 
 from ..models import ProxmoxError
 from ..transport.endpoint import Endpoint
@@ -10,8 +10,6 @@ from ..transport.reader import ClusterReader
 from .base import Finding, Rule
 from .context import RuleContext
 
-P = ParamSpec("P")
-T = TypeVar("T")
 log = logging.getLogger("mcp-proxmox")
 
 
@@ -20,31 +18,29 @@ def endpoints_of(rules: Iterable[Rule]) -> list[Endpoint]:
 
 
 def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
-    """Return what all these rules find, the worst first."""
+    """Run each rule in its own thread. Return the findings by severity, then in rule order."""
     rules = list(rules)
     context.reader.prefetch(*endpoints_of(rules), nodes=context.online)
-    submit = context.reader.api.submit  # one may have to wait
-    asked = [
-        submit(run_guarded, context.reader, rule.subject, rule.check, context) for rule in rules
-    ]
-    found = [each for findings in asked for each in findings.result()]
-    return sorted(found, key=lambda finding: finding.severity)
+    workers = [context.reader.api.submit(_run_rule, rule, context) for rule in rules]
+    findings = [finding for worker in workers for finding in worker.result()]
+    return sorted(findings, key=lambda finding: finding.severity)
 
 
-def run_guarded(
-    reader: ClusterReader,
-    subject: str,
-    find: Callable[P, Iterable[T]],
-    *args: P.args,
-    **options: P.kwargs,
-) -> list[T]:
-    """Return what a function finds. If it fails midway, what it has found by then still counts."""
-    found: list[T] = []
+def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
+    """Return a rule's findings. If it fails midway, the earlier ones are kept."""
+    findings: list[Finding] = []
+    with record_failure(context.reader, rule.subject):
+        findings.extend(rule.check(context))
+    return findings
+
+
+@contextmanager
+def record_failure(reader: ClusterReader, subject: str) -> Iterator[None]:
+    """Turn an exception into a gap, so that one odd response does not cost the whole list."""
     try:
-        found.extend(find(*args, **options))
+        yield
     except ProxmoxError as error:
         reader.gaps.add(subject, error)
     except Exception:
         log.exception("This should not happen. Please report it:")
         reader.gaps.add(subject, "an unexpected answer from Proxmox; the server's log has it")
-    return found

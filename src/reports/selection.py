@@ -1,0 +1,56 @@
+"""The machines of one list_machines call, and the details that workers find for them."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from ..models import Machine
+from ..tasks.history import TaskHistory
+from ..transport.reader import ClusterReader
+from .filters import MAX_DETAILED_MACHINES, Filters
+
+
+@dataclass
+class Details:
+    """What one worker found: new values for fields of machines, and notes for the list."""
+
+    notes: list[str] = field(default_factory=list)
+    fields: dict[int, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
+
+    def update(self, machine: Machine, **values: object) -> None:
+        """Record new values for fields of a machine, without modifying the machine."""
+        self.fields[machine.vm_id].update(values)
+
+    def apply_to(self, machines: Iterable[Machine]) -> list[Machine]:
+        """Return the machines, each replaced by an updated copy if it has new values."""
+        return [
+            replace(machine, **self.fields[machine.vm_id])
+            if machine.vm_id in self.fields
+            else machine
+            for machine in machines
+        ]
+
+
+@dataclass(frozen=True)
+class Selection:
+    """The machines that a list shows, and their context. Workers only read it."""
+
+    reader: ClusterReader
+    filters: Filters
+    all_machines: list[Machine]  # of the whole cluster
+    shown: list[Machine]
+    history: TaskHistory
+
+    @property
+    def is_detailed(self) -> bool:
+        """Whether the list is short enough for details that need requests per machine."""
+        return len(self.shown) <= MAX_DETAILED_MACHINES
+
+    def with_details(self, details: Details) -> "Selection":
+        """Return a copy whose machines have these details."""
+        return replace(
+            self,
+            all_machines=details.apply_to(self.all_machines),
+            shown=details.apply_to(self.shown),
+        )
