@@ -93,7 +93,7 @@ def _record(
         text = f"{word} of {some} by {actor}" if some and not whose else f"{word} by {actor}"
         text += " failed" if status else ""
         text += f" {len(same)} times" if len(same) > max(1, len(tasks_of)) else ""
-        text += f" at {reader.times.format_range((task.start_time for task in same))}"
+        text += f" at {reader.times.format_range(task.start_time for task in same)}"
         if status:
             text += f": {quote(fetch_failure_reason(reader, same[0].path, same[0].status))}"
         done.append(text)

@@ -247,10 +247,10 @@ def _write_failed(backups: Iterable[Backup], times: TimeFormatter) -> Iterator[F
     for (storage, _, is_good, has_good), group in same.items():
         to = f" to {storage}" if storage else ""  # else it failed before it named that
         names = join_truncated(backup.machine for backup in group)
-        when = times.format_range((backup.last.end_time for backup in group))
+        when = times.format_range(backup.last.end_time for backup in group)
         good = f"No good one{to} is known."
         if has_good:
-            good = f"Last good: {times.format_range((backup.good for backup in group))}."
+            good = f"Last good: {times.format_range(backup.good for backup in group)}."
         why = group[0].last.error
         text = f"Backup{to} failed for {names} at {when}: {quote(why)}. {good}"
         if is_good:

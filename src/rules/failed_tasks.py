@@ -61,7 +61,7 @@ def _describe(
     names = [machines[t.id].short if t.id in machines else t.id for t in tasks if t.id]
     whose = f" of {join_truncated(names)}" if names else ""
     where = join_truncated(sorted({task.node for task in tasks}))
-    times = reader.times.format_range((task.end_time for task in tasks))
+    times = reader.times.format_range(task.end_time for task in tasks)
     lost = _find_lost(reader, tasks, machines)
     return f"{what}{whose} failed on {where} at {times}: {quote(why)}.{lost}"
 
