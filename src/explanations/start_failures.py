@@ -12,9 +12,9 @@ from ..tasks.failure_reasons import fetch_failure_reason
 from ..tasks.history import fetch_machine_tasks, last_failed_start
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
-from ..transport.endpoints import RESOURCES
+from ..transport.endpoints import RESOURCES, ResourceRow
 from ..transport.reader import ClusterReader
-from ..transport.values import Row, parse_bool
+from ..transport.values import parse_bool
 
 HOLDER = re.compile(r"use by VMID '(\d+)'")
 NAMED = re.compile(r"storage '([\w.-]+)'")
@@ -76,7 +76,7 @@ def explain_storage_state(reader: ClusterReader, node: str, reason: str) -> str:
 
 
 def describe_shortages(
-    machine: Machine, storages: Iterable[str], resources: list[Row]
+    machine: Machine, storages: Iterable[str], resources: list[ResourceRow]
 ) -> list[str]:
     """Say if a machine that starts may take more memory than its node has left, or soon freeze.
 
@@ -95,7 +95,7 @@ def describe_shortages(
     return shortages
 
 
-def _compare_memory(machine: Machine, resources: list[Row]) -> tuple[bool, str]:
+def _compare_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
     """Say what a machine may take and what its node has left, "" if that is unknown.
 
     Also returns whether that is too little.

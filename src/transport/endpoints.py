@@ -1,14 +1,114 @@
-"""The endpoints that several modules use. Others are defined where they are parsed."""
+"""The endpoints that several modules use, and the fields that we read from their responses.
+
+Other endpoints are defined next to the code that parses them. The types describe what Proxmox
+sends; they are not validated. Proxmox omits most fields that it has no value for.
+"""
+
+from typing import TypedDict
 
 from .endpoint import DETAIL_TIMEOUT, Endpoint
-from .permissions import PERMISSIONS_PATH
+from .values import Flag, Number
 
-NODES = Endpoint("nodes")
-# What the nodes tell the cluster about their machines and storages. It can be five minutes old.
-RESOURCES = Endpoint("cluster/resources", "the cluster's list of machines and storages")
-PERMISSIONS = Endpoint(PERMISSIONS_PATH)
-CLUSTER_STATUS = Endpoint("cluster/status", "quorum")
-HA_STATUS = Endpoint("cluster/ha/status/current", "HA")
-NODE_STATUS = Endpoint("nodes/{node}/status", "the nodes' live figures")
-REPLICATION_JOBS = Endpoint("cluster/replication", "replication jobs", timeout=DETAIL_TIMEOUT)
-QDEVICE = Endpoint("cluster/config/qdevice", "the QDevice")
+Permissions = dict[str, dict[str, int]]  # by path and privilege: 1 if it propagates, otherwise 0
+
+
+class ResourceRow(TypedDict, total=False):
+    """A row of /cluster/resources. The rows of /nodes and of a node's guest lists are alike."""
+
+    id: str
+    type: str  # node, qemu, lxc, storage, pool, sdn or network
+    node: str
+    status: str
+    hastate: str
+    # Nodes and guests. For a storage, `disk` is the used space.
+    uptime: Number
+    cpu: Number
+    maxcpu: Number
+    mem: Number
+    maxmem: Number
+    disk: Number
+    maxdisk: Number
+    # Guests
+    vmid: int | str
+    name: str
+    template: Flag
+    lock: str
+    tags: str
+    pool: str
+    memhost: Number  # since Proxmox VE 9
+    diskread: Number
+    diskwrite: Number
+    rtime: Number  # when the guest was created or restored, in ms; since Proxmox VE 9.3
+    # Storages
+    storage: str
+    plugintype: str
+    content: str
+    shared: Flag
+    # SDN zones
+    network: str
+    sdn: str  # before Proxmox VE 9
+
+
+class Capacity(TypedDict, total=False):
+    """The size and usage of a node's memory, swap or root file system, in bytes."""
+
+    used: Number
+    total: Number
+
+
+class NodeStatus(TypedDict, total=False):
+    """The response of nodes/{node}/status."""
+
+    uptime: Number
+    cpu: Number
+    cpuinfo: dict[str, Number]
+    loadavg: list[Number]
+    memory: Capacity
+    swap: Capacity
+    rootfs: Capacity
+    pveversion: str  # pve-manager/9.1.2/9d436f37a0ac4172
+    kversion: str  # Linux 6.17.4-2-pve #1 SMP ...
+
+
+class ClusterStatusRow(TypedDict, total=False):
+    """A row of /cluster/status. A standalone host has no row of type "cluster"."""
+
+    type: str  # cluster or node
+    name: str
+    quorate: Flag
+
+
+HaStatusRow = TypedDict(
+    "HaStatusRow",
+    {"id": str, "type": str, "node": str, "status": str, "quorate": Flag, "armed-state": str},
+    total=False,
+)
+QDeviceStatus = TypedDict(
+    "QDeviceStatus", {"State": str, "Algorithm": str, "QNetd host": str}, total=False
+)
+
+
+class ReplicationJob(TypedDict, total=False):
+    """A row of /cluster/replication. Only a node's own list has `error` and `last_sync`."""
+
+    id: str
+    guest: Number
+    target: str
+    disable: Flag
+    error: str
+    last_sync: Number
+
+
+NODES: Endpoint[list[ResourceRow]] = Endpoint("nodes")
+# Each node broadcasts its rows every 10 s. They stay for five minutes after the node stops.
+RESOURCES: Endpoint[list[ResourceRow]] = Endpoint(
+    "cluster/resources", "the cluster's list of machines and storages"
+)
+PERMISSIONS: Endpoint[Permissions] = Endpoint("access/permissions")
+CLUSTER_STATUS: Endpoint[list[ClusterStatusRow]] = Endpoint("cluster/status", "quorum")
+HA_STATUS: Endpoint[list[HaStatusRow]] = Endpoint("cluster/ha/status/current", "HA")
+NODE_STATUS: Endpoint[NodeStatus] = Endpoint("nodes/{node}/status", "the nodes' live figures")
+QDEVICE: Endpoint[QDeviceStatus] = Endpoint("cluster/config/qdevice", "the QDevice")
+REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
+    "cluster/replication", "replication jobs", DETAIL_TIMEOUT
+)

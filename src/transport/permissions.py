@@ -7,7 +7,6 @@ from typing import Any
 from ..models import ProxmoxError
 from ..settings import Settings
 
-PERMISSIONS_PATH = "access/permissions"
 POWER_PRIVILEGE = "VM.PowerMgmt"
 # The privilege that the lists need on each path. PVEAuditor on / has them all.
 AUDIT_PRIVILEGES = {

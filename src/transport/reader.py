@@ -12,9 +12,9 @@ from .api import Api, wait_for_result
 from .cache import Request
 from .connection import parse_node_from_path
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Endpoint
-from .endpoints import NODE_STATUS
+from .endpoints import NODE_STATUS, ResourceRow
 from .gaps import GapLog
-from .values import Row, parse_int
+from .values import parse_int
 from .workers import WorkerPool
 
 T = TypeVar("T")
@@ -51,7 +51,7 @@ class ClusterReader:
         api.clean_up()
         self.api = api
         self.settings = api.settings
-        self.nodes: dict[str, Row] = {}
+        self.nodes: dict[str, ResourceRow] = {}
         self.offline: set[str] = set()
         self.gaps = GapLog()
         self.timeouts: dict[str, ProxmoxError] = {}

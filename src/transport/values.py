@@ -1,45 +1,50 @@
-"""Turn the rows of the API into our models: pure functions."""
+"""Parsers for the scalar values in API responses, whose JSON types vary."""
 
+from collections.abc import Mapping
 from typing import Any
 
 from ..text.sanitize import sanitize
 
-Row = dict[str, Any]
+Row = Mapping[str, Any]  # a JSON object without a fixed set of keys
+Number = int | float | str  # Proxmox sends some numbers as strings
+Flag = int | str  # 1 or "1" for true; 0 or a missing key for false
 
 
-def parse_rows(answer: Any) -> list[Row]:
-    """Return the rows of an answer, none if it is something else, such as an error."""
-    return [row for row in answer if isinstance(row, dict)] if isinstance(answer, list) else []
+def parse_rows(data: object) -> list[Any]:
+    """Return the objects in a JSON array, or an empty list if `data` is not an array."""
+    return [row for row in data if isinstance(row, dict)] if isinstance(data, list) else []
 
 
-def parse_number(value: Any) -> float | None:
-    """Return a number from 0 up. Proxmox sends some as strings, and some below 0 mean nothing."""
-    try:
-        found = float(value)
-    except (TypeError, ValueError):
+def parse_number(value: object) -> float | None:
+    """Parse a non-negative number. Proxmox uses negative values for "unknown"."""
+    if not isinstance(value, (int, float, str)):
         return None
-    return found if 0 <= found < 1e18 else None
+    try:
+        number = float(value)
+    except ValueError:
+        return None
+    return number if 0 <= number < 1e18 else None
 
 
-def parse_int(value: Any) -> int | None:
-    found = parse_number(value)
-    return None if found is None else int(found)
+def parse_int(value: object) -> int | None:
+    number = parse_number(value)
+    return None if number is None else int(number)
 
 
-def parse_size(value: Any) -> int | None:
-    """Return a size in bytes. Proxmox sends 0 for what it has not measured."""
+def parse_size(value: object) -> int | None:
+    """Parse a size in bytes. Proxmox sends 0 for a size that it has not measured."""
     return parse_int(value) or None
 
 
-def parse_fraction(value: Any) -> float | None:
-    found = parse_number(value)
-    return None if found is None else round(found, 4)
+def parse_fraction(value: object) -> float | None:
+    number = parse_number(value)
+    return None if number is None else round(number, 4)
 
 
-def parse_text(value: Any) -> str | None:
+def parse_text(value: object) -> str | None:
+    """Return a short, sanitised string, or None if the value is missing or empty."""
     return None if value is None else sanitize(value, 80) or None
 
 
-def parse_bool(value: Any) -> bool:
-    """Read a boolean: Proxmox sends 1 or "1" for true, 0 or nothing for false."""
+def parse_bool(value: object) -> bool:
     return value in (1, "1")
