@@ -30,7 +30,7 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS
 from ..transport.permissions import missing_privileges
 from ..transport.values import parse_bool, parse_rows
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 Due = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
@@ -306,5 +306,10 @@ def _find_left_out(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Find
 
 
 RULES = (
-    Rule("backups", _find, (PERMISSIONS, BACKUP_JOBS, NODE_STORAGE, CLUSTER_TASKS, NODE_TASKS)),
+    Rule(
+        Topic.BACKUPS,
+        "backups",
+        _find,
+        (PERMISSIONS, BACKUP_JOBS, NODE_STORAGE, CLUSTER_TASKS, NODE_TASKS),
+    ),
 )

@@ -1,32 +1,54 @@
-"""What rules go by and what they return, and how all of them are applied."""
+"""The types of rules and their findings."""
 
-from collections.abc import Callable, Iterator
-from enum import IntEnum
-from typing import NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from enum import Enum, IntEnum, auto
+from typing import Any, NamedTuple
 
 from ..transport.endpoint import Endpoint
 from .context import RuleContext
 
 
 class Severity(IntEnum):
-    """How bad a finding is: the list begins with the worst."""
+    """How serious a finding is. Lists show the lowest value first."""
 
-    CRITICAL = 0  # nodes or machines are down, or nothing watches over them
-    WARNING = 1  # something has failed, is full, or will soon harm somebody
-    NOTICE = 2  # it can wait, or may be on purpose
-    OK = 3  # people ask about it, and it is well
+    CRITICAL = 0  # nodes or machines are down, or HA does not protect them
+    WARNING = 1  # something has failed, is full, or will soon cause harm
+    NOTICE = 2  # the problem can wait, or may be intentional
+    OK = 3  # something that administrators ask about was checked and is healthy
+
+
+class Topic(Enum):
+    """The area of the cluster that a rule examines."""
+
+    QUORUM = auto()
+    NODES = auto()
+    MACHINES = auto()
+    HA = auto()
+    DISKS = auto()
+    STORAGE = auto()
+    TASKS = auto()
+    BACKUPS = auto()
+    REPLICATION = auto()
+    NETWORKS = auto()
+    EXPIRY = auto()
+    UPDATES = auto()
 
 
 class Finding(NamedTuple):
-    """A sentence about one thing, with where to look."""
+    """One result of a rule: its text, and the machines, nodes and storages that it is about."""
 
     severity: Severity
     text: str
+    vm_ids: Sequence[int] = ()
+    nodes: Sequence[str] = ()
+    storages: Sequence[str] = ()
+    topic: Topic | None = None  # the runner copies it from the rule
 
 
 class Rule(NamedTuple):
-    """What finds one kind of trouble. `sources` are asked for at once, before any rule runs."""
+    """A check for one kind of problem."""
 
-    subject: str  # as it is called if it cannot be seen
+    topic: Topic
+    subject: str  # listed as not checked if `check` raises an exception
     check: Callable[[RuleContext], Iterator[Finding]]
-    endpoints: tuple[Endpoint, ...] = ()
+    endpoints: tuple[Endpoint[Any], ...] = ()  # prefetched before any rule runs

@@ -1,7 +1,6 @@
 """The nodes and machines that the rules of one call examine."""
 
 from collections.abc import Collection
-from dataclasses import dataclass, field
 from threading import RLock
 
 from ..inventory.machines import fetch_machines, fetch_running_tasks
@@ -14,21 +13,34 @@ from ..transport.permissions import missing_privileges
 from ..transport.reader import ClusterReader
 
 
-@dataclass
 class RuleContext:
-    """What a call is about: rules ask for no other machines and nodes, and speak of no others.
+    """The nodes and machines in scope for one call. Rules must not query or report on others.
 
     The history and the machines are fetched when the first rule needs them, so that a rule that
     needs neither does not wait for them.
     """
 
-    reader: ClusterReader
-    node_names: Collection[str]  # of the nodes
-    selected_machines: list[Machine] | None = None  # None for all machines
-    full_history_nodes: Collection[str] = ()  # the nodes that are asked for all tasks they remember
-    _history: TaskHistory | None = None
-    _machines: list[Machine] | None = None
-    _lock: RLock = field(default_factory=RLock)
+    def __init__(
+        self,
+        reader: ClusterReader,
+        node_names: Collection[str],
+        selected_machines: list[Machine] | None = None,
+        *,
+        history: TaskHistory | None = None,
+        full_history_nodes: Collection[str] = (),
+    ) -> None:
+        """Without `selected_machines`, the call covers the whole cluster.
+
+        Pass `history` if it has already been fetched. Otherwise it is fetched on demand, with the
+        full task lists of `full_history_nodes`.
+        """
+        self.reader = reader
+        self.node_names = node_names
+        self.selected_machines = selected_machines
+        self.full_history_nodes = full_history_nodes
+        self._history = history
+        self._machines: list[Machine] | None = None
+        self._lock = RLock()
 
     @property
     def is_cluster_wide(self) -> bool:

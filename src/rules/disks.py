@@ -23,7 +23,7 @@ from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.values import Row, parse_bool, parse_int, parse_number, parse_rows
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 NO_ERRORS = "No known data errors"
@@ -179,9 +179,9 @@ def _describe_ceph(status: Any) -> str:
 
 
 RULES = (
-    Rule("Ceph", _find_ceph, (CEPH_STATUS, CEPH_HOSTS)),
-    Rule("ZFS pools", _find_zfs, (ZFS_POOLS,)),
-    Rule("thin pools", _find_thin_pools, (THIN_POOLS,)),
-    Rule("multipath LUNs", _find_lost_paths, (LUNS,)),
-    Rule("the disks' health", _find_failing, (DISK_HEALTH,)),
+    Rule(Topic.DISKS, "Ceph", _find_ceph, (CEPH_STATUS, CEPH_HOSTS)),
+    Rule(Topic.DISKS, "ZFS pools", _find_zfs, (ZFS_POOLS,)),
+    Rule(Topic.DISKS, "thin pools", _find_thin_pools, (THIN_POOLS,)),
+    Rule(Topic.DISKS, "multipath LUNs", _find_lost_paths, (LUNS,)),
+    Rule(Topic.DISKS, "the disks' health", _find_failing, (DISK_HEALTH,)),
 )

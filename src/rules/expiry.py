@@ -12,7 +12,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_number, parse_rows
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 CERTIFICATES = Endpoint(
@@ -89,6 +89,6 @@ def _read_token(reader: ClusterReader, settings: Settings) -> tuple[Row, Row]:
 
 
 RULES = (
-    Rule("certificates", _find_certificates, (CERTIFICATES,)),
-    Rule("when the token expires", _find_token, (USERS,)),
+    Rule(Topic.EXPIRY, "certificates", _find_certificates, (CERTIFICATES,)),
+    Rule(Topic.EXPIRY, "when the token expires", _find_token, (USERS,)),
 )

@@ -12,7 +12,7 @@ from ..text.formatting import join_truncated
 from ..text.sanitize import quote
 from ..text.times import DAY
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 
@@ -77,4 +77,4 @@ def _find_lost(
     return f" No disk is left of {join_truncated(empty)} until a restore works." if empty else ""
 
 
-RULES = (Rule("failed tasks", _find, (CLUSTER_TASKS, NODE_TASKS)),)
+RULES = (Rule(Topic.TASKS, "failed tasks", _find, (CLUSTER_TASKS, NODE_TASKS)),)

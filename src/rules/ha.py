@@ -8,7 +8,7 @@ from ..text.sanitize import quote, sanitize
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import HA_STATUS
 from ..transport.values import Row, parse_bool, parse_int
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 CLOCK = Endpoint("nodes/{node}/time", "node clocks", timeout=3.0)
@@ -61,4 +61,4 @@ def _compare_clocks(context: RuleContext, nodes: list[str]) -> dict[str, int]:
     return {node: now - time for node, time in times.items()}
 
 
-RULES = (Rule("HA", _find, (HA_STATUS,)),)
+RULES = (Rule(Topic.HA, "HA", _find, (HA_STATUS,)),)

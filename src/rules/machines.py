@@ -11,7 +11,7 @@ from ..models import BROKEN, FULL, HA_STATES, Machine, share
 from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_percent, join_truncated
 from ..transport.endpoints import PERMISSIONS, RESOURCES
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 PAUSED = ("paused", "suspended")  # by a person, or by a task for a while
@@ -85,8 +85,8 @@ def _find_homeless(context: RuleContext) -> Iterator[Finding]:
 
 
 RULES = (
-    Rule("machines", _find_states, (RESOURCES, CLUSTER_TASKS, PERMISSIONS)),
-    Rule("machines", _find_what_rows_have),
-    Rule("machines", _find_homeless),
-    Rule("machines", _find_locked, (CLUSTER_TASKS,)),
+    Rule(Topic.MACHINES, "machines", _find_states, (RESOURCES, CLUSTER_TASKS, PERMISSIONS)),
+    Rule(Topic.MACHINES, "machines", _find_what_rows_have),
+    Rule(Topic.MACHINES, "machines", _find_homeless),
+    Rule(Topic.MACHINES, "machines", _find_locked, (CLUSTER_TASKS,)),
 )

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
 from ..transport.endpoints import RESOURCES
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 TYPES = ("sdn", "network")  # sdn before Proxmox VE 9
@@ -28,4 +28,4 @@ def _find(context: RuleContext) -> Iterator[Finding]:
         yield Finding(severity, f"{text}. Look in Datacenter > SDN.")
 
 
-RULES = (Rule("networks", _find, (RESOURCES,)),)
+RULES = (Rule(Topic.NETWORKS, "networks", _find, (RESOURCES,)),)

@@ -16,7 +16,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS, QDEVICE
 from ..transport.values import Row, parse_rows
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 OVERLOAD = 2  # times the cores
@@ -181,11 +181,13 @@ def _is_down(service: Row) -> bool:
     return service.get("active-state") in (("failed", "inactive") if is_own else ("failed",))
 
 
-QUORUM_RULES = (Rule("quorum", _find_lost_quorum, (CLUSTER_STATUS, HA_STATUS, QDEVICE)),)
+QUORUM_RULES = (
+    Rule(Topic.QUORUM, "quorum", _find_lost_quorum, (CLUSTER_STATUS, HA_STATUS, QDEVICE)),
+)
 RULES = (
-    Rule("nodes", _find_absent, (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS)),
-    Rule("memory", _find_full_memory, (NODE_STATUS,)),
-    Rule("load", _find_overload, (NODE_STATUS,)),
-    Rule("crashes of nodes", _find_boots, (CLUSTER_TASKS, NODE_TASKS)),
-    Rule("services", _find_services, (SERVICES,)),
+    Rule(Topic.NODES, "nodes", _find_absent, (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS)),
+    Rule(Topic.NODES, "memory", _find_full_memory, (NODE_STATUS,)),
+    Rule(Topic.NODES, "load", _find_overload, (NODE_STATUS,)),
+    Rule(Topic.NODES, "crashes of nodes", _find_boots, (CLUSTER_TASKS, NODE_TASKS)),
+    Rule(Topic.NODES, "services", _find_services, (SERVICES,)),
 )

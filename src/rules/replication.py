@@ -9,7 +9,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import REPLICATION_JOBS
 from ..transport.values import Row, parse_bool, parse_int, parse_rows
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 # A job that fails is tried again after 5, 10, 15 and then 30 minutes.
@@ -65,4 +65,4 @@ def _find(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, f"{text}. Look in Replication of the node.")
 
 
-RULES = (Rule("replication", _find, (REPLICATION_JOBS,)),)
+RULES = (Rule(Topic.REPLICATION, "replication", _find, (REPLICATION_JOBS,)),)

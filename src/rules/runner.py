@@ -31,7 +31,7 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
     findings: list[Finding] = []
     with record_failure(context.reader, rule.subject):
         findings.extend(rule.check(context))
-    return findings
+    return [finding._replace(topic=rule.topic) for finding in findings]
 
 
 @contextmanager

@@ -10,7 +10,7 @@ from ..inventory.stops import fetch_ha_restarts, fetch_last_runs, fetch_stops
 from ..tasks.history import NODE_TASKS
 from ..text.formatting import join_truncated
 from ..text.times import DAY
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 ADVICE = {
@@ -68,6 +68,6 @@ def _find_restarts(context: RuleContext) -> Iterator[Finding]:
 
 
 RULES = (
-    Rule("machines that stopped by themselves", _find_stopped, (NODE_TASKS,)),
-    Rule("restarts by HA", _find_restarts, (NODE_TASKS,)),
+    Rule(Topic.MACHINES, "machines that stopped by themselves", _find_stopped, (NODE_TASKS,)),
+    Rule(Topic.MACHINES, "restarts by HA", _find_restarts, (NODE_TASKS,)),
 )

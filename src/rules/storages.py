@@ -19,7 +19,7 @@ from ..models import Machine, Storage
 from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 FOR_MACHINES = {"images", "rootdir"}  # the content of a storage that may have machines' disks
@@ -159,6 +159,6 @@ def _find_hanging(context: RuleContext, dead: Iterable[Storage]) -> str:
 
 
 RULES = (
-    Rule("full storages", _find_full, (CLUSTER_STORAGE, NODE_STORAGE)),
-    Rule("storages", _find_inactive, (CLUSTER_STORAGE, NODE_STORAGE)),
+    Rule(Topic.STORAGE, "full storages", _find_full, (CLUSTER_STORAGE, NODE_STORAGE)),
+    Rule(Topic.STORAGE, "storages", _find_inactive, (CLUSTER_STORAGE, NODE_STORAGE)),
 )

@@ -11,7 +11,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import NODE_STATUS
 from ..transport.values import Row
-from .base import Finding, Rule, Severity
+from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 # To answer, a node opens its package cache, which takes about a second.
@@ -83,4 +83,4 @@ def _find_failed_searches(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.NOTICE, f"{text}. Look in Updates > Repositories of the node.")
 
 
-RULES = (Rule("updates", _find, (PACKAGES, NODE_STATUS)),)
+RULES = (Rule(Topic.UPDATES, "updates", _find, (PACKAGES, NODE_STATUS)),)

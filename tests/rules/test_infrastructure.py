@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from src.rules.base import Finding, Rule, Severity
+from src.rules.base import Finding, Rule, Severity, Topic
 from src.rules.context import RuleContext
 from src.rules.registry import ALL_RULES
 from tests.support.mcp_client import Patch
@@ -108,7 +108,8 @@ def test_a_rule_that_raises_keeps_its_earlier_findings(monkeypatch: Patch) -> No
         raise KeyError("odd")
 
     monkeypatch.setattr(
-        "src.reports.infrastructure.ALL_RULES", [*ALL_RULES, Rule("the rest", failing_rule)]
+        "src.reports.infrastructure.ALL_RULES",
+        [*ALL_RULES, Rule(Topic.NODES, "the rest", failing_rule)],
     )
     result, _ = play(overview(""), monkeypatch)
     lines = result.data["attention"]
