@@ -4,17 +4,30 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 
 from ..inventory.guest_config import fetch_configs
-from ..inventory.load import fetch_current_usage, fetch_disk_rates, fetch_storage_neighbours
-from ..inventory.storages import find_shared
+from ..inventory.load import (
+    Resource,
+    fetch_current_usage,
+    fetch_disk_rates,
+    fetch_storage_neighbours,
+)
+from ..inventory.storages import fetch_shared_storage_names
 from ..models import Machine, Node
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_number
 
 SHOWN = 3
-LITTLE = {"CPU": 0.1, "memory": 1 << 30, "disk": 1 << 20}  # what is not worth telling
+LITTLE = {
+    Resource.CPU: 0.1,
+    Resource.MEMORY: 1 << 30,
+    Resource.DISK: 1 << 20,
+}  # what is not worth telling
 # The node counts what QEMU itself needs, too: a VM's row has its guest's figure.
-HOW = {"CPU": "", "memory": " (as the node sees it)", "disk": " (on average since its start)"}
+HOW = {
+    Resource.CPU: "",
+    Resource.MEMORY: " (as the node sees it)",
+    Resource.DISK: " (on average since its start)",
+}
 
 
 def explain_busiest(reader: ClusterReader, machines: Iterable[Machine]) -> list[str]:
@@ -29,7 +42,7 @@ def explain_busiest(reader: ClusterReader, machines: Iterable[Machine]) -> list[
 
 
 def _write_top(
-    machines: Iterable[Machine], what: str, used: Mapping[int, float], with_node: bool = False
+    machines: Iterable[Machine], what: Resource, used: Mapping[int, float], with_node: bool = False
 ) -> str:
     """Write which of the machines use most: VM 101 (db) 3.9 cores, VM 100 (web) 2.0 cores."""
     known = [machine for machine in machines if machine.vm_id in used]
@@ -38,10 +51,10 @@ def _write_top(
     return ", ".join(f"{name} {_write(what, n)}" for name, n in figures.items() if n > LITTLE[what])
 
 
-def _write(what: str, figure: float) -> str:
-    if what == "CPU":
+def _write(what: Resource, figure: float) -> str:
+    if what == Resource.CPU:
         return f"{figure:.1f} cores"
-    return f"{format_bytes(figure)}/s" if what == "disk" else format_bytes(figure)
+    return f"{format_bytes(figure)}/s" if what == Resource.DISK else format_bytes(figure)
 
 
 def explain_waits(
@@ -53,12 +66,12 @@ def explain_waits(
     """
     waits: dict[str, list[str]] = defaultdict(list)  # by what is known about the load
     for machine in waiting:
-        what = next(iter(machine.waits))
-        if what == "disk":
+        what = Resource(next(iter(machine.waits)))
+        if what == Resource.DISK:
             load = _describe_disk_load(reader, machines, machine)
         else:
             load = _describe_node_load(reader, machines, machine.node, what)
-            found = fetch_configs(reader, [machine]) if what == "CPU" else {}
+            found = fetch_configs(reader, [machine]) if what == Resource.CPU else {}
             if limit := found[machine.vm_id].cpu_limit if found else 0:
                 load = f"Its configuration limits it to {limit:g} cores. {load}"
         waits[load].append(f"{machine.short} for {what}")
@@ -69,7 +82,7 @@ def explain_waits(
 
 
 def _describe_node_load(
-    reader: ClusterReader, machines: list[Machine], node: str, what: str
+    reader: ClusterReader, machines: list[Machine], node: str, what: Resource
 ) -> str:
     """Say how much CPU or memory the machines on a node use, and how much the whole node does."""
     used = fetch_current_usage(reader)[what]
@@ -78,16 +91,16 @@ def _describe_node_load(
     top = _write_top(here, what, used)
     text = f"The machines on {node} use {_write(what, theirs)}{': ' if top else ''}{top}"
     row = reader.nodes.get(node, {})
-    total = parse_number(row.get("maxcpu" if what == "CPU" else "maxmem")) or 0
+    total = parse_number(row.get("maxcpu" if what == Resource.CPU else "maxmem")) or 0
     whole = (
         (parse_number(row.get("cpu")) or 0) * total
-        if what == "CPU"
+        if what == Resource.CPU
         else parse_number(row.get("mem")) or 0
     )
     if not whole:  # without Sys.Audit
         return text
     text += f". The whole node uses {_write(what, whole)}, {format_percent(whole / total)}"
-    return f"{text}: run top there" if what == "CPU" and theirs < whole / 2 else text
+    return f"{text}: run top there" if what == Resource.CPU and theirs < whole / 2 else text
 
 
 def _describe_disk_load(reader: ClusterReader, machines: list[Machine], waiting: Machine) -> str:
@@ -99,7 +112,7 @@ def _describe_disk_load(reader: ClusterReader, machines: list[Machine], waiting:
     if not storages:
         return "On which storage its disks are is unknown"
     text = f"Its disks are on {', '.join(storages)}"
-    if top := _write_top(near, "disk", rates):
+    if top := _write_top(near, Resource.DISK, rates):
         text += f". Of the machines with disks there, these read and write most: {top}"
     # What a backup or a clone reads and writes is in no machine's figures.
     tasks = [f"{each.task.type} of {each.short}" for each in near if each.task]
@@ -109,7 +122,9 @@ def _describe_disk_load(reader: ClusterReader, machines: list[Machine], waiting:
 def _has_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
     """Check that no disk of a machine is on a storage that other nodes can use."""
     configuration = fetch_configs(reader, [machine]).get(machine.vm_id)
-    return not configuration or find_shared(reader).isdisjoint(configuration.storages)
+    return not configuration or fetch_shared_storage_names(reader).isdisjoint(
+        configuration.storages
+    )
 
 
 def explain_memory(
@@ -117,7 +132,7 @@ def explain_memory(
 ) -> str:
     """Write 95 % of 64.0 GiB used, 8.0 GiB by ZFS's cache, 50.0 GiB by machines, and by which."""
     use, used, total = (
-        fetch_current_usage(reader)["memory"],
+        fetch_current_usage(reader)[Resource.MEMORY],
         node.memory_used or 0,
         node.memory_total or 1,
     )
@@ -127,5 +142,5 @@ def explain_memory(
     if here and not use.keys() & {machine.vm_id for machine in here}:
         return text  # the node tells nothing of its machines
     theirs = format_bytes(sum(use.get(machine.vm_id, 0) for machine in here))
-    top = _write_top(here, "memory", use)
+    top = _write_top(here, Resource.MEMORY, use)
     return f"{text}, {theirs} by machines{': ' if top else ''}{top}"

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from ..inventory.guest_config import fetch_configs
+from ..inventory.guest_config import VolumeKind, fetch_configs
 from ..inventory.parsing import parse_machine, parse_node, parse_storage_resource
 from ..inventory.storages import NODE_STORAGE
 from ..models import KINDS, Machine
@@ -49,7 +49,11 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
         return f"{text} {ASK}" if is_short else text
     found = fetch_configs(reader, [machine]).get(machine.vm_id)
     if machine.type == "lxc" and LXC_FAILED.search(reason):
-        needs = f"It needs {join_truncated(found.devices)}. " if found and found.devices else ""
+        needs = (
+            f"It needs {join_truncated(d.label for d in found.devices)}. "
+            if found and found.devices
+            else ""
+        )
         return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} to see why."
     named = [
         volume
@@ -58,8 +62,8 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
     ]
     text = ""
     if named:
-        text = f"The error is about its {join_truncated(f'{each.use} {each.option}' for each in named)}."
-    if any(volume.use == "ISO" for volume in named):
+        text = f"The error is about its {join_truncated(f'{each.kind.value} {each.option}' for each in named)}."
+    if any(volume.kind is VolumeKind.ISO for volume in named):
         text += " If it does not need the ISO, take that out of its drive."
     return f"{text} {explain_storage_state(reader, machine.node, reason)}".strip()
 

@@ -35,13 +35,15 @@ def describe_stop(run: LastRun, stop: StopInfo, times: TimeFormatter) -> str:
             text = f"after its {text}"
     elif task and task.operation is Operation.BACKUP:
         text += f"; a backup by {task.user} had shut it down"
-    elif stop.cause is StopCause.NO_STOP_TASK and not stop.booted:
+    elif stop.cause is StopCause.NO_STOP_TASK and not stop.node_boot_time:
         text += ": shut down from inside, or its process ended"
-    if stop.memory >= FULL:
-        full = f"{run.node}'s memory was {format_percent(stop.memory)} full then"
+    if stop.node_memory_ratio >= FULL:
+        full = f"{run.node}'s memory was {format_percent(stop.node_memory_ratio)} full then"
         text += f"; {full}, so Linux may have killed it"
-    if stop.booted == math.inf:
+    if stop.node_boot_time == math.inf:
         return f"{text}; {run.node} is offline"
     return (
-        f"{text}; {run.node} booted at about {times.format(stop.booted)}" if stop.booted else text
+        f"{text}; {run.node} booted at about {times.format(stop.node_boot_time)}"
+        if stop.node_boot_time
+        else text
     )

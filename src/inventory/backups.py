@@ -40,7 +40,7 @@ class BackupJob:
     storage: str
     machines: list[Machine]
     last_due: int  # 0 if unknown
-    oldest: float  # a machine whose last backup ended before this has missed one
+    missed_before: float  # a machine whose last backup ended before this has missed one
 
 
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
@@ -86,7 +86,7 @@ def _read_job(
         machines=[machine for machine in machines if _selects(row, machine)],
         last_due=last_due,
         # It may have begun just now, or have a new schedule: so a backup counts until the next one.
-        oldest=min(last_due, now - (next_run - last_due) - HOUR),
+        missed_before=min(last_due, now - (next_run - last_due) - HOUR),
     )
 
 

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Collection, Iterator
 from dataclasses import replace
+from enum import Enum
 from typing import Any, NamedTuple
 
 from ..models import Disk, ProxmoxError
@@ -129,15 +130,34 @@ def leaf_devices(group: Row) -> Iterator[Row]:
         yield from leaf_devices(child)
 
 
-def fetch_disk_group(reader: ClusterReader, node: str, disk: Row) -> tuple[str, str] | None:
+class DiskGroupKind(Enum):
+    """How a node combines disks. The value is its label."""
+
+    ZFS_POOL = "ZFS pool"
+    VOLUME_GROUP = "volume group"
+
+
+class DiskGroup(NamedTuple):
+    """A ZFS pool or an LVM volume group."""
+
+    kind: DiskGroupKind
+    name: str
+
+
+def fetch_disk_group(reader: ClusterReader, node: str, disk: Row) -> DiskGroup | None:
     """GET the pools and volume groups of a node: return the kind and the name of a disk's.
 
     Those call it by its path, or by an id that has its serial number or WWN.
     """
     reader.prefetch(VOLUME_GROUPS, nodes=[node])
-    groups = {("ZFS pool", pool.name): pool.disks for pool in fetch_zfs_pools(reader, [node])}
+    groups = {
+        DiskGroup(DiskGroupKind.ZFS_POOL, pool.name): pool.disks
+        for pool in fetch_zfs_pools(reader, [node])
+    }
     for group in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
-        groups["volume group", sanitize(group.get("name"))] = list(leaf_devices(group))
+        groups[DiskGroup(DiskGroupKind.VOLUME_GROUP, sanitize(group.get("name")))] = list(
+            leaf_devices(group)
+        )
     ids = [str(disk[key]) for key in ("serial", "wwn") if disk.get(key, "unknown") != "unknown"]
     path = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
     for name, parts in groups.items():

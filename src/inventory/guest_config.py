@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+from enum import Enum
 from ipaddress import ip_interface
 from typing import NamedTuple
 
@@ -12,20 +13,44 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_bool, parse_number
 
-UNUSED = "unused disk"  # in no drive, but a snapshot may need it
-VOLUMES = {  # by the option, without its number
-    **dict.fromkeys(("scsi", "virtio", "sata", "ide", "efidisk", "tpmstate"), "disk"),
-    **dict.fromkeys(("rootfs", "mp"), "disk"),
-    "unused": UNUSED,
-    "vmstate": "saved memory",  # of a VM that hibernates
+
+class VolumeKind(Enum):
+    """What a guest uses a volume for. The value is its label."""
+
+    DISK = "disk"
+    UNUSED = "unused disk"  # detached, but a snapshot may still need it
+    SAVED_MEMORY = "saved memory"  # of a hibernated VM
+    ISO = "ISO"
+    CLOUD_INIT = "cloud-init drive"
+
+
+class DeviceKind(Enum):
+    """What a node passes through to a guest. The value is its label."""
+
+    PCI = "PCI device"
+    USB = "USB device"
+    SERIAL = "serial port"
+    PARALLEL = "parallel port"
+    DIRECTORY = "directory"
+    DISK = "disk"
+    CD_DRIVE = "CD drive"
+    DEVICE_FILE = "device"
+
+
+# Both tables are keyed by the name of a configuration option without its number.
+VOLUME_KINDS = {
+    **dict.fromkeys(("scsi", "virtio", "sata", "ide", "efidisk", "tpmstate"), VolumeKind.DISK),
+    **dict.fromkeys(("rootfs", "mp"), VolumeKind.DISK),
+    "unused": VolumeKind.UNUSED,
+    "vmstate": VolumeKind.SAVED_MEMORY,
 }
-DEVICES = {
-    "hostpci": "PCI device",
-    "usb": "USB device",
-    "serial": "serial port",
-    "parallel": "parallel port",
-    "virtiofs": "directory",
-    "dev": "device",
+DEVICE_KINDS = {
+    "hostpci": DeviceKind.PCI,
+    "usb": DeviceKind.USB,
+    "serial": DeviceKind.SERIAL,
+    "parallel": DeviceKind.PARALLEL,
+    "virtiofs": DeviceKind.DIRECTORY,
+    "dev": DeviceKind.DEVICE_FILE,
 }
 # Instead of a device: nothing, a virtual one, or one that every node has.
 NO_DEVICES = ("none", "socket", "spice", "/dev/fuse", "/dev/kvm", "/dev/net/tun", "/lib/modules")
@@ -38,7 +63,7 @@ class Volume(NamedTuple):
 
     option: str  # scsi0, ide2, rootfs
     name: str  # local:100/vm-100-disk-0.qcow2
-    use: str  # disk, ISO, saved memory
+    kind: VolumeKind
     size: int | None  # as configured, in bytes
 
     @property
@@ -46,11 +71,25 @@ class Volume(NamedTuple):
         return self.name.partition(":")[0]
 
 
+class Device(NamedTuple):
+    """A device, disk or directory of a node that is passed through to a guest."""
+
+    kind: DeviceKind
+    name: str = ""
+    is_mapping: bool = False  # see Datacenter > Resource Mappings; other nodes may have it too
+
+    @property
+    def label(self) -> str:
+        """The kind and the name. Example: PCI device 0000:01:00.0"""
+        words = (self.kind.value, "mapping" if self.is_mapping else "", self.name)
+        return " ".join(filter(None, words))
+
+
 class GuestConfig(NamedTuple):
     """What matters of a machine's configuration."""
 
     volumes: list[Volume]
-    devices: list[str]  # devices, disks and directories of its node: PCI device 0000:01:00.0
+    devices: list[Device]
     starts_at_boot: bool  # unless HA manages it
     addresses: list[str]  # MAC addresses, and IP addresses that are fixed here
     has_snapshots: bool
@@ -58,12 +97,12 @@ class GuestConfig(NamedTuple):
 
     @property
     def disks(self) -> list[Volume]:
-        return [volume for volume in self.volumes if volume.use == "disk"]
+        return [volume for volume in self.volumes if volume.kind is VolumeKind.DISK]
 
     @property
-    def needs(self) -> set[str]:
+    def required_storages(self) -> set[str]:
         """The storages without which it does not start."""
-        return {volume.storage for volume in self.volumes if volume.use != UNUSED}
+        return {volume.storage for volume in self.volumes if volume.kind is not VolumeKind.UNUSED}
 
     @property
     def storages(self) -> list[str]:
@@ -101,27 +140,32 @@ def parse_config(config: Row) -> GuestConfig:
     volumes, devices = [], []
     for option, value in sorted(config.items()):
         kind = option.rstrip("0123456789")
-        if kind not in VOLUMES and kind not in DEVICES:
+        if kind not in VOLUME_KINDS and kind not in DEVICE_KINDS:
             continue
         parts = dict(map(_read_part, str(value).split(",")))
         key = next((key for key in FIRST if key in parts), "")
         name = sanitize(parts.get(key, ""))
         if name in NO_DEVICES:
             continue
-        if kind in DEVICES:
+        if kind in DEVICE_KINDS:
             # Other nodes may have what is mapped, too: Datacenter > Resource Mappings says so.
             is_mapped = kind == "virtiofs" or key == "mapping"
-            devices.append(f"{DEVICES[kind]} {'mapping ' if is_mapped else ''}{name}")
+            devices.append(Device(DEVICE_KINDS[kind], name, is_mapped))
         elif name == "cdrom":
-            devices.append("CD drive")
+            devices.append(Device(DeviceKind.CD_DRIVE))
         elif not name.startswith("/"):
             volumes.append(Volume(option, name, _use(kind, parts, name), _size(parts)))
         elif not parse_bool(parts.get("shared")):  # else it is said to be on all nodes
-            devices.append(f"{'directory' if kind == 'mp' else 'disk'} {name}")
+            devices.append(Device(DeviceKind.DIRECTORY if kind == "mp" else DeviceKind.DISK, name))
     for key, value in config.get("lxc") or ():  # what Proxmox only passes on: [key, value]
         path = sanitize(str(value).partition(" ")[0])
         if key == "lxc.mount.entry" and path.startswith("/") and path not in NO_DEVICES:
-            devices.append(f"{'device' if path.startswith('/dev/') else 'directory'} {path}")
+            devices.append(
+                Device(
+                    DeviceKind.DEVICE_FILE if path.startswith("/dev/") else DeviceKind.DIRECTORY,
+                    path,
+                )
+            )
     return GuestConfig(
         volumes,
         devices,
@@ -165,10 +209,10 @@ def _read_part(part: str) -> tuple[str, str]:
     return (key, value) if equals else ("", key)
 
 
-def _use(kind: str, parts: dict[str, str], name: str) -> str:
+def _use(kind: str, parts: dict[str, str], name: str) -> VolumeKind:
     if parts.get("media") != "cdrom":
-        return VOLUMES[kind]
-    return "ISO" if ":iso/" in name else "cloud-init drive"
+        return VOLUME_KINDS[kind]
+    return VolumeKind.ISO if ":iso/" in name else VolumeKind.CLOUD_INIT
 
 
 def _size(parts: dict[str, str]) -> int | None:

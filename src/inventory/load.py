@@ -3,6 +3,7 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterable
+from enum import StrEnum
 
 from ..models import KINDS, Machine
 from ..tasks.history import fetch_history
@@ -12,7 +13,7 @@ from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_int, parse_number, parse_rows
 from .guest_config import fetch_configs
-from .storages import find_shared
+from .storages import fetch_shared_storage_names
 
 NODE_RRD_HOUR = Endpoint(
     "nodes/{node}/rrddata?timeframe=hour", "ZFS cache size", timeout=DETAIL_TIMEOUT
@@ -23,23 +24,31 @@ CANDIDATES = 20  # machines whose disks are looked up
 NEW_DISK = re.compile("new volume ID is '([^:]+):")  # in the log of a restore: its storage
 
 
-def fetch_current_usage(reader: ClusterReader) -> dict[str, dict[int, float]]:
+class Resource(StrEnum):
+    """Something that machines compete for. The values are the keys of `Machine.waits`."""
+
+    CPU = "CPU"
+    MEMORY = "memory"
+    DISK = "disk"
+
+
+def fetch_current_usage(reader: ClusterReader) -> dict[Resource, dict[int, float]]:
     """Return what each running machine uses of CPU, memory and disk, by vm_id.
 
     These are cores, bytes, and bytes a second, as cluster/resources has them.
     """
-    use: dict[str, dict[int, float]] = {"CPU": {}, "memory": {}, "disk": {}}
+    use: dict[Resource, dict[int, float]] = {resource: {} for resource in Resource}
     for row in reader.fetch_list(RESOURCES):
         if row["type"] in KINDS and row.get("uptime"):
             vm_id, uptime = int(row["vmid"]), parse_number(row["uptime"]) or 1
             moved = (parse_number(row.get("diskread")) or 0) + (
                 parse_number(row.get("diskwrite")) or 0
             )
-            use["CPU"][vm_id] = (parse_number(row.get("cpu")) or 0) * (
+            use[Resource.CPU][vm_id] = (parse_number(row.get("cpu")) or 0) * (
                 parse_number(row.get("maxcpu")) or 0
             )
-            use["memory"][vm_id] = parse_number(row.get("memhost") or row.get("mem")) or 0
-            use["disk"][vm_id] = moved / uptime
+            use[Resource.MEMORY][vm_id] = parse_number(row.get("memhost") or row.get("mem")) or 0
+            use[Resource.DISK][vm_id] = moved / uptime
     return use
 
 
@@ -93,7 +102,7 @@ def fetch_storage_neighbours(
     if waiting.vm_id not in found:
         return [], []
     storages = found[waiting.vm_id].storages
-    shared = find_shared(reader)
+    shared = fetch_shared_storage_names(reader)
     restores = {
         t.id: t.path for t in fetch_history(reader).running if t.operation is Operation.RESTORE
     }

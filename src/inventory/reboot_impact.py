@@ -3,6 +3,7 @@
 import re
 from collections.abc import Collection, Iterable
 from enum import Enum, auto
+from typing import NamedTuple
 
 from ..models import Machine
 from ..tasks.history import TaskHistory, last_failed_start
@@ -11,7 +12,7 @@ from ..transport.endpoints import PERMISSIONS, QDEVICE, REPLICATION_JOBS, RESOUR
 from ..transport.permissions import missing_privileges
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_bool, parse_int
-from .guest_config import GuestConfig
+from .guest_config import Device, GuestConfig, VolumeKind
 from .storages import fetch_local_storage_names, fetch_node_storages
 
 CLUSTER_OPTIONS = Endpoint("cluster/options", timeout=DETAIL_TIMEOUT)
@@ -44,6 +45,18 @@ BY_BOOT = {  # by whether a machine runs, and whether it starts at boot. None is
     (True, False): RebootOutcome.STAYS_OFF,
     (False, True): RebootOutcome.STARTS,
 }
+
+
+class NodeDependencies(NamedTuple):
+    """What ties a machine to its node."""
+
+    devices: tuple[Device, ...]
+    iso_storages: tuple[str, ...]  # the local storage of each ISO in its drives
+
+    @property
+    def label(self) -> str:
+        devices = [device.label for device in self.devices]
+        return ", ".join(devices + [f"ISO on {storage}" for storage in self.iso_storages])
 
 
 def fetch_reboot_outcomes(
@@ -85,21 +98,22 @@ def _find_lacking(reader: ClusterReader, node: str, found: GuestConfigs) -> dict
     sees_all = own and not hidden  # a node has storages, so none means that no list came
     # A VM does not start without its ISO either.
     return {
-        vm_id: each.needs - usable if sees_all else each.needs & dead
+        vm_id: each.required_storages - usable if sees_all else each.required_storages & dead
         for vm_id, each in found.items()
     }
 
 
 def fetch_node_dependencies(
     reader: ClusterReader, machines: Iterable[Machine], found: GuestConfigs
-) -> dict[str, list[Machine]]:
+) -> dict[NodeDependencies, list[Machine]]:
     """Group machines by what ties them to their node: its devices, and ISOs that only it has."""
-    local, ties = fetch_local_storage_names(reader), dict[str, list[Machine]]()
+    local, ties = fetch_local_storage_names(reader), dict[NodeDependencies, list[Machine]]()
     for machine in machines:
         if own := found.get(machine.vm_id):
-            isos = [v for v in own.volumes if v.use == "ISO" and v.storage in local]
-            if uses := own.devices + [f"ISO on {iso.storage}" for iso in isos]:
-                ties.setdefault(", ".join(uses), []).append(machine)
+            isos = [v for v in own.volumes if v.kind is VolumeKind.ISO and v.storage in local]
+            if own.devices or isos:
+                uses = NodeDependencies(tuple(own.devices), tuple(iso.storage for iso in isos))
+                ties.setdefault(uses, []).append(machine)
     return ties
 
 

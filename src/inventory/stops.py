@@ -38,10 +38,10 @@ class LastRun(NamedTuple):
 
     machine: Machine
     node: str  # where it ran
-    start: Task | None  # or what made it, if it has not run since. None if forgotten
-    later: list[Task]  # oldest first, with all those of the node for several machines
-    booted: float  # when the node booted last, in seconds since 1970. Infinite if it is off
-    is_known: bool = True  # whether all tasks since the start are, or all there ever were
+    start_task: Task | None  # or what made it, if it has not run since. None if forgotten
+    later_tasks: list[Task]  # oldest first, with all those of the node for several machines
+    node_boot_time: float  # when the node booted last, in seconds since 1970. Infinite if it is off
+    has_full_history: bool = True  # whether all tasks since the start are, or all there ever were
 
 
 class StopWindow(NamedTuple):
@@ -69,17 +69,17 @@ class StopInfo(NamedTuple):
     cause: StopCause = StopCause.UNKNOWN
     time: int = 0
     task: Task | None = None  # that stopped it, or of a machine that went off alone, tried to
-    booted: float = 0  # when its node booted after that, infinite if that is off
+    node_boot_time: float = 0  # when its node booted after that, infinite if that is off
     is_sure: bool = True  # else it may have been off already: Proxmox stops it then, too
-    memory: float = 0  # how full its node's was when it went off alone, 0 if unknown
+    node_memory_ratio: float = 0  # how full its node's was when it went off alone, 0 if unknown
 
     @property
-    def was_wanted(self) -> bool:
+    def was_intended(self) -> bool:
         """Whether somebody wanted it to be off, as far as that is known."""
         if self.cause is StopCause.NO_STOP_TASK:  # the guest may have obeyed late
             return bool(self.task and self.task.operation is Operation.SHUTDOWN)
         if self.cause is StopCause.IN_BULK:
-            return not self.booted
+            return not self.node_boot_time
         if self.cause is StopCause.BY_TASK:
             return bool(
                 self.task and self.task.succeeded and self.task.operation is not Operation.ROLLBACK
@@ -128,11 +128,13 @@ def fetch_stops(
 
 def _read_stop(reader: ClusterReader, run: LastRun) -> StopInfo:
     """Return the first stop after the last start: what is off can be stopped again."""
-    if run.start and run.start.operation in IDENTITY_RESETS:
+    if run.start_task and run.start_task.operation in IDENTITY_RESETS:
         return StopInfo(
-            StopCause.RESTORED if run.start.operation is Operation.RESTORE else StopCause.NEVER_RAN
+            StopCause.RESTORED
+            if run.start_task.operation is Operation.RESTORE
+            else StopCause.NEVER_RAN
         )
-    stops = [task for task in run.later if task.type in STOP_TYPES and task.succeeded]
+    stops = [task for task in run.later_tasks if task.type in STOP_TYPES and task.succeeded]
     # After a rollback, it may have gone on from saved memory. So what came later counts first.
     last = max(
         (n for n, task in enumerate(stops, 1) if task.operation is Operation.ROLLBACK), default=0
@@ -142,13 +144,13 @@ def _read_stop(reader: ClusterReader, run: LastRun) -> StopInfo:
     ):
         jobs = [
             job
-            for job in run.later
+            for job in run.later_tasks
             if job.start_time <= stop.start_time <= (job.end_time or math.inf)
         ]
         if stop.type == "qmshutdown" and _find_backup(reader, jobs, run.machine):
             continue  # the backup started the VM again, without a task
         if "stopall" in [job.type for job in jobs]:
-            booted = run.booted if stop.start_time < run.booted else 0
+            booted = run.node_boot_time if stop.start_time < run.node_boot_time else 0
             return StopInfo(StopCause.IN_BULK, stop.start_time, stop, booted)
         is_quick = stop.type in ("qmstop", "qmshutdown") and stop.end_time - stop.start_time <= 1
         # Figures of older ones are too rough, and a clock may be ahead.
@@ -160,31 +162,37 @@ def _read_stop(reader: ClusterReader, run: LastRun) -> StopInfo:
 def _explain(reader: ClusterReader, run: LastRun, end: StopWindow | None) -> StopInfo:
     """Say what is known of a machine that nobody is known to have stopped."""
     time = end.time if end else 0
-    if boot := math.inf if run.booted == math.inf else _find_boot(run, end):
-        return StopInfo(StopCause.WITH_NODE, int(min(time, boot)), booted=boot)
+    if boot := math.inf if run.node_boot_time == math.inf else _find_boot(run, end):
+        return StopInfo(StopCause.WITH_NODE, int(min(time, boot)), node_boot_time=boot)
     if run.machine.task:
         return StopInfo(StopCause.DURING_TASK, time)
     # The node may have forgotten who stopped it. A VM does not hibernate by itself.
-    if not run.is_known or run.machine.lock == "suspended":
+    if not run.has_full_history or run.machine.lock == "suspended":
         return StopInfo(time=time)
-    if not run.start and not end:  # a clone: its task has the id of its source
+    if not run.start_task and not end:  # a clone: its task has the id of its source
         return StopInfo(StopCause.NEVER_RAN)
     if end:
-        during = [t for t in run.later if t.start_time <= end.latest and t.end_time >= end.earliest]
+        during = [
+            t for t in run.later_tasks if t.start_time <= end.latest and t.end_time >= end.earliest
+        ]
         if own := [task for task in during if task.failed and task.type in RESTARTING]:
             return StopInfo(StopCause.BY_TASK, time, own[0])
         if backup := _find_backup(reader, during, run.machine):
             return StopInfo(StopCause.NO_STOP_TASK, time, backup)
     failed = [
         task
-        for task in run.later
+        for task in run.later_tasks
         if task.failed and task.operation in (Operation.SHUTDOWN, Operation.REBOOT)
     ]
-    ran_before = not run.start or run.start.start_time < run.booted
-    booted = run.booted if ran_before and not end else 0
+    ran_before = not run.start_task or run.start_task.start_time < run.node_boot_time
+    booted = run.node_boot_time if ran_before and not end else 0
     memory = _find_fullness(reader, run.node, time) if end else 0
     return StopInfo(
-        StopCause.NO_STOP_TASK, time, failed[-1] if failed else None, booted, memory=memory
+        StopCause.NO_STOP_TASK,
+        time,
+        failed[-1] if failed else None,
+        booted,
+        node_memory_ratio=memory,
     )
 
 
@@ -211,10 +219,10 @@ def _find_boot(run: LastRun, end: StopWindow | None) -> float:
 
     It may have booted again since. Each time, it starts what should run.
     """
-    started = run.start.start_time if run.start else 0
-    starts = (task.start_time for task in run.later if task.type == "startall")
+    started = run.start_task.start_time if run.start_task else 0
+    starts = (task.start_time for task in run.later_tasks if task.type == "startall")
     # Later ones than the last boot are somebody's bulk start.
-    boots = [run.booted, *(began for began in starts if began < run.booted)]
+    boots = [run.node_boot_time, *(began for began in starts if began < run.node_boot_time)]
     # Proxmox fills up to two minutes without figures with the next ones.
     near = [each for each in boots if end and end.earliest <= each <= end.latest + 2 * MINUTE]
     return min((boot for boot in near if started < boot), default=0)
@@ -238,7 +246,7 @@ def fetch_stop_windows(
         }
         told = reader.fetch_many(endpoints)
         for run in runs:
-            end, started = told[run.machine.vm_id], run.start.end_time if run.start else 0
+            end, started = told[run.machine.vm_id], run.start_task.end_time if run.start_task else 0
             if (
                 isinstance(end, StopWindow) and end.latest >= started
             ):  # else it is of an earlier run
@@ -258,9 +266,9 @@ def _read_end(run: LastRun, now: float, answer: Any) -> StopWindow | None:
         return None
     length = rows[1]["time"] - rows[0]["time"]
     half = length // 2  # a row shows the machine as it was for most of the time
-    started = run.start.end_time if run.start else 0
+    started = run.start_task.end_time if run.start_task else 0
     is_vm = run.machine.type == "qemu"
-    backups = [task for task in run.later if is_vm and task.type == "vzdump"]
+    backups = [task for task in run.later_tasks if is_vm and task.type == "vzdump"]
     on = off = 0
     for row in rows:
         time = row["time"]  # of its end

@@ -60,7 +60,7 @@ def fetch_local_storage_names(reader: ClusterReader) -> set[str]:
     return {row["storage"] for row in rows if not parse_bool(row.get("shared"))}
 
 
-def find_shared(reader: ClusterReader) -> set[str]:
+def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
     """Return the names of the shared storages."""
     return {row["storage"] for row in reader.fetch_list(RESOURCES) if parse_bool(row.get("shared"))}
 
@@ -85,23 +85,25 @@ def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list
     return merged
 
 
-def fetch_forecasts(reader: ClusterReader, storages: Iterable[Storage]) -> None:
-    """GET the last week of active storages, and add when those with room left are full."""
-    paths = {
-        HISTORY.format(node=storage.nodes[0], storage=storage.storage): storage
-        for storage in storages
+def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
+    """Return the storages with `full_in_days` filled in from the last week's RRD data."""
+    endpoints = {
+        index: Endpoint(
+            HISTORY.format(node=storage.nodes[0], storage=storage.storage),
+            "storage forecasts",
+            timeout=DETAIL_TIMEOUT,
+            cache_ttl=Ttl.STORAGE_GROWTH,
+        )
+        for index, storage in enumerate(storages)
         if storage.active and storage.used and storage.fullness < FORECAST_MAX_USAGE
     }
-    endpoints = {
-        path: Endpoint(
-            path, "storage forecasts", timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.STORAGE_GROWTH
-        )
-        for path in paths
-    }
-    told = reader.fetch_many(endpoints)
-    for path, storage in paths.items():
+    result = list(storages)
+    for index, response in reader.fetch_many(endpoints).items():
+        storage = storages[index]
         free = (storage.total or 0) - (storage.used or 0)
-        storage.full_in_days = forecast_days_left(parse_rows(told[path]), free)
+        days_left = forecast_days_left(parse_rows(response), free)
+        result[index] = replace(storage, full_in_days=days_left)
+    return result
 
 
 def forecast_days_left(history: list[Row], free: float) -> int | None:

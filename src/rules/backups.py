@@ -170,7 +170,7 @@ def _judge(
         run = None
     if run and run.error:
         last = BackupResult(run.task.start_time, run.error)
-    elif last == NO_BACKUP or last.end_time < job.oldest:
+    elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
             context.reader.gaps.add("backups", "one still runs", machine.node)
         # Of a machine that has moved, another node may have made it.

@@ -79,12 +79,12 @@ def _describe_use(context: RuleContext, node: str, disk: Row) -> str | None:
         and node in str(row.get("nodes") or node).split(",")
     }
     if not storages:
-        return f"{kind} {name}"
+        return f"{kind.value} {name}"
     here = [machine for machine in context.machines if machine.node == node]
     found = fetch_configs(context.reader, here)
     on_it = [m.short for m in here if m.vm_id in found and storages & {*found[m.vm_id].storages}]
     theirs = f": {join_truncated(on_it)}" if on_it else ""
-    return f"{kind} {name}, storage {join_truncated(sorted(storages))}{theirs}"
+    return f"{kind.value} {name}, storage {join_truncated(sorted(storages))}{theirs}"
 
 
 def _find_zfs(context: RuleContext) -> Iterator[Finding]:

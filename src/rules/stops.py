@@ -36,12 +36,16 @@ def _find_stopped(context: RuleContext) -> Iterator[Finding]:
     runs = fetch_last_runs(reader, context.history, off)
     # If a node has forgotten a start, figures tell only who went down with it. It tells no tasks if
     # the token may see none.
-    runs = [run for run in runs if run.start or (run.later and run.booted > now - DAY)]
+    runs = [
+        run
+        for run in runs
+        if run.start_task or (run.later_tasks and run.node_boot_time > now - DAY)
+    ]
     stops = fetch_stops(reader, runs, ["day"])
     missed = [
         run
         for run in runs
-        if (stop := stops[run.machine.vm_id]).time > now - DAY and not stop.was_wanted
+        if (stop := stops[run.machine.vm_id]).time > now - DAY and not stop.was_intended
     ]
     found = fetch_configs(reader, [run.machine for run in missed], "onboot of stopped machines")
     together: dict[tuple[Severity, str], list[str]] = defaultdict(list)

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 
 from ..explanations.storages import format_days_left
-from ..inventory.guest_config import UNUSED, fetch_configs
+from ..inventory.guest_config import VolumeKind, fetch_configs
 from ..inventory.nodes import probe_unresponsive
 from ..inventory.parsing import parse_node
 from ..inventory.storages import (
@@ -32,7 +32,7 @@ def _find_full(context: RuleContext) -> Iterator[Finding]:
     storages = fetch_merged_storages(context.reader, context.online)
     here = {*context.online}
     filling = [each for each in storages if each.fullness >= HALF and here & {*each.nodes}]
-    fetch_forecasts(context.reader, filling)
+    filling = fetch_forecasts(context.reader, filling)
     nodes = [parse_node(context.reader.nodes[name]) for name in context.online]
     roots = [
         Storage(storage="root disk", type="", nodes=[n.node], used=n.disk_used, total=n.disk_total)
@@ -82,8 +82,14 @@ def _make_room(context: RuleContext, group: list[Storage]) -> str:
         for volume in found[machine.vm_id].volumes
         if volume.storage in here
     ]
-    disks = [(each.size, machine) for each, machine in volumes if each.use == "disk" and each.size]
-    unused = [f"{v.option} of {machine.short}" for v, machine in volumes if v.use == UNUSED]
+    disks = [
+        (each.size, machine)
+        for each, machine in volumes
+        if each.kind is VolumeKind.DISK and each.size
+    ]
+    unused = [
+        f"{v.option} of {machine.short}" for v, machine in volumes if v.kind is VolumeKind.UNUSED
+    ]
     if not (disks or unused):
         return ""
     text = (

@@ -8,6 +8,7 @@ from src.client import ProxmoxClient
 from src.inventory.guest_config import (
     GuestConfig,
     Volume,
+    VolumeKind,
     fetch_configs,
     parse_config,
 )
@@ -35,20 +36,24 @@ def recorded_config(vm_id: int, **query: str) -> GuestConfig:
     return parse_config(next(matches))
 
 
+def device_labels(config: GuestConfig) -> list[str]:
+    return [device.label for device in config.devices]
+
+
 def test_storage_volumes_are_distinguished_from_a_passed_through_disk() -> None:
     parsed = recorded_config(700, current="1")
     assert parsed.disks == [
-        Volume("scsi0", "local:700/vm-700-disk-0.raw", "disk", GIB),
-        Volume("virtio1", "local:700/vm-700-disk-1.qcow2", "disk", 10486 * 1024),
+        Volume("scsi0", "local:700/vm-700-disk-0.raw", VolumeKind.DISK, GIB),
+        Volume("virtio1", "local:700/vm-700-disk-1.qcow2", VolumeKind.DISK, 10486 * 1024),
     ]
     assert parsed.storages == ["local"]
-    assert parsed.devices == ["disk /dev/loop5"]
+    assert device_labels(parsed) == ["disk /dev/loop5"]
     assert parsed.starts_at_boot
 
 
 def test_a_stopped_vm_is_tied_to_its_node_by_its_devices() -> None:
     parsed = recorded_config(705)
-    assert parsed.devices == [
+    assert device_labels(parsed) == [
         "PCI device 0000:01:00.0",
         "PCI device mapping gpu",
         "serial port /dev/ttyS0",
@@ -56,7 +61,7 @@ def test_a_stopped_vm_is_tied_to_its_node_by_its_devices() -> None:
         "USB device mapping stick",
         "directory mapping share",
     ]
-    assert {volume.option: (volume.use, volume.size) for volume in parsed.volumes} == {
+    assert {volume.option: (volume.kind.value, volume.size) for volume in parsed.volumes} == {
         "efidisk0": ("disk", 528 * 1024),
         "ide2": ("ISO", 400 * 1024),
         "ide3": ("cloud-init drive", 4 * MIB),
@@ -69,13 +74,13 @@ def test_a_stopped_vm_is_tied_to_its_node_by_its_devices() -> None:
 def test_a_container_uses_a_device_and_a_directory_of_its_node() -> None:
     parsed = recorded_config(714)
     assert [disk.option for disk in parsed.disks] == ["mp0", "rootfs"]
-    assert parsed.devices == ["device /dev/null", "directory /srv/why"]
+    assert device_labels(parsed) == ["device /dev/null", "directory /srv/why"]
     assert parsed.starts_at_boot
 
 
 def test_a_container_with_a_vpn_or_fuse_is_not_tied_to_its_node() -> None:
     config = {"dev0": "/dev/net/tun,mode=0666", "dev1": "path=/dev/fuse", "dev2": "/dev/ttyUSB0"}
-    assert parse_config(config).devices == ["device /dev/ttyUSB0"]
+    assert device_labels(parse_config(config)) == ["device /dev/ttyUSB0"]
 
 
 def test_a_machines_addresses_exclude_its_gateways() -> None:
@@ -105,7 +110,9 @@ VOLUMES = {
 @pytest.mark.parametrize(("option", "value"), VOLUMES)
 def test_volume_options_are_parsed_as_storage_volumes(option: str, value: str) -> None:
     parsed = parse_config({option: value})
-    assert [(volume.use, volume.size) for volume in parsed.volumes] == [VOLUMES[option, value]]
+    assert [(volume.kind.value, volume.size) for volume in parsed.volumes] == [
+        VOLUMES[option, value]
+    ]
     assert parsed.volumes[0].storage == "S"
     assert not parsed.devices
 
@@ -135,7 +142,7 @@ DEVICES = {
 def test_passthrough_options_are_parsed_as_host_devices(option: str, value: str) -> None:
     parsed = parse_config({option: value})
     expected = DEVICES[option, value]
-    assert parsed.devices == ([expected] if expected else [])
+    assert device_labels(parsed) == ([expected] if expected else [])
     assert not parsed.volumes
 
 
