@@ -10,17 +10,17 @@ from ..transport.reader import ClusterReader
 from .task import MAX_STATUS_CHARS, is_success
 
 # What only says that something failed. The reason stands before it.
-VAGUE = re.compile(
+GENERIC_ERROR = re.compile(
     r"exit code|exit status|exited with code|failed with status|previous errors|exiting now"
     r"|check log|Broken pipe|got signal 13|- aborting$|migration (aborted|problems)|job errors"
     r"|startup for container|^__lxc_start: |^unexpected status$|:$"
 )
-LINE = re.compile(  # its mark and its words: 2026-12-24 01:00:04 ERROR: no such volume
+LOG_LINE = re.compile(  # its mark and its words: 2026-12-24 01:00:04 ERROR: no such volume
     r"^(?:\d{4}-\d\d-\d\d [\d:]+ )?(?:\d+-\d+: )?(?:(INFO|WARN|ERROR|E): )?"
     r"(?:migration aborted \(duration \S+ |Backup of VM \d+ failed - )?(.+)",
     re.MULTILINE,
 )
-UNNAMED = ("kvm", "zstd")  # programs that a status does not name if they fail
+HELPER_PROGRAMS = ("kvm", "zstd")  # programs that a status does not name if they fail
 
 
 def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> str:
@@ -28,10 +28,10 @@ def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> st
 
     GETs {path}/log if the status is vague.
     """
-    said = str(status)
-    is_vague = VAGUE.search(said) or is_success(said)
-    rows = reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=5.0)) if is_vague else []
-    return parse_failure_reason(said, [str(row.get("t")) for row in rows])
+    exit_status = str(status)
+    needs_log = GENERIC_ERROR.search(exit_status) or is_success(exit_status)
+    rows = reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=5.0)) if needs_log else []
+    return parse_failure_reason(exit_status, [str(row.get("t")) for row in rows])
 
 
 def parse_failure_reason(status: str, log: Iterable[str]) -> str:
@@ -41,33 +41,35 @@ def parse_failure_reason(status: str, log: Iterable[str]) -> str:
     """
     if is_success(status):
         warnings = dropwhile(lambda line: not line.startswith("WARN"), log)
-        words = " ".join(line for line in warnings if not line.startswith(("INFO", "TASK ")))
-        return sanitize(words.removeprefix("WARN: ") or status, MAX_STATUS_CHARS)
-    if not VAGUE.search(status):
+        text = " ".join(line for line in warnings if not line.startswith(("INFO", "TASK ")))
+        return sanitize(text.removeprefix("WARN: ") or status, MAX_STATUS_CHARS)
+    if not GENERIC_ERROR.search(status):
         return sanitize(status, MAX_STATUS_CHARS)
     if status == "unexpected status":
         status += ": its process was killed"
-    return sanitize(_search(log, [*re.findall(r"[\w.-]+", status), *UNNAMED]) or status)
+    programs = [*re.findall(r"[\w.-]+", status), *HELPER_PROGRAMS]
+    return sanitize(_parse_root_cause(log, programs) or status)
 
 
-def _search(log: Iterable[str], programs: list[str]) -> str:
+def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
     """Return the last line before the first vague one, "" if there is none.
 
     What one of these programs says itself comes first, then what Proxmox marks as an error. A line
     that ends with a colon goes on in the next.
     """
-    own = marked = last = ""
-    for mark, words in LINE.findall(re.sub(r":\n+(ERROR: )?", ": ", "\n".join(log))):
-        if VAGUE.search(words):
-            return own or marked or last
-        speaker = words.partition(": ")[0]  # mount: unknown filesystem type 'LVM2_member'
-        if speaker in programs:
-            own = words
-        elif mark in ("ERROR", "E"):
-            marked = marked or words
-        elif mark != "INFO" or " " not in speaker:  # else Proxmox tells what goes well
-            last = words
-    return marked  # without a failure, it is the log of a later run
+    text = re.sub(r":\n+(ERROR: )?", ": ", "\n".join(log))
+    program_message = first_error = last_message = ""
+    for level, message in LOG_LINE.findall(text):
+        if GENERIC_ERROR.search(message):
+            return program_message or first_error or last_message
+        prefix = message.partition(": ")[0]  # mount: unknown filesystem type 'LVM2_member'
+        if prefix in programs:
+            program_message = message
+        elif level in ("ERROR", "E"):
+            first_error = first_error or message
+        elif level != "INFO" or " " not in prefix:  # else Proxmox tells what goes well
+            last_message = message
+    return first_error  # without a failure, it is the log of a later run
 
 
 def normalize_error(reason: str, vm_id: object) -> str:

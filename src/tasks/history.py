@@ -18,11 +18,8 @@ from .task import Operation, Task, parse_task
 CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")  # do nothing
 # After one of these, the ID belongs to a different machine.
 IDENTITY_RESETS = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
-MIGRATION_SUBTASK_TYPES = (
-    "qmstart",
-    "qmstop",
-    "vzstart",
-)  # where a machine moves to, as a part of that
+# What a migration runs on its target node.
+MIGRATION_SUBTASK_TYPES = ("qmstart", "qmstop", "vzstart")
 START_TYPES = ("qmstart", "vzstart", "qmresume", "vzreboot")  # after these, a machine runs
 STOP_TYPES = (  # after these, it does not
     *("qmshutdown", "vzshutdown", "qmstop", "vzstop", "hastop", "qmreboot", "qmsuspend"),
@@ -40,26 +37,28 @@ class NodeTaskIndex(NamedTuple):
     """What a node remembers."""
 
     tasks: dict[str, list[Task]]  # by id, the last one first
-    since: int = 0  # when the oldest one ended, 0 if it has forgotten none
-    failed: frozenset[str] = frozenset()  # the ids of tasks that failed
-    joined: int = 0  # when it joined the cluster. Before that, ids belonged to other machines
+    complete_since: int = 0  # when the oldest one ended, 0 if it has forgotten none
+    failed_ids: frozenset[str] = frozenset()  # the ids of tasks that failed
+    join_time: int = 0  # when it joined the cluster. Before that, ids belonged to other machines
 
 
-def parse_tasks(answer: Any) -> list[Task]:
+def parse_tasks(data: Any) -> list[Task]:
     """Read a list of tasks, the last one first."""
-    tasks = map(parse_task, parse_rows(answer))
+    tasks = map(parse_task, parse_rows(data))
     return [task for task in tasks if task.type not in CONSOLE_TYPES]
 
 
-def parse_task_index(answer: Any) -> NodeTaskIndex:
+def parse_task_index(data: Any) -> NodeTaskIndex:
     """Read all tasks of a node."""
-    tasks, by_id = parse_tasks(answer), defaultdict[str, list[Task]](list)
+    tasks = parse_tasks(data)
+    by_id: dict[str, list[Task]] = defaultdict(list)
     for task in tasks:
         by_id[task.id].append(task)
-    since = tasks[-1].end_time if tasks and len(parse_rows(answer)) > MIN_RETAINED_TASKS else 0
+    may_be_truncated = len(parse_rows(data)) > MIN_RETAINED_TASKS
+    since = tasks[-1].end_time if tasks and may_be_truncated else 0
     failed = frozenset(task.id for task in tasks if task.failed)
     joins = (task.start_time for task in tasks if task.type == "clusterjoin" and task.succeeded)
-    return NodeTaskIndex(dict(by_id), since, failed, joined=next(joins, 0))
+    return NodeTaskIndex(dict(by_id), since, failed, join_time=next(joins, 0))
 
 
 # All that runs in the cluster, and the last 25 others of each node, also of one that is offline.
@@ -81,111 +80,108 @@ class TaskHistory:
     def __init__(
         self,
         recent: Iterable[Task],
-        memories: Mapping[str, NodeTaskIndex] | None = None,
-        made: Mapping[str, float] | None = None,
+        indexes: Mapping[str, NodeTaskIndex] | None = None,
+        creation_times: Mapping[str, float] | None = None,
     ) -> None:
         """Join what the nodes remember with what the cluster has heard since.
 
-        `made` says by id when machines were made or restored, as Proxmox VE 9.3 does.
+        `creation_times` says by id when machines were made or restored, as Proxmox VE 9.3 does.
         """
-        self.indexes = memories or {}
+        self.indexes = indexes or {}
         recent = sorted(recent, key=lambda task: -task.start_time)
         self.running = [task for task in recent if task.is_running]  # the last one first
         # The ids of tasks that failed, "" for those of several machines, or of none.
         self.failed = {task.id for task in recent if task.failed}
-        self.failed = self.failed.union(*(memory.failed for memory in self.indexes.values()))
+        self.failed = self.failed.union(*(index.failed_ids for index in self.indexes.values()))
         # As without the right to see tasks: a node tells a token its own ones even then.
         self.is_empty = not recent
-        self._made = made or {}
+        self._creation_times = creation_times or {}
         self._recent: dict[str, dict[str, list[Task]]] = defaultdict(dict)  # by node and id
-        self._told: dict[str, list[Task]] = {}
-        self._own: dict[str, list[Task]] = {}
+        self._tasks_by_id: dict[str, list[Task]] = {}
+        self._tasks_since_creation: dict[str, list[Task]] = {}
         for task in recent:
             self._recent[task.node].setdefault(task.id, []).append(task)
 
     def for_id(self, id_: str) -> list[Task]:
         """Return all tasks with an id, in the order in which they ended, but no parts of others."""
-        if id_ not in self._told:
+        if id_ not in self._tasks_by_id:
             nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
-            nodes |= {node for node, memory in self.indexes.items() if id_ in memory.tasks}
-            tasks = [task for node in nodes for task in self._remember(node, id_)]
-            moves = [task for task in tasks if task.operation is Operation.MIGRATE]
-            tasks = [task for task in tasks if not any(_is_part(task, move) for move in moves)]
+            nodes |= {node for node, index in self.indexes.items() if id_ in index.tasks}
+            tasks = [task for node in nodes for task in self._node_tasks(node, id_)]
+            tasks = _without_migration_subtasks(tasks)
             tasks.sort(key=lambda task: (task.end_time or math.inf, task.start_time))
-            self._told[id_] = tasks
-        return self._told[id_]
+            self._tasks_by_id[id_] = tasks
+        return self._tasks_by_id[id_]
 
-    def _remember(self, node: str, id_: str) -> list[Task]:
+    def _node_tasks(self, node: str, id_: str) -> list[Task]:
         """Return the tasks of a node with an id."""
-        memory = self.indexes.get(node, NodeTaskIndex({}))
-        own = memory.tasks.get(id_, [])
+        index = self.indexes.get(node, NodeTaskIndex({}))
+        indexed = index.tasks.get(id_, [])
         recent = self._recent.get(node, {}).get(id_, [])
-        known = {task.upid for task in own if not task.is_running}
-        tasks = [task for task in recent if task.upid not in known]
-        for task in own:
-            if not (
-                task.is_running and node in self._recent
-            ):  # else RECENT has it, or it has ended
-                # An old one has the name that the node had then.
-                tasks.append(task if task.node == node else task._replace(node=node))
-        return [task for task in tasks if task.start_time >= memory.joined]
+        finished_upids = {task.upid for task in indexed if not task.is_running}
+        tasks = [task for task in recent if task.upid not in finished_upids]
+        for task in indexed:
+            if task.is_running and node in self._recent:
+                continue  # RECENT has it, or it has ended
+            # An old one has the name that the node had then.
+            tasks.append(task if task.node == node else task._replace(node=node))
+        return [task for task in tasks if task.start_time >= index.join_time]
 
     def since(self, time: float) -> list[Task]:
         """Return what began after a time, of all machines and nodes, the last first."""
-        told = [tasks for memory in self.indexes.values() for tasks in memory.tasks.values()]
-        told += [tasks for own in self._recent.values() for tasks in own.values()]  # the newer ones
-        found = {task.upid: task for tasks in told for task in tasks if task.start_time > time}
-        moves = [task for task in found.values() if task.operation is Operation.MIGRATE]
-        return [
-            task
-            for task in sorted(found.values(), key=lambda task: (-task.start_time, task.upid))
-            if not any(task.id == move.id and _is_part(task, move) for move in moves)
-        ]
+        groups = [tasks for index in self.indexes.values() for tasks in index.tasks.values()]
+        groups += [tasks for by_id in self._recent.values() for tasks in by_id.values()]
+        by_upid = {task.upid: task for tasks in groups for task in tasks if task.start_time > time}
+        tasks = _without_migration_subtasks(list(by_upid.values()))
+        return sorted(tasks, key=lambda task: (-task.start_time, task.upid))
 
     def since_creation(self, id_: str) -> list[Task]:
         """Return the tasks with an id since its machine was made or restored, that one first."""
-        if id_ not in self._own:
-            tasks, made = self.for_id(id_), self._made.get(id_, 0)
-            makers = [
-                n
-                for n, task in enumerate(tasks)
-                if task.operation in IDENTITY_RESETS and task.succeeded
+        if id_ not in self._tasks_since_creation:
+            tasks = self.for_id(id_)
+            resets = [position for position, task in enumerate(tasks) if _resets_identity(task)]
+            created = self._creation_times.get(id_, 0)
+            self._tasks_since_creation[id_] = [
+                task
+                for task in tasks[max(resets, default=0) :]
+                if (task.end_time or math.inf) >= created
             ]
-            own = tasks[makers[-1] :] if makers else tasks
-            self._own[id_] = [task for task in own if (task.end_time or math.inf) >= made]
-        return self._own[id_]
+        return self._tasks_since_creation[id_]
 
     def for_machine(self, machine: Machine) -> list[Task]:
         """Return the tasks of a machine since it was made or restored, that one first.
 
         Those of a former node are left out if its present one may have forgotten later ones.
         """
-        since = self.indexes.get(machine.node, NodeTaskIndex({})).since
-        own = self.since_creation(str(machine.vm_id))
-        return [task for task in own if task.node == machine.node or not 0 < task.end_time < since]
+        since = self.indexes.get(machine.node, NodeTaskIndex({})).complete_since
+        tasks = self.since_creation(str(machine.vm_id))
+        return [
+            task for task in tasks if task.node == machine.node or not 0 < task.end_time < since
+        ]
 
     def is_complete(self, nodes: Iterable[str]) -> bool:
         """Whether it has all tasks that these nodes ever ran."""
-        known = [node in self.indexes and not self.indexes[node].since for node in nodes]
-        return all(known) and not self.is_empty
+        return not self.is_empty and all(
+            node in self.indexes and not self.indexes[node].complete_since for node in nodes
+        )
 
     @cached_property
     def node_level_tasks(self) -> dict[str, list[Task]]:
         """The tasks for several machines, or for none, by node."""
-        jobs: dict[str, list[Task]] = defaultdict(list)
+        by_node: dict[str, list[Task]] = defaultdict(list)
         for task in self.for_id(""):
-            jobs[task.node].append(task)
-        return jobs
+            by_node[task.node].append(task)
+        return by_node
 
     def backups_of(self, machine: Machine) -> list[Task]:
         """Return the tasks that may have backed up a machine, the last one first."""
-        own = self.for_id(str(machine.vm_id))
-        nodes = {machine.node, *(task.node for task in own)}
-        tasks = [*own, *(job for node in nodes for job in self.node_level_tasks.get(node, ()))]
-        found = [task for task in tasks if task.type == "vzdump"]
-        return sorted(found, key=lambda task: (-task.start_time, task.upid))
+        tasks = list(self.for_id(str(machine.vm_id)))
+        for node in {machine.node, *(task.node for task in tasks)}:
+            tasks += self.node_level_tasks.get(node, ())
+        backups = [task for task in tasks if task.type == "vzdump"]
+        return sorted(backups, key=lambda task: (-task.start_time, task.upid))
 
-    def owns_backup(self, machine: Machine, name: str, ended: float) -> bool:
+    def owns_backup(self, machine: Machine, name: str, end_time: float) -> bool:
         """Whether a backup is of this machine, rather than of an earlier one with its id.
 
         One that is older than the machine counts if that was restored, and has the same name.
@@ -193,19 +189,36 @@ class TaskHistory:
         """
         id_ = str(machine.vm_id)
         first = next(iter(self.since_creation(id_)), None)
-        maker = first if first and first.operation in IDENTITY_RESETS and first.succeeded else None
-        if ended >= max(self._made.get(id_, 0), maker.end_time if maker else 0):
+        origin = first if first and _resets_identity(first) else None
+        if end_time >= max(self._creation_times.get(id_, 0), origin.end_time if origin else 0):
             return True
-        return bool(maker and maker.operation is Operation.RESTORE) and name in ("", machine.name)
+        was_restored = origin is not None and origin.operation is Operation.RESTORE
+        return was_restored and name in ("", machine.name)
 
 
-def _is_part(task: Task, move: Task) -> bool:
+def _resets_identity(task: Task) -> bool:
+    return task.operation in IDENTITY_RESETS and task.succeeded
+
+
+def _without_migration_subtasks(tasks: list[Task]) -> list[Task]:
+    migrations = [task for task in tasks if task.operation is Operation.MIGRATE]
+    return [
+        task
+        for task in tasks
+        if not any(_is_migration_subtask(task, migration) for migration in migrations)
+    ]
+
+
+def _is_migration_subtask(task: Task, migration: Task) -> bool:
     """Whether a task started a machine, or stopped it again, where it moved to."""
     # The target's qmstart ends while a live migration is still running.
-    is_there = task.node != move.node and move.start_time <= task.start_time <= (
-        move.end_time or math.inf
+    return (
+        task.id == migration.id
+        and task.node != migration.node
+        and task.type in MIGRATION_SUBTASK_TYPES
+        and task.succeeded
+        and migration.start_time <= task.start_time <= (migration.end_time or math.inf)
     )
-    return is_there and task.succeeded and task.type in MIGRATION_SUBTASK_TYPES
 
 
 def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHistory:
@@ -214,20 +227,19 @@ def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHis
     recent = [
         task
         for task in reader.fetch_list(CLUSTER_TASKS)
-        if not (task.is_running and _is_dead(reader, task))
+        if not (task.is_running and _probe_orphaned(reader, task))
     ]
-    told = {node: reader.fetch(NODE_TASKS, node) for node in nodes}
-    made = {
+    responses = {node: reader.fetch(NODE_TASKS, node) for node in nodes}
+    indexes = {node: index for node, index in responses.items() if isinstance(index, NodeTaskIndex)}
+    creation_times = {
         str(row["vmid"]): (parse_number(row["rtime"]) or 0) / 1000
         for row in reader.fetch_list(RESOURCES)
         if "rtime" in row
     }
-    return TaskHistory(
-        recent, {n: each for n, each in told.items() if isinstance(each, NodeTaskIndex)}, made
-    )
+    return TaskHistory(recent, indexes, creation_times)
 
 
-def _is_dead(reader: ClusterReader, task: Task) -> bool:
+def _probe_orphaned(reader: ClusterReader, task: Task) -> bool:
     """Whether a task that seems to run has ended with its node, which nobody has noted."""
     return task.node in reader.offline or task.start_time < reader.fetch_boot_time(task.node)
 
@@ -252,9 +264,9 @@ def unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[
 
 def last_failed_start(tasks: Iterable[Task]) -> Task | None:
     """Return a machine's last start if it failed, None if it did not, or if it ran since."""
-    ended = [task for task in tasks if task.status]
-    starts = [task for task in ended if task.type in START_TYPES]
-    stops = [task for task in ended if task.type in STOP_TYPES and task.succeeded]
+    finished = [task for task in tasks if task.status]
+    starts = [task for task in finished if task.type in START_TYPES]
+    stops = [task for task in finished if task.type in STOP_TYPES and task.succeeded]
     last = max(starts + stops, key=lambda task: task.start_time, default=None)
     return last if last and last.failed else None
 

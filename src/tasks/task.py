@@ -100,7 +100,8 @@ def is_success(status: str) -> bool:
 
 def parse_task(row: Row) -> Task:
     """Read a row of a list of tasks. Only `status` is free text."""
-    status, user = str(row.get("status") or "RUNNING"), str(row.get("user") or "")
+    status = str(row.get("status") or "RUNNING")
+    user = str(row.get("user") or "")
     if row.get("tokenid") and "!" not in user:  # while a task runs, the user has it already
         user += f"!{row['tokenid']}"
     return Task(

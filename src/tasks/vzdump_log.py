@@ -9,17 +9,19 @@ from ..transport.values import parse_rows, parse_text
 from .failure_reasons import parse_failure_reason
 from .task import Task
 
-STORAGE = re.compile(r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)")
-BEGINS = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
-FAILED = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
-TIME = re.compile(  # a hook script may write the same words with another kind of date
+STORAGE_LINE = re.compile(
+    r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)"
+)
+START_LINE = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
+FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
+TIMESTAMP_LINE = re.compile(  # a hook script may write the same words with another kind of date
     r"INFO: (Backup started|Backup finished|Failed) at (\d{4}-[01]\d-[0-3]\d [0-2]\d:\d\d:\d\d)$"
 )
-NAME = re.compile(r"INFO: (?:VM|CT) Name: (.*)")
-STOPS = "INFO: stopping virtual guest"
-LEFT_OUT = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
+NAME_LINE = re.compile(r"INFO: (?:VM|CT) Name: (.*)")
+GUEST_STOP_LINE = "INFO: stopping virtual guest"
+EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # What Proxmox does with a backup that is complete, and the last hook that it calls.
-COMPLETE = re.compile(
+COMPLETION_LINE = re.compile(
     r"INFO: (archive file size:|adding notes|marking backup|prune older)|ERROR: .* backup-end "
 )
 
@@ -46,70 +48,72 @@ class BackupLog(NamedTuple):
     waits: bool = False  # for another backup to end
 
 
-def parse_backup_log(task: Task, answer: Any) -> BackupLog:
+def parse_backup_log(task: Task, data: Any) -> BackupLog:
     """Read the log of a task, which may still run."""
-    lines = [str(row.get("t")) for row in parse_rows(answer)]
+    lines = [str(row.get("t")) for row in parse_rows(data)]
     results: dict[int, BackupResult] = {}
     stopped: set[int] = set()
-    offset = _find_offset(task, lines)
-    part: list[str] = []  # the lines since the last machine's end
+    offset = _utc_offset(task, lines)
+    section: list[str] = []  # the lines since the last machine's end
     for line in lines:
-        part.append(line)
-        if line == STOPS:
-            stopped.add(_find_machine(part)[0])
-        if (match := TIME.match(line)) and match[1] != "Backup started":
-            ended = max(_read_time(match) + offset, task.start_time)
-            ended = min(ended, task.end_time or ended)  # clocks may have been put back or forward
-            vm_id, status = _find_machine(part)
-            why = (status or "no reason given") if match[1] == "Failed" else ""
-            results[vm_id] = _read_result(part[:-1], ended, why)
-            part = []
-    named = (match[1] for line in lines if (match := STORAGE.search(line)))
-    storage = next(named, "local" if results else "")
-    error = parse_failure_reason(str(task.status), part) if task.failed else ""
-    vm_id, status = _find_machine(part)
+        section.append(line)
+        if line == GUEST_STOP_LINE:
+            stopped.add(_parse_section_status(section)[0])
+        if (match := TIMESTAMP_LINE.match(line)) and match[1] != "Backup started":
+            end_time = max(_parse_local_time(match) + offset, task.start_time)
+            end_time = min(
+                end_time, task.end_time or end_time
+            )  # clocks may have been put back or forward
+            vm_id, status = _parse_section_status(section)
+            error = (status or "no reason given") if match[1] == "Failed" else ""
+            results[vm_id] = _parse_result(section[:-1], end_time, error)
+            section = []
+    storages = (match[1] for line in lines if (match := STORAGE_LINE.search(line)))
+    storage = next(storages, "local" if results else "")
+    error = parse_failure_reason(str(task.status), section) if task.failed else ""
+    vm_id, status = _parse_section_status(section)
     if not results and task.id.isdecimal():
         vm_id = int(task.id)  # it may have failed before it began with its only machine
     if vm_id and error:
-        results[vm_id] = _read_result(part, task.start_time, status or str(task.status))
-    waits = lines == ["INFO: trying to get global lock - waiting..."]
+        results[vm_id] = _parse_result(section, task.start_time, status or str(task.status))
+    is_waiting = lines == ["INFO: trying to get global lock - waiting..."]
     error = "" if task.status == "job errors" else error
-    return BackupLog(task, storage, results, error, stopped, waits=waits)
+    return BackupLog(task, storage, results, error, stopped, waits=is_waiting)
 
 
-def _find_machine(lines: list[str]) -> tuple[int, str]:
+def _parse_section_status(lines: list[str]) -> tuple[int, str]:
     """Return whose backup these lines are about, and with which words it failed.
 
     A line with any other id is a guest's word: the errors of its agent stand in the log, too.
     """
     vm_id, status = 0, ""
     for line in lines:
-        if match := BEGINS.match(line):
+        if match := START_LINE.match(line):
             vm_id = int(match[1])
-        elif (match := FAILED.match(line)) and vm_id in (0, int(match[1])):
+        elif (match := FAILURE_LINE.match(line)) and vm_id in (0, int(match[1])):
             vm_id, status = int(match[1]), match[2]
     return vm_id, status
 
 
-def _read_result(lines: list[str], ended: int, status: str) -> BackupResult:
-    names = (parse_text(match[1]) for line in lines if (match := NAME.match(line)))
+def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
+    names = (parse_text(match[1]) for line in lines if (match := NAME_LINE.match(line)))
     # They stand there twice if vzdump had to try another mode.
-    left_out = dict.fromkeys(LEFT_OUT.findall("\n".join(lines)))
+    excluded_disks = dict.fromkeys(EXCLUDED_DISK_LINE.findall("\n".join(lines)))
     return BackupResult(
-        ended,
+        end_time,
         error=parse_failure_reason(status, lines) if status else "",
-        is_good=not status or any(map(COMPLETE.match, lines)),
+        is_good=not status or any(map(COMPLETION_LINE.match, lines)),
         name=next(names, None) or "",
-        left_out=tuple(left_out),
+        left_out=tuple(excluded_disks),
     )
 
 
-def _find_offset(task: Task, lines: list[str]) -> int:
+def _utc_offset(task: Task, lines: list[str]) -> int:
     """Return how far UTC is from the times of a log, which are local ones without their zone.
 
     The task began with its first machine, unless it waited for another backup to end.
     """
-    times = [_read_time(match) for line in lines if (match := TIME.match(line))]
+    times = [_parse_local_time(match) for line in lines if (match := TIMESTAMP_LINE.match(line))]
     if not times:
         return 0
     if "INFO: got global lock" in lines and task.end_time:
@@ -117,5 +121,5 @@ def _find_offset(task: Task, lines: list[str]) -> int:
     return task.start_time - times[0]
 
 
-def _read_time(match: re.Match[str]) -> int:
+def _parse_local_time(match: re.Match[str]) -> int:
     return int(datetime.fromisoformat(match[2]).replace(tzinfo=UTC).timestamp())
