@@ -1,4 +1,4 @@
-"""Why something failed, in Proxmox's words. Nothing else searches logs for that."""
+"""Extracts the reason for a failure from an exit status or a task log."""
 
 import re
 from collections.abc import Iterable
@@ -9,24 +9,25 @@ from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
 from .task import MAX_STATUS_CHARS, is_success
 
-# What only says that something failed. The reason stands before it.
+# Messages that report a failure without its cause. The cause is earlier in the log.
 GENERIC_ERROR = re.compile(
     r"exit code|exit status|exited with code|failed with status|previous errors|exiting now"
     r"|check log|Broken pipe|got signal 13|- aborting$|migration (aborted|problems)|job errors"
     r"|startup for container|^__lxc_start: |^unexpected status$|:$"
 )
-LOG_LINE = re.compile(  # its mark and its words: 2026-12-24 01:00:04 ERROR: no such volume
+# Captures the level and the message. Example: 2026-12-24 01:00:04 ERROR: no such volume
+LOG_LINE = re.compile(
     r"^(?:\d{4}-\d\d-\d\d [\d:]+ )?(?:\d+-\d+: )?(?:(INFO|WARN|ERROR|E): )?"
     r"(?:migration aborted \(duration \S+ |Backup of VM \d+ failed - )?(.+)",
     re.MULTILINE,
 )
-HELPER_PROGRAMS = ("kvm", "zstd")  # programs that a status does not name if they fail
+HELPER_PROGRAMS = ("kvm", "zstd")  # the exit status does not name these when they fail
 
 
 def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> str:
-    """Return the status with which a task or a replication job ended, or what says more.
+    """Return why a task or a replication job failed, in Proxmox's words.
 
-    GETs {path}/log if the status is vague.
+    The log at {path}/log is fetched only if the exit status does not give the reason.
     """
     exit_status = str(status)
     needs_log = GENERIC_ERROR.search(exit_status) or is_success(exit_status)
@@ -35,9 +36,9 @@ def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> st
 
 
 def parse_failure_reason(status: str, log: Iterable[str]) -> str:
-    """Return an exit status or, if that is vague, what the log says before the first failure.
+    """Return the exit status, or the cause from the log if the status is generic.
 
-    Of a task that only warned, all is returned from the first warning on.
+    For a task that ended with warnings, return its log from the first warning on.
     """
     if is_success(status):
         warnings = dropwhile(lambda line: not line.startswith("WARN"), log)
@@ -52,29 +53,29 @@ def parse_failure_reason(status: str, log: Iterable[str]) -> str:
 
 
 def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
-    """Return the last line before the first vague one, "" if there is none.
+    """Return the most specific log message before the first generic error, or "".
 
-    What one of these programs says itself comes first, then what Proxmox marks as an error. A line
-    that ends with a colon goes on in the next.
+    A message from one of `programs` is preferred, then the first line marked as an error, then the
+    last message. A line that ends with a colon is joined with the next line.
     """
     text = re.sub(r":\n+(ERROR: )?", ": ", "\n".join(log))
     program_message = first_error = last_message = ""
     for level, message in LOG_LINE.findall(text):
         if GENERIC_ERROR.search(message):
             return program_message or first_error or last_message
-        prefix = message.partition(": ")[0]  # mount: unknown filesystem type 'LVM2_member'
+        prefix = message.partition(": ")[0]  # "mount" in "mount: unknown filesystem type"
         if prefix in programs:
             program_message = message
         elif level in ("ERROR", "E"):
             first_error = first_error or message
-        elif level != "INFO" or " " not in prefix:  # else Proxmox tells what goes well
+        elif level != "INFO" or " " not in prefix:  # other INFO lines only report progress
             last_message = message
-    return first_error  # without a failure, it is the log of a later run
+    return first_error  # a log without a failure belongs to a later, successful run
 
 
 def normalize_error(reason: str, vm_id: object) -> str:
-    """Return a reason without the id of its machine and the names that have it, such as its disks.
+    """Remove the machine's ID, and quoted names that contain it, from an error message.
 
-    One cause may hit many machines.
+    Errors of different machines that have the same cause then compare equal.
     """
     return re.sub(rf"'[^']*{vm_id}[^']*'|{vm_id}", "", reason) if vm_id else reason

@@ -1,4 +1,4 @@
-"""What happened to machines, on whatever node. Nothing else reads lists of tasks."""
+"""The task history of machines and nodes, merged from all of Proxmox's task lists."""
 
 import math
 import re
@@ -15,41 +15,49 @@ from ..transport.reader import ClusterReader
 from ..transport.values import parse_number, parse_rows
 from .task import Operation, Task, parse_task
 
-CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")  # do nothing
+CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")
 # After one of these, the ID belongs to a different machine.
 IDENTITY_RESETS = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
 # What a migration runs on its target node.
 MIGRATION_SUBTASK_TYPES = ("qmstart", "qmstop", "vzstart")
-START_TYPES = ("qmstart", "vzstart", "qmresume", "vzreboot")  # after these, a machine runs
-STOP_TYPES = (  # after these, it does not
+START_TYPES = ("qmstart", "vzstart", "qmresume", "vzreboot")  # leave a machine running
+STOP_TYPES = (  # leave a machine stopped
     *("qmshutdown", "vzshutdown", "qmstop", "vzstop", "hastop", "qmreboot", "qmsuspend"),
     *("qmrollback", "vzrollback"),
 )
-# Others are told of elsewhere, or somebody sees them fail, such as uploads.
+# The types whose failures become findings. Other failures have their own rule, or are seen by
+# the user who started the task, as with uploads.
 REPORTED_TYPES = re.compile(
     r"(qm|vz)start|vzdump|.*(migrate|restore|clone|snapshot|rollback)|startall|bulk.*|prune.*"
     r"|qmmove|move_volume|resize|(qm|vz)(create|destroy|template)|acme.*|ceph.*"
 )
-MIN_RETAINED_TASKS = 400  # tasks, all of them: only a node that has more may have forgotten some
+MIN_RETAINED_TASKS = 400  # a node with at most this many tasks has not discarded any
 
 
 class NodeTaskIndex(NamedTuple):
-    """What a node remembers."""
+    """All tasks that one node retains, indexed by task ID.
 
-    tasks: dict[str, list[Task]]  # by id, the last one first
-    complete_since: int = 0  # when the oldest one ended, 0 if it has forgotten none
-    failed_ids: frozenset[str] = frozenset()  # the ids of tasks that failed
-    join_time: int = 0  # when it joined the cluster. Before that, ids belonged to other machines
+    Attributes:
+        tasks: The tasks for each ID, newest first.
+        complete_since: The end time of the oldest task, or 0 if the node has discarded no tasks.
+        failed_ids: The IDs that have a failed task.
+        join_time: When the node joined the cluster. Earlier IDs belonged to other machines.
+    """
+
+    tasks: dict[str, list[Task]]
+    complete_since: int = 0
+    failed_ids: frozenset[str] = frozenset()
+    join_time: int = 0
 
 
 def parse_tasks(data: Any) -> list[Task]:
-    """Read a list of tasks, the last one first."""
+    """Parse a task list, newest first, omitting console sessions."""
     tasks = map(parse_task, parse_rows(data))
     return [task for task in tasks if task.type not in CONSOLE_TYPES]
 
 
 def parse_task_index(data: Any) -> NodeTaskIndex:
-    """Read all tasks of a node."""
+    """Parse a node's full task list into an index."""
     tasks = parse_tasks(data)
     by_id: dict[str, list[Task]] = defaultdict(list)
     for task in tasks:
@@ -61,10 +69,10 @@ def parse_task_index(data: Any) -> NodeTaskIndex:
     return NodeTaskIndex(dict(by_id), since, failed, join_time=next(joins, 0))
 
 
-# All that runs in the cluster, and the last 25 others of each node, also of one that is offline.
+# All running tasks, and the last 25 finished tasks of each node, including offline nodes.
 CLUSTER_TASKS = Endpoint("cluster/tasks", "tasks", parse=parse_tasks)
-# A node remembers its last 500 to 1,200 tasks. What is newer than this answer is in RECENT,
-# unless more than 25 have ended since.
+# A node retains its last 500 to 1,200 tasks. Tasks that are newer than a cached response are in
+# CLUSTER_TASKS, unless more than 25 have finished since.
 NODE_TASKS = Endpoint(
     "nodes/{node}/tasks?source=all&limit=2000",
     "older tasks and backups",
@@ -75,7 +83,7 @@ NODE_TASKS = Endpoint(
 
 
 class TaskHistory:
-    """The tasks of machines since each was made or restored, and of nodes."""
+    """The tasks of all machines and nodes, as known to one call."""
 
     def __init__(
         self,
@@ -83,27 +91,28 @@ class TaskHistory:
         indexes: Mapping[str, NodeTaskIndex] | None = None,
         creation_times: Mapping[str, float] | None = None,
     ) -> None:
-        """Join what the nodes remember with what the cluster has heard since.
+        """Merge each node's cached task list with the fresher rows of /cluster/tasks.
 
-        `creation_times` says by id when machines were made or restored, as Proxmox VE 9.3 does.
+        `creation_times` has the time at which each ID was created or restored. Proxmox VE reports
+        it since version 9.3.
         """
         self.indexes = indexes or {}
         recent = sorted(recent, key=lambda task: -task.start_time)
-        self.running = [task for task in recent if task.is_running]  # the last one first
-        # The ids of tasks that failed, "" for those of several machines, or of none.
+        self.running = [task for task in recent if task.is_running]  # newest first
+        # The IDs that have a failed task. The empty ID stands for node-level tasks.
         self.failed = {task.id for task in recent if task.failed}
         self.failed = self.failed.union(*(index.failed_ids for index in self.indexes.values()))
-        # As without the right to see tasks: a node tells a token its own ones even then.
+        # Without Sys.Audit, /cluster/tasks is empty, but a node still lists the token's own tasks.
         self.is_empty = not recent
         self._creation_times = creation_times or {}
-        self._recent: dict[str, dict[str, list[Task]]] = defaultdict(dict)  # by node and id
+        self._recent: dict[str, dict[str, list[Task]]] = defaultdict(dict)  # by node and ID
         self._tasks_by_id: dict[str, list[Task]] = {}
         self._tasks_since_creation: dict[str, list[Task]] = {}
         for task in recent:
             self._recent[task.node].setdefault(task.id, []).append(task)
 
     def for_id(self, id_: str) -> list[Task]:
-        """Return all tasks with an id, in the order in which they ended, but no parts of others."""
+        """Return the tasks with an ID by end time, omitting the subtasks of migrations."""
         if id_ not in self._tasks_by_id:
             nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
             nodes |= {node for node, index in self.indexes.items() if id_ in index.tasks}
@@ -114,7 +123,7 @@ class TaskHistory:
         return self._tasks_by_id[id_]
 
     def _node_tasks(self, node: str, id_: str) -> list[Task]:
-        """Return the tasks of a node with an id."""
+        """Return one node's tasks with an ID, from both its index and /cluster/tasks."""
         index = self.indexes.get(node, NodeTaskIndex({}))
         indexed = index.tasks.get(id_, [])
         recent = self._recent.get(node, {}).get(id_, [])
@@ -122,13 +131,13 @@ class TaskHistory:
         tasks = [task for task in recent if task.upid not in finished_upids]
         for task in indexed:
             if task.is_running and node in self._recent:
-                continue  # RECENT has it, or it has ended
-            # An old one has the name that the node had then.
+                continue  # /cluster/tasks has a fresher row, or the task has ended
+            # An old task carries the name that the node had before it was renamed.
             tasks.append(task if task.node == node else task._replace(node=node))
         return [task for task in tasks if task.start_time >= index.join_time]
 
     def since(self, time: float) -> list[Task]:
-        """Return what began after a time, of all machines and nodes, the last first."""
+        """Return all tasks that started after `time`, newest first."""
         groups = [tasks for index in self.indexes.values() for tasks in index.tasks.values()]
         groups += [tasks for by_id in self._recent.values() for tasks in by_id.values()]
         by_upid = {task.upid: task for tasks in groups for task in tasks if task.start_time > time}
@@ -136,7 +145,7 @@ class TaskHistory:
         return sorted(tasks, key=lambda task: (-task.start_time, task.upid))
 
     def since_creation(self, id_: str) -> list[Task]:
-        """Return the tasks with an id since its machine was made or restored, that one first."""
+        """Return a machine's tasks by end time, starting with its creation or last restore."""
         if id_ not in self._tasks_since_creation:
             tasks = self.for_id(id_)
             resets = [position for position, task in enumerate(tasks) if _resets_identity(task)]
@@ -149,9 +158,10 @@ class TaskHistory:
         return self._tasks_since_creation[id_]
 
     def for_machine(self, machine: Machine) -> list[Task]:
-        """Return the tasks of a machine since it was made or restored, that one first.
+        """Return a machine's tasks since its creation or last restore, oldest first.
 
-        Those of a former node are left out if its present one may have forgotten later ones.
+        Tasks on previous nodes are dropped if they predate the current node's oldest retained task,
+        because the history in between may be missing.
         """
         since = self.indexes.get(machine.node, NodeTaskIndex({})).complete_since
         tasks = self.since_creation(str(machine.vm_id))
@@ -160,21 +170,21 @@ class TaskHistory:
         ]
 
     def is_complete(self, nodes: Iterable[str]) -> bool:
-        """Whether it has all tasks that these nodes ever ran."""
+        """Whether the history contains every task that the given nodes have ever run."""
         return not self.is_empty and all(
             node in self.indexes and not self.indexes[node].complete_since for node in nodes
         )
 
     @cached_property
     def node_level_tasks(self) -> dict[str, list[Task]]:
-        """The tasks for several machines, or for none, by node."""
+        """The tasks without an ID, such as backup jobs and bulk starts, by node."""
         by_node: dict[str, list[Task]] = defaultdict(list)
         for task in self.for_id(""):
             by_node[task.node].append(task)
         return by_node
 
     def backups_of(self, machine: Machine) -> list[Task]:
-        """Return the tasks that may have backed up a machine, the last one first."""
+        """Return the backup tasks that may have included a machine, newest first."""
         tasks = list(self.for_id(str(machine.vm_id)))
         for node in {machine.node, *(task.node for task in tasks)}:
             tasks += self.node_level_tasks.get(node, ())
@@ -182,10 +192,10 @@ class TaskHistory:
         return sorted(backups, key=lambda task: (-task.start_time, task.upid))
 
     def owns_backup(self, machine: Machine, name: str, end_time: float) -> bool:
-        """Whether a backup is of this machine, rather than of an earlier one with its id.
+        """Whether a backup belongs to this machine and not to an earlier one with the same ID.
 
-        One that is older than the machine counts if that was restored, and has the same name.
-        `name` is the one in the backup's log, "" if that has none.
+        A backup that predates the machine counts only if the machine was restored and the names
+        match. `name` is the name in the backup's log, or empty if the log has none.
         """
         id_ = str(machine.vm_id)
         first = next(iter(self.since_creation(id_)), None)
@@ -210,7 +220,7 @@ def _without_migration_subtasks(tasks: list[Task]) -> list[Task]:
 
 
 def _is_migration_subtask(task: Task, migration: Task) -> bool:
-    """Whether a task started a machine, or stopped it again, where it moved to."""
+    """Whether a task started or stopped the machine on the target node of a migration."""
     # The target's qmstart ends while a live migration is still running.
     return (
         task.id == migration.id
@@ -222,7 +232,7 @@ def _is_migration_subtask(task: Task, migration: Task) -> bool:
 
 
 def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHistory:
-    """GET /cluster/tasks, and all tasks that these nodes remember."""
+    """Fetch /cluster/tasks and the full task lists of the given nodes."""
     reader.prefetch(CLUSTER_TASKS, NODE_TASKS, nodes=nodes)
     recent = [
         task
@@ -240,30 +250,31 @@ def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHis
 
 
 def _probe_orphaned(reader: ClusterReader, task: Task) -> bool:
-    """Whether a task that seems to run has ended with its node, which nobody has noted."""
+    """Whether a task is only listed as running because its node went down during the task."""
     return task.node in reader.offline or task.start_time < reader.fetch_boot_time(task.node)
 
 
 def unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[Task]:
-    """Return the last tasks of their kind if they failed, from tasks in the order of their end.
+    """Return the failed tasks that no later task of the same kind has superseded.
 
-    HA goes on to start a machine elsewhere, so a start does not count if the machine runs.
+    `tasks` must be sorted by end time. A failed start is ignored if the machine is running,
+    because HA retries the start on another node.
     """
     failed: dict[tuple[Operation | str, str], Task] = {}
     for task in tasks:
-        if task.type in STOP_TYPES and task.succeeded:  # whoever stopped it did not miss the start
+        if task.type in STOP_TYPES and task.succeeded:  # a later stop supersedes a failed start
             failed.pop((Operation.START, ""), None)
         if REPORTED_TYPES.fullmatch(task.type):
             key = (task.kind, "" if task.id else task.node)
             earlier = failed.pop(key, None)
             if task.failed and not (task.operation is Operation.START and machine and machine.runs):
-                # The lock that is left over from the first one only stops the next.
+                # A lock left by the first failure makes retries fail, so report the first.
                 failed[key] = earlier if earlier and "is locked" in str(task.status) else task
     return list(failed.values())
 
 
 def last_failed_start(tasks: Iterable[Task]) -> Task | None:
-    """Return a machine's last start if it failed, None if it did not, or if it ran since."""
+    """Return a machine's last start if it failed and the machine has not run since."""
     finished = [task for task in tasks if task.status]
     starts = [task for task in finished if task.type in START_TYPES]
     stops = [task for task in finished if task.type in STOP_TYPES and task.succeeded]
@@ -272,7 +283,7 @@ def last_failed_start(tasks: Iterable[Task]) -> Task | None:
 
 
 def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task]:
-    """GET /nodes/{node}/tasks: a machine's last tasks on its node now, newest first."""
+    """Fetch a machine's latest tasks from its current node, without caching, newest first."""
     path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit=20"
     rows = reader.fetch_list(Endpoint(path, timeout=5.0))
     return sorted(parse_tasks(rows), key=lambda task: -task.start_time)

@@ -1,4 +1,4 @@
-"""A task of Proxmox: what it does, when, and how it ended."""
+"""A Proxmox task and the operations that tasks perform."""
 
 import re
 from enum import Enum
@@ -7,7 +7,7 @@ from typing import NamedTuple
 from ..text.sanitize import sanitize
 from ..transport.values import Row, parse_int
 
-MAX_STATUS_CHARS = 1_000  # characters of an exit status: its end may say what to do
+MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
 
 
 class Operation(Enum):
@@ -49,9 +49,15 @@ TYPE_PREFIX = re.compile("^(ha|qm|vz)")
 
 
 class Task(NamedTuple):
-    """A task of Proxmox. `status` is its exit status, None while it runs. `id` is mostly a
-    machine's, "" for a job of several. `user` is a user, or a token as user@realm!token. Times are
-    in seconds since 1970 by the node's clock; `ended` is 0 while it runs."""
+    """A row of a Proxmox task list.
+
+    Attributes:
+        status: The exit status, or None while the task is running.
+        start_time: Seconds since 1970, by the node's clock.
+        end_time: Seconds since 1970, or 0 while the task is running.
+        id: What the task works on, usually a machine's ID. Empty for a job on several machines.
+        user: A user, or an API token as user@realm!token.
+    """
 
     upid: str
     type: str
@@ -94,15 +100,18 @@ class Task(NamedTuple):
 
 
 def is_success(status: str) -> bool:
-    """Whether an exit status means success: OK, WARNINGS: 2, or VM 100 already running."""
+    """Whether an exit status means success.
+
+    Examples: "OK", "WARNINGS: 2", "VM 100 already running".
+    """
     return status == "OK" or status.startswith("WARNINGS") or status.endswith("already running")
 
 
 def parse_task(row: Row) -> Task:
-    """Read a row of a list of tasks. Only `status` is free text."""
+    """Parse a row of a task list. Only `status` is free text that needs sanitising."""
     status = str(row.get("status") or "RUNNING")
     user = str(row.get("user") or "")
-    if row.get("tokenid") and "!" not in user:  # while a task runs, the user has it already
+    if row.get("tokenid") and "!" not in user:  # a running task's user includes the token
         user += f"!{row['tokenid']}"
     return Task(
         upid=str(row.get("upid") or ""),
@@ -117,5 +126,5 @@ def parse_task(row: Row) -> Task:
 
 
 def task_path(upid: str) -> str:
-    """Return nodes/{node}/tasks/{upid}: only the node where a task ran knows it."""
+    """Return the API path of a task. Only the node that ran a task can report on it."""
     return f"nodes/{upid.split(':')[1]}/tasks/{upid}"

@@ -1,4 +1,4 @@
-"""What the log of a backup task tells: which machines it backed up, and why others failed."""
+"""Parses the log of a backup (vzdump) task into a result for each machine."""
 
 import re
 from datetime import UTC, datetime
@@ -14,56 +14,55 @@ STORAGE_LINE = re.compile(
 )
 START_LINE = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
 FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
-TIMESTAMP_LINE = re.compile(  # a hook script may write the same words with another kind of date
+# The date format is strict because a hook script may log the same words with another format.
+TIMESTAMP_LINE = re.compile(
     r"INFO: (Backup started|Backup finished|Failed) at (\d{4}-[01]\d-[0-3]\d [0-2]\d:\d\d:\d\d)$"
 )
 NAME_LINE = re.compile(r"INFO: (?:VM|CT) Name: (.*)")
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
-# What Proxmox does with a backup that is complete, and the last hook that it calls.
+# Steps that vzdump takes only after the archive is complete, including the backup-end hook.
 COMPLETION_LINE = re.compile(
     r"INFO: (archive file size:|adding notes|marking backup|prune older)|ERROR: .* backup-end "
 )
 
 
 class BackupResult(NamedTuple):
-    """How a machine's backup ended. `error` is "" if all went well."""
+    """The result of one machine's backup. `error` is empty if the backup succeeded."""
 
     end_time: int
     error: str
-    is_good: bool = False  # the backup is complete, even if something failed after it
-    name: str = ""  # the machine's then, if the log has it
-    left_out: tuple[str, ...] = ()  # disks and mount points: scsi1, mp0
+    is_good: bool = False  # the archive is complete, even if a later step failed
+    name: str = ""  # the machine's name at the time, if the log has it
+    left_out: tuple[str, ...] = ()  # excluded disks and mount points, such as scsi1 or mp0
 
 
 class BackupLog(NamedTuple):
-    """What a backup task tells."""
+    """The parsed log of a backup task."""
 
     task: Task
-    storage: str  # "" if the task failed before it named that
+    storage: str  # empty if the task failed before it logged the storage
     results: dict[int, BackupResult]  # by vm_id
-    error: str  # why the task itself failed, so that it may not have come to all of its machines
-    stopped: set[int]  # the machines that it shut down to back them up
-    unread: ProxmoxError | None = None  # why the log cannot be read
-    waits: bool = False  # for another backup to end
+    error: str  # why the whole task failed; it may not have reached all of its machines
+    stopped: set[int]  # the machines that were shut down for the backup (stop mode)
+    unread: ProxmoxError | None = None  # why the log could not be fetched
+    waits: bool = False  # the task is waiting for another backup to finish
 
 
 def parse_backup_log(task: Task, data: Any) -> BackupLog:
-    """Read the log of a task, which may still run."""
+    """Parse the log of a backup task, which may still be running."""
     lines = [str(row.get("t")) for row in parse_rows(data)]
     results: dict[int, BackupResult] = {}
     stopped: set[int] = set()
     offset = _utc_offset(task, lines)
-    section: list[str] = []  # the lines since the last machine's end
+    section: list[str] = []  # the lines about the current machine
     for line in lines:
         section.append(line)
         if line == GUEST_STOP_LINE:
             stopped.add(_parse_section_status(section)[0])
         if (match := TIMESTAMP_LINE.match(line)) and match[1] != "Backup started":
             end_time = max(_parse_local_time(match) + offset, task.start_time)
-            end_time = min(
-                end_time, task.end_time or end_time
-            )  # clocks may have been put back or forward
+            end_time = min(end_time, task.end_time or end_time)  # the clock may have been changed
             vm_id, status = _parse_section_status(section)
             error = (status or "no reason given") if match[1] == "Failed" else ""
             results[vm_id] = _parse_result(section[:-1], end_time, error)
@@ -73,7 +72,7 @@ def parse_backup_log(task: Task, data: Any) -> BackupLog:
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
     vm_id, status = _parse_section_status(section)
     if not results and task.id.isdecimal():
-        vm_id = int(task.id)  # it may have failed before it began with its only machine
+        vm_id = int(task.id)  # a single-machine backup may fail before it logs the ID
     if vm_id and error:
         results[vm_id] = _parse_result(section, task.start_time, status or str(task.status))
     is_waiting = lines == ["INFO: trying to get global lock - waiting..."]
@@ -82,9 +81,10 @@ def parse_backup_log(task: Task, data: Any) -> BackupLog:
 
 
 def _parse_section_status(lines: list[str]) -> tuple[int, str]:
-    """Return whose backup these lines are about, and with which words it failed.
+    """Return the machine ID and the error message of one machine's section of the log.
 
-    A line with any other id is a guest's word: the errors of its agent stand in the log, too.
+    A failure line with another ID is ignored: the log also contains the guest agent's errors, so
+    a guest could have forged it.
     """
     vm_id, status = 0, ""
     for line in lines:
@@ -97,7 +97,7 @@ def _parse_section_status(lines: list[str]) -> tuple[int, str]:
 
 def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
     names = (parse_text(match[1]) for line in lines if (match := NAME_LINE.match(line)))
-    # They stand there twice if vzdump had to try another mode.
+    # Excluded disks are logged twice if vzdump falls back to another mode.
     excluded_disks = dict.fromkeys(EXCLUDED_DISK_LINE.findall("\n".join(lines)))
     return BackupResult(
         end_time,
@@ -109,9 +109,9 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
 
 
 def _utc_offset(task: Task, lines: list[str]) -> int:
-    """Return how far UTC is from the times of a log, which are local ones without their zone.
+    """Return the seconds to add to the log's timestamps, which are in local time, to get UTC.
 
-    The task began with its first machine, unless it waited for another backup to end.
+    The first timestamp is the task's start, unless the task waited for another backup to finish.
     """
     times = [_parse_local_time(match) for line in lines if (match := TIMESTAMP_LINE.match(line))]
     if not times:
