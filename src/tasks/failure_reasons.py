@@ -7,7 +7,7 @@ from itertools import dropwhile
 from ..text.sanitize import sanitize
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
-from .task import MAX_STATUS_CHARS, is_success
+from .task import MAX_STATUS_CHARS, is_success, parse_log_lines
 
 # Messages that report a failure without its cause. The cause is earlier in the log.
 GENERIC_ERROR = re.compile(
@@ -30,9 +30,10 @@ def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> st
     The log at {path}/log is fetched only if the exit status does not give the reason.
     """
     exit_status = str(status)
-    needs_log = GENERIC_ERROR.search(exit_status) or is_success(exit_status)
-    rows = reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=5.0)) if needs_log else []
-    return parse_failure_reason(exit_status, [str(row.get("t")) for row in rows])
+    log: list[str] = []
+    if GENERIC_ERROR.search(exit_status) or is_success(exit_status):
+        log = reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=5.0, parse=parse_log_lines))
+    return parse_failure_reason(exit_status, log)
 
 
 def parse_failure_reason(status: str, log: Iterable[str]) -> str:

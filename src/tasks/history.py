@@ -5,7 +5,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from ..models import Machine
 from ..transport.cache import Ttl
@@ -50,13 +50,13 @@ class NodeTaskIndex(NamedTuple):
     join_time: int = 0
 
 
-def parse_tasks(data: Any) -> list[Task]:
+def parse_tasks(data: object) -> list[Task]:
     """Parse a task list, newest first, omitting console sessions."""
     tasks = map(parse_task, parse_rows(data))
     return [task for task in tasks if task.type not in CONSOLE_TYPES]
 
 
-def parse_task_index(data: Any) -> NodeTaskIndex:
+def parse_task_index(data: object) -> NodeTaskIndex:
     """Parse a node's full task list into an index."""
     tasks = parse_tasks(data)
     by_id: dict[str, list[Task]] = defaultdict(list)
@@ -70,10 +70,10 @@ def parse_task_index(data: Any) -> NodeTaskIndex:
 
 
 # All running tasks, and the last 25 finished tasks of each node, including offline nodes.
-CLUSTER_TASKS = Endpoint("cluster/tasks", "tasks", parse=parse_tasks)
+CLUSTER_TASKS: Endpoint[list[Task]] = Endpoint("cluster/tasks", "tasks", parse=parse_tasks)
 # A node retains its last 500 to 1,200 tasks. Tasks that are newer than a cached response are in
 # CLUSTER_TASKS, unless more than 25 have finished since.
-NODE_TASKS = Endpoint(
+NODE_TASKS: Endpoint[NodeTaskIndex] = Endpoint(
     "nodes/{node}/tasks?source=all&limit=2000",
     "older tasks and backups",
     timeout=DETAIL_TIMEOUT,
@@ -285,5 +285,5 @@ def last_failed_start(tasks: Iterable[Task]) -> Task | None:
 def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task]:
     """Fetch a machine's latest tasks from its current node, without caching, newest first."""
     path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit=20"
-    rows = reader.fetch_list(Endpoint(path, timeout=5.0))
-    return sorted(parse_tasks(rows), key=lambda task: -task.start_time)
+    tasks = reader.fetch_list(Endpoint(path, timeout=5.0, parse=parse_tasks))
+    return sorted(tasks, key=lambda task: -task.start_time)

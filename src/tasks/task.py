@@ -2,10 +2,10 @@
 
 import re
 from enum import Enum
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 
 from ..text.sanitize import sanitize
-from ..transport.values import Row, parse_int
+from ..transport.values import Number, parse_int, parse_rows
 
 MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
 
@@ -48,8 +48,22 @@ LABELS = {  # any other task is labelled with its type, minus the prefix
 TYPE_PREFIX = re.compile("^(ha|qm|vz)")
 
 
+class TaskRow(TypedDict, total=False):
+    """A row of /cluster/tasks or nodes/{node}/tasks."""
+
+    upid: str
+    type: str
+    status: str
+    starttime: Number
+    endtime: Number
+    node: str
+    id: str
+    user: str
+    tokenid: str
+
+
 class Task(NamedTuple):
-    """A row of a Proxmox task list.
+    """A running or finished Proxmox task.
 
     Attributes:
         status: The exit status, or None while the task is running.
@@ -107,7 +121,7 @@ def is_success(status: str) -> bool:
     return status == "OK" or status.startswith("WARNINGS") or status.endswith("already running")
 
 
-def parse_task(row: Row) -> Task:
+def parse_task(row: TaskRow) -> Task:
     """Parse a row of a task list. Only `status` is free text that needs sanitising."""
     status = str(row.get("status") or "RUNNING")
     user = str(row.get("user") or "")
@@ -123,6 +137,11 @@ def parse_task(row: Row) -> Task:
         id=str(row.get("id") or ""),
         user=user,
     )
+
+
+def parse_log_lines(data: object) -> list[str]:
+    """Parse the log of a task or a replication job into its lines."""
+    return [str(row.get("t")) for row in parse_rows(data)]
 
 
 def task_path(upid: str) -> str:

@@ -2,12 +2,12 @@
 
 import re
 from datetime import UTC, datetime
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from ..models import ProxmoxError
-from ..transport.values import parse_rows, parse_text
+from ..transport.values import parse_text
 from .failure_reasons import parse_failure_reason
-from .task import Task
+from .task import Task, parse_log_lines
 
 STORAGE_LINE = re.compile(
     r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)"
@@ -49,9 +49,9 @@ class BackupLog(NamedTuple):
     waits: bool = False  # the task is waiting for another backup to finish
 
 
-def parse_backup_log(task: Task, data: Any) -> BackupLog:
+def parse_backup_log(task: Task, data: object) -> BackupLog:
     """Parse the log of a backup task, which may still be running."""
-    lines = [str(row.get("t")) for row in parse_rows(data)]
+    lines = parse_log_lines(data)
     results: dict[int, BackupResult] = {}
     stopped: set[int] = set()
     offset = _utc_offset(task, lines)
