@@ -5,28 +5,28 @@ from collections.abc import Callable
 from functools import lru_cache
 from threading import Lock
 
-from .client import ProxmoxClient
+from .current_client import ProxmoxClient
 from .rendering.response import Rendered, Result, render
 from .settings import Settings
 
 log = logging.getLogger("mcp-proxmox")
-_creating = Lock()  # a client may make many calls at once
+_client_lock = Lock()  # a client may make many calls at once
 
 
 def answer(call: Callable[[ProxmoxClient], Result]) -> Rendered:
     """Make a call, and write what it found."""
-    return render(call(client()))
+    return render(call(current_client()))
 
 
-def client() -> ProxmoxClient:
+def current_client() -> ProxmoxClient:
     """Return the client of the current settings: a correction in .env counts at the next call."""
     settings = Settings.read()
-    with _creating:
-        return client_with(settings)
+    with _client_lock:
+        return client_for(settings)
 
 
 @lru_cache(maxsize=1)
-def client_with(settings: Settings) -> ProxmoxClient:
+def client_for(settings: Settings) -> ProxmoxClient:
     """Create a client, and log which Proxmox it is for."""
     urls = ", ".join(settings.urls)
     warning = "" if settings.verify_ssl else ", whose certificate is NOT verified,"

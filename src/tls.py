@@ -13,7 +13,7 @@ from .text.sanitize import sanitize
 
 CA_BUNDLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # a company's CAs, beside the public ones
 CA_FILE = "/etc/pve/pve-root-ca.pem"
-GET_CA = (
+EXPORT_CA_STEPS = (
     f"run echo PROXMOX_VERIFY_SSL=$(base64 -w0 {CA_FILE}) on a node, and put the line that it "
     "prints into your settings"
 )
@@ -23,9 +23,9 @@ NEW_CA = (
 )
 # Of a PEM file, or of the certificate in it. `docker --env-file` and single quotes leave a line's
 # end as \n.
-BASE64 = r"(LS0t|MII)([A-Za-z0-9+/=\s]|\\[nr])*"
-PEM = r"(?s)-----BEGIN CERTIFICATE-----(.+?)-----END CERTIFICATE-----"
-ESCAPES = str.maketrans(  # what double quotes in .env make of C:\Users\bob\new.pem
+BASE64_CERTIFICATE = r"(LS0t|MII)([A-Za-z0-9+/=\s]|\\[nr])*"
+PEM_BLOCK = r"(?s)-----BEGIN CERTIFICATE-----(.+?)-----END CERTIFICATE-----"
+UNDO_ESCAPES = str.maketrans(  # what double quotes in .env make of C:\Users\bob\new.pem
     {"\a": r"\a", "\b": r"\b", "\f": r"\f", "\n": r"\n", "\r": r"\r", "\t": r"\t", "\v": r"\v"}
 )
 UUID = r"[\da-fA-F]{8}(-[\da-fA-F]{4}){3}-[\da-fA-F]{12}"
@@ -33,7 +33,7 @@ UUID = r"[\da-fA-F]{8}(-[\da-fA-F]{4}){3}-[\da-fA-F]{12}"
 
 def is_file_path(value: str) -> bool:
     """Whether a value is a path: not true, false or a certificate."""
-    is_certificate = value.startswith("-----") or re.fullmatch(BASE64, value)
+    is_certificate = value.startswith("-----") or re.fullmatch(BASE64_CERTIFICATE, value)
     return not is_certificate and value.lower() not in ("", "true", "false")
 
 
@@ -44,59 +44,61 @@ def load_ca(value: str) -> str:
     """
     if value.lower() in ("true", "false"):
         return ""
-    what, text = "only a part of a certificate", value
-    cure = "write all of it on one line, also what is on the lines below"  # mail programs break it
+    problem, text = "only a part of a certificate", value
+    advice = (
+        "write all of it on one line, also what is on the lines below"  # mail programs break it
+    )
     try:
         if is_file_path(value):
-            cure = GET_CA
-            path = os.path.expanduser(value.translate(ESCAPES))
-            shown = sanitize(
+            advice = EXPORT_CA_STEPS
+            path = os.path.expanduser(value.translate(UNDO_ESCAPES))
+            safe_path = sanitize(
                 re.sub(UUID, "***", path), 80
             )  # the secret, if two values were mixed up
-            what = (
-                f"{shown}, but must be true, false or the path of a certificate that this user can "
+            problem = (
+                f"{safe_path}, but must be true, false or the path of a certificate that this user can "
                 "read"
             )
             if os.path.isdir(path):
-                what = f"{shown}, a folder instead of a file with a certificate"
+                problem = f"{safe_path}, a folder instead of a file with a certificate"
             content = Path(path).read_bytes()
             if content.startswith(b"\x30\x82"):  # binary, as Windows exports certificates
                 text = ssl.DER_cert_to_PEM_cert(content)
             else:  # PowerShell's > writes UTF-16: each character, and a null character
                 text = content.replace(b"\0", b"").decode("ascii", errors="ignore")
-        certificates = _pem(text)
+        certificates = _normalize_pem(text)
         ssl.create_default_context(cadata=certificates)
     except (OSError, ValueError):
-        raise ValueError(f"PROXMOX_VERIFY_SSL is {what}: {cure}") from None
+        raise ValueError(f"PROXMOX_VERIFY_SSL is {problem}: {advice}") from None
     return certificates
 
 
-def _pem(text: str) -> str:
+def _normalize_pem(text: str) -> str:
     """Return certificates as PEM, which may have lost its line breaks, or its first and last line.
 
     It may be in base64 as a whole, too. Raises ValueError if there is none.
     """
-    bodies = re.findall(PEM, text) or [text]
-    found = [b64decode(re.sub(r"\\[nr]|\s", "", body), validate=True) for body in bodies]
-    if found[0].startswith(b"-----"):
-        return _pem(found[0].decode())
-    return "".join(map(ssl.DER_cert_to_PEM_cert, found))
+    bodies = re.findall(PEM_BLOCK, text) or [text]
+    decoded = [b64decode(re.sub(r"\\[nr]|\s", "", body), validate=True) for body in bodies]
+    if decoded[0].startswith(b"-----"):
+        return _normalize_pem(decoded[0].decode())
+    return "".join(map(ssl.DER_cert_to_PEM_cert, decoded))
 
 
 def tls_context(ca: str, verify: bool) -> ssl.SSLContext:
     """Return what connections are made with: these certificates, or the public CAs."""
     bundles = [os.environ.get(name, "") for name in CA_BUNDLES]
-    public = next(filter(os.path.exists, bundles), DEFAULT_CA_BUNDLE_PATH)
+    default_bundle = next(filter(os.path.exists, bundles), DEFAULT_CA_BUNDLE_PATH)
     try:
         if ca:
             context = ssl.create_default_context(cadata=ca)
-        elif os.path.isdir(public):
-            context = ssl.create_default_context(capath=public)
+        elif os.path.isdir(default_bundle):
+            context = ssl.create_default_context(capath=default_bundle)
         else:
-            context = ssl.create_default_context(cafile=public)
+            context = ssl.create_default_context(cafile=default_bundle)
     except OSError:
         raise ProxmoxError(
-            f"{public} has no certificates, or this user cannot read it",
+            f"{default_bundle} has no certificates, or this user cannot read it",
             f"In the environment, correct {' or '.join(CA_BUNDLES)}, or remove it.",
         ) from None
     # Python 3.13 sets it, and it rejects the CAs that Proxmox made before 2026.

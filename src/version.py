@@ -5,20 +5,20 @@ from pathlib import Path
 from zlib import crc32
 
 RELEASE = "1.0.0"
-SOURCE = Path(__file__).resolve().parent
+SOURCE_DIR = Path(__file__).resolve().parent
 
 
-def _read_version() -> str:
+def _compute_version() -> str:
     """Return the release and a checksum of the source and its requirements.
 
     People install from the repository, between releases too, and pip and pipx keep the old code
     as long as the version stays the same.
     """
-    if SOURCE.name != "src":  # installed: the build called this, and wrote it down
+    if SOURCE_DIR.name != "src":  # installed: the build called this, and wrote it down
         return metadata.version("mcp-proxmox")
-    files = [SOURCE.parent / "requirements.txt", *sorted(SOURCE.rglob("*.py"))]
+    files = [SOURCE_DIR.parent / "requirements.txt", *sorted(SOURCE_DIR.rglob("*.py"))]
     contents = "".join(file.read_text("utf-8") for file in files)  # the same on Windows
     return f"{RELEASE}+{crc32(contents.encode())}"
 
 
-VERSION = _read_version()
+VERSION = _compute_version()

@@ -24,7 +24,7 @@ T = TypeVar("T")
 log = logging.getLogger("mcp-proxmox")
 # Threads at once. A request to a node that hangs keeps one for 30 s, and sixty stops there ask 700
 # times meanwhile: other nodes' answers must not wait for them.
-MAX_REQUESTS = 1000
+MAX_REQUEST_THREADS = 1000
 
 
 class Api:
@@ -33,17 +33,17 @@ class Api:
     Several threads may use it at once. `proxmoxes` has one for each address in PROXMOX_URL.
     """
 
-    def __init__(self, proxmoxes: Mapping[str, Any], settings: Settings) -> None:
+    def __init__(self, clients_by_url: Mapping[str, Any], settings: Settings) -> None:
         self.settings = settings
         self.urls = list(settings.urls)  # the first one is asked
         self.last_nodes: list[str] = []  # that were not offline at the last call
-        self.proxmoxes = proxmoxes
+        self.clients_by_url = clients_by_url
         self._connection = Connection(settings)
-        self._threads = WorkerPool(MAX_REQUESTS)
+        self._threads = WorkerPool(MAX_REQUEST_THREADS)
         self._scheduler = Scheduler()
         self.cache = ResponseCache()
-        for url, proxmox in proxmoxes.items():
-            session = proxmox._store["session"]  # proxmoxer has no public way to it
+        for url, client in clients_by_url.items():
+            session = client._store["session"]  # proxmoxer has no public way to it
             session.proxies = get_environ_proxies(url)
             session.trust_env = False  # or it would read the whole environment for each request
             session.max_redirects = 0  # the API sends none, and no POST may be sent twice
@@ -56,15 +56,15 @@ class Api:
 
     def prefer(self, url: str) -> None:
         """Ask this address in PROXMOX_URL from now on, and try it first."""
-        self.urls[:] = sorted(self.urls, key=lambda each: each != url)
+        self.urls[:] = sorted(self.urls, key=lambda other: other != url)
 
     def get(self, path: str, url: str = "") -> Any:
         """GET what the API has at a path, such as nodes/pve1/qemu."""
-        return self._call("get", path, url or self.urls[0])
+        return self._request("get", path, url or self.urls[0])
 
     def post(self, path: str, **params: Any) -> Any:
         """POST once, never again."""
-        return self._call("post", path, self.urls[0], **params)
+        return self._request("post", path, self.urls[0], **params)
 
     def start_get(
         self, endpoint: Endpoint, url: str = "", pool: WorkerPool | None = None
@@ -76,41 +76,41 @@ class Api:
 
     def _fetch(self, endpoint: Endpoint, url: str) -> Any:
         try:
-            answer = self.get(endpoint.path, url)
+            data = self.get(endpoint.path, url)
         except ProxmoxError as error:
             if not (endpoint.retry_on_500 and error.status == 500):
                 raise
-            answer = self.get(endpoint.path, url)
-        return endpoint.parse(answer)
+            data = self.get(endpoint.path, url)
+        return endpoint.parse(data)
 
     def clean_up(self) -> None:
         """Release expired responses and finished requests."""
         self.cache.evict_expired()
         self._scheduler.discard_finished()
 
-    def submit(self, call: Callable[P, T], *args: P.args, **options: P.kwargs) -> Future[T]:
+    def submit(self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Begin a call in another thread."""
-        return self._threads.submit(call, *args, **options)
+        return self._threads.submit(call, *args, **kwargs)
 
-    def _call(self, method: str, path: str, url: str, **params: Any) -> Any:
+    def _request(self, method: str, path: str, url: str, **params: Any) -> Any:
         """Send a request to an address in PROXMOX_URL."""
         node = parse_node_from_path(path)
         try:
-            answer = getattr(self.proxmoxes[url](path), method)(**params)
+            data = getattr(self.clients_by_url[url](path), method)(**params)
         except ResourceException as error:
             raise error_from_response(error, url, node, self.settings) from None
         except (requests.TooManyRedirects, KeyError, TypeError, AttributeError):
             raise not_proxmox_error(url) from None  # a redirect, or another service's JSON
         except requests.RequestException as error:
             raise error_from_exception(error, url, node, self.settings) from None
-        if isinstance(answer, dict) and isinstance(answer.get("errors"), bytes):  # it is not JSON
+        if isinstance(data, dict) and isinstance(data.get("errors"), bytes):  # it is not JSON
             raise not_proxmox_error(url)
-        return answer
+        return data
 
 
-def wait_for_result(request: Future[Any], seconds: float) -> Any:
+def wait_for_result(request: Future[Any], timeout: float) -> Any:
     """Return the answer, or the ProxmoxError instead of it if it fails or takes longer."""
-    wait([request], max(seconds, 0))
+    wait([request], max(timeout, 0))
     if request.cancel() or not request.done():
         cause, advice = "No answer came in time", "Look again in a minute."
         return ProxmoxError(cause, advice, lost=True)

@@ -32,9 +32,9 @@ class Connection(HTTPAdapter):
 
     def __init__(self, settings: Settings) -> None:
         self.date = ""  # of the newest answer
-        self._used = 0.0  # when something was last sent or received
+        self._last_used = 0.0  # when something was last sent or received
         self._idle_lock = Lock()
-        self._tls = tls_context(settings.ca, settings.verify_ssl)
+        self._tls_context = tls_context(settings.ca, settings.verify_ssl)
         super().__init__(pool_maxsize=MAX_CONNECTIONS)
 
     @property
@@ -53,7 +53,7 @@ class Connection(HTTPAdapter):
             if request.method != "GET" or not isinstance(error.__context__, ProtocolError):
                 raise
             response = super().send(request, **options)
-        self._used = time.time()
+        self._last_used = time.time()
         self.date = response.headers.get("Date", "")
         if response.status_code >= 400:
             # proxmoxer reports the reason phrase, which is only the message's first line.
@@ -68,17 +68,17 @@ class Connection(HTTPAdapter):
         as something refers to them, such as the traceback of an error.
         """
         with self._idle_lock:
-            if time.time() - self._used > MAX_IDLE_TIME:
+            if time.time() - self._last_used > MAX_IDLE_TIME:
                 for manager in (self.poolmanager, *self.proxy_manager.values()):
                     for key in manager.pools.keys():  # noqa: SIM118 - the container is not iterable
                         manager.pools.pop(key).close()
-            self._used = time.time()
+            self._last_used = time.time()
 
     def init_poolmanager(self, *args: Any, **options: Any) -> None:
-        super().init_poolmanager(*args, **options, ssl_context=self._tls)
+        super().init_poolmanager(*args, **options, ssl_context=self._tls_context)
 
     def proxy_manager_for(self, proxy: str, **options: Any) -> Any:
-        return super().proxy_manager_for(proxy, **options, ssl_context=self._tls)
+        return super().proxy_manager_for(proxy, **options, ssl_context=self._tls_context)
 
     def cert_verify(self, *_: Any) -> None:
         """Do nothing: the TLS context has the CAs, and requests would add the public ones."""

@@ -13,16 +13,16 @@ from urllib3.exceptions import NewConnectionError
 from ..models import ProxmoxError
 from ..settings import Settings
 from ..text.sanitize import quote_proxmox, sanitize
-from ..tls import GET_CA, NEW_CA
+from ..tls import EXPORT_CA_STEPS, NEW_CA
 from .permissions import POWER_PRIVILEGE, missing_privilege_error
 
-PROXY_FAILS = (requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
-UNREACHABLE = (NewConnectionError, requests.ConnectTimeout)
-NOT_SENT = (*PROXY_FAILS, *UNREACHABLE, requests.exceptions.SSLError)
+PROXY_ERRORS = (requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
+CONNECT_ERRORS = (NewConnectionError, requests.ConnectTimeout)
+ERRORS_BEFORE_SENDING = (*PROXY_ERRORS, *CONNECT_ERRORS, requests.exceptions.SSLError)
 # What no answer means, and what to do. The first row that fits counts.
-NO_ANSWER: tuple[tuple[Any, str, str], ...] = (
+CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
     (
-        PROXY_FAILS,
+        PROXY_ERRORS,
         "the proxy cannot be used",
         (
             "Add the host in PROXMOX_URL to NO_PROXY, or correct the proxy (http://host:port) in "
@@ -40,7 +40,7 @@ NO_ANSWER: tuple[tuple[Any, str, str], ...] = (
         "Check the port (usually 8006) and pveproxy. In a container, 127.0.0.1 is the container.",
     ),
     (
-        UNREACHABLE,
+        CONNECT_ERRORS,
         "it cannot be reached",
         (
             "Check the node, the network and PROXMOX_URL, which may name several nodes. On macOS, "
@@ -60,60 +60,67 @@ NO_ANSWER: tuple[tuple[Any, str, str], ...] = (
 )
 
 # Why a certificate is not trusted, and what to do, by OpenSSL's verify_code: its words change.
-WRONG_NAME = (
+HOSTNAME_MISMATCH = (
     "it is for another name",
     "In PROXMOX_URL, use a name or address that the node's System > Certificates shows.",
 )
-UNTRUSTED = {
+CERTIFICATE_FAILURES = {
     9: ("it is not valid yet", "Correct the clock of this computer or of the node."),
     10: (
         "it has expired",
         (
             "On the node, run pvecm updatecerts --force and systemctl reload-or-restart pveproxy "
             "(with ACME: pvenode acme cert renew), or upload a new one. If Proxmox's own CA has "
-            f"expired, {NEW_CA}; then {GET_CA}."
+            f"expired, {NEW_CA}; then {EXPORT_CA_STEPS}."
         ),
     ),
-    62: WRONG_NAME,
-    64: WRONG_NAME,
+    62: HOSTNAME_MISMATCH,
+    64: HOSTNAME_MISMATCH,
 }
-UNKNOWN_CA = (18, 19, 20, 21)  # the codes for that, and for one that signed itself
-OTHER_CA = (
-    f"For Proxmox's own certificate, {GET_CA}. If you uploaded another one to the node, write "
+UNKNOWN_CA_CODES = (18, 19, 20, 21)  # the codes for that, and for one that signed itself
+TRUST_CA_ADVICE = (
+    f"For Proxmox's own certificate, {EXPORT_CA_STEPS}. If you uploaded another one to the node, write "
     "/etc/pve/local/pveproxy-ssl.pem in this command"
 )
 
 
 def error_from_exception(error: Exception, url: str, node: str, settings: Settings) -> ProxmoxError:
     """Say why no answer came. The error is `lost` if the request may have arrived."""
-    causes = list(_causes(error))
-    lost = not any(isinstance(cause, NOT_SENT) for cause in causes)
-    where = f"node {node} through {url}" if node and lost else url
+    causes = list(_exception_chain(error))
+    lost = not any(isinstance(cause, ERRORS_BEFORE_SENDING) for cause in causes)
+    target = f"node {node} through {url}" if node and lost else url
     for cause in causes:
         if isinstance(cause, ssl.SSLCertVerificationError):
-            why, cure = _not_trusted(cause, settings)
+            reason, advice = _describe_certificate_error(cause, settings)
             return ProxmoxError(
-                f"Cannot talk to {url}: its certificate is not trusted: {why}",
-                f"{cure} {settings.about}".strip(),
+                f"Cannot talk to {url}: its certificate is not trusted: {reason}",
+                f"{advice} {settings.about}".strip(),
             )
-    fits = (row for row in NO_ANSWER if any(isinstance(cause, row[0]) for cause in causes))
-    _, why, cure = next(fits)
-    return ProxmoxError(f"Cannot talk to {where}: {why}", cure, lost=lost)
+    matches = (
+        row for row in CONNECTION_FAILURES if any(isinstance(cause, row[0]) for cause in causes)
+    )
+    _, reason, advice = next(matches)
+    return ProxmoxError(f"Cannot talk to {target}: {reason}", advice, lost=lost)
 
 
-def _not_trusted(error: ssl.SSLCertVerificationError, settings: Settings) -> tuple[str, str]:
+def _describe_certificate_error(
+    error: ssl.SSLCertVerificationError, settings: Settings
+) -> tuple[str, str]:
     """Say why a certificate is not trusted, and what to do."""
-    if error.verify_code in UNTRUSTED:
-        return UNTRUSTED[error.verify_code]
+    if error.verify_code in CERTIFICATE_FAILURES:
+        return CERTIFICATE_FAILURES[error.verify_code]
     if settings.ca:
-        public = "if a public CA signed it, set PROXMOX_VERIFY_SSL=true."
-        return "the CA in PROXMOX_VERIFY_SSL did not sign it", f"{OTHER_CA} or, {public}"
-    if error.verify_code in UNKNOWN_CA:
-        return "this computer does not know the CA that signed it", f"{OTHER_CA}."
-    return error.verify_message, f"{OTHER_CA}."
+        public_ca_advice = "if a public CA signed it, set PROXMOX_VERIFY_SSL=true."
+        return (
+            "the CA in PROXMOX_VERIFY_SSL did not sign it",
+            f"{TRUST_CA_ADVICE} or, {public_ca_advice}",
+        )
+    if error.verify_code in UNKNOWN_CA_CODES:
+        return "this computer does not know the CA that signed it", f"{TRUST_CA_ADVICE}."
+    return error.verify_message, f"{TRUST_CA_ADVICE}."
 
 
-def _causes(error: Any) -> Iterator[BaseException]:
+def _exception_chain(error: Any) -> Iterator[BaseException]:
     """Yield the exception, and those that requests and urllib3 have wrapped in it."""
     while isinstance(error, BaseException):
         yield error
@@ -134,24 +141,28 @@ def error_from_response(
     error: ResourceException, url: str, node: str, settings: Settings
 ) -> ProxmoxError:
     """Say what an HTTP status of 400 or more means."""
-    status, words = int(error.status_code), str(error.content or "")
+    status, detail = int(error.status_code), str(error.content or "")
     if isinstance(error.errors, dict):  # with bytes for an empty body
-        words += "".join(f" {k}: {why}" for k, why in error.errors.items() if isinstance(why, str))
-    words = sanitize(words.replace(settings.token_secret, "***"), 300)
-    result = _error_for_status(status, words, url, node, settings)
-    result.detail = words
+        detail += "".join(
+            f" {parameter}: {reason}"
+            for parameter, reason in error.errors.items()
+            if isinstance(reason, str)
+        )
+    detail = sanitize(detail.replace(settings.token_secret, "***"), 300)
+    result = _error_for_status(status, detail, url, node, settings)
+    result.detail = detail
     return result
 
 
 def _error_for_status(
-    status: int, words: str, url: str, node: str, settings: Settings
+    status: int, detail: str, url: str, node: str, settings: Settings
 ) -> ProxmoxError:
-    told = quote_proxmox(words) if words else "Proxmox gives no reason"
+    quotation = quote_proxmox(detail) if detail else "Proxmox gives no reason"
     if status == 401:
-        rejected = f"{url} rejects the API token {settings.token_id}. {told}"
-        if "access expired" in words:  # the token's or its user's
-            cure = "In Datacenter > Permissions, give it a later expiry date."
-            return ProxmoxError(rejected, cure, status)
+        rejected = f"{url} rejects the API token {settings.token_id}. {quotation}"
+        if "access expired" in detail:  # the token's or its user's
+            advice = "In Datacenter > Permissions, give it a later expiry date."
+            return ProxmoxError(rejected, advice, status)
         return ProxmoxError(
             rejected,
             f"In Datacenter > Permissions, see whether the user {settings.user}, with this realm, "
@@ -161,29 +172,29 @@ def _error_for_status(
             status,
         )
     if status == 403:
-        if missing := re.search(rf"\((/\S*), ([\w.]+\.Audit|{POWER_PRIVILEGE})", words):
+        if missing := re.search(rf"\((/\S*), ([\w.]+\.Audit|{POWER_PRIVILEGE})", detail):
             return missing_privilege_error(missing[1], missing[2], settings)
-        if words == "Permission check failed":  # one of several rights would do, as this does
+        if detail == "Permission check failed":  # one of several rights would do, as this does
             return missing_privilege_error("/", "Sys.Audit", settings)
         advice = "Check the token's privileges, and that no proxy or firewall answers instead."
-        return ProxmoxError(f"{url} does not allow this. {told}", advice, status)
+        return ProxmoxError(f"{url} does not allow this. {quotation}", advice, status)
     if status in (400, 501):  # 501: this version does not have that path
-        return ProxmoxError(told, status=status)
+        return ProxmoxError(quotation, status=status)
     if status == 500:
         advice = "Try again in a minute; if that does not help, look at the node's system log."
-        if "no quorum" in words:
+        if "no quorum" in detail:
             advice = "A start needs a majority of the nodes: bring back those that are offline."
-        return ProxmoxError(told, advice, status)
-    if status >= 595 and "certificate" in words:
+        return ProxmoxError(quotation, advice, status)
+    if status >= 595 and "certificate" in detail:
         return ProxmoxError(
-            f"Other nodes refuse to talk to node {node}. {told}",
+            f"Other nodes refuse to talk to node {node}. {quotation}",
             f"Run pvecm updatecerts on {node}, and systemctl reload-or-restart pveproxy on all "
             "nodes.",
             status,
         )
     if status >= 595:  # 595: no connection was made
         return ProxmoxError(
-            f"Proxmox could not reach {f'node {node}' if node else f'pvedaemon at {url}'}. {told}",
+            f"Proxmox could not reach {f'node {node}' if node else f'pvedaemon at {url}'}. {quotation}",
             # A mere restart would end the backups and migrations that it runs.
             f"If {node or 'it'} is online, run systemctl reload-or-restart pveproxy pvedaemon "
             "there.",

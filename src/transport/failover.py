@@ -12,18 +12,19 @@ from .values import parse_bool, parse_text
 
 
 def open_reader(
-    api: Api, seconds: float, endpoints: Collection[Endpoint], only: str | None = None
+    api: Api, timeout: float, endpoints: Collection[Endpoint], only_node: str | None = None
 ) -> ClusterReader:
     """Choose an address, and ask for /nodes and these sources: from `only` one node, if given.
 
     Raises ProxmoxError if /nodes fails.
     """
     fail_over(api)
-    reader = ClusterReader(api, seconds)
+    reader = ClusterReader(api, timeout)
     reader.prefetch(NODES)
     # Do not wait for /nodes if another call has told which nodes there are.
     reader.prefetch(
-        *endpoints, nodes=[n for n in api.last_nodes if only is None or matches_node_name(n, only)]
+        *endpoints,
+        nodes=[n for n in api.last_nodes if only_node is None or matches_node_name(n, only_node)],
     )
     if error := reader.fetch_error(NODES):
         raise error
@@ -31,7 +32,8 @@ def open_reader(
     reader.offline = {name for name, row in reader.nodes.items() if row.get("status") == "offline"}
     api.last_nodes[:] = reader.online
     reader.prefetch(
-        *endpoints, nodes=[n for n in reader.online if only is None or matches_node_name(n, only)]
+        *endpoints,
+        nodes=[n for n in reader.online if only_node is None or matches_node_name(n, only_node)],
     )
     return reader
 
@@ -50,7 +52,7 @@ def connect_to_quorate_node(api: Api) -> bool:
 
     Returns whether it has, and raises ProxmoxError if no address answers.
     """
-    answering, failures = [], []
+    urls_without_quorum, failures = [], []
     for url in list(api.urls):
         reader = ClusterReader(api, CONNECT_TIMEOUT + 1, url)
         error = reader.fetch_error(CLUSTER_STATUS)
@@ -58,14 +60,14 @@ def connect_to_quorate_node(api: Api) -> bool:
             failures.append(error)
         # Without Sys.Audit, it tells nothing. Then Proxmox decides.
         elif not error and fetch_quorum(reader)[1] is False:
-            answering.append(url)
+            urls_without_quorum.append(url)
         else:
             api.prefer(url)
             return True
-    if not answering:
+    if not urls_without_quorum:
         causes = " ".join(failure.cause for failure in failures)
         raise ProxmoxError(causes, failures[0].advice)
-    api.prefer(answering[0])
+    api.prefer(urls_without_quorum[0])
     return False
 
 

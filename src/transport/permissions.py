@@ -17,34 +17,36 @@ AUDIT_PRIVILEGES = {
 }
 
 
-def missing_privileges(held: Any, wanted: dict[str, str]) -> dict[str, str]:
+def missing_privileges(permissions: Any, required: dict[str, str]) -> dict[str, str]:
     """Return those of the wanted privileges that the token lacks, from access/permissions.
 
     Without them, Proxmox leaves out rows, which looks as if there were none.
     """
-    if not isinstance(held, dict):
+    if not isinstance(permissions, dict):
         return {}  # it is unknown what the token has
-    return {path: name for path, name in wanted.items() if not has_privilege(held, path, name)}
+    return {
+        path: name for path, name in required.items() if not has_privilege(permissions, path, name)
+    }
 
 
-def has_privilege(held: dict[str, dict[str, int]], path: str, privilege: str) -> bool:
+def has_privilege(permissions: dict[str, dict[str, int]], path: str, privilege: str) -> bool:
     """Return whether the token has a privilege on a path, and on all below one like /vms.
 
     Proxmox tells 0 if the privilege counts on the path alone.
     """
-    reach = held.get(path, {}).get(privilege)
-    return bool(reach) if re.fullmatch(r"/\w+", path) else reach is not None
+    propagates = permissions.get(path, {}).get(privilege)
+    return bool(propagates) if re.fullmatch(r"/\w+", path) else propagates is not None
 
 
-def audit_grant_commands(held: dict[str, dict[str, int]], settings: Settings) -> list[str]:
+def audit_grant_commands(permissions: dict[str, dict[str, int]], settings: Settings) -> list[str]:
     """Return the commands that grant what the token lacks to watch.
 
     That is PVEAuditor on /, unless it is there already: then other roles on a path replace it.
     """
-    places: dict[str, str] = {}
-    for path, privilege in missing_privileges(held, AUDIT_PRIVILEGES).items():
-        places.setdefault(path if held.get("/", {}).get(privilege) else "/", privilege)
-    return grant_commands(places, settings)
+    grants: dict[str, str] = {}
+    for path, privilege in missing_privileges(permissions, AUDIT_PRIVILEGES).items():
+        grants.setdefault(path if permissions.get("/", {}).get(privilege) else "/", privilege)
+    return grant_commands(grants, settings)
 
 
 def format_privileges(privileges: dict[str, str]) -> str:
@@ -80,9 +82,9 @@ def grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
             roles += ",McpPower"
             commands.append(f"pveum role add McpPower --privs {POWER_PRIVILEGE}")
         # The asterisk marks what counts below the path, too.
-        has_it = f"pveum user permissions {user} --path {path} | grep -qF '{privilege} (*)'"
+        user_check = f"pveum user permissions {user} --path {path} | grep -qF '{privilege} (*)'"
         commands += [
             f"pveum acl modify {path} --tokens {token} --roles {roles}",
-            f"{has_it} || pveum acl modify {path} --users {user} --roles {roles}",
+            f"{user_check} || pveum acl modify {path} --users {user} --roles {roles}",
         ]
     return [*commands[:-1], f"{commands[-1]}  # replaces roles from its groups"]

@@ -67,8 +67,8 @@ class TrackedResponses(dict[str, Row]):
 def call_duration(replay: Replay, method: str, **filters: str) -> float:
     """Return the virtual seconds that a method takes on a new client."""
     replay.clock.now, replay.zero = 0.0, None
-    calls.client_with.cache_clear()
-    getattr(calls.client(), method)(**filters)
+    calls.client_for.cache_clear()
+    getattr(calls.current_client(), method)(**filters)
     return replay.clock.now
 
 
@@ -151,8 +151,8 @@ def test_list_infrastructure_ignores_requests_pending_for_another_call(
     replay = Replay(healthy_recording(), 0)
     replay.before["/nodes/pve1/disks/list"] = HANGS
     replay.start(monkeypatch)
-    calls.client_with.cache_clear()
-    calls.client().api.start_get(Endpoint("nodes/pve1/disks/list"))
+    calls.client_for.cache_clear()
+    calls.current_client().api.start_get(Endpoint("nodes/pve1/disks/list"))
     assert "some causes and forecasts" not in call_tool("list_infrastructure").text
 
 
@@ -172,5 +172,5 @@ def test_a_node_gets_at_most_two_concurrent_machine_requests(cluster: Cluster) -
     for vm_id in range(100, 110):
         cluster.pve.add_vm(vm_id, f"vm-{vm_id}")
         cluster.raw[f"/nodes/pve1/qemu/{vm_id}/config"] = config
-    calls.client().get_all_machines(node="pve1")
+    calls.current_client().get_all_machines(node="pve1")
     assert peak == 2  # a node has three API workers

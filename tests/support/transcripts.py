@@ -32,7 +32,7 @@ def play(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
     """Run a scenario with a new client. Return the answer and the replay that served it."""
     replay = Replay(scenario.recorded, scenario.at)
     replay.start(patch)
-    calls.client_with.cache_clear()
+    calls.client_for.cache_clear()
     answer = call_tool(scenario.tool, **scenario.arguments)
     assert not replay.unknown, (
         f"tests/support/healthy.py and the scenario lack {sorted(replay.unknown)}"

@@ -36,7 +36,7 @@ def nodes_released(cluster: Cluster, monkeypatch: Patch) -> Event:
         return web.json_response({"data": [{"node": "pve1"}]})
 
     cluster.raw["/nodes"] = respond
-    monkeypatch.setattr("src.transport.api.MAX_REQUESTS", 1)
+    monkeypatch.setattr("src.transport.api.MAX_REQUEST_THREADS", 1)
     return answered
 
 

@@ -179,7 +179,7 @@ def test_a_post_that_could_not_connect_is_not_marked_as_lost(
 def test_only_reads_and_power_actions_are_sent(
     cluster: Cluster, connect: Connect, method: str
 ) -> None:
-    (proxmox,) = connect().api.proxmoxes.values()
+    (proxmox,) = connect().api.clients_by_url.values()
     for path in ("nodes/pve1/qemu/100", "nodes/pve1/status", f"{START}/../../config"):
         with pytest.raises(ProxmoxError, match="never sends"):
             getattr(proxmox(path), method)()
