@@ -1,25 +1,76 @@
-"""A call of a tool, from the current settings to the answer."""
+"""Run a tool call: load the settings, call the client in a thread, and render the result."""
 
 import logging
+import math
 from collections.abc import Callable
 from functools import lru_cache
-from threading import Lock
+from threading import Event, Lock
 
-from .current_client import ProxmoxClient
-from .rendering.response import Rendered, Result, render
+import anyio
+import anyio.from_thread
+import anyio.to_thread
+from mcp.server.mcpserver import Context
+from mcp.server.mcpserver.exceptions import ToolError
+from mcp.types import CallToolResult, TextContent
+
+from .client import ProxmoxClient
+from .models import Action, PowerResult, ProxmoxError
+from .rendering.response import Result, render
 from .settings import Settings
 
+INTERNAL_ERROR = (
+    "The server stumbled over an answer from Proxmox; its log has the details. If this was a "
+    "start, stop or reboot, its outcome is unknown: look at the machine before you try again."
+)
+
+# anyio's default limiter allows 40 threads, which the SDK also uses for stdin and stdout. With that
+# limiter, 40 calls that wait for Proxmox would block the whole server.
+UNLIMITED_THREADS = anyio.CapacityLimiter(math.inf)
+
 log = logging.getLogger("mcp-proxmox")
-_client_lock = Lock()  # a client may make many calls at once
+log.setLevel(logging.INFO)  # the level of the audit log
+_client_lock = Lock()  # concurrent calls must share one client
 
 
-def answer(call: Callable[[ProxmoxClient], Result]) -> Rendered:
-    """Make a call, and write what it found."""
-    return render(call(current_client()))
+async def run_tool(
+    call: Callable[[ProxmoxClient], Result], is_audited: bool = False
+) -> CallToolResult:
+    """Run `call` in a thread, so that the server stays responsive. Raises ToolError if it fails."""
+    try:
+        text, content = await anyio.to_thread.run_sync(
+            lambda: render(call(current_client())),
+            abandon_on_cancel=True,
+            limiter=UNLIMITED_THREADS,
+        )
+    except ProxmoxError as error:
+        if not is_audited:  # otherwise the audit log already has the error
+            log.error("%s", error)
+        raise ToolError(str(error)) from None
+    except Exception:
+        log.exception("This should not happen. Please report it:")
+        raise ToolError(INTERNAL_ERROR) from None
+    return CallToolResult(content=[TextContent(type="text", text=text)], structured_content=content)
+
+
+async def run_power_tool(ctx: Context, vm_id: int, node: str, action: Action) -> CallToolResult:
+    """Run a power action, with progress notifications and support for cancellation."""
+    cancelled = Event()
+
+    # Some clients give up on a call that reports no progress.
+    def report_progress(elapsed: float, timeout: float, message: str) -> None:
+        anyio.from_thread.run(ctx.report_progress, elapsed, timeout, message)
+
+    def set_state(proxmox: ProxmoxClient) -> PowerResult:
+        return proxmox.set_machine_state(node, vm_id, action, report_progress, cancelled.is_set)
+
+    try:
+        return await run_tool(set_state, is_audited=True)
+    finally:
+        cancelled.set()  # the thread outlives a cancelled call, and must not send anything more
 
 
 def current_client() -> ProxmoxClient:
-    """Return the client of the current settings: a correction in .env counts at the next call."""
+    """Return the client for the current settings, so that edits to .env need no restart."""
     settings = Settings.read()
     with _client_lock:
         return client_for(settings)
@@ -27,7 +78,7 @@ def current_client() -> ProxmoxClient:
 
 @lru_cache(maxsize=1)
 def client_for(settings: Settings) -> ProxmoxClient:
-    """Create a client, and log which Proxmox it is for."""
+    """Create a client and log its URLs. The client is reused until the settings change."""
     urls = ", ".join(settings.urls)
     warning = "" if settings.verify_ssl else ", whose certificate is NOT verified,"
     log.info("Serving %s%s to the MCP client on stdin", urls, warning)

@@ -44,32 +44,39 @@ def load_ca(value: str) -> str:
     """
     if value.lower() in ("true", "false"):
         return ""
-    problem, text = "only a part of a certificate", value
-    advice = (
-        "write all of it on one line, also what is on the lines below"  # mail programs break it
-    )
+    if is_file_path(value):
+        return _load_ca_file(os.path.expanduser(value.translate(UNDO_ESCAPES)))
     try:
-        if is_file_path(value):
-            advice = EXPORT_CA_STEPS
-            path = os.path.expanduser(value.translate(UNDO_ESCAPES))
-            safe_path = sanitize(
-                re.sub(UUID, "***", path), 80
-            )  # the secret, if two values were mixed up
-            problem = (
-                f"{safe_path}, but must be true, false or the path of a certificate that this user can "
-                "read"
-            )
-            if os.path.isdir(path):
-                problem = f"{safe_path}, a folder instead of a file with a certificate"
-            content = Path(path).read_bytes()
-            if content.startswith(b"\x30\x82"):  # binary, as Windows exports certificates
-                text = ssl.DER_cert_to_PEM_cert(content)
-            else:  # PowerShell's > writes UTF-16: each character, and a null character
-                text = content.replace(b"\0", b"").decode("ascii", errors="ignore")
-        certificates = _normalize_pem(text)
-        ssl.create_default_context(cadata=certificates)
+        return _parse_certificates(value)
+    except (OSError, ValueError):  # email programs wrap the long line
+        raise ValueError(
+            "PROXMOX_VERIFY_SSL is only a part of a certificate: write all of it on one line, also "
+            "what is on the lines below"
+        ) from None
+
+
+def _load_ca_file(path: str) -> str:
+    """Return the certificates in a PEM or DER file as PEM. Raises ValueError with advice."""
+    try:
+        content = Path(path).read_bytes()
+        if content.startswith(b"\x30\x82"):  # DER, which Windows exports
+            return _parse_certificates(ssl.DER_cert_to_PEM_cert(content))
+        # PowerShell's > writes UTF-16, in which a null byte follows each ASCII character.
+        return _parse_certificates(content.replace(b"\0", b"").decode("ascii", errors="ignore"))
     except (OSError, ValueError):
-        raise ValueError(f"PROXMOX_VERIFY_SSL is {problem}: {advice}") from None
+        problem = "but must be true, false or the path of a certificate that this user can read"
+        if os.path.isdir(path):
+            problem = "a folder instead of a file with a certificate"
+        safe_path = sanitize(re.sub(UUID, "***", path), 80)  # it may be the misplaced secret
+        raise ValueError(
+            f"PROXMOX_VERIFY_SSL is {safe_path}, {problem}: {EXPORT_CA_STEPS}"
+        ) from None
+
+
+def _parse_certificates(text: str) -> str:
+    """Return certificates as PEM. Raises ValueError or OSError if OpenSSL cannot load them."""
+    certificates = _normalize_pem(text)
+    ssl.create_default_context(cadata=certificates)
     return certificates
 
 

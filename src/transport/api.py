@@ -112,10 +112,11 @@ def wait_for_result(request: Future[Any], timeout: float) -> Any:
     """Return the answer, or the ProxmoxError instead of it if it fails or takes longer."""
     wait([request], max(timeout, 0))
     if request.cancel() or not request.done():
-        cause, advice = "No answer came in time", "Look again in a minute."
-        return ProxmoxError(cause, advice, lost=True)
+        return ProxmoxError("No answer came in time", "Look again in a minute.", lost=True)
     error = request.exception()
-    if not error or isinstance(error, ProxmoxError):
-        return error or request.result()
+    if error is None:
+        return request.result()
+    if isinstance(error, ProxmoxError):
+        return error
     log.error("This should not happen. Please report it:", exc_info=error)
     return ProxmoxError("An unexpected answer came from Proxmox; the server's log has it")

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from threading import Lock
 from typing import Any, NamedTuple
 
@@ -49,14 +49,17 @@ class Request(NamedTuple):
 class _Entry:
     endpoint: Endpoint  # as it was when the entry was stored, which fixes the lifetime
     request: Request
-    started: tuple[float, float] = field(default_factory=lambda: (time.monotonic(), time.time()))
-    duration: float = 0.0
+    monotonic_start: float
+    wall_clock_start: float
+    duration: float = 0.0  # seconds that the request took; 0 until it has finished
+
+    def record_duration(self, _: Future[Any]) -> None:
+        self.duration = self.age
 
     @property
     def age(self) -> float:
         """The monotonic clock stops while a laptop sleeps, and the wall clock can be set back."""
-        monotonic, wall_clock = self.started
-        return max(time.monotonic() - monotonic, time.time() - wall_clock)
+        return max(time.monotonic() - self.monotonic_start, time.time() - self.wall_clock_start)
 
     @property
     def has_response(self) -> bool:
@@ -108,10 +111,11 @@ class ResponseCache:
             cached = self._entries.get(endpoint.key)
             if cached and cached.age < min(cached.ttl, max_age):
                 return cached.request
-            entry = _Entry(endpoint, Request(start(), cached.problem if cached else None))
+            request = Request(start(), cached.problem if cached else None)
+            entry = _Entry(endpoint, request, time.monotonic(), time.time())
             self._entries[endpoint.key] = entry
-        entry.request.response.add_done_callback(lambda _: setattr(entry, "duration", entry.age))
-        return entry.request
+        request.response.add_done_callback(entry.record_duration)
+        return request
 
     def invalidate(self, endpoint: Endpoint) -> None:
         """Make the next call request this endpoint again."""

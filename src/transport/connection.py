@@ -18,9 +18,8 @@ from ..tls import tls_context
 
 CONNECT_TIMEOUT = 5.0
 READ_TIMEOUT = 31.0  # after 30 s Proxmox gives up waiting for another node, and says so
-MAX_IDLE_TIME = (
-    4.0  # Proxmox closes a connection after 5 s, which a laptop that sleeps never learns
-)
+# Proxmox closes idle connections after 5 s. A laptop that was asleep at the time does not notice.
+MAX_IDLE_TIME = 4.0
 MAX_CONNECTIONS = 128  # that are kept open for the next requests
 ALLOWED_REQUESTS = re.compile(  # all that can be sent
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"

@@ -141,13 +141,12 @@ def error_from_response(
     error: ResourceException, url: str, node: str, settings: Settings
 ) -> ProxmoxError:
     """Say what an HTTP status of 400 or more means."""
-    status, detail = int(error.status_code), str(error.content or "")
-    if isinstance(error.errors, dict):  # with bytes for an empty body
-        detail += "".join(
-            f" {parameter}: {reason}"
-            for parameter, reason in error.errors.items()
-            if isinstance(reason, str)
-        )
+    status = int(error.status_code)
+    detail = str(error.content or "")
+    if isinstance(error.errors, dict):
+        for parameter, reason in error.errors.items():
+            if isinstance(reason, str):  # for an empty body, proxmoxer puts bytes here
+                detail += f" {parameter}: {reason}"
     detail = sanitize(detail.replace(settings.token_secret, "***"), 300)
     result = _error_for_status(status, detail, url, node, settings)
     result.detail = detail

@@ -21,20 +21,19 @@ def open_reader(
     fail_over(api)
     reader = ClusterReader(api, timeout)
     reader.prefetch(NODES)
-    # Do not wait for /nodes if another call has told which nodes there are.
-    reader.prefetch(
-        *endpoints,
-        nodes=[n for n in api.last_nodes if only_node is None or matches_node_name(n, only_node)],
-    )
+
+    def prefetch_from(nodes: list[str]) -> None:
+        if only_node is not None:
+            nodes = [node for node in nodes if matches_node_name(node, only_node)]
+        reader.prefetch(*endpoints, nodes=nodes)
+
+    prefetch_from(api.last_nodes)  # known from the previous call, so no need to wait for /nodes
     if error := reader.fetch_error(NODES):
         raise error
     reader.nodes = {str(row["node"]): row for row in reader.fetch_list(NODES)}
     reader.offline = {name for name, row in reader.nodes.items() if row.get("status") == "offline"}
     api.last_nodes[:] = reader.online
-    reader.prefetch(
-        *endpoints,
-        nodes=[n for n in reader.online if only_node is None or matches_node_name(n, only_node)],
-    )
+    prefetch_from(reader.online)
     return reader
 
 
@@ -52,7 +51,8 @@ def connect_to_quorate_node(api: Api) -> bool:
 
     Returns whether it has, and raises ProxmoxError if no address answers.
     """
-    urls_without_quorum, failures = [], []
+    urls_without_quorum = []
+    failures = []
     for url in list(api.urls):
         reader = ClusterReader(api, CONNECT_TIMEOUT + 1, url)
         error = reader.fetch_error(CLUSTER_STATUS)
@@ -79,6 +79,6 @@ def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:
     for row in reader.fetch_list(CLUSTER_STATUS):
         if row.get("type") == "cluster":
             return parse_text(row.get("name")), parse_bool(row.get("quorate"))
-    return None, False if any(
-        row.get("quorate") == 0 for row in reader.fetch_list(HA_STATUS)
-    ) else None
+    if any(row.get("quorate") == 0 for row in reader.fetch_list(HA_STATUS)):
+        return None, False
+    return None, None
