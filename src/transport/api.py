@@ -67,14 +67,14 @@ class Api:
         return self._request("post", path, self.urls[0], **params)
 
     def start_get(
-        self, endpoint: Endpoint, url: str = "", pool: WorkerPool | None = None
+        self, endpoint: Endpoint[Any], url: str = "", pool: WorkerPool | None = None
     ) -> Request:
         """Start a GET in the background, or return the cached request if it is still valid."""
         send = partial(self._fetch, endpoint, url)
         start = partial(self._scheduler.submit, pool or self._threads, endpoint, send)
         return self.cache.get_or_start(endpoint, start)
 
-    def _fetch(self, endpoint: Endpoint, url: str) -> Any:
+    def _fetch(self, endpoint: Endpoint[T], url: str) -> T:
         try:
             data = self.get(endpoint.path, url)
         except ProxmoxError as error:
@@ -108,7 +108,7 @@ class Api:
         return data
 
 
-def wait_for_result(request: Future[Any], timeout: float) -> Any:
+def wait_for_result(request: Future[T], timeout: float) -> T | ProxmoxError:
     """Return the answer, or the ProxmoxError instead of it if it fails or takes longer."""
     wait([request], max(timeout, 0))
     if request.cancel() or not request.done():

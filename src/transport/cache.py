@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from ..models import ProxmoxError
 from ..text.times import DAY, HOUR, MINUTE
-from .endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from .endpoint import DETAIL_TIMEOUT, CacheKey, Cost, Endpoint
 
 
 class Ttl:
@@ -47,7 +47,7 @@ class Request(NamedTuple):
 
 @dataclass
 class _Entry:
-    endpoint: Endpoint  # as it was when the entry was stored, which fixes the lifetime
+    endpoint: Endpoint[Any]  # as it was when the entry was stored, which fixes the lifetime
     request: Request
     monotonic_start: float
     wall_clock_start: float
@@ -99,10 +99,10 @@ class ResponseCache:
     """
 
     def __init__(self) -> None:
-        self._entries: dict[tuple[str, object], _Entry] = {}
+        self._entries: dict[CacheKey, _Entry] = {}
         self._lock = Lock()
 
-    def get_or_start(self, endpoint: Endpoint, start: Callable[[], Future[Any]]) -> Request:
+    def get_or_start(self, endpoint: Endpoint[Any], start: Callable[[], Future[Any]]) -> Request:
         """Return the cached request if it is still valid, otherwise the one that `start` sends."""
         if not endpoint.cache_ttl:
             return Request(start())
@@ -117,7 +117,7 @@ class ResponseCache:
         request.response.add_done_callback(entry.record_duration)
         return request
 
-    def invalidate(self, endpoint: Endpoint) -> None:
+    def invalidate(self, endpoint: Endpoint[Any]) -> None:
         """Make the next call request this endpoint again."""
         with self._lock:
             self._entries.pop(endpoint.key, None)

@@ -1,6 +1,7 @@
 """Choose the address in PROXMOX_URL that a call asks: one that has quorum, if any has it."""
 
 from collections.abc import Collection
+from typing import Any
 
 from ..models import ProxmoxError
 from .api import Api
@@ -12,7 +13,7 @@ from .values import parse_bool, parse_text
 
 
 def open_reader(
-    api: Api, timeout: float, endpoints: Collection[Endpoint], only_node: str | None = None
+    api: Api, timeout: float, endpoints: Collection[Endpoint[Any]], only_node: str | None = None
 ) -> ClusterReader:
     """Choose an address, and ask for /nodes and these sources: from `only` one node, if given.
 

@@ -2,10 +2,10 @@
 
 import re
 import shlex
-from typing import Any
 
 from ..models import ProxmoxError
 from ..settings import Settings
+from .endpoints import Permissions
 
 POWER_PRIVILEGE = "VM.PowerMgmt"
 # The privilege that the lists need on each path. PVEAuditor on / has them all.
@@ -17,7 +17,9 @@ AUDIT_PRIVILEGES = {
 }
 
 
-def missing_privileges(permissions: Any, required: dict[str, str]) -> dict[str, str]:
+def missing_privileges(
+    permissions: Permissions | ProxmoxError, required: dict[str, str]
+) -> dict[str, str]:
     """Return those of the wanted privileges that the token lacks, from access/permissions.
 
     Without them, Proxmox leaves out rows, which looks as if there were none.
@@ -29,7 +31,7 @@ def missing_privileges(permissions: Any, required: dict[str, str]) -> dict[str, 
     }
 
 
-def has_privilege(permissions: dict[str, dict[str, int]], path: str, privilege: str) -> bool:
+def has_privilege(permissions: Permissions, path: str, privilege: str) -> bool:
     """Return whether the token has a privilege on a path, and on all below one like /vms.
 
     Proxmox tells 0 if the privilege counts on the path alone.
@@ -38,7 +40,7 @@ def has_privilege(permissions: dict[str, dict[str, int]], path: str, privilege: 
     return bool(propagates) if re.fullmatch(r"/\w+", path) else propagates is not None
 
 
-def audit_grant_commands(permissions: dict[str, dict[str, int]], settings: Settings) -> list[str]:
+def audit_grant_commands(permissions: Permissions, settings: Settings) -> list[str]:
     """Return the commands that grant what the token lacks to watch.
 
     That is PVEAuditor on /, unless it is there already: then other roles on a path replace it.

@@ -48,7 +48,7 @@ class Scheduler:
         self._requests: dict[Cost, list[_Request]] = {cost: [] for cost in Cost}
         self._lock = Lock()
 
-    def submit(self, pool: WorkerPool, endpoint: Endpoint, send: Callable[[], T]) -> Future[T]:
+    def submit(self, pool: WorkerPool, endpoint: Endpoint[Any], send: Callable[[], T]) -> Future[T]:
         """Call `send` in a thread of the pool when it is the request's turn."""
         request = _Request(parse_node_from_path(endpoint.path), endpoint.cost)
         request.future = future = pool.submit(self._send_in_turn, request, send)
