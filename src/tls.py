@@ -1,4 +1,4 @@
-"""Which certificates are trusted: the CA in PROXMOX_VERIFY_SSL, or the public ones."""
+"""TLS verification against the CA in PROXMOX_VERIFY_SSL, or against the public CAs."""
 
 import os
 import re
@@ -11,7 +11,7 @@ from requests.utils import DEFAULT_CA_BUNDLE_PATH
 from .models import ProxmoxError
 from .text.sanitize import sanitize
 
-CA_BUNDLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # a company's CAs, beside the public ones
+CA_BUNDLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # how companies add their own CAs
 CA_FILE = "/etc/pve/pve-root-ca.pem"
 EXPORT_CA_STEPS = (
     f"run echo PROXMOX_VERIFY_SSL=$(base64 -w0 {CA_FILE}) on a node, and put the line that it "
@@ -21,26 +21,26 @@ NEW_CA = (
     f"move {CA_FILE} away once, for the whole cluster, then run pvecm updatecerts --force and "
     "systemctl reload-or-restart pveproxy on each node"
 )
-# Of a PEM file, or of the certificate in it. `docker --env-file` and single quotes leave a line's
-# end as \n.
+# A PEM file in base64, or the body of a certificate. With `docker --env-file` or single quotes,
+# line breaks arrive as a literal \n.
 BASE64_CERTIFICATE = r"(LS0t|MII)([A-Za-z0-9+/=\s]|\\[nr])*"
 PEM_BLOCK = r"(?s)-----BEGIN CERTIFICATE-----(.+?)-----END CERTIFICATE-----"
-UNDO_ESCAPES = str.maketrans(  # what double quotes in .env make of C:\Users\bob\new.pem
+UNDO_ESCAPES = str.maketrans(  # in .env, "C:\Users\bob\new.pem" gets a backspace and a newline
     {"\a": r"\a", "\b": r"\b", "\f": r"\f", "\n": r"\n", "\r": r"\r", "\t": r"\t", "\v": r"\v"}
 )
 UUID = r"[\da-fA-F]{8}(-[\da-fA-F]{4}){3}-[\da-fA-F]{12}"
 
 
 def is_file_path(value: str) -> bool:
-    """Whether a value is a path: not true, false or a certificate."""
+    """Return True if a value of PROXMOX_VERIFY_SSL is a path, not a boolean or a certificate."""
     is_certificate = value.startswith("-----") or re.fullmatch(BASE64_CERTIFICATE, value)
     return not is_certificate and value.lower() not in ("", "true", "false")
 
 
 def load_ca(value: str) -> str:
-    """Return the certificates that a value contains or names, "" for true and false.
+    """Return the PEM certificates for a value of PROXMOX_VERIFY_SSL, or "" for true and false.
 
-    Raises ValueError, which says what to do.
+    Raises ValueError with a message for the user if the value is invalid.
     """
     if value.lower() in ("true", "false"):
         return ""
@@ -81,9 +81,9 @@ def _parse_certificates(text: str) -> str:
 
 
 def _normalize_pem(text: str) -> str:
-    """Return certificates as PEM, which may have lost its line breaks, or its first and last line.
+    """Rebuild valid PEM from text that may lack its line breaks or its BEGIN and END lines.
 
-    It may be in base64 as a whole, too. Raises ValueError if there is none.
+    The text may also be a whole PEM file in base64. Raises ValueError if it cannot be decoded.
     """
     bodies = re.findall(PEM_BLOCK, text) or [text]
     decoded = [b64decode(re.sub(r"\\[nr]|\s", "", body), validate=True) for body in bodies]
@@ -93,7 +93,7 @@ def _normalize_pem(text: str) -> str:
 
 
 def tls_context(ca: str, verify: bool) -> ssl.SSLContext:
-    """Return what connections are made with: these certificates, or the public CAs."""
+    """Create an SSL context that trusts the certificates in `ca`, or by default the public CAs."""
     bundles = [os.environ.get(name, "") for name in CA_BUNDLES]
     default_bundle = next(filter(os.path.exists, bundles), DEFAULT_CA_BUNDLE_PATH)
     try:
@@ -108,9 +108,9 @@ def tls_context(ca: str, verify: bool) -> ssl.SSLContext:
             f"{default_bundle} has no certificates, or this user cannot read it",
             f"In the environment, correct {' or '.join(CA_BUNDLES)}, or remove it.",
         ) from None
-    # Python 3.13 sets it, and it rejects the CAs that Proxmox made before 2026.
+    # Strict mode, the default since Python 3.13, rejects the CAs that Proxmox created before 2026.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    # Python 3.13 sets it, too. It lets people trust a node's own certificate whose CA they lack.
+    # Allow trusting a node's certificate without its CA. This is the default since Python 3.13.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if not verify:
         context.check_hostname = False

@@ -1,4 +1,4 @@
-"""The version: a number for the release, and another for exactly what it contains."""
+"""The package version: the release number plus a checksum of the code."""
 
 from importlib import metadata
 from pathlib import Path
@@ -9,15 +9,16 @@ SOURCE_DIR = Path(__file__).resolve().parent
 
 
 def _compute_version() -> str:
-    """Return the release and a checksum of the source and its requirements.
+    """Return the release number with a checksum of the source and its requirements.
 
-    People install from the repository, between releases too, and pip and pipx keep the old code
-    as long as the version stays the same.
+    Users also install from the repository between releases, and pip and pipx do not upgrade a
+    package whose version is unchanged.
     """
-    if SOURCE_DIR.name != "src":  # installed: the build called this, and wrote it down
+    if SOURCE_DIR.name != "src":  # installed: the version was computed at build time
         return metadata.version("mcp-proxmox")
     files = [SOURCE_DIR.parent / "requirements.txt", *sorted(SOURCE_DIR.rglob("*.py"))]
-    contents = "".join(file.read_text("utf-8") for file in files)  # the same on Windows
+    # Text mode normalises line endings, so the checksum is the same on Windows.
+    contents = "".join(file.read_text("utf-8") for file in files)
     return f"{RELEASE}+{crc32(contents.encode())}"
 
 

@@ -1,4 +1,4 @@
-"""GET and POST by path, and what is kept of the answers for the next call of a tool."""
+"""Send GET and POST requests to the Proxmox VE API, directly or in the background."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -22,48 +22,45 @@ from .workers import WorkerPool
 P = ParamSpec("P")
 T = TypeVar("T")
 log = logging.getLogger("mcp-proxmox")
-# Threads at once. A request to a node that hangs keeps one for 30 s, and sixty stops there ask 700
-# times meanwhile: other nodes' answers must not wait for them.
+# A request to a hung node occupies a thread for 30 s, and sixty concurrent stops on that node send
+# 700 requests in that time. Requests to other nodes must not queue behind them.
 MAX_REQUEST_THREADS = 1000
 
 
 class Api:
-    """GET and POST by path, over proxmoxer. Every failure becomes a ProxmoxError.
-
-    Several threads may use it at once. `proxmoxes` has one for each address in PROXMOX_URL.
-    """
+    """A thread-safe wrapper around proxmoxer that turns every failure into a ProxmoxError."""
 
     def __init__(self, clients_by_url: Mapping[str, Any], settings: Settings) -> None:
         self.settings = settings
-        self.urls = list(settings.urls)  # the first one is asked
-        self.last_nodes: list[str] = []  # that were not offline at the last call
+        self.urls = list(settings.urls)  # requests go to the first one
+        self.last_nodes: list[str] = []  # the nodes that were not offline in the previous call
         self.clients_by_url = clients_by_url
         self._connection = Connection(settings)
         self._threads = WorkerPool(MAX_REQUEST_THREADS)
         self._scheduler = Scheduler()
         self.cache = ResponseCache()
         for url, client in clients_by_url.items():
-            session = client._store["session"]  # proxmoxer has no public way to it
+            session = client._store["session"]  # proxmoxer has no public accessor
             session.proxies = get_environ_proxies(url)
-            session.trust_env = False  # or it would read the whole environment for each request
-            session.max_redirects = 0  # the API sends none, and no POST may be sent twice
+            session.trust_env = False  # avoids scanning the environment for each request
+            session.max_redirects = 0  # the API never redirects, and a POST must not be resent
             session.mount("https://", self._connection)
 
     @property
     def now(self) -> float:
-        """The time by Proxmox's clock, in seconds since 1970."""
+        """The current time on Proxmox's clock, in seconds since 1970."""
         return self._connection.now
 
     def prefer(self, url: str) -> None:
-        """Ask this address in PROXMOX_URL from now on, and try it first."""
+        """Send future requests to this URL from PROXMOX_URL."""
         self.urls[:] = sorted(self.urls, key=lambda other: other != url)
 
     def get(self, path: str, url: str = "") -> Any:
-        """GET what the API has at a path, such as nodes/pve1/qemu."""
+        """GET an API path, such as nodes/pve1/qemu, and return the data of the response."""
         return self._request("get", path, url or self.urls[0])
 
     def post(self, path: str, **params: Any) -> Any:
-        """POST once, never again."""
+        """Send a POST request. It is never retried."""
         return self._request("post", path, self.urls[0], **params)
 
     def start_get(
@@ -89,11 +86,11 @@ class Api:
         self._scheduler.discard_finished()
 
     def submit(self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Begin a call in another thread."""
+        """Run a function in a worker thread and return its future."""
         return self._threads.submit(call, *args, **kwargs)
 
     def _request(self, method: str, path: str, url: str, **params: Any) -> Any:
-        """Send a request to an address in PROXMOX_URL."""
+        """Send one request to `url` and return its data. Raises ProxmoxError if it fails."""
         node = parse_node_from_path(path)
         try:
             data = getattr(self.clients_by_url[url](path), method)(**params)
@@ -103,13 +100,13 @@ class Api:
             raise not_proxmox_error(url) from None  # a redirect, or another service's JSON
         except requests.RequestException as error:
             raise error_from_exception(error, url, node, self.settings) from None
-        if isinstance(data, dict) and isinstance(data.get("errors"), bytes):  # it is not JSON
+        if isinstance(data, dict) and isinstance(data.get("errors"), bytes):  # a non-JSON body
             raise not_proxmox_error(url)
         return data
 
 
 def wait_for_result(request: Future[T], timeout: float) -> T | ProxmoxError:
-    """Return the answer, or the ProxmoxError instead of it if it fails or takes longer."""
+    """Wait for a request and return its result, or a ProxmoxError if it fails or times out."""
     wait([request], max(timeout, 0))
     if request.cancel() or not request.done():
         return ProxmoxError("No answer came in time", "Look again in a minute.", lost=True)

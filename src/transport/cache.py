@@ -18,7 +18,7 @@ class Ttl:
     NODE_TASKS = 10  # newer tasks come from cluster/tasks, which is not cached
     GUEST_CONFIG = 10
     STORAGE_STATUS = 10
-    LISTED_STORAGE_STATUS = 1  # in list_storage
+    LISTED_STORAGE_STATUS = 1  # list_storage wants fresher values
     CEPH_STATUS = 10
     MULTIPATH_STATUS = 10
     ZFS_POOLS = 30
@@ -47,7 +47,7 @@ class Request(NamedTuple):
 
 @dataclass
 class _Entry:
-    endpoint: Endpoint[Any]  # as it was when the entry was stored, which fixes the lifetime
+    endpoint: Endpoint[Any]  # the endpoint of the call that stored the entry; it sets the lifetime
     request: Request
     monotonic_start: float
     wall_clock_start: float
@@ -58,7 +58,10 @@ class _Entry:
 
     @property
     def age(self) -> float:
-        """The monotonic clock stops while a laptop sleeps, and the wall clock can be set back."""
+        """Seconds since the request started, by whichever of two clocks has advanced more.
+
+        The monotonic clock stops while a laptop sleeps, and the wall clock can be set back.
+        """
         return max(time.monotonic() - self.monotonic_start, time.time() - self.wall_clock_start)
 
     @property
@@ -76,7 +79,7 @@ class _Entry:
 
     @property
     def ttl(self) -> float:
-        """The remaining use of the entry, as an age limit. 0 means that it must not be reused."""
+        """The age in seconds up to which the entry may be reused. 0 means not at all."""
         response = self.request.response
         wakes_disks = self.endpoint.cost is Cost.WAKES_DISKS
         if response.running():
@@ -88,6 +91,7 @@ class _Entry:
             return self.endpoint.cache_ttl if wakes_disks and was_sent else 0
         if self.problem is None:
             return self.endpoint.cache_ttl
+        # A problem is checked again by the next call, unless the SMART query was slow.
         return Ttl.LISTED_DISKS if wakes_disks and self.duration > DETAIL_TIMEOUT else 0
 
 

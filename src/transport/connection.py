@@ -1,4 +1,4 @@
-"""The only way out of this program: what may be sent to Proxmox, and for how long."""
+"""The HTTP adapter that all requests pass through, with the allowlist and the timeouts."""
 
 import re
 import time
@@ -17,20 +17,20 @@ from ..settings import Settings
 from ..tls import tls_context
 
 CONNECT_TIMEOUT = 5.0
-READ_TIMEOUT = 31.0  # after 30 s Proxmox gives up waiting for another node, and says so
+READ_TIMEOUT = 31.0  # just above the 30 s after which Proxmox reports that a node timed out
 # Proxmox closes idle connections after 5 s. A laptop that was asleep at the time does not notice.
 MAX_IDLE_TIME = 4.0
-MAX_CONNECTIONS = 128  # that are kept open for the next requests
-ALLOWED_REQUESTS = re.compile(  # all that can be sent
+MAX_CONNECTIONS = 128  # the size of the keep-alive pool
+ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )
 
 
 class Connection(HTTPAdapter):
-    """Sends GET, and POST to the four power actions. Several threads may use it at once."""
+    """A thread-safe HTTP adapter that allows only GET, and POST to the four power actions."""
 
     def __init__(self, settings: Settings) -> None:
-        self.date = ""  # of the newest answer
+        self.date = ""  # the Date header of the latest response
         self._last_used = 0.0  # when something was last sent or received
         self._idle_lock = Lock()
         self._tls_context = tls_context(settings.ca, settings.verify_ssl)
@@ -38,11 +38,11 @@ class Connection(HTTPAdapter):
 
     @property
     def now(self) -> float:
-        """The time by Proxmox's clock, in seconds since 1970."""
+        """The current time on Proxmox's clock, in seconds since 1970."""
         return parsedate_to_datetime(self.date).timestamp() if self.date else time.time()
 
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # type: ignore[override]
-        """Send a request if it is allowed, and a GET again if the connection breaks."""
+        """Send a request if the allowlist permits it. Retry a GET once if the connection breaks."""
         if not ALLOWED_REQUESTS.fullmatch(f"{request.method} {request.url}"):
             raise ProxmoxError(f"This server never sends {request.method} {request.url}")
         self._close_if_idle()
@@ -80,10 +80,10 @@ class Connection(HTTPAdapter):
         return super().proxy_manager_for(proxy, **options, ssl_context=self._tls_context)
 
     def cert_verify(self, *_: Any) -> None:
-        """Do nothing: the TLS context has the CAs, and requests would add the public ones."""
+        """Do nothing, because requests would add the public CAs to our TLS context."""
 
 
 def parse_node_from_path(path: str) -> str:
-    """Return the node that a path is about, or ""."""
+    """Return the node name in an API path, or "" for a cluster-wide path."""
     match = re.search(r"\bnodes/([\w-]+)", path)
     return match[1] if match else ""

@@ -1,4 +1,4 @@
-"""What can go wrong between this server and Proxmox: each failure with its cure."""
+"""Convert connection failures and HTTP errors to a ProxmoxError that says how to fix them."""
 
 import re
 import socket
@@ -19,7 +19,7 @@ from .permissions import POWER_PRIVILEGE, missing_privilege_error
 PROXY_ERRORS = (requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
 CONNECT_ERRORS = (NewConnectionError, requests.ConnectTimeout)
 ERRORS_BEFORE_SENDING = (*PROXY_ERRORS, *CONNECT_ERRORS, requests.exceptions.SSLError)
-# What no answer means, and what to do. The first row that fits counts.
+# Exception types, reason and advice. The first matching row applies.
 CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
     (
         PROXY_ERRORS,
@@ -59,11 +59,11 @@ CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
     ),
 )
 
-# Why a certificate is not trusted, and what to do, by OpenSSL's verify_code: its words change.
 HOSTNAME_MISMATCH = (
     "it is for another name",
     "In PROXMOX_URL, use a name or address that the node's System > Certificates shows.",
 )
+# Reason and advice by OpenSSL's verify_code, which is more stable than its messages.
 CERTIFICATE_FAILURES = {
     9: ("it is not valid yet", "Correct the clock of this computer or of the node."),
     10: (
@@ -77,15 +77,15 @@ CERTIFICATE_FAILURES = {
     62: HOSTNAME_MISMATCH,
     64: HOSTNAME_MISMATCH,
 }
-UNKNOWN_CA_CODES = (18, 19, 20, 21)  # the codes for that, and for one that signed itself
+UNKNOWN_CA_CODES = (18, 19, 20, 21)  # a self-signed certificate or an unknown issuer
 TRUST_CA_ADVICE = (
-    f"For Proxmox's own certificate, {EXPORT_CA_STEPS}. If you uploaded another one to the node, write "
-    "/etc/pve/local/pveproxy-ssl.pem in this command"
+    f"For Proxmox's own certificate, {EXPORT_CA_STEPS}. If you uploaded another one to the node, "
+    "write /etc/pve/local/pveproxy-ssl.pem in this command"
 )
 
 
 def error_from_exception(error: Exception, url: str, node: str, settings: Settings) -> ProxmoxError:
-    """Say why no answer came. The error is `lost` if the request may have arrived."""
+    """Build the error for a request that got no response. It is `lost` if it may have arrived."""
     causes = list(_exception_chain(error))
     lost = not any(isinstance(cause, ERRORS_BEFORE_SENDING) for cause in causes)
     target = f"node {node} through {url}" if node and lost else url
@@ -106,7 +106,7 @@ def error_from_exception(error: Exception, url: str, node: str, settings: Settin
 def _describe_certificate_error(
     error: ssl.SSLCertVerificationError, settings: Settings
 ) -> tuple[str, str]:
-    """Say why a certificate is not trusted, and what to do."""
+    """Return the reason why certificate verification failed, and advice."""
     if error.verify_code in CERTIFICATE_FAILURES:
         return CERTIFICATE_FAILURES[error.verify_code]
     if settings.ca:
@@ -121,13 +121,14 @@ def _describe_certificate_error(
 
 
 def _exception_chain(error: Any) -> Iterator[BaseException]:
-    """Yield the exception, and those that requests and urllib3 have wrapped in it."""
+    """Yield an exception and all the exceptions that requests and urllib3 wrapped in it."""
     while isinstance(error, BaseException):
         yield error
         error = error.__cause__ or next(iter(error.args), None)
 
 
 def not_proxmox_error(url: str, status: int = 0) -> ProxmoxError:
+    """Build the error for a response that does not come from the Proxmox VE API."""
     return ProxmoxError(
         f"{url} answers, but not as a Proxmox VE API: it may be a login page, a proxy or another "
         "service",
@@ -140,7 +141,7 @@ def not_proxmox_error(url: str, status: int = 0) -> ProxmoxError:
 def error_from_response(
     error: ResourceException, url: str, node: str, settings: Settings
 ) -> ProxmoxError:
-    """Say what an HTTP status of 400 or more means."""
+    """Build the error for an HTTP status of 400 or above, with the secret redacted."""
     status = int(error.status_code)
     detail = str(error.content or "")
     if isinstance(error.errors, dict):
@@ -159,7 +160,7 @@ def _error_for_status(
     quotation = quote_proxmox(detail) if detail else "Proxmox gives no reason"
     if status == 401:
         rejected = f"{url} rejects the API token {settings.token_id}. {quotation}"
-        if "access expired" in detail:  # the token's or its user's
+        if "access expired" in detail:  # either the token or its user has expired
             advice = "In Datacenter > Permissions, give it a later expiry date."
             return ProxmoxError(rejected, advice, status)
         return ProxmoxError(
@@ -173,11 +174,12 @@ def _error_for_status(
     if status == 403:
         if missing := re.search(rf"\((/\S*), ([\w.]+\.Audit|{POWER_PRIVILEGE})", detail):
             return missing_privilege_error(missing[1], missing[2], settings)
-        if detail == "Permission check failed":  # one of several rights would do, as this does
+        # Proxmox names no privilege if any of several would do. Sys.Audit on / is one of them.
+        if detail == "Permission check failed":
             return missing_privilege_error("/", "Sys.Audit", settings)
         advice = "Check the token's privileges, and that no proxy or firewall answers instead."
         return ProxmoxError(f"{url} does not allow this. {quotation}", advice, status)
-    if status in (400, 501):  # 501: this version does not have that path
+    if status in (400, 501):  # 501: this version lacks the endpoint
         return ProxmoxError(quotation, status=status)
     if status == 500:
         advice = "Try again in a minute; if that does not help, look at the node's system log."
@@ -192,9 +194,10 @@ def _error_for_status(
             status,
         )
     if status >= 595:  # 595: no connection was made
+        target = f"node {node}" if node else f"pvedaemon at {url}"
         return ProxmoxError(
-            f"Proxmox could not reach {f'node {node}' if node else f'pvedaemon at {url}'}. {quotation}",
-            # A mere restart would end the backups and migrations that it runs.
+            f"Proxmox could not reach {target}. {quotation}",
+            # A plain restart would abort running backups and migrations.
             f"If {node or 'it'} is online, run systemctl reload-or-restart pveproxy pvedaemon "
             "there.",
             status,

@@ -1,4 +1,4 @@
-"""Choose the address in PROXMOX_URL that a call asks: one that has quorum, if any has it."""
+"""Choose which URL in PROXMOX_URL a call uses, preferring a node that has quorum."""
 
 from collections.abc import Collection
 from typing import Any
@@ -15,9 +15,9 @@ from .values import parse_bool, parse_text
 def open_reader(
     api: Api, timeout: float, endpoints: Collection[Endpoint[Any]], only_node: str | None = None
 ) -> ClusterReader:
-    """Choose an address, and ask for /nodes and these sources: from `only` one node, if given.
+    """Choose a URL, fetch the node list, and prefetch `endpoints` from all online nodes.
 
-    Raises ProxmoxError if /nodes fails.
+    `only_node` limits the prefetching to one node. Raises ProxmoxError if /nodes fails.
     """
     fail_over(api)
     reader = ClusterReader(api, timeout)
@@ -39,18 +39,18 @@ def open_reader(
 
 
 def fail_over(api: Api) -> None:
-    """If PROXMOX_URL has several addresses, ask one that has quorum from now on.
+    """Switch to a node that has quorum, if PROXMOX_URL lists several.
 
-    A node that is cut off calls all the others offline.
+    An isolated node reports all other nodes as offline.
     """
     if len(api.settings.urls) > 1:
         connect_to_quorate_node(api)
 
 
 def connect_to_quorate_node(api: Api) -> bool:
-    """Go on with an address in PROXMOX_URL that answers, and has quorum if one has it.
+    """Switch to the first URL whose node has quorum, or else to the first one that responds.
 
-    Returns whether it has, and raises ProxmoxError if no address answers.
+    Return False if no node has quorum. Raises ProxmoxError if no URL responds.
     """
     urls_without_quorum = []
     failures = []
@@ -59,7 +59,7 @@ def connect_to_quorate_node(api: Api) -> bool:
         error = reader.fetch_error(CLUSTER_STATUS)
         if error and (error.status >= 500 or not error.status):
             failures.append(error)
-        # Without Sys.Audit, it tells nothing. Then Proxmox decides.
+        # Without Sys.Audit, quorum is unknown, and the URL is accepted.
         elif not error and fetch_quorum(reader)[1] is False:
             urls_without_quorum.append(url)
         else:
@@ -73,9 +73,9 @@ def connect_to_quorate_node(api: Api) -> bool:
 
 
 def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:
-    """Return the cluster's name and whether it has quorum, both None for a single host.
+    """Return the cluster's name and whether it has quorum, or (None, None) if standalone.
 
-    A node on which corosync does not run looks like a single host. But then HA has no quorum.
+    A cluster node without a running corosync looks standalone, but its HA status shows no quorum.
     """
     for row in reader.fetch_list(CLUSTER_STATUS):
         if row.get("type") == "cluster":

@@ -1,4 +1,4 @@
-"""What the token may see and do, and how to grant what it lacks."""
+"""Check the token's privileges, and build the pveum commands that grant missing ones."""
 
 import re
 import shlex
@@ -20,30 +20,31 @@ AUDIT_PRIVILEGES = {
 def missing_privileges(
     permissions: Permissions | ProxmoxError, required: dict[str, str]
 ) -> dict[str, str]:
-    """Return those of the wanted privileges that the token lacks, from access/permissions.
+    """Return the required privileges that the token lacks, by path.
 
-    Without them, Proxmox leaves out rows, which looks as if there were none.
+    Without an audit privilege, Proxmox silently omits rows instead of returning an error.
     """
     if not isinstance(permissions, dict):
-        return {}  # it is unknown what the token has
+        return {}  # the token's privileges are unknown
     return {
         path: name for path, name in required.items() if not has_privilege(permissions, path, name)
     }
 
 
 def has_privilege(permissions: Permissions, path: str, privilege: str) -> bool:
-    """Return whether the token has a privilege on a path, and on all below one like /vms.
+    """Return True if the token has a privilege on a path.
 
-    Proxmox tells 0 if the privilege counts on the path alone.
+    On a top-level path such as /vms, the privilege must also propagate to the paths below it.
     """
     propagates = permissions.get(path, {}).get(privilege)
     return bool(propagates) if re.fullmatch(r"/\w+", path) else propagates is not None
 
 
 def audit_grant_commands(permissions: Permissions, settings: Settings) -> list[str]:
-    """Return the commands that grant what the token lacks to watch.
+    """Return the commands that grant the missing read-only privileges.
 
-    That is PVEAuditor on /, unless it is there already: then other roles on a path replace it.
+    They grant PVEAuditor on /. If the token already has the privilege on /, a role on a lower path
+    overrides it, so the grant goes on that path.
     """
     grants: dict[str, str] = {}
     for path, privilege in missing_privileges(permissions, AUDIT_PRIVILEGES).items():
@@ -52,16 +53,16 @@ def audit_grant_commands(permissions: Permissions, settings: Settings) -> list[s
 
 
 def format_privileges(privileges: dict[str, str]) -> str:
-    """Sys.Audit on /, VM.Audit on /vms"""
+    """Format privileges with their paths. Example: "Sys.Audit on /, VM.Audit on /vms"."""
     return ", ".join(f"{privilege} on {path}" for path, privilege in privileges.items())
 
 
 def missing_privilege_error(path: str, privilege: str, settings: Settings) -> ProxmoxError:
-    """Say how to grant the token what it lacks on a path."""
+    """Build the error for a missing privilege, with instructions for granting it."""
     base = "/vms" if privilege.startswith("VM.") else "/"
     commands = grant_commands({path if privilege == POWER_PRIVILEGE else base: privilege}, settings)
     advice = f"To grant it, run on a node as root: {'; '.join(commands)}"
-    if privilege == "VM.GuestAgent.Audit":  # it sees the machine, maybe through a pool alone
+    if privilege == "VM.GuestAgent.Audit":  # the token may see the machine only through a pool
         advice = (
             "Add the role PVEAuditor to the token and its user where they have their other "
             "roles: on /vms, or on the machine's /pool/NAME."
@@ -71,10 +72,10 @@ def missing_privilege_error(path: str, privilege: str, settings: Settings) -> Pr
 
 
 def grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
-    """Return the commands that grant privileges, by their path, to the token and to its user.
+    """Return the commands that grant each path's privilege to the token and to its user.
 
-    A role on a path replaces those inherited from above, and a user's own role those of its
-    groups. So a user who has the privilege gets no role, and McpPower comes with PVEAuditor.
+    A role on a path replaces inherited roles, so McpPower is always granted with PVEAuditor. A
+    user's own role replaces the roles of its groups, so a user who has the privilege is skipped.
     """
     user, token = shlex.quote(settings.user), shlex.quote(settings.token_id)
     commands = []
@@ -83,7 +84,7 @@ def grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
         if privilege == POWER_PRIVILEGE:
             roles += ",McpPower"
             commands.append(f"pveum role add McpPower --privs {POWER_PRIVILEGE}")
-        # The asterisk marks what counts below the path, too.
+        # pveum marks a propagating privilege with an asterisk.
         user_check = f"pveum user permissions {user} --path {path} | grep -qF '{privilege} (*)'"
         commands += [
             f"pveum acl modify {path} --tokens {token} --roles {roles}",
