@@ -28,7 +28,6 @@ INTERNAL_ERROR = (
 UNLIMITED_THREADS = anyio.CapacityLimiter(math.inf)
 
 log = logging.getLogger("mcp-proxmox")
-log.setLevel(logging.INFO)  # the level of the audit log
 _client_lock = Lock()  # concurrent calls must share one client
 
 
