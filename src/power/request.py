@@ -113,8 +113,10 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
     found = [row for row in rows if row["type"] in KINDS and parse_int(row["vmid"]) == vm_id]
     if found and found[0]["node"] not in nodes:
         if not connect_to_quorate_node(api):
-            raise describe_lost_cluster(nodes)
-        raise describe_orphaned_machines(found[0]["node"], [parse_machine(None, found[0])])
+            raise ProxmoxError(*describe_lost_cluster(nodes))
+        raise ProxmoxError(
+            *describe_orphaned_machines(found[0]["node"], [parse_machine(None, found[0])])
+        )
     if node and node not in nodes:
         raise unknown_node_error(node, nodes)
     if not found:
