@@ -21,8 +21,9 @@ from ..transport.endpoints import RESOURCES
 from ..transport.failover import connect_to_quorate_node
 from ..transport.reader import ClusterReader
 from ..transport.values import Row
-from .advice import look_later, refuse_during, refuse_what_cannot_work
+from .advice import look_later
 from .audit import Audit
+from .preflight import refuse_during, refuse_what_cannot_work
 from .request import (
     GOALS,
     POWER_TASK_ACTIONS,
