@@ -16,17 +16,13 @@ from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_number
 
-SHOWN = 3
-LITTLE = {
-    Resource.CPU: 0.1,
-    Resource.MEMORY: 1 << 30,
-    Resource.DISK: 1 << 20,
-}  # what is not worth telling
+TOP_COUNT = 3
+MIN_USAGE = {"CPU": 0.1, "memory": 1 << 30, "disk": 1 << 20}  # what is not worth telling
 # The node counts what QEMU itself needs, too: a VM's row has its guest's figure.
-HOW = {
-    Resource.CPU: "",
-    Resource.MEMORY: " (as the node sees it)",
-    Resource.DISK: " (on average since its start)",
+USAGE_QUALIFIERS = {
+    "CPU": "",
+    "memory": " (as the node sees it)",
+    "disk": " (on average since its start)",
 }
 
 
@@ -34,25 +30,27 @@ def explain_busiest(reader: ClusterReader, machines: Iterable[Machine]) -> list[
     """Say in one line which machines use most CPU, memory and disk."""
     running = [machine for machine in machines if machine.runs]
     tops = {
-        what: _write_top(running, what, used, True)
+        what: _format_top_users(running, what, used, True)
         for what, used in fetch_current_usage(reader).items()
     }
-    told = "; ".join(f"{what}{HOW[what]}: {top}" for what, top in tops.items() if top)
+    told = "; ".join(f"{what}{USAGE_QUALIFIERS[what]}: {top}" for what, top in tops.items() if top)
     return [f"Machines that use most {told}."] if told else []
 
 
-def _write_top(
-    machines: Iterable[Machine], what: Resource, used: Mapping[int, float], with_node: bool = False
+def _format_top_users(
+    machines: Iterable[Machine], what: str, used: Mapping[int, float], with_node: bool = False
 ) -> str:
     """Write which of the machines use most: VM 101 (db) 3.9 cores, VM 100 (web) 2.0 cores."""
     known = [machine for machine in machines if machine.vm_id in used]
-    top = sorted(known, key=lambda machine: -used[machine.vm_id])[:SHOWN]
+    top = sorted(known, key=lambda machine: -used[machine.vm_id])[:TOP_COUNT]
     figures = {(m.label if with_node else m.short): used[m.vm_id] for m in top}
-    return ", ".join(f"{name} {_write(what, n)}" for name, n in figures.items() if n > LITTLE[what])
+    return ", ".join(
+        f"{name} {_format_usage(what, n)}" for name, n in figures.items() if n > MIN_USAGE[what]
+    )
 
 
-def _write(what: Resource, figure: float) -> str:
-    if what == Resource.CPU:
+def _format_usage(what: str, figure: float) -> str:
+    if what == "CPU":
         return f"{figure:.1f} cores"
     return f"{format_bytes(figure)}/s" if what == Resource.DISK else format_bytes(figure)
 
@@ -66,12 +64,12 @@ def explain_waits(
     """
     waits: dict[str, list[str]] = defaultdict(list)  # by what is known about the load
     for machine in waiting:
-        what = Resource(next(iter(machine.waits)))
-        if what == Resource.DISK:
-            load = _describe_disk_load(reader, machines, machine)
+        what = next(iter(machine.waits))
+        if what == "disk":
+            load = _explain_disk_load(reader, machines, machine)
         else:
-            load = _describe_node_load(reader, machines, machine.node, what)
-            found = fetch_configs(reader, [machine]) if what == Resource.CPU else {}
+            load = _explain_node_load(reader, machines, machine.node, what)
+            found = fetch_configs(reader, [machine]) if what == "CPU" else {}
             if limit := found[machine.vm_id].cpu_limit if found else 0:
                 load = f"Its configuration limits it to {limit:g} cores. {load}"
         waits[load].append(f"{machine.short} for {what}")
@@ -81,15 +79,13 @@ def explain_waits(
     ]
 
 
-def _describe_node_load(
-    reader: ClusterReader, machines: list[Machine], node: str, what: Resource
-) -> str:
+def _explain_node_load(reader: ClusterReader, machines: list[Machine], node: str, what: str) -> str:
     """Say how much CPU or memory the machines on a node use, and how much the whole node does."""
     used = fetch_current_usage(reader)[what]
     here = [machine for machine in machines if machine.node == node]
     theirs = sum(used.get(machine.vm_id, 0) for machine in here)
-    top = _write_top(here, what, used)
-    text = f"The machines on {node} use {_write(what, theirs)}{': ' if top else ''}{top}"
+    top = _format_top_users(here, what, used)
+    text = f"The machines on {node} use {_format_usage(what, theirs)}{': ' if top else ''}{top}"
     row = reader.nodes.get(node, {})
     total = parse_number(row.get("maxcpu" if what == Resource.CPU else "maxmem")) or 0
     whole = (
@@ -99,27 +95,27 @@ def _describe_node_load(
     )
     if not whole:  # without Sys.Audit
         return text
-    text += f". The whole node uses {_write(what, whole)}, {format_percent(whole / total)}"
-    return f"{text}: run top there" if what == Resource.CPU and theirs < whole / 2 else text
+    text += f". The whole node uses {_format_usage(what, whole)}, {format_percent(whole / total)}"
+    return f"{text}: run top there" if what == "CPU" and theirs < whole / 2 else text
 
 
-def _describe_disk_load(reader: ClusterReader, machines: list[Machine], waiting: Machine) -> str:
+def _explain_disk_load(reader: ClusterReader, machines: list[Machine], waiting: Machine) -> str:
     """Say where the disks of a machine are, and which machines read and write most there."""
     rates = fetch_disk_rates(
-        reader, waiting.node if _has_only_local_disks(reader, waiting) else None
+        reader, waiting.node if _probe_only_local_disks(reader, waiting) else None
     )
     storages, near = fetch_storage_neighbours(reader, machines, waiting, rates)
     if not storages:
         return "On which storage its disks are is unknown"
     text = f"Its disks are on {', '.join(storages)}"
-    if top := _write_top(near, Resource.DISK, rates):
+    if top := _format_top_users(near, "disk", rates):
         text += f". Of the machines with disks there, these read and write most: {top}"
     # What a backup or a clone reads and writes is in no machine's figures.
     tasks = [f"{each.task.type} of {each.short}" for each in near if each.task]
     return f"{text}. Running there: {join_truncated(tasks)}" if tasks else text
 
 
-def _has_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
+def _probe_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
     """Check that no disk of a machine is on a storage that other nodes can use."""
     configuration = fetch_configs(reader, [machine]).get(machine.vm_id)
     return not configuration or fetch_shared_storage_names(reader).isdisjoint(
@@ -142,5 +138,5 @@ def explain_memory(
     if here and not use.keys() & {machine.vm_id for machine in here}:
         return text  # the node tells nothing of its machines
     theirs = format_bytes(sum(use.get(machine.vm_id, 0) for machine in here))
-    top = _write_top(here, Resource.MEMORY, use)
+    top = _format_top_users(here, "memory", use)
     return f"{text}, {theirs} by machines{': ' if top else ''}{top}"

@@ -16,10 +16,12 @@ from ..transport.endpoints import RESOURCES, ResourceRow
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool
 
-HOLDER = re.compile(r"use by VMID '(\d+)'")
-NAMED = re.compile(r"storage '([\w.-]+)'")
-LXC_FAILED = re.compile("lxc|startup for container|another process")  # its log does not say why
-ASK = "Stop no other machine for it without asking the user."
+DEVICE_HOLDER = re.compile(r"use by VMID '(\d+)'")
+STORAGE_NAME = re.compile(r"storage '([\w.-]+)'")
+LXC_START_FAILURE = re.compile(
+    "lxc|startup for container|another process"
+)  # its log does not say why
+ASK_BEFORE_STOPPING = "Stop no other machine for it without asking the user."
 
 
 def explain_last_start(reader: ClusterReader, machine: Machine) -> str:
@@ -38,22 +40,22 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
     That may be memory, another machine, a storage, a disk or a directory. GETs cluster/resources,
     or nodes/{node}/storage and the machine's configuration. Returns "" if it names none of these.
     """
-    if holder := HOLDER.search(reason):
+    if holder := DEVICE_HOLDER.search(reason):
         rows = reader.fetch_list(RESOURCES)
         others = [parse_machine(None, row) for row in rows if row.get("type") in KINDS]
-        held = [f"{m.label} is {m.status} now. {ASK}" for m in others if m.vm_id == int(holder[1])]
+        held = [
+            f"{m.label} is {m.status} now. {ASK_BEFORE_STOPPING}"
+            for m in others
+            if m.vm_id == int(holder[1])
+        ]
         return "".join(held)
     if "Cannot allocate memory" in reason:
         rows = reader.fetch_list(RESOURCES)
         is_short, text = _compare_memory(machine, rows)
-        return f"{text} {ASK}" if is_short else text
+        return f"{text} {ASK_BEFORE_STOPPING}" if is_short else text
     found = fetch_configs(reader, [machine]).get(machine.vm_id)
-    if machine.type == "lxc" and LXC_FAILED.search(reason):
-        needs = (
-            f"It needs {join_truncated(d.label for d in found.devices)}. "
-            if found and found.devices
-            else ""
-        )
+    if machine.type == "lxc" and LXC_START_FAILURE.search(reason):
+        needs = f"It needs {join_truncated(found.devices)}. " if found and found.devices else ""
         return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} to see why."
     named = [
         volume
@@ -70,7 +72,7 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
 
 def explain_storage_state(reader: ClusterReader, node: str, reason: str) -> str:
     """Say if a storage that a reason names is active now, "" if it is not, or names none."""
-    if not (storage := NAMED.search(reason)):
+    if not (storage := STORAGE_NAME.search(reason)):
         return ""
     rows = reader.fetch_list(
         replace(NODE_STORAGE, gap_label="", timeout=1.0), node

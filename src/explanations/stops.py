@@ -8,7 +8,7 @@ from ..tasks.task import Operation
 from ..text.formatting import format_percent
 from ..text.times import TimeFormatter
 
-TOLD = {
+CAUSE_TEXTS = {
     StopCause.UNKNOWN: "",
     StopCause.NEVER_RAN: "has never run",
     StopCause.RESTORED: "not started since it was restored",
@@ -23,7 +23,7 @@ def describe_stop(run: LastRun, stop: StopInfo, times: TimeFormatter) -> str:
 
     shutdown by admin@pve, went down with its node; pve1 booted at about 2026-12-17 20:01 UTC
     """
-    task, text = stop.task, TOLD.get(stop.cause, "")
+    task, text = stop.task, CAUSE_TEXTS.get(stop.cause, "")
     if stop.cause in (StopCause.BY_TASK, StopCause.IN_BULK) and task:
         bulk = " in a bulk shutdown" if stop.cause is StopCause.IN_BULK else ""
         text = f"{'failed ' if task.failed else ''}{task.label} by {task.user}{bulk}"

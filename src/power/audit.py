@@ -9,14 +9,14 @@ from threading import Lock
 from ..models import Action
 from ..text.sanitize import sanitize
 
-NOT_ANSWERED = (
+EXITED_BEFORE_RESPONSE = (
     "unknown: it was sent, but this server ended before Proxmox answered. See the machine's tasks "
     "in Proxmox"
 )
-NOT_WAITED_FOR = "not waited for, because this server ended. See this task in Proxmox"
+EXITED_WHILE_WAITING = "not waited for, because this server ended. See this task in Proxmox"
 
 log = logging.getLogger("mcp-proxmox")
-_writing = Lock()
+_lock = Lock()
 
 
 @dataclass(eq=False)
@@ -30,15 +30,15 @@ class Audit:
 
     def write(self, outcome: str, task: str = "") -> None:
         """Write what happens now. `close` must follow."""
-        with _writing:
+        with _lock:
             self.task = task
-            _unfinished.add(self)
+            _open_audits.add(self)
             self._log(outcome)
 
     def close(self, outcome: str) -> None:
         """Write the last line."""
-        with _writing:
-            _unfinished.discard(self)
+        with _lock:
+            _open_audits.discard(self)
             self._log(outcome)
 
     def _log(self, outcome: str) -> None:
@@ -47,12 +47,12 @@ class Audit:
         log.info("audit %s task=%s outcome=%s", about, task, json.dumps(sanitize(outcome)))
 
 
-_unfinished: set[Audit] = set()
+_open_audits: set[Audit] = set()
 
 
 def close_all_and_exit() -> None:
     """End the process. Meanwhile, no other thread can write about an action, or send one."""
-    with _writing:
-        for audit in _unfinished:
-            audit._log(NOT_WAITED_FOR if audit.task else NOT_ANSWERED)
+    with _lock:
+        for audit in _open_audits:
+            audit._log(EXITED_WHILE_WAITING if audit.task else EXITED_BEFORE_RESPONSE)
         os._exit(0)

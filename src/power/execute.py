@@ -21,12 +21,12 @@ from ..transport.endpoints import RESOURCES
 from ..transport.failover import connect_to_quorate_node
 from ..transport.reader import ClusterReader
 from ..transport.values import Row
-from .advice import look_later
+from .advice import check_later_advice
 from .audit import Audit
-from .preflight import refuse_during, refuse_what_cannot_work
+from .preflight import refuse_if_busy, refuse_if_impossible
 from .request import (
-    GOALS,
-    POWER_TASK_ACTIONS,
+    ACTION_BY_TASK_TYPE,
+    GOAL_BY_ACTION,
     PowerRequest,
     action_label,
     fetch_live_state,
@@ -51,10 +51,10 @@ def execute_power_action(
     began = time.monotonic()
     audit, outcome = Audit(action, vm_id, node), "unknown, because of an unexpected error"
     try:
-        request = _prepare(api, node, vm_id, action)
-        if request.is_needless and not request.task:
-            result = request.result(request.before, _nothing_to_do(request.before))
-        elif request.is_joined:
+        request = _prepare_request(api, node, vm_id, action)
+        if request.is_no_op and not request.task:
+            result = request.result(request.before, _describe_no_op(request.before))
+        elif request.was_in_progress:
             audit.write("is under way", request.task)
             result = wait_for_outcome(api, request, began)
             under_way = f"A {action_label(action)} was under way already, so nothing was sent."
@@ -63,7 +63,7 @@ def execute_power_action(
             if cancelled():
                 raise ProxmoxError(f"The {request} was cancelled. Nothing was sent")
             audit.write("is being sent")
-            request.task = _send(api, request)
+            request.task = _post_action(api, request)
             audit.write("is under way", request.task)
             result = wait_for_outcome(api, request, began)
         outcome = result.message
@@ -75,7 +75,7 @@ def execute_power_action(
         audit.close(outcome)
 
 
-def _prepare(api: Api, node: str, vm_id: int, action: Action) -> PowerRequest:
+def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRequest:
     """Return the order to send, with a task if one does the same already.
 
     Raises ProxmoxError if it cannot work.
@@ -84,31 +84,31 @@ def _prepare(api: Api, node: str, vm_id: int, action: Action) -> PowerRequest:
         machine, row = fetch_live_state(api, fetch_machine(api, vm_id, node))
         request = PowerRequest(action, machine)
         # Its backup shuts it down and starts it again by tasks like ours.
-        other = None if machine.lock == "backup" else _under_way(api, machine)
-        if other and POWER_TASK_ACTIONS[other.type] == action:
-            request.task, request.is_joined = other.upid, True
+        other = None if machine.lock == "backup" else _fetch_active_task(api, machine)
+        if other and ACTION_BY_TASK_TYPE[other.type] == action:
+            request.task, request.was_in_progress = other.upid, True
             return request
         if other:
-            refuse_during(request, POWER_TASK_ACTIONS[other.type])
-        if not request.is_needless:
+            refuse_if_busy(request, ACTION_BY_TASK_TYPE[other.type])
+        if not request.is_no_op:
             if machine.lock:
                 reader = ClusterReader(api)
                 (request.before,) = fetch_running_tasks(reader, [machine], fetch_history(reader))
-            refuse_what_cannot_work(request, _disk_use(api, row))
+            refuse_if_impossible(request, _describe_disk_idle_time(api, row))
             if action == "reboot" and not connect_to_quorate_node(api):
                 raise ProxmoxError(
                     f"The cluster has no quorum, so {machine.label} would go down and stay down",
                     "Call list_infrastructure to see which nodes are missing.",
                 )
             if request.goal == "running":
-                request.notes = _look_ahead(api, request)
+                request.notes = _explain_start_effects(api, request)
         return request
     except ProxmoxError as error:
         cause = f"{error.cause} Nothing was sent"
-        raise ProxmoxError(cause, error.advice or look_later(vm_id), error.status) from None
+        raise ProxmoxError(cause, error.advice or check_later_advice(vm_id), error.status) from None
 
 
-def _disk_use(api: Api, row: Row) -> str:
+def _describe_disk_idle_time(api: Api, row: Row) -> str:
     """Say since when a VM has used no disk: in state io-error, that is when QEMU froze it."""
     disks = row.get("blockstat", {}).values()
     idle = [disk["idle_time_ns"] / 1e9 for disk in disks if "idle_time_ns" in disk]
@@ -118,7 +118,7 @@ def _disk_use(api: Api, row: Row) -> str:
     return f"It has used no disk since {times.format_with_age(times.now - min(idle))}."
 
 
-def _look_ahead(api: Api, request: PowerRequest) -> list[str]:
+def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
     """GET {machine}/pending and cluster/resources: say what a start changes, and what it meets."""
     machine = request.before
     reader, pending = ClusterReader(api, DETAIL_TIMEOUT), Endpoint(f"{machine.path}/pending")
@@ -135,7 +135,7 @@ def _look_ahead(api: Api, request: PowerRequest) -> list[str]:
     return notes
 
 
-def _under_way(api: Api, machine: Machine) -> Task | None:
+def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
     """Return the power task that runs on the machine, or that Proxmox will act on soon."""
     tasks = fetch_power_tasks(api, machine)
     if running := [task for task in tasks if task.is_running]:
@@ -146,11 +146,11 @@ def _under_way(api: Api, machine: Machine) -> Task | None:
     last = tasks[0]
     is_recent = abs(api.now - last.end_time) < FOLLOW_UP_WINDOW
     is_done = last.type not in ("qmreboot", "hastart", "hastop")
-    is_done = is_done or GOALS[POWER_TASK_ACTIONS[last.type]] == machine.status
+    is_done = is_done or GOAL_BY_ACTION[ACTION_BY_TASK_TYPE[last.type]] == machine.status
     return last if is_recent and not is_done else None
 
 
-def _nothing_to_do(machine: Machine) -> str:
+def _describe_no_op(machine: Machine) -> str:
     message = f"{machine.label} is already {machine.status}. Nothing was sent."
     if machine.status == "stopped" and machine.ha in ("started", "migrate", "relocate"):
         message += " But HA may start it again: Datacenter > HA says that it should run."
@@ -159,17 +159,17 @@ def _nothing_to_do(machine: Machine) -> str:
     return message
 
 
-def _send(api: Api, request: PowerRequest) -> str:
+def _post_action(api: Api, request: PowerRequest) -> str:
     """POST the action once, and return the task's UPID."""
     machine, path = request.before, f"{request.before.path}/status/{request.action}"
     try:
         if request.action == "stop" and not machine.managed:
-            return _post_stop(api, path)
+            return _post_forced_stop(api, path)
         return str(api.post(path))
     except ProxmoxError as error:
         if not error.lost:
             cause = f"Proxmox did not carry out the {request}. {error.cause}"
-            advice = error.advice or look_later(machine.vm_id)
+            advice = error.advice or check_later_advice(machine.vm_id)
             raise ProxmoxError(cause, advice, error.status) from None
         raise ProxmoxError(
             f"The answer to the {request} was lost, so its outcome is unknown: Proxmox may still "
@@ -180,7 +180,7 @@ def _send(api: Api, request: PowerRequest) -> str:
         ) from None
 
 
-def _post_stop(api: Api, path: str) -> str:
+def _post_forced_stop(api: Api, path: str) -> str:
     """POST a forced stop, which also ends a shutdown that holds the machine's lock."""
     try:
         return str(api.post(path, **{"overrule-shutdown": 1}))

@@ -13,16 +13,16 @@ from ..transport.failover import connect_to_quorate_node, fail_over
 from ..transport.reader import ClusterReader, unknown_node_error
 from ..transport.values import Row, parse_int
 
-GOALS: dict[Action, Goal] = {  # the status that each action leads to
+GOAL_BY_ACTION: dict[Action, Goal] = {  # the status that each action leads to
     "start": "running",
     "stop": "stopped",
     "shutdown": "stopped",
     "reboot": "running",
 }
-POWER_TASK_ACTIONS: dict[str, Action] = {  # what a type of task does
-    f"{kind.task}{action}": action for kind in KINDS.values() for action in GOALS
+ACTION_BY_TASK_TYPE: dict[str, Action] = {  # what a type of task does
+    f"{kind.task}{action}": action for kind in KINDS.values() for action in GOAL_BY_ACTION
 }
-POWER_TASK_ACTIONS |= {"hastart": "start", "hastop": "shutdown"}
+ACTION_BY_TASK_TYPE |= {"hastart": "start", "hastop": "shutdown"}
 
 
 @dataclass
@@ -33,14 +33,14 @@ class PowerRequest:
     before: Machine
     notes: list[str] = field(default_factory=list)  # what a start changes, and what it meets
     task: str = ""
-    is_joined: bool = False  # the task was under way already, so nothing was sent
+    was_in_progress: bool = False  # the task was under way already, so nothing was sent
 
     @property
     def goal(self) -> Goal:
-        return GOALS[self.action]
+        return GOAL_BY_ACTION[self.action]
 
     @property
-    def is_needless(self) -> bool:
+    def is_no_op(self) -> bool:
         return self.before.status == self.goal and self.action != "reboot"
 
     @property
@@ -48,7 +48,7 @@ class PowerRequest:
         """Whether HA has to act for it. A container's reboot starts it again by itself."""
         return self.before.managed and (self.action != "reboot" or self.before.type == "qemu")
 
-    def is_reached(self, after: Machine, seconds: float) -> bool:
+    def is_goal_reached(self, after: Machine, seconds: float) -> bool:
         """Whether the machine is as it should be, after so many seconds.
 
         If it should run, it must have run for a second: a container that fails to start seems
@@ -88,7 +88,7 @@ def fetch_power_tasks(api: Api, machine: Machine) -> list[Task]:
     return [
         task
         for task in fetch_machine_tasks(ClusterReader(api), machine)
-        if task.type in POWER_TASK_ACTIONS
+        if task.type in ACTION_BY_TASK_TYPE
     ]
 
 

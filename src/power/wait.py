@@ -14,7 +14,7 @@ from ..text.sanitize import quote_proxmox, sanitize
 from ..transport.api import Api, wait_for_result
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
-from .advice import describe_pending_outcome, next_step
+from .advice import describe_pending_outcome, failure_advice
 from .request import PowerRequest, fetch_later_tasks, fetch_machine
 
 POWER_TIMEOUT = 45.0  # MCP clients commonly give up after 60 s
@@ -29,10 +29,10 @@ def wait_for_outcome(api: Api, request: PowerRequest, began: float) -> PowerResu
     """
     machine, status, ended, reason = request.before, "", 0.0, ""
     while True:
-        machine, status = _look(api, request, machine, status)
+        machine, status = _fetch_progress(api, request, machine, status)
         seconds = time.monotonic() - began
-        if status and request.is_reached(machine, seconds):
-            return request.result(machine, _success(api, request, machine, status, seconds))
+        if status and request.is_goal_reached(machine, seconds):
+            return request.result(machine, _explain_success(api, request, machine, status, seconds))
         if not status:
             ended = seconds
         elif not is_success(status):
@@ -41,19 +41,21 @@ def wait_for_outcome(api: Api, request: PowerRequest, began: float) -> PowerResu
                 task.is_running for task in fetch_later_tasks(api, machine, request.task)
             )
             if seconds > ended + SETTLE_TIME and not is_stopping:
-                raise _failure(api, request, machine, status, request.task)
+                raise _explain_failure(api, request, machine, status, request.task)
         elif machine.managed or request.action == "reboot":
             later = fetch_later_tasks(api, machine, request.task)
             if later and later[0].failed:
                 reason = str(later[0].status)
                 if machine.ha == "error" or not machine.managed:  # else HA tries again
-                    raise _failure(api, request, machine, reason, later[0].upid)
+                    raise _explain_failure(api, request, machine, reason, later[0].upid)
         if seconds > POWER_TIMEOUT:
-            return _unfinished(api, request, machine, status, reason)
+            return _unfinished_result(api, request, machine, status, reason)
         time.sleep(min(1.0, 0.1 + seconds / 4))
 
 
-def _look(api: Api, request: PowerRequest, machine: Machine, status: str) -> tuple[Machine, str]:
+def _fetch_progress(
+    api: Api, request: PowerRequest, machine: Machine, status: str
+) -> tuple[Machine, str]:
     """GET the machine's state, and the exit status of the task, "" while it runs."""
     reader, state = ClusterReader(api), live_status_endpoint(machine)
     task_status = Endpoint(f"{task_path(request.task)}/status", timeout=5.0)
@@ -69,11 +71,13 @@ def _look(api: Api, request: PowerRequest, machine: Machine, status: str) -> tup
     return replace(machine, node=node, status="unknown"), status
 
 
-def _success(api: Api, request: PowerRequest, after: Machine, status: str, seconds: float) -> str:
+def _explain_success(
+    api: Api, request: PowerRequest, after: Machine, status: str, seconds: float
+) -> str:
     message = f"{after.label} is {after.status}"
     if request.action == "stop":
         message += ": its power was cut."
-    elif is_success(status) and not request.is_joined:
+    elif is_success(status) and not request.was_in_progress:
         message += f": the {request.action} took {max(1, round(seconds))} s."
     else:  # somebody may have cut its power meanwhile
         message += "."
@@ -88,7 +92,7 @@ def _success(api: Api, request: PowerRequest, after: Machine, status: str, secon
     return message
 
 
-def _unfinished(
+def _unfinished_result(
     api: Api, request: PowerRequest, after: Machine, status: str, reason: str
 ) -> PowerResult:
     """Say what to expect. Raises ProxmoxError if the machine's node does not answer."""
@@ -106,7 +110,7 @@ def _unfinished(
     return request.result(after, f"{message} {outlook}", finished=False)
 
 
-def _failure(
+def _explain_failure(
     api: Api, request: PowerRequest, after: Machine, status: str, upid: str
 ) -> ProxmoxError:
     reader, why = ClusterReader(api), ""
@@ -118,4 +122,4 @@ def _failure(
     cause = " ".join(
         filter(None, [f"The {request} failed. {quote_proxmox(reason)}.", why, *request.notes])
     )
-    return ProxmoxError(cause, next_step(request, after, status))
+    return ProxmoxError(cause, failure_advice(request, after, status))

@@ -52,7 +52,7 @@ def stub_view(nodes: dict[str, Row], responses: dict[str, Any]) -> ClusterReader
 class Cluster:
     """A FakePve with an API token, realistic responses, and per-test overrides.
 
-    Three dicts are keyed by API path: `rows` replaces the data from healthy.ANSWERS or fakepve,
+    Three dicts are keyed by API path: `rows` replaces the data from healthy.RESPONSES or fakepve,
     `raw` holds handlers that return a whole response, and `delay` holds seconds to wait first.
     `sent` lists the requests received, including their query strings.
     """
@@ -84,7 +84,7 @@ class Cluster:
             await asyncio.sleep(seconds)
         if respond := self.raw.get(path):
             return await respond(request)
-        data = self.rows.get(path, healthy.answer(path, healthy.ANSWERS))
+        data = self.rows.get(path, healthy.response(path, healthy.RESPONSES))
         if data is not None:
             return web.json_response({"data": data})
         response = await self.original(request, handler, generic, node)

@@ -13,7 +13,7 @@ PRIVILEGES = ("Datastore.Audit", "SDN.Audit", "Sys.Audit", "VM.Audit", "VM.Power
 PATHS = ("/", "/access", "/nodes", "/sdn", "/storage", "/vms")
 ADDRESS = "192.0.2.1"  # every guest's address; no test searches for it
 
-ANSWERS: dict[str, Any] = {
+RESPONSES: dict[str, Any] = {
     "/access/permissions": dict.fromkeys(PATHS, dict.fromkeys(PRIVILEGES, 1)),
     "/access/users": [{"userid": "mcp@pve", "enable": 1, "expire": 0}],
     "/cluster/backup": [],
@@ -43,7 +43,7 @@ ANSWERS: dict[str, Any] = {
     "/storage": [],
 }
 # Used only with recordings: in cluster.py, fakepve serves its own nodes, machines and tasks.
-OF_FAKEPVE: dict[str, Any] = {
+REPLAY_ONLY_RESPONSES: dict[str, Any] = {
     "/cluster/status": [],
     "/cluster/tasks": [],
     "/nodes/*/rrddata": [],
@@ -64,7 +64,7 @@ OF_FAKEPVE: dict[str, Any] = {
 }
 
 
-def answer(path: str, *tables: dict[str, Any]) -> Any:
+def response(path: str, *tables: dict[str, Any]) -> Any:
     """Return a copy of the data for `path` from the first table that has it, or None."""
     pattern = _matching_pattern(path)
     return next((deepcopy(table[pattern]) for table in tables if pattern in table), None)
@@ -72,5 +72,5 @@ def answer(path: str, *tables: dict[str, Any]) -> Any:
 
 @cache
 def _matching_pattern(path: str) -> str:
-    patterns = (*ANSWERS, *OF_FAKEPVE)
+    patterns = (*RESPONSES, *REPLAY_ONLY_RESPONSES)
     return next((pattern for pattern in patterns if PurePosixPath(path).match(pattern)), "")

@@ -178,17 +178,17 @@ class Replay:
             similar_path = node[0] + ("status" if "/tasks" in path else "lxc")
             if similar_path in self.before and self._get(similar_path)[0]["status"] > 500:
                 return self._get(similar_path)[0]  # that daemon is not responding
-        if path.endswith("/tasks") and (tasks := self._find_tasks(path, dict(parse_qsl(query)))):
+        if path.endswith("/tasks") and (tasks := self._filter_tasks(path, dict(parse_qsl(query)))):
             return tasks
-        data = healthy.answer(path, healthy.ANSWERS, healthy.OF_FAKEPVE)
+        data = healthy.response(path, healthy.RESPONSES, healthy.REPLAY_ONLY_RESPONSES)
         if re.fullmatch("/nodes/[^/]+/(qemu|lxc)/[^/]+/status/current", path):
-            data = self._find_machine(path)
+            data = self._machine_status(path)
         if data is None:
             self.unknown.add(path)
             return {"status": 501, "reason": f"Method 'GET {path}' not implemented"}
         return {"status": 200, "data": data}
 
-    def _find_machine(self, path: str) -> Row | None:
+    def _machine_status(self, path: str) -> Row | None:
         """Return a machine's row in its node's list, with its state from cluster/resources."""
         _, _, node, kind, vm_id, *_ = path.split("/")
         rows = self._get(f"/nodes/{node}/{kind}")[0].get("data") or []
@@ -197,7 +197,7 @@ class Replay:
         state = next((row["status"] for row in resources if row["id"] == f"{kind}/{vm_id}"), None)
         return machine and machine | {"qmpstatus": state or machine["status"]}
 
-    def _find_tasks(self, path: str, query: dict[str, str]) -> Row | None:
+    def _filter_tasks(self, path: str, query: dict[str, str]) -> Row | None:
         """Answer a task query from the node's task lists that were recorded for other queries."""
         entries = [entry for name, entry in self.before.items() if name.partition("?")[0] == path]
         if not entries:

@@ -87,7 +87,7 @@ def build_cluster(nodes: int, machines: int, latency: float) -> Cluster:
             data = task_list_json(node, type_filter, limit, vm_ids_by_node[node])
         elif top == "nodes" and rest[-1:] == ["log"]:
             data = backup_log_json(rest[2], vm_ids_by_node[rest[0]])
-        elif (healthy_data := healthy.answer(path, healthy.ANSWERS)) is not None:
+        elif (healthy_data := healthy.response(path, healthy.RESPONSES)) is not None:
             data = json.dumps(healthy_data)
         else:
             return await fakepve_respond(request, *options)
