@@ -1,4 +1,4 @@
-"""What machines wait for, and which of them use most CPU, memory and disk."""
+"""Explanations of CPU, memory and disk load: which machines wait, and which use the most."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
@@ -16,127 +16,140 @@ from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_number
 
-TOP_COUNT = 3
-MIN_USAGE = {"CPU": 0.1, "memory": 1 << 30, "disk": 1 << 20}  # what is not worth telling
-# The node counts what QEMU itself needs, too: a VM's row has its guest's figure.
+MAX_TOP_USERS = 3
+MIN_REPORTED_USAGE = {
+    Resource.CPU: 0.1,  # cores
+    Resource.MEMORY: 1 << 30,  # bytes
+    Resource.DISK: 1 << 20,  # bytes per second
+}
+# The node's memory value includes QEMU's overhead, whereas a VM's row shows the guest's value.
 USAGE_QUALIFIERS = {
-    "CPU": "",
-    "memory": " (as the node sees it)",
-    "disk": " (on average since its start)",
+    Resource.CPU: "",
+    Resource.MEMORY: " (as the node sees it)",
+    Resource.DISK: " (on average since its start)",
 }
 
 
 def explain_busiest(reader: ClusterReader, machines: Iterable[Machine]) -> list[str]:
-    """Say in one line which machines use most CPU, memory and disk."""
+    """Name the machines that use the most CPU, memory and disk I/O, in at most one line."""
     running = [machine for machine in machines if machine.runs]
-    tops = {
-        what: _format_top_users(running, what, used, True)
-        for what, used in fetch_current_usage(reader).items()
-    }
-    told = "; ".join(f"{what}{USAGE_QUALIFIERS[what]}: {top}" for what, top in tops.items() if top)
-    return [f"Machines that use most {told}."] if told else []
+    parts = []
+    for resource, usage in fetch_current_usage(reader).items():
+        if top_users := _format_top_users(running, resource, usage, with_node=True):
+            parts.append(f"{resource}{USAGE_QUALIFIERS[resource]}: {top_users}")
+    return [f"Machines that use most {'; '.join(parts)}."] if parts else []
 
 
 def _format_top_users(
-    machines: Iterable[Machine], what: str, used: Mapping[int, float], with_node: bool = False
+    machines: Iterable[Machine],
+    resource: Resource,
+    usage: Mapping[int, float],
+    with_node: bool = False,
 ) -> str:
-    """Write which of the machines use most: VM 101 (db) 3.9 cores, VM 100 (web) 2.0 cores."""
-    known = [machine for machine in machines if machine.vm_id in used]
-    top = sorted(known, key=lambda machine: -used[machine.vm_id])[:TOP_COUNT]
-    figures = {(m.label if with_node else m.short): used[m.vm_id] for m in top}
-    return ", ".join(
-        f"{name} {_format_usage(what, n)}" for name, n in figures.items() if n > MIN_USAGE[what]
-    )
+    """List the heaviest users of a resource. Example: VM 101 (db) 3.9 cores."""
+    users = [m for m in machines if usage.get(m.vm_id, 0) > MIN_REPORTED_USAGE[resource]]
+    users.sort(key=lambda machine: -usage[machine.vm_id])
+    entries = []
+    for machine in users[:MAX_TOP_USERS]:
+        name = machine.label if with_node else machine.short
+        entries.append(f"{name} {_format_usage(resource, usage[machine.vm_id])}")
+    return ", ".join(entries)
 
 
-def _format_usage(what: str, figure: float) -> str:
-    if what == "CPU":
-        return f"{figure:.1f} cores"
-    return f"{format_bytes(figure)}/s" if what == Resource.DISK else format_bytes(figure)
+def _format_usage(resource: Resource, amount: float) -> str:
+    if resource is Resource.CPU:
+        return f"{amount:.1f} cores"
+    return f"{format_bytes(amount)}/s" if resource is Resource.DISK else format_bytes(amount)
 
 
 def explain_waits(
     reader: ClusterReader, machines: list[Machine], waiting: Collection[Machine]
 ) -> list[str]:
-    """Say what these machines wait for most, and who uses most of that.
+    """Name the resource that each `waiting` machine waits for most, and its heaviest users.
 
-    `machines` are those of the whole cluster.
+    `machines` are all machines in the cluster.
     """
-    waits: dict[str, list[str]] = defaultdict(list)  # by what is known about the load
+    names_by_load: dict[str, list[str]] = defaultdict(list)
     for machine in waiting:
-        what = next(iter(machine.waits))
-        if what == "disk":
+        resource = Resource(next(iter(machine.waits)))
+        if resource is Resource.DISK:
             load = _explain_disk_load(reader, machines, machine)
         else:
-            load = _explain_node_load(reader, machines, machine.node, what)
-            found = fetch_configs(reader, [machine]) if what == "CPU" else {}
-            if limit := found[machine.vm_id].cpu_limit if found else 0:
-                load = f"Its configuration limits it to {limit:g} cores. {load}"
-        waits[load].append(f"{machine.short} for {what}")
+            load = _explain_node_load(reader, machines, machine.node, resource)
+        if resource is Resource.CPU:
+            config = fetch_configs(reader, [machine]).get(machine.vm_id)
+            if config and config.cpu_limit:
+                load = f"Its configuration limits it to {config.cpu_limit:g} cores. {load}"
+        names_by_load[load].append(f"{machine.short} for {resource}")
     return [
         f"Waiting most in the last 10 s: {join_truncated(names)}. {load}."
-        for load, names in waits.items()
+        for load, names in names_by_load.items()
     ]
 
 
-def _explain_node_load(reader: ClusterReader, machines: list[Machine], node: str, what: str) -> str:
-    """Say how much CPU or memory the machines on a node use, and how much the whole node does."""
-    used = fetch_current_usage(reader)[what]
-    here = [machine for machine in machines if machine.node == node]
-    theirs = sum(used.get(machine.vm_id, 0) for machine in here)
-    top = _format_top_users(here, what, used)
-    text = f"The machines on {node} use {_format_usage(what, theirs)}{': ' if top else ''}{top}"
+def _explain_node_load(
+    reader: ClusterReader, machines: list[Machine], node: str, resource: Resource
+) -> str:
+    """Compare the CPU or memory usage of a node's machines with that of the whole node."""
+    usage = fetch_current_usage(reader)[resource]
+    node_machines = [machine for machine in machines if machine.node == node]
+    machine_usage = sum(usage.get(machine.vm_id, 0) for machine in node_machines)
+    text = f"The machines on {node} use {_format_usage(resource, machine_usage)}"
+    if top_users := _format_top_users(node_machines, resource, usage):
+        text += f": {top_users}"
     row = reader.nodes.get(node, {})
-    total = parse_number(row.get("maxcpu" if what == Resource.CPU else "maxmem")) or 0
-    whole = (
-        (parse_number(row.get("cpu")) or 0) * total
-        if what == Resource.CPU
-        else parse_number(row.get("mem")) or 0
-    )
-    if not whole:  # without Sys.Audit
+    if resource is Resource.CPU:
+        capacity = parse_number(row.get("maxcpu")) or 0
+        node_usage = (parse_number(row.get("cpu")) or 0) * capacity
+    else:
+        capacity = parse_number(row.get("maxmem")) or 0
+        node_usage = parse_number(row.get("mem")) or 0
+    if not node_usage:  # the token lacks Sys.Audit
         return text
-    text += f". The whole node uses {_format_usage(what, whole)}, {format_percent(whole / total)}"
-    return f"{text}: run top there" if what == "CPU" and theirs < whole / 2 else text
+    percent = format_percent(node_usage / capacity)
+    text += f". The whole node uses {_format_usage(resource, node_usage)}, {percent}"
+    if resource is Resource.CPU and machine_usage < node_usage / 2:
+        text += ": run top there"
+    return text
 
 
 def _explain_disk_load(reader: ClusterReader, machines: list[Machine], waiting: Machine) -> str:
-    """Say where the disks of a machine are, and which machines read and write most there."""
-    rates = fetch_disk_rates(
-        reader, waiting.node if _probe_only_local_disks(reader, waiting) else None
-    )
-    storages, near = fetch_storage_neighbours(reader, machines, waiting, rates)
+    """Name the storages of a machine's disks, and the machines with the most I/O on them."""
+    only_node = waiting.node if _probe_only_local_disks(reader, waiting) else None
+    rates = fetch_disk_rates(reader, only_node)
+    storages, neighbours = fetch_storage_neighbours(reader, machines, waiting, rates)
     if not storages:
         return "On which storage its disks are is unknown"
     text = f"Its disks are on {', '.join(storages)}"
-    if top := _format_top_users(near, "disk", rates):
-        text += f". Of the machines with disks there, these read and write most: {top}"
-    # What a backup or a clone reads and writes is in no machine's figures.
-    tasks = [f"{each.task.type} of {each.short}" for each in near if each.task]
+    if top_users := _format_top_users(neighbours, Resource.DISK, rates):
+        text += f". Of the machines with disks there, these read and write most: {top_users}"
+    # The I/O of a backup or a clone does not appear in any machine's metrics.
+    tasks = [f"{machine.task.type} of {machine.short}" for machine in neighbours if machine.task]
     return f"{text}. Running there: {join_truncated(tasks)}" if tasks else text
 
 
 def _probe_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
-    """Check that no disk of a machine is on a storage that other nodes can use."""
-    configuration = fetch_configs(reader, [machine]).get(machine.vm_id)
-    return not configuration or fetch_shared_storage_names(reader).isdisjoint(
-        configuration.storages
-    )
+    """Return True unless the machine is known to have a disk on shared storage."""
+    config = fetch_configs(reader, [machine]).get(machine.vm_id)
+    return not config or fetch_shared_storage_names(reader).isdisjoint(config.storages)
 
 
 def explain_memory(
-    reader: ClusterReader, machines: list[Machine], node: Node, cache: int | None
+    reader: ClusterReader, machines: list[Machine], node: Node, arc_size: int | None
 ) -> str:
-    """Write 95 % of 64.0 GiB used, 8.0 GiB by ZFS's cache, 50.0 GiB by machines, and by which."""
-    use, used, total = (
-        fetch_current_usage(reader)[Resource.MEMORY],
-        node.memory_used or 0,
-        node.memory_total or 1,
-    )
-    zfs = "an unknown part" if cache is None else format_bytes(cache)
-    text = f"{format_percent(used / total)} of {format_bytes(total)} used, {zfs} by ZFS's cache"
-    here = [machine for machine in machines if machine.node == node.node and machine.runs]
-    if here and not use.keys() & {machine.vm_id for machine in here}:
-        return text  # the node tells nothing of its machines
-    theirs = format_bytes(sum(use.get(machine.vm_id, 0) for machine in here))
-    top = _format_top_users(here, "memory", use)
-    return f"{text}, {theirs} by machines{': ' if top else ''}{top}"
+    """Break down a node's memory usage into the ZFS ARC and its machines.
+
+    Example: 95 % of 64.0 GiB used, 8.0 GiB by ZFS's cache, 50.0 GiB by machines.
+    """
+    usage = fetch_current_usage(reader)[Resource.MEMORY]
+    total = node.memory_total or 1
+    percent = format_percent((node.memory_used or 0) / total)
+    arc = "an unknown part" if arc_size is None else format_bytes(arc_size)
+    text = f"{percent} of {format_bytes(total)} used, {arc} by ZFS's cache"
+    running = [machine for machine in machines if machine.node == node.node and machine.runs]
+    if running and not any(machine.vm_id in usage for machine in running):
+        return text  # the node reports no usage for its machines
+    machine_usage = sum(usage.get(machine.vm_id, 0) for machine in running)
+    text += f", {format_bytes(machine_usage)} by machines"
+    top_users = _format_top_users(running, Resource.MEMORY, usage)
+    return f"{text}: {top_users}" if top_users else text

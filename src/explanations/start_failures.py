@@ -1,10 +1,10 @@
-"""Why a machine does not start, or may soon freeze, in Proxmox's words and figures."""
+"""Explanations of failed starts, and of resource shortages that threaten a start."""
 
 import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from ..inventory.guest_config import VolumeKind, fetch_configs
+from ..inventory.guest_config import GuestConfig, VolumeKind, fetch_configs
 from ..inventory.parsing import parse_machine, parse_node, parse_storage_resource
 from ..inventory.storages import NODE_STORAGE
 from ..models import KINDS, Machine
@@ -16,77 +16,88 @@ from ..transport.endpoints import RESOURCES, ResourceRow
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool
 
-DEVICE_HOLDER = re.compile(r"use by VMID '(\d+)'")
-STORAGE_NAME = re.compile(r"storage '([\w.-]+)'")
-LXC_START_FAILURE = re.compile(
-    "lxc|startup for container|another process"
-)  # its log does not say why
+DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
+STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
+# For these failures of LXC itself, the task log does not contain the cause.
+LXC_FAILURE_PATTERN = re.compile("lxc|startup for container|another process")
 ASK_BEFORE_STOPPING = "Stop no other machine for it without asking the user."
+# The request is slow if any storage is inactive, so it gets a short timeout.
+QUICK_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)
 
 
 def explain_last_start(reader: ClusterReader, machine: Machine) -> str:
-    """Say when and why a machine's last start failed. Returns "" if it did not, or is forgotten."""
-    failed = last_failed_start(fetch_machine_tasks(reader, machine))
-    if not failed:
+    """Explain when and why a machine's last start failed. Return "" if no failure is on record."""
+    task = last_failed_start(fetch_machine_tasks(reader, machine))
+    if not task:
         return ""
-    reason = fetch_failure_reason(reader, failed.path, failed.status)
-    text = f"Its last start failed at {reader.times.format_with_age(failed.end_time)}: {quote(reason)}."
-    return f"{text} {explain_start_error(reader, machine, reason)}".strip()
+    reason = fetch_failure_reason(reader, task.path, task.status)
+    when = reader.times.format_with_age(task.end_time)
+    explanation = explain_start_error(reader, machine, reason)
+    return f"Its last start failed at {when}: {quote(reason)}. {explanation}".strip()
 
 
 def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) -> str:
-    """Say more about what the reason of a failed start names, as it is now.
+    """Describe the current state of the resource that a start error mentions.
 
-    That may be memory, another machine, a storage, a disk or a directory. GETs cluster/resources,
-    or nodes/{node}/storage and the machine's configuration. Returns "" if it names none of these.
+    The resource may be memory, another machine, a storage, a disk or a directory. Return "" if the
+    error mentions none of them.
     """
-    if holder := DEVICE_HOLDER.search(reason):
-        rows = reader.fetch_list(RESOURCES)
-        others = [parse_machine(None, row) for row in rows if row.get("type") in KINDS]
-        held = [
-            f"{m.label} is {m.status} now. {ASK_BEFORE_STOPPING}"
-            for m in others
-            if m.vm_id == int(holder[1])
-        ]
-        return "".join(held)
+    if holder := DEVICE_HOLDER_PATTERN.search(reason):
+        return _describe_device_holder(int(holder[1]), reader.fetch_list(RESOURCES))
     if "Cannot allocate memory" in reason:
-        rows = reader.fetch_list(RESOURCES)
-        is_short, text = _compare_memory(machine, rows)
+        is_short, text = _compare_memory(machine, reader.fetch_list(RESOURCES))
         return f"{text} {ASK_BEFORE_STOPPING}" if is_short else text
-    found = fetch_configs(reader, [machine]).get(machine.vm_id)
-    if machine.type == "lxc" and LXC_START_FAILURE.search(reason):
-        needs = f"It needs {join_truncated(found.devices)}. " if found and found.devices else ""
+    config = fetch_configs(reader, [machine]).get(machine.vm_id)
+    if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
+        devices = [device.label for device in config.devices] if config else []
+        needs = f"It needs {join_truncated(devices)}. " if devices else ""
         return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} to see why."
-    named = [
+    volumes = _describe_mentioned_volumes(config, reason) if config else ""
+    return f"{volumes} {explain_storage_state(reader, machine.node, reason)}".strip()
+
+
+def _describe_device_holder(vm_id: int, resources: list[ResourceRow]) -> str:
+    """Describe the VM that was using a PCI device, or return "" if it is not listed."""
+    for row in resources:
+        if row.get("type") in KINDS and int(row["vmid"]) == vm_id:
+            holder = parse_machine(None, row)
+            return f"{holder.label} is {holder.status} now. {ASK_BEFORE_STOPPING}"
+    return ""
+
+
+def _describe_mentioned_volumes(config: GuestConfig, reason: str) -> str:
+    """Name the machine's volumes that an error mentions, directly or by their storage."""
+    volumes = [
         volume
-        for volume in (found.volumes if found else ())
+        for volume in config.volumes
         if f"'{volume.storage}'" in reason or volume.name.partition(":")[2] in reason
     ]
-    text = ""
-    if named:
-        text = f"The error is about its {join_truncated(f'{each.kind.value} {each.option}' for each in named)}."
-    if any(volume.kind is VolumeKind.ISO for volume in named):
+    if not volumes:
+        return ""
+    names = join_truncated(f"{volume.kind.value} {volume.option}" for volume in volumes)
+    text = f"The error is about its {names}."
+    if any(volume.kind is VolumeKind.ISO for volume in volumes):
         text += " If it does not need the ISO, take that out of its drive."
-    return f"{text} {explain_storage_state(reader, machine.node, reason)}".strip()
+    return text
 
 
 def explain_storage_state(reader: ClusterReader, node: str, reason: str) -> str:
-    """Say if a storage that a reason names is active now, "" if it is not, or names none."""
-    if not (storage := STORAGE_NAME.search(reason)):
+    """Report that the storage named in an error is active now. Otherwise return ""."""
+    match = STORAGE_NAME_PATTERN.search(reason)
+    if not match:
         return ""
-    rows = reader.fetch_list(
-        replace(NODE_STORAGE, gap_label="", timeout=1.0), node
-    )  # slow if one is not active
-    is_active = any(row["storage"] == storage[1] and parse_bool(row.get("active")) for row in rows)
-    return f"Storage {storage[1]} is active on {node} now." if is_active else ""
+    storage = match[1]
+    rows = reader.fetch_list(QUICK_NODE_STORAGE, node)
+    is_active = any(row["storage"] == storage and parse_bool(row.get("active")) for row in rows)
+    return f"Storage {storage} is active on {node} now." if is_active else ""
 
 
 def describe_shortages(
     machine: Machine, storages: Iterable[str], resources: list[ResourceRow]
 ) -> list[str]:
-    """Say if a machine that starts may take more memory than its node has left, or soon freeze.
+    """Warn if the node has too little free memory for a machine, or a storage is nearly full.
 
-    `storages` are those of its disks, `resources` the rows of cluster/resources.
+    `storages` are the storages of the machine's disks.
     """
     is_short, text = _compare_memory(machine, resources)
     shortages = [text] if is_short else []
@@ -94,25 +105,28 @@ def describe_shortages(
         if row["type"] == "storage" and row["node"] == machine.node:
             storage = parse_storage_resource(row)
             if storage.storage in storages and storage.is_full:
+                usage = format_percent(storage.fullness)
                 shortages.append(
-                    f"It has disks on {storage.storage}, which is {format_percent(storage.fullness)} "
-                    "full: if they cannot grow, it freezes or fails."
+                    f"It has disks on {storage.storage}, which is {usage} full: if they cannot "
+                    "grow, it freezes or fails."
                 )
     return shortages
 
 
 def _compare_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
-    """Say what a machine may take and what its node has left, "" if that is unknown.
+    """Return whether the node has too little free memory for a machine, and a sentence with both.
 
-    Also returns whether that is too little.
+    The sentence is empty if either amount is unknown.
     """
-    here = [row for row in resources if row.get("node") == machine.node]
-    for node in (parse_node(row) for row in here if row["type"] == "node"):
-        if machine.memory_total and node.memory_total:
-            free = node.memory_total - (node.memory_used or 0)
-            text = f"It may take {format_bytes(machine.memory_total)} of memory, and {node.node} now has"
-            text += f" {format_bytes(free)} free"
-            if any(row.get("plugintype") == "zfspool" for row in here):
-                text += " besides ZFS's cache, which can shrink"
-            return free < machine.memory_total, f"{text}."
-    return False, ""
+    node_rows = [row for row in resources if row.get("node") == machine.node]
+    node = next((parse_node(row) for row in node_rows if row["type"] == "node"), None)
+    if not (node and node.memory_total and machine.memory_total):
+        return False, ""
+    free = node.memory_total - (node.memory_used or 0)
+    text = (
+        f"It may take {format_bytes(machine.memory_total)} of memory, and {node.node} now has "
+        f"{format_bytes(free)} free"
+    )
+    if any(row.get("plugintype") == "zfspool" for row in node_rows):
+        text += " besides ZFS's cache, which can shrink"
+    return free < machine.memory_total, f"{text}."

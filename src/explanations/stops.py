@@ -1,4 +1,4 @@
-"""Who or what stopped a machine."""
+"""Descriptions of who or what stopped a machine."""
 
 import math
 
@@ -16,34 +16,31 @@ CAUSE_TEXTS = {
     StopCause.WITH_NODE: "went down with its node",
     StopCause.NO_STOP_TASK: "nobody stopped it through Proxmox",
 }
+# These stop a machine only as a step, and may be expected to start it again.
+RESTARTING_OPERATIONS = (Operation.MIGRATE, Operation.REBOOT, Operation.ROLLBACK)
 
 
 def describe_stop(run: LastRun, stop: StopInfo, times: TimeFormatter) -> str:
-    """Write who or what stopped a machine, "" if that is unknown.
+    """Describe who or what stopped a machine, or return "" if that is unknown.
 
-    shutdown by admin@pve, went down with its node; pve1 booted at about 2026-12-17 20:01 UTC
+    Example: shutdown by admin@pve.
     """
-    task, text = stop.task, CAUSE_TEXTS.get(stop.cause, "")
+    task = stop.task
+    text = CAUSE_TEXTS.get(stop.cause, "")
     if stop.cause in (StopCause.BY_TASK, StopCause.IN_BULK) and task:
         bulk = " in a bulk shutdown" if stop.cause is StopCause.IN_BULK else ""
         text = f"{'failed ' if task.failed else ''}{task.label} by {task.user}{bulk}"
-        if task.operation in (
-            Operation.MIGRATE,
-            Operation.REBOOT,
-            Operation.ROLLBACK,
-        ):  # it was to run again afterwards
+        if task.operation in RESTARTING_OPERATIONS:
             text = f"after its {text}"
     elif task and task.operation is Operation.BACKUP:
         text += f"; a backup by {task.user} had shut it down"
     elif stop.cause is StopCause.NO_STOP_TASK and not stop.node_boot_time:
         text += ": shut down from inside, or its process ended"
     if stop.node_memory_ratio >= FULL:
-        full = f"{run.node}'s memory was {format_percent(stop.node_memory_ratio)} full then"
-        text += f"; {full}, so Linux may have killed it"
+        usage = format_percent(stop.node_memory_ratio)
+        text += f"; {run.node}'s memory was {usage} full then, so Linux may have killed it"
     if stop.node_boot_time == math.inf:
-        return f"{text}; {run.node} is offline"
-    return (
-        f"{text}; {run.node} booted at about {times.format(stop.node_boot_time)}"
-        if stop.node_boot_time
-        else text
-    )
+        text += f"; {run.node} is offline"
+    elif stop.node_boot_time:
+        text += f"; {run.node} booted at about {times.format(stop.node_boot_time)}"
+    return text

@@ -1,4 +1,4 @@
-"""What is wrong with the storages that machines use."""
+"""Descriptions of problems with the storages that machines use."""
 
 from collections.abc import Collection
 
@@ -11,7 +11,7 @@ from ..transport.values import parse_bool
 
 
 def format_days_left(days: int) -> str:
-    """Write full in about 3 days at its recent rate."""
+    """Format a storage's forecast. Example: full in about 3 days at its recent rate."""
     when = f"in about {pluralize(days, 'day')}" if days else "within a day"
     return f"full {when} at its recent rate"
 
@@ -19,40 +19,44 @@ def format_days_left(days: int) -> str:
 def fetch_storage_problems(
     reader: ClusterReader, nodes: Collection[str]
 ) -> dict[tuple[str, str], str]:
-    """Say what is wrong with each storage, by its id and node: not active, 97 % full.
+    """Return each storage's problem, such as "not active", by storage ID and node.
 
-    A storage without trouble, or of which nothing is known, is missing.
+    Storages that are healthy or whose state is unknown are omitted.
     """
-    troubles = {
+    problems = {
         (str(row["storage"]), node): "not enabled for its node"
         for node, row in reader.fetch_node_rows(NODE_STORAGE, nodes)
         if not parse_bool(row.get("enabled", 1))
     }
     for storage in fetch_node_storages(reader, nodes):
+        key = (storage.storage, storage.nodes[0])
         if storage.active is False:
-            troubles[storage.storage, storage.nodes[0]] = "not active"
+            problems[key] = "not active"
         elif storage.is_full:
-            troubles[storage.storage, storage.nodes[0]] = f"{format_percent(storage.fullness)} full"
-    return troubles
+            problems[key] = f"{format_percent(storage.fullness)} full"
+    return problems
 
 
 def explain_disk_storages(
-    reader: ClusterReader,
-    machines: Collection[Machine],
-    configurations: dict[int, GuestConfig],
+    reader: ClusterReader, machines: Collection[Machine], configs: dict[int, GuestConfig]
 ) -> dict[int, str]:
-    """Say on which storages the disks of machines are, and what is wrong there, by vm_id.
+    """List the storages of each machine's disks with their problems, by VMID.
 
-    nas (not active) and local. GETs nodes/{node}/storage, since the cluster calls a storage
-    available for five minutes after it was lost. Machines without a configuration are missing.
+    The nodes are queried directly, because /cluster/resources reports a storage as available for
+    five minutes after it was lost. Machines without an entry in `configs` are omitted.
+
+    Example: nas (not active) and local.
     """
     if not machines:
         return {}
-    troubles = fetch_storage_problems(reader, {machine.node for machine in machines})
-    described = {}
+    problems = fetch_storage_problems(reader, {machine.node for machine in machines})
+    descriptions = {}
     for machine in machines:
-        if found := configurations.get(machine.vm_id):
-            each = {storage: troubles.get((storage, machine.node)) for storage in found.storages}
-            parts = [f"{name} ({trouble})" if trouble else name for name, trouble in each.items()]
-            described[machine.vm_id] = " and ".join(parts) or "no storage"
-    return described
+        if machine.vm_id not in configs:
+            continue
+        names = []
+        for storage in configs[machine.vm_id].storages:
+            problem = problems.get((storage, machine.node))
+            names.append(f"{storage} ({problem})" if problem else storage)
+        descriptions[machine.vm_id] = " and ".join(names) or "no storage"
+    return descriptions

@@ -1,4 +1,4 @@
-"""The log of power actions: the last line about each says what became of it."""
+"""The audit log of power actions. The last line for each action gives its outcome."""
 
 import json
 import logging
@@ -21,7 +21,7 @@ _lock = Lock()
 
 @dataclass(eq=False)
 class Audit:
-    """What the log says about one power action."""
+    """Writes the audit log lines of one power action."""
 
     action: Action
     vm_id: int
@@ -29,29 +29,32 @@ class Audit:
     task: str = ""
 
     def write(self, outcome: str, task: str = "") -> None:
-        """Write what happens now. `close` must follow."""
+        """Log an intermediate step. The caller must call `close` later."""
         with _lock:
             self.task = task
             _open_audits.add(self)
             self._log(outcome)
 
     def close(self, outcome: str) -> None:
-        """Write the last line."""
+        """Log the final outcome."""
         with _lock:
             _open_audits.discard(self)
             self._log(outcome)
 
     def _log(self, outcome: str) -> None:
-        about = f"action={self.action} machine={self.vm_id} node={json.dumps(self.node)}"
+        subject = f"action={self.action} machine={self.vm_id} node={json.dumps(self.node)}"
         task = self.task or "none"
-        log.info("audit %s task=%s outcome=%s", about, task, json.dumps(sanitize(outcome)))
+        log.info("audit %s task=%s outcome=%s", subject, task, json.dumps(sanitize(outcome)))
 
 
 _open_audits: set[Audit] = set()
 
 
 def close_all_and_exit() -> None:
-    """End the process. Meanwhile, no other thread can write about an action, or send one."""
+    """Log a final line for each unfinished action, and exit the process.
+
+    The lock is held until the exit, so no other thread can log or send an action meanwhile.
+    """
     with _lock:
         for audit in _open_audits:
             audit._log(EXITED_WHILE_WAITING if audit.task else EXITED_BEFORE_RESPONSE)

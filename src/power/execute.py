@@ -1,11 +1,13 @@
-"""Start, stop, shut down or reboot one machine, and report what became of it.
+"""Start, stop, shut down or reboot one machine, and report the outcome.
 
-`switch` reads from top to bottom: look at the machine, refuse what cannot work, send one
-request, and follow it.
+The steps are: fetch the machine's state, refuse an action that cannot work, send one POST, and
+wait for the result.
 """
 
 import time
 from collections.abc import Callable
+from dataclasses import replace
+from typing import TypedDict
 
 from ..explanations.start_failures import describe_shortages
 from ..inventory.guest_config import parse_config
@@ -35,37 +37,48 @@ from .request import (
 )
 from .wait import wait_for_outcome
 
-FOLLOW_UP_WINDOW = (
-    30  # seconds in which HA acts on a request, or a VM starts again after its reboot task
-)
+# These tasks end before their action is complete: a VM's reboot task when the guest is down, and
+# an HA task when the request is queued.
+TASK_TYPES_WITH_FOLLOW_UP = ("qmreboot", "hastart", "hastop")
+FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after such a task
+
+
+class PendingOption(TypedDict, total=False):
+    """A row of {machine}/pending: a configuration option, and its change at the next start."""
+
+    key: str
+    value: str | int
+    pending: str | int
+    delete: int
 
 
 def execute_power_action(
     api: Api, node: str, vm_id: int, action: Action, cancelled: Callable[[], bool]
 ) -> PowerResult:
-    """Carry out the action and wait for its outcome, for TIMEOUT at most.
+    """Carry out the action, and wait up to POWER_TIMEOUT for its outcome.
 
-    Sends nothing once `cancelled` returns true. Raises ProxmoxError if the action was refused
-    or failed, or if its outcome is unknown.
+    Nothing is sent once `cancelled` returns True. Raises ProxmoxError if the action is refused or
+    fails, or if its outcome is unknown.
     """
-    began = time.monotonic()
-    audit, outcome = Audit(action, vm_id, node), "unknown, because of an unexpected error"
+    start_time = time.monotonic()
+    audit = Audit(action, vm_id, node)
+    outcome = "unknown, because of an unexpected error"
     try:
         request = _prepare_request(api, node, vm_id, action)
-        if request.is_no_op and not request.task:
-            result = request.result(request.before, _describe_no_op(request.before))
-        elif request.was_in_progress:
+        if request.was_in_progress:
             audit.write("is under way", request.task)
-            result = wait_for_outcome(api, request, began)
-            under_way = f"A {action_label(action)} was under way already, so nothing was sent."
-            result.message = f"{under_way} {result.message}"
+            result = wait_for_outcome(api, request, start_time)
+            note = f"A {action_label(action)} was under way already, so nothing was sent."
+            result.message = f"{note} {result.message}"
+        elif request.is_no_op:
+            result = request.result(request.before, _describe_no_op(request.before))
         else:
             if cancelled():
                 raise ProxmoxError(f"The {request} was cancelled. Nothing was sent")
             audit.write("is being sent")
             request.task = _post_action(api, request)
             audit.write("is under way", request.task)
-            result = wait_for_outcome(api, request, began)
+            result = wait_for_outcome(api, request, start_time)
         outcome = result.message
         return result
     except ProxmoxError as error:
@@ -76,58 +89,60 @@ def execute_power_action(
 
 
 def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRequest:
-    """Return the order to send, with a task if one does the same already.
+    """Validate the action and build the request. Raises ProxmoxError if it cannot work.
 
-    Raises ProxmoxError if it cannot work.
+    If the same action is already in progress, the request gets the existing task.
     """
     try:
-        machine, row = fetch_live_state(api, fetch_machine(api, vm_id, node))
+        machine, live_status = fetch_live_state(api, fetch_machine(api, vm_id, node))
         request = PowerRequest(action, machine)
-        # Its backup shuts it down and starts it again by tasks like ours.
-        other = None if machine.lock == "backup" else _fetch_active_task(api, machine)
-        if other and ACTION_BY_TASK_TYPE[other.type] == action:
-            request.task, request.was_in_progress = other.upid, True
+        # A backup runs its own shutdown and start tasks, which look like a user's.
+        active_task = None if machine.lock == "backup" else _fetch_active_task(api, machine)
+        if active_task and ACTION_BY_TASK_TYPE[active_task.type] == action:
+            return replace(request, task=active_task.upid, was_in_progress=True)
+        if active_task:
+            refuse_if_busy(request, ACTION_BY_TASK_TYPE[active_task.type])
+        if request.is_no_op:
             return request
-        if other:
-            refuse_if_busy(request, ACTION_BY_TASK_TYPE[other.type])
-        if not request.is_no_op:
-            if machine.lock:
-                reader = ClusterReader(api)
-                (request.before,) = fetch_running_tasks(reader, [machine], fetch_history(reader))
-            refuse_if_impossible(request, _describe_disk_idle_time(api, row))
-            if action == "reboot" and not connect_to_quorate_node(api):
-                raise ProxmoxError(
-                    f"The cluster has no quorum, so {machine.label} would go down and stay down",
-                    "Call list_infrastructure to see which nodes are missing.",
-                )
-            if request.goal == "running":
-                request.notes = _explain_start_effects(api, request)
+        if machine.lock:
+            reader = ClusterReader(api)
+            (request.before,) = fetch_running_tasks(reader, [machine], fetch_history(reader))
+        refuse_if_impossible(request, _describe_disk_idle_time(api, live_status))
+        if action == "reboot" and not connect_to_quorate_node(api):
+            raise ProxmoxError(
+                f"The cluster has no quorum, so {machine.label} would go down and stay down",
+                "Call list_infrastructure to see which nodes are missing.",
+            )
+        if request.goal == "running":
+            request.notes = _explain_start_effects(api, request)
         return request
     except ProxmoxError as error:
         cause = f"{error.cause} Nothing was sent"
         raise ProxmoxError(cause, error.advice or check_later_advice(vm_id), error.status) from None
 
 
-def _describe_disk_idle_time(api: Api, row: Row) -> str:
-    """Say since when a VM has used no disk: in state io-error, that is when QEMU froze it."""
-    disks = row.get("blockstat", {}).values()
-    idle = [disk["idle_time_ns"] / 1e9 for disk in disks if "idle_time_ns" in disk]
-    if not idle:
+def _describe_disk_idle_time(api: Api, live_status: Row) -> str:
+    """Describe when a VM last used a disk. In state io-error, that is when QEMU froze it."""
+    disks = live_status.get("blockstat", {}).values()
+    idle_seconds = [disk["idle_time_ns"] / 1e9 for disk in disks if "idle_time_ns" in disk]
+    if not idle_seconds:
         return ""
     times = ClusterReader(api).times
-    return f"It has used no disk since {times.format_with_age(times.now - min(idle))}."
+    return f"It has used no disk since {times.format_with_age(times.now - min(idle_seconds))}."
 
 
 def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
-    """GET {machine}/pending and cluster/resources: say what a start changes, and what it meets."""
+    """Return notes on the pending changes that a start applies, and on resource shortages."""
     machine = request.before
-    reader, pending = ClusterReader(api, DETAIL_TIMEOUT), Endpoint(f"{machine.path}/pending")
+    reader = ClusterReader(api, DETAIL_TIMEOUT)
+    pending: Endpoint[list[PendingOption]] = Endpoint(f"{machine.path}/pending")
     reader.prefetch(pending, RESOURCES)
-    options, resources = reader.fetch_list(pending), reader.fetch_list(RESOURCES)
+    options = reader.fetch_list(pending)
+    resources = reader.fetch_list(RESOURCES)
     notes = []
-    changes = [row["key"] for row in options if "pending" in row or "delete" in row]
-    if changes and not machine.lock:  # a hibernated VM goes on as it was
-        names = join_truncated(sanitize(key, 40) for key in changes)
+    changed_keys = [row["key"] for row in options if "pending" in row or "delete" in row]
+    if changed_keys and not machine.lock:  # a hibernated VM resumes with its old configuration
+        names = join_truncated(sanitize(key, 40) for key in changed_keys)
         notes.append(f"Its start applies pending changes: {names}.")
     if request.action == "start":
         config = {row["key"]: row.get("pending", row.get("value")) for row in options}
@@ -136,18 +151,18 @@ def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
 
 
 def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
-    """Return the power task that runs on the machine, or that Proxmox will act on soon."""
+    """Return the machine's power task that is still running or is waiting for its follow-up."""
     tasks = fetch_power_tasks(api, machine)
     if running := [task for task in tasks if task.is_running]:
         return running[0]
-    if not tasks or tasks[0].status != "OK":
+    if not tasks:
         return None
-    # A VM's reboot task ends when it is down, and HA's when it has queued the request.
-    last = tasks[0]
-    is_recent = abs(api.now - last.end_time) < FOLLOW_UP_WINDOW
-    is_done = last.type not in ("qmreboot", "hastart", "hastop")
-    is_done = is_done or GOAL_BY_ACTION[ACTION_BY_TASK_TYPE[last.type]] == machine.status
-    return last if is_recent and not is_done else None
+    latest = tasks[0]
+    if latest.status != "OK" or latest.type not in TASK_TYPES_WITH_FOLLOW_UP:
+        return None
+    is_recent = abs(api.now - latest.end_time) < FOLLOW_UP_WINDOW
+    goal = GOAL_BY_ACTION[ACTION_BY_TASK_TYPE[latest.type]]
+    return latest if is_recent and machine.status != goal else None
 
 
 def _describe_no_op(machine: Machine) -> str:
@@ -161,7 +176,8 @@ def _describe_no_op(machine: Machine) -> str:
 
 def _post_action(api: Api, request: PowerRequest) -> str:
     """POST the action once, and return the task's UPID."""
-    machine, path = request.before, f"{request.before.path}/status/{request.action}"
+    machine = request.before
+    path = f"{machine.path}/status/{request.action}"
     try:
         if request.action == "stop" and not machine.managed:
             return _post_forced_stop(api, path)
@@ -181,10 +197,11 @@ def _post_action(api: Api, request: PowerRequest) -> str:
 
 
 def _post_forced_stop(api: Api, path: str) -> str:
-    """POST a forced stop, which also ends a shutdown that holds the machine's lock."""
+    """POST a forced stop that also aborts any shutdown task holding the machine's lock."""
     try:
         return str(api.post(path, **{"overrule-shutdown": 1}))
     except ProxmoxError as error:
-        if error.status != 400:  # Proxmox VE before 8.2: nothing was done
+        # Before Proxmox VE 8.2, the parameter is rejected with HTTP 400 and nothing is done.
+        if error.status != 400:
             raise
         return str(api.post(path))

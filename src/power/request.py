@@ -1,4 +1,4 @@
-"""A power action, its machine, and the tasks of Proxmox that carry out such actions."""
+"""A power request, and the lookup of its machine and its tasks."""
 
 from dataclasses import dataclass, field
 
@@ -9,17 +9,19 @@ from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
 from ..tasks.history import fetch_machine_tasks
 from ..tasks.task import Task
 from ..transport.api import Api
+from ..transport.endpoints import ResourceRow
 from ..transport.failover import connect_to_quorate_node, fail_over
 from ..transport.reader import ClusterReader, unknown_node_error
 from ..transport.values import Row, parse_int
 
-GOAL_BY_ACTION: dict[Action, Goal] = {  # the status that each action leads to
+GOAL_BY_ACTION: dict[Action, Goal] = {
     "start": "running",
     "stop": "stopped",
     "shutdown": "stopped",
     "reboot": "running",
 }
-ACTION_BY_TASK_TYPE: dict[str, Action] = {  # what a type of task does
+GRACEFUL_ACTIONS = ("shutdown", "reboot")  # these need the guest's cooperation
+ACTION_BY_TASK_TYPE: dict[str, Action] = {
     f"{kind.task}{action}": action for kind in KINDS.values() for action in GOAL_BY_ACTION
 }
 ACTION_BY_TASK_TYPE |= {"hastart": "start", "hastop": "shutdown"}
@@ -27,13 +29,20 @@ ACTION_BY_TASK_TYPE |= {"hastart": "start", "hastop": "shutdown"}
 
 @dataclass
 class PowerRequest:
-    """An action, the machine as it was before, and the task that carries the action out."""
+    """A power action on one machine.
+
+    Attributes:
+        before: The machine's state before the action.
+        notes: Sentences about pending changes and resource shortages that affect a start.
+        task: The UPID of the task that carries out the action, or "" if there is none yet.
+        was_in_progress: Whether that task already existed, so that nothing was sent.
+    """
 
     action: Action
     before: Machine
-    notes: list[str] = field(default_factory=list)  # what a start changes, and what it meets
+    notes: list[str] = field(default_factory=list)
     task: str = ""
-    was_in_progress: bool = False  # the task was under way already, so nothing was sent
+    was_in_progress: bool = False
 
     @property
     def goal(self) -> Goal:
@@ -45,22 +54,22 @@ class PowerRequest:
 
     @property
     def needs_ha(self) -> bool:
-        """Whether HA has to act for it. A container's reboot starts it again by itself."""
+        """Whether the action depends on HA. A container's reboot does not: it restarts itself."""
         return self.before.managed and (self.action != "reboot" or self.before.type == "qemu")
 
-    def is_goal_reached(self, after: Machine, seconds: float) -> bool:
-        """Whether the machine is as it should be, after so many seconds.
+    def is_goal_reached(self, after: Machine, elapsed: float) -> bool:
+        """Whether the machine is in the requested state, `elapsed` seconds into the action.
 
-        If it should run, it must have run for a second: a container that fails to start seems
-        to run for a moment. After a reboot it has run for less time than we have waited.
+        A running machine needs an uptime of at least a second, because a container that fails to
+        start briefly appears to run. After a reboot, the uptime must not exceed `elapsed`.
         """
         if after.status != self.goal or self.goal == "stopped":
             return after.status == self.goal
         uptime = after.uptime or 0
-        return uptime > 0 and (self.action != "reboot" or uptime <= seconds)
+        return uptime > 0 and (self.action != "reboot" or uptime <= elapsed)
 
     def result(self, after: Machine, message: str, finished: bool = True) -> PowerResult:
-        """Say what became of it."""
+        """Build the tool's result from the machine's state after the action."""
         return PowerResult(
             vm_id=after.vm_id,
             name=after.name,
@@ -75,7 +84,7 @@ class PowerRequest:
         )
 
     def __str__(self) -> str:
-        """forced stop of VM 100 (web) on pve1"""
+        """Return a noun phrase. Example: forced stop of VM 100 (web) on pve1."""
         return f"{action_label(self.action)} of {self.before.label}"
 
 
@@ -84,60 +93,55 @@ def action_label(action: Action) -> str:
 
 
 def fetch_power_tasks(api: Api, machine: Machine) -> list[Task]:
-    """GET /nodes/{node}/tasks: the machine's power tasks, newest first."""
-    return [
-        task
-        for task in fetch_machine_tasks(ClusterReader(api), machine)
-        if task.type in ACTION_BY_TASK_TYPE
-    ]
+    """Return the machine's start, stop, shutdown and reboot tasks, newest first."""
+    tasks = fetch_machine_tasks(ClusterReader(api), machine)
+    return [task for task in tasks if task.type in ACTION_BY_TASK_TYPE]
 
 
 def fetch_later_tasks(api: Api, machine: Machine, upid: str) -> list[Task]:
-    """Return what began since a task, newest first: the start after a reboot, or what HA does."""
-    began = int(upid.split(":")[4], 16)
-    return [
-        task
-        for task in fetch_power_tasks(api, machine)
-        if task.start_time >= began and task.upid != upid
-    ]
+    """Return the machine's power tasks that started after the given task, newest first.
+
+    Examples are the start that follows a VM's reboot task, and the tasks that HA runs.
+    """
+    start_time = int(upid.split(":")[4], 16)
+    tasks = fetch_power_tasks(api, machine)
+    return [task for task in tasks if task.start_time >= start_time and task.upid != upid]
 
 
 def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
-    """GET /cluster/resources: the machine as it was some seconds ago.
+    """Look up a machine in /cluster/resources, whose data is a few seconds old.
 
-    Raises ProxmoxError if it is not on `node`, and says where it is.
+    Raises ProxmoxError if the machine does not exist, is not on `node`, or its node is offline.
     """
     fail_over(api)
-    rows = api.get("cluster/resources")
-    nodes = {str(row["node"]): row.get("status") for row in rows if row["type"] == "node"}
-    found = [row for row in rows if row["type"] in KINDS and parse_int(row["vmid"]) == vm_id]
-    if found and found[0]["node"] not in nodes:
+    rows: list[ResourceRow] = api.get("cluster/resources")
+    node_statuses = {str(row["node"]): row.get("status") for row in rows if row["type"] == "node"}
+    matches = [row for row in rows if row["type"] in KINDS and parse_int(row["vmid"]) == vm_id]
+    machine = parse_machine(None, matches[0]) if matches else None
+    if machine and machine.node not in node_statuses:
         if not connect_to_quorate_node(api):
-            raise ProxmoxError(*describe_lost_cluster(nodes))
-        raise ProxmoxError(
-            *describe_orphaned_machines(found[0]["node"], [parse_machine(None, found[0])])
-        )
-    if node and node not in nodes:
-        raise unknown_node_error(node, nodes)
-    if not found:
+            raise ProxmoxError(*describe_lost_cluster(node_statuses))
+        raise ProxmoxError(*describe_orphaned_machines(machine.node, [machine]))
+    if node and node not in node_statuses:
+        raise unknown_node_error(node, node_statuses)
+    if not machine:
         raise ProxmoxError(
             f"There is no machine {vm_id}, or the token {api.settings.token_id} lacks VM.Audit on "
             f"/vms/{vm_id}",
             "Call list_machines to see what there is.",
         )
-    machine = parse_machine(None, found[0])
     if node and machine.node != node:
         raise ProxmoxError(
             f"{machine.short} is not on {node} but on {machine.node}",
             f'If you mean that machine, call again with node="{machine.node}".',
         )
-    if nodes.get(machine.node) == "offline":
+    if node_statuses[machine.node] == "offline":
         advice = "Look at the node's power. If HA manages the machine, list it in 3 minutes."
         raise ProxmoxError(f"{machine.node}, the node of {machine.short}, is offline", advice)
     return machine
 
 
 def fetch_live_state(api: Api, machine: Machine) -> tuple[Machine, Row]:
-    """GET /nodes/{node}/{qemu|lxc}/{vm_id}/status/current: the machine, live, and its row."""
+    """Fetch status/current from the machine's node. Return the machine and the raw response."""
     row = api.get(f"{machine.path}/status/current")
     return parse_live_status(row, machine), row

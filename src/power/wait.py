@@ -1,7 +1,8 @@
-"""Follow a power action until the machine itself shows the outcome, and say what it is."""
+"""Wait for the outcome of a power action, and describe it."""
 
 import time
 from dataclasses import replace
+from typing import TypedDict
 
 from ..explanations.start_failures import explain_last_start, explain_start_error
 from ..inventory.guest_agent import fetch_addresses
@@ -17,109 +18,126 @@ from ..transport.reader import ClusterReader
 from .advice import describe_pending_outcome, failure_advice
 from .request import PowerRequest, fetch_later_tasks, fetch_machine
 
-POWER_TIMEOUT = 45.0  # MCP clients commonly give up after 60 s
-SETTLE_TIME = 2.0  # seconds: a container that fails to start seems to run for a moment
+POWER_TIMEOUT = 45.0  # seconds; MCP clients commonly give up after 60
+SETTLE_TIME = 2.0  # seconds; a container that fails to start briefly appears to run
 
 
-def wait_for_outcome(api: Api, request: PowerRequest, began: float) -> PowerResult:
-    """Wait until the task has ended and the machine itself shows the outcome.
+class TaskStatus(TypedDict, total=False):
+    """The response of nodes/{node}/tasks/{upid}/status."""
 
-    A VM's reboot task ends when the guest is down, and HA's task when the request is queued.
-    What then goes wrong is found in later tasks.
+    status: str  # running or stopped
+    exitstatus: str
+
+
+def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> PowerResult:
+    """Poll until the task has ended and the machine is in the requested state.
+
+    A VM's reboot task ends when the guest is down, and an HA task when the request is queued.
+    Failures after that point show up in later tasks. `start_time` is a monotonic time.
     """
-    machine, status, ended, reason = request.before, "", 0.0, ""
+    machine = request.before
+    exit_status = ""  # of the request's task; empty while it is running
+    follow_up_error = ""
+    task_duration = 0.0
     while True:
-        machine, status = _fetch_progress(api, request, machine, status)
-        seconds = time.monotonic() - began
-        if status and request.is_goal_reached(machine, seconds):
-            return request.result(machine, _explain_success(api, request, machine, status, seconds))
-        if not status:
-            ended = seconds
-        elif not is_success(status):
-            # Somebody's forced stop ends our task at once, and a container seconds later.
-            is_stopping = any(
-                task.is_running for task in fetch_later_tasks(api, machine, request.task)
-            )
-            if seconds > ended + SETTLE_TIME and not is_stopping:
-                raise _explain_failure(api, request, machine, status, request.task)
+        machine, exit_status = _fetch_progress(api, request, machine, exit_status)
+        elapsed = time.monotonic() - start_time
+        if exit_status and request.is_goal_reached(machine, elapsed):
+            message = _explain_success(api, request, machine, exit_status, elapsed)
+            return request.result(machine, message)
+        if not exit_status:
+            task_duration = elapsed
+        elif not is_success(exit_status):
+            # Another user's forced stop aborts our task at once, but a container takes a few
+            # more seconds to stop.
+            later_tasks = fetch_later_tasks(api, machine, request.task)
+            is_stopping = any(task.is_running for task in later_tasks)
+            if elapsed > task_duration + SETTLE_TIME and not is_stopping:
+                raise _explain_failure(api, request, machine, exit_status, request.task)
         elif machine.managed or request.action == "reboot":
-            later = fetch_later_tasks(api, machine, request.task)
-            if later and later[0].failed:
-                reason = str(later[0].status)
-                if machine.ha == "error" or not machine.managed:  # else HA tries again
-                    raise _explain_failure(api, request, machine, reason, later[0].upid)
-        if seconds > POWER_TIMEOUT:
-            return _unfinished_result(api, request, machine, status, reason)
-        time.sleep(min(1.0, 0.1 + seconds / 4))
+            later_tasks = fetch_later_tasks(api, machine, request.task)
+            if later_tasks and later_tasks[0].failed:
+                follow_up = later_tasks[0]
+                follow_up_error = str(follow_up.status)
+                if machine.ha == "error" or not machine.managed:  # otherwise HA will retry
+                    raise _explain_failure(api, request, machine, follow_up_error, follow_up.upid)
+        if elapsed > POWER_TIMEOUT:
+            return _unfinished_result(request, machine, exit_status, follow_up_error)
+        time.sleep(min(1.0, 0.1 + elapsed / 4))
 
 
 def _fetch_progress(
-    api: Api, request: PowerRequest, machine: Machine, status: str
+    api: Api, request: PowerRequest, machine: Machine, exit_status: str
 ) -> tuple[Machine, str]:
-    """GET the machine's state, and the exit status of the task, "" while it runs."""
-    reader, state = ClusterReader(api), live_status_endpoint(machine)
-    task_status = Endpoint(f"{task_path(request.task)}/status", timeout=5.0)
-    reader.prefetch(task_status, state)
-    task, row = reader.fetch_dict(task_status), reader.fetch_dict(state)
+    """Return the machine's live state and the task's exit status, which is "" until it ends."""
+    reader = ClusterReader(api)
+    task_endpoint: Endpoint[TaskStatus] = Endpoint(f"{task_path(request.task)}/status", timeout=5.0)
+    machine_endpoint = live_status_endpoint(machine)
+    reader.prefetch(task_endpoint, machine_endpoint)
+    task = reader.fetch_dict(task_endpoint)
+    live_status = reader.fetch_dict(machine_endpoint)
     if task.get("status") == "stopped":
-        status = sanitize(task["exitstatus"])
-    if row:
-        return parse_live_status(row, machine), status
-    # HA may have moved it, or another address in PROXMOX_URL may still reach it.
-    found = wait_for_result(api.submit(fetch_machine, api, machine.vm_id), 1.0)
-    node = found.node if isinstance(found, Machine) else machine.node
-    return replace(machine, node=node, status="unknown"), status
+        exit_status = sanitize(task["exitstatus"])
+    if live_status:
+        return parse_live_status(live_status, machine), exit_status
+    # HA may have moved the machine, or another address in PROXMOX_URL may still reach it.
+    located = wait_for_result(api.submit(fetch_machine, api, machine.vm_id), 1.0)
+    node = located.node if isinstance(located, Machine) else machine.node
+    return replace(machine, node=node, status="unknown"), exit_status
 
 
 def _explain_success(
-    api: Api, request: PowerRequest, after: Machine, status: str, seconds: float
+    api: Api, request: PowerRequest, after: Machine, exit_status: str, elapsed: float
 ) -> str:
-    message = f"{after.label} is {after.status}"
+    """Return the message for a machine that has reached the requested state."""
+    state = f"{after.label} is {after.status}"
     if request.action == "stop":
-        message += ": its power was cut."
-    elif is_success(status) and not request.was_in_progress:
-        message += f": the {request.action} took {max(1, round(seconds))} s."
-    else:  # somebody may have cut its power meanwhile
-        message += "."
+        sentences = [f"{state}: its power was cut."]
+    elif is_success(exit_status) and not request.was_in_progress:
+        sentences = [f"{state}: the {request.action} took {max(1, round(elapsed))} s."]
+    else:  # another user may have forced it off meanwhile
+        sentences = [f"{state}."]
     if after.status == "running":
         addresses = fetch_addresses(ClusterReader(api), [after], seconds=0.5)[after.vm_id]
         if addresses and isinstance(addresses, tuple):
-            message += f" Its address: {join_truncated(addresses)}."
-        message += " Its services may need longer."
-    message = " ".join([message, *request.notes])
-    if status != "OK":
-        message += f" {quote_proxmox(fetch_failure_reason(ClusterReader(api), task_path(request.task), status))}."
-    return message
+            sentences.append(f"Its address: {join_truncated(addresses)}.")
+        sentences.append("Its services may need longer.")
+    sentences += request.notes
+    if exit_status != "OK":
+        reason = fetch_failure_reason(ClusterReader(api), task_path(request.task), exit_status)
+        sentences.append(f"{quote_proxmox(reason)}.")
+    return " ".join(sentences)
 
 
 def _unfinished_result(
-    api: Api, request: PowerRequest, after: Machine, status: str, reason: str
+    request: PowerRequest, after: Machine, exit_status: str, follow_up_error: str
 ) -> PowerResult:
-    """Say what to expect. Raises ProxmoxError if the machine's node does not answer."""
+    """Return the result after POWER_TIMEOUT. Raises ProxmoxError if the node is not responding."""
     if after.status == "unknown":
         raise ProxmoxError(
-            f"The {request} was sent. But {after.node} does not tell the machine's state now, so the "
-            "outcome is unknown",
+            f"The {request} was sent. But {after.node} does not tell the machine's state now, so "
+            "the outcome is unknown",
             "Call list_infrastructure to see what is wrong.",
             lost=True,
         )
     message = f"The {request} is not finished after {POWER_TIMEOUT:.0f} s: it is {after.status}."
-    if reason:
-        message += f" {quote_proxmox(reason)}."
-    outlook = describe_pending_outcome(request, after, task_has_ended=bool(status))
+    if follow_up_error:
+        message += f" {quote_proxmox(follow_up_error)}."
+    outlook = describe_pending_outcome(request, after, task_has_ended=bool(exit_status))
     return request.result(after, f"{message} {outlook}", finished=False)
 
 
 def _explain_failure(
-    api: Api, request: PowerRequest, after: Machine, status: str, upid: str
+    api: Api, request: PowerRequest, after: Machine, exit_status: str, upid: str
 ) -> ProxmoxError:
-    reader, why = ClusterReader(api), ""
-    reason = fetch_failure_reason(reader, task_path(upid), status)
-    if ":hastart:" in upid:  # HA's own task says nothing about the start
-        why = explain_last_start(reader, after)
+    """Return the error for a failed task, with the reason from its log and the next step."""
+    reader = ClusterReader(api)
+    reason = fetch_failure_reason(reader, task_path(upid), exit_status)
+    explanation = ""
+    if ":hastart:" in upid:  # the HA task does not log why the start failed
+        explanation = explain_last_start(reader, after)
     elif request.goal == "running":
-        why = explain_start_error(reader, after, reason)
-    cause = " ".join(
-        filter(None, [f"The {request} failed. {quote_proxmox(reason)}.", why, *request.notes])
-    )
-    return ProxmoxError(cause, failure_advice(request, after, status))
+        explanation = explain_start_error(reader, after, reason)
+    sentences = [f"The {request} failed. {quote_proxmox(reason)}.", explanation, *request.notes]
+    cause = " ".join(filter(None, sentences))
+    return ProxmoxError(cause, failure_advice(request, after, exit_status))
