@@ -1,10 +1,9 @@
-"""Backups: which jobs make them and when, and how the last ones went, as their tasks' logs tell."""
+"""Backup jobs, their schedules, and the results recorded in the logs of backup tasks."""
 
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
 from urllib.parse import quote as escape
 
 from ..models import Machine, ProxmoxError
@@ -19,15 +18,15 @@ from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_bool, parse_int, parse_rows
 
 BACKUP_JOBS = Endpoint("cluster/backup", "backup jobs")
-SCHEDULE = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iterations=100"
-# How many days before the next run to ask from. Proxmox lists 100 runs at most: that is a day of
-# those every quarter of an hour, and three months of nightly ones.
-SPANS = (1, 95)
-ANY_STORAGE = ""  # storage
+SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iterations=100"
+# Proxmox lists at most 100 runs of a schedule. That covers one day of a job that runs every
+# 15 minutes, or three months of a nightly job, so both periods are requested.
+SCHEDULE_LOOKBACK_DAYS = (1, 95)
+ANY_STORAGE = ""
 NO_BACKUP = BackupResult(0, "")
-# How many logs to read at once, until a machine has a good backup. That makes 30: an hourly job for
-# other machines leaves 24 logs between two of a nightly job.
-BATCHES = (2, 4, 8, 16)
+# Logs are fetched in growing batches, 30 in total: an hourly job for other machines leaves 24 logs
+# between two runs of a nightly job.
+LOG_BATCH_SIZES = (2, 4, 8, 16)
 
 
 @dataclass(frozen=True)
@@ -35,73 +34,79 @@ class BackupJob:
     """A job of Datacenter > Backup."""
 
     id: str
-    name: str  # nightly ("Offsite copies")
+    name: str  # the ID and the comment. Example: nightly ("Offsite copies")
     enabled: bool
     storage: str
     machines: list[Machine]
     last_due: int  # 0 if unknown
-    missed_before: float  # a machine whose last backup ended before this has missed one
+    missed_before: float  # a machine whose last backup ended before this time has missed one
 
 
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
-    """Read /cluster/backup, and find each job's machines among these."""
+    """Return the backup jobs, each with those of `machines` that it includes."""
     rows = reader.fetch_list(BACKUP_JOBS)
     paths = {path for row in rows for path in _schedule_paths(row)}
     endpoints = {
-        path: Endpoint(path, "", DETAIL_TIMEOUT, Ttl.IMMUTABLE, parse=_read_times) for path in paths
+        path: Endpoint(path, "", DETAIL_TIMEOUT, Ttl.IMMUTABLE, parse=_parse_run_times)
+        for path in paths
     }
-    answers = reader.fetch_many(endpoints)
-    for answer in answers.values():
-        if isinstance(answer, ProxmoxError):
-            reader.gaps.add("missed backups", answer)
-    known = {path: times for path, times in answers.items() if isinstance(times, list)}
-    return [_read_job(row, machines, known, reader.now) for row in rows]
+    run_times = {}
+    for path, response in reader.fetch_many(endpoints).items():
+        if isinstance(response, ProxmoxError):
+            reader.gaps.add("missed backups", response)
+        else:
+            run_times[path] = response
+    return [_parse_job(row, machines, run_times, reader.now) for row in rows]
 
 
 def _schedule_paths(row: Row) -> list[str]:
-    """Return the paths that tell when a job was due, none if it is switched off or never runs."""
+    """Return the API paths that list a job's past run times. A disabled job has none."""
     next_run = parse_int(row.get("next-run"))
     if not next_run or not parse_bool(row.get("enabled", 1)):
         return []
     schedule = escape(str(row.get("schedule")), safe="")
-    return [SCHEDULE.format(schedule, next_run - days * DAY - HOUR) for days in SPANS]
+    start_times = (next_run - days * DAY - HOUR for days in SCHEDULE_LOOKBACK_DAYS)
+    return [SCHEDULE_PATH.format(schedule, start_time) for start_time in start_times]
 
 
-def _read_times(answer: Any) -> list[int]:
-    return [parse_int(row.get("timestamp")) or 0 for row in parse_rows(answer)]
+def _parse_run_times(data: object) -> list[int]:
+    return [parse_int(row.get("timestamp")) or 0 for row in parse_rows(data)]
 
 
-def _read_job(
-    row: Row, machines: list[Machine], known: dict[str, list[int]], now: float
+def _parse_job(
+    row: Row, machines: list[Machine], run_times: dict[str, list[int]], now: float
 ) -> BackupJob:
-    id_, comment = sanitize(row.get("id"), 60), sanitize(row.get("comment") or "", 60)
+    job_id = sanitize(row.get("id"), 60)
+    comment = sanitize(row.get("comment") or "", 60)
     next_run = parse_int(row.get("next-run")) or 0
-    times = [time for path in _schedule_paths(row) for time in known.get(path, ())]
+    times = [time for path in _schedule_paths(row) for time in run_times.get(path, ())]
     last_due = max((time for time in times if time < next_run), default=0)
+    interval = next_run - last_due
     return BackupJob(
-        id=id_,
-        name=f"{id_} ({quote(comment)})" if comment else id_,
+        id=job_id,
+        name=f"{job_id} ({quote(comment)})" if comment else job_id,
         enabled=parse_bool(row.get("enabled", 1)),
         storage=str(row.get("storage") or "local"),
-        machines=[machine for machine in machines if _selects(row, machine)],
+        machines=[machine for machine in machines if _is_included(row, machine)],
         last_due=last_due,
-        # It may have begun just now, or have a new schedule: so a backup counts until the next one.
-        missed_before=min(last_due, now - (next_run - last_due) - HOUR),
+        # The job may have just started, or its schedule may be new. A backup therefore counts as
+        # current for one full interval.
+        missed_before=min(last_due, now - interval - HOUR),
     )
 
 
-def _selects(row: Row, machine: Machine) -> bool:
-    """Whether a job backs up a machine. A job for a pool leaves out the pools inside it."""
-    if row.get("node") not in (None, "", machine.node):
+def _is_included(job: Row, machine: Machine) -> bool:
+    """Return True if a job backs up a machine. A job for a pool excludes nested pools."""
+    if job.get("node") not in (None, "", machine.node):
         return False
-    if row.get("pool"):
-        return machine.pool == str(row["pool"])
-    if row.get("vmid"):
-        return machine.vm_id in _read_ids(row["vmid"])
-    return parse_bool(row.get("all")) and machine.vm_id not in _read_ids(row.get("exclude"))
+    if job.get("pool"):
+        return machine.pool == str(job["pool"])
+    if job.get("vmid"):
+        return machine.vm_id in _parse_vm_ids(job["vmid"])
+    return parse_bool(job.get("all")) and machine.vm_id not in _parse_vm_ids(job.get("exclude"))
 
 
-def _read_ids(text: Any) -> set[int]:
+def _parse_vm_ids(text: object) -> set[int]:
     return set(map(int, re.findall(r"\d+", str(text or ""))))
 
 
@@ -111,46 +116,50 @@ def fetch_backup_logs(
     machines: Collection[Machine],
     due: Collection[tuple[int, str]] = (),
 ) -> list[BackupLog]:
-    """Read logs of backup tasks, newest first, until each machine has a good backup.
+    """Fetch backup logs, newest first, until a successful backup of each machine is found.
 
-    `due` has the vm_ids and the storages that these should be on. Without it, any will do. Besides,
-    the last log of each node and machine is read: whoever made a backup wants to know how it went.
+    `due` lists the required backups as (vm_id, storage). By default, any storage will do. The
+    latest log of each node and machine is always fetched, so that manual backups are reported too.
     """
-    tasks = {
+    tasks_by_vm_id = {
         machine.vm_id: [t for t in history.backups_of(machine) if t.node in history.indexes]
         for machine in machines
     }
-    last = {(task.node, task.id): task for own in tasks.values() for task in reversed(own)}
-    logs = fetch_task_logs(reader, last.values())
-    left = {key: tasks[key[0]] for key in due or [(vm_id, ANY_STORAGE) for vm_id in tasks]}
-    for size in BATCHES:
-        batch = {task for own in left.values() for task in own[:size]}
+    latest_tasks = {
+        (task.node, task.id): task for tasks in tasks_by_vm_id.values() for task in reversed(tasks)
+    }
+    logs = fetch_task_logs(reader, latest_tasks.values())
+    required = due or [(vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id]
+    pending = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
+    for size in LOG_BATCH_SIZES:
+        batch = {task for tasks in pending.values() for task in tasks[:size]}
         logs |= fetch_task_logs(reader, batch - logs.keys())
-        slow = {task.node for task, log in logs.items() if log.unread and log.unread.lost}
-        left = {
-            key: [task for task in own[size:] if task.node not in slow]
-            for key, own in left.items()
-            if last_good_backup(backup_results([logs[task] for task in own[:size]], *key))
-            == NO_BACKUP
-        }
-    known = {machine.vm_id: machine for machine in machines}
-    own = [log._replace(results=_choose_own(log, known, history)) for log in logs.values()]
-    return sorted(own, key=lambda log: -log.task.start_time)
+        slow_nodes = {task.node for task, log in logs.items() if log.unread and log.unread.lost}
+        for (vm_id, storage), tasks in list(pending.items()):
+            results = backup_results([logs[task] for task in tasks[:size]], vm_id, storage)
+            if last_good_backup(results) == NO_BACKUP:
+                pending[vm_id, storage] = [t for t in tasks[size:] if t.node not in slow_nodes]
+            else:
+                del pending[vm_id, storage]
+    machines_by_id = {machine.vm_id: machine for machine in machines}
+    filtered_logs = [_without_other_machines(log, machines_by_id, history) for log in logs.values()]
+    return sorted(filtered_logs, key=lambda log: -log.task.start_time)
 
 
-def _choose_own(
+def _without_other_machines(
     log: BackupLog, machines: dict[int, Machine], history: TaskHistory
-) -> dict[int, BackupResult]:
-    """Return the results that are not of earlier machines with the same ids."""
-    return {
+) -> BackupLog:
+    """Drop the results of other machines from a log, including earlier ones with the same ID."""
+    results = {
         vm_id: result
         for vm_id, result in log.results.items()
         if vm_id in machines and history.owns_backup(machines[vm_id], result.name, result.end_time)
     }
+    return log._replace(results=results)
 
 
 def fetch_task_logs(reader: ClusterReader, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
-    """GET /nodes/{node}/tasks/{upid}/log of each task. Those that have ended do not change."""
+    """Fetch and parse the log of each backup task. The logs of finished tasks are cached."""
     endpoints = {
         task: Endpoint(
             f"{task.path}/log?limit=0",
@@ -162,18 +171,19 @@ def fetch_task_logs(reader: ClusterReader, tasks: Iterable[Task]) -> dict[Task, 
         )
         for task in tasks
     }
-    return {
-        task: BackupLog(task, "", {}, "", set(), answer)
-        if isinstance(answer, ProxmoxError)
-        else answer
-        for task, answer in reader.fetch_many(endpoints).items()
-    }
+    logs = {}
+    for task, response in reader.fetch_many(endpoints).items():
+        if isinstance(response, ProxmoxError):
+            logs[task] = BackupLog(task, "", {}, "", set(), response)
+        else:
+            logs[task] = response
+    return logs
 
 
 def backup_results(
     logs: Iterable[BackupLog], vm_id: int, storage: str = ANY_STORAGE
 ) -> list[BackupResult]:
-    """Return how a machine's backups to a storage ended, the last one first."""
+    """Return the results of a machine's backups to a storage, in the order of the logs."""
     return [
         log.results[vm_id]
         for log in logs
@@ -182,5 +192,5 @@ def backup_results(
 
 
 def last_good_backup(results: Iterable[BackupResult]) -> BackupResult:
-    """Return the last good backup, or NEVER if none is known."""
+    """Return the newest successful backup, or NO_BACKUP. `results` must be newest first."""
     return next((result for result in results if result.is_good), NO_BACKUP)

@@ -13,11 +13,14 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_bool, parse_int, parse_rows, parse_text
 
-WORN = 0.85  # share of the rated life of an SSD
+WORN_OUT_RATIO = 0.85  # share of the rated life of an SSD
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
-UNKNOWN = ("SMART Disabled", "UNKNOWN!")  # what Proxmox passes on if smartctl could not read it
+UNREADABLE_SMART_STATES = (
+    "SMART Disabled",
+    "UNKNOWN!",
+)  # what Proxmox passes on if smartctl could not read it
 # SATA SSDs whose wearout is the share of their life that is used. Some of them say 100 for ever.
-COUNTING_UP = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
+INVERTED_WEAROUT_MODELS = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
 # smartctl wakes sleeping disks, and takes 10 s for one that hangs. If a node is late, the next
 # call has its answer. Other lists look SELDOM.
 LISTED_DISKS = Endpoint(
@@ -33,11 +36,11 @@ DISK_HEALTH = replace(LISTED_DISKS, timeout=DETAIL_TIMEOUT, max_age=None)
 ZFS_POOLS = Endpoint("nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS)
 VOLUME_GROUPS = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
 CEPH_STATUS = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)  # of the node that answers
-CEPH_OF_NODE = Endpoint("nodes/{node}/ceph/status", timeout=8.0)  # a node waits 5 s for Ceph
+NODE_CEPH_STATUS = Endpoint("nodes/{node}/ceph/status", timeout=8.0)  # a node waits 5 s for Ceph
 CEPH_HOSTS = Endpoint(
     "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
 )  # all nodes know
-ABSENT = re.compile("not installed|not initialized")
+CEPH_NOT_INSTALLED = re.compile("not installed|not initialized")
 
 
 def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
@@ -59,16 +62,16 @@ def parse_disk(node: str, row: Row) -> Disk:
     return Disk(
         node=node,
         device=sanitize(row.get("devpath"), 40),
-        model=_known(row.get("model")),
-        serial=_known(row.get("serial")),
+        model=_parse_disk_attribute(row.get("model")),
+        serial=_parse_disk_attribute(row.get("serial")),
         type=sanitize(row.get("type"), 20),
         size=parse_int(row.get("size")),
-        health="UNKNOWN" if health in UNKNOWN else health,
-        worn=_read_wear(row),
+        health="UNKNOWN" if health in UNREADABLE_SMART_STATES else health,
+        worn=_parse_wear(row),
     )
 
 
-def _read_wear(row: Row) -> float | None:
+def _parse_wear(row: Row) -> float | None:
     """Return the share of its life that an SSD has used, above 1 beyond it, None if unknown.
 
     Proxmox takes wearout for the percentage that is left, whatever the maker counts.
@@ -77,17 +80,17 @@ def _read_wear(row: Row) -> float | None:
     if not wearout:
         return None
     share = round(float(wearout[0]) / 100, 2)
-    if row.get("type") == "ssd" and COUNTING_UP.match(str(row.get("model"))):
+    if row.get("type") == "ssd" and INVERTED_WEAROUT_MODELS.match(str(row.get("model"))):
         return share if share < 1 else None
     return round(1 - share, 2)
 
 
-def _known(value: Any) -> str | None:
+def _parse_disk_attribute(value: Any) -> str | None:
     return None if value == "unknown" else parse_text(value)
 
 
 def is_failing(disk: Disk) -> bool:
-    return disk.health not in HEALTHY_SMART_STATES or (disk.worn or 0) >= WORN
+    return disk.health not in HEALTHY_SMART_STATES or (disk.worn or 0) >= WORN_OUT_RATIO
 
 
 class ZfsPool(NamedTuple):
@@ -115,9 +118,9 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
         )
         for path, (_, row) in rows.items()
     }
-    told = reader.fetch_many(endpoints)
+    responses = reader.fetch_many(endpoints)
     return [
-        ZfsPool(node, sanitize(row.get("name")), sanitize(row.get("health")), told[path])
+        ZfsPool(node, sanitize(row.get("name")), sanitize(row.get("health")), responses[path])
         for path, (node, row) in rows.items()
     ]
 
@@ -145,34 +148,32 @@ class DiskGroup(NamedTuple):
 
 
 def fetch_disk_group(reader: ClusterReader, node: str, disk: Row) -> DiskGroup | None:
-    """GET the pools and volume groups of a node: return the kind and the name of a disk's.
+    """Return the ZFS pool or volume group that a disk belongs to, if any.
 
-    Those call it by its path, or by an id that has its serial number or WWN.
+    Groups refer to a disk by its path, or by an ID that contains its serial number or WWN.
     """
     reader.prefetch(VOLUME_GROUPS, nodes=[node])
-    groups = {
-        DiskGroup(DiskGroupKind.ZFS_POOL, pool.name): pool.disks
-        for pool in fetch_zfs_pools(reader, [node])
-    }
-    for group in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
-        groups[DiskGroup(DiskGroupKind.VOLUME_GROUP, sanitize(group.get("name")))] = list(
-            leaf_devices(group)
-        )
+    members = {}
+    for pool in fetch_zfs_pools(reader, [node]):
+        members[DiskGroup(DiskGroupKind.ZFS_POOL, pool.name)] = pool.disks
+    for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
+        group = DiskGroup(DiskGroupKind.VOLUME_GROUP, sanitize(row.get("name")))
+        members[group] = list(leaf_devices(row))
     ids = [str(disk[key]) for key in ("serial", "wwn") if disk.get(key, "unknown") != "unknown"]
-    path = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
-    for name, parts in groups.items():
-        names = [str(part.get("name")) for part in parts]
-        if any(path.fullmatch(each) or any(id_ in each for id_ in ids) for each in names):
-            return name
+    disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
+    for group, devices in members.items():
+        for device in devices:
+            name = str(device.get("name"))
+            if disk_or_partition.fullmatch(name) or any(disk_id in name for disk_id in ids):
+                return group
     return None
 
 
 def fetch_ceph_status(reader: ClusterReader) -> Any:
     """Return Ceph's status, the ProxmoxError instead of it, or None if no node has Ceph."""
     status = reader.fetch(CEPH_STATUS)
-    if isinstance(status, ProxmoxError) and ABSENT.search(status.detail):
+    if isinstance(status, ProxmoxError) and CEPH_NOT_INSTALLED.search(status.detail):
         hosts = reader.fetch_dict(CEPH_HOSTS).get("node") or {}
-        if not (host := next((node for node in reader.online if node in hosts), None)):
-            return None
-        return reader.fetch(CEPH_OF_NODE, host)
+        host = next((node for node in reader.online if node in hosts), None)
+        return reader.fetch(NODE_CEPH_STATUS, host) if host else None
     return status

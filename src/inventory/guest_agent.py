@@ -14,28 +14,34 @@ from .guest_config import fetch_configs, parse_ip, parse_mac
 SEARCH_TIMEOUT = 8.0
 # Interfaces of a guest's own containers and VMs, which nobody outside reaches. Docker, Kubernetes
 # and Windows give the same addresses everywhere, so a search would find the wrong machine.
-INSIDE = re.compile(
+INTERNAL_INTERFACES = re.compile(
     r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus"
     r"|cilium|cni|flannel|kube|nodelocaldns|tunl|vxlan\.calico|vEthernet \((WSL|Default Switch)"
 )
-IMAGES = ("cdfs", "erofs", "iso9660", "squashfs", "udf")  # read-only, so they are always full
-NO_LETTER = "System Reserved"  # Windows' boot and recovery partitions, which are nearly full
+READ_ONLY_FILE_SYSTEMS = (
+    "cdfs",
+    "erofs",
+    "iso9660",
+    "squashfs",
+    "udf",
+)  # read-only, so they are always full
+WINDOWS_RESERVED_PARTITION = (
+    "System Reserved"  # Windows' boot and recovery partitions, which are nearly full
+)
 
-AddressResponses = dict[
-    int, Any
-]  # by vm_id, the addresses of each guest, or the ProxmoxError instead of them
+AddressResponses = dict[int, Any]  # by vm_id
 
 
 def fetch_addresses(
     reader: ClusterReader,
     machines: Iterable[Machine],
-    seconds: float = DETAIL_TIMEOUT,
-    is_search: bool = False,
+    timeout: float = DETAIL_TIMEOUT,
+    throttle: bool = False,
 ) -> AddressResponses:
     """Ask these guests for their addresses: a VM's agent or a container's node tells them."""
     containers_first = sorted(machines, key=lambda machine: machine.type)  # they respond at once
     return reader.fetch_many(
-        {m.vm_id: addresses_endpoint(m, seconds, is_search) for m in containers_first}
+        {m.vm_id: addresses_endpoint(m, timeout, throttle) for m in containers_first}
     )
 
 
@@ -51,22 +57,23 @@ def addresses_endpoint(
 def fetch_address_owners(
     reader: ClusterReader, machines: list[Machine], text: str | None
 ) -> tuple[list[Machine], AddressResponses]:
-    """Return the machines that have an IP or MAC address, and what guests told of theirs.
+    """Return the machines that have an IP or MAC address, and the guests' responses.
 
-    Asks nobody if the text is no address.
+    Sends no request if `text` is not an address.
     """
     ip = parse_ip(text)
-    if not (address := ip or parse_mac(text)):
+    address = ip or parse_mac(text)
+    if not address:
         return [], {}
-    running = [each for each in machines if each.live and each.status == "running"]
-    told = fetch_addresses(reader, running, SEARCH_TIMEOUT, is_search=True) if ip else {}
-    answered = {vm_id for vm_id, answer in told.items() if isinstance(answer, tuple)}
-    having = [each for each in running if each.vm_id in answered and address in told[each.vm_id]]
-    if not having:
-        others = [each for each in machines if each.live and each.vm_id not in answered]
-        found = fetch_configs(reader, others)
-        having = [m for m in others if m.vm_id in found and address in found[m.vm_id].addresses]
-    return having, told
+    running = [machine for machine in machines if machine.live and machine.status == "running"]
+    responses = fetch_addresses(reader, running, SEARCH_TIMEOUT, throttle=True) if ip else {}
+    reported = {vm_id: ips for vm_id, ips in responses.items() if isinstance(ips, tuple)}
+    owners = [machine for machine in running if address in reported.get(machine.vm_id, ())]
+    if not owners:
+        others = [machine for machine in machines if machine.live and machine.vm_id not in reported]
+        configs = fetch_configs(reader, others)
+        owners = [m for m in others if m.vm_id in configs and address in configs[m.vm_id].addresses]
+    return owners, responses
 
 
 def fetch_file_systems(
@@ -74,30 +81,33 @@ def fetch_file_systems(
 ) -> dict[int, list[FileSystem]]:
     """Return the file systems of VMs whose agents have just answered, by vm_id.
 
-    One that does not answer keeps one of its node's few workers busy for seconds.
+    One that does not data keeps one of its node's few workers busy for seconds.
     """
     endpoints = {vm.vm_id: Endpoint(f"{vm.path}/agent/get-fsinfo", timeout=1.0) for vm in vms}
     return {
-        vm_id: parse_file_systems(answer) for vm_id, answer in reader.fetch_many(endpoints).items()
+        vm_id: parse_file_systems(response)
+        for vm_id, response in reader.fetch_many(endpoints).items()
     }
 
 
-def parse_addresses(interfaces: Any) -> tuple[str, ...]:
-    """Return a guest's IP addresses, IPv4 first, from what it says about its interfaces.
+def parse_addresses(interfaces: object) -> tuple[str, ...]:
+    """Return the IP addresses in a guest's list of network interfaces, IPv4 first.
 
-    Its owner wrote that, so only addresses get through.
+    The guest controls this data, so anything that is not a valid address is dropped.
     """
-    found: list[str | None] = []
-    for interface in _rows_in(interfaces):
-        if not INSIDE.match(str(interface.get("name"))):
-            listed = [each.get("ip-address") for each in _rows_in(interface.get("ip-addresses"))]
-            found += map(parse_ip, listed or (interface.get("inet"), interface.get("inet6")))
-    return tuple(sorted(dict.fromkeys(filter(None, found)), key=lambda address: ":" in address))
+    addresses: list[str | None] = []
+    for interface in _parse_agent_rows(interfaces):
+        if INTERNAL_INTERFACES.match(str(interface.get("name"))):
+            continue
+        values = [row.get("ip-address") for row in _parse_agent_rows(interface.get("ip-addresses"))]
+        addresses += map(parse_ip, values or (interface.get("inet"), interface.get("inet6")))
+    unique_addresses = dict.fromkeys(filter(None, addresses))
+    return tuple(sorted(unique_addresses, key=lambda address: ":" in address))
 
 
-def _rows_in(answer: Any) -> list[Row]:
-    """Return the rows of an answer that a guest made up. An agent's are in its `result`."""
-    return parse_rows(answer.get("result") if isinstance(answer, dict) else answer)
+def _parse_agent_rows(data: Any) -> list[Row]:
+    """Return the rows of an data that a guest made up. An agent's are in its `result`."""
+    return parse_rows(data.get("result") if isinstance(data, dict) else data)
 
 
 def parse_file_systems(file_systems: Any) -> list[FileSystem]:
@@ -105,12 +115,17 @@ def parse_file_systems(file_systems: Any) -> list[FileSystem]:
 
     Old agents do not tell the sizes.
     """
-    found: dict[str, FileSystem] = {}
-    for row in sorted(_rows_in(file_systems), key=lambda row: len(str(row.get("mountpoint")))):
+    by_device: dict[str, FileSystem] = {}
+    for row in sorted(
+        _parse_agent_rows(file_systems), key=lambda row: len(str(row.get("mountpoint")))
+    ):
         mountpoint = sanitize(row.get("mountpoint"), 80)
-        used, total = parse_int(row.get("used-bytes")), parse_int(row.get("total-bytes"))
-        is_disk = str(row.get("type")).lower() not in IMAGES and mountpoint != NO_LETTER
-        if is_disk and used is not None and total:
+        used = parse_int(row.get("used-bytes"))
+        total = parse_int(row.get("total-bytes"))
+        is_read_only = str(row.get("type")).lower() in READ_ONLY_FILE_SYSTEMS
+        if is_read_only or mountpoint == WINDOWS_RESERVED_PARTITION:
+            continue
+        if used is not None and total:
             device = str(row.get("name") or mountpoint)
-            found.setdefault(device, FileSystem(mountpoint, used, total))
-    return list(found.values())
+            by_device.setdefault(device, FileSystem(mountpoint, used, total))
+    return list(by_device.values())

@@ -53,9 +53,17 @@ DEVICE_KINDS = {
     "dev": DeviceKind.DEVICE_FILE,
 }
 # Instead of a device: nothing, a virtual one, or one that every node has.
-NO_DEVICES = ("none", "socket", "spice", "/dev/fuse", "/dev/kvm", "/dev/net/tun", "/lib/modules")
+PORTABLE_DEVICES = (
+    "none",
+    "socket",
+    "spice",
+    "/dev/fuse",
+    "/dev/kvm",
+    "/dev/net/tun",
+    "/lib/modules",
+)
 # The keys that the first part of an option may have. Mostly it has none.
-FIRST = ("", "file", "volume", "host", "path", "dirid", "mapping")
+VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
 
 
 class Volume(NamedTuple):
@@ -118,11 +126,13 @@ def fetch_configs(
     Those that cannot be read in time are missing. Pass `subject` if a finding depends on them: it
     is then listed as not checked.
     """
-    answers = reader.fetch_many(
+    responses = reader.fetch_many(
         {machine.vm_id: config_endpoint(machine, subject) for machine in machines}
     )
     return {
-        vm_id: parse_config(answer) for vm_id, answer in answers.items() if isinstance(answer, dict)
+        vm_id: parse_config(response)
+        for vm_id, response in responses.items()
+        if isinstance(response, dict)
     }
 
 
@@ -139,51 +149,56 @@ def parse_config(config: Row) -> GuestConfig:
     """Read the configuration of a VM or a container."""
     volumes, devices = [], []
     for option, value in sorted(config.items()):
-        kind = option.rstrip("0123456789")
-        if kind not in VOLUME_KINDS and kind not in DEVICE_KINDS:
+        prefix = option.rstrip("0123456789")
+        if prefix not in VOLUME_KINDS and prefix not in DEVICE_KINDS:
             continue
-        parts = dict(map(_read_part, str(value).split(",")))
-        key = next((key for key in FIRST if key in parts), "")
-        name = sanitize(parts.get(key, ""))
-        if name in NO_DEVICES:
+        properties = dict(map(_parse_property, str(value).split(",")))
+        key = next((key for key in VALUE_KEYS if key in properties), "")
+        name = sanitize(properties.get(key, ""))
+        if name in PORTABLE_DEVICES:
             continue
-        if kind in DEVICE_KINDS:
+        if prefix in DEVICE_KINDS:
             # Other nodes may have what is mapped, too: Datacenter > Resource Mappings says so.
-            is_mapped = kind == "virtiofs" or key == "mapping"
-            devices.append(Device(DEVICE_KINDS[kind], name, is_mapped))
+            is_mapped = prefix == "virtiofs" or key == "mapping"
+            devices.append(Device(DEVICE_KINDS[prefix], name, is_mapped))
         elif name == "cdrom":
             devices.append(Device(DeviceKind.CD_DRIVE))
         elif not name.startswith("/"):
-            volumes.append(Volume(option, name, _use(kind, parts, name), _size(parts)))
-        elif not parse_bool(parts.get("shared")):  # else it is said to be on all nodes
-            devices.append(Device(DeviceKind.DIRECTORY if kind == "mp" else DeviceKind.DISK, name))
-    for key, value in config.get("lxc") or ():  # what Proxmox only passes on: [key, value]
-        path = sanitize(str(value).partition(" ")[0])
-        if key == "lxc.mount.entry" and path.startswith("/") and path not in NO_DEVICES:
+            kind = _parse_volume_kind(prefix, properties, name)
+            volumes.append(Volume(option, name, kind, _parse_volume_size(properties)))
+        elif not parse_bool(properties.get("shared")):  # else it is said to be on all nodes
             devices.append(
-                Device(
-                    DeviceKind.DEVICE_FILE if path.startswith("/dev/") else DeviceKind.DIRECTORY,
-                    path,
-                )
+                Device(DeviceKind.DIRECTORY if prefix == "mp" else DeviceKind.DISK, name)
             )
     return GuestConfig(
         volumes,
-        devices,
+        devices + _parse_lxc_mounts(config),
         starts_at_boot=parse_bool(config.get("onboot")),
-        addresses=_read_addresses(config),
+        addresses=_parse_configured_addresses(config),
         has_snapshots="parent" in config,
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
     )
 
 
-def _read_addresses(config: Row) -> list[str]:
-    found: list[str] = []
+def _parse_lxc_mounts(config: Row) -> list[Device]:
+    """Return the host paths in a container's raw LXC options, which are [key, value] pairs."""
+    devices = []
+    for key, value in config.get("lxc") or ():
+        path = sanitize(str(value).partition(" ")[0])
+        if key == "lxc.mount.entry" and path.startswith("/") and path not in PORTABLE_DEVICES:
+            kind = DeviceKind.DEVICE_FILE if path.startswith("/dev/") else DeviceKind.DIRECTORY
+            devices.append(Device(kind, path))
+    return devices
+
+
+def _parse_configured_addresses(config: Row) -> list[str]:
+    addresses: list[str] = []
     for option, value in config.items():
         if re.fullmatch(r"(net|ipconfig)\d+", option):  # the latter is for cloud-init
-            parts = map(_read_part, str(value).split(","))
-            own = [text for key, text in parts if key not in ("gw", "gw6")]
-            found += filter(None, [*map(parse_mac, own), *map(parse_ip, own)])
-    return found
+            properties = map(_parse_property, str(value).split(","))
+            values = [text for key, text in properties if key not in ("gw", "gw6")]
+            addresses += filter(None, [*map(parse_mac, values), *map(parse_ip, values)])
+    return addresses
 
 
 def parse_mac(value: object) -> str | None:
@@ -203,18 +218,18 @@ def parse_ip(value: object) -> str | None:
     return str(getattr(address, "ipv4_mapped", None) or address)  # logs have ::ffff:10.0.0.12
 
 
-def _read_part(part: str) -> tuple[str, str]:
+def _parse_property(part: str) -> tuple[str, str]:
     """Return the key and the value of size=1G. The key is "" if there is none."""
     key, equals, value = part.partition("=")
     return (key, value) if equals else ("", key)
 
 
-def _use(kind: str, parts: dict[str, str], name: str) -> VolumeKind:
-    if parts.get("media") != "cdrom":
-        return VOLUME_KINDS[kind]
+def _parse_volume_kind(prefix: str, properties: dict[str, str], name: str) -> VolumeKind:
+    if properties.get("media") != "cdrom":
+        return VOLUME_KINDS[prefix]
     return VolumeKind.ISO if ":iso/" in name else VolumeKind.CLOUD_INIT
 
 
-def _size(parts: dict[str, str]) -> int | None:
-    match = re.fullmatch(r"(\d+)([KMGT])", parts.get("size", ""))
+def _parse_volume_size(properties: dict[str, str]) -> int | None:
+    match = re.fullmatch(r"(\d+)([KMGT])", properties.get("size", ""))
     return int(match[1]) * 1024 ** ("KMGT".index(match[2]) + 1) if match else None

@@ -7,7 +7,7 @@ from enum import StrEnum
 
 from ..models import KINDS, Machine
 from ..tasks.history import fetch_history
-from ..tasks.task import Operation
+from ..tasks.task import Operation, Task
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
@@ -18,10 +18,10 @@ from .storages import fetch_shared_storage_names
 NODE_RRD_HOUR = Endpoint(
     "nodes/{node}/rrddata?timeframe=hour", "ZFS cache size", timeout=DETAIL_TIMEOUT
 )
-METRICS = "cluster/metrics/export?history=1&start-time={since}"
-READINGS = 30  # seconds; there is one every 10 s
-CANDIDATES = 20  # machines whose disks are looked up
-NEW_DISK = re.compile("new volume ID is '([^:]+):")  # in the log of a restore: its storage
+METRICS_PATH = "cluster/metrics/export?history=1&start-time={since}"
+METRICS_WINDOW = 30  # seconds; there is one every 10 s
+MAX_BUSY_MACHINES = 20  # machines whose disks are looked up
+RESTORED_VOLUME = re.compile("new volume ID is '([^:]+):")  # in the log of a restore: its storage
 
 
 class Resource(StrEnum):
@@ -37,19 +37,19 @@ def fetch_current_usage(reader: ClusterReader) -> dict[Resource, dict[int, float
 
     These are cores, bytes, and bytes a second, as cluster/resources has them.
     """
-    use: dict[Resource, dict[int, float]] = {resource: {} for resource in Resource}
+    usage: dict[Resource, dict[int, float]] = {resource: {} for resource in Resource}
     for row in reader.fetch_list(RESOURCES):
-        if row["type"] in KINDS and row.get("uptime"):
-            vm_id, uptime = int(row["vmid"]), parse_number(row["uptime"]) or 1
-            moved = (parse_number(row.get("diskread")) or 0) + (
-                parse_number(row.get("diskwrite")) or 0
-            )
-            use[Resource.CPU][vm_id] = (parse_number(row.get("cpu")) or 0) * (
-                parse_number(row.get("maxcpu")) or 0
-            )
-            use[Resource.MEMORY][vm_id] = parse_number(row.get("memhost") or row.get("mem")) or 0
-            use[Resource.DISK][vm_id] = moved / uptime
-    return use
+        if row["type"] not in KINDS or not row.get("uptime"):
+            continue
+        vm_id = int(row["vmid"])
+        cpu = parse_number(row.get("cpu")) or 0
+        bytes_read = parse_number(row.get("diskread")) or 0
+        bytes_written = parse_number(row.get("diskwrite")) or 0
+        uptime = parse_number(row["uptime"]) or 1
+        usage[Resource.CPU][vm_id] = cpu * (parse_number(row.get("maxcpu")) or 0)
+        usage[Resource.MEMORY][vm_id] = parse_number(row.get("memhost") or row.get("mem")) or 0
+        usage[Resource.DISK][vm_id] = (bytes_read + bytes_written) / uptime
+    return usage
 
 
 def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float]:
@@ -58,17 +58,18 @@ def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float
     Returns nothing if that is unknown. Containers on ZFS have no figures. Pass `node` if only the
     machines on that node matter.
     """
-    counted: dict[int, dict[int, float]] = defaultdict(lambda: defaultdict(float))
+    byte_counters: dict[int, dict[int, float]] = defaultdict(lambda: defaultdict(float))
     for row in _fetch_metrics(reader, node):
         if row.get("metric") in ("disk_read", "disk_write"):  # counters
             vm_id = int(row["id"].partition("/")[2])
-            counted[vm_id][int(row["timestamp"])] += parse_number(row["value"]) or 0
-    # A machine that was started meanwhile counts from 0 again: its rate is below 0, and not shown.
-    return {
-        vm_id: (readings[max(readings)] - readings[min(readings)]) / (max(readings) - min(readings))
-        for vm_id, readings in counted.items()
-        if len(readings) > 1
-    }
+            byte_counters[vm_id][int(row["timestamp"])] += parse_number(row["value"]) or 0
+    rates = {}
+    for vm_id, counters in byte_counters.items():
+        first, last = min(counters), max(counters)
+        if first < last:
+            # A restart resets the counters. The rate is then negative, and is never shown.
+            rates[vm_id] = (counters[last] - counters[first]) / (last - first)
+    return rates
 
 
 def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[Row]:
@@ -77,7 +78,7 @@ def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[Row]:
     Without `node-list`, one pveproxy worker queries every node in turn and waits up to 20 s for
     each node that hangs. A standalone host rejects `node-list`, but has no other node to query.
     """
-    path = METRICS.format(since=int(reader.now) - READINGS)
+    path = METRICS_PATH.format(since=int(reader.now) - METRICS_WINDOW)
     endpoint = Endpoint(path, timeout=DETAIL_TIMEOUT)
     if node and len(reader.nodes) > 1:
         filtered = Endpoint(f"{path}&node-list={node}", timeout=DETAIL_TIMEOUT)
@@ -90,33 +91,39 @@ def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[Row]:
 def fetch_storage_neighbours(
     reader: ClusterReader, machines: list[Machine], waiting: Machine, rates: dict[int, float]
 ) -> tuple[list[str], list[Machine]]:
-    """Return the storages of a machine's disks, and who has disks there of those that are busy.
+    """Return the storages of the `waiting` machine, and the busy machines that share them.
 
-    `rates` has what machines read and write now. Also busy is what a task runs on.
+    A machine is busy if it has a running task or one of the highest disk rates in `rates`.
     """
-    busy = sorted(rates, key=lambda vm_id: -rates[vm_id])[:CANDIDATES]
-    some = [
-        each for each in machines if each.vm_id == waiting.vm_id or each.vm_id in busy or each.task
-    ]
-    found = fetch_configs(reader, some)
-    if waiting.vm_id not in found:
+    busiest = sorted(rates, key=lambda vm_id: -rates[vm_id])[:MAX_BUSY_MACHINES]
+    candidates = [m for m in machines if m.vm_id == waiting.vm_id or m.vm_id in busiest or m.task]
+    configs = fetch_configs(reader, candidates)
+    if waiting.vm_id not in configs:
         return [], []
-    storages = found[waiting.vm_id].storages
+    storages = configs[waiting.vm_id].storages
     shared = fetch_shared_storage_names(reader)
-    restores = {
-        t.id: t.path for t in fetch_history(reader).running if t.operation is Operation.RESTORE
-    }
-    near = []
-    for machine in some:
-        # A local storage has the same name on each node.
-        common = {*storages} if machine.node == waiting.node else shared.intersection(storages)
-        own = found[machine.vm_id].storages if machine.vm_id in found else []
-        if path := restores.get(str(machine.vm_id)):  # the configuration has no disks until it ends
-            log = reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=DETAIL_TIMEOUT))
-            own = own + [new[1] for row in log if (new := NEW_DISK.match(str(row.get("t"))))]
-        if common.intersection(own):
-            near.append(machine)
-    return storages, near
+    running_tasks = fetch_history(reader).running
+    restores = {task.id: task for task in running_tasks if task.operation is Operation.RESTORE}
+    neighbours = []
+    for machine in candidates:
+        # Local storages on different nodes have the same name, but are different storages.
+        reachable = {*storages} if machine.node == waiting.node else shared.intersection(storages)
+        used = configs[machine.vm_id].storages if machine.vm_id in configs else []
+        if restore := restores.get(str(machine.vm_id)):
+            used += _fetch_restore_storages(reader, restore)
+        if reachable.intersection(used):
+            neighbours.append(machine)
+    return storages, neighbours
+
+
+def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
+    """Return the storages that a running restore writes to, according to its log.
+
+    The machine's configuration lists no disks until the restore ends.
+    """
+    log = reader.fetch_list(Endpoint(f"{restore.path}/log?limit=0", timeout=DETAIL_TIMEOUT))
+    matches = (RESTORED_VOLUME.match(str(row.get("t"))) for row in log)
+    return [match[1] for match in matches if match]
 
 
 def fetch_arc_sizes(reader: ClusterReader, nodes: Iterable[str]) -> dict[str, int | None]:
@@ -124,10 +131,10 @@ def fetch_arc_sizes(reader: ClusterReader, nodes: Iterable[str]) -> dict[str, in
 
     Proxmox counts it as used, but it shrinks when machines need memory.
     """
-    told = reader.fetch_many({node: NODE_RRD_HOUR.for_node(node) for node in nodes})
-    return {node: _read_cache(parse_rows(answer)) for node, answer in told.items()}
+    responses = reader.fetch_many({node: NODE_RRD_HOUR.for_node(node) for node in nodes})
+    return {node: _parse_arc_size(parse_rows(response)) for node, response in responses.items()}
 
 
-def _read_cache(figures: list[Row]) -> int | None:
-    sizes = (parse_int(row.get("arcsize")) for row in reversed(figures))
-    return next((cache for cache in sizes if cache is not None), None)
+def _parse_arc_size(rows: list[Row]) -> int | None:
+    sizes = (parse_int(row.get("arcsize")) for row in reversed(rows))
+    return next((size for size in sizes if size is not None), None)

@@ -14,7 +14,9 @@ from .disks import ZFS_POOLS
 from .parsing import parse_node
 
 # A node starts its machines when it boots, and shuts them down before it goes down, as this user.
-START, SHUTDOWN, ROOT_USER = "startall", "stopall", "root@pam"
+BULK_START_TYPE = "startall"
+BULK_STOP_TYPE = "stopall"
+ROOT_USER = "root@pam"
 BOOT_TOLERANCE = (
     5 * MINUTE
 )  # what the cluster knows of a node may be that old, or its clock be wrong
@@ -26,11 +28,11 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
     rows = {row["node"]: row for row in reader.fetch_list(RESOURCES) if row["type"] == "node"}
     nodes = []
     for name in sorted(names):
-        own = reader.fetch_dict(NODE_STATUS, name) if name in reader.online else {}
-        node = parse_node(reader.nodes[name], own)
+        status = reader.fetch_dict(NODE_STATUS, name) if name in reader.online else {}
+        node = parse_node(reader.nodes[name], status)
         if probe_unreachable(reader, name):
             node = Node(name, "unknown")
-        elif node.status == "unknown" and own:
+        elif node.status == "unknown" and status:
             node.status = "online"
             node.cpu = None  # only statistics tell: what it says itself begins with 0
         node.status = sanitize(node.status, 20)
@@ -40,7 +42,7 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
 
 
 def probe_unreachable(reader: ClusterReader, node: str) -> bool:
-    """Whether a node did not answer. An error of its own is an answer."""
+    """Whether a node did not answer. An error of its status is an answer."""
     error = reader.fetch_error(NODE_STATUS, node) if node in reader.online else None
     return error is not None and (error.lost or error.status == 595)
 
@@ -51,18 +53,20 @@ def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
     return probe_unreachable(reader, node) or bool(error and error.lost)
 
 
-def final_shutdown(jobs: Iterable[Task]) -> Task | None:
+def final_shutdown(node_tasks: Iterable[Task]) -> Task | None:
     """Return the shutdown with which a node's jobs end, if they do."""
-    last = max(jobs, key=lambda job: job.start_time, default=None)
-    return last if last and last.type == SHUTDOWN and last.user == ROOT_USER else None
+    last = max(node_tasks, key=lambda task: task.start_time, default=None)
+    return last if last and last.type == BULK_STOP_TYPE and last.user == ROOT_USER else None
 
 
 def fetch_startall_task(reader: ClusterReader, history: TaskHistory, node: str) -> Task | None:
     """Return the task with which a node started its machines after its last boot."""
-    booted = reader.fetch_boot_time(node)
-    starts = [task for task in history.node_level_tasks.get(node, ()) if task.type == START]
-    near = [task for task in starts if abs(task.start_time - booted) < BOOT_TOLERANCE]
-    return min(near, key=lambda task: task.start_time, default=None)  # somebody may start more
+    boot_time = reader.fetch_boot_time(node)
+    starts = [t for t in history.node_level_tasks.get(node, ()) if t.type == BULK_START_TYPE]
+    boot_starts = [task for task in starts if abs(task.start_time - boot_time) < BOOT_TOLERANCE]
+    return min(
+        boot_starts, key=lambda task: task.start_time, default=None
+    )  # somebody may start more
 
 
 def probe_booting(reader: ClusterReader, history: TaskHistory, node: str) -> bool:
@@ -85,15 +89,15 @@ def fetch_recent_boots(
     """Return the nodes that booted in the last day."""
     boots = []
     for node in sorted(nodes):
-        start, booted = fetch_startall_task(reader, history, node), reader.fetch_boot_time(node)
-        if booted > reader.now - DAY:
-            first = start.start_time if start else booted
-            before = [
-                job for job in history.node_level_tasks.get(node, ()) if job.start_time < first
-            ]
-            has_run = any(
-                job.start_time < first - 2 * BOOT_TOLERANCE for job in before
-            )  # else it is new
-            is_crash = has_run and not final_shutdown(before)
-            boots.append(Boot(node, booted, is_crash))
+        start_task = fetch_startall_task(reader, history, node)
+        boot_time = reader.fetch_boot_time(node)
+        if boot_time <= reader.now - DAY:
+            continue
+        up_since = start_task.start_time if start_task else boot_time
+        node_tasks = history.node_level_tasks.get(node, ())
+        earlier_tasks = [task for task in node_tasks if task.start_time < up_since]
+        # A newly installed node has no shutdown task either.
+        ran_before = any(task.start_time < up_since - 2 * BOOT_TOLERANCE for task in earlier_tasks)
+        is_crash = ran_before and not final_shutdown(earlier_tasks)
+        boots.append(Boot(node, boot_time, is_crash))
     return boots

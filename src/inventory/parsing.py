@@ -22,8 +22,8 @@ MIN_PRESSURE_PERCENT = 25.0
 
 def _parse_pressure(value: Any) -> float | None:
     """Read a percentage of Linux's pressure stall information, None if nobody waits for long."""
-    share = parse_number(value) if value else None
-    return round(share / 100, 4) if share and share >= MIN_PRESSURE_PERCENT else None
+    percent = parse_number(value) if value else None
+    return round(percent / 100, 4) if percent and percent >= MIN_PRESSURE_PERCENT else None
 
 
 def parse_node(row: Row, live: Row | None = None) -> Node:
@@ -47,21 +47,21 @@ def parse_node(row: Row, live: Row | None = None) -> Node:
         disk_used=parse_int(disk.get("used", row.get("disk"))),
         disk_total=parse_int(disk.get("total", row.get("maxdisk"))),
         uptime=parse_int(live.get("uptime", row.get("uptime"))),
-        load=[each for each in load if each is not None] or None,
+        load=[value for value in load if value is not None] or None,
         version=version[1] if version else None,
     )
 
 
-def parse_machine(live: Row | None, resource: Row, is_lost: bool = False) -> Machine:
+def parse_machine(live: Row | None, resource: Row, is_node_offline: bool = False) -> Machine:
     """Read a machine's own row, if its node sent one, and its row of /cluster/resources.
 
-    `is_lost` is whether its node is offline: then the cluster's row is old.
+    `is_node_offline` is whether its node is offline: then the cluster's row is old.
     """
     row = {**resource, **(live or {})}
-    status = "unknown" if is_lost else _status(row, resource)
-    runs = status not in ("stopped", "unknown")
+    status = "unknown" if is_node_offline else _parse_status(row, resource)
+    is_running = status not in ("stopped", "unknown")
     # Proxmox knows how full a container's disk is, but not a VM's.
-    disk_used = parse_size(row.get("disk")) if runs and row["type"] == "lxc" else None
+    disk_used = parse_size(row.get("disk")) if is_running and row["type"] == "lxc" else None
     return Machine(
         vm_id=int(row["vmid"]),
         name=parse_text(row.get("name")),
@@ -69,13 +69,13 @@ def parse_machine(live: Row | None, resource: Row, is_lost: bool = False) -> Mac
         type=str(row["type"]),
         status=sanitize(status, 30),
         # A node's own figure is 0 until it has measured it.
-        cpu=parse_fraction(resource.get("cpu", row.get("cpu") or None)) if runs else None,
+        cpu=parse_fraction(resource.get("cpu", row.get("cpu") or None)) if is_running else None,
         cpus=parse_number(row.get("cpus", row.get("maxcpu"))),
-        memory_used=_memory_used(row, resource) if runs else None,
+        memory_used=_parse_memory_used(row, resource) if is_running else None,
         memory_total=parse_size(row.get("maxmem")),
         disk_used=disk_used,
         disk_total=parse_size(row.get("maxdisk")) if disk_used else None,
-        uptime=parse_int(row.get("uptime")) if runs else None,
+        uptime=parse_int(row.get("uptime")) if is_running else None,
         waits_for_cpu=_parse_pressure(row.get("pressurecpusome")),
         waits_for_disk=_parse_pressure(row.get("pressureiosome")),
         waits_for_memory=_parse_pressure(row.get("pressurememorysome")),
@@ -85,28 +85,28 @@ def parse_machine(live: Row | None, resource: Row, is_lost: bool = False) -> Mac
             sanitize(tag, 80) for tag in re.findall(r"[^;,\s]+", str(row.get("tags") or ""))
         ),
         pool=parse_text(resource.get("pool")),
-        ha=parse_text(_ha_state(row, resource)),
+        ha=parse_text(_parse_ha_state(row, resource)),
         live=live is not None,
     )
 
 
-def _status(row: Row, resource: Row) -> str:
+def _parse_status(row: Row, resource: Row) -> str:
     """Return the status. Of a VM that runs, QEMU and the cluster know more: paused, io-error."""
     status = row.get("status") or "unknown"
-    finer = row.get("qmpstatus") or resource.get("status")
-    if status == "running" and finer not in (None, "stopped", "unknown"):
-        status = finer
+    detailed_status = row.get("qmpstatus") or resource.get("status")
+    if status == "running" and detailed_status not in (None, "stopped", "unknown"):
+        status = detailed_status
     return str(status)
 
 
-def _memory_used(row: Row, resource: Row) -> int | None:
+def _parse_memory_used(row: Row, resource: Row) -> int | None:
     """Return what the guest uses. Of a VM, the cluster knows that better than its node."""
-    best = resource if row["type"] == "qemu" and resource.get("mem") else row
+    source = resource if row["type"] == "qemu" and resource.get("mem") else row
     # If both are the same, Proxmox VE 9 knows only what the VM's process uses.
-    return None if best.get("mem") == best.get("memhost") else parse_size(best.get("mem"))
+    return None if source.get("mem") == source.get("memhost") else parse_size(source.get("mem"))
 
 
-def _ha_state(row: Row, resource: Row) -> Any:
+def _parse_ha_state(row: Row, resource: Row) -> Any:
     """Return the state in HA, None if HA does not manage it."""
     ha = row.get("ha")
     if isinstance(ha, dict):  # in status/current alone
@@ -124,7 +124,7 @@ def parse_storage(node: str, row: Row) -> Storage:
         nodes=[node],
         shared=parse_bool(row.get("shared")),
         active=active,
-        content=_words(row.get("content")),
+        content=_parse_content_types(row.get("content")),
         used=parse_int(row.get("used")) if total else None,
         total=total or None,
         available=parse_int(row.get("avail")) if total else None,
@@ -139,11 +139,11 @@ def parse_storage_resource(row: Row) -> Storage:
         type=str(row.get("plugintype")),
         nodes=[str(row["node"])],
         shared=parse_bool(row.get("shared")),
-        content=_words(row.get("content")),
+        content=_parse_content_types(row.get("content")),
         used=parse_int(row.get("disk")) if total else None,
         total=total or None,
     )
 
 
-def _words(content: Any) -> tuple[str, ...]:
+def _parse_content_types(content: Any) -> tuple[str, ...]:
     return tuple(sorted(filter(None, str(content or "").split(","))))

@@ -39,7 +39,7 @@ class RebootOutcome(Enum):
     STARTS = auto()  # although it is off now
 
 
-BY_BOOT = {  # by whether a machine runs, and whether it starts at boot. None is unknown
+OUTCOME_BY_RUNNING_AND_ONBOOT = {  # by whether a machine runs, and whether it starts at boot. None is unknown
     (True, True): RebootOutcome.RESTARTS,
     (True, None): RebootOutcome.GOES_DOWN,
     (True, False): RebootOutcome.STAYS_OFF,
@@ -64,57 +64,67 @@ def fetch_reboot_outcomes(
     node: str,
     machines: list[Machine],
     history: TaskHistory,
-    found: GuestConfigs,
+    configs: GuestConfigs,
 ) -> tuple[dict[RebootOutcome, list[Machine]], list[str]]:
     """Return what happens to a node's machines, and the storages that some lack for their start."""
-    lacking = _find_lacking(reader, node, found)
-    fates: dict[RebootOutcome, list[Machine]] = {fate: [] for fate in RebootOutcome}
+    missing = _fetch_missing_storages(reader, node, configs)
+    outcomes: dict[RebootOutcome, list[Machine]] = {outcome: [] for outcome in RebootOutcome}
     for machine in machines:
-        boots = found[machine.vm_id].starts_at_boot if machine.vm_id in found else None
+        onboot = configs[machine.vm_id].starts_at_boot if machine.vm_id in configs else None
         if machine.trouble:
-            fates[RebootOutcome.LOSES_POWER].append(machine)
+            outcomes[RebootOutcome.LOSES_POWER].append(machine)
         # Before a node starts its machines, Proxmox removes the locks of backups.
-        if boots and machine.lock_without_task and machine.lock != "backup":
-            fates[RebootOutcome.IS_LOCKED].append(machine)
+        if onboot and machine.lock_without_task and machine.lock != "backup":
+            outcomes[RebootOutcome.IS_LOCKED].append(machine)
         elif machine.managed:
             continue
-        elif boots and lacking[machine.vm_id]:
-            fates[RebootOutcome.LACKS_STORAGE].append(machine)
-        elif boots and not machine.runs and last_failed_start(history.for_machine(machine)):
-            fates[RebootOutcome.MAY_FAIL].append(machine)
-        elif fate := BY_BOOT.get((machine.runs, boots)):
-            fates[fate].append(machine)
-    lost = (lacking[machine.vm_id] for machine in fates[RebootOutcome.LACKS_STORAGE])
-    return fates, sorted(set[str]().union(*lost))
+        elif onboot and missing[machine.vm_id]:
+            outcomes[RebootOutcome.LACKS_STORAGE].append(machine)
+        elif onboot and not machine.runs and last_failed_start(history.for_machine(machine)):
+            outcomes[RebootOutcome.MAY_FAIL].append(machine)
+        elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
+            outcomes[outcome].append(machine)
+    blocked = outcomes[RebootOutcome.LACKS_STORAGE]
+    return outcomes, sorted({storage for machine in blocked for storage in missing[machine.vm_id]})
 
 
-def _find_lacking(reader: ClusterReader, node: str, found: GuestConfigs) -> dict[int, set[str]]:
+def _fetch_missing_storages(
+    reader: ClusterReader, node: str, configs: GuestConfigs
+) -> dict[int, set[str]]:
     """Return the storages that machines need and their node cannot use, by vm_id."""
-    own = [storage for storage in fetch_node_storages(reader, [node]) if storage.nodes[0] == node]
-    usable = {storage.storage for storage in own if storage.active is not False}
-    dead = {storage.storage for storage in own if storage.active is False}
+    storages = [s for s in fetch_node_storages(reader, [node]) if s.nodes[0] == node]
+    usable = {storage.storage for storage in storages if storage.active is not False}
+    inactive = {storage.storage for storage in storages if storage.active is False}
     # Those that the cluster does not have any more. Others may be hidden from the token.
     hidden = missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"})
-    sees_all = own and not hidden  # a node has storages, so none means that no list came
+    is_list_complete = (
+        storages and not hidden
+    )  # a node has storages, so none means that no list came
     # A VM does not start without its ISO either.
     return {
-        vm_id: each.required_storages - usable if sees_all else each.required_storages & dead
-        for vm_id, each in found.items()
+        vm_id: config.required_storages - usable
+        if is_list_complete
+        else config.required_storages & inactive
+        for vm_id, config in configs.items()
     }
 
 
 def fetch_node_dependencies(
-    reader: ClusterReader, machines: Iterable[Machine], found: GuestConfigs
+    reader: ClusterReader, machines: Iterable[Machine], configs: GuestConfigs
 ) -> dict[NodeDependencies, list[Machine]]:
-    """Group machines by what ties them to their node: its devices, and ISOs that only it has."""
-    local, ties = fetch_local_storage_names(reader), dict[NodeDependencies, list[Machine]]()
+    """Group machines by the passed-through devices and local ISOs that tie them to their node."""
+    local_storages = fetch_local_storage_names(reader)
+    groups: dict[NodeDependencies, list[Machine]] = {}
     for machine in machines:
-        if own := found.get(machine.vm_id):
-            isos = [v for v in own.volumes if v.kind is VolumeKind.ISO and v.storage in local]
-            if own.devices or isos:
-                uses = NodeDependencies(tuple(own.devices), tuple(iso.storage for iso in isos))
-                ties.setdefault(uses, []).append(machine)
-    return ties
+        config = configs.get(machine.vm_id)
+        if not config:
+            continue
+        isos = [volume for volume in config.volumes if volume.kind is VolumeKind.ISO]
+        iso_storages = tuple(iso.storage for iso in isos if iso.storage in local_storages)
+        if config.devices or iso_storages:
+            dependencies = NodeDependencies(tuple(config.devices), iso_storages)
+            groups.setdefault(dependencies, []).append(machine)
+    return groups
 
 
 def fetch_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
@@ -125,11 +135,11 @@ def fetch_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
     }
     total = sum(votes.values())
     remaining = sum(votes[name] for name in votes if name not in {node, *reader.offline})
-    if device := reader.fetch_dict(QDEVICE):
+    if qdevice := reader.fetch_dict(QDEVICE):
         # With "Last man standing", it has so many votes that any node can go on alone with it.
-        own = len(votes) - 1 if "last" in str(device.get("Algorithm")).lower() else 1
-        total += own
-        remaining += own if device.get("State") == "Connected" else 0
+        qdevice_votes = len(votes) - 1 if "last" in str(qdevice.get("Algorithm")).lower() else 1
+        total += qdevice_votes
+        remaining += qdevice_votes if qdevice.get("State") == "Connected" else 0
     return remaining, votes.get(node, 0), total
 
 
@@ -140,19 +150,21 @@ def fetch_nodes_in_maintenance(reader: ClusterReader) -> list[str]:
 
 
 def fetch_unreplicated(
-    reader: ClusterReader, machines: Collection[Machine], found: GuestConfigs
+    reader: ClusterReader, machines: Collection[Machine], configs: GuestConfigs
 ) -> list[Machine]:
     """Return the machines with a disk that only their node has. GETs cluster/replication."""
     local = fetch_local_storage_names(reader)
-    tied = [m for m in machines if m.vm_id in found and local.intersection(found[m.vm_id].storages)]
-    if not tied or reader.fetch_error(REPLICATION_JOBS):
+    with_local_disks = [
+        m for m in machines if m.vm_id in configs and local.intersection(configs[m.vm_id].storages)
+    ]
+    if not with_local_disks or reader.fetch_error(REPLICATION_JOBS):
         return []  # it is unknown what is replicated
-    copied = {
+    replicated = {
         str(job.get("guest"))
         for job in reader.fetch_list(REPLICATION_JOBS)
         if not parse_bool(job.get("disable"))
     }
-    return [machine for machine in tied if str(machine.vm_id) not in copied]
+    return [machine for machine in with_local_disks if str(machine.vm_id) not in replicated]
 
 
 def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[Row]:
@@ -166,9 +178,9 @@ def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[R
                 "nodes": group.get("nodes"),
                 "strict": group.get("restricted"),
                 "resources": ",".join(
-                    str(each.get("sid"))
-                    for each in reader.fetch_list(HA_RESOURCES)
-                    if each.get("group") == group.get("group")
+                    str(resource.get("sid"))
+                    for resource in reader.fetch_list(HA_RESOURCES)
+                    if resource.get("group") == group.get("group")
                 ),
             }
             for group in reader.fetch_list(HA_GROUPS)

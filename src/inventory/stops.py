@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable
 from enum import Enum, auto
 from functools import partial
 from itertools import pairwise, takewhile
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from ..models import Machine, ProxmoxError
 from ..tasks.history import IDENTITY_RESETS, START_TYPES, STOP_TYPES, TaskHistory
@@ -22,7 +22,7 @@ from ..transport.values import parse_rows
 from .backups import fetch_task_logs
 
 # These stop a machine within their own task, and may fail to start it again.
-RESTARTING = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
+RESTARTING_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
 RRD_TIMEFRAMES = (
     "hour",
     "day",
@@ -30,7 +30,7 @@ RRD_TIMEFRAMES = (
     "month",
     "year",
 )  # of figures, from the finest to the roughest
-NODE = Endpoint("nodes/{node}/rrddata?timeframe=day&cf=MAX", timeout=DETAIL_TIMEOUT)
+NODE_RRD_DAY_MAX = Endpoint("nodes/{node}/rrddata?timeframe=day&cf=MAX", timeout=DETAIL_TIMEOUT)
 
 
 class LastRun(NamedTuple):
@@ -70,7 +70,7 @@ class StopInfo(NamedTuple):
     time: int = 0
     task: Task | None = None  # that stopped it, or of a machine that went off alone, tried to
     node_boot_time: float = 0  # when its node booted after that, infinite if that is off
-    is_sure: bool = True  # else it may have been off already: Proxmox stops it then, too
+    is_certain: bool = True  # else it may have been off already: Proxmox stops it then, too
     node_memory_ratio: float = 0  # how full its node's was when it went off alone, 0 if unknown
 
     @property
@@ -90,198 +90,225 @@ class StopInfo(NamedTuple):
 def fetch_last_runs(
     reader: ClusterReader, history: TaskHistory, machines: Iterable[Machine]
 ) -> list[LastRun]:
-    """Return the last runs of machines that are off."""
-    runs, is_whole = [], history.is_complete(reader.nodes)
+    """Return the last run of each stopped machine."""
+    is_history_complete = history.is_complete(reader.nodes)
+    runs = []
     for machine in machines:
-        start, later = None, list[Task]()
+        start_task = None
+        later_tasks: list[Task] = []
         for task in history.for_machine(machine):
             if task.succeeded and (task.type in START_TYPES or task.operation in IDENTITY_RESETS):
-                start, later = task, []
+                start_task = task
+                later_tasks = []
             else:
-                later.append(task)
-        # After a migration, it runs on without a task there. Without one, HA has moved it.
-        ran = takewhile(lambda task: task.type not in STOP_TYPES or task.failed, later)
-        has_moved = any(task.operation is Operation.MIGRATE and task.succeeded for task in ran)
-        node = machine.node if has_moved or not start else start.node
-        booted = math.inf if node in reader.offline else reader.fetch_boot_time(node)
-        is_known = booted > 0 and (bool(start) or is_whole)  # 0 without the right to see tasks
-        later = sorted(
-            later + history.node_level_tasks.get(node, []), key=lambda task: task.start_time
-        )
-        runs.append(LastRun(machine, node, start, later, booted, is_known))
+                later_tasks.append(task)
+        # A migrated machine keeps running without a start task on its new node. If it changed
+        # nodes without a migration, HA moved it after it stopped.
+        while_running = takewhile(lambda t: t.type not in STOP_TYPES or t.failed, later_tasks)
+        has_migrated = any(t.operation is Operation.MIGRATE and t.succeeded for t in while_running)
+        node = machine.node if has_migrated or not start_task else start_task.node
+        boot_time = math.inf if node in reader.offline else reader.fetch_boot_time(node)
+        # The boot time is 0 if the token lacks the privilege that is also needed to see tasks.
+        has_full_history = boot_time > 0 and (bool(start_task) or is_history_complete)
+        later_tasks += history.node_level_tasks.get(node, [])
+        later_tasks.sort(key=lambda task: task.start_time)
+        runs.append(LastRun(machine, node, start_task, later_tasks, boot_time, has_full_history))
     return runs
 
 
 def fetch_stops(
-    reader: ClusterReader, runs: list[LastRun], frames: Collection[str]
+    reader: ClusterReader, runs: list[LastRun], timeframes: Collection[str]
 ) -> dict[int, StopInfo]:
-    """Return by vm_id what stopped each machine, as tasks and these figures tell."""
-    stops = {run.machine.vm_id: _read_stop(reader, run) for run in runs}
-    unsure = [run for run in runs if not stops[run.machine.vm_id].is_sure]
-    ends = fetch_stop_windows(reader, unsure, frames)
-    for run in unsure:
-        end, stop = ends.get(run.machine.vm_id), stops[run.machine.vm_id]
-        if not stop.time or (end and end.latest + 2 * MINUTE < stop.time):
-            stops[run.machine.vm_id] = _explain(reader, run, end)
+    """Return what stopped each machine, by vm_id. `timeframes` limits the RRD data to fetch."""
+    stops = {run.machine.vm_id: _fetch_stop_from_tasks(reader, run) for run in runs}
+    uncertain_runs = [run for run in runs if not stops[run.machine.vm_id].is_certain]
+    windows = fetch_stop_windows(reader, uncertain_runs, timeframes)
+    for run in uncertain_runs:
+        vm_id = run.machine.vm_id
+        window = windows.get(vm_id)
+        task_time = stops[vm_id].time
+        if not task_time or (window and window.latest + 2 * MINUTE < task_time):
+            stops[vm_id] = _fetch_stop_without_task(reader, run, window)
     return stops
 
 
-def _read_stop(reader: ClusterReader, run: LastRun) -> StopInfo:
-    """Return the first stop after the last start: what is off can be stopped again."""
+def _fetch_stop_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo:
+    """Return the first successful stop after the last start. Later ones may have been no-ops."""
     if run.start_task and run.start_task.operation in IDENTITY_RESETS:
-        return StopInfo(
-            StopCause.RESTORED
-            if run.start_task.operation is Operation.RESTORE
-            else StopCause.NEVER_RAN
-        )
-    stops = [task for task in run.later_tasks if task.type in STOP_TYPES and task.succeeded]
-    # After a rollback, it may have gone on from saved memory. So what came later counts first.
-    last = max(
-        (n for n, task in enumerate(stops, 1) if task.operation is Operation.ROLLBACK), default=0
-    )
-    for stop in stops[last:] + sorted(
-        stops[:last], key=lambda task: task.operation is Operation.ROLLBACK
-    ):
-        jobs = [
-            job
-            for job in run.later_tasks
-            if job.start_time <= stop.start_time <= (job.end_time or math.inf)
+        is_restore = run.start_task.operation is Operation.RESTORE
+        return StopInfo(StopCause.RESTORED if is_restore else StopCause.NEVER_RAN)
+    for stop in _candidate_stop_tasks(run):
+        concurrent_tasks = [
+            task
+            for task in run.later_tasks
+            if task.start_time <= stop.start_time <= (task.end_time or math.inf)
         ]
-        if stop.type == "qmshutdown" and _find_backup(reader, jobs, run.machine):
+        if stop.type == "qmshutdown" and _fetch_stopping_backup(
+            reader, concurrent_tasks, run.machine
+        ):
             continue  # the backup started the VM again, without a task
-        if "stopall" in [job.type for job in jobs]:
-            booted = run.node_boot_time if stop.start_time < run.node_boot_time else 0
-            return StopInfo(StopCause.IN_BULK, stop.start_time, stop, booted)
-        is_quick = stop.type in ("qmstop", "qmshutdown") and stop.end_time - stop.start_time <= 1
-        # Figures of older ones are too rough, and a clock may be ahead.
-        is_sure = not (is_quick and reader.now - DAY < stop.start_time < reader.now)
-        return StopInfo(StopCause.BY_TASK, stop.start_time, stop, is_sure=is_sure)
-    return StopInfo(is_sure=False)
+        if any(task.type == "stopall" for task in concurrent_tasks):
+            boot_time = run.node_boot_time if stop.start_time < run.node_boot_time else 0
+            return StopInfo(StopCause.IN_BULK, stop.start_time, stop, boot_time)
+        is_instant = stop.type in ("qmstop", "qmshutdown") and stop.end_time - stop.start_time <= 1
+        # Older RRD data is too coarse to verify the stop, and a node's clock may be ahead.
+        is_verifiable = reader.now - DAY < stop.start_time < reader.now
+        is_certain = not (is_instant and is_verifiable)
+        return StopInfo(StopCause.BY_TASK, stop.start_time, stop, is_certain=is_certain)
+    return StopInfo(is_certain=False)
 
 
-def _explain(reader: ClusterReader, run: LastRun, end: StopWindow | None) -> StopInfo:
-    """Say what is known of a machine that nobody is known to have stopped."""
-    time = end.time if end else 0
-    if boot := math.inf if run.node_boot_time == math.inf else _find_boot(run, end):
-        return StopInfo(StopCause.WITH_NODE, int(min(time, boot)), node_boot_time=boot)
+def _candidate_stop_tasks(run: LastRun) -> list[Task]:
+    """Return the tasks that may have ended a run, the most likely one first.
+
+    A rollback may resume the machine from saved memory, so the stops after it take precedence.
+    """
+    stops = [task for task in run.later_tasks if task.type in STOP_TYPES and task.succeeded]
+    rollback_indexes = [i for i, task in enumerate(stops) if task.operation is Operation.ROLLBACK]
+    split = rollback_indexes[-1] + 1 if rollback_indexes else 0
+    rollbacks_last = sorted(stops[:split], key=lambda task: task.operation is Operation.ROLLBACK)
+    return stops[split:] + rollbacks_last
+
+
+def _fetch_stop_without_task(
+    reader: ClusterReader, run: LastRun, window: StopWindow | None
+) -> StopInfo:
+    """Work out why a machine is stopped when no successful stop task explains it."""
+    time = window.time if window else 0
+    next_boot = math.inf if run.node_boot_time == math.inf else _boot_after_stop(run, window)
+    if next_boot:
+        return StopInfo(StopCause.WITH_NODE, int(min(time, next_boot)), node_boot_time=next_boot)
     if run.machine.task:
         return StopInfo(StopCause.DURING_TASK, time)
-    # The node may have forgotten who stopped it. A VM does not hibernate by itself.
+    # The stop task may have expired from the history. A VM never hibernates without a task.
     if not run.has_full_history or run.machine.lock == "suspended":
         return StopInfo(time=time)
-    if not run.start_task and not end:  # a clone: its task has the id of its source
+    if not run.start_task and not window:  # a clone: the clone task has the ID of its source
         return StopInfo(StopCause.NEVER_RAN)
-    if end:
-        during = [
-            t for t in run.later_tasks if t.start_time <= end.latest and t.end_time >= end.earliest
+    if window:
+        concurrent_tasks = [
+            task
+            for task in run.later_tasks
+            if task.start_time <= window.latest and task.end_time >= window.earliest
         ]
-        if own := [task for task in during if task.failed and task.type in RESTARTING]:
-            return StopInfo(StopCause.BY_TASK, time, own[0])
-        if backup := _find_backup(reader, during, run.machine):
+        for task in concurrent_tasks:
+            if task.failed and task.type in RESTARTING_TASK_TYPES:
+                return StopInfo(StopCause.BY_TASK, time, task)
+        if backup := _fetch_stopping_backup(reader, concurrent_tasks, run.machine):
             return StopInfo(StopCause.NO_STOP_TASK, time, backup)
-    failed = [
+    failed_shutdowns = [
         task
         for task in run.later_tasks
         if task.failed and task.operation in (Operation.SHUTDOWN, Operation.REBOOT)
     ]
-    ran_before = not run.start_task or run.start_task.start_time < run.node_boot_time
-    booted = run.node_boot_time if ran_before and not end else 0
-    memory = _find_fullness(reader, run.node, time) if end else 0
+    ran_before_boot = not run.start_task or run.start_task.start_time < run.node_boot_time
     return StopInfo(
         StopCause.NO_STOP_TASK,
         time,
-        failed[-1] if failed else None,
-        booted,
-        node_memory_ratio=memory,
+        task=failed_shutdowns[-1] if failed_shutdowns else None,
+        node_boot_time=run.node_boot_time if ran_before_boot and not window else 0,
+        node_memory_ratio=_fetch_memory_ratio(reader, run.node, time) if window else 0,
     )
 
 
-def _find_fullness(reader: ClusterReader, node: str, time: int) -> float:
-    """Return how full a node's memory was around a time, without ZFS's cache, which gives way.
+def _fetch_memory_ratio(reader: ClusterReader, node: str, time: int) -> float:
+    """Return the fraction of a node's memory in use around a time, excluding the ZFS ARC.
 
-    Returns 0 if that is unknown, as before Proxmox VE 9.
+    Returns 0 if that is unknown. Proxmox VE 8 does not record the size of the ARC.
     """
-    near = [
-        row for row in reader.fetch_list(NODE, node) if abs(row.get("time", 0) - time) <= MINUTE
+    ratios = [
+        (row["memused"] - row["arcsize"]) / row["memtotal"]
+        for row in reader.fetch_list(NODE_RRD_DAY_MAX, node)
+        if abs(row.get("time", 0) - time) <= MINUTE and "arcsize" in row
     ]
-    known = [row for row in near if "arcsize" in row]
-    return max(((row["memused"] - row["arcsize"]) / row["memtotal"] for row in known), default=0)
+    return max(ratios, default=0)
 
 
-def _find_backup(reader: ClusterReader, tasks: Iterable[Task], machine: Machine) -> Task | None:
+def _fetch_stopping_backup(
+    reader: ClusterReader, tasks: Iterable[Task], machine: Machine
+) -> Task | None:
     """Return one of these tasks that shut a machine down to back it up."""
     logs = fetch_task_logs(reader, [task for task in tasks if task.type == "vzdump"])
     return next((task for task, log in logs.items() if machine.vm_id in log.stopped), None)
 
 
-def _find_boot(run: LastRun, end: StopWindow | None) -> float:
-    """Return when the node booted right after a run had ended, 0 if it did not.
+def _boot_after_stop(run: LastRun, window: StopWindow | None) -> float:
+    """Return the time of a node boot that directly followed the end of a run, or 0.
 
-    It may have booted again since. Each time, it starts what should run.
+    The node may have booted again since. Each earlier boot left a "startall" task.
     """
-    started = run.start_task.start_time if run.start_task else 0
-    starts = (task.start_time for task in run.later_tasks if task.type == "startall")
-    # Later ones than the last boot are somebody's bulk start.
-    boots = [run.node_boot_time, *(began for began in starts if began < run.node_boot_time)]
-    # Proxmox fills up to two minutes without figures with the next ones.
-    near = [each for each in boots if end and end.earliest <= each <= end.latest + 2 * MINUTE]
-    return min((boot for boot in near if started < boot), default=0)
+    if not window:
+        return 0
+    run_start = run.start_task.start_time if run.start_task else 0
+    bulk_starts = (task.start_time for task in run.later_tasks if task.type == "startall")
+    # A "startall" task after the last boot is a user's bulk start.
+    boots = [run.node_boot_time, *(time for time in bulk_starts if time < run.node_boot_time)]
+    # Proxmox fills RRD gaps of up to two minutes with the next values.
+    matches = [boot for boot in boots if window.earliest <= boot <= window.latest + 2 * MINUTE]
+    return min((boot for boot in matches if run_start < boot), default=0)
 
 
 def fetch_stop_windows(
-    reader: ClusterReader, runs: list[LastRun], frames: Collection[str]
+    reader: ClusterReader, runs: list[LastRun], timeframes: Collection[str]
 ) -> dict[int, StopWindow]:
-    """GET {machine}/rrddata: when machines went off, by vm_id, where their figures tell."""
-    now, ends = reader.now, dict[int, StopWindow]()
-    for frame in frames:
+    """Estimate from RRD data when each run ended, by vm_id. Runs without data are omitted."""
+    windows: dict[int, StopWindow] = {}
+    for timeframe in timeframes:
         endpoints = {
             run.machine.vm_id: Endpoint(
-                f"{run.machine.path}/rrddata?timeframe={frame}",
+                f"{run.machine.path}/rrddata?timeframe={timeframe}",
                 timeout=DETAIL_TIMEOUT,
                 cache_ttl=Ttl.STOP_TIME,
                 throttle_per_node=True,
-                parse=partial(_read_end, run, now),
+                parse=partial(_parse_stop_window, run, reader.now),
             )
             for run in runs
         }
-        told = reader.fetch_many(endpoints)
+        responses = reader.fetch_many(endpoints)
         for run in runs:
-            end, started = told[run.machine.vm_id], run.start_task.end_time if run.start_task else 0
-            if (
-                isinstance(end, StopWindow) and end.latest >= started
-            ):  # else it is of an earlier run
-                ends[run.machine.vm_id] = end
+            response = responses[run.machine.vm_id]
+            run_start = run.start_task.end_time if run.start_task else 0
+            # A cached window may belong to an earlier run.
+            if isinstance(response, StopWindow) and response.latest >= run_start:
+                windows[run.machine.vm_id] = response
             # A machine that has never had metrics has no RRD file.
-            elif isinstance(end, ProxmoxError) and "No such file" not in end.detail:
-                reader.gaps.add("when machines stopped", end, run.machine.node)
-        # A rougher frame shows no later end, and a node that does not answer has none.
-        runs = [run for run in runs if told[run.machine.vm_id] is None]
-    return ends
+            elif isinstance(response, ProxmoxError) and "No such file" not in response.detail:
+                reader.gaps.add("when machines stopped", response, run.machine.node)
+        # Try the next timeframe only for the runs that ended before this one begins.
+        runs = [run for run in runs if responses[run.machine.vm_id] is None]
+    return windows
 
 
-def _read_end(run: LastRun, now: float, answer: Any) -> StopWindow | None:
-    """Return None if the run ended before these rows."""
-    rows = parse_rows(answer)
+def _parse_stop_window(run: LastRun, now: float, data: object) -> StopWindow | None:
+    """Find the end of a run in a machine's RRD data. Returns None if it ended before the data."""
+    rows = parse_rows(data)
     if len(rows) < 2:
         return None
-    length = rows[1]["time"] - rows[0]["time"]
-    half = length // 2  # a row shows the machine as it was for most of the time
-    started = run.start_task.end_time if run.start_task else 0
+    step = rows[1]["time"] - rows[0]["time"]
+    run_start = run.start_task.end_time if run.start_task else 0
     is_vm = run.machine.type == "qemu"
     backups = [task for task in run.later_tasks if is_vm and task.type == "vzdump"]
-    on = off = 0
+    last_running = first_stopped = 0
     for row in rows:
-        time = row["time"]  # of its end
-        if time <= started or "maxcpu" not in row:  # nobody measured anything
+        time = row["time"]  # the end of the step
+        if time <= run_start or "maxcpu" not in row:  # without maxcpu, nothing was measured
             continue
-        runs = "cpu" in row
-        if runs and (off or not on):  # a backup starts the QEMU of a VM that is off
-            runs = all(t.start_time > time or (t.end_time or now) < time - length for t in backups)
-        if runs or time - length < started:
-            on, off = time, 0
-        elif not off:
-            off = time
-    return StopWindow(on, on - half, off - half if off else now) if on else None
+        is_running = "cpu" in row
+        # The backup of a stopped VM starts its QEMU process, which then has metrics.
+        if is_running and (first_stopped or not last_running):
+            is_running = all(
+                t.start_time > time or (t.end_time or now) < time - step for t in backups
+            )
+        if is_running or time - step < run_start:
+            last_running = time
+            first_stopped = 0
+        elif not first_stopped:
+            first_stopped = time
+    if not last_running:
+        return None
+    half_step = step // 2  # a row shows the state that the machine had for most of the step
+    latest = first_stopped - half_step if first_stopped else now
+    return StopWindow(last_running, last_running - half_step, latest)
 
 
 def fetch_ha_restarts(reader: ClusterReader, history: TaskHistory, machine: Machine) -> list[int]:
@@ -291,13 +318,12 @@ def fetch_ha_restarts(reader: ClusterReader, history: TaskHistory, machine: Mach
     """
     tasks = [task for task in history.since_creation(str(machine.vm_id)) if task.succeeded]
     starts = [task for task in tasks if task.type in ("qmstart", "vzstart")]
-    stops = [task.start_time for task in tasks if task.type in STOP_TYPES]
-    return [
-        start.start_time
-        for before, start in pairwise(starts)
-        if start.start_time > reader.now - DAY
-        and not any(
-            before.start_time < t <= start.start_time
-            for t in (*stops, reader.fetch_boot_time(start.node))
-        )
-    ]
+    stop_times = [task.start_time for task in tasks if task.type in STOP_TYPES]
+    restart_times = []
+    for previous, start in pairwise(starts):
+        if start.start_time <= reader.now - DAY:
+            continue
+        interruptions = (*stop_times, reader.fetch_boot_time(start.node))
+        if not any(previous.start_time < time <= start.start_time for time in interruptions):
+            restart_times.append(start.start_time)
+    return restart_times

@@ -22,8 +22,8 @@ NODE_STORAGE = Endpoint(
 )
 # What the nodes tell the cluster of their storages. With all other rows, it would take longer.
 CLUSTER_STORAGE = replace(RESOURCES, path="cluster/resources?type=storage")
-HISTORY = "nodes/{node}/storage/{storage}/rrddata?timeframe=week"
-PERIODS = (1, 6)  # days: the week that Proxmox keeps is half an hour too short for 7
+STORAGE_RRD_PATH = "nodes/{node}/storage/{storage}/rrddata?timeframe=week"
+TREND_DAYS = (1, 6)  # days: the week that Proxmox keeps is half an hour too short for 7
 FORECAST_HORIZON_DAYS = 365  # days
 FORECAST_MAX_USAGE = (
     0.98  # from here on, writes may fail at any moment: "in 20 days" would calm people
@@ -36,22 +36,22 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
     These nodes are asked. What a node does not tell comes from cluster/resources. That calls a
     storage available until five minutes after the node lost it, so `active` is then unknown.
     """
-    own = {
+    live_rows = {
         (node, str(row["storage"])): row
         for node, row in reader.fetch_node_rows(NODE_STORAGE, nodes)
     }
-    found = [
+    storages = [
         parse_storage(node, row)
-        for (node, _), row in own.items()
+        for (node, _), row in live_rows.items()
         if parse_bool(row.get("enabled", 1))  # else it is disabled, or for other nodes only
     ]
     for row in reader.fetch_list(CLUSTER_STORAGE):
-        if row["type"] == "storage" and (row["node"], row["storage"]) not in own:
+        if row["type"] == "storage" and (row["node"], row["storage"]) not in live_rows:
             storage = parse_storage_resource(row)
             if row.get("status") != "available" and row["node"] in reader.reporting:
                 storage.active = False
-            found.append(storage)
-    return found
+            storages.append(storage)
+    return storages
 
 
 def fetch_local_storage_names(reader: ClusterReader) -> set[str]:
@@ -70,18 +70,17 @@ def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list
 
     The first node of a shared one can use it, if any can.
     """
-    same: dict[tuple[str, str], list[Storage]] = {}
-    for storage in sorted(
-        fetch_node_storages(reader, nodes), key=lambda each: (each.storage, each.nodes)
-    ):
+    storages = fetch_node_storages(reader, nodes)
+    groups: dict[tuple[str, str], list[Storage]] = {}
+    for storage in sorted(storages, key=lambda storage: (storage.storage, storage.nodes)):
         key = (storage.storage, "" if storage.shared else storage.nodes[0])
-        same.setdefault(key, []).append(storage)
+        groups.setdefault(key, []).append(storage)
     merged = []
-    for group in same.values():
-        group.sort(key=lambda each: (each.active is not True, not each.total))
-        off = [each.nodes[0] for each in group if each.active is False and group[0].active]
-        on = [storage.nodes[0] for storage in group]
-        merged.append(replace(group[0], nodes=on, inactive_on=off))
+    for group in groups.values():
+        group.sort(key=lambda storage: (storage.active is not True, not storage.total))
+        inactive_on = [s.nodes[0] for s in group if s.active is False and group[0].active]
+        all_nodes = [storage.nodes[0] for storage in group]
+        merged.append(replace(group[0], nodes=all_nodes, inactive_on=inactive_on))
     return merged
 
 
@@ -89,7 +88,7 @@ def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Stor
     """Return the storages with `full_in_days` filled in from the last week's RRD data."""
     endpoints = {
         index: Endpoint(
-            HISTORY.format(node=storage.nodes[0], storage=storage.storage),
+            STORAGE_RRD_PATH.format(node=storage.nodes[0], storage=storage.storage),
             "storage forecasts",
             timeout=DETAIL_TIMEOUT,
             cache_ttl=Ttl.STORAGE_GROWTH,
@@ -111,36 +110,36 @@ def forecast_days_left(history: list[Row], free: float) -> int | None:
 
     The faster one counts. None if neither was steady, or if it takes more than a year.
     """
-    figures = [
-        (time, used)
-        for row in history
-        if (time := parse_number(row.get("time")))
-        and (used := parse_number(row.get("used"))) is not None
-    ]
-    rate = max(_read_rate(figures, days) for days in PERIODS)
+    samples = []
+    for row in history:
+        time = parse_number(row.get("time"))
+        used = parse_number(row.get("used"))
+        if time and used is not None:
+            samples.append((time, used))
+    rate = max(_steady_growth_rate(samples, days) for days in TREND_DAYS)
     return int(free / rate) if rate * FORECAST_HORIZON_DAYS > free else None
 
 
-def _read_rate(figures: list[tuple[float, float]], days: int) -> float:
+def _steady_growth_rate(samples: list[tuple[float, float]], days: int) -> float:
     """Return how many bytes a day a storage grew in the last days, 0 if it was not steady.
 
     Halfway, a steady one has a fifth to four fifths of its growth, and a new disk none or all.
     """
-    end = figures[-1][0] if figures else 0
+    end = samples[-1][0] if samples else 0
     times = (end - days * DAY, end - days * DAY / 2, end)
-    before, halfway, now = (
-        next((used for time, used in reversed(figures) if time <= wanted), None) for wanted in times
+    first, midpoint, last = (
+        next((used for time, used in reversed(samples) if time <= wanted), None) for wanted in times
     )
-    if before is None or halfway is None or now is None:
+    if first is None or midpoint is None or last is None:
         return 0
-    growth = now - before
-    return growth / days if growth / 5 < halfway - before < growth * 4 / 5 else 0
+    growth = last - first
+    return growth / days if growth / 5 < midpoint - first < growth * 4 / 5 else 0
 
 
 def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]:
-    """Group the storages that lie on one file system: they have the same size, and fill alike."""
+    """Group the storages that lie on one file system: they have the same size, and fill key."""
     groups: dict[tuple[object, ...], list[Storage]] = {}
     for storage in storages:
-        alike = (*storage.nodes, storage.total, round(storage.fullness, 2))
-        groups.setdefault(alike, []).append(storage)
+        key = (*storage.nodes, storage.total, round(storage.fullness, 2))
+        groups.setdefault(key, []).append(storage)
     return groups.values()
