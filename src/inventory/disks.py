@@ -1,4 +1,4 @@
-"""Disks, and what is made of them: ZFS pools, volume groups and Ceph."""
+"""Physical disks, ZFS pools, LVM volume groups and Ceph."""
 
 import re
 from collections.abc import Collection, Iterator
@@ -13,16 +13,13 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_bool, parse_int, parse_rows, parse_text
 
-WORN_OUT_RATIO = 0.85  # share of the rated life of an SSD
+WORN_OUT_RATIO = 0.85  # of an SSD's rated life
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
-UNREADABLE_SMART_STATES = (
-    "SMART Disabled",
-    "UNKNOWN!",
-)  # what Proxmox passes on if smartctl could not read it
-# SATA SSDs whose wearout is the share of their life that is used. Some of them say 100 for ever.
+UNREADABLE_SMART_STATES = ("SMART Disabled", "UNKNOWN!")  # Proxmox passes these on from smartctl
+# These SATA SSDs report the used share of their life as `wearout`. Some always report 100.
 INVERTED_WEAROUT_MODELS = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
-# smartctl wakes sleeping disks, and takes 10 s for one that hangs. If a node is late, the next
-# call has its answer. Other lists look SELDOM.
+# smartctl wakes sleeping disks and takes 10 s for a disk that hangs. A late response is cached for
+# the next call. Only list_storage needs a recent response; the other tools use DISK_HEALTH.
 LISTED_DISKS = Endpoint(
     "nodes/{node}/disks/list",
     "the disks' health",
@@ -35,16 +32,15 @@ LISTED_DISKS = Endpoint(
 DISK_HEALTH = replace(LISTED_DISKS, timeout=DETAIL_TIMEOUT, max_age=None)
 ZFS_POOLS = Endpoint("nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS)
 VOLUME_GROUPS = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
-CEPH_STATUS = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)  # of the node that answers
+# Only a node with Ceph installed can report its status, but every node knows the Ceph hosts.
+CEPH_STATUS = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)
 NODE_CEPH_STATUS = Endpoint("nodes/{node}/ceph/status", timeout=8.0)  # a node waits 5 s for Ceph
-CEPH_HOSTS = Endpoint(
-    "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
-)  # all nodes know
+CEPH_HOSTS = Endpoint("cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS)
 CEPH_NOT_INSTALLED = re.compile("not installed|not initialized")
 
 
 def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
-    """Return the disks of these nodes: failing ones first, then the most worn."""
+    """Return the disks of the given nodes: failing ones first, then the most worn."""
     disks = [parse_disk(node, row) for node, row in reader.fetch_node_rows(LISTED_DISKS, nodes)]
     disks.sort(
         key=lambda disk: (
@@ -72,11 +68,11 @@ def parse_disk(node: str, row: Row) -> Disk:
 
 
 def _parse_wear(row: Row) -> float | None:
-    """Return the share of its life that an SSD has used, above 1 beyond it, None if unknown.
+    """Return the fraction of an SSD's rated life that is used, or None if that is unknown.
 
-    Proxmox takes wearout for the percentage that is left, whatever the maker counts.
+    The result can exceed 1. Proxmox treats `wearout` as the remaining percentage for every vendor.
     """
-    wearout = re.fullmatch(r"-?\d+(\.\d+)?", str(row.get("wearout")))  # else N/A
+    wearout = re.fullmatch(r"-?\d+(\.\d+)?", str(row.get("wearout")))  # "N/A" if unknown
     if not wearout:
         return None
     share = round(float(wearout[0]) / 100, 2)
@@ -94,7 +90,7 @@ def is_failing(disk: Disk) -> bool:
 
 
 class ZfsPool(NamedTuple):
-    """A ZFS pool. `details` has its disks and errors, or is the ProxmoxError instead of them."""
+    """A ZFS pool. `details` is the pool's status, or the error from requesting it."""
 
     node: str
     name: str
@@ -107,7 +103,7 @@ class ZfsPool(NamedTuple):
 
 
 def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
-    """GET nodes/{node}/disks/zfs/{pool}: a pool may be ONLINE although files are damaged."""
+    """Return the ZFS pools with their details: an ONLINE pool can still have damaged files."""
     rows = {
         f"nodes/{node}/disks/zfs/{sanitize(row.get('name'))}": (node, row)
         for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes)
@@ -126,7 +122,7 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
 
 
 def leaf_devices(group: Row) -> Iterator[Row]:
-    """Yield the disks of a ZFS pool or a volume group, which may have them in groups."""
+    """Yield the disks in the nested device tree of a ZFS pool or a volume group."""
     if parse_bool(group.get("leaf")):
         yield group
     for child in parse_rows(group.get("children")):
@@ -170,7 +166,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: Row) -> DiskGroup |
 
 
 def fetch_ceph_status(reader: ClusterReader) -> Any:
-    """Return Ceph's status, the ProxmoxError instead of it, or None if no node has Ceph."""
+    """Return Ceph's status, the error from requesting it, or None if no node has Ceph."""
     status = reader.fetch(CEPH_STATUS)
     if isinstance(status, ProxmoxError) and CEPH_NOT_INSTALLED.search(status.detail):
         hosts = reader.fetch_dict(CEPH_HOSTS).get("node") or {}

@@ -1,4 +1,4 @@
-"""What guests say: their addresses and, for a VM, how full its disks are."""
+"""Data that guests report themselves: IP addresses and, for VMs, file system usage."""
 
 import re
 from collections.abc import Iterable
@@ -12,22 +12,14 @@ from ..transport.values import Row, parse_int, parse_rows
 from .guest_config import fetch_configs, parse_ip, parse_mac
 
 SEARCH_TIMEOUT = 8.0
-# Interfaces of a guest's own containers and VMs, which nobody outside reaches. Docker, Kubernetes
-# and Windows give the same addresses everywhere, so a search would find the wrong machine.
+# Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
+# Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
 INTERNAL_INTERFACES = re.compile(
     r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus"
     r"|cilium|cni|flannel|kube|nodelocaldns|tunl|vxlan\.calico|vEthernet \((WSL|Default Switch)"
 )
-READ_ONLY_FILE_SYSTEMS = (
-    "cdfs",
-    "erofs",
-    "iso9660",
-    "squashfs",
-    "udf",
-)  # read-only, so they are always full
-WINDOWS_RESERVED_PARTITION = (
-    "System Reserved"  # Windows' boot and recovery partitions, which are nearly full
-)
+READ_ONLY_FILE_SYSTEMS = ("cdfs", "erofs", "iso9660", "squashfs", "udf")  # always 100% full
+WINDOWS_RESERVED_PARTITION = "System Reserved"  # for boot and recovery; always nearly full
 
 AddressResponses = dict[int, Any]  # by vm_id
 
@@ -38,7 +30,7 @@ def fetch_addresses(
     timeout: float = DETAIL_TIMEOUT,
     throttle: bool = False,
 ) -> AddressResponses:
-    """Ask these guests for their addresses: a VM's agent or a container's node tells them."""
+    """Fetch IP addresses from each VM's guest agent and from each container's node."""
     containers_first = sorted(machines, key=lambda machine: machine.type)  # they respond at once
     return reader.fetch_many(
         {m.vm_id: addresses_endpoint(m, timeout, throttle) for m in containers_first}
@@ -79,9 +71,10 @@ def fetch_address_owners(
 def fetch_file_systems(
     reader: ClusterReader, vms: Iterable[Machine]
 ) -> dict[int, list[FileSystem]]:
-    """Return the file systems of VMs whose agents have just answered, by vm_id.
+    """Return the file systems of VMs, by vm_id.
 
-    One that does not data keeps one of its node's few workers busy for seconds.
+    Pass only VMs whose guest agents have just responded. An unresponsive agent blocks one of the
+    node's three pvedaemon workers for seconds.
     """
     endpoints = {vm.vm_id: Endpoint(f"{vm.path}/agent/get-fsinfo", timeout=1.0) for vm in vms}
     return {
@@ -106,14 +99,14 @@ def parse_addresses(interfaces: object) -> tuple[str, ...]:
 
 
 def _parse_agent_rows(data: Any) -> list[Row]:
-    """Return the rows of an data that a guest made up. An agent's are in its `result`."""
+    """Return the objects in a list from a guest. A guest agent wraps the list in `result`."""
     return parse_rows(data.get("result") if isinstance(data, dict) else data)
 
 
 def parse_file_systems(file_systems: Any) -> list[FileSystem]:
-    """Return a VM's file systems that can fill up: each device once, by its shortest mount point.
+    """Return a VM's writable file systems, each device once under its shortest mount point.
 
-    Old agents do not tell the sizes.
+    File systems without a size, as reported by old guest agents, are omitted.
     """
     by_device: dict[str, FileSystem] = {}
     for row in sorted(

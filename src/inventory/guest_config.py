@@ -1,4 +1,4 @@
-"""What a machine's configuration says: its disks, its CD drive, and what ties it to its node."""
+"""Guest configurations: volumes, passed-through devices, addresses and boot options."""
 
 import re
 from collections.abc import Iterable
@@ -52,7 +52,7 @@ DEVICE_KINDS = {
     "virtiofs": DeviceKind.DIRECTORY,
     "dev": DeviceKind.DEVICE_FILE,
 }
-# Instead of a device: nothing, a virtual one, or one that every node has.
+# Values that do not tie a guest to its node: no device, a virtual one, or one that all nodes have.
 PORTABLE_DEVICES = (
     "none",
     "socket",
@@ -62,15 +62,15 @@ PORTABLE_DEVICES = (
     "/dev/net/tun",
     "/lib/modules",
 )
-# The keys that the first part of an option may have. Mostly it has none.
+# The keys under which an option's main value may appear. Usually it has no key.
 VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
 
 
 class Volume(NamedTuple):
-    """A disk, CD or the like of a machine that lies on a storage."""
+    """A machine's disk, ISO or saved memory on a storage."""
 
-    option: str  # scsi0, ide2, rootfs
-    name: str  # local:100/vm-100-disk-0.qcow2
+    option: str  # Example: scsi0, ide2, rootfs
+    name: str  # Example: local:100/vm-100-disk-0.qcow2
     kind: VolumeKind
     size: int | None  # as configured, in bytes
 
@@ -94,14 +94,14 @@ class Device(NamedTuple):
 
 
 class GuestConfig(NamedTuple):
-    """What matters of a machine's configuration."""
+    """The parts of a machine's configuration that the reports use."""
 
     volumes: list[Volume]
     devices: list[Device]
-    starts_at_boot: bool  # unless HA manages it
-    addresses: list[str]  # MAC addresses, and IP addresses that are fixed here
+    starts_at_boot: bool  # `onboot`, which has no effect on machines that HA manages
+    addresses: list[str]  # MAC addresses, and static IP addresses
     has_snapshots: bool
-    cpu_limit: float  # in cores, 0 if it has none
+    cpu_limit: float  # in cores, 0 if unlimited
 
     @property
     def disks(self) -> list[Volume]:
@@ -109,22 +109,21 @@ class GuestConfig(NamedTuple):
 
     @property
     def required_storages(self) -> set[str]:
-        """The storages without which it does not start."""
+        """The storages that must be available for the machine to start."""
         return {volume.storage for volume in self.volumes if volume.kind is not VolumeKind.UNUSED}
 
     @property
     def storages(self) -> list[str]:
-        """The storages of its disks, each once."""
+        """The storages of the machine's disks, without duplicates."""
         return list(dict.fromkeys(disk.storage for disk in self.disks))
 
 
 def fetch_configs(
     reader: ClusterReader, machines: Iterable[Machine], subject: str = ""
 ) -> dict[int, GuestConfig]:
-    """GET nodes/{node}/{qemu|lxc}/{vm_id}/config of many machines at once, by vm_id.
+    """Fetch the configurations of machines concurrently, by vm_id.
 
-    Those that cannot be read in time are missing. Pass `subject` if a finding depends on them: it
-    is then listed as not checked.
+    Failed requests are omitted. If `subject` is given, they are listed as not checked under it.
     """
     responses = reader.fetch_many(
         {machine.vm_id: config_endpoint(machine, subject) for machine in machines}
@@ -137,7 +136,7 @@ def fetch_configs(
 
 
 def config_endpoint(machine: Machine, subject: str = "") -> Endpoint:
-    # Without `current`, Proxmox adds the changes that wait for the next start.
+    # Without `current`, Proxmox includes pending changes, which apply at the next start.
     query = "?current=1" if machine.runs else ""
     path = f"{machine.path}/config{query}"
     return Endpoint(
@@ -146,7 +145,7 @@ def config_endpoint(machine: Machine, subject: str = "") -> Endpoint:
 
 
 def parse_config(config: Row) -> GuestConfig:
-    """Read the configuration of a VM or a container."""
+    """Parse the configuration of a VM or a container."""
     volumes, devices = [], []
     for option, value in sorted(config.items()):
         prefix = option.rstrip("0123456789")
@@ -158,7 +157,6 @@ def parse_config(config: Row) -> GuestConfig:
         if name in PORTABLE_DEVICES:
             continue
         if prefix in DEVICE_KINDS:
-            # Other nodes may have what is mapped, too: Datacenter > Resource Mappings says so.
             is_mapped = prefix == "virtiofs" or key == "mapping"
             devices.append(Device(DEVICE_KINDS[prefix], name, is_mapped))
         elif name == "cdrom":
@@ -166,7 +164,7 @@ def parse_config(config: Row) -> GuestConfig:
         elif not name.startswith("/"):
             kind = _parse_volume_kind(prefix, properties, name)
             volumes.append(Volume(option, name, kind, _parse_volume_size(properties)))
-        elif not parse_bool(properties.get("shared")):  # else it is said to be on all nodes
+        elif not parse_bool(properties.get("shared")):  # a shared path exists on all nodes
             devices.append(
                 Device(DeviceKind.DIRECTORY if prefix == "mp" else DeviceKind.DISK, name)
             )
@@ -194,7 +192,7 @@ def _parse_lxc_mounts(config: Row) -> list[Device]:
 def _parse_configured_addresses(config: Row) -> list[str]:
     addresses: list[str] = []
     for option, value in config.items():
-        if re.fullmatch(r"(net|ipconfig)\d+", option):  # the latter is for cloud-init
+        if re.fullmatch(r"(net|ipconfig)\d+", option):  # ipconfig is for cloud-init
             properties = map(_parse_property, str(value).split(","))
             values = [text for key, text in properties if key not in ("gw", "gw6")]
             addresses += filter(None, [*map(parse_mac, values), *map(parse_ip, values)])
@@ -202,24 +200,30 @@ def _parse_configured_addresses(config: Row) -> list[str]:
 
 
 def parse_mac(value: object) -> str | None:
-    """Read BC:24:11:00:00:01, also with hyphens, or as a switch writes it: bc24.1100.0001."""
+    """Normalise a MAC address, or return None if the value is not one.
+
+    Example: BC:24:11:00:00:01, bc-24-11-00-00-01 and bc24.1100.0001 are the same address.
+    """
     text = str(value).lower()
     return re.sub(r"\W", "", text) if re.fullmatch(r"([0-9a-f]{2}[:.-]?){6}", text) else None
 
 
 def parse_ip(value: object) -> str | None:
-    """Read 10.0.0.12, 10.0.0.13/24 or 2001:DB8:0::12%eth0, None if others do not reach it."""
+    """Normalise an IP address. Returns None if it is invalid, loopback or link-local.
+
+    Example: 10.0.0.12, 10.0.0.13/24 and 2001:DB8:0::12%eth0 are accepted.
+    """
     try:
         address = ip_interface(str(value).partition("%")[0]).ip
     except ValueError:
         return None
     if address.is_loopback or address.is_link_local or address.is_unspecified:
         return None
-    return str(getattr(address, "ipv4_mapped", None) or address)  # logs have ::ffff:10.0.0.12
+    return str(getattr(address, "ipv4_mapped", None) or address)  # as in ::ffff:10.0.0.12
 
 
 def _parse_property(part: str) -> tuple[str, str]:
-    """Return the key and the value of size=1G. The key is "" if there is none."""
+    """Split "key=value". The key is empty if there is only a value."""
     key, equals, value = part.partition("=")
     return (key, value) if equals else ("", key)
 

@@ -1,4 +1,4 @@
-"""What uses CPU, memory and disks, machine by machine, and how large ZFS's cache is."""
+"""The current CPU, memory and disk usage of machines, and the size of the ZFS ARC."""
 
 import re
 from collections import defaultdict
@@ -19,9 +19,9 @@ NODE_RRD_HOUR = Endpoint(
     "nodes/{node}/rrddata?timeframe=hour", "ZFS cache size", timeout=DETAIL_TIMEOUT
 )
 METRICS_PATH = "cluster/metrics/export?history=1&start-time={since}"
-METRICS_WINDOW = 30  # seconds; there is one every 10 s
-MAX_BUSY_MACHINES = 20  # machines whose disks are looked up
-RESTORED_VOLUME = re.compile("new volume ID is '([^:]+):")  # in the log of a restore: its storage
+METRICS_WINDOW = 30  # seconds; Proxmox takes a sample every 10 s
+MAX_BUSY_MACHINES = 20  # whose configurations are fetched to find their storages
+RESTORED_VOLUME = re.compile("new volume ID is '([^:]+):")  # a line in a restore log
 
 
 class Resource(StrEnum):
@@ -33,9 +33,9 @@ class Resource(StrEnum):
 
 
 def fetch_current_usage(reader: ClusterReader) -> dict[Resource, dict[int, float]]:
-    """Return what each running machine uses of CPU, memory and disk, by vm_id.
+    """Return the usage of each running machine, by resource and vm_id.
 
-    These are cores, bytes, and bytes a second, as cluster/resources has them.
+    CPU is in cores, memory in bytes, and disk in bytes per second on average since the start.
     """
     usage: dict[Resource, dict[int, float]] = {resource: {} for resource in Resource}
     for row in reader.fetch_list(RESOURCES):
@@ -53,14 +53,14 @@ def fetch_current_usage(reader: ClusterReader) -> dict[Resource, dict[int, float
 
 
 def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float]:
-    """GET cluster/metrics/export: how many bytes a second each machine reads and writes now.
+    """Return how many bytes per second each machine currently reads and writes, by vm_id.
 
-    Returns nothing if that is unknown. Containers on ZFS have no figures. Pass `node` if only the
+    Machines without metrics, such as containers on ZFS, are omitted. Pass `node` if only the
     machines on that node matter.
     """
     byte_counters: dict[int, dict[int, float]] = defaultdict(lambda: defaultdict(float))
     for row in _fetch_metrics(reader, node):
-        if row.get("metric") in ("disk_read", "disk_write"):  # counters
+        if row.get("metric") in ("disk_read", "disk_write"):
             vm_id = int(row["id"].partition("/")[2])
             byte_counters[vm_id][int(row["timestamp"])] += parse_number(row["value"]) or 0
     rates = {}
@@ -127,9 +127,9 @@ def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
 
 
 def fetch_arc_sizes(reader: ClusterReader, nodes: Iterable[str]) -> dict[str, int | None]:
-    """GET nodes/{node}/rrddata: how large ZFS's cache is, None if unknown, as before Proxmox VE 9.
+    """Return the size of each node's ZFS ARC, or None if it is unknown, as in Proxmox VE 8.
 
-    Proxmox counts it as used, but it shrinks when machines need memory.
+    Proxmox counts the ARC as used memory, although it shrinks when machines need memory.
     """
     responses = reader.fetch_many({node: NODE_RRD_HOUR.for_node(node) for node in nodes})
     return {node: _parse_arc_size(parse_rows(response)) for node, response in responses.items()}

@@ -1,7 +1,7 @@
-"""Every machine once: its node's own answer, over what the cluster last heard of it.
+"""The list of machines, merged from /cluster/resources and the nodes' own lists.
 
-The nodes tell the cluster about themselves every 10 s, but what it heard can be five minutes
-old. So each node that is not offline is asked as well.
+Nodes broadcast their status every 10 s, but the cluster's copy can be five minutes old. A node's
+own list therefore takes precedence.
 """
 
 from collections.abc import Collection, Iterable
@@ -18,18 +18,18 @@ from ..transport.values import Row
 from .nodes import probe_booting
 from .parsing import parse_machine
 
-# If one of them moves away while it is read, the whole list fails.
+# The whole request fails if a machine migrates away while the node builds the list.
 MACHINE_LISTS = {
     kind: Endpoint(f"nodes/{{node}}/{kind}", "the live state of machines", retry_on_500=True)
     for kind in KINDS
 }
-SNAPSHOT_LOCKS = ("snapshot", "snapshot-delete")  # locks
-TASKLESS_LOCKS = ("fstrim", "mounted", "suspended")  # by pct fstrim, pct mount, and hibernation
-CREATION_LOCKS = ("clone", "create")  # restoring is creating, too
+SNAPSHOT_LOCKS = ("snapshot", "snapshot-delete")
+TASKLESS_LOCKS = ("fstrim", "mounted", "suspended")  # pct fstrim, pct mount, hibernation
+CREATION_LOCKS = ("clone", "create")  # a restore also uses "create"
 
 
 def fetch_machines(reader: ClusterReader, live_on: Collection[str] = ()) -> list[Machine]:
-    """Return every machine once, by vm_id. The nodes in `live_on` tell of theirs themselves."""
+    """Return all machines, sorted by vm_id. The nodes in `live_on` are queried directly."""
     resources = {
         int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
     }
@@ -37,7 +37,7 @@ def fetch_machines(reader: ClusterReader, live_on: Collection[str] = ()) -> list
     for kind, endpoint in MACHINE_LISTS.items():
         for node, row in reader.fetch_node_rows(endpoint, live_on):
             vm_id = int(row["vmid"])
-            # A machine that migrates meanwhile may be in the answers of both nodes.
+            # A migrating machine may appear in the lists of both nodes.
             if vm_id not in live_rows or resources.get(vm_id, {}).get("node") == node:
                 live_rows[vm_id] = {**row, "node": node, "type": kind}
     machines = []
@@ -77,23 +77,23 @@ def _to_running_task(task: Task, times: TimeFormatter) -> RunningTask:
 
 
 def _probe_stale_lock(reader: ClusterReader, machine: Machine, history: TaskHistory) -> bool:
-    """Whether a machine is locked, but no task holds the lock."""
+    """Return True if a machine is locked but no running task holds the lock."""
     if not machine.lock or machine.lock in TASKLESS_LOCKS:
         return False
     if machine.status == "unknown" or history.is_empty:  # a token without Sys.Audit sees no tasks
         return False
     if machine.lock == "backup" and probe_booting(reader, history, machine.node):
-        return False  # Proxmox removes that before it starts the machine
-    # The machine that a clone makes has no task: that one has the id of the cloned machine.
+        return False  # Proxmox removes backup locks before it starts the machines
+    # A clone task has the ID of the source machine, so the new machine appears to have no task.
     cloning_nodes = {task.node for task in history.running if task.operation is Operation.CLONE}
     return machine.lock not in CREATION_LOCKS or machine.node not in cloning_nodes
 
 
 def live_status_endpoint(machine: Machine) -> Endpoint:
-    """Return the source of a machine's live state, which does not say whose it is."""
+    """Return the endpoint for a machine's live status."""
     return Endpoint(f"{machine.path}/status/current", timeout=5.0)
 
 
 def parse_live_status(row: Row, machine: Machine) -> Machine:
-    """Read a row of status/current."""
+    """Parse a response of status/current, which lacks the node and the type of the machine."""
     return parse_machine(row, {"node": machine.node, "type": machine.type, "vmid": machine.vm_id})

@@ -1,4 +1,4 @@
-"""Nodes: their live figures, and when they booted and were shut down."""
+"""The status of nodes, and their boots and shutdowns."""
 
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
@@ -13,17 +13,15 @@ from ..transport.reader import ClusterReader
 from .disks import ZFS_POOLS
 from .parsing import parse_node
 
-# A node starts its machines when it boots, and shuts them down before it goes down, as this user.
+# A node runs these tasks as root when it boots and when it shuts down.
 BULK_START_TYPE = "startall"
 BULK_STOP_TYPE = "stopall"
 ROOT_USER = "root@pam"
-BOOT_TOLERANCE = (
-    5 * MINUTE
-)  # what the cluster knows of a node may be that old, or its clock be wrong
+BOOT_TOLERANCE = 5 * MINUTE  # the cluster's data on a node may be this old, or a clock may be off
 
 
 def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
-    """Return these nodes. Whether one answers counts more than what the cluster says."""
+    """Return the named nodes. A node's own response overrides the cluster's view of it."""
     reader.prefetch(NODE_STATUS, nodes=names)
     rows = {row["node"]: row for row in reader.fetch_list(RESOURCES) if row["type"] == "node"}
     nodes = []
@@ -34,7 +32,7 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
             node = Node(name, "unknown")
         elif node.status == "unknown" and status:
             node.status = "online"
-            node.cpu = None  # only statistics tell: what it says itself begins with 0
+            node.cpu = None  # only pvestatd measures it; the node's own value starts at 0
         node.status = sanitize(node.status, 20)
         node.maintenance = rows.get(name, {}).get("hastate") == "maintenance"
         nodes.append(node)
@@ -42,51 +40,54 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
 
 
 def probe_unreachable(reader: ClusterReader, node: str) -> bool:
-    """Whether a node did not answer. An error of its status is an answer."""
+    """Return True if a node did not respond. An error from the node counts as a response."""
     error = reader.fetch_error(NODE_STATUS, node) if node in reader.online else None
     return error is not None and (error.lost or error.status == 595)
 
 
 def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
-    """Whether a node does not answer: its pveproxy, which tells its status, or its pvedaemon."""
+    """Return True if either pveproxy or pvedaemon does not respond on a node.
+
+    pveproxy serves the node's status, and pvedaemon serves its list of ZFS pools.
+    """
     error = reader.fetch_error(ZFS_POOLS, node)
     return probe_unreachable(reader, node) or bool(error and error.lost)
 
 
 def final_shutdown(node_tasks: Iterable[Task]) -> Task | None:
-    """Return the shutdown with which a node's jobs end, if they do."""
+    """Return the most recent node-level task if it is part of a node shutdown."""
     last = max(node_tasks, key=lambda task: task.start_time, default=None)
     return last if last and last.type == BULK_STOP_TYPE and last.user == ROOT_USER else None
 
 
 def fetch_startall_task(reader: ClusterReader, history: TaskHistory, node: str) -> Task | None:
-    """Return the task with which a node started its machines after its last boot."""
+    """Return the task that started a node's machines after its last boot."""
     boot_time = reader.fetch_boot_time(node)
     starts = [t for t in history.node_level_tasks.get(node, ()) if t.type == BULK_START_TYPE]
     boot_starts = [task for task in starts if abs(task.start_time - boot_time) < BOOT_TOLERANCE]
     return min(
         boot_starts, key=lambda task: task.start_time, default=None
-    )  # somebody may start more
+    )  # a user may run another
 
 
 def probe_booting(reader: ClusterReader, history: TaskHistory, node: str) -> bool:
-    """Whether a node still starts its machines after a boot, or is about to."""
+    """Return True if a node has just booted and has not finished starting its machines."""
     start = fetch_startall_task(reader, history, node)
     return start.is_running if start else reader.fetch_boot_time(node) > reader.now - 2 * MINUTE
 
 
 class Boot(NamedTuple):
-    """The last boot of a node, in seconds since 1970."""
+    """The last boot of a node."""
 
     node: str
-    time: float
-    is_crash: bool  # whether nothing had shut it down
+    time: float  # seconds since 1970
+    is_crash: bool  # no shutdown preceded the boot
 
 
 def fetch_recent_boots(
     reader: ClusterReader, history: TaskHistory, nodes: Iterable[str]
 ) -> list[Boot]:
-    """Return the nodes that booted in the last day."""
+    """Return the boots of the last 24 hours, at most one per node."""
     boots = []
     for node in sorted(nodes):
         start_task = fetch_startall_task(reader, history, node)

@@ -15,21 +15,21 @@ from ..transport.values import (
     parse_text,
 )
 
-# The lowest percentage of the time that is reported as a wait. Linux averages over the last 10 s:
-# a hitch of 2 s, such as a program's start, leaves 18 %.
+# Lower pressure is not reported. Linux averages over the last 10 s, so a harmless stall of 2 s,
+# such as a program starting, already shows as 18%.
 MIN_PRESSURE_PERCENT = 25.0
 
 
 def _parse_pressure(value: Any) -> float | None:
-    """Read a percentage of Linux's pressure stall information, None if nobody waits for long."""
+    """Convert a Linux pressure stall percentage to a fraction, or None if it is negligible."""
     percent = parse_number(value) if value else None
     return round(percent / 100, 4) if percent and percent >= MIN_PRESSURE_PERCENT else None
 
 
 def parse_node(row: Row, live: Row | None = None) -> Node:
-    """Read a row of /nodes, overlaid with the node's own /nodes/{node}/status.
+    """Parse a row of /nodes, overlaid with the response of nodes/{node}/status.
 
-    The node's own cpu is 0 until it has measured it, so the one in /nodes takes precedence.
+    The node's own `cpu` is 0 until it has been measured, so the value in /nodes takes precedence.
     """
     live = live or {}
     memory, swap, disk = (live.get(key) or {} for key in ("memory", "swap", "rootfs"))
@@ -53,9 +53,9 @@ def parse_node(row: Row, live: Row | None = None) -> Node:
 
 
 def parse_machine(live: Row | None, resource: Row, is_node_offline: bool = False) -> Machine:
-    """Read a machine's own row, if its node sent one, and its row of /cluster/resources.
+    """Merge a machine's row from its node, if any, with its row of /cluster/resources.
 
-    `is_node_offline` is whether its node is offline: then the cluster's row is old.
+    If the node is offline, the cluster's row is stale and the status is "unknown".
     """
     row = {**resource, **(live or {})}
     status = "unknown" if is_node_offline else _parse_status(row, resource)
@@ -68,7 +68,7 @@ def parse_machine(live: Row | None, resource: Row, is_node_offline: bool = False
         node=str(row["node"]),
         type=str(row["type"]),
         status=sanitize(status, 30),
-        # A node's own figure is 0 until it has measured it.
+        # The node's own value is 0 until it has been measured.
         cpu=parse_fraction(resource.get("cpu", row.get("cpu") or None)) if is_running else None,
         cpus=parse_number(row.get("cpus", row.get("maxcpu"))),
         memory_used=_parse_memory_used(row, resource) if is_running else None,
@@ -91,7 +91,7 @@ def parse_machine(live: Row | None, resource: Row, is_node_offline: bool = False
 
 
 def _parse_status(row: Row, resource: Row) -> str:
-    """Return the status. Of a VM that runs, QEMU and the cluster know more: paused, io-error."""
+    """Return the status. A running VM may have a more specific one, such as paused or io-error."""
     status = row.get("status") or "unknown"
     detailed_status = row.get("qmpstatus") or resource.get("status")
     if status == "running" and detailed_status not in (None, "stopped", "unknown"):
@@ -100,22 +100,22 @@ def _parse_status(row: Row, resource: Row) -> str:
 
 
 def _parse_memory_used(row: Row, resource: Row) -> int | None:
-    """Return what the guest uses. Of a VM, the cluster knows that better than its node."""
+    """Return the guest's memory usage. For a VM, the cluster's value is more accurate."""
     source = resource if row["type"] == "qemu" and resource.get("mem") else row
-    # If both are the same, Proxmox VE 9 knows only what the VM's process uses.
+    # If the two are equal, Proxmox VE 9 knows only the memory usage of the QEMU process.
     return None if source.get("mem") == source.get("memhost") else parse_size(source.get("mem"))
 
 
 def _parse_ha_state(row: Row, resource: Row) -> Any:
-    """Return the state in HA, None if HA does not manage it."""
+    """Return the HA state, or None if HA does not manage the machine."""
     ha = row.get("ha")
-    if isinstance(ha, dict):  # in status/current alone
+    if isinstance(ha, dict):  # only status/current has this form
         return (ha.get("state") or "managed") if parse_bool(ha.get("managed")) else None
     return resource.get("hastate")
 
 
 def parse_storage(node: str, row: Row) -> Storage:
-    """Read a row of /nodes/{node}/storage. Proxmox sends zeros for an inactive storage."""
+    """Parse a row of nodes/{node}/storage. Proxmox sends zeros for an inactive storage."""
     active = parse_bool(row.get("active"))
     total = parse_int(row.get("total")) if active else None
     return Storage(
@@ -132,7 +132,7 @@ def parse_storage(node: str, row: Row) -> Storage:
 
 
 def parse_storage_resource(row: Row) -> Storage:
-    """Read a storage's row of /cluster/resources, which may be old: `active` is unknown."""
+    """Parse a storage row of /cluster/resources. It may be stale, so `active` stays unknown."""
     total = parse_int(row.get("maxdisk")) if row.get("status") == "available" else None
     return Storage(
         storage=str(row["storage"]),

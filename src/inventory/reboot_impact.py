@@ -1,4 +1,4 @@
-"""What a reboot of a node does to its machines, what HA does with them, and if quorum remains."""
+"""The effects of rebooting a node on its machines, on HA and on quorum."""
 
 import re
 from collections.abc import Collection, Iterable
@@ -17,7 +17,7 @@ from .storages import fetch_local_storage_names, fetch_node_storages
 
 CLUSTER_OPTIONS = Endpoint("cluster/options", timeout=DETAIL_TIMEOUT)
 HA_RULES = Endpoint("cluster/ha/rules", timeout=DETAIL_TIMEOUT)
-# Proxmox VE 8 has these instead.
+# Proxmox VE 8 has HA groups instead of rules.
 HA_GROUPS = Endpoint("cluster/ha/groups", timeout=DETAIL_TIMEOUT)
 HA_RESOURCES = Endpoint("cluster/ha/resources", timeout=DETAIL_TIMEOUT)
 COROSYNC_NODES = Endpoint("cluster/config/nodes", timeout=DETAIL_TIMEOUT)
@@ -29,17 +29,17 @@ GuestConfigs = dict[int, GuestConfig]  # by vm_id
 class RebootOutcome(Enum):
     """What a reboot of its node does to a machine that HA does not manage."""
 
-    IS_LOCKED = auto()  # so that the node does not start it
-    LACKS_STORAGE = auto()  # the same
-    LOSES_POWER = auto()  # its guest stands still, and hears no shutdown
+    IS_LOCKED = auto()  # the node does not start a locked machine
+    LACKS_STORAGE = auto()  # a storage that it needs is unavailable
+    LOSES_POWER = auto()  # it is paused or frozen, so it cannot shut down
     MAY_FAIL = auto()  # it should start, but its last start failed
     RESTARTS = auto()
     GOES_DOWN = auto()  # whether it starts again is unknown
     STAYS_OFF = auto()
-    STARTS = auto()  # although it is off now
+    STARTS = auto()  # it is stopped now, but has `onboot`
 
 
-OUTCOME_BY_RUNNING_AND_ONBOOT = {  # by whether a machine runs, and whether it starts at boot. None is unknown
+OUTCOME_BY_RUNNING_AND_ONBOOT = {  # None means that `onboot` is unknown
     (True, True): RebootOutcome.RESTARTS,
     (True, None): RebootOutcome.GOES_DOWN,
     (True, False): RebootOutcome.STAYS_OFF,
@@ -66,7 +66,7 @@ def fetch_reboot_outcomes(
     history: TaskHistory,
     configs: GuestConfigs,
 ) -> tuple[dict[RebootOutcome, list[Machine]], list[str]]:
-    """Return what happens to a node's machines, and the storages that some lack for their start."""
+    """Group a node's machines by outcome, and return the missing storages that block a start."""
     missing = _fetch_missing_storages(reader, node, configs)
     outcomes: dict[RebootOutcome, list[Machine]] = {outcome: [] for outcome in RebootOutcome}
     for machine in machines:
@@ -91,15 +91,13 @@ def fetch_reboot_outcomes(
 def _fetch_missing_storages(
     reader: ClusterReader, node: str, configs: GuestConfigs
 ) -> dict[int, set[str]]:
-    """Return the storages that machines need and their node cannot use, by vm_id."""
+    """Return the storages that each machine needs but its node cannot use, by vm_id."""
     storages = [s for s in fetch_node_storages(reader, [node]) if s.nodes[0] == node]
     usable = {storage.storage for storage in storages if storage.active is not False}
     inactive = {storage.storage for storage in storages if storage.active is False}
-    # Those that the cluster does not have any more. Others may be hidden from the token.
+    # An unlisted storage has been removed, unless the token cannot see all storages.
     hidden = missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"})
-    is_list_complete = (
-        storages and not hidden
-    )  # a node has storages, so none means that no list came
+    is_list_complete = storages and not hidden  # an empty list means that the request failed
     # A VM does not start without its ISO either.
     return {
         vm_id: config.required_storages - usable
@@ -128,7 +126,7 @@ def fetch_node_dependencies(
 
 
 def fetch_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
-    """Return the votes that remain without a node, its own, and all, from cluster/config/nodes."""
+    """Return the quorum votes that remain without a node, the node's votes, and the total."""
     votes = {
         row["node"]: parse_int(row.get("quorum_votes", 1)) or 0
         for row in reader.fetch_list(COROSYNC_NODES)
@@ -136,7 +134,7 @@ def fetch_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
     total = sum(votes.values())
     remaining = sum(votes[name] for name in votes if name not in {node, *reader.offline})
     if qdevice := reader.fetch_dict(QDEVICE):
-        # With "Last man standing", it has so many votes that any node can go on alone with it.
+        # With "Last man standing", the QDevice has enough votes to keep a single node quorate.
         qdevice_votes = len(votes) - 1 if "last" in str(qdevice.get("Algorithm")).lower() else 1
         total += qdevice_votes
         remaining += qdevice_votes if qdevice.get("State") == "Connected" else 0
@@ -152,13 +150,13 @@ def fetch_nodes_in_maintenance(reader: ClusterReader) -> list[str]:
 def fetch_unreplicated(
     reader: ClusterReader, machines: Collection[Machine], configs: GuestConfigs
 ) -> list[Machine]:
-    """Return the machines with a disk that only their node has. GETs cluster/replication."""
+    """Return the machines that have a local disk and no enabled replication job."""
     local = fetch_local_storage_names(reader)
     with_local_disks = [
         m for m in machines if m.vm_id in configs and local.intersection(configs[m.vm_id].storages)
     ]
     if not with_local_disks or reader.fetch_error(REPLICATION_JOBS):
-        return []  # it is unknown what is replicated
+        return []  # the replication jobs are unknown
     replicated = {
         str(job.get("guest"))
         for job in reader.fetch_list(REPLICATION_JOBS)
@@ -168,7 +166,10 @@ def fetch_unreplicated(
 
 
 def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[Row]:
-    """Return HA's rules in force for these machines. Groups are rules that bind if restricted."""
+    """Return the active HA rules that apply to any of the machines.
+
+    The HA groups of Proxmox VE 8 are converted to node affinity rules.
+    """
     rules = reader.fetch_list(HA_RULES)
     if (error := reader.fetch_error(HA_RULES)) and error.status == 501:
         reader.prefetch(HA_GROUPS, HA_RESOURCES)

@@ -1,7 +1,7 @@
-"""What ended the last run of machines that are off, and when.
+"""When and why machines stopped.
 
-Their tasks tell: Proxmox writes one for each stop. If there is none since a machine's last start,
-its figures tell when it went off.
+Proxmox records a task for each requested stop. Without such a task, the time is inferred from the
+RRD data.
 """
 
 import math
@@ -21,31 +21,25 @@ from ..transport.reader import ClusterReader
 from ..transport.values import parse_rows
 from .backups import fetch_task_logs
 
-# These stop a machine within their own task, and may fail to start it again.
+# These tasks stop a machine without a separate stop task, and may fail to start it again.
 RESTARTING_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
-RRD_TIMEFRAMES = (
-    "hour",
-    "day",
-    "week",
-    "month",
-    "year",
-)  # of figures, from the finest to the roughest
+RRD_TIMEFRAMES = ("hour", "day", "week", "month", "year")  # finest first
 NODE_RRD_DAY_MAX = Endpoint("nodes/{node}/rrddata?timeframe=day&cf=MAX", timeout=DETAIL_TIMEOUT)
 
 
 class LastRun(NamedTuple):
-    """The last run of a machine that is off, as the nodes remember it."""
+    """The last run of a stopped machine, according to the task history."""
 
     machine: Machine
     node: str  # where it ran
-    start_task: Task | None  # or what made it, if it has not run since. None if forgotten
-    later_tasks: list[Task]  # oldest first, with all those of the node for several machines
-    node_boot_time: float  # when the node booted last, in seconds since 1970. Infinite if it is off
-    has_full_history: bool = True  # whether all tasks since the start are, or all there ever were
+    start_task: Task | None  # the last start, creation or restore; None if expired
+    later_tasks: list[Task]  # oldest first, including the node's bulk tasks and backup jobs
+    node_boot_time: float  # the node's last boot; infinite if the node is offline
+    has_full_history: bool = True  # no task since the start can be missing
 
 
 class StopWindow(NamedTuple):
-    """When a run ended, as its figures tell, in seconds since 1970."""
+    """The time at which a run ended, estimated from RRD data, in seconds since 1970."""
 
     time: int
     earliest: int
@@ -53,30 +47,32 @@ class StopWindow(NamedTuple):
 
 
 class StopCause(Enum):
-    UNKNOWN = auto()  # its tasks are forgotten, or hidden from the token
+    """Why a machine is stopped."""
+
+    UNKNOWN = auto()  # the tasks have expired or are hidden from the token
     NEVER_RAN = auto()
-    RESTORED = auto()  # and not started since
-    BY_TASK = auto()  # also by one that was to start it again, and failed
-    IN_BULK = auto()  # with others of its node, which that also does before it goes down
-    WITH_NODE = auto()  # that crashed, lost its power, or did not wait for it
-    DURING_TASK = auto()  # while a task runs on it, which may start it again
-    NO_STOP_TASK = auto()  # nobody stopped it through Proxmox
+    RESTORED = auto()  # restored from a backup and not started since
+    BY_TASK = auto()  # a stop task, or a task that failed to start it again
+    IN_BULK = auto()  # a bulk shutdown, which a node also runs before it shuts down
+    WITH_NODE = auto()  # the node crashed, lost power, or did not wait for the machine
+    DURING_TASK = auto()  # a task is still running and may start it again
+    NO_STOP_TASK = auto()  # shut down from inside, or its process exited
 
 
 class StopInfo(NamedTuple):
-    """What ended a run. Times are in seconds since 1970, 0 is unknown."""
+    """What ended a run. Times are in seconds since 1970, and 0 means unknown."""
 
     cause: StopCause = StopCause.UNKNOWN
     time: int = 0
-    task: Task | None = None  # that stopped it, or of a machine that went off alone, tried to
-    node_boot_time: float = 0  # when its node booted after that, infinite if that is off
-    is_certain: bool = True  # else it may have been off already: Proxmox stops it then, too
-    node_memory_ratio: float = 0  # how full its node's was when it went off alone, 0 if unknown
+    task: Task | None = None  # the task that stopped the machine, or that tried to
+    node_boot_time: float = 0  # the node's next boot; infinite if the node is offline
+    is_certain: bool = True  # False if the task may have "stopped" an already stopped machine
+    node_memory_ratio: float = 0  # the node's memory usage at a stop without a task
 
     @property
     def was_intended(self) -> bool:
-        """Whether somebody wanted it to be off, as far as that is known."""
-        if self.cause is StopCause.NO_STOP_TASK:  # the guest may have obeyed late
+        """True unless the evidence shows that the machine was meant to keep running."""
+        if self.cause is StopCause.NO_STOP_TASK:  # the guest may have shut down after a timeout
             return bool(self.task and self.task.operation is Operation.SHUTDOWN)
         if self.cause is StopCause.IN_BULK:
             return not self.node_boot_time
@@ -227,7 +223,7 @@ def _fetch_memory_ratio(reader: ClusterReader, node: str, time: int) -> float:
 def _fetch_stopping_backup(
     reader: ClusterReader, tasks: Iterable[Task], machine: Machine
 ) -> Task | None:
-    """Return one of these tasks that shut a machine down to back it up."""
+    """Return the backup among `tasks` that shut the machine down, if any."""
     logs = fetch_task_logs(reader, [task for task in tasks if task.type == "vzdump"])
     return next((task for task, log in logs.items() if machine.vm_id in log.stopped), None)
 
@@ -312,9 +308,9 @@ def _parse_stop_window(run: LastRun, now: float, data: object) -> StopWindow | N
 
 
 def fetch_ha_restarts(reader: ClusterReader, history: TaskHistory, machine: Machine) -> list[int]:
-    """Return when a machine was started in the last day although nobody had stopped it.
+    """Return the times at which HA restarted a machine in the last 24 hours.
 
-    That is what HA does. The first start after a boot of the node is none.
+    A start counts as a restart if no stop task or node boot came after the previous start.
     """
     tasks = [task for task in history.since_creation(str(machine.vm_id)) if task.succeeded]
     starts = [task for task in tasks if task.type in ("qmstart", "vzstart")]

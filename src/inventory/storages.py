@@ -1,4 +1,4 @@
-"""Storages: how each node has them, how full they are, and when they will be full."""
+"""Storages: their state on each node, their usage, and forecasts of when they will be full."""
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
@@ -20,21 +20,20 @@ NODE_STORAGE = Endpoint(
     cache_ttl=Ttl.STORAGE_STATUS,
     cost=Cost.SLOW,
 )
-# What the nodes tell the cluster of their storages. With all other rows, it would take longer.
+# The storage rows alone are faster to fetch than all of /cluster/resources.
 CLUSTER_STORAGE = replace(RESOURCES, path="cluster/resources?type=storage")
 STORAGE_RRD_PATH = "nodes/{node}/storage/{storage}/rrddata?timeframe=week"
-TREND_DAYS = (1, 6)  # days: the week that Proxmox keeps is half an hour too short for 7
-FORECAST_HORIZON_DAYS = 365  # days
-FORECAST_MAX_USAGE = (
-    0.98  # from here on, writes may fail at any moment: "in 20 days" would calm people
-)
+TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
+FORECAST_HORIZON_DAYS = 365
+# Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
+FORECAST_MAX_USAGE = 0.98
 
 
 def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
-    """Return every storage, a shared one once for each node that is to use it.
+    """Return every storage once per node that it is enabled on.
 
-    These nodes are asked. What a node does not tell comes from cluster/resources. That calls a
-    storage available until five minutes after the node lost it, so `active` is then unknown.
+    The given nodes are queried directly; everything else comes from /cluster/resources. That list
+    shows a storage as available for five minutes after a node loses it, so `active` is then unknown.
     """
     live_rows = {
         (node, str(row["storage"])): row
@@ -43,7 +42,7 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
     storages = [
         parse_storage(node, row)
         for (node, _), row in live_rows.items()
-        if parse_bool(row.get("enabled", 1))  # else it is disabled, or for other nodes only
+        if parse_bool(row.get("enabled", 1))  # 0 if disabled or restricted to other nodes
     ]
     for row in reader.fetch_list(CLUSTER_STORAGE):
         if row["type"] == "storage" and (row["node"], row["storage"]) not in live_rows:
@@ -55,7 +54,7 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
 
 
 def fetch_local_storage_names(reader: ClusterReader) -> set[str]:
-    """Return the names of the storages that each node has for itself."""
+    """Return the names of the storages that are not shared."""
     rows = (row for row in reader.fetch_list(CLUSTER_STORAGE) if row["type"] == "storage")
     return {row["storage"] for row in rows if not parse_bool(row.get("shared"))}
 
@@ -66,9 +65,9 @@ def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
 
 
 def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
-    """Return every storage by name: a shared one once, a local one for each node.
+    """Return each shared storage once, and each local storage once per node.
 
-    The first node of a shared one can use it, if any can.
+    The nodes on which a shared storage is active come first in its `nodes`.
     """
     storages = fetch_node_storages(reader, nodes)
     groups: dict[tuple[str, str], list[Storage]] = {}
@@ -106,9 +105,9 @@ def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Stor
 
 
 def forecast_days_left(history: list[Row], free: float) -> int | None:
-    """Return in how many days `free` bytes are used up, at the rate of the last day or 6 days.
+    """Return the days until `free` bytes are used up, at the fastest steady recent growth rate.
 
-    The faster one counts. None if neither was steady, or if it takes more than a year.
+    Returns None if the growth was not steady, or if the space lasts for more than a year.
     """
     samples = []
     for row in history:
@@ -121,9 +120,10 @@ def forecast_days_left(history: list[Row], free: float) -> int | None:
 
 
 def _steady_growth_rate(samples: list[tuple[float, float]], days: int) -> float:
-    """Return how many bytes a day a storage grew in the last days, 0 if it was not steady.
+    """Return the growth in bytes per day over the last `days`, or 0 if it was not steady.
 
-    Halfway, a steady one has a fifth to four fifths of its growth, and a new disk none or all.
+    Growth is steady if 20% to 80% of it had happened by the midpoint. That excludes one-off jumps
+    such as a new disk.
     """
     end = samples[-1][0] if samples else 0
     times = (end - days * DAY, end - days * DAY / 2, end)
@@ -137,7 +137,7 @@ def _steady_growth_rate(samples: list[tuple[float, float]], days: int) -> float:
 
 
 def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]:
-    """Group the storages that lie on one file system: they have the same size, and fill key."""
+    """Group the storages that share a file system, judging by their size and usage."""
     groups: dict[tuple[object, ...], list[Storage]] = {}
     for storage in storages:
         key = (*storage.nodes, storage.total, round(storage.fullness, 2))
