@@ -98,7 +98,7 @@ def _explain_success(
     else:  # another user may have forced it off meanwhile
         sentences = [f"{state}."]
     if after.status == "running":
-        addresses = fetch_addresses(ClusterReader(api), [after], seconds=0.5)[after.vm_id]
+        addresses = fetch_addresses(ClusterReader(api), [after], timeout=0.5)[after.vm_id]
         if addresses and isinstance(addresses, tuple):
             sentences.append(f"Its address: {join_truncated(addresses)}.")
         sentences.append("Its services may need longer.")
