@@ -4,6 +4,7 @@ import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
+from typing import TypedDict
 from urllib.parse import quote as escape
 
 from ..models import Machine, ProxmoxError
@@ -15,9 +16,27 @@ from ..text.times import DAY, HOUR
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
-from ..transport.values import Row, parse_bool, parse_int, parse_rows
+from ..transport.values import Flag, Number, parse_bool, parse_int, parse_rows
 
-BACKUP_JOBS = Endpoint("cluster/backup", "backup jobs")
+BackupJobRow = TypedDict(
+    "BackupJobRow",
+    {
+        "id": str,
+        "comment": str,
+        "enabled": Flag,
+        "schedule": str,
+        "next-run": Number,
+        "storage": str,
+        "node": str,
+        "pool": str,
+        "vmid": str,
+        "all": Flag,
+        "exclude": str,
+    },
+    total=False,
+)
+
+BACKUP_JOBS: Endpoint[list[BackupJobRow]] = Endpoint("cluster/backup", "backup jobs")
 SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iterations=100"
 # Proxmox lists at most 100 runs of a schedule. That covers one day of a job that runs every
 # 15 minutes, or three months of a nightly job, so both periods are requested.
@@ -59,7 +78,7 @@ def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[Ba
     return [_parse_job(row, machines, run_times, reader.now) for row in rows]
 
 
-def _schedule_paths(row: Row) -> list[str]:
+def _schedule_paths(row: BackupJobRow) -> list[str]:
     """Return the API paths that list a job's past run times. A disabled job has none."""
     next_run = parse_int(row.get("next-run"))
     if not next_run or not parse_bool(row.get("enabled", 1)):
@@ -74,7 +93,7 @@ def _parse_run_times(data: object) -> list[int]:
 
 
 def _parse_job(
-    row: Row, machines: list[Machine], run_times: dict[str, list[int]], now: float
+    row: BackupJobRow, machines: list[Machine], run_times: dict[str, list[int]], now: float
 ) -> BackupJob:
     job_id = sanitize(row.get("id"), 60)
     comment = sanitize(row.get("comment") or "", 60)
@@ -95,7 +114,7 @@ def _parse_job(
     )
 
 
-def _is_included(job: Row, machine: Machine) -> bool:
+def _is_included(job: BackupJobRow, machine: Machine) -> bool:
     """Return True if a job backs up a machine. A job for a pool excludes nested pools."""
     if job.get("node") not in (None, "", machine.node):
         return False

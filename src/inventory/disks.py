@@ -4,14 +4,60 @@ import re
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 from enum import Enum
-from typing import Any, NamedTuple
+from typing import NamedTuple, TypedDict
 
 from ..models import Disk, ProxmoxError
 from ..text.sanitize import sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.reader import ClusterReader
-from ..transport.values import Row, parse_bool, parse_int, parse_rows, parse_text
+from ..transport.values import Flag, Number, Row, parse_bool, parse_int, parse_rows, parse_text
+
+
+class DiskRow(TypedDict, total=False):
+    """A row of nodes/{node}/disks/list. Missing attributes have the value "unknown"."""
+
+    devpath: str
+    model: str
+    serial: str
+    wwn: str
+    type: str
+    size: Number
+    health: str
+    wearout: Number
+    used: str
+    osdid: Number
+
+
+class DeviceTree(TypedDict, total=False):
+    """A ZFS pool, a volume group, or one of their nested groups or disks."""
+
+    name: str
+    leaf: Flag
+    children: list["DeviceTree"]
+    # ZFS only
+    health: str
+    state: str
+    status: str
+    action: str
+    errors: str
+    msg: str
+    read: Number
+    write: Number
+    cksum: Number
+
+
+class CephStatus(TypedDict, total=False):
+    """The response of ceph/status."""
+
+    health: Row
+
+
+class CephMetadata(TypedDict, total=False):
+    """The response of cluster/ceph/metadata."""
+
+    node: Row  # by the name of each node that has Ceph
+
 
 WORN_OUT_RATIO = 0.85  # of an SSD's rated life
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
@@ -20,7 +66,7 @@ UNREADABLE_SMART_STATES = ("SMART Disabled", "UNKNOWN!")  # Proxmox passes these
 INVERTED_WEAROUT_MODELS = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
 # smartctl wakes sleeping disks and takes 10 s for a disk that hangs. A late response is cached for
 # the next call. Only list_storage needs a recent response; the other tools use DISK_HEALTH.
-LISTED_DISKS = Endpoint(
+LISTED_DISKS: Endpoint[list[DiskRow]] = Endpoint(
     "nodes/{node}/disks/list",
     "the disks' health",
     12.0,
@@ -30,12 +76,18 @@ LISTED_DISKS = Endpoint(
     shows_problem=lambda rows: any(is_failing(parse_disk("", row)) for row in parse_rows(rows)),
 )
 DISK_HEALTH = replace(LISTED_DISKS, timeout=DETAIL_TIMEOUT, max_age=None)
-ZFS_POOLS = Endpoint("nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS)
-VOLUME_GROUPS = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
+ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
+    "nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS
+)
+VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
 # Only a node with Ceph installed can report its status, but every node knows the Ceph hosts.
-CEPH_STATUS = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)
-NODE_CEPH_STATUS = Endpoint("nodes/{node}/ceph/status", timeout=8.0)  # a node waits 5 s for Ceph
-CEPH_HOSTS = Endpoint("cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS)
+CEPH_STATUS: Endpoint[CephStatus] = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)
+NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint(
+    "nodes/{node}/ceph/status", timeout=8.0
+)  # a node waits 5 s for Ceph
+CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
+    "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
+)
 CEPH_NOT_INSTALLED = re.compile("not installed|not initialized")
 
 
@@ -53,7 +105,7 @@ def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
     return disks
 
 
-def parse_disk(node: str, row: Row) -> Disk:
+def parse_disk(node: str, row: DiskRow) -> Disk:
     health = sanitize(row.get("health") or "UNKNOWN", 100)
     return Disk(
         node=node,
@@ -67,7 +119,7 @@ def parse_disk(node: str, row: Row) -> Disk:
     )
 
 
-def _parse_wear(row: Row) -> float | None:
+def _parse_wear(row: DiskRow) -> float | None:
     """Return the fraction of an SSD's rated life that is used, or None if that is unknown.
 
     The result can exceed 1. Proxmox treats `wearout` as the remaining percentage for every vendor.
@@ -81,7 +133,7 @@ def _parse_wear(row: Row) -> float | None:
     return round(1 - share, 2)
 
 
-def _parse_disk_attribute(value: Any) -> str | None:
+def _parse_disk_attribute(value: str | None) -> str | None:
     return None if value == "unknown" else parse_text(value)
 
 
@@ -95,10 +147,10 @@ class ZfsPool(NamedTuple):
     node: str
     name: str
     health: str
-    details: Any
+    details: DeviceTree | ProxmoxError
 
     @property
-    def disks(self) -> list[Row]:
+    def disks(self) -> list[DeviceTree]:
         return list(leaf_devices(self.details)) if isinstance(self.details, dict) else []
 
 
@@ -108,7 +160,7 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
         f"nodes/{node}/disks/zfs/{sanitize(row.get('name'))}": (node, row)
         for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes)
     }
-    endpoints = {
+    endpoints: dict[str, Endpoint[DeviceTree]] = {
         path: Endpoint(
             path, f"errors of ZFS pool {sanitize(row.get('name'))}", 5.0, Ttl.ZFS_POOL_DETAILS
         )
@@ -121,7 +173,7 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
     ]
 
 
-def leaf_devices(group: Row) -> Iterator[Row]:
+def leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
     """Yield the disks in the nested device tree of a ZFS pool or a volume group."""
     if parse_bool(group.get("leaf")):
         yield group
@@ -143,7 +195,7 @@ class DiskGroup(NamedTuple):
     name: str
 
 
-def fetch_disk_group(reader: ClusterReader, node: str, disk: Row) -> DiskGroup | None:
+def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGroup | None:
     """Return the ZFS pool or volume group that a disk belongs to, if any.
 
     Groups refer to a disk by its path, or by an ID that contains its serial number or WWN.
@@ -155,7 +207,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: Row) -> DiskGroup |
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
         group = DiskGroup(DiskGroupKind.VOLUME_GROUP, sanitize(row.get("name")))
         members[group] = list(leaf_devices(row))
-    ids = [str(disk[key]) for key in ("serial", "wwn") if disk.get(key, "unknown") != "unknown"]
+    ids = {str(disk.get(key, "unknown")) for key in ("serial", "wwn")} - {"unknown"}
     disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
     for group, devices in members.items():
         for device in devices:
@@ -165,7 +217,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: Row) -> DiskGroup |
     return None
 
 
-def fetch_ceph_status(reader: ClusterReader) -> Any:
+def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None:
     """Return Ceph's status, the error from requesting it, or None if no node has Ceph."""
     status = reader.fetch(CEPH_STATUS)
     if isinstance(status, ProxmoxError) and CEPH_NOT_INSTALLED.search(status.detail):

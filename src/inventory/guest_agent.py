@@ -2,9 +2,8 @@
 
 import re
 from collections.abc import Iterable
-from typing import Any
 
-from ..models import FileSystem, Machine
+from ..models import FileSystem, Machine, ProxmoxError
 from ..text.sanitize import sanitize
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
@@ -21,7 +20,7 @@ INTERNAL_INTERFACES = re.compile(
 READ_ONLY_FILE_SYSTEMS = ("cdfs", "erofs", "iso9660", "squashfs", "udf")  # always 100% full
 WINDOWS_RESERVED_PARTITION = "System Reserved"  # for boot and recovery; always nearly full
 
-AddressResponses = dict[int, Any]  # by vm_id
+AddressResponses = dict[int, tuple[str, ...] | ProxmoxError]  # by vm_id
 
 
 def fetch_addresses(
@@ -76,9 +75,12 @@ def fetch_file_systems(
     Pass only VMs whose guest agents have just responded. An unresponsive agent blocks one of the
     node's three pvedaemon workers for seconds.
     """
-    endpoints = {vm.vm_id: Endpoint(f"{vm.path}/agent/get-fsinfo", timeout=1.0) for vm in vms}
+    endpoints = {
+        vm.vm_id: Endpoint(f"{vm.path}/agent/get-fsinfo", timeout=1.0, parse=parse_file_systems)
+        for vm in vms
+    }
     return {
-        vm_id: parse_file_systems(response)
+        vm_id: [] if isinstance(response, ProxmoxError) else response
         for vm_id, response in reader.fetch_many(endpoints).items()
     }
 
@@ -98,12 +100,12 @@ def parse_addresses(interfaces: object) -> tuple[str, ...]:
     return tuple(sorted(unique_addresses, key=lambda address: ":" in address))
 
 
-def _parse_agent_rows(data: Any) -> list[Row]:
+def _parse_agent_rows(data: object) -> list[Row]:
     """Return the objects in a list from a guest. A guest agent wraps the list in `result`."""
     return parse_rows(data.get("result") if isinstance(data, dict) else data)
 
 
-def parse_file_systems(file_systems: Any) -> list[FileSystem]:
+def parse_file_systems(file_systems: object) -> list[FileSystem]:
     """Return a VM's writable file systems, each device once under its shortest mount point.
 
     File systems without a size, as reported by old guest agents, are omitted.

@@ -135,7 +135,7 @@ def fetch_configs(
     }
 
 
-def config_endpoint(machine: Machine, subject: str = "") -> Endpoint:
+def config_endpoint(machine: Machine, subject: str = "") -> Endpoint[Row]:
     # Without `current`, Proxmox includes pending changes, which apply at the next start.
     query = "?current=1" if machine.runs else ""
     path = f"{machine.path}/config{query}"

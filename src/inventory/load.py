@@ -3,19 +3,38 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterable
+from dataclasses import replace
 from enum import StrEnum
+from typing import TypedDict
 
 from ..models import KINDS, Machine
 from ..tasks.history import fetch_history
-from ..tasks.task import Operation, Task
+from ..tasks.task import Operation, Task, parse_log_lines
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
-from ..transport.values import Row, parse_int, parse_number, parse_rows
+from ..transport.values import parse_int, parse_number, parse_rows
 from .guest_config import fetch_configs
+from .rrd import RrdRow
 from .storages import fetch_shared_storage_names
 
-NODE_RRD_HOUR = Endpoint(
+
+class MetricSample(TypedDict):
+    """One value in the response of cluster/metrics/export."""
+
+    id: str  # Example: qemu/100
+    metric: str
+    timestamp: int
+    value: float
+
+
+class MetricsExport(TypedDict, total=False):
+    """The response of cluster/metrics/export."""
+
+    data: list[MetricSample]
+
+
+NODE_RRD_HOUR: Endpoint[list[RrdRow]] = Endpoint(
     "nodes/{node}/rrddata?timeframe=hour", "ZFS cache size", timeout=DETAIL_TIMEOUT
 )
 METRICS_PATH = "cluster/metrics/export?history=1&start-time={since}"
@@ -72,16 +91,16 @@ def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float
     return rates
 
 
-def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[Row]:
+def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample]:
     """Fetch the latest metrics of one node, or of all nodes if `node` is None.
 
     Without `node-list`, one pveproxy worker queries every node in turn and waits up to 20 s for
     each node that hangs. A standalone host rejects `node-list`, but has no other node to query.
     """
     path = METRICS_PATH.format(since=int(reader.now) - METRICS_WINDOW)
-    endpoint = Endpoint(path, timeout=DETAIL_TIMEOUT)
+    endpoint: Endpoint[MetricsExport] = Endpoint(path, timeout=DETAIL_TIMEOUT)
     if node and len(reader.nodes) > 1:
-        filtered = Endpoint(f"{path}&node-list={node}", timeout=DETAIL_TIMEOUT)
+        filtered = replace(endpoint, path=f"{path}&node-list={node}")
         error = reader.fetch_error(filtered)
         if not error or error.status != 400:  # the parameter is unknown before Proxmox VE 9.0.8
             endpoint = filtered
@@ -121,8 +140,8 @@ def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
 
     The machine's configuration lists no disks until the restore ends.
     """
-    log = reader.fetch_list(Endpoint(f"{restore.path}/log?limit=0", timeout=DETAIL_TIMEOUT))
-    matches = (RESTORED_VOLUME.match(str(row.get("t"))) for row in log)
+    log = Endpoint(f"{restore.path}/log?limit=0", timeout=DETAIL_TIMEOUT, parse=parse_log_lines)
+    matches = map(RESTORED_VOLUME.match, reader.fetch_list(log))
     return [match[1] for match in matches if match]
 
 
@@ -135,6 +154,6 @@ def fetch_arc_sizes(reader: ClusterReader, nodes: Iterable[str]) -> dict[str, in
     return {node: _parse_arc_size(parse_rows(response)) for node, response in responses.items()}
 
 
-def _parse_arc_size(rows: list[Row]) -> int | None:
+def _parse_arc_size(rows: list[RrdRow]) -> int | None:
     sizes = (parse_int(row.get("arcsize")) for row in reversed(rows))
     return next((size for size in sizes if size is not None), None)

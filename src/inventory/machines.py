@@ -14,12 +14,11 @@ from ..text.times import TimeFormatter
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
-from ..transport.values import Row
 from .nodes import probe_booting
-from .parsing import parse_machine
+from .parsing import GuestStatus, parse_machine
 
 # The whole request fails if a machine migrates away while the node builds the list.
-MACHINE_LISTS = {
+MACHINE_LISTS: dict[str, Endpoint[list[GuestStatus]]] = {
     kind: Endpoint(f"nodes/{{node}}/{kind}", "the live state of machines", retry_on_500=True)
     for kind in KINDS
 }
@@ -33,7 +32,7 @@ def fetch_machines(reader: ClusterReader, live_on: Collection[str] = ()) -> list
     resources = {
         int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
     }
-    live_rows: dict[int, Row] = {}
+    live_rows: dict[int, GuestStatus] = {}
     for kind, endpoint in MACHINE_LISTS.items():
         for node, row in reader.fetch_node_rows(endpoint, live_on):
             vm_id = int(row["vmid"])
@@ -89,11 +88,11 @@ def _probe_stale_lock(reader: ClusterReader, machine: Machine, history: TaskHist
     return machine.lock not in CREATION_LOCKS or machine.node not in cloning_nodes
 
 
-def live_status_endpoint(machine: Machine) -> Endpoint:
+def live_status_endpoint(machine: Machine) -> Endpoint[GuestStatus]:
     """Return the endpoint for a machine's live status."""
     return Endpoint(f"{machine.path}/status/current", timeout=5.0)
 
 
-def parse_live_status(row: Row, machine: Machine) -> Machine:
+def parse_live_status(row: GuestStatus, machine: Machine) -> Machine:
     """Parse a response of status/current, which lacks the node and the type of the machine."""
     return parse_machine(row, {"node": machine.node, "type": machine.type, "vmid": machine.vm_id})

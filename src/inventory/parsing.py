@@ -1,12 +1,14 @@
 """Convert API responses into the Node, Machine and Storage models."""
 
 import re
-from typing import Any
+from typing import TypedDict, cast
 
 from ..models import Machine, Node, Storage
 from ..text.sanitize import sanitize
+from ..transport.endpoints import NodeStatus, ResourceRow
 from ..transport.values import (
-    Row,
+    Flag,
+    Number,
     parse_bool,
     parse_fraction,
     parse_int,
@@ -20,19 +22,47 @@ from ..transport.values import (
 MIN_PRESSURE_PERCENT = 25.0
 
 
-def _parse_pressure(value: Any) -> float | None:
+class GuestStatus(ResourceRow, total=False):
+    """A row of a node's guest list, or the response of a guest's status/current."""
+
+    cpus: Number
+    qmpstatus: str
+    ha: dict[str, Flag]
+    # Since Proxmox VE 9
+    pressurecpusome: Number
+    pressureiosome: Number
+    pressurememorysome: Number
+
+
+class StorageRow(TypedDict, total=False):
+    """A row of nodes/{node}/storage."""
+
+    storage: str
+    type: str
+    content: str
+    shared: Flag
+    enabled: Flag
+    active: Flag
+    used: Number
+    avail: Number
+    total: Number
+
+
+def _parse_pressure(value: Number | None) -> float | None:
     """Convert a Linux pressure stall percentage to a fraction, or None if it is negligible."""
     percent = parse_number(value) if value else None
     return round(percent / 100, 4) if percent and percent >= MIN_PRESSURE_PERCENT else None
 
 
-def parse_node(row: Row, live: Row | None = None) -> Node:
+def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
     """Parse a row of /nodes, overlaid with the response of nodes/{node}/status.
 
     The node's own `cpu` is 0 until it has been measured, so the value in /nodes takes precedence.
     """
     live = live or {}
-    memory, swap, disk = (live.get(key) or {} for key in ("memory", "swap", "rootfs"))
+    memory = live.get("memory") or {}
+    swap = live.get("swap") or {}
+    disk = live.get("rootfs") or {}
     load = [parse_number(value) for value in live.get("loadavg") or ()]
     version = re.search(r"/([^/]+)", str(live.get("pveversion")))  # pve-manager/9.1.2/hash
     return Node(
@@ -52,12 +82,14 @@ def parse_node(row: Row, live: Row | None = None) -> Node:
     )
 
 
-def parse_machine(live: Row | None, resource: Row, is_node_offline: bool = False) -> Machine:
+def parse_machine(
+    live: GuestStatus | None, resource: ResourceRow, is_node_offline: bool = False
+) -> Machine:
     """Merge a machine's row from its node, if any, with its row of /cluster/resources.
 
     If the node is offline, the cluster's row is stale and the status is "unknown".
     """
-    row = {**resource, **(live or {})}
+    row = cast(GuestStatus, {**resource, **(live or {})})
     status = "unknown" if is_node_offline else _parse_status(row, resource)
     is_running = status not in ("stopped", "unknown")
     # Proxmox knows how full a container's disk is, but not a VM's.
@@ -90,7 +122,7 @@ def parse_machine(live: Row | None, resource: Row, is_node_offline: bool = False
     )
 
 
-def _parse_status(row: Row, resource: Row) -> str:
+def _parse_status(row: GuestStatus, resource: ResourceRow) -> str:
     """Return the status. A running VM may have a more specific one, such as paused or io-error."""
     status = row.get("status") or "unknown"
     detailed_status = row.get("qmpstatus") or resource.get("status")
@@ -99,14 +131,14 @@ def _parse_status(row: Row, resource: Row) -> str:
     return str(status)
 
 
-def _parse_memory_used(row: Row, resource: Row) -> int | None:
+def _parse_memory_used(row: GuestStatus, resource: ResourceRow) -> int | None:
     """Return the guest's memory usage. For a VM, the cluster's value is more accurate."""
     source = resource if row["type"] == "qemu" and resource.get("mem") else row
     # If the two are equal, Proxmox VE 9 knows only the memory usage of the QEMU process.
     return None if source.get("mem") == source.get("memhost") else parse_size(source.get("mem"))
 
 
-def _parse_ha_state(row: Row, resource: Row) -> Any:
+def _parse_ha_state(row: GuestStatus, resource: ResourceRow) -> Flag | None:
     """Return the HA state, or None if HA does not manage the machine."""
     ha = row.get("ha")
     if isinstance(ha, dict):  # only status/current has this form
@@ -114,7 +146,7 @@ def _parse_ha_state(row: Row, resource: Row) -> Any:
     return resource.get("hastate")
 
 
-def parse_storage(node: str, row: Row) -> Storage:
+def parse_storage(node: str, row: StorageRow) -> Storage:
     """Parse a row of nodes/{node}/storage. Proxmox sends zeros for an inactive storage."""
     active = parse_bool(row.get("active"))
     total = parse_int(row.get("total")) if active else None
@@ -131,7 +163,7 @@ def parse_storage(node: str, row: Row) -> Storage:
     )
 
 
-def parse_storage_resource(row: Row) -> Storage:
+def parse_storage_resource(row: ResourceRow) -> Storage:
     """Parse a storage row of /cluster/resources. It may be stale, so `active` stays unknown."""
     total = parse_int(row.get("maxdisk")) if row.get("status") == "available" else None
     return Storage(
@@ -145,5 +177,5 @@ def parse_storage_resource(row: Row) -> Storage:
     )
 
 
-def _parse_content_types(content: Any) -> tuple[str, ...]:
+def _parse_content_types(content: str | None) -> tuple[str, ...]:
     return tuple(sorted(filter(None, str(content or "").split(","))))

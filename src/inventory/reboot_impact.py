@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Iterable
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 
 from ..models import Machine
 from ..tasks.history import TaskHistory, last_failed_start
@@ -11,16 +11,59 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS, QDEVICE, REPLICATION_JOBS, RESOURCES
 from ..transport.permissions import missing_privileges
 from ..transport.reader import ClusterReader
-from ..transport.values import Row, parse_bool, parse_int
+from ..transport.values import Flag, Number, parse_bool, parse_int
 from .guest_config import Device, GuestConfig, VolumeKind
 from .storages import fetch_local_storage_names, fetch_node_storages
 
-CLUSTER_OPTIONS = Endpoint("cluster/options", timeout=DETAIL_TIMEOUT)
-HA_RULES = Endpoint("cluster/ha/rules", timeout=DETAIL_TIMEOUT)
+
+class ClusterOptions(TypedDict, total=False):
+    """The response of cluster/options."""
+
+    ha: dict[str, str]
+
+
+class HaRule(TypedDict, total=False):
+    """A row of cluster/ha/rules."""
+
+    type: str  # node-affinity or resource-affinity
+    resources: str  # Example: vm:100,ct:200
+    nodes: str  # with optional priorities. Example: pve1:2,pve2
+    affinity: str  # positive or negative
+    strict: Flag
+    disable: Flag
+    errors: object
+
+
+class HaGroup(TypedDict, total=False):
+    """A row of cluster/ha/groups."""
+
+    group: str
+    nodes: str
+    restricted: Flag
+
+
+class HaResource(TypedDict, total=False):
+    """A row of cluster/ha/resources."""
+
+    sid: str
+    group: str
+
+
+class CorosyncNode(TypedDict, total=False):
+    """A row of cluster/config/nodes."""
+
+    node: str
+    quorum_votes: Number
+
+
+CLUSTER_OPTIONS: Endpoint[ClusterOptions] = Endpoint("cluster/options", timeout=DETAIL_TIMEOUT)
+HA_RULES: Endpoint[list[HaRule]] = Endpoint("cluster/ha/rules", timeout=DETAIL_TIMEOUT)
 # Proxmox VE 8 has HA groups instead of rules.
-HA_GROUPS = Endpoint("cluster/ha/groups", timeout=DETAIL_TIMEOUT)
-HA_RESOURCES = Endpoint("cluster/ha/resources", timeout=DETAIL_TIMEOUT)
-COROSYNC_NODES = Endpoint("cluster/config/nodes", timeout=DETAIL_TIMEOUT)
+HA_GROUPS: Endpoint[list[HaGroup]] = Endpoint("cluster/ha/groups", timeout=DETAIL_TIMEOUT)
+HA_RESOURCES: Endpoint[list[HaResource]] = Endpoint("cluster/ha/resources", timeout=DETAIL_TIMEOUT)
+COROSYNC_NODES: Endpoint[list[CorosyncNode]] = Endpoint(
+    "cluster/config/nodes", timeout=DETAIL_TIMEOUT
+)
 REBOOT_ENDPOINTS = (CLUSTER_OPTIONS, HA_RULES, COROSYNC_NODES, QDEVICE, PERMISSIONS)
 
 GuestConfigs = dict[int, GuestConfig]  # by vm_id
@@ -165,27 +208,14 @@ def fetch_unreplicated(
     return [machine for machine in with_local_disks if str(machine.vm_id) not in replicated]
 
 
-def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[Row]:
+def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[HaRule]:
     """Return the active HA rules that apply to any of the machines.
 
     The HA groups of Proxmox VE 8 are converted to node affinity rules.
     """
     rules = reader.fetch_list(HA_RULES)
     if (error := reader.fetch_error(HA_RULES)) and error.status == 501:
-        reader.prefetch(HA_GROUPS, HA_RESOURCES)
-        rules = [
-            {
-                "type": "node-affinity",
-                "nodes": group.get("nodes"),
-                "strict": group.get("restricted"),
-                "resources": ",".join(
-                    str(resource.get("sid"))
-                    for resource in reader.fetch_list(HA_RESOURCES)
-                    if resource.get("group") == group.get("group")
-                ),
-            }
-            for group in reader.fetch_list(HA_GROUPS)
-        ]
+        rules = _fetch_ha_groups_as_rules(reader)
     ids = {str(machine.vm_id) for machine in machines}
     return [
         rule
@@ -193,3 +223,20 @@ def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[R
         if not (parse_bool(rule.get("disable")) or rule.get("errors"))
         and ids.intersection(re.findall(r"\d+", str(rule.get("resources"))))
     ]
+
+
+def _fetch_ha_groups_as_rules(reader: ClusterReader) -> list[HaRule]:
+    reader.prefetch(HA_GROUPS, HA_RESOURCES)
+    rules = []
+    for group in reader.fetch_list(HA_GROUPS):
+        members = [
+            r for r in reader.fetch_list(HA_RESOURCES) if r.get("group") == group.get("group")
+        ]
+        rule = HaRule(
+            type="node-affinity",
+            resources=",".join(str(member.get("sid")) for member in members),
+            nodes=group.get("nodes", ""),
+            strict=group.get("restricted", 0),
+        )
+        rules.append(rule)
+    return rules

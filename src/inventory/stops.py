@@ -20,11 +20,14 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_rows
 from .backups import fetch_task_logs
+from .rrd import RrdRow
 
 # These tasks stop a machine without a separate stop task, and may fail to start it again.
 RESTARTING_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
 RRD_TIMEFRAMES = ("hour", "day", "week", "month", "year")  # finest first
-NODE_RRD_DAY_MAX = Endpoint("nodes/{node}/rrddata?timeframe=day&cf=MAX", timeout=DETAIL_TIMEOUT)
+NODE_RRD_DAY_MAX: Endpoint[list[RrdRow]] = Endpoint(
+    "nodes/{node}/rrddata?timeframe=day&cf=MAX", timeout=DETAIL_TIMEOUT
+)
 
 
 class LastRun(NamedTuple):
@@ -277,7 +280,7 @@ def fetch_stop_windows(
 
 def _parse_stop_window(run: LastRun, now: float, data: object) -> StopWindow | None:
     """Find the end of a run in a machine's RRD data. Returns None if it ended before the data."""
-    rows = parse_rows(data)
+    rows: list[RrdRow] = parse_rows(data)
     if len(rows) < 2:
         return None
     step = rows[1]["time"] - rows[0]["time"]

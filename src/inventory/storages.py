@@ -9,11 +9,12 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
-from ..transport.values import Row, parse_bool, parse_number, parse_rows
-from .parsing import parse_storage, parse_storage_resource
+from ..transport.values import parse_bool, parse_number, parse_rows
+from .parsing import StorageRow, parse_storage, parse_storage_resource
+from .rrd import RrdRow
 
 # A node checks its storages one by one, and needs 4 to 6 s to find out that an NFS server is gone.
-NODE_STORAGE = Endpoint(
+NODE_STORAGE: Endpoint[list[StorageRow]] = Endpoint(
     "nodes/{node}/storage",
     "the state of storages",
     timeout=7.0,
@@ -33,7 +34,7 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
     """Return every storage once per node that it is enabled on.
 
     The given nodes are queried directly; everything else comes from /cluster/resources. That list
-    shows a storage as available for five minutes after a node loses it, so `active` is then unknown.
+    shows a lost storage as available for five more minutes, so `active` is then unknown.
     """
     live_rows = {
         (node, str(row["storage"])): row
@@ -85,7 +86,7 @@ def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list
 
 def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
     """Return the storages with `full_in_days` filled in from the last week's RRD data."""
-    endpoints = {
+    endpoints: dict[int, Endpoint[list[RrdRow]]] = {
         index: Endpoint(
             STORAGE_RRD_PATH.format(node=storage.nodes[0], storage=storage.storage),
             "storage forecasts",
@@ -104,7 +105,7 @@ def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Stor
     return result
 
 
-def forecast_days_left(history: list[Row], free: float) -> int | None:
+def forecast_days_left(history: list[RrdRow], free: float) -> int | None:
     """Return the days until `free` bytes are used up, at the fastest steady recent growth rate.
 
     Returns None if the growth was not steady, or if the space lasts for more than a year.

@@ -9,6 +9,7 @@ from ..inventory.disks import (
     DISK_HEALTH,
     HEALTHY_SMART_STATES,
     ZFS_POOLS,
+    DiskRow,
     ZfsPool,
     fetch_ceph_status,
     fetch_disk_group,
@@ -22,7 +23,7 @@ from ..text.formatting import format_percent, join_truncated
 from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ..transport.values import Row, parse_bool, parse_int, parse_number, parse_rows
+from ..transport.values import parse_bool, parse_int, parse_number, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
@@ -62,7 +63,7 @@ def _find_failing(context: RuleContext) -> Iterator[Finding]:
         )
 
 
-def _describe_use(context: RuleContext, node: str, disk: Row) -> str | None:
+def _describe_use(context: RuleContext, node: str, disk: DiskRow) -> str | None:
     """Say what a disk of nodes/{node}/disks/list is used for, with the storages and machines on it.
 
     ZFS pool tank, storage fast: VM 100 (db), CT 201 (web)
@@ -157,7 +158,7 @@ def _find_ceph(context: RuleContext) -> Iterator[Finding]:
     failed = isinstance(status, ProxmoxError)
     if text := _describe_ceph(status):
         yield Finding(Severity.CRITICAL if failed else Severity.WARNING, text)
-    elif failed:
+    elif isinstance(status, ProxmoxError):
         context.reader.gaps.add("Ceph", status)
 
 

@@ -1,0 +1,17 @@
+"""The fields that we read from Proxmox's RRD data."""
+
+from typing import TypedDict
+
+
+class RrdRow(TypedDict, total=False):
+    """A row of an `rrddata` response. A value that was not measured is missing."""
+
+    time: int  # the end of the step that the row covers
+    cpu: float  # missing while a guest is stopped
+    maxcpu: float
+    # Nodes
+    memused: float
+    memtotal: float
+    arcsize: float  # since Proxmox VE 9
+    # Storages
+    used: float
