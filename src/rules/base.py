@@ -1,9 +1,10 @@
 """The types of rules and their findings."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from enum import Enum, IntEnum, auto
 from typing import Any, NamedTuple
 
+from ..models import Machine
 from ..transport.endpoint import Endpoint
 from .context import RuleContext
 
@@ -43,6 +44,14 @@ class Finding(NamedTuple):
     nodes: Sequence[str] = ()
     storages: Sequence[str] = ()
     topic: Topic | None = None  # the runner copies it from the rule
+
+
+def machine_finding(
+    severity: Severity, text: str, machines: Collection[Machine], storages: Sequence[str] = ()
+) -> Finding:
+    """Return a finding about these machines and the nodes that they are on."""
+    vm_ids = [machine.vm_id for machine in machines]
+    return Finding(severity, text, vm_ids, sorted({machine.node for machine in machines}), storages)
 
 
 class Rule(NamedTuple):

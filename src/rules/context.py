@@ -44,7 +44,7 @@ class RuleContext:
 
     @property
     def is_cluster_wide(self) -> bool:
-        """Whether the call is about the whole cluster."""
+        """True if the call covers the whole cluster rather than selected machines."""
         return self.selected_machines is None
 
     @property
@@ -74,16 +74,16 @@ class RuleContext:
 
     @property
     def quorum(self) -> tuple[str | None, bool | None]:
-        """The cluster's name and whether it has quorum, both None for a single host."""
+        """The cluster's name and whether it has quorum. Both are None on a standalone host."""
         return fetch_quorum(self.reader)
 
     @property
     def can_see_tasks(self) -> bool:
-        """Whether the token sees tasks. Without the right to, Proxmox sends it an empty list."""
+        """True if the token may list tasks. Otherwise Proxmox returns an empty list, no error."""
         return not missing_privileges(self.reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
 
     def covers(self, vm_id: object) -> bool:
-        """Whether the call is about the machine with an id. That may be gone."""
-        return self.is_cluster_wide or str(vm_id) in {
-            str(machine.vm_id) for machine in self.machines
-        }
+        """Return True if `vm_id` is in scope. A cluster-wide call includes deleted machines."""
+        if self.is_cluster_wide:
+            return True
+        return any(str(machine.vm_id) == str(vm_id) for machine in self.machines)

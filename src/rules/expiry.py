@@ -1,9 +1,10 @@
-"""What expires soon: certificates, Proxmox's own CA, and the API token of this server."""
+"""Report what expires soon: node certificates, Proxmox's CA, and this server's API token."""
 
 import shlex
+from collections import defaultdict
 from collections.abc import Iterator
+from typing import TypedDict
 
-from ..settings import Settings
 from ..text.formatting import join_truncated
 from ..text.times import DAY
 from ..tls import NEW_CA
@@ -11,84 +12,122 @@ from ..transport.api import Api
 from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
-from ..transport.values import Row, parse_number, parse_rows
+from ..transport.values import Number, parse_number, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
-CERTIFICATES = Endpoint(
+CA_FILE = "pve-root-ca.pem"
+DEFAULT_CERTIFICATE_FILE = "pve-ssl.pem"
+CUSTOM_CERTIFICATE_FILE = "pveproxy-ssl.pem"  # if it exists, clients get it instead of the default
+CA_WARNING_PERIOD = 30 * DAY  # an administrator has to renew the CA
+TOKEN_NOTICE_PERIOD = 14 * DAY  # a token or its user may be valid for only 30 days
+# Proxmox renews a certificate 14 days before it expires, or when a third of its lifetime is left.
+RENEWAL_OVERDUE_PERIOD = 12 * DAY
+RENEWAL_OVERDUE_RATIO = 0.3
+
+
+class CertificateRow(TypedDict, total=False):
+    filename: str
+    notbefore: Number
+    notafter: Number
+
+
+class TokenRow(TypedDict, total=False):
+    tokenid: str
+    expire: Number  # 0 means never
+
+
+class UserRow(TypedDict, total=False):
+    userid: str
+    expire: Number  # 0 means never
+    tokens: list[TokenRow]
+
+
+CERTIFICATES: Endpoint[list[CertificateRow]] = Endpoint(
     "nodes/{node}/certificates/info", "certificates", cache_ttl=Ttl.CERTIFICATES
 )
-USERS = Endpoint("access/users?full=1", "when the token expires", cache_ttl=Ttl.TOKEN_EXPIRY)
-CA, OWN, CUSTOM = "pve-root-ca.pem", "pve-ssl.pem", "pveproxy-ssl.pem"
-BY_HAND = 30 * DAY  # for certificates that somebody has to renew
-SOON = 14 * DAY  # for the user and the token, which may live for only 30 days
-# Proxmox renews certificates 14 days before they expire, or with a third of their life left.
-BY_ITSELF, LEFT = 12 * DAY, 0.3
+USERS: Endpoint[list[UserRow]] = Endpoint(
+    "access/users?full=1", "when the token expires", cache_ttl=Ttl.TOKEN_EXPIRY
+)
 
 
-def _find_certificates(context: RuleContext) -> Iterator[Finding]:
-    """Yield the certificates that clients get and that were not renewed, and the CA."""
-    now, together = context.reader.now, dict[tuple[str, str], list[str]]()
+def check_certificates(context: RuleContext) -> Iterator[Finding]:
+    """Report an expiring CA, and node certificates that should have been renewed by now."""
+    reader = context.reader
+    nodes_by_expiry: dict[tuple[str, str], list[str]] = defaultdict(list)
     for node in context.online:
-        rows = {
-            str(row.get("filename")): row for row in context.reader.fetch_list(CERTIFICATES, node)
-        }
-        for name in (CA, CUSTOM if CUSTOM in rows else OWN):
-            begin, end = (
-                parse_number(rows.get(name, {}).get(key)) for key in ("notbefore", "notafter")
+        rows = {row.get("filename"): row for row in reader.fetch_list(CERTIFICATES, node)}
+        has_custom = CUSTOM_CERTIFICATE_FILE in rows
+        for filename in (
+            CA_FILE,
+            CUSTOM_CERTIFICATE_FILE if has_custom else DEFAULT_CERTIFICATE_FILE,
+        ):
+            if expiry := _imminent_expiry(rows.get(filename, {}), reader.now):
+                reader.invalidate(CERTIFICATES, node)
+                verb = "expired" if expiry < reader.now else "expires"
+                nodes_by_expiry[filename, f"{verb} at {reader.times.format(expiry)}"].append(node)
+    for (filename, expires), nodes in nodes_by_expiry.items():
+        if filename == CA_FILE:
+            text = (
+                f"Proxmox's own CA {expires}, and with it all certificates that it has signed. "
+                f"For a new one, {NEW_CA}, and give clients a copy."
             )
-            soon = BY_HAND if name == CA else min(BY_ITSELF, LEFT * ((end or 0) - (begin or 0)))
-            if end and end < now + soon:
-                context.reader.invalidate(CERTIFICATES, node)
-                when = (
-                    f"{'expired' if end < now else 'expires'} at {context.reader.times.format(end)}"
-                )
-                together.setdefault((name, when), []).append(node)
-    for (name, when), nodes in together.items():
-        if name == CA:
-            text = f"Proxmox's own CA {when}, and with it all certificates that it has signed"
-            text += f". For a new one, {NEW_CA}, and give clients a copy."
         else:
-            text = f"The certificate of {join_truncated(nodes)} {when}. Proxmox renews its own and those"
-            text += (
-                " of ACME: find out why it did not. Upload another one in System > Certificates."
+            text = (
+                f"The certificate of {join_truncated(nodes)} {expires}. Proxmox renews its own and "
+                "those of ACME: find out why it did not. Upload another one in System > "
+                "Certificates."
             )
-        yield Finding(Severity.WARNING, text)
+        yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
-def _find_token(context: RuleContext) -> Iterator[Finding]:
-    """Yield the token and its user if they expire soon."""
-    settings, name = context.reader.settings, shlex.quote(context.reader.settings.user)
-    user, token = _read_token(context.reader, settings)
-    for row, what, command in (
-        (user, f"user {settings.user}", f"modify {name}"),
-        (token, f"API token {settings.token_id}", f"token modify {name} {settings.token_name}"),
+def _imminent_expiry(certificate: CertificateRow, now: float) -> float | None:
+    """Return when a certificate expires if that is near enough to report, otherwise None."""
+    start = parse_number(certificate.get("notbefore")) or 0
+    end = parse_number(certificate.get("notafter")) or 0
+    period = min(RENEWAL_OVERDUE_PERIOD, RENEWAL_OVERDUE_RATIO * (end - start))
+    if certificate.get("filename") == CA_FILE:
+        period = CA_WARNING_PERIOD
+    return end if 0 < end < now + period else None
+
+
+def check_token_expiry(context: RuleContext) -> Iterator[Finding]:
+    """Report the API token and its user if they expire soon."""
+    reader, settings = context.reader, context.reader.settings
+    user, token = _fetch_user_and_token(reader)
+    user_id = shlex.quote(settings.user)
+    for row, subject, command in (
+        (user, f"user {settings.user}", f"modify {user_id}"),
+        (token, f"API token {settings.token_id}", f"token modify {user_id} {settings.token_name}"),
     ):
-        end = parse_number(row.get("expire"))  # 0 for never
-        if end and end < context.reader.now + SOON:
-            context.reader.invalidate(USERS)
-            cure = f"pveum user {command} --expire $(date -d '30 days' +%s)"
-            text = f"The {what} expires at {context.reader.times.format(end)}. To extend that, run on a node"
-            yield Finding(Severity.NOTICE, f"{text}: {cure}")
+        expiry = parse_number(row.get("expire"))
+        if expiry and expiry < reader.now + TOKEN_NOTICE_PERIOD:
+            reader.invalidate(USERS)
+            text = (
+                f"The {subject} expires at {reader.times.format(expiry)}. To extend that, run on a "
+                f"node: pveum user {command} --expire $(date -d '30 days' +%s)"
+            )
+            yield Finding(Severity.NOTICE, text)
 
 
 def explain_token_expiry(api: Api) -> Iterator[str]:
-    """Yield when the token expires, if it does."""
+    """Yield a sentence with the token's expiry date, if it has one."""
     reader = ClusterReader(api)
-    _, token = _read_token(reader, api.settings)
-    if end := parse_number(token.get("expire")):
-        yield f"The token expires at {reader.times.format(end)}."
+    _, token = _fetch_user_and_token(reader)
+    if expiry := parse_number(token.get("expire")):
+        yield f"The token expires at {reader.times.format(expiry)}."
 
 
-def _read_token(reader: ClusterReader, settings: Settings) -> tuple[Row, Row]:
-    """Return what Proxmox tells of the token's user and of the token, nothing if it hides them."""
-    users = reader.fetch_list(USERS)
-    user: Row = next((row for row in users if row.get("userid") == settings.user), {})
-    tokens = parse_rows(user.get("tokens"))
-    return user, next((row for row in tokens if row.get("tokenid") == settings.token_name), {})
+def _fetch_user_and_token(reader: ClusterReader) -> tuple[UserRow, TokenRow]:
+    """Return the rows of this server's user and token. They are empty if Proxmox hides them."""
+    for user in reader.fetch_list(USERS):
+        if user.get("userid") == reader.settings.user:
+            tokens = {token.get("tokenid"): token for token in parse_rows(user.get("tokens"))}
+            return user, tokens.get(reader.settings.token_name, {})
+    return {}, {}
 
 
 RULES = (
-    Rule(Topic.EXPIRY, "certificates", _find_certificates, (CERTIFICATES,)),
-    Rule(Topic.EXPIRY, "when the token expires", _find_token, (USERS,)),
+    Rule(Topic.EXPIRY, "certificates", check_certificates, (CERTIFICATES,)),
+    Rule(Topic.EXPIRY, "when the token expires", check_token_expiry, (USERS,)),
 )

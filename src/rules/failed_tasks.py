@@ -1,6 +1,7 @@
-"""Tasks that failed, such as starts, migrations and snapshots, and why."""
+"""Report failed tasks, such as starts, migrations and snapshots, with their reasons."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
 
 from ..explanations.start_failures import explain_start_error, explain_storage_state
 from ..inventory.guest_config import fetch_configs
@@ -16,65 +17,76 @@ from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 
-def _find(context: RuleContext) -> Iterator[Finding]:
-    """Yield the failures of the last day, unless the same has worked since."""
-    reader, machines = context.reader, {str(machine.vm_id): machine for machine in context.machines}
-    asked = {
+def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
+    """Report the last day's failures, unless the same operation has succeeded since."""
+    reader = context.reader
+    machines = {str(machine.vm_id): machine for machine in context.machines}
+    reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
         for id_ in sorted(context.history.failed)
         for task in unresolved_failures(context.history.since_creation(id_), machines.get(id_))
-        if task.end_time > reader.now - DAY and _matters(context, task, machines.get(id_))
+        if task.end_time > reader.now - DAY and _should_report(context, task, machines.get(id_))
     }
-    same: dict[tuple[Operation | str, str], list[Task]] = {}
-    for task, reason in asked.items():
-        same.setdefault((task.kind, normalize_error(reason.result(), task.id)), []).append(task)
-    for tasks in same.values():
+    tasks_by_cause: dict[tuple[Operation | str, str], list[Task]] = defaultdict(list)
+    for task, reason in reasons.items():
+        tasks_by_cause[task.kind, normalize_error(reason.result(), task.id)].append(task)
+    for tasks in tasks_by_cause.values():
         last = max(tasks, key=lambda task: task.end_time)
-        why, machine = asked[last].result(), machines.get(last.id)
-        text = _describe(reader, tasks, why, machines)
-        if machine and last.type in START_TYPES:
-            more = explain_start_error(reader, machine, why)
-            if len(tasks) > 1:  # what concerns them all
-                more = explain_storage_state(reader, last.node, why)
-            text = f"{text} {more}".rstrip()
-        yield Finding(Severity.WARNING, text)
+        text = _explain_failure(reader, tasks, last, reasons[last].result(), machines)
+        vm_ids = [int(task.id) for task in tasks if task.id.isdecimal()]
+        yield Finding(Severity.WARNING, text, vm_ids, sorted({task.node for task in tasks}))
 
 
-def _matters(context: RuleContext, task: Task, machine: Machine | None) -> bool:
-    """Whether a failed task is worth telling: backups tells of those whose log it can read.
+def _should_report(context: RuleContext, task: Task, machine: Machine | None) -> bool:
+    """Return True if this rule reports a failed task.
 
-    If the machine is gone, it only matters that it could not be made or restored.
+    The backup rule reports vzdump failures on nodes whose task list is available. For a machine
+    that does not exist, only a failure to create or restore it matters.
     """
     if task.id.isdecimal() and not machine:
         return task.operation in (Operation.RESTORE, Operation.CREATE)
-    return task.type != "vzdump" or task.node not in context.history.indexes
+    return task.operation is not Operation.BACKUP or task.node not in context.history.indexes
 
 
-def _describe(
-    reader: ClusterReader, tasks: list[Task], why: str, machines: Mapping[str, Machine]
+def _explain_failure(
+    reader: ClusterReader,
+    tasks: list[Task],
+    last: Task,
+    reason: str,
+    machines: Mapping[str, Machine],
 ) -> str:
-    """Write which machines tasks of one kind failed for, where and when, and why.
+    """Describe tasks of one kind that failed for the same reason.
 
-    Start of VM 100 (web) failed on pve1 at 20:01 UTC (5 h ago): "got timeout".
+    Example: Start of VM 100 (web) failed on pve1 at 20:01 UTC (5 h ago): "got timeout".
     """
-    what = tasks[0].label.capitalize()
-    names = [machines[t.id].short if t.id in machines else t.id for t in tasks if t.id]
-    whose = f" of {join_truncated(names)}" if names else ""
-    where = join_truncated(sorted({task.node for task in tasks}))
-    times = reader.times.format_range(task.end_time for task in tasks)
-    lost = _find_lost(reader, tasks, machines)
-    return f"{what}{whose} failed on {where} at {times}: {quote(why)}.{lost}"
+    subject = tasks[0].label.capitalize()
+    ids = [task.id for task in tasks if task.id]
+    if names := join_truncated(machines[id_].short if id_ in machines else id_ for id_ in ids):
+        subject += f" of {names}"
+    nodes = join_truncated(sorted({task.node for task in tasks}))
+    when = reader.times.format_range(task.end_time for task in tasks)
+    sentences = [f"{subject} failed on {nodes} at {when}: {quote(reason)}."]
+    if last.operation is Operation.RESTORE:
+        restored = [machines[id_] for id_ in ids if id_ in machines]
+        sentences.append(_explain_lost_disks(reader, restored))
+    elif last.type in START_TYPES and last.id in machines:
+        if len(tasks) == 1:
+            sentences.append(explain_start_error(reader, machines[last.id], reason))
+        else:  # only the storage's state applies to all of the machines
+            sentences.append(explain_storage_state(reader, last.node, reason))
+    return " ".join(filter(None, sentences))
 
 
-def _find_lost(
-    reader: ClusterReader, tasks: Iterable[Task], machines: Mapping[str, Machine]
-) -> str:
-    """Say whose disks failed restores have removed."""
-    ids = [task.id for task in tasks if task.operation is Operation.RESTORE]
-    off = [machines[id_] for id_ in ids if id_ in machines and not machines[id_].runs]
-    found = fetch_configs(reader, off)
-    empty = [each.short for each in off if each.vm_id in found and not found[each.vm_id].disks]
-    return f" No disk is left of {join_truncated(empty)} until a restore works." if empty else ""
+def _explain_lost_disks(reader: ClusterReader, machines: list[Machine]) -> str:
+    """Name the machines that a failed restore has left without any disk."""
+    stopped = [machine for machine in machines if not machine.runs]
+    configs = fetch_configs(reader, stopped)
+    names = join_truncated(
+        machine.short
+        for machine in stopped
+        if machine.vm_id in configs and not configs[machine.vm_id].disks
+    )
+    return f"No disk is left of {names} until a restore works." if names else ""
 
 
-RULES = (Rule(Topic.TASKS, "failed tasks", _find, (CLUSTER_TASKS, NODE_TASKS)),)
+RULES = (Rule(Topic.TASKS, "failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),)

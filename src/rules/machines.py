@@ -1,4 +1,4 @@
-"""Machines that do not run as they should, are locked, or whose node is gone."""
+"""Report machines that are in a bad state, have a full disk or a stale lock, or lost their node."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -11,82 +11,97 @@ from ..models import BROKEN, FULL, HA_STATES, Machine, share
 from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_percent, join_truncated
 from ..transport.endpoints import PERMISSIONS, RESOURCES
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
 
-PAUSED = ("paused", "suspended")  # by a person, or by a task for a while
+PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
 
 
-def _find_states(context: RuleContext) -> Iterator[Finding]:
-    """Yield each state in which machines do not work, with all that are in it."""
-    in_ha: dict[str, list[str]] = defaultdict(list)
-    by_status: dict[tuple[str, str, str], list[str]] = defaultdict(list)
-    frozen = [machine for machine in context.machines if machine.status == "io-error"]
-    disks = explain_disk_storages(context.reader, frozen, fetch_configs(context.reader, frozen))
-    for machine in context.machines:
+def check_machine_states(context: RuleContext) -> Iterator[Finding]:
+    """Report each abnormal HA state and QEMU state, with the machines that are in it."""
+    yield from _check_ha_states(context.machines)
+    yield from _check_qemu_states(context)
+
+
+def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
+    machines_by_state: dict[str, list[Machine]] = defaultdict(list)
+    for machine in machines:
         if machine.ha in HA_STATES:
-            in_ha[machine.ha].append(machine.label)
-        # A backup, for example, runs the QEMU of a VM that is off.
-        if machine.trouble and (machine.status in BROKEN or _is_idle(machine, context)):
-            why = machine.status, machine.trouble, disks.get(machine.vm_id, "")
-            by_status[why].append(machine.label)
-    for state, labels in in_ha.items():
-        text = f"In HA state {state} ({HA_STATES[state]}): {join_truncated(labels)}"
+            machines_by_state[machine.ha].append(machine)
+    for state, group in machines_by_state.items():
+        labels = join_truncated(machine.label for machine in group)
+        text = f"In HA state {state} ({HA_STATES[state]}): {labels}. Look in Datacenter > HA."
         severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
-        yield Finding(severity, f"{text}. Look in Datacenter > HA.")
-    for (status, meaning, where), labels in by_status.items():
-        severity = Severity.NOTICE if status in PAUSED else Severity.CRITICAL
-        disks_there = f", with disks on {where}" if where else ""
-        text = f"In state {status} ({meaning}){disks_there}: {join_truncated(labels)}."
-        yield Finding(severity, text)
+        yield machine_finding(severity, text, group)
 
 
-def _is_idle(machine: Machine, context: RuleContext) -> bool:
-    """Whether no task runs on a machine, as far as that can be known."""
-    is_known = context.can_see_tasks and not context.reader.fetch_error(CLUSTER_TASKS)
-    return is_known and machine.task is None and machine.node not in context.reader.offline
+def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
+    reader = context.reader
+    frozen = [machine for machine in context.machines if machine.status == "io-error"]
+    storages_by_id = explain_disk_storages(reader, frozen, fetch_configs(reader, frozen))
+    groups: dict[tuple[str, str], list[Machine]] = defaultdict(list)
+    for machine in context.machines:
+        # A task can cause an abnormal state. For example, a backup starts the QEMU of a stopped VM.
+        if machine.trouble and (machine.status in BROKEN or _probe_idle(context, machine)):
+            groups[machine.status, storages_by_id.get(machine.vm_id, "")].append(machine)
+    for (status, storages), group in groups.items():
+        disks = f", with disks on {storages}" if storages else ""
+        labels = join_truncated(machine.label for machine in group)
+        text = f"In state {status} ({group[0].trouble}){disks}: {labels}."
+        severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
+        yield machine_finding(severity, text, group)
 
 
-def _find_what_rows_have(context: RuleContext) -> Iterator[Finding]:
-    """Yield what the machines' rows say, if the answer has none."""
+def _probe_idle(context: RuleContext, machine: Machine) -> bool:
+    """Return True if it is certain that no task is running on a machine."""
+    sees_tasks = context.can_see_tasks and not context.reader.fetch_error(CLUSTER_TASKS)
+    return sees_tasks and machine.task is None and machine.node not in context.reader.offline
+
+
+def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
+    """Report nearly full root disks. list_machines skips this, because its rows show the usage."""
     if not context.is_cluster_wide:
         return
-    shares = {each.label: share(each.disk_used, each.disk_total) for each in context.machines}
-    full = (f"{label} ({format_percent(each)})" for label, each in shares.items() if each >= FULL)
-    if names := join_truncated(full):
-        yield Finding(Severity.WARNING, f"The root disk is nearly full in {names}.")
+    if full := [machine for machine in context.machines if _disk_usage(machine) >= FULL]:
+        usages = (f"{machine.label} ({format_percent(_disk_usage(machine))})" for machine in full)
+        text = f"The root disk is nearly full in {join_truncated(usages)}."
+        yield machine_finding(Severity.WARNING, text, full)
 
 
-def _find_locked(context: RuleContext) -> Iterator[Finding]:
-    """Yield the machines that are locked although no task runs on them."""
-    by_advice: dict[bool, list[Machine]] = {}
+def _disk_usage(machine: Machine) -> float:
+    return share(machine.disk_used, machine.disk_total)
+
+
+def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines that are locked although no task is running on them."""
+    groups: dict[bool, list[Machine]] = defaultdict(list)  # creation locks need different advice
     for machine in context.machines:
         if machine.lock_without_task:
-            by_advice.setdefault(machine.lock in CREATION_LOCKS, []).append(machine)
-    for group in by_advice.values():
-        names = join_truncated(f"{machine.label} ({machine.lock})" for machine in group)
-        text = f"Locked, but no task runs on it: {names}. {unlock_advice(*group)}"
-        yield Finding(Severity.NOTICE, text)
+            groups[machine.lock in CREATION_LOCKS].append(machine)
+    for group in groups.values():
+        locks = join_truncated(f"{machine.label} ({machine.lock})" for machine in group)
+        text = f"Locked, but no task runs on it: {locks}. {unlock_advice(*group)}"
+        yield machine_finding(Severity.NOTICE, text, group)
 
 
-def _find_homeless(context: RuleContext) -> Iterator[Finding]:
-    """Yield the machines whose node the cluster does not have any more."""
-    homeless: dict[str, list[Machine]] = defaultdict(list)
-    for machine in context.machines:
-        if machine.node not in context.reader.nodes:
-            homeless[machine.node].append(machine)
-    if homeless and context.quorum[1] is False:  # it only does not see them
+def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines whose node is no longer a member of the cluster."""
+    orphans = [machine for machine in context.machines if machine.node not in context.reader.nodes]
+    if orphans and context.quorum[1] is False:  # the node that answers cannot see the others
         if not context.is_cluster_wide:
-            yield Finding(Severity.CRITICAL, str(describe_lost_cluster(context.reader.nodes)))
+            text = str(describe_lost_cluster(context.reader.nodes))
+            yield machine_finding(Severity.CRITICAL, text, orphans)
         return
-    for node, machines in homeless.items():
-        if any(not machine.managed for machine in machines):
-            yield Finding(Severity.WARNING, str(describe_orphaned_machines(node, machines)))
+    for node in dict.fromkeys(machine.node for machine in orphans):
+        group = [machine for machine in orphans if machine.node == node]
+        if any(not machine.managed for machine in group):
+            text = str(describe_orphaned_machines(node, group))
+            yield machine_finding(Severity.WARNING, text, group)
 
 
 RULES = (
-    Rule(Topic.MACHINES, "machines", _find_states, (RESOURCES, CLUSTER_TASKS, PERMISSIONS)),
-    Rule(Topic.MACHINES, "machines", _find_what_rows_have),
-    Rule(Topic.MACHINES, "machines", _find_homeless),
-    Rule(Topic.MACHINES, "machines", _find_locked, (CLUSTER_TASKS,)),
+    Rule(Topic.MACHINES, "machines", check_machine_states, (RESOURCES, CLUSTER_TASKS, PERMISSIONS)),
+    Rule(Topic.MACHINES, "machines", check_root_disk_usage),
+    Rule(Topic.MACHINES, "machines", check_orphaned_machines),
+    Rule(Topic.MACHINES, "machines", check_stale_locks, (CLUSTER_TASKS,)),
 )

@@ -1,5 +1,6 @@
-"""Software-defined networks: zones and fabrics that do not work on some nodes."""
+"""Report SDN zones and fabrics that do not work on some nodes."""
 
+from collections import defaultdict
 from collections.abc import Iterator
 
 from ..text.formatting import join_truncated
@@ -8,24 +9,25 @@ from ..transport.endpoints import RESOURCES
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
-TYPES = ("sdn", "network")  # sdn before Proxmox VE 9
-WELL = ("ok", "available")
+SDN_RESOURCE_TYPES = ("sdn", "network")  # "sdn" before Proxmox VE 9
+HEALTHY_STATES = ("ok", "available")
 
 
-def _find(context: RuleContext) -> Iterator[Finding]:
-    networks = [row for row in context.reader.fetch_list(RESOURCES) if row["type"] in TYPES]
-    bad: dict[tuple[str, str], list[str]] = {}
-    for row in networks:
-        node, status = str(row.get("node")), sanitize(row.get("status"), 40)
-        if node in context.reader.reporting and status not in WELL:
-            bad.setdefault((sanitize(row.get("network") or row.get("sdn")), status), []).append(
-                node
-            )
-    for (network, status), nodes in bad.items():
-        text = f"SDN {network} is in state {status} on {join_truncated(sorted(nodes))}"
-        # Pending is what nobody has applied there yet.
+def check_sdn(context: RuleContext) -> Iterator[Finding]:
+    reporting = context.reader.reporting
+    nodes_by_problem: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for row in context.reader.fetch_list(RESOURCES):
+        if row["type"] in SDN_RESOURCE_TYPES and row.get("node") in reporting:
+            network = sanitize(row.get("network") or row.get("sdn"))
+            status = sanitize(row.get("status"), 40)
+            if status not in HEALTHY_STATES:
+                nodes_by_problem[network, status].append(row["node"])
+    for (network, status), nodes in nodes_by_problem.items():
+        nodes.sort()
+        text = f"SDN {network} is in state {status} on {join_truncated(nodes)}"
+        # "pending" means that a configuration change has not been applied yet.
         severity = Severity.NOTICE if status == "pending" else Severity.WARNING
-        yield Finding(severity, f"{text}. Look in Datacenter > SDN.")
+        yield Finding(severity, f"{text}. Look in Datacenter > SDN.", nodes=nodes)
 
 
-RULES = (Rule(Topic.NETWORKS, "networks", _find, (RESOURCES,)),)
+RULES = (Rule(Topic.NETWORKS, "networks", check_sdn, (RESOURCES,)),)

@@ -9,6 +9,7 @@ from . import (
     machines,
     networks,
     nodes,
+    quorum,
     replication,
     stops,
     storages,
@@ -17,7 +18,7 @@ from . import (
 
 # Findings of the same severity appear in this order.
 ALL_RULES = (
-    *nodes.QUORUM_RULES,
+    *quorum.RULES,
     *nodes.RULES,
     *machines.RULES,
     *stops.RULES,

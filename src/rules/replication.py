@@ -1,19 +1,24 @@
-"""Replication: machines whose copy on another node is out of date, because their jobs fail."""
+"""Report failing replication jobs, which leave a machine's copy on another node out of date."""
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
+from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
+from ..text.times import TimeFormatter
 from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
-from ..transport.endpoints import REPLICATION_JOBS
-from ..transport.values import Row, parse_bool, parse_int, parse_rows
+from ..transport.endpoints import REPLICATION_JOBS, ReplicationJob
+from ..transport.values import parse_bool, parse_int, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
-# A job that fails is tried again after 5, 10, 15 and then 30 minutes.
-JOB_STATES = Endpoint(
+# To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.
+# Proxmox retries a failed job after 5, 10 and 15 minutes, then every 30 minutes.
+REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
     "nodes/{node}/replication",
     "replication",
     timeout=5.0,
@@ -22,47 +27,59 @@ JOB_STATES = Endpoint(
 )
 
 
-def _is_failing(job: Row) -> bool:
+class FailingJob(NamedTuple):
+    job: ReplicationJob
+    node: str
+    reason: str
+
+
+def check_replication(context: RuleContext) -> Iterator[Finding]:
+    """Report the failing jobs, grouped by reason. Only nodes that have jobs are queried."""
+    reader = context.reader
+    machines = {machine.vm_id: machine for machine in context.machines}
+    jobs = reader.fetch_list(REPLICATION_JOBS)
+    vm_ids = {_vm_id(job) for job in jobs if not parse_bool(job.get("disable"))}
+    nodes = sorted({machines[vm_id].node for vm_id in vm_ids & machines.keys()} - reader.offline)
+    if nodes and context.quorum[1] is False:
+        reader.gaps.add("replication", "needs quorum")
+        return
+    failures_by_reason: dict[str, list[FailingJob]] = defaultdict(list)
+    for node, job in reader.fetch_node_rows(REPLICATION_STATUS, nodes):
+        if _is_failing(job) and context.covers(job.get("guest")):
+            path = f"{REPLICATION_STATUS.for_node(node).path}/{job.get('id')}"
+            reason = fetch_failure_reason(reader, path, job["error"])
+            failure = FailingJob(job, node, reason)
+            failures_by_reason[normalize_error(reason, job.get("guest"))].append(failure)
+    for failures in failures_by_reason.values():
+        yield _failure_finding(failures, machines, reader.times)
+
+
+def _vm_id(job: ReplicationJob) -> int:
+    return parse_int(job.get("guest")) or 0
+
+
+def _is_failing(job: ReplicationJob) -> bool:
     return bool(job.get("error")) and not parse_bool(job.get("disable"))
 
 
-def _find(context: RuleContext) -> Iterator[Finding]:
-    """Ask the nodes that have jobs.
-
-    Each of them takes a lock of the whole cluster for it, and waits 10 s if there is no quorum.
-    """
-    machines = {machine.vm_id: machine for machine in context.machines}
-    jobs = [
-        job
-        for job in context.reader.fetch_list(REPLICATION_JOBS)
-        if not parse_bool(job.get("disable"))
-    ]
-    guests = (machines.get(parse_int(job.get("guest")) or 0) for job in jobs)
-    nodes = sorted({guest.node for guest in guests if guest} - context.reader.offline)
-    if nodes and context.quorum[1] is False:
-        context.reader.gaps.add("replication", "needs quorum")
-        return
-    failing: dict[str, list[tuple[str, str]]] = {}
-    for node, answer in context.reader.fetch_many(
-        {node: JOB_STATES.for_node(node) for node in nodes}
-    ).items():
-        for job in parse_rows(answer):
-            if _is_failing(job) and context.covers(job.get("guest")):
-                guest, last = machines.get(parse_int(job.get("guest")) or 0), job.get("last_sync")
-                name = guest.label if guest else sanitize(job.get("guest"), 20)
-                copied = (
-                    context.reader.times.format_range([parse_int(last) or 0]) if last else "never"
-                )
-                text = f"{name} to {sanitize(job.get('target'), 63)} (last copied: {copied})"
-                why = fetch_failure_reason(
-                    context.reader,
-                    f"{JOB_STATES.for_node(node).path}/{job.get('id')}",
-                    job["error"],
-                )
-                failing.setdefault(normalize_error(why, job.get("guest")), []).append((text, why))
-    for copies in failing.values():
-        text = f"Replication fails of {join_truncated(text for text, _ in copies)}: {quote(copies[0][1])}"
-        yield Finding(Severity.WARNING, f"{text}. Look in Replication of the node.")
+def _failure_finding(
+    failures: list[FailingJob], machines: Mapping[int, Machine], times: TimeFormatter
+) -> Finding:
+    jobs = join_truncated(_describe_job(failure.job, machines, times) for failure in failures)
+    reason = quote(failures[0].reason)
+    text = f"Replication fails of {jobs}: {reason}. Look in Replication of the node."
+    vm_ids = sorted({_vm_id(failure.job) for failure in failures})
+    return Finding(Severity.WARNING, text, vm_ids, sorted({failure.node for failure in failures}))
 
 
-RULES = (Rule(Topic.REPLICATION, "replication", _find, (REPLICATION_JOBS,)),)
+def _describe_job(
+    job: ReplicationJob, machines: Mapping[int, Machine], times: TimeFormatter
+) -> str:
+    machine = machines.get(_vm_id(job))
+    name = machine.label if machine else sanitize(job.get("guest"), 20)
+    last_sync = parse_int(job.get("last_sync"))
+    when = times.format_range([last_sync]) if last_sync else "never"
+    return f"{name} to {sanitize(job.get('target'), 63)} (last copied: {when})"
+
+
+RULES = (Rule(Topic.REPLICATION, "replication", check_replication, (REPLICATION_JOBS,)),)

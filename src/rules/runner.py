@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from typing import Any
 
 from ..models import ProxmoxError
 from ..transport.endpoint import Endpoint
@@ -13,7 +14,7 @@ from .context import RuleContext
 log = logging.getLogger("mcp-proxmox")
 
 
-def endpoints_of(rules: Iterable[Rule]) -> list[Endpoint]:
+def endpoints_of(rules: Iterable[Rule]) -> list[Endpoint[Any]]:
     return [endpoint for rule in rules for endpoint in rule.endpoints]
 
 

@@ -1,4 +1,4 @@
-"""Machines that are off: who or what stopped them, and which went off by themselves."""
+"""Report machines that stopped although nobody asked for it."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -7,71 +7,81 @@ from ..explanations.stops import describe_stop
 from ..inventory.guest_config import fetch_configs
 from ..inventory.nodes import probe_booting
 from ..inventory.stops import fetch_ha_restarts, fetch_last_runs, fetch_stops
+from ..models import Machine
 from ..tasks.history import NODE_TASKS
 from ..text.formatting import join_truncated
 from ..text.times import DAY
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
 
-ADVICE = {
-    Severity.WARNING: "Start at boot is set, so it should run.",
-    Severity.NOTICE: "Ask the user what should run.",
-}
+
+def check_unexpected_stops(context: RuleContext) -> Iterator[Finding]:
+    """Report the last day's unexpected stops. It is a warning if the machine has `onboot` set."""
+    reader, since = context.reader, context.reader.now - DAY
+    runs = fetch_last_runs(reader, context.history, _fetch_stopped_machines(context))
+    # If the start task is no longer retained, RRD data can only show that a machine went down with
+    # its node. `later_tasks` is empty if the token may not list tasks.
+    runs = [
+        run for run in runs if run.start_task or (run.later_tasks and run.node_boot_time > since)
+    ]
+    stops = fetch_stops(reader, runs, ["day"])
+    stops = {
+        id_: stop for id_, stop in stops.items() if stop.time > since and not stop.was_intended
+    }
+    runs = [run for run in runs if run.machine.vm_id in stops]
+    configs = fetch_configs(reader, [run.machine for run in runs], "onboot of stopped machines")
+    groups: dict[tuple[bool, str], list[Machine]] = defaultdict(list)
+    for run in runs:
+        vm_id = run.machine.vm_id
+        starts_at_boot = vm_id in configs and configs[vm_id].starts_at_boot
+        groups[starts_at_boot, describe_stop(run, stops[vm_id], reader.times)].append(run.machine)
+    for (starts_at_boot, cause), machines in groups.items():
+        stop_times = join_truncated(
+            f"{machine.label} since about {reader.times.format_range([stops[machine.vm_id].time])}"
+            for machine in machines
+        )
+        text = f"Off ({cause}): {stop_times}."
+        if starts_at_boot:
+            text += " Start at boot is set, so it should run."
+            yield machine_finding(Severity.WARNING, text, machines)
+        else:
+            text += " Ask the user what should run."
+            yield machine_finding(Severity.NOTICE, text, machines)
 
 
-def _find_stopped(context: RuleContext) -> Iterator[Finding]:
-    """Yield those that start at boot, so that they should run, apart from the others.
-
-    Leaves out what HA manages, and what a task or its node may be about to start.
-    """
-    reader, now = context.reader, context.reader.now
-    starting = {node for node in context.online if probe_booting(reader, context.history, node)}
-    off = [
+def _fetch_stopped_machines(context: RuleContext) -> list[Machine]:
+    """Return the stopped machines, except those that HA, a task or a booting node may start."""
+    reader = context.reader
+    booting = {node for node in context.online if probe_booting(reader, context.history, node)}
+    return [
         machine
         for machine in context.machines
         if machine.status == "stopped"
         and not (machine.template or machine.managed or machine.task)
-        and machine.node not in starting
+        and machine.node not in booting
     ]
-    runs = fetch_last_runs(reader, context.history, off)
-    # If a node has forgotten a start, figures tell only who went down with it. It tells no tasks if
-    # the token may see none.
-    runs = [
-        run
-        for run in runs
-        if run.start_task or (run.later_tasks and run.node_boot_time > now - DAY)
-    ]
-    stops = fetch_stops(reader, runs, ["day"])
-    missed = [
-        run
-        for run in runs
-        if (stop := stops[run.machine.vm_id]).time > now - DAY and not stop.was_intended
-    ]
-    found = fetch_configs(reader, [run.machine for run in missed], "onboot of stopped machines")
-    together: dict[tuple[Severity, str], list[str]] = defaultdict(list)
-    for run in missed:
-        machine, stop = run.machine, stops[run.machine.vm_id]
-        should_run = machine.vm_id in found and found[machine.vm_id].starts_at_boot
-        severity = Severity.WARNING if should_run else Severity.NOTICE
-        name = f"{machine.label} since about {reader.times.format_range([stop.time])}"
-        together[severity, describe_stop(run, stop, reader.times)].append(name)
-    for (severity, by), names in together.items():
-        yield Finding(severity, f"Off ({by}): {join_truncated(names)}. {ADVICE[severity]}")
 
 
-def _find_restarts(context: RuleContext) -> Iterator[Finding]:
-    told = []
+def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines that HA restarted in the last day."""
+    reader = context.reader
+    restarted, descriptions = [], []
     for machine in context.machines:
-        is_kept_on = machine.runs and machine.managed
-        if times := is_kept_on and fetch_ha_restarts(context.reader, context.history, machine):
-            often = f" {len(times)} times" if len(times) > 1 else ""
-            told.append(f"{machine.short}{often} at {context.reader.times.format_range(times)}")
-    if told:
-        text = f"Went off without a request, so that HA started them again: {join_truncated(told)}."
-        yield Finding(Severity.WARNING, text)
+        if not (machine.runs and machine.managed):
+            continue
+        if restarts := fetch_ha_restarts(reader, context.history, machine):
+            count = f" {len(restarts)} times" if len(restarts) > 1 else ""
+            descriptions.append(f"{machine.short}{count} at {reader.times.format_range(restarts)}")
+            restarted.append(machine)
+    if restarted:
+        names = join_truncated(descriptions)
+        text = f"Went off without a request, so that HA started them again: {names}."
+        yield machine_finding(Severity.WARNING, text, restarted)
 
 
 RULES = (
-    Rule(Topic.MACHINES, "machines that stopped by themselves", _find_stopped, (NODE_TASKS,)),
-    Rule(Topic.MACHINES, "restarts by HA", _find_restarts, (NODE_TASKS,)),
+    Rule(
+        Topic.MACHINES, "machines that stopped by themselves", check_unexpected_stops, (NODE_TASKS,)
+    ),
+    Rule(Topic.MACHINES, "restarts by HA", check_ha_restarts, (NODE_TASKS,)),
 )

@@ -1,7 +1,7 @@
-"""Storages and root disks that are full or soon will be, and storages that are not active."""
+"""Report storages and root disks that are full or filling up, and inactive storages."""
 
-from collections.abc import Iterable, Iterator
-from itertools import chain
+from collections import defaultdict
+from collections.abc import Iterator
 
 from ..explanations.storages import format_days_left
 from ..inventory.guest_config import VolumeKind, fetch_configs
@@ -19,152 +19,197 @@ from ..models import Machine, Storage
 from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
-from .base import Finding, Rule, Severity, Topic
+from ..transport.reader import ClusterReader
+from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
 
-FOR_MACHINES = {"images", "rootdir"}  # the content of a storage that may have machines' disks
-HALF = 0.5  # emptier storages get no forecast: there is time
-WEEK, MONTH = 7, 30  # days
+GUEST_DISK_CONTENT = {"images", "rootdir"}
+FORECAST_MIN_USAGE = 0.5  # an emptier storage has enough time left, so its RRD data is not fetched
+FORECAST_WARNING_DAYS = 7
+FORECAST_NOTICE_DAYS = 30
+MAX_LARGEST_DISKS = 3
 
 
-def _find_full(context: RuleContext) -> Iterator[Finding]:
-    """Yield what is full or soon will be, each file system once."""
-    storages = fetch_merged_storages(context.reader, context.online)
-    here = {*context.online}
-    filling = [each for each in storages if each.fullness >= HALF and here & {*each.nodes}]
-    filling = fetch_forecasts(context.reader, filling)
-    nodes = [parse_node(context.reader.nodes[name]) for name in context.online]
-    roots = [
-        Storage(storage="root disk", type="", nodes=[n.node], used=n.disk_used, total=n.disk_total)
-        for n in nodes
+def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
+    """Report each file system that is nearly full, or that will be full within a month."""
+    online = context.online
+    storages = [
+        storage
+        for storage in fetch_merged_storages(context.reader, online)
+        if storage.fullness >= FORECAST_MIN_USAGE and not set(storage.nodes).isdisjoint(online)
     ]
-    for group in group_by_file_system([*filling, *(root for root in roots if root.is_full)]):
-        days = group[0].full_in_days
+    storages = fetch_forecasts(context.reader, storages)
+    for group in group_by_file_system([*storages, *_full_root_disks(context)]):
+        days_left = group[0].full_in_days
+        text = _describe_usage(group)
         if group[0].is_full:
-            yield Finding(Severity.WARNING, _write_fullness(group) + _make_room(context, group))
-        elif days is not None and days <= MONTH:
-            yield Finding(
-                Severity.WARNING if days <= WEEK else Severity.NOTICE, _write_fullness(group)
-            )
+            severity = Severity.WARNING
+            text = " ".join([text, *_explain_space_usage(context, group)])
+        elif days_left is not None and days_left <= FORECAST_NOTICE_DAYS:
+            severity = Severity.WARNING if days_left <= FORECAST_WARNING_DAYS else Severity.NOTICE
+        else:
+            continue
+        names = [storage.storage for storage in group if storage.type]
+        yield Finding(severity, text, nodes=group[0].nodes, storages=names)
 
 
-def _write_fullness(group: list[Storage]) -> str:
-    """Say how full a file system is, by the storages on it, and when there is no room left."""
+def _full_root_disks(context: RuleContext) -> Iterator[Storage]:
+    """Yield the nodes' nearly full root file systems, as storages without a type."""
+    for name in context.online:
+        node = parse_node(context.reader.nodes[name])
+        root_disk = Storage(
+            storage="root disk", type="", nodes=[name], used=node.disk_used, total=node.disk_total
+        )
+        if root_disk.is_full:
+            yield root_disk
+
+
+def _describe_usage(group: list[Storage]) -> str:
+    """Describe the usage and the forecast of the storages on one file system."""
     first, *others = group
     name = f"Storage {first.storage}" if first.type else "The root disk"
-    where = "" if first.shared else f" on {first.nodes[0]}"
-    text = f"{name}{where} is {format_percent(first.fullness)} full"
+    location = "" if first.shared else f" on {first.nodes[0]}"
+    text = f"{name}{location} is {format_percent(first.fullness)} full"
     if first.full_in_days is not None:
         text += f", {format_days_left(first.full_in_days)}"
-    same = ", ".join(storage.storage for storage in others)
-    return f"{text}. On the same file system: {same}." if same else f"{text}."
+    other_names = ", ".join(storage.storage for storage in others)
+    return f"{text}. On the same file system: {other_names}." if others else f"{text}."
 
 
-def _make_room(context: RuleContext, group: list[Storage]) -> str:
-    """Say what takes most room on a file system.
-
-    GETs the configuration of each machine. Only a token that could change them may see what disks
-    really use, and which backups there are.
-    """
-    here = {storage.storage for storage in group if FOR_MACHINES.intersection(storage.content)}
+def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:
+    """Say what uses the space of a full file system, or where to look for it."""
+    names = {storage.storage for storage in group if _holds_guest_disks(storage)}
     if group[0].type == "pbs":
-        return " Prune old backups there, then collect its garbage: only that frees room."
-    if not here:
-        return " It has no disks of machines: look for old backups, ISO images and logs there."
-    if group[0].shared and not context.is_cluster_wide:  # others may have larger ones
-        return " Call list_storage to see what takes most room there."
-    there = [m for m in context.machines if m.node in group[0].nodes and m.status != "unknown"]
-    found = fetch_configs(context.reader, there)
-    volumes = [
-        (volume, machine)
-        for machine in there
-        if machine.vm_id in found
-        for volume in found[machine.vm_id].volumes
-        if volume.storage in here
+        return ["Prune old backups there, then collect its garbage: only that frees room."]
+    if not names:
+        return ["It has no disks of machines: look for old backups, ISO images and logs there."]
+    if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
+        return ["Call list_storage to see what takes most room there."]
+    machines = [
+        machine
+        for machine in context.machines
+        if machine.node in group[0].nodes and machine.status != "unknown"
     ]
-    disks = [
-        (each.size, machine)
-        for each, machine in volumes
-        if each.kind is VolumeKind.DISK and each.size
-    ]
-    unused = [
-        f"{v.option} of {machine.short}" for v, machine in volumes if v.kind is VolumeKind.UNUSED
-    ]
-    if not (disks or unused):
-        return ""
-    text = (
-        f" Unused disks there, whose size is unknown: {join_truncated(unused)}." if unused else ""
-    )
+    return _explain_largest_disks(context.reader, machines, names)
+
+
+def _holds_guest_disks(storage: Storage) -> bool:
+    return not GUEST_DISK_CONTENT.isdisjoint(storage.content)
+
+
+def _explain_largest_disks(
+    reader: ClusterReader, machines: list[Machine], storages: set[str]
+) -> list[str]:
+    """Name the unused and the largest disks on these storages, from each machine's configuration.
+
+    Proxmox shows actual disk usage and backup files only to a token that could modify them.
+    """
+    configs = fetch_configs(reader, machines)
+    disks: list[tuple[int, Machine]] = []
+    unused: list[str] = []
+    for machine in machines:
+        volumes = configs[machine.vm_id].volumes if machine.vm_id in configs else []
+        for volume in volumes:
+            if volume.storage in storages and volume.kind is VolumeKind.UNUSED:
+                unused.append(f"{volume.option} of {machine.short}")
+            elif volume.storage in storages and volume.kind is VolumeKind.DISK and volume.size:
+                disks.append((volume.size, machine))
+    disks.sort(key=lambda disk: -disk[0])
+    sentences = []
+    if unused:
+        sentences.append(f"Unused disks there, whose size is unknown: {join_truncated(unused)}.")
     if disks:
-        disks.sort(key=lambda disk: -disk[0])
-        text += f" The largest disks there, as configured: {_write_largest(disks)}."
-    if off := [(size, machine) for size, machine in disks if machine.status == "stopped"]:
-        text += f" Of machines that are off: {_write_largest(off)}."
-    owners = {machine.vm_id: machine.short for _, machine in disks}
-    if kept := join_truncated(name for vm_id, name in owners.items() if found[vm_id].has_snapshots):
-        text += f" With snapshots: {kept}."
-    text += " This token sees neither what they really use nor backups."
-    return text
+        sentences.append(f"The largest disks there, as configured: {_format_largest(disks)}.")
+    if stopped := [(size, machine) for size, machine in disks if machine.status == "stopped"]:
+        sentences.append(f"Of machines that are off: {_format_largest(stopped)}.")
+    with_snapshots = [machine.short for _, machine in disks if configs[machine.vm_id].has_snapshots]
+    if with_snapshots:
+        sentences.append(f"With snapshots: {join_truncated(dict.fromkeys(with_snapshots))}.")
+    if sentences:
+        sentences.append("This token sees neither what they really use nor backups.")
+    return sentences
 
 
-def _write_largest(disks: list[tuple[int, Machine]]) -> str:
-    return ", ".join(f"{machine.short} {format_bytes(each)}" for each, machine in disks[:3])
+def _format_largest(disks: list[tuple[int, Machine]]) -> str:
+    largest = disks[:MAX_LARGEST_DISKS]
+    return ", ".join(f"{machine.short} {format_bytes(size)}" for size, machine in largest)
 
 
-def _find_inactive(context: RuleContext) -> Iterator[Finding]:
-    """Yield the storages that some nodes cannot use, and why: one of the last tasks may tell."""
-    dead: dict[str, list[Storage]] = {}
-    for storage in fetch_node_storages(context.reader, context.online):
-        if storage.active is False and storage.nodes[0] in context.online:
-            dead.setdefault(storage.storage, []).append(storage)
-    for name, storages in sorted(dead.items()):
-        nodes = sorted(storage.nodes[0] for storage in storages)
-        told = f"activate storage '{name}'", f"storage '{name}' is not online"
-        tasks = [task for task in context.reader.fetch_list(CLUSTER_TASKS) if task.node in nodes]
-        failed = [task for task in tasks if any(words in str(task.status) for words in told)]
-        why = "Run pvesm status there to see why."
-        if last := max(failed, key=lambda task: task.end_time, default=None):
-            why = f"A task failed there at {context.reader.times.format(last.end_time)}: {quote(str(last.status))}."
-        text = (
-            f"Storage {name} ({storages[0].type}) is not active on {join_truncated(nodes)}. {why}"
-        )
-        yield Finding(Severity.WARNING, text)
-    if names := _find_hanging(context, chain(*dead.values())):
-        text = f"Running with disks on a storage that is not active: {names}."
-        yield Finding(Severity.CRITICAL, text)
-    errors = {node: context.reader.fetch_error(NODE_STORAGE, node) for node in context.online}
-    late = [
-        n
-        for n, error in errors.items()
-        if error and error.lost and not probe_unresponsive(context.reader, n)
+def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
+    """Report the storages that some nodes cannot use, and the running machines that need them."""
+    reader, online = context.reader, context.online
+    inactive = [
+        storage
+        for storage in fetch_node_storages(reader, online)
+        if storage.active is False and storage.nodes[0] in online
     ]
-    if late and not dead:
-        text = f"A storage may hang on {join_truncated(late)}: run pvesm status there to see which."
-        yield Finding(Severity.WARNING, text)
+    storages_by_name: dict[str, list[Storage]] = defaultdict(list)
+    for storage in inactive:
+        storages_by_name[storage.storage].append(storage)
+    for name, group in sorted(storages_by_name.items()):
+        nodes = sorted(storage.nodes[0] for storage in group)
+        reason = _explain_inactive(reader, name, nodes)
+        text = (
+            f"Storage {name} ({group[0].type}) is not active on {join_truncated(nodes)}. {reason}"
+        )
+        yield Finding(Severity.WARNING, text, nodes=nodes, storages=[name])
+    if inactive:
+        yield from _check_dependent_machines(context, inactive)
+    elif nodes := [node for node in online if _probe_storage_hangs(reader, node)]:
+        text = (
+            f"A storage may hang on {join_truncated(nodes)}: run pvesm status there to see which."
+        )
+        yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
-def _find_hanging(context: RuleContext, dead: Iterable[Storage]) -> str:
-    """Name the machines that run with disks on a storage that their node cannot use."""
-    lost = {
-        (storage.storage, storage.nodes[0])
-        for storage in dead
-        if FOR_MACHINES.intersection(storage.content)
-    }
-    if not lost:
-        return ""
-    nodes = {node for _, node in lost}
-    # Those that have frozen already are told of as such.
-    running = [m for m in context.machines if m.status == "running" and m.node in nodes]
-    found = fetch_configs(context.reader, running, "machines on inactive storages")
-    return join_truncated(
-        machine.short
-        for machine in running
-        if machine.vm_id in found
-        and any((storage, machine.node) in lost for storage in found[machine.vm_id].storages)
-    )
+def _explain_inactive(reader: ClusterReader, storage: str, nodes: list[str]) -> str:
+    """Quote the last task that failed because of a storage, or say how to find the cause."""
+    errors = f"activate storage '{storage}'", f"storage '{storage}' is not online"
+    failures = [
+        task
+        for task in reader.fetch_list(CLUSTER_TASKS)
+        if task.node in nodes and any(error in str(task.status) for error in errors)
+    ]
+    if not failures:
+        return "Run pvesm status there to see why."
+    last = max(failures, key=lambda task: task.end_time)
+    when = reader.times.format(last.end_time)
+    return f"A task failed there at {when}: {quote(str(last.status))}."
+
+
+def _probe_storage_hangs(reader: ClusterReader, node: str) -> bool:
+    """Return True if a node's storage list timed out although the node responds otherwise."""
+    error = reader.fetch_error(NODE_STORAGE, node)
+    return bool(error and error.lost) and not probe_unresponsive(reader, node)
+
+
+def _check_dependent_machines(context: RuleContext, inactive: list[Storage]) -> Iterator[Finding]:
+    """Report the running machines with a disk on a storage that their node cannot use."""
+    storages_by_node: dict[str, set[str]] = defaultdict(set)
+    for storage in filter(_holds_guest_disks, inactive):
+        storages_by_node[storage.nodes[0]].add(storage.storage)
+    if not storages_by_node:
+        return
+    # check_machine_states reports the machines that are already frozen.
+    running = [
+        machine
+        for machine in context.machines
+        if machine.status == "running" and machine.node in storages_by_node
+    ]
+    configs = fetch_configs(context.reader, running, "machines on inactive storages")
+    affected, storages = [], set[str]()
+    for machine in running:
+        used = configs[machine.vm_id].storages if machine.vm_id in configs else []
+        if missing := storages_by_node[machine.node].intersection(used):
+            affected.append(machine)
+            storages |= missing
+    if affected:
+        names = join_truncated(machine.short for machine in affected)
+        text = f"Running with disks on a storage that is not active: {names}."
+        yield machine_finding(Severity.CRITICAL, text, affected, sorted(storages))
 
 
 RULES = (
-    Rule(Topic.STORAGE, "full storages", _find_full, (CLUSTER_STORAGE, NODE_STORAGE)),
-    Rule(Topic.STORAGE, "storages", _find_inactive, (CLUSTER_STORAGE, NODE_STORAGE)),
+    Rule(Topic.STORAGE, "full storages", check_storage_usage, (CLUSTER_STORAGE, NODE_STORAGE)),
+    Rule(Topic.STORAGE, "storages", check_inactive_storages, (CLUSTER_STORAGE, NODE_STORAGE)),
 )

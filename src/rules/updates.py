@@ -1,86 +1,115 @@
-"""Updates of Proxmox: those that wait, kernels that wait for a reboot, and searches that fail."""
+"""Report pending Proxmox updates, kernels that need a reboot, and failed apt-get update runs."""
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator
+from typing import TypedDict
 
 from ..models import Node
 from ..tasks.failure_reasons import fetch_failure_reason
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
-from ..transport.endpoint import Endpoint
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import NODE_STATUS
-from ..transport.values import Row
+from ..transport.reader import ClusterReader
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
-# To answer, a node opens its package cache, which takes about a second.
-PACKAGES = Endpoint("nodes/{node}/apt/versions", "updates", timeout=3.0, cache_ttl=Ttl.PACKAGES)
-KERNEL = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
+KERNEL_PACKAGE = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
+RUNNING_KERNEL = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...
 
 
-def _find(context: RuleContext) -> Iterator[Finding]:
-    online = [node for node in context.nodes if node.node in context.online]
-    packages = {node.node: _read_packages(context, node) for node in online}
-    waiting: dict[str, list[str]] = {}
-    for node, rows in packages.items():
-        for name, row in rows.items():
-            if row.get("Version") != row.get("OldVersion"):
-                waiting.setdefault(name, []).append(node)
-    if waiting:
-        nodes = join_truncated(sorted({node for each in waiting.values() for node in each}))
-        text = f"Updates wait on {nodes}: {join_truncated(waiting)}. Install them in Updates there."
-        yield Finding(Severity.NOTICE, text)
-    yield from _find_old_kernels(context, packages)
-    yield from _find_failed_searches(context)
+class PackageRow(TypedDict, total=False):
+    Package: str
+    CurrentState: str
+    OldVersion: str  # the installed version
+    Version: str  # the newest available version
+    ManagerVersion: str  # only for pve-manager: 9.1.2/9d436f37a0ac4172
 
 
-def _read_packages(context: RuleContext, node: Node) -> dict[str, Row]:
-    """Return a node's installed packages, none if it was updated since they were read."""
-    rows = (
-        row
-        for row in context.reader.fetch_list(PACKAGES, node.node)
+Packages = dict[str, PackageRow]  # by name
+
+# To respond, a node opens its package cache, which takes about a second.
+PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
+    "nodes/{node}/apt/versions", "updates", timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.PACKAGES
+)
+
+
+def check_updates(context: RuleContext) -> Iterator[Finding]:
+    reader = context.reader
+    nodes = [node for node in context.nodes if node.node not in reader.offline]
+    packages_by_node = {node.node: _fetch_installed_packages(reader, node) for node in nodes}
+    yield from _check_pending_updates(packages_by_node)
+    yield from _check_running_kernels(reader, packages_by_node)
+    yield from _check_apt_update_failures(context)
+
+
+def _fetch_installed_packages(reader: ClusterReader, node: Node) -> Packages:
+    """Return a node's packages, or none if the node was upgraded after the response was cached."""
+    packages = {
+        sanitize(row.get("Package"), 60): row
+        for row in reader.fetch_list(PACKAGES, node.node)
         if row.get("CurrentState") == "Installed"
-    )
-    packages = {sanitize(row.get("Package"), 60): row for row in rows}
-    manager = str(packages.get("pve-manager", {}).get("ManagerVersion")).partition("/")[0]
-    if not packages or not node.version or manager == node.version:
+    }
+    manager_version = str(packages.get("pve-manager", {}).get("ManagerVersion")).partition("/")[0]
+    if not packages or not node.version or manager_version == node.version:
         return packages
-    context.reader.invalidate(PACKAGES, node.node)
+    reader.invalidate(PACKAGES, node.node)
     return {}
 
 
-def _find_old_kernels(
-    context: RuleContext, packages: dict[str, dict[str, Row]]
+def _check_pending_updates(packages_by_node: dict[str, Packages]) -> Iterator[Finding]:
+    pending = [
+        (node, name)
+        for node, packages in packages_by_node.items()
+        for name, package in packages.items()
+        if package.get("Version") != package.get("OldVersion")
+    ]
+    if pending:
+        nodes = sorted({node for node, _ in pending})
+        names = join_truncated(dict.fromkeys(name for _, name in pending))
+        text = f"Updates wait on {join_truncated(nodes)}: {names}. Install them in Updates there."
+        yield Finding(Severity.NOTICE, text, nodes=nodes)
+
+
+def _check_running_kernels(
+    reader: ClusterReader, packages_by_node: dict[str, Packages]
 ) -> Iterator[Finding]:
-    waiting: dict[tuple[str, str], list[str]] = {}
-    for node, installed in packages.items():
-        kernels = [match[1] for name in installed if (match := KERNEL.fullmatch(name))]
-        newest = max(kernels, key=_numbers, default="")
-        live = str(context.reader.fetch_dict(NODE_STATUS, node).get("kversion"))
-        runs = re.match(r"Linux (\S+-pve)", live)  # Linux 6.17.4-2-pve #1 SMP ...
-        if runs and _numbers(newest) > _numbers(runs[1]):
-            waiting.setdefault((runs[1], newest), []).append(node)
-    for (old, new), nodes in waiting.items():
-        text = f"Kernel {new} is installed on {join_truncated(nodes)}, but {old} still runs"
-        yield Finding(Severity.NOTICE, f"{text}. Reboot when convenient, unless {old} is pinned.")
+    """Report the nodes that have a newer kernel installed than the one that they run."""
+    nodes_by_kernels: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for node, packages in packages_by_node.items():
+        installed = [match[1] for name in packages if (match := KERNEL_PACKAGE.fullmatch(name))]
+        newest = max(installed, key=_parse_version, default="")
+        match = RUNNING_KERNEL.match(str(reader.fetch_dict(NODE_STATUS, node).get("kversion")))
+        if match and _parse_version(newest) > _parse_version(match[1]):
+            nodes_by_kernels[match[1], newest].append(node)
+    for (running, newest), nodes in nodes_by_kernels.items():
+        text = (
+            f"Kernel {newest} is installed on {join_truncated(nodes)}, but {running} still runs. "
+            f"Reboot when convenient, unless {running} is pinned."
+        )
+        yield Finding(Severity.NOTICE, text, nodes=nodes)
 
 
-def _numbers(version: str) -> list[int]:
+def _parse_version(version: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", version)]
 
 
-def _find_failed_searches(context: RuleContext) -> Iterator[Finding]:
-    """Yield the nodes that do not know of newer packages, as the last apt-get update failed."""
-    last = {task.node: task for task in context.history.for_id("") if task.type == "aptupdate"}
-    failed: dict[str, list[str]] = {}
-    for node, task in sorted(last.items()):
+def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
+    """Report the nodes whose package lists are stale because the last apt-get update failed."""
+    last_runs = {task.node: task for task in context.history.for_id("") if task.type == "aptupdate"}
+    nodes_by_reason: dict[str, list[str]] = defaultdict(list)
+    for node, task in sorted(last_runs.items()):
         if task.failed:
-            why = fetch_failure_reason(context.reader, task.path, task.status)
-            failed.setdefault(why, []).append(node)
-    for why, nodes in failed.items():
-        text = f"{join_truncated(nodes)} may miss new updates: {quote(why)}"
-        yield Finding(Severity.NOTICE, f"{text}. Look in Updates > Repositories of the node.")
+            reason = fetch_failure_reason(context.reader, task.path, task.status)
+            nodes_by_reason[reason].append(node)
+    for reason, nodes in nodes_by_reason.items():
+        text = (
+            f"{join_truncated(nodes)} may miss new updates: {quote(reason)}. "
+            "Look in Updates > Repositories of the node."
+        )
+        yield Finding(Severity.NOTICE, text, nodes=nodes)
 
 
-RULES = (Rule(Topic.UPDATES, "updates", _find, (PACKAGES, NODE_STATUS)),)
+RULES = (Rule(Topic.UPDATES, "updates", check_updates, (PACKAGES, NODE_STATUS)),)

@@ -1,0 +1,111 @@
+"""Report backup jobs that cannot run, and the machines and disks that no job covers."""
+
+from collections.abc import Iterator
+from typing import TypedDict
+
+from ..inventory.backups import BACKUP_JOBS, BackupJob
+from ..inventory.storages import CLUSTER_STORAGE
+from ..models import Machine, ProxmoxError
+from ..text.formatting import join_truncated, pluralize
+from ..text.sanitize import sanitize
+from ..transport.cache import Ttl
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.endpoints import PERMISSIONS
+from ..transport.permissions import missing_privileges
+from ..transport.values import Flag, parse_bool, parse_int, parse_rows
+from .base import Finding, Severity, machine_finding
+from .context import RuleContext
+
+
+class VolumeTree(TypedDict, total=False):
+    """A node of a job's included_volumes. The root has guests as children, a guest has volumes."""
+
+    id: int | str  # 100 for a guest, 100:scsi0 for a volume
+    name: str
+    type: str  # "unknown" for a guest that no longer exists
+    included: Flag
+    children: list["VolumeTree"]
+
+
+def check_backup_jobs(
+    context: RuleContext, jobs: list[BackupJob], machines: list[Machine]
+) -> Iterator[Finding]:
+    enabled_jobs = [job for job in jobs if job.enabled]
+    yield from _check_job_storages(context, enabled_jobs)
+    if disabled := [job.name for job in jobs if not job.enabled]:
+        text = f"Backup jobs that are switched off: {join_truncated(disabled)}."
+        yield Finding(Severity.NOTICE, text)
+    if (jobs or context.is_cluster_wide) and not context.reader.fetch_error(BACKUP_JOBS):
+        yield from _check_coverage(enabled_jobs, machines)
+    yield from _check_included_volumes(context, enabled_jobs)
+
+
+def _check_job_storages(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
+    """Report the jobs whose storage was renamed, removed or disabled."""
+    reader = context.reader
+    rows = reader.fetch_list(CLUSTER_STORAGE)
+    storages = {row["storage"] for row in rows if row["type"] == "storage"}
+    if not storages:
+        return
+    if missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"}):
+        return  # the token may not see every storage
+    for job in jobs:
+        if job.storage not in storages:
+            text = (
+                f"The backup job {job.name} cannot run: storage {job.storage} does not exist, or "
+                "is disabled. Choose another in Datacenter > Backup."
+            )
+            yield machine_finding(Severity.WARNING, text, job.machines, [job.storage])
+
+
+def _check_coverage(jobs: list[BackupJob], machines: list[Machine]) -> Iterator[Finding]:
+    """Report the machines that none of the jobs backs up."""
+    covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
+    if uncovered := [machine for machine in machines if machine.vm_id not in covered_ids]:
+        names = join_truncated(machine.short for machine in uncovered)
+        text = f"{pluralize(len(uncovered), 'machine')} in no backup job that runs: {names}."
+        yield machine_finding(Severity.NOTICE, text, uncovered)
+
+
+def _check_included_volumes(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
+    """Report the excluded disks and mount points, and jobs for a deleted pool or machine."""
+    reader = context.reader
+    endpoints = {job.name: _included_volumes_endpoint(job) for job in jobs}
+    excluded: dict[str, int] = {}  # a dict, because several jobs may exclude the same volume
+    for job_name, tree in reader.fetch_many(endpoints).items():
+        if isinstance(tree, ProxmoxError):
+            if "does not exist" in tree.detail:
+                text = f"The backup job {job_name} never runs. {tree.cause}"
+                yield Finding(Severity.WARNING, f"{text} Edit or remove it in Datacenter > Backup.")
+            else:
+                reader.gaps.add("disks that backups leave out", tree)
+            continue
+        for guest in parse_rows(tree.get("children") if tree else None):
+            vm_id = parse_int(guest.get("id")) or 0
+            if not context.covers(vm_id):
+                continue
+            if guest.get("type") == "unknown":
+                text = f"The backup job {job_name} fails for machine {vm_id}: that is gone"
+                text += ". Remove it in Datacenter > Backup."
+                yield Finding(Severity.NOTICE, text, [vm_id])
+                reader.invalidate(endpoints[job_name])
+            for volume in _excluded_volumes(guest):
+                excluded[f"{volume} of {vm_id} ({sanitize(guest.get('name'), 40)})"] = vm_id
+                reader.invalidate(endpoints[job_name])
+    if excluded:
+        text = f"Backups leave out {join_truncated(sorted(excluded))}."
+        yield Finding(Severity.NOTICE, text, sorted(set(excluded.values())))
+
+
+def _included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:
+    path = f"cluster/backup/{job.id}/included_volumes"
+    return Endpoint(path, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.BACKUP_VOLUMES)
+
+
+def _excluded_volumes(guest: VolumeTree) -> Iterator[str]:
+    """Yield the options of the volumes that a backup skips. Examples: scsi1, mp0."""
+    for volume in parse_rows(guest.get("children")):
+        option = sanitize(volume.get("id")).partition(":")[2]
+        # An EFI disk is excluded only if the VM has no UEFI firmware that would use it.
+        if not parse_bool(volume.get("included")) and not option.startswith("efidisk"):
+            yield option

@@ -1,0 +1,144 @@
+"""Decide whether the last backup of each machine succeeded, failed or was missed.
+
+Jobs with the same storage are judged together: any good backup on that storage counts, whether a
+job or a person started it.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from ..inventory.backups import NO_BACKUP, BackupJob, backup_results, last_good_backup
+from ..models import Machine
+from ..tasks.task import Operation
+from ..tasks.vzdump_log import BackupLog, BackupResult
+from ..text.times import MINUTE
+from .context import RuleContext
+
+DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
+JOB_START_TOLERANCE = 2 * MINUTE
+
+
+class BackupOutcome(NamedTuple):
+    """The last backup of a machine to one storage."""
+
+    machine: Machine
+    storage: str  # empty if the task failed before it logged its storage
+    last: BackupResult  # for a missed backup, `end_time` is when it was due
+    last_good_time: int  # 0 if no good backup is known
+    was_missed: bool = False
+    is_up_to_date: bool = False  # the job's latest run is covered by a good backup
+
+    @property
+    def is_problem(self) -> bool:
+        return self.was_missed or bool(self.last.error)
+
+
+def due_backups(jobs: list[BackupJob]) -> DueBackups:
+    """Map each machine and storage to the enabled job that was due most recently."""
+    return {
+        (machine.vm_id, job.storage): (job, machine)
+        for job in sorted(jobs, key=lambda job: job.last_due)
+        for machine in job.machines
+        if job.enabled
+    }
+
+
+def fetch_job_outcome(
+    context: RuleContext, job: BackupJob, machine: Machine, logs: list[BackupLog]
+) -> BackupOutcome | None:
+    """Return a machine's last backup by a job, or None if a newer one may exist unseen."""
+    results = backup_results(logs, machine.vm_id, job.storage)
+    last = results[0] if results else NO_BACKUP
+    last_good_time = last_good_backup(results).end_time
+    run = _unfinished_run(context, job, machine, logs, last)
+    if run and run.error:
+        last = BackupResult(run.task.start_time, run.error)
+    elif last == NO_BACKUP or last.end_time < job.missed_before:
+        if run and run.task.is_running:
+            context.reader.gaps.add("backups", "one still runs", machine.node)
+        if run or not _sees_all_tasks(context):
+            return None
+        if last != NO_BACKUP:
+            missed = BackupResult(job.last_due, "")
+            is_up_to_date = last_good_time > job.last_due
+            return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
+    is_up_to_date = last.is_good or last_good_time > job.last_due
+    return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
+
+
+def _sees_all_tasks(context: RuleContext) -> bool:
+    """Return True if every node's tasks are known: a machine's former node may have its backup."""
+    return context.can_see_tasks and context.reader.nodes.keys() <= context.history.indexes.keys()
+
+
+def _unfinished_run(
+    context: RuleContext,
+    job: BackupJob,
+    machine: Machine,
+    logs: list[BackupLog],
+    last: BackupResult,
+) -> BackupLog | None:
+    """Return the log of the job's latest run if that should have reached the machine by its end."""
+    if last.end_time >= job.last_due:
+        return None
+    run = next((log for log in logs if _is_unfinished_run(log, job, machine)), None)
+    if not run:
+        return None
+    if not context.history.owns_backup(machine, "", run.task.end_time or context.reader.now):
+        return None  # the machine was created after the run
+    if last == NO_BACKUP and _may_be_cloned(context, machine, run.task.start_time):
+        return None
+    return run
+
+
+def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:
+    """Return True for a task of the job's latest run that failed, is running or is unreadable."""
+    delay = log.task.start_time - job.last_due
+    return (
+        delay >= 0
+        and log.task.node == machine.node
+        and log.task.id in ("", str(machine.vm_id))
+        and bool(log.error or log.unread or log.task.is_running)
+        # Until a task logs its storage, only its start time links it to a job.
+        and (log.storage == job.storage or (not log.storage and delay < JOB_START_TOLERANCE))
+    )
+
+
+def _may_be_cloned(context: RuleContext, machine: Machine, since: float) -> bool:
+    """Return True if the machine may be a clone that was created after `since`.
+
+    This cannot be known for certain, because a clone task has the ID of the source machine.
+    """
+    if any(task.start_time < since for task in context.history.for_id(str(machine.vm_id))):
+        return False
+    return any(task.operation is Operation.CLONE for task in context.history.since(since))
+
+
+def failed_outcomes(
+    machines: list[Machine], logs: list[BackupLog], since: float
+) -> Iterator[BackupOutcome]:
+    """Yield each machine's last backups that failed after `since`, including manual backups."""
+    for machine in machines:
+        machine_logs = [log for log in logs if machine.vm_id in log.results]
+        for storage in sorted({log.storage for log in machine_logs}):
+            results = backup_results(machine_logs, machine.vm_id, storage)
+            # A backup that failed before it logged its storage is superseded by any later one.
+            is_current = storage or not machine_logs[0].storage
+            if is_current and results[0].error and results[0].end_time > since:
+                yield BackupOutcome(
+                    machine, storage, results[0], last_good_backup(results).end_time
+                )
+
+
+def failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:
+    """Yield the last task for each node and storage if the task itself failed after `since`.
+
+    For example, a hook script failed after good backups, or the storage was unreachable.
+    """
+    last_by_storage = {(log.task.node, log.storage, log.task.id): log for log in reversed(logs)}
+    last_by_node = {(log.task.node, log.task.id): log for log in reversed(logs)}
+    for log in last_by_storage.values():
+        # A task that failed before it logged its storage is superseded by any later task.
+        is_current = log.storage or log is last_by_node[log.task.node, log.task.id]
+        if log.error and is_current and log.task.end_time > since:
+            yield log
