@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from src.client import ProxmoxClient
-from src.rules.base import Severity
+from src.rules.base import Severity, Topic
 from src.rules.context import RuleContext
 from src.rules.registry import ALL_RULES
 from src.rules.runner import run_rules
@@ -32,19 +32,23 @@ FAULTS = {
 
 
 class Problem(NamedTuple):
-    """A finding, identified by its severity and by names or quotes that come from Proxmox."""
+    """A finding, identified by its severity, what it is about, and values from Proxmox."""
 
     severity: Severity
+    about: tuple  # VM IDs, nodes and storages
     keywords: tuple[str, ...]
     overrides: tuple
     subject: str = ""  # a word that may stand for the rule's subject in `not_seen`
 
-    def matches(self, severity, text):
-        return severity <= self.severity and all(word in text for word in self.keywords)
+    def matches(self, finding):
+        return (
+            finding.severity <= self.severity
+            and {*self.about} <= {*finding.vm_ids, *finding.nodes, *finding.storages}
+            and all(word in finding.text for word in self.keywords)
+        )
 
-    def is_reported(self, overview):
-        findings = (line.split(": ", 1) for line in overview.attention)
-        return any(self.matches(Severity[severity], text) for severity, text in findings)
+    def is_reported(self, findings):
+        return any(map(self.matches, findings))
 
 
 def finished_task(kind, vm_id, age, status="OK", node="pve1"):
@@ -109,28 +113,35 @@ VERSIONS = (
 )
 
 
-def problem(severity, keywords, *overrides, subject=""):
-    return Problem(Severity[severity], tuple(keywords), overrides, subject)
+def problem(severity, about, keywords, *overrides, subject=""):
+    return Problem(Severity[severity], tuple(about), tuple(keywords), overrides, subject)
 
 
 NODE_PROBLEMS = [
-    problem("WARNING", ["qnetd.lan"], answer("/cluster/config/qdevice", QDEVICE)),
-    problem("WARNING", ["pve1", "95 %"], *FULL_MEMORY, subject="cache"),
-    problem("WARNING", ["pve1", "77"], HIGH_LOAD),
-    problem("WARNING", ["pve2", "journalctl -b"], *CRASH),
-    problem("WARNING", ["pvescheduler"], answer("/nodes/pve1/services", [FAILED_SERVICE])),
-    problem("CRITICAL", ["pve-ha-lrm"], HA_SERVICE, ha_daemon("old timestamp - dead?")),
-    problem("WARNING", ["Ceph"], *CEPH_ON_PVE2),
-    problem("WARNING", ["tank", "3 data errors"], *DAMAGED_POOL, subject="tank"),
-    problem("WARNING", ["thindata"], answer("/nodes/pve1/disks/lvmthin", [THIN_POOL])),
-    problem("WARNING", ["mpatha"], answer("/cluster/san/status", {"luns": [LUN]})),
-    problem("WARNING", ["/dev/sdx"], answer("/nodes/pve1/disks/list", [FAILING_DISK])),
-    problem("WARNING", ["evpn"], BROKEN_ZONE),
-    problem("WARNING", ["pve1", "ACME"], answer("/nodes/pve1/certificates/info", [CERTIFICATE])),
-    problem("NOTICE", ["pveum user token modify"], answer("/access/users?full=1", [USER])),
-    problem("NOTICE", ["qemu-server"], *VERSIONS, package("qemu-server", Version="2")),
-    problem("NOTICE", ["6.17.9-1-pve"], package("proxmox-kernel-6.17.9-1-pve-signed")),
-    problem("NOTICE", ["401 Unauthorized"], finished_task("aptupdate", "", 60, "401 Unauthorized")),
+    problem("WARNING", [], ["qnetd.lan"], answer("/cluster/config/qdevice", QDEVICE)),
+    problem("WARNING", ["pve1"], ["95"], *FULL_MEMORY, subject="cache"),
+    problem("WARNING", ["pve1"], ["77"], HIGH_LOAD),
+    problem("WARNING", ["pve2"], ["journalctl -b"], *CRASH),
+    problem(
+        "WARNING", ["pve1"], ["pvescheduler"], answer("/nodes/pve1/services", [FAILED_SERVICE])
+    ),
+    problem("CRITICAL", ["pve2"], ["pve-ha-lrm"], HA_SERVICE, ha_daemon("old timestamp - dead?")),
+    problem("WARNING", [], ["Ceph"], *CEPH_ON_PVE2),
+    problem("WARNING", ["pve1"], ["tank", "3 data errors"], *DAMAGED_POOL, subject="tank"),
+    problem("WARNING", ["pve1"], ["thindata"], answer("/nodes/pve1/disks/lvmthin", [THIN_POOL])),
+    problem("WARNING", ["pve1"], ["mpatha"], answer("/cluster/san/status", {"luns": [LUN]})),
+    problem("WARNING", ["pve1"], ["/dev/sdx"], answer("/nodes/pve1/disks/list", [FAILING_DISK])),
+    problem("WARNING", ["pve1"], ["evpn"], BROKEN_ZONE),
+    problem("WARNING", ["pve1"], ["ACME"], answer("/nodes/pve1/certificates/info", [CERTIFICATE])),
+    problem("NOTICE", [], ["pveum user token modify"], answer("/access/users?full=1", [USER])),
+    problem("NOTICE", ["pve1"], ["qemu-server"], *VERSIONS, package("qemu-server", Version="2")),
+    problem("NOTICE", ["pve1"], ["6.17.9-1-pve"], package("proxmox-kernel-6.17.9-1-pve-signed")),
+    problem(
+        "NOTICE",
+        ["pve1"],
+        ["401 Unauthorized"],
+        finished_task("aptupdate", "", 60, "401 Unauthorized"),
+    ),
 ]
 
 # VM 102 ran until an hour ago.
@@ -161,19 +172,19 @@ LATE_CLOCK = (
     answer("/nodes/pve2/time", {"time": NOW - 95}),
 )
 GUEST_PROBLEMS = [
-    problem("CRITICAL", ["pve3"], row("/nodes", "node", "pve3", status="offline")),
-    problem("CRITICAL", ["VM 101", "io-error"], resource("qemu/101", status="io-error")),
-    problem("WARNING", ["CT 200", "96 %"], resource("qemu/200", disk=96, maxdisk=100)),
-    problem("WARNING", ["900.conf"], resource("qemu/900", **ORPHAN)),
-    problem("NOTICE", ["pct unlock 201"], resource("qemu/201", lock="rollback")),
-    problem("WARNING", ["VM 102"], *STOPPED_ITSELF, subject="stop"),
-    problem("WARNING", ["CT 300", "HA"], *RESTARTED_BY_HA),
-    problem("WARNING", ["chronyc"], *LATE_CLOCK, subject="clock"),
-    problem("WARNING", ["usbdisk", "99 %"], storage_status("usbdisk", used=99, total=100)),
-    problem("WARNING", ["archive", "80 %"], *GROWING_STORAGE, subject="forecast"),
-    problem("WARNING", ["filer", "pvesm status"], storage_status("filer", active=0)),
-    problem("CRITICAL", ["VM 100"], disk_on("qemu/100", "filer"), subject="storage"),
-    problem("WARNING", ["CT 202", "no space"], finished_task("vzsnapshot", 202, HOUR, "no space")),
+    problem("CRITICAL", ["pve3"], [], row("/nodes", "node", "pve3", status="offline")),
+    problem("CRITICAL", [101], ["io-error"], resource("qemu/101", status="io-error")),
+    problem("WARNING", [200], ["96"], resource("qemu/200", disk=96, maxdisk=100)),
+    problem("WARNING", [900], ["900.conf"], resource("qemu/900", **ORPHAN)),
+    problem("NOTICE", [201], ["pct unlock 201"], resource("qemu/201", lock="rollback")),
+    problem("WARNING", [102], [], *STOPPED_ITSELF, subject="stop"),
+    problem("WARNING", [300], [], *RESTARTED_BY_HA),
+    problem("WARNING", ["pve2"], ["chronyc"], *LATE_CLOCK, subject="clock"),
+    problem("WARNING", ["usbdisk"], [], storage_status("usbdisk", used=99, total=100)),
+    problem("WARNING", ["archive"], [], *GROWING_STORAGE, subject="forecast"),
+    problem("WARNING", ["filer"], ["pvesm status"], storage_status("filer", active=0)),
+    problem("CRITICAL", [100, "filer"], [], disk_on("qemu/100", "filer"), subject="storage"),
+    problem("WARNING", [202], ["no space"], finished_task("vzsnapshot", 202, HOUR, "no space")),
 ]
 
 EXCLUDED_DISK = {"id": 100, "name": "db", "children": [{"id": "100:scsi7", "included": 0}]}
@@ -196,11 +207,11 @@ FAILED_REPLICATION = (
     answer("/nodes/pve1/replication", [REPLICATION_JOB | {"error": "dataset is busy"}]),
 )
 BACKUP_PROBLEMS = [
-    problem("WARNING", ["VM 101", "Input/output error"], *FAILED_BACKUP, subject="backup"),
-    problem("WARNING", ["lvcreate"], *FAILED_JOB, subject="backup"),
-    problem("WARNING", ["CT 200", "pbs"], *MISSED_BACKUP, subject="backup"),
-    problem("NOTICE", ["scsi7"], subject="backup"),
-    problem("WARNING", ["dataset is busy"], *FAILED_REPLICATION),
+    problem("WARNING", [101], ["Input/output error"], *FAILED_BACKUP, subject="backup"),
+    problem("WARNING", ["pve2"], ["lvcreate"], *FAILED_JOB, subject="backup"),
+    problem("WARNING", [200, "pbs"], [], *MISSED_BACKUP, subject="backup"),
+    problem("NOTICE", [100], ["scsi7"], subject="backup"),
+    problem("WARNING", [102], ["dataset is busy"], *FAILED_REPLICATION),
 ]
 SCENARIOS = {"nodes": NODE_PROBLEMS, "guests": GUEST_PROBLEMS, "backups": BACKUP_PROBLEMS}
 
@@ -212,11 +223,20 @@ class FaultyReplay(Replay):
         overrides = [override for problem in problems for override in problem.overrides]
         super().__init__(backup_cluster(NOW, QUORATE, *overrides), at=0)
         self.requested = set()
+        self.findings = []  # of the last overview
 
     def send(self, request, *, timeout):
         url = urlsplit(request.url)
         self.requested.add(key(f"{url.path.removeprefix('/api2/json')}?{url.query}"))
         return super().send(request, timeout=timeout)
+
+    def start(self, monkeypatch):
+        def record_findings(rules, context):
+            self.findings = run_rules(rules, context)
+            return self.findings
+
+        monkeypatch.setattr("src.reports.infrastructure.run_rules", record_findings)
+        return super().start(monkeypatch)
 
     def fetch_overview(self, faults):
         """Call list_infrastructure on a new client while `faults` replace some responses."""
@@ -232,22 +252,22 @@ def new_client():
 
 
 def find_rules(problems):
-    """Return the rule that reports each problem. Its keywords must match exactly one finding."""
+    """Return the rule that reports each problem. A problem must match exactly one finding."""
     reader = open_reader(new_client().api, 10, [])
-    facts = RuleContext(reader, reader.nodes, full_history_nodes=reader.nodes)
-    findings = [(rule, finding) for rule in ALL_RULES for finding in run_rules([rule], facts)]
+    context = RuleContext(reader, reader.nodes, full_history_nodes=reader.nodes)
+    findings = [(rule, finding) for rule in ALL_RULES for finding in run_rules([rule], context)]
     rules = []
     for problem in problems:
-        matches = [rule for rule, found in findings if problem.matches(found.severity, found.text)]
-        assert len(matches) == 1, f"{problem.keywords} matches {len(matches)} findings"
+        matches = [rule for rule, finding in findings if problem.matches(finding)]
+        assert len(matches) == 1, f"{problem[:3]} matches {len(matches)} findings"
         rules += matches
     return rules
 
 
 def subjects_of(problem, rule):
     """Return the names under which `not_seen` may say that a problem could not be checked."""
-    sources = (*rule.endpoints, RESOURCES)  # every rule gets its guests from cluster/resources
-    return {problem.subject, rule.subject, *(source.gap_label for source in sources)} - {""}
+    endpoints = (*rule.endpoints, RESOURCES)  # every rule gets its guests from cluster/resources
+    return {problem.subject, rule.subject, *(endpoint.gap_label for endpoint in endpoints)} - {""}
 
 
 def test_every_rule_has_a_problem_in_a_scenario(monkeypatch):
@@ -258,6 +278,14 @@ def test_every_rule_has_a_problem_in_a_scenario(monkeypatch):
     assert not [rule.subject for rule in ALL_RULES if rule not in covered]
 
 
+def test_a_finding_has_the_topic_of_its_rule(monkeypatch):
+    replay = FaultyReplay(BACKUP_PROBLEMS)
+    replay.start(monkeypatch)
+    replay.fetch_overview({})
+    topics = [next(filter(problem.matches, replay.findings)).topic for problem in BACKUP_PROBLEMS]
+    assert topics == [Topic.BACKUPS] * 4 + [Topic.REPLICATION]
+
+
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_problem_is_reported_or_listed_as_not_checked(monkeypatch, caplog, scenario, fault):
@@ -265,7 +293,7 @@ def test_a_problem_is_reported_or_listed_as_not_checked(monkeypatch, caplog, sce
     replay = FaultyReplay(problems)
     replay.start(monkeypatch)
     complete = replay.fetch_overview({})
-    assert all(problem.is_reported(complete) for problem in problems)
+    assert all(problem.is_reported(replay.findings) for problem in problems)
     rules = find_rules(problems)
 
     hidden = []
@@ -274,8 +302,8 @@ def test_a_problem_is_reported_or_listed_as_not_checked(monkeypatch, caplog, sce
         not_seen = " ".join(set(overview.not_seen) - set(complete.not_seen))
         for problem, rule in zip(problems, rules, strict=True):
             is_listed = any(subject in not_seen for subject in subjects_of(problem, rule))
-            if not (problem.is_reported(overview) or is_listed):
-                hidden.append(f"{path} hides {problem.keywords}; not seen: {not_seen}")
+            if not (problem.is_reported(replay.findings) or is_listed):
+                hidden.append(f"{path} hides {problem[:3]}; not seen: {not_seen}")
     assert not hidden, "\n".join(hidden)
     assert "Traceback" not in caplog.text
 

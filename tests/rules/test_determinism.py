@@ -1,0 +1,47 @@
+"""Test with real threads that the order of responses does not change what a list says."""
+
+import asyncio
+import random
+
+import pytest
+from aiohttp import web
+
+from src.client import ProxmoxClient
+from src.settings import Settings
+
+CALLS = 20
+MAX_DELAY = 0.01  # seconds
+FORBIDDEN_PATHS = (
+    "/cluster/backup",
+    "/cluster/replication",
+    "/cluster/config/qdevice",
+    "/nodes/pve1/tasks",
+    "/nodes/pve2/tasks",
+    "/nodes/pve1/services",
+    "/nodes/pve2/disks/lvmthin",
+)
+
+
+@pytest.fixture
+def client(demo, configured):
+    """Provide a client for a cluster that refuses some requests, each after a random delay."""
+    delays = random.Random(0)
+
+    async def refuse(request):
+        await asyncio.sleep(delays.uniform(0, MAX_DELAY))
+        return web.Response(status=403, reason="Permission check failed (/, Sys.Audit)")
+
+    demo.raw.update(dict.fromkeys(FORBIDDEN_PATHS, refuse))
+    return ProxmoxClient(Settings.parse(configured))
+
+
+def test_identical_overviews_list_the_same_gaps(client):
+    answers = {tuple(client.get_overview().not_seen) for _ in range(CALLS)}
+    assert len(answers) == 1
+    assert all(subject in str(answers) for subject in ("backup jobs", "services", "thin pools"))
+
+
+def test_identical_detailed_lists_have_the_same_notes(client):
+    answers = {tuple(client.get_all_machines(name="db").notes) for _ in range(CALLS)}
+    assert len(answers) == 1
+    assert all(subject in str(answers) for subject in ("backup jobs", "replication jobs"))
