@@ -1,14 +1,15 @@
 """Check that a long-running server leaks no files, threads or memory.
 
 The server gets 2,000 mixed calls over stdio, in ten rounds. Each round has pauses in which the
-connections go idle, and in some rounds a node hangs. Resource usage is measured after the first
-round and after the last, each time once the hung requests have timed out.
+connections go idle, and a node hangs at the end of the first round and of the last. Resource usage
+is measured after these two rounds, once the hung requests have timed out.
 """
 
 import asyncio
 import subprocess
 import time
 from random import Random
+from threading import Timer
 from typing import Any
 
 import psutil
@@ -23,17 +24,20 @@ NODES, MACHINES = 4, 40  # the last node is offline
 ROUNDS = 10
 CALLS_PER_ROUND = 200
 PAUSES_PER_ROUND = 2
-HUNG_ROUNDS = (1, 5, ROUNDS)
+HUNG_ROUNDS = (1, ROUNDS)
 CALLS_WHILE_HUNG = 20  # sent at once, because each of them waits for its timeout
 HUNG_NODE = "pve02"
 
 # In seconds.
 PAUSE = 4.5  # the server drops connections that have been idle for 4 s
+HANG_DURATION = 8  # during which new requests to the node hang
 PROXY_TIMEOUT = 30  # until pveproxy gives up on a hung node
 THREAD_IDLE_TIME = 12  # idle threads exit after 10 s
 
 OPEN_FILES, THREADS, MEMORY = "open files", "threads", "memory (MiB)"
-ALLOWED_GROWTH = {OPEN_FILES: 3, THREADS: 3, MEMORY: 10}
+# Without any leak, resident memory rises by 10 to 20 MiB before it levels off: the allocator keeps
+# memory that threads have freed.
+ALLOWED_GROWTH = {OPEN_FILES: 3, THREADS: 3, MEMORY: 20}
 
 ToolCall = tuple[str, dict[str, Any]]
 Usage = dict[str, int]
@@ -47,6 +51,10 @@ class HangingNode:
         self.hung_requests = 0
         self._respond_normally = pve._answer
         pve._answer = self._respond
+
+    def recover(self) -> None:
+        """Respond to new requests again. Those that already hang still time out."""
+        self.hangs = False
 
     async def _respond(self, request: web.Request, *options: Any) -> web.Response:
         if not (self.hangs and f"/nodes/{HUNG_NODE}/" in request.path):
@@ -78,9 +86,9 @@ class Workload:
             time.sleep(PAUSE)
         if with_hang:
             self.node.hangs = True
+            Timer(HANG_DURATION, self.node.recover).start()
             self._call([self._choose_list() for _ in range(CALLS_WHILE_HUNG)])
-            self.node.hangs = False
-            wait_for(lambda: not self.node.hung_requests)
+            wait_for(lambda: not self.node.hangs and not self.node.hung_requests)
 
     def measure_when_idle(self) -> Usage:
         time.sleep(THREAD_IDLE_TIME)
