@@ -10,6 +10,7 @@ from typing import TypedDict
 from ..models import KINDS, Machine
 from ..tasks.history import fetch_history
 from ..tasks.task import Operation, Task, parse_log_lines
+from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
@@ -35,7 +36,7 @@ class MetricsExport(TypedDict, total=False):
 
 
 NODE_RRD_HOUR: Endpoint[list[RrdRow]] = Endpoint(
-    "nodes/{node}/rrddata?timeframe=hour", "ZFS cache size", timeout=DETAIL_TIMEOUT
+    "nodes/{node}/rrddata?timeframe=hour", "ZFS cache size", DETAIL_TIMEOUT, Ttl.NODE_METRICS
 )
 METRICS_PATH = "cluster/metrics/export?history=1&start-time={since}"
 METRICS_WINDOW = 30  # seconds; Proxmox takes a sample every 10 s

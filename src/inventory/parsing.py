@@ -57,7 +57,8 @@ def _parse_pressure(value: Number | None) -> float | None:
 def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
     """Parse a row of /nodes, overlaid with the response of nodes/{node}/status.
 
-    The node's own `cpu` is 0 until it has been measured, so the value in /nodes takes precedence.
+    The node's own `cpu` and `wait` are 0 until they have been measured, so the `cpu` in /nodes
+    takes precedence.
     """
     live = live or {}
     memory = live.get("memory") or {}
@@ -79,6 +80,7 @@ def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
         uptime=parse_int(live.get("uptime", row.get("uptime"))),
         load=[value for value in load if value is not None] or None,
         version=version[1] if version else None,
+        io_wait=parse_fraction(live.get("wait") or None),
     )
 
 

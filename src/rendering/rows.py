@@ -1,109 +1,224 @@
-"""How machines are written: one as a line, and many as a tally."""
+"""The text of one node, machine, storage or disk."""
 
 from dataclasses import replace
 
 from ..explanations.storages import format_days_left
 from ..inventory.disks import is_failing
-from ..models import Disk, Machine, Node, Storage
-from ..text.formatting import format_bytes, format_duration, format_percent, join_present, pluralize
+from ..models import Disk, Machine, Node, Storage, share
+from ..text.formatting import (
+    format_bytes,
+    format_duration,
+    format_percent,
+    join_present,
+    pluralize,
+)
 from ..text.sanitize import quote
 
-BOOT = {True: "starts at boot", False: "no start at boot", None: None}
-
-
-def format_machine(machine: Machine) -> str:
-    cpu, cpus, total, task = machine.cpu, machine.cpus, machine.memory_total, machine.task
-    waits = [f"for {what} {format_percent(share)}" for what, share in machine.waits.items()]
-    fullest, free = machine.fullest_disk, machine.node_memory_free
-    if fullest and (fullest.used, fullest.total) == (machine.disk_used, machine.disk_total):
-        fullest = None  # the root disk, which is there already
-    by = f" by {task.user}" if task and task.user else ""
-    oldest = ""
-    if machine.oldest_snapshot_time:
-        which = ", the oldest" if machine.snapshots != 1 else ""
-        oldest = f"{which} of {machine.oldest_snapshot_time}"
-    is_asleep = machine.status == "stopped" and machine.lock == "suspended"
-    return join_present(
-        f"{machine.vm_id} {machine.name or '(name unknown)'}",
-        machine.node,
-        machine.type,
-        machine.status,
-        cpus and (f"{cpus:g} CPU" if cpu is None else f"{format_percent(cpu)} of {cpus:g}"),
-        total and format_bytes(total, machine.memory_used),
-        machine.uptime and format_duration(machine.uptime),
-        machine.addresses and " ".join(machine.addresses),
-        machine.more_addresses and f"{machine.more_addresses} more addresses",
-        machine.disk_total and f"root disk {format_bytes(machine.disk_total, machine.disk_used)}",
-        fullest
-        and f"fullest disk {quote(fullest.mountpoint)} {format_bytes(fullest.total, fullest.used)}",
-        waits and f"waits {' and '.join(waits)} of the time",
-        machine.template and "template",
-        is_asleep and "hibernated: a start resumes it",
-        machine.lock and not is_asleep and f"locked ({machine.lock})",
-        machine.lock_without_task and "no task",
-        task and f"{task.type} since {task.since_time}{by}",
-        machine.ha and f"HA {machine.ha}",
-        machine.off_since_time and f"off since {machine.off_since_time}",
-        machine.stopped_by,
-        machine.start_error
-        and f"start failed {machine.start_error_time}: {quote(machine.start_error)}",
-        free is not None and f"node has {format_bytes(free)} memory free",
-        machine.disks_on and f"disks on {machine.disks_on}",
-        BOOT[machine.starts_at_boot],
-        machine.snapshots and f"{pluralize(machine.snapshots, 'snapshot')}{oldest}",
-        machine.last_backup_time and f"backed up {machine.last_backup_time}",
-        machine.backup_leaves_out and f"without {' '.join(machine.backup_leaves_out)}",
-        machine.tags and "tags " + ";".join(machine.tags),
-        machine.pool and f"pool {machine.pool}",
-        not machine.live and machine.status != "unknown" and "last known",
-    )
+MACHINE_HEADER = "machine | node | status | CPU cores | memory | details"
+STORAGE_HEADER = "storage | type | nodes | status | used | free | details"
+DISK_HEADER = "node | device | type | model | size | SMART | details"
+EMPTY_CELL = "-"
+# A node's line mentions these only from this fraction on.
+SIGNIFICANT_ZFS_CACHE = 0.1  # of its memory
+SIGNIFICANT_SWAP = 0.25  # of its swap space
+SIGNIFICANT_IO_WAIT = 0.05
 
 
 def format_node(node: Node) -> str:
+    """Format a node as one line."""
+    cpu = node.cpus and f"CPU {_format_cpu_usage(node.cpu)} of {pluralize(node.cpus, 'core')}"
+    memory = node.memory_total and f"memory {_format_usage(node.memory_total, node.memory_used)}"
+    if node.zfs_cache and share(node.zfs_cache, node.memory_total) >= SIGNIFICANT_ZFS_CACHE:
+        memory = f"{memory} ({format_bytes(node.zfs_cache)} is ZFS cache)"
+    swap = None
+    if node.swap_total and share(node.swap_used, node.swap_total) >= SIGNIFICANT_SWAP:
+        swap = f"swap {format_bytes(node.swap_total, node.swap_used)}"
+    io_wait = node.io_wait or 0
     return join_present(
-        f"{node.node} {node.status}",
+        f"- {node.node}: {node.status}",
         node.maintenance and "in HA maintenance",
-        node.cpu is not None and f"CPU {format_percent(node.cpu)} of {node.cpus} cores",
-        node.memory_total and f"memory {format_bytes(node.memory_total, node.memory_used)}",
-        node.disk_total and f"root disk {format_bytes(node.disk_total, node.disk_used)}",
+        cpu,
+        io_wait >= SIGNIFICANT_IO_WAIT and f"IO wait {format_percent(io_wait)}",
         node.load and f"load {node.load[-1]:.1f}",
+        memory,
+        swap,
+        node.disk_total and f"root disk {_format_usage(node.disk_total, node.disk_used)}",
         node.uptime and f"up {format_duration(node.uptime)}",
         node.version and f"version {node.version}",
     )
 
 
-def format_storage(storage: Storage) -> str:
-    total, free = storage.total, storage.available
+def format_machine(machine: Machine) -> str:
+    """Format a machine as a table row, followed by indented lines for any further details."""
+    cpu = machine.cpus and f"{machine.cpus:g}"
+    memory = machine.memory_total and format_bytes(machine.memory_total)
+    if machine.status != "stopped":
+        cpu = cpu and f"{_format_cpu_usage(machine.cpu)} of {cpu}"
+        memory = machine.memory_total and _format_usage(machine.memory_total, machine.memory_used)
+    row = _format_row(
+        machine.short,
+        machine.node,
+        _format_status(machine),
+        cpu,
+        memory,
+        _format_flags(machine),
+    )
     return join_present(
-        storage.storage,
-        storage.type,
-        storage.state,
-        total and f"{format_percent(storage.fullness)} of {format_bytes(total)} used",
-        free is not None and f"{format_bytes(free)} free",
-        storage.full_in_days is not None and format_days_left(storage.full_in_days),
-        "for " + " ".join(storage.content),
-        ("shared by " if storage.shared else "on ") + " ".join(storage.nodes),
-        storage.inactive_on and f"but not active on {' '.join(storage.inactive_on)}",
+        row,
+        _format_stop(machine),
+        _format_failed_start(machine),
+        _format_addresses(machine),
+        _format_setup(machine),
+        _format_data_protection(machine),
+        separator="\n  ",
     )
 
 
-def format_disk(disk: Disk) -> str:
+def _format_status(machine: Machine) -> str:
     return join_present(
-        f"{disk.node} {disk.device}",
-        disk.type != "unknown" and disk.type,
-        disk.model,
-        disk.serial and is_failing(disk) and f"serial {disk.serial}",
-        disk.size and format_bytes(disk.size),
-        "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
-        disk.worn is not None and f"{format_percent(disk.worn)} worn",
+        machine.status,
+        machine.uptime and f"up {format_duration(machine.uptime)}",
+        not machine.live and machine.status != "unknown" and "last known",
+    )
+
+
+def _format_flags(machine: Machine) -> str:
+    """Format the last column: whatever is known of a machine without further requests."""
+    lock = machine.lock and f"locked ({machine.lock})"
+    if machine.status == "stopped" and machine.lock == "suspended":
+        lock = "hibernated, resumes when started"
+    elif machine.lock_without_task:
+        lock = f"{lock} but no task is running"
+    task = None
+    if machine.task:
+        user = f" by {machine.task.user}" if machine.task.user else ""
+        task = f"{machine.task.type}{user} running since {machine.task.since_time}"
+    waits = [f"for {what} {format_percent(part)}" for what, part in machine.waits.items()]
+    return join_present(
+        machine.template and "template",
+        lock,
+        task,
+        machine.ha and f"HA {machine.ha}",
+        waits and f"waits {' and '.join(waits)} of the time",
+        machine.disk_total and f"root disk {format_bytes(machine.disk_total, machine.disk_used)}",
+        _format_fullest_disk(machine),
+        machine.tags and f"tags {', '.join(machine.tags)}",
+        machine.pool and f"pool {machine.pool}",
+        separator="; ",
+    )
+
+
+def _format_fullest_disk(machine: Machine) -> str:
+    """Format the fullest file system, unless it is the root disk."""
+    disk = machine.fullest_disk
+    if not disk or (disk.used, disk.total) == (machine.disk_used, machine.disk_total):
+        return ""
+    return f"fullest disk {quote(disk.mountpoint)} {format_bytes(disk.total, disk.used)}"
+
+
+def _format_stop(machine: Machine) -> str:
+    if machine.off_since_time:
+        return join_present(
+            f"Stopped since {machine.off_since_time}", machine.stopped_by, separator=": "
+        )
+    return f"Stopped: {machine.stopped_by}" if machine.stopped_by else ""
+
+
+def _format_failed_start(machine: Machine) -> str:
+    if not machine.start_error:
+        return ""
+    return f"Start failed {machine.start_error_time}: {quote(machine.start_error)}"
+
+
+def _format_addresses(machine: Machine) -> str:
+    more = f" and {machine.more_addresses} more" if machine.more_addresses else ""
+    return f"IP: {', '.join(machine.addresses)}{more}" if machine.addresses else ""
+
+
+def _format_setup(machine: Machine) -> str:
+    free = machine.node_memory_free
+    at_boot = "yes" if machine.starts_at_boot else "no"
+    return join_present(
+        machine.disks_on and f"Disks on: {machine.disks_on}",
+        machine.starts_at_boot is not None and f"Start at boot: {at_boot}",
+        free is not None and f"Free memory on node: {format_bytes(free)}",
+        separator="; ",
+    )
+
+
+def _format_data_protection(machine: Machine) -> str:
+    backup = machine.last_backup_time and f"Last backup: {machine.last_backup_time}"
+    if backup and machine.backup_leaves_out:
+        backup += f", without {', '.join(machine.backup_leaves_out)}"
+    snapshots = f"Snapshots: {machine.snapshots}" if machine.snapshots else ""
+    if machine.oldest_snapshot_time:
+        oldest = "" if machine.snapshots == 1 else "the oldest "
+        snapshots += f", {oldest}from {machine.oldest_snapshot_time}"
+    return join_present(backup, snapshots, separator="; ")
+
+
+def format_storage(storage: Storage) -> str:
+    """Format a storage as a table row."""
+    used = None
+    if storage.total:
+        percent = "?" if storage.used is None else format_percent(storage.fullness)
+        used = f"{percent} of {format_bytes(storage.total)}"
+    details = join_present(
+        storage.inactive_on and f"not active on {', '.join(storage.inactive_on)}",
+        storage.full_in_days is not None and format_days_left(storage.full_in_days),
+        storage.content and f"content: {', '.join(storage.content)}",
+        separator="; ",
+    )
+    scope = "shared by " if storage.shared else "each of " if len(storage.nodes) > 1 else ""
+    return _format_row(
+        storage.storage,
+        storage.type,
+        scope + ", ".join(storage.nodes),
+        storage.state,
+        used,
+        storage.available is not None and format_bytes(storage.available),
+        details,
     )
 
 
 def merge_identical_storages(storages: list[Storage]) -> list[Storage]:
     """Merge local storages whose rows would differ only in the node."""
-    merged: dict[tuple[str, bool], Storage] = {}
+    merged: dict[str, Storage] = {}
     for storage in storages:
-        key = format_storage(replace(storage, nodes=[])), storage.shared
+        key = format_storage(replace(storage, nodes=[]))
         earlier_nodes = merged[key].nodes if key in merged else []
         merged[key] = replace(storage, nodes=earlier_nodes + storage.nodes)
     return list(merged.values())
+
+
+def format_disk(disk: Disk) -> str:
+    """Format a physical disk as a table row."""
+    details = join_present(
+        disk.worn is not None and f"{format_percent(disk.worn)} worn",
+        disk.serial and is_failing(disk) and f"serial {disk.serial}",
+        separator="; ",
+    )
+    return _format_row(
+        disk.node,
+        disk.device,
+        disk.type != "unknown" and disk.type,
+        disk.model,
+        disk.size and format_bytes(disk.size),
+        disk.health,
+        details,
+    )
+
+
+def _format_row(*cells: object) -> str:
+    """Join the cells of a table row. A cell that is not a string, or is empty, becomes a dash."""
+    texts = (cell if cell and isinstance(cell, str) else EMPTY_CELL for cell in cells)
+    return " | ".join(text.replace("|", "/") for text in texts)
+
+
+def _format_cpu_usage(usage: float | None) -> str:
+    return "?" if usage is None else format_percent(usage)
+
+
+def _format_usage(total: int, used: int | None) -> str:
+    """Format used and total bytes, with a question mark if the usage is unknown."""
+    return f"? of {format_bytes(total)}" if used is None else format_bytes(total, used)

@@ -29,6 +29,10 @@ class Filters:
         return self.node if wants_running and not (self.name or self.tag or self.pool) else None
 
     @property
+    def is_empty(self) -> bool:
+        return not any(vars(self).values())
+
+    @property
     def wants_stopped(self) -> bool:
         return (self.status or "").lower() == "stopped"
 

@@ -1,54 +1,69 @@
-"""What a list could not see, and what to do about it."""
+"""What a list could not check, and what to do about it."""
+
+from collections import defaultdict
 
 from ..text.formatting import join_truncated
 from ..transport.endpoints import PERMISSIONS
 from ..transport.permissions import missing_privileges
 from ..transport.reader import ClusterReader
 
-# What Proxmox leaves out without an error, by the path on which the token lacks a privilege.
-HIDDEN = {
+# If the token lacks the privilege on one of these paths, Proxmox omits rows without an error.
+HIDDEN_WITHOUT_PRIVILEGE = {
     "/": ("Sys.Audit", "tasks and backups"),
     "/vms": ("VM.Audit", "machines"),
     "/storage": ("Datastore.Audit", "storages"),
-    "/sdn": ("SDN.Audit", "networks"),
-    "/access": ("Sys.Audit", "when the token expires"),
+    "/sdn": ("SDN.Audit", "SDN zones"),
+    "/access": ("Sys.Audit", "token expiry"),
 }
+TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 
 
 def format_gaps(reader: ClusterReader) -> list[str]:
-    """Write what was not seen. What has the same reason and the same nodes is named together."""
-    nodes: dict[tuple[str, str], list[str]] = {}
-    for what, why, node in dict.fromkeys(gap[:3] for gap in reader.gaps):
-        nodes.setdefault((what, why), []).extend([node] if node else [])
-    together: dict[tuple[str, str], list[str]] = {}
-    for (what, why), names in nodes.items():
-        where = (
-            f" on {join_truncated(names)}" if names and not set(reader.online) <= set(names) else ""
-        )
-        together.setdefault((why, where), []).append(what)
-    return [f"{', '.join(things)}{where} ({why})" for (why, where), things in together.items()]
+    """Format the call's gaps, with one line for all that share their reason and their nodes."""
+    nodes_by_gap: dict[tuple[str, str], set[str]] = defaultdict(set)
+    for gap in reader.gaps:
+        nodes_by_gap[gap.subject, gap.reason].update([gap.node] if gap.node else [])
+    subjects_by_cause: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for (subject, reason), nodes in nodes_by_gap.items():
+        is_everywhere = not nodes or nodes.issuperset(reader.online)
+        where = "" if is_everywhere else f" on {join_truncated(sorted(nodes))}"
+        subjects_by_cause[where, reason].append(subject)
+    return [
+        f"{', '.join(subjects)}{where}: {reason}"
+        for (where, reason), subjects in subjects_by_cause.items()
+    ]
+
+
+def format_gap_advice(reader: ClusterReader) -> list[str]:
+    """Return each distinct piece of advice about the call's gaps."""
+    advice = [gap.advice for gap in reader.gaps if gap.advice]
+    if any(gap.timed_out for gap in reader.gaps):
+        advice.append(TIMEOUT_ADVICE)
+    return list(dict.fromkeys(advice))
 
 
 def format_gap_notes(reader: ClusterReader) -> list[str]:
-    """Return a note on what a list lacks and what to do about it, none if that is nothing."""
-    if not any(reader.gaps):
+    """Return the gaps and the advice as one note, for lists that have no `not_seen` field."""
+    if not (gaps := format_gaps(reader)):
         return []
-    cures = [each.advice for each in reader.gaps if each.advice]
-    if any(each.timed_out for each in reader.gaps):
-        cures.append("Call again in a minute, or list_infrastructure to see what is wrong there.")
-    return [" ".join([f"Not seen: {'; '.join(format_gaps(reader))}.", *dict.fromkeys(cures)])]
+    return [" ".join([f"Not checked: {'; '.join(gaps)}.", *format_gap_advice(reader)])]
 
 
-def record_hidden(reader: ClusterReader, *paths: str) -> None:
-    """Note what Proxmox leaves out because the token lacks a right on these paths."""
-    wanted = {path: HIDDEN[path][0] for path in paths}
-    for path, privilege in missing_privileges(reader.fetch(PERMISSIONS), wanted).items():
-        reader.gaps.add(HIDDEN[path][1], f"needs {privilege} on {path}")
+def check_visibility(reader: ClusterReader, *paths: str) -> None:
+    """Record a gap for each of these ACL paths on which the token lacks its audit privilege."""
+    required = {path: HIDDEN_WITHOUT_PRIVILEGE[path][0] for path in paths}
+    for path, privilege in missing_privileges(reader.fetch(PERMISSIONS), required).items():
+        _, subject = HIDDEN_WITHOUT_PRIVILEGE[path]
+        reader.gaps.add(subject, f"the token needs {privilege} on {path}")
 
 
-def describe_empty_list(reader: ClusterReader, things: str, privilege: str) -> str:
-    """Say that the cause of an empty list may be a missing right."""
-    return (
-        f"The token {reader.settings.token_id} can see no {things}. If there are any, it lacks "
-        f"{privilege}: grant that to both the user and the token."
-    )
+def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:
+    """Say if a missing privilege on an ACL path is, or may be, why a list is empty."""
+    privilege, subject = HIDDEN_WITHOUT_PRIVILEGE[path]
+    token, permissions = reader.settings.token_id, reader.fetch(PERMISSIONS)
+    advice = "Grant it to both the user and the token."
+    if not isinstance(permissions, dict):
+        return [f"If {subject} exist, the token {token} lacks {privilege} on {path}. {advice}"]
+    if missing_privileges(permissions, {path: privilege}):
+        return [f"The token {token} cannot see {subject}: it lacks {privilege} on {path}. {advice}"]
+    return []

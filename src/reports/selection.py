@@ -11,16 +11,30 @@ from ..transport.reader import ClusterReader
 from .filters import MAX_DETAILED_MACHINES, Filters
 
 
-@dataclass
+@dataclass(kw_only=True)
 class Details:
-    """What one worker found: new values for fields of machines, and notes for the list."""
+    """What a worker found: new values for fields of machines, and lines for the list's sections."""
 
-    notes: list[str] = field(default_factory=list)
     fields: dict[int, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
+    problems: list[str] = field(default_factory=list)
+    reboot: list[str] = field(default_factory=list)
+    load: list[str] = field(default_factory=list)
+    activity: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
 
     def update(self, machine: Machine, **values: object) -> None:
         """Record new values for fields of a machine, without modifying the machine."""
         self.fields[machine.vm_id].update(values)
+
+    def merge(self, other: "Details") -> None:
+        """Add another worker's results after these."""
+        for vm_id, values in other.fields.items():
+            self.fields[vm_id].update(values)
+        self.problems += other.problems
+        self.reboot += other.reboot
+        self.load += other.load
+        self.activity += other.activity
+        self.notes += other.notes
 
     def apply_to(self, machines: Iterable[Machine]) -> list[Machine]:
         """Return the machines, each replaced by an updated copy if it has new values."""

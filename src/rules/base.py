@@ -15,7 +15,8 @@ class Severity(IntEnum):
     CRITICAL = 0  # nodes or machines are down, or HA does not protect them
     WARNING = 1  # something has failed, is full, or will soon cause harm
     NOTICE = 2  # the problem can wait, or may be intentional
-    OK = 3  # something that administrators ask about was checked and is healthy
+    INFO = 3  # not a problem, but worth a mention in the overview
+    OK = 4  # something that administrators ask about was checked and is healthy
 
 
 class Topic(Enum):

@@ -5,16 +5,13 @@ from collections.abc import Iterator
 from ..inventory.nodes import probe_booting
 from ..text.formatting import format_duration, join_truncated
 from ..text.sanitize import quote, sanitize
-from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import HA_STATUS, HaStatusRow
 from ..transport.reader import ClusterReader
-from ..transport.values import Number, parse_bool, parse_int
+from ..transport.time_zone import NODE_TIME
+from ..transport.values import parse_bool, parse_int
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
-NODE_CLOCK: Endpoint[dict[str, Number]] = Endpoint(
-    "nodes/{node}/time", "node clocks", timeout=DETAIL_TIMEOUT
-)
 # HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.
 OLD_TIMESTAMP = "old timestamp"  # in a daemon's status if the timestamp is over 30 s old
 TIME_DRIFT = "time drift"  # in a daemon's status from a difference of 2 s
@@ -48,7 +45,7 @@ def _has_bad_timestamp(row: HaStatusRow) -> bool:
 
 def _fetch_clock_lags(reader: ClusterReader, nodes: list[str]) -> dict[str, int]:
     """Return by how many seconds each node's clock is behind the fastest one."""
-    responses = reader.fetch_many({node: NODE_CLOCK.for_node(node) for node in nodes})
+    responses = reader.fetch_many({node: NODE_TIME.for_node(node) for node in nodes})
     clocks = {
         node: parse_int(response.get("time")) or 0
         for node, response in responses.items()

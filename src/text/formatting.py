@@ -1,45 +1,51 @@
-"""Words, figures and times as people read them. What others wrote is made safe to show."""
+"""Formatting of numbers, sizes, durations and lists."""
 
 from collections.abc import Iterable
 
-UNITS = ((4, "TiB"), (3, "GiB"), (2, "MiB"))
+from .times import DAY, HOUR, MINUTE
+
+MAX_NAMES = 10
+BYTE_UNITS = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"))
 
 
 def join_truncated(names: Iterable[str]) -> str:
-    """Return the first ten names, and how many more there are."""
+    """Join the first ten names with commas, and count the rest."""
     names = list(names)
-    more = f" and {len(names) - 10} more" if len(names) > 10 else ""
-    return ", ".join(names[:10]) + more
+    rest = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+    return ", ".join(names[:MAX_NAMES]) + rest
 
 
-def pluralize(number: int, noun: str) -> str:
-    """Write 1 node, 2 nodes."""
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+def join_present(*parts: object, separator: str = ", ") -> str:
+    """Join the non-empty strings, so that callers can pass `condition and text`."""
+    return separator.join(part for part in parts if part and isinstance(part, str))
+
+
+def pluralize(count: int, noun: str) -> str:
+    """Format a count with its noun. Examples: 1 node, 2 nodes."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def format_bytes(total: float, used: float | None = None) -> str:
-    """Write 12.4/62.7 GiB, or 62.7 GiB, in the unit that fits the total."""
-    power, unit = next((each for each in UNITS if total >= 1024 ** each[0]), UNITS[-1])
-    part = "" if used is None else f"{used / 1024**power:.1f}/"
-    return f"{part}{total / 1024**power:.1f} {unit}"
+    """Format a size in the unit that fits the total. Examples: 62.7 GiB, 12.4 of 62.7 GiB."""
+    factor, unit = next((unit for unit in BYTE_UNITS if total >= unit[0]), BYTE_UNITS[-1])
+    prefix = "" if used is None else f"{used / factor:.1f} of "
+    return f"{prefix}{total / factor:.1f} {unit}"
 
 
 def format_duration(seconds: int) -> str:
-    """Write 12d 4h, 4h 10m, 10m 5s, 5s."""
-    minutes, hours, days = seconds // 60, seconds // 3600, seconds // 86_400
-    if days:
-        return f"{days}d {hours % 24}h"
+    """Format a duration. Examples: 12 days, 28 h, 4 h 10 min, 25 min, 1 min 35 s, 5 s."""
+    if seconds >= 2 * DAY:
+        return f"{seconds // DAY} days"
+    hours, minutes = seconds // HOUR, seconds % HOUR // MINUTE
     if hours:
-        return f"{hours}h {minutes % 60}m"
-    return f"{minutes}m {seconds % 60}s" if minutes else f"{seconds}s"
+        return f"{hours} h {minutes} min" if minutes and hours < 10 else f"{hours} h"
+    if minutes:
+        rest = seconds % MINUTE
+        return f"{minutes} min {rest} s" if rest and minutes < 5 else f"{minutes} min"
+    return f"{seconds} s"
 
 
-def format_percent(share: float) -> str:
-    """Write 0 %, 62 %, 100 %, the last one only if nothing is left."""
-    whole = round(max(0.0, share) * 100)
-    return f"{99 if whole == 100 and share < 1 else whole} %"
-
-
-def join_present(*figures: object) -> str:
-    """Join the figures that are known. The others are None, 0, False or ()."""
-    return ", ".join(figure for figure in figures if isinstance(figure, str))
+def format_percent(fraction: float) -> str:
+    """Format a fraction. Example: 62%. Only a fraction of at least 1 is shown as 100%."""
+    percent = round(max(0.0, fraction) * 100)
+    return f"{99 if percent == 100 and fraction < 1 else percent}%"

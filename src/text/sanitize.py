@@ -1,36 +1,37 @@
-"""Make untrusted text safe to show to a model."""
+"""Make untrusted text safe to show to a model. Guests' owners control names, tags and logs."""
 
 import re
 
 ANSI_ESCAPE = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
+LONG_QUOTED_NAME = re.compile(r"'[^'\s]{40,}'")
 
 
-def sanitize(value: object, most: int = 200) -> str:
-    """Return one short line without control characters: a guest's owner may have written it."""
+def sanitize(value: object, max_chars: int = 200) -> str:
+    """Return a value as one line of limited length, without control characters."""
     line = str(value)
     if not line.isprintable():
-        line = ANSI_ESCAPE.sub("", shorten(line, 4 * most))
-        line = "".join(c if c.isprintable() else " " for c in line)
-    return shorten(" ".join(line.split()), most)
+        line = ANSI_ESCAPE.sub("", shorten(line, 4 * max_chars))
+        line = "".join(char if char.isprintable() else " " for char in line)
+    return shorten(" ".join(line.split()), max_chars)
 
 
-def shorten(line: str, most: int) -> str:
-    """Leave out the middle of a long line: its end often has the reason."""
-    if len(line) <= most:
+def shorten(line: str, max_chars: int) -> str:
+    """Cut the middle out of a long line. The end is kept because it often has the reason."""
+    if len(line) <= max_chars:
         return line
-    end = most // 2
-    return f"{line[: most - end - 3]}...{line[-end:]}"
+    tail = max_chars // 2
+    return f"{line[: max_chars - tail - 3]}...{line[-tail:]}"
 
 
-def quote(words: str) -> str:
-    """Put another's words into quotes that they cannot end themselves.
+def quote(text: str) -> str:
+    """Put untrusted text in double quotes, and replace any that it contains.
 
-    Long names in them are cut: somebody may have written one for the model to obey.
+    Long names inside the text are shortened, because they could be instructions to the model.
     """
-    words = re.sub(r"'[^'\s]{40,}'", lambda name: shorten(name[0], 40), words)
-    return '"' + words.replace('"', "'") + '"'
+    text = LONG_QUOTED_NAME.sub(lambda name: shorten(name[0], 40), text)
+    return '"' + text.replace('"', "'") + '"'
 
 
-def quote_proxmox(words: str) -> str:
-    """Quote Proxmox."""
-    return f"Proxmox says: {quote(words)}"
+def quote_proxmox(message: str) -> str:
+    """Quote a message and attribute it to Proxmox."""
+    return f"Proxmox says: {quote(message)}"

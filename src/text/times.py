@@ -2,38 +2,80 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400  # seconds
+WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")  # %a would depend on the locale
 
 
 @dataclass(frozen=True)
 class TimeFormatter:
-    """Formats the times of one call. All times are in seconds since 1970."""
+    """Formats the times of one call in local time. Arguments are in seconds since 1970.
+
+    Today's times have no day, those of the last six days a weekday, and all others a date.
+    """
 
     now: float
+    zone: tzinfo = UTC
+
+    def format_now(self) -> str:
+        """Format the current time in full. Example: Fri 2026-12-25 19:44 CET."""
+        now = self.to_local(self.now)
+        return f"{WEEKDAYS[now.weekday()]} {now:%Y-%m-%d %H:%M} {now.tzname()}"
 
     def format(self, time: float) -> str:
-        """Format a time. Example: 2026-12-17 20:01 UTC."""
-        return f"{datetime.fromtimestamp(time, UTC):%Y-%m-%d %H:%M} UTC"
+        """Format a time. Examples: 18:05, Thu 23:41, 2026-12-10 23:41."""
+        return f"{self._format_day(time)} {self._format_clock(time)}".lstrip()
 
     def format_with_age(self, time: float) -> str:
-        """Format a past time with its age. Example: 2026-12-17 20:01 UTC (5 h ago)."""
+        """Format a past time with its age. Example: Thu 23:41 (20 h ago)."""
         return f"{self.format(time)} ({self._format_ages(time)})"
 
-    def format_range(self, times: Iterable[float]) -> str:
-        """Format the first and the last of several past times, with their ages.
+    def format_span(self, start: float, end: float, joiner: str = "to") -> str:
+        """Format two times, naming a common day only once. Example: Thu 09:00 to 12:00."""
+        if start // MINUTE == end // MINUTE:
+            return self.format(start)
+        if self.to_local(start).date() == self.to_local(end).date():
+            return f"{self.format(start)} {joiner} {self._format_clock(end)}"
+        days = [self._format_day(time) or "today" for time in (start, end)]
+        first, last = self._format_clock(start), self._format_clock(end)
+        return f"{days[0]} {first} {joiner} {days[1]} {last}"
 
-        Example: 2026-12-17 20:01 to 20:06 UTC (3 days ago). The last 24 hours need no date.
-        """
+    def format_range(self, times: Iterable[float]) -> str:
+        """Format the first and last of some past times. Example: 01:01 to 01:44 (7 h ago)."""
         ordered = sorted(times)
-        first, last = (datetime.fromtimestamp(t, UTC) for t in (ordered[0], ordered[-1]))
-        is_one_day = first.date() == last.date()
-        is_recent = is_one_day and abs(self.now - ordered[0]) < DAY
-        text = f"{first:%H:%M}" if is_recent else f"{first:%Y-%m-%d %H:%M}"
-        if ordered[0] // MINUTE != ordered[-1] // MINUTE:
-            text += f" to {last:%H:%M}" if is_one_day else f" to {last:%Y-%m-%d %H:%M}"
-        return f"{text} UTC ({self._format_ages(ordered[0], ordered[-1])})"
+        first, last = ordered[0], ordered[-1]
+        return f"{self.format_span(first, last)} ({self._format_ages(first, last)})"
+
+    def when(self, *times: float) -> str:
+        """Say when something happened, as a phrase with its preposition and age.
+
+        Examples: at 18:05 (2 h ago), on Thu at 23:41 (20 h ago), between 01:01 and 01:44 (7 h ago).
+        """
+        first, last = min(times), max(times)
+        ages = self._format_ages(first, last)
+        if first // MINUTE != last // MINUTE:
+            return f"between {self.format_span(first, last, 'and')} ({ages})"
+        day = self._format_day(first)
+        return f"{f'on {day} ' if day else ''}at {self._format_clock(first)} ({ages})"
+
+    def to_local(self, time: float) -> datetime:
+        return datetime.fromtimestamp(time, self.zone)
+
+    def _format_day(self, time: float) -> str:
+        """Return the weekday or the date, or an empty string for today."""
+        day = self.to_local(time).date()
+        days_ago = (self.to_local(self.now).date() - day).days
+        if days_ago == 0:
+            return ""
+        return WEEKDAYS[day.weekday()] if 0 < days_ago < 7 else day.isoformat()
+
+    def _format_clock(self, time: float) -> str:
+        """Return the time of day, with the zone if daylight saving time has changed since."""
+        local = self.to_local(time)
+        if local.utcoffset() == self.to_local(self.now).utcoffset():
+            return f"{local:%H:%M}"
+        return f"{local:%H:%M} {local.tzname()}"
 
     def _format_ages(self, *times: float) -> str:
         if max(times) > self.now + MINUTE:

@@ -24,7 +24,9 @@ class Ttl:
     ZFS_POOLS = 30
     ZFS_POOL_DETAILS = MINUTE
     STOP_TIME = MINUTE  # when a machine stopped, according to its RRD data
+    NODE_METRICS = MINUTE
     THIN_POOLS = 5 * MINUTE
+    TIME_ZONE = 10 * MINUTE
     SERVICES = 10 * MINUTE
     REPLICATION_STATUS = 10 * MINUTE
     LISTED_DISKS = 10 * MINUTE  # in list_storage, and for a failing disk that is slow to query

@@ -3,11 +3,9 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import IntEnum
-from typing import Any, Generic, Self
+from typing import Any, Generic, Self, TypeVar
 
-from typing_extensions import TypeVar
-
-T_co = TypeVar("T_co", covariant=True, default=Any)
+T_co = TypeVar("T_co", covariant=True)
 CacheKey = tuple[str, object]
 
 LIST_TIMEOUT = 10.0

@@ -61,6 +61,7 @@ class NodeStatus(TypedDict, total=False):
 
     uptime: Number
     cpu: Number
+    wait: Number  # IO wait
     cpuinfo: dict[str, Number]
     loadavg: list[Number]
     memory: Capacity

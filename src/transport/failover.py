@@ -35,6 +35,7 @@ def open_reader(
     reader.offline = {name for name, row in reader.nodes.items() if row.get("status") == "offline"}
     api.last_nodes[:] = reader.online
     prefetch_from(reader.online)
+    reader.prefetch_time_zone()
     return reader
 
 

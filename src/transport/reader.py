@@ -2,7 +2,9 @@
 
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from concurrent.futures import Future
 from dataclasses import replace
+from datetime import UTC
 from threading import Lock
 from typing import Any, NamedTuple, TypeVar, cast
 
@@ -14,6 +16,7 @@ from .connection import parse_node_from_path
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Endpoint
 from .endpoints import NODE_STATUS, ResourceRow
 from .gaps import GapLog
+from .time_zone import ClusterZone, request_time_zone
 from .values import parse_int
 from .workers import WorkerPool
 
@@ -58,6 +61,7 @@ class ClusterReader:
         self._url = url or api.urls[0]  # fixed, even if another call fails over meanwhile
         self._deadline = time.monotonic() + timeout
         self._now: float | None = None
+        self._time_zone: Future[ClusterZone] | None = None
         self._requests: dict[CacheKey, PendingRequest] = {}
         self._throttled_pools: dict[str, WorkerPool] = {}
         self._lock = Lock()
@@ -71,8 +75,9 @@ class ClusterReader:
 
     @property
     def times(self) -> TimeFormatter:
-        """The formatter for all times in this call's answer."""
-        return TimeFormatter(self.now)
+        """The formatter for all times in this call's answer. It uses UTC if the zone is unknown."""
+        zone = self.fetch_time_zone()
+        return TimeFormatter(self.now, UTC if isinstance(zone, ProxmoxError) else zone.zone)
 
     @property
     def online(self) -> list[str]:
@@ -151,6 +156,17 @@ class ClusterReader:
         status = self.fetch_dict(BOOT_TIME, node)
         uptime = parse_int(status.get("uptime", self.nodes.get(node, {}).get("uptime")))
         return self.now - uptime if uptime else 0
+
+    def prefetch_time_zone(self) -> Future[ClusterZone]:
+        """Start to determine the cluster's time zone, unless this call already has."""
+        with self._lock:
+            if self._time_zone is None:
+                self._time_zone = request_time_zone(self.api, self._url, self.online)
+            return self._time_zone
+
+    def fetch_time_zone(self) -> ClusterZone | ProxmoxError:
+        """Return the cluster's time zone, or why it is unknown."""
+        return wait_for_result(self.prefetch_time_zone(), DETAIL_TIMEOUT + GRACE_TIMEOUT)
 
     def invalidate(self, endpoint: Endpoint[Any], node: str = "") -> None:
         """Make the next call request an endpoint again, because its response may change soon."""

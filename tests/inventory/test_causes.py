@@ -505,8 +505,8 @@ def test_a_ballooned_vm_shows_its_reduced_memory(monkeypatch: Patch) -> None:
         name="web",
     )
     result, _ = play(scenario, monkeypatch)
-    assert "VM 100 (web) was ballooned down from 8.0 GiB." in result.text
-    assert "3.0/4.0 GiB" in result.text
+    assert "VM 100 (web) was ballooned down from 8.0 GiB of memory." in result.text
+    assert "3.0 of 4.0 GiB" in result.text
 
 
 @pytest.mark.parametrize("name", SCENARIOS)

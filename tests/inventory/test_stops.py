@@ -454,4 +454,4 @@ def test_text_and_structured_content_give_the_minute_of_an_unexpected_stop(
         machine = machines[vm_id]
         assert abs(machine["off_since"] - actual_time) <= 30
         assert machine["stopped_by"].startswith("nobody stopped it through Proxmox")
-        assert f"off since {machine['off_since_time']}, nobody stopped it" in result.text
+        assert f"Stopped since {machine['off_since_time']}: nobody stopped it" in result.text

@@ -147,7 +147,7 @@ def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
     result = call("list_machines", name="10.0.0.12")
     assert hanging == {"pve01": 2, "pve02": 2}
     assert result.data["total"] == 4
-    assert "no guest agent answers in time" in result.text
+    assert "the guest agent did not respond" in result.text
     is_over = True
     wait_for(lambda: not hanging.total())
     call("list_machines")  # leaves time for any stray request to arrive

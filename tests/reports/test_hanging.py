@@ -131,7 +131,7 @@ def test_nodes_with_full_memory_are_queried_concurrently(monkeypatch: Patch) -> 
     ("path", "subject"),
     [
         ("storage/fast/rrddata?timeframe=week", "storage forecasts"),
-        ("qemu/112/config?current=1", "some causes and forecasts"),
+        ("qemu/112/config?current=1", "some details"),
     ],
 )
 def test_list_infrastructure_reports_requests_that_timed_out(
@@ -142,7 +142,7 @@ def test_list_infrastructure_reports_requests_that_timed_out(
     result, _ = play(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
     again = call_tool("list_infrastructure")  # while the first request still hangs
     for text in (result.text, again.text):
-        assert f"{subject} on pve1 (no answer in time)" in text
+        assert f"{subject} on pve1: no answer in time" in text
 
 
 def test_list_infrastructure_ignores_requests_pending_for_another_call(
@@ -153,7 +153,7 @@ def test_list_infrastructure_ignores_requests_pending_for_another_call(
     replay.start(monkeypatch)
     calls.client_for.cache_clear()
     calls.current_client().api.start_get(Endpoint("nodes/pve1/disks/list"))
-    assert "some causes and forecasts" not in call_tool("list_infrastructure").text
+    assert "some details" not in call_tool("list_infrastructure").text
 
 
 @pytest.mark.usefixtures("configured")

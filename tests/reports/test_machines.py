@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from src.inventory.parsing import parse_machine
-from src.rendering.rows import format_machine
+from src.rendering.rows import MACHINE_HEADER, format_machine
 from src.reports.filters import Filters
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
@@ -267,7 +267,7 @@ def test_conditions_that_do_not_affect_a_node_reboot_are_not_reported(
 
 def test_the_columns_of_a_single_machine_are_named(monkeypatch: Patch) -> None:
     result, _ = play(healthy_scenario("", TOOL, name="db"), monkeypatch)
-    assert result.text.splitlines()[-2].startswith("vm_id name, ")
+    assert f"{MACHINE_HEADER}\nVM " in result.text
 
 
 def test_a_single_host_has_no_quorum_to_lose(monkeypatch: Patch) -> None:
@@ -279,8 +279,8 @@ def test_text_and_structured_content_give_the_time_of_the_last_backup(monkeypatc
     result, _ = play(healthy_scenario("", TOOL, name="db"), monkeypatch)
     (machine,) = result.data["machines"]
     assert machine["last_backup"] == NOW - 2 * HOUR + 60
-    assert machine["last_backup_time"] == "2026-12-17 17:04 UTC (2 h ago)"
-    assert "backed up 2026-12-17 17:04 UTC (2 h ago)" in result.text
+    assert machine["last_backup_time"] == "17:04 (2 h ago)"
+    assert "Last backup: 17:04 (2 h ago)" in result.text
 
 
 def test_reboot_impact_requires_a_list_of_all_running_machines_on_one_node() -> None:
@@ -318,9 +318,9 @@ def test_any_row_is_one_line_and_what_is_unknown_is_null(kind: str, live: Row, c
 def test_a_missing_privilege_is_named_if_it_hides_machines_or_tasks(monkeypatch: Patch) -> None:
     one_vm_only = answer("/access/permissions", {"/vms/100": {"VM.Audit": 1}})
     result, _ = play(healthy_scenario("", TOOL, one_vm_only, status="stopped"), monkeypatch)
-    assert "tasks and backups (needs Sys.Audit on /)" in result.text
+    assert "tasks and backups: the token needs Sys.Audit on /" in result.text
     result, _ = play(healthy_scenario("", TOOL, one_vm_only, tag="absent"), monkeypatch)
-    assert "machines (needs VM.Audit on /vms)" in result.text
+    assert "machines: the token needs VM.Audit on /vms" in result.text
 
 
 def test_a_node_crash_is_reported_even_in_a_long_machine_list(monkeypatch: Patch) -> None:

@@ -174,25 +174,25 @@ def test_text_and_structured_content_give_the_age_of_the_oldest_snapshot(
     result, _ = play(SCENARIOS[0], monkeypatch)
     (machine,) = (entry for entry in result.data["machines"] if entry["vm_id"] == 706)
     assert (machine["snapshots"], machine["oldest_snapshot"]) == (2, 1_798_034_178)
-    assert f"2 snapshots, the oldest of {machine['oldest_snapshot_time']}" in result.text
+    assert f"Snapshots: 2, the oldest from {machine['oldest_snapshot_time']}" in result.text
 
 
 def test_a_changed_option_shows_in_the_next_list(monkeypatch: Patch) -> None:
     path = "/nodes/pve1/qemu/706/config"
     scenario = short_list("", recorded_machines(706), answer(path, {"onboot": 0}))
     result, replay = play(scenario, monkeypatch)
-    assert "no start at boot" in result.text
+    assert "Start at boot: no" in result.text
     replay.before[path]["data"]["onboot"] = 1
     replay.clock.sleep(15)
-    assert ", starts at boot" in call_tool(TOOL, name="why").text
+    assert "Start at boot: yes" in call_tool(TOOL, name="why").text
 
 
 def test_a_malformed_detail_does_not_hide_the_other_details(monkeypatch: Patch) -> None:
     malformed = answer("/nodes/pve1/qemu/706/snapshot", [{"name": "current"}, {"snapstate": "?"}])
     result, _ = play(short_list("", recorded_machines(706), malformed), monkeypatch)
-    assert "706 why706" in result.text
-    assert "disks on local" in result.text
-    assert "some details (an unexpected answer from Proxmox" in result.text
+    assert "VM 706 (why706) |" in result.text
+    assert "Disks on: local" in result.text
+    assert "some details: an unexpected answer from Proxmox" in result.text
 
 
 def test_only_node_boots_in_the_last_day_are_reported(call: Call, demo: Cluster) -> None:

@@ -114,5 +114,5 @@ def test_a_rule_that_raises_keeps_its_earlier_findings(monkeypatch: Patch) -> No
     result, _ = play(overview(""), monkeypatch)
     lines = result.data["attention"]
     assert len(lines) == 20
-    assert lines[-2:] == ["NOTICE: Trouble 18.", "And 11 more, none of them worse."]
-    assert "the rest (an unexpected answer" in result.text
+    assert lines[-2:] == ["NOTICE: Trouble 18.", "And 11 more, none of them more severe."]
+    assert "the rest: an unexpected answer" in result.text

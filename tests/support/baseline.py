@@ -1,28 +1,35 @@
 """Reduce a tool's answer to what differs from the answers for a healthy cluster.
 
-The diff omits headings, totals and known sentences. A row keeps only the fields that differ from
-the healthy row of the same machine, node or storage; metric values are ignored. Times are shortened
-to "2026-12-17 20:01 (5 h)", and Proxmox's messages appear in quotes without a prefix.
+The diff omits the heading, section titles and known sentences. A row keeps only the cells and
+details that differ from the healthy row of the same machine, node or storage; metric values are
+ignored. Proxmox's messages appear in quotes without a prefix.
 
-Lines are marked "!!!" (critical), "!!" (warning), "!" (notice), "+" (successful backup) or "?"
-(could not be checked).
+Markers replace the section titles and severities: "!!!" (critical), "!!" (warning), "!" (notice),
+"+" (backups and other good news), "i" (observation), "~" (activity) and "?" (not checked).
 """
 
 import re
 
-from src.rendering.response import COLUMNS, UNTRUSTED_DATA_NOTE
-from src.rules.backups import BACKED_UP
-from src.rules.base import Severity
+from src.rendering.rows import EMPTY_CELL
+from src.reports.infrastructure import NO_PROBLEMS
 from src.text.sanitize import quote_proxmox
-from src.text.times import TimeFormatter
 from tests.support.mcp_client import Answer
 
 SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")
-# The suffixes of a formatted time. Example: 2026-12-17 20:01 UTC (5 h ago)
-ZONE_SUFFIX = TimeFormatter(0).format(0).removeprefix("1970-01-01 00:00")
-AGO_SUFFIX = TimeFormatter(3600).format_with_age(0).rpartition("1 h")[2]
 QUOTE_PREFIX = quote_proxmox("").removesuffix('""')
-METRIC = re.compile(r"[\d./]+ ?(%|[KMGT]iB|[dhms]\b)|load .*")
+METRIC = re.compile(r"([\d.]+ of )?[\d.]+ ?(%|[KMGT]iB|days|h\b|min|s\b) ?|load .*")
+SEVERITY_MARKERS = {"CRITICAL: ": "!!! ", "WARNING: ": "!! ", "NOTICE: ": "! "}
+ACTIVITY_MARKER = "~ "
+SECTION_MARKERS = {  # by the first word of the title
+    "Backups": "+ ",
+    "Healthy": "+ ",
+    "Observations": "i ",
+    "Recent": ACTIVITY_MARKER,
+    "Activity": ACTIVITY_MARKER,
+    "History": ACTIVITY_MARKER,
+    "Not": "? ",
+}
+TABLES = ("Machines", "Storages", "Disks")
 
 
 class BaselineDiffer:
@@ -30,54 +37,51 @@ class BaselineDiffer:
 
     def __init__(self, *healthy: Answer) -> None:
         self.sentences: set[str] = set()
-        self.rows: dict[str, set[str]] = {}  # the fields of each row, by its first field
+        self.rows: dict[str, set[str]] = {}  # the cells of each row, by its first cell
         for answer in healthy:
             lines, rows = split_answer(answer)
-            self.sentences.update(*map(SENTENCE_BREAK.split, lines))
-            for row in rows:
-                name, *parts = row.split(", ")
-                self.rows.setdefault(name, set()).update(METRIC.sub("", part) for part in parts)
+            for _, text in lines:
+                self.sentences.update(SENTENCE_BREAK.split(text))
+            for name, *cells in rows:
+                self.rows.setdefault(name, set()).update(METRIC.sub("", cell) for cell in cells)
 
     def diff(self, answer: Answer) -> list[str]:
         """Return the lines of an answer that differ from the baseline."""
         lines, rows = split_answer(answer)
-        new = [
-            " ".join(
-                sentence
-                for sentence in SENTENCE_BREAK.split(line)
-                if sentence not in self.sentences
-            )
-            for line in lines
-        ]
-        return [line for line in [*new, *map(self._diff_row, rows)] if line]
+        new_lines = []
+        for marker, text in lines:
+            if new := [part for part in SENTENCE_BREAK.split(text) if part not in self.sentences]:
+                new_lines.append(marker + " ".join(new))
+        return new_lines + [line for line in map(self._diff_row, rows) if line]
 
-    def _diff_row(self, row: str) -> str:
-        """Return a row without the fields of its baseline row, or "" if none differs."""
-        name, *parts = row.split(", ")
-        if name not in self.rows:
-            return row
-        new = [part for part in parts if METRIC.sub("", part) not in self.rows[name]]
-        return ", ".join([name, *new]) if new else ""
+    def _diff_row(self, row: list[str]) -> str:
+        """Return a row without the cells of its baseline row, or "" if none differs."""
+        name, *cells = row
+        known = self.rows.get(name, set())
+        new = [cell for cell in cells if cell != EMPTY_CELL and METRIC.sub("", cell) not in known]
+        return " | ".join([name, *new]) if new else ""
 
 
-def split_answer(answer: Answer) -> tuple[list[str], list[str]]:
-    """Split an answer into prose lines and table rows, dropping a list's headings and totals."""
-    data = answer.data or {}
-    text = "ERROR: " * answer.is_error + answer.text.replace(ZONE_SUFFIX, "").replace(
-        AGO_SUFFIX, ")"
-    )
-    for rank in Severity:
-        text = re.sub(f"(?im)^- {rank.name}: ", "!" * (3 - rank) + " ", text)
-    lines = text.replace(QUOTE_PREFIX, "").replace(BACKED_UP, "+").splitlines()
-    if "summary" not in data:
-        return lines, []
-    first_row = lines.index(UNTRUSTED_DATA_NOTE) + 1
-    prose = [
-        line for line in lines[:first_row] if line != data["summary"] and not line.endswith(":")
-    ]
-    gaps = data.get("not_seen", [])
-    for number, line in enumerate(prose):
-        if gaps and "; ".join(gaps) in line:
-            prose[number : number + 1] = [f"? {gap}" for gap in gaps]
-            break
-    return prose, [line for line in lines[first_row:] if line != COLUMNS]
+def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]]:
+    """Split an answer into lines with their markers, and table rows as lists of cells."""
+    text = answer.text.replace(QUOTE_PREFIX, "")
+    if "summary" not in (answer.data or {}):
+        return [("ERROR: " if answer.is_error else "", text)], []
+    lines, rows = [], []
+    for block in text.split("\n\n")[1:]:
+        title, *body = block.replace("\n  ", " | ").splitlines()
+        if title in TABLES:
+            rows += [re.split(r" \| |; (?=[A-Z]|tags|pool|root|content)", row) for row in body[1:]]
+        elif title == "Nodes":
+            rows += [re.split(": |, ", line.removeprefix("- ")) for line in body]
+        else:
+            marker = SECTION_MARKERS.get(title.split()[0], "") if body else ""
+            lines += [_mark(marker, line.removeprefix("- ")) for line in body or [title]]
+    return [line for line in lines if line[1] != NO_PROBLEMS], rows
+
+
+def _mark(section_marker: str, line: str) -> tuple[str, str]:
+    for prefix, marker in SEVERITY_MARKERS.items():
+        if line.startswith(prefix):
+            return marker, line.removeprefix(prefix)
+    return section_marker, line

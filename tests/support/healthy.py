@@ -39,7 +39,7 @@ RESPONSES: dict[str, Any] = {
     "/nodes/*/replication": [],
     "/nodes/*/replication/*/log": [{"n": 1, "t": "no content"}],
     "/nodes/*/services": [],
-    "/nodes/*/time": {"time": 0},
+    "/nodes/*/time": {"time": 0, "localtime": 0, "timezone": "UTC"},
     "/storage": [],
 }
 # Used only with recordings: in cluster.py, fakepve serves its own nodes, machines and tasks.

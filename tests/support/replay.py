@@ -114,6 +114,7 @@ class Replay:
             "transport.cache",
             "transport.scheduler",
             "transport.reader",
+            "transport.time_zone",
             "transport.connection",
         )
         for module in (*modules, "power.wait", "power.execute"):

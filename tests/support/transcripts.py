@@ -10,7 +10,7 @@ from functools import cache
 import pytest
 
 from src import calls
-from tests.support.baseline import BaselineDiffer
+from tests.support.baseline import ACTIVITY_MARKER, BaselineDiffer
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Answer, Patch, call_tool
 from tests.support.replay import Replay
@@ -48,7 +48,7 @@ def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
 def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
     """Assert that the answer equals the healthy cluster's, except for the recent task summary."""
     lines = diff_from_baseline(scenario, patch)
-    assert not [line for line in lines if not line.startswith("Done in the last day")]
+    assert not [line for line in lines if not line.startswith(ACTIVITY_MARKER)]
 
 
 def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str = "") -> None:

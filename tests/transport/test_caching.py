@@ -45,7 +45,7 @@ def test_a_slow_response_is_used_by_the_next_call(monkeypatch: Patch) -> None:
     package = {"CurrentState": "Installed", "ManagerVersion": "9.2.11/1"} | versions
     slowed = overview("", row(path, "Package", "pve-manager", **package), slow_down(path, 5))
     first, _ = play(slowed, monkeypatch)
-    assert "updates on pve2 (no answer in time)" in first.text
+    assert "updates on pve2: no answer in time" in first.text
     second = call_tool("list_infrastructure")
     assert "Updates wait on pve2: pve-manager" in second.text
     assert "no answer" not in second.text
@@ -71,7 +71,13 @@ def test_slowly_changing_data_is_cached_between_calls(cluster: Cluster, call: Ca
     cluster.sent.clear()
     call("list_infrastructure")
     again = {path for _, path in cluster.sent}
-    cached_paths = ("/apt/versions", "/certificates/info", "/services", "/metadata?scope=versions")
+    cached_paths = (
+        "/time",
+        "/apt/versions",
+        "/certificates/info",
+        "/services",
+        "/metadata?scope=versions",
+    )
     cached_paths += (
         "/disks/list",
         "/disks/lvmthin",

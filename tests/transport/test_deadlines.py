@@ -12,7 +12,7 @@ from tests.support.transcripts import play
 def test_hanging_endpoints_are_awaited_concurrently(monkeypatch: Patch) -> None:
     slow = [slow_down(f"/nodes/pve2/{path}", 60) for path in ("apt/versions", "status")]
     answer, replay = play(overview("", *slow), monkeypatch)
-    assert "the nodes' live figures, updates on pve2 (no answer in time)" in answer.text
+    assert "the nodes' live figures, updates on pve2: no answer in time" in answer.text
     assert replay.clock.now < 11
 
 

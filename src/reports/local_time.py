@@ -1,0 +1,17 @@
+"""The statement of the current time and time zone that every list makes."""
+
+from ..models import ProxmoxError
+from ..text.formatting import join_truncated
+from ..transport.reader import ClusterReader
+
+
+def explain_local_time(reader: ClusterReader) -> str:
+    """State the time and its zone. Example: Fri 2026-12-25 19:44 CET (Europe/Paris)."""
+    now, zone = reader.times.format_now(), reader.fetch_time_zone()
+    if isinstance(zone, ProxmoxError):
+        reason = f"the token needs {zone.privilege}" if zone.privilege else "no node reported it"
+        return f"{now} (the cluster's time zone is unknown: {reason})"
+    remarks = [] if zone.name in ("UTC", "Etc/UTC") else [zone.name]
+    if zone.other_zones:
+        remarks.append(join_truncated(f"{n} uses {name}" for n, name in zone.other_zones.items()))
+    return f"{now} ({'; '.join(remarks)})" if remarks else now

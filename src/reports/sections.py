@@ -1,0 +1,43 @@
+"""The titled sections into which a list's sentences are grouped."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from ..rules.base import Finding, Severity
+from ..text.sanitize import sanitize
+
+MAX_FINDING_CHARS = 2_000
+PROBLEMS, NOTES, NOT_CHECKED = "Problems", "Notes", "Not checked"
+
+
+class Section(NamedTuple):
+    """A title and its lines. A section without lines is not shown."""
+
+    title: str
+    lines: list[str]
+
+
+@dataclass(kw_only=True)
+class Layout:
+    """The sections that the text of a list shows before and after its rows.
+
+    The structured content omits the layout, because the model's own fields have the same lines.
+    """
+
+    before_rows: list[Section] = field(default_factory=list)
+    after_rows: list[Section] = field(default_factory=list)
+
+
+def format_problems(findings: Iterable[Finding]) -> list[str]:
+    """Format the findings that need attention, each with its severity as a prefix."""
+    return [
+        f"{finding.severity.name}: {sanitize(finding.text, MAX_FINDING_CHARS)}"
+        for finding in findings
+        if finding.severity <= Severity.NOTICE
+    ]
+
+
+def flatten(sections: Iterable[Section]) -> list[str]:
+    """Return the lines of all sections, as the `notes` of the structured content."""
+    return [line for section in sections for line in section.lines]

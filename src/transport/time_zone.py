@@ -1,0 +1,79 @@
+"""The cluster's time zone. Proxmox sets it per node, so the most common one is used."""
+
+import time
+from collections import Counter
+from collections.abc import Collection
+from concurrent.futures import Future
+from datetime import UTC, timedelta, timezone, tzinfo
+from typing import NamedTuple, TypedDict
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from ..models import ProxmoxError
+from ..text.sanitize import sanitize
+from ..text.times import MINUTE
+from .api import Api, wait_for_result
+from .cache import Ttl
+from .endpoint import DETAIL_TIMEOUT, Endpoint
+from .endpoints import NODES
+from .values import Number, parse_int
+
+
+class NodeTime(TypedDict, total=False):
+    """The response of nodes/{node}/time. `localtime` is `time` plus the node's UTC offset."""
+
+    timezone: str
+    time: Number
+    localtime: Number
+
+
+class ClusterZone(NamedTuple):
+    """The time zone of a cluster, and the nodes that are set to a different one."""
+
+    name: str
+    zone: tzinfo
+    other_zones: dict[str, str]  # by node
+
+
+NODE_TIME: Endpoint[NodeTime] = Endpoint("nodes/{node}/time", "node clocks", DETAIL_TIMEOUT)
+# Only a cache key. Caching the result, not each response, means that a hung node delays one call.
+CLUSTER_ZONE: Endpoint[ClusterZone] = Endpoint("time zone", cache_ttl=Ttl.TIME_ZONE)
+
+
+def request_time_zone(api: Api, url: str, nodes: Collection[str]) -> Future[ClusterZone]:
+    """Start to determine the time zone, unless it is cached. No nodes means all online nodes."""
+    request = api.cache.get_or_start(CLUSTER_ZONE, lambda: api.submit(_fetch_zone, api, url, nodes))
+    return request.response
+
+
+def _fetch_zone(api: Api, url: str, nodes: Collection[str]) -> ClusterZone:
+    """Query the nodes concurrently. Raises ProxmoxError if none of them reports its zone."""
+    deadline = time.monotonic() + NODE_TIME.timeout
+    if not nodes:
+        nodes = [row["node"] for row in api.get(NODES.path, url) if row.get("status") != "offline"]
+    requests = {node: api.start_get(NODE_TIME.for_node(node), url) for node in sorted(nodes)}
+    responses: dict[str, NodeTime] = {}
+    errors = []
+    for node, request in requests.items():
+        result = wait_for_result(request.response, deadline - time.monotonic())
+        if isinstance(result, ProxmoxError):
+            errors.append(result)
+        elif isinstance(result, dict) and result.get("timezone"):
+            responses[node] = request.response.result()
+    if not responses:
+        raise errors[0] if errors else ProxmoxError("no node reports its time zone")
+    names = {node: sanitize(response["timezone"], 60) for node, response in responses.items()}
+    name = Counter(names.values()).most_common(1)[0][0]
+    response = next(responses[node] for node in names if names[node] == name)
+    other_zones = {node: other for node, other in names.items() if other != name}
+    return ClusterZone(name, _parse_zone(name, response), other_zones)
+
+
+def _parse_zone(name: str, response: NodeTime) -> tzinfo:
+    """Look up a zone. Without a time zone database, as on Windows, use the node's offset."""
+    try:
+        return ZoneInfo(name)
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        utc, local = parse_int(response.get("time")), parse_int(response.get("localtime"))
+        if utc is None or local is None:
+            return UTC
+        return timezone(timedelta(minutes=round((local - utc) / MINUTE)))
