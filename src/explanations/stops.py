@@ -4,43 +4,60 @@ import math
 
 from ..inventory.stops import LastRun, StopCause, StopInfo
 from ..models import FULL
-from ..tasks.task import Operation
+from ..tasks.task import Operation, Task
 from ..text.formatting import format_percent
 from ..text.times import TimeFormatter
 
 CAUSE_TEXTS = {
-    StopCause.UNKNOWN: "",
     StopCause.NEVER_RAN: "has never run",
     StopCause.RESTORED: "not started since it was restored",
-    StopCause.DURING_TASK: "while a task runs on it, which may start it again",
-    StopCause.WITH_NODE: "went down with its node",
-    StopCause.NO_STOP_TASK: "nobody stopped it through Proxmox",
+    StopCause.DURING_TASK: "a task is still running and may start the guest again",
+    StopCause.WITH_NODE: "went down with the node",
 }
-# These stop a machine only as a step, and may be expected to start it again.
-RESTARTING_OPERATIONS = (Operation.MIGRATE, Operation.REBOOT, Operation.ROLLBACK)
+STOP_VERBS = {
+    Operation.SHUTDOWN: "shut down",
+    Operation.STOP: "forced off",
+    Operation.HA_STOP: "stopped through HA",
+    Operation.HIBERNATE: "hibernated",
+}
+NO_STOP_TASK = "no stop task in Proxmox"
 
 
 def describe_stop(run: LastRun, stop: StopInfo, times: TimeFormatter) -> str:
     """Describe who or what stopped a machine, or return "" if that is unknown.
 
-    Example: shutdown by admin@pve.
+    The text is meant to follow a colon, as in "Stopped on Mon at 20:03: shut down by ops@pve". It
+    does not name the machine, so that machines with the same cause can share a sentence.
     """
-    task = stop.task
-    text = CAUSE_TEXTS.get(stop.cause, "")
-    if stop.cause in (StopCause.BY_TASK, StopCause.IN_BULK) and task:
-        bulk = " in a bulk shutdown" if stop.cause is StopCause.IN_BULK else ""
-        text = f"{'failed ' if task.failed else ''}{task.label} by {task.user}{bulk}"
-        if task.operation in RESTARTING_OPERATIONS:
-            text = f"after its {text}"
-    elif task and task.operation is Operation.BACKUP:
-        text += f"; a backup by {task.user} had shut it down"
-    elif stop.cause is StopCause.NO_STOP_TASK and not stop.node_boot_time:
-        text += ": shut down from inside, or its process ended"
+    clauses = [_describe_cause(stop)]
     if stop.node_memory_ratio >= FULL:
         usage = format_percent(stop.node_memory_ratio)
-        text += f"; {run.node}'s memory was {usage} full then, so Linux may have killed it"
+        clauses.append(f"memory on {run.node} was {usage} full, so Linux may have killed the guest")
     if stop.node_boot_time == math.inf:
-        text += f"; {run.node} is offline"
+        clauses.append(f"{run.node} is offline")
     elif stop.node_boot_time:
-        text += f"; {run.node} booted at about {times.format(stop.node_boot_time)}"
-    return text
+        clauses.append(f"{run.node} booted {times.when(stop.node_boot_time)}")
+    return "; ".join(clauses)
+
+
+def _describe_cause(stop: StopInfo) -> str:
+    task = stop.task
+    if task and stop.cause is StopCause.IN_BULK:
+        return f"{_describe_stop_task(task)} in a bulk shutdown"
+    if task and stop.cause is StopCause.BY_TASK:
+        return _describe_stop_task(task)
+    if stop.cause is not StopCause.NO_STOP_TASK:
+        return CAUSE_TEXTS.get(stop.cause, "")
+    if task and task.operation is Operation.BACKUP:
+        return f"{NO_STOP_TASK}, but a backup by {task.user} had shut the guest down"
+    if stop.node_boot_time:  # the machine may also have gone down with its node
+        return NO_STOP_TASK
+    return f"{NO_STOP_TASK}, so the guest shut itself down or its process exited"
+
+
+def _describe_stop_task(task: Task) -> str:
+    if verb := STOP_VERBS.get(task.operation):
+        return f"{verb} by {task.user}"
+    # A migration, reboot or rollback stops a machine only as one of its steps.
+    label = f"failed {task.label}" if task.failed else task.label
+    return f"left stopped after a {label} by {task.user}"

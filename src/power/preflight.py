@@ -82,6 +82,6 @@ def _halted_guest_error(request: PowerRequest, disk_idle_note: str) -> ProxmoxEr
             f"Run qm resume {machine.vm_id} on {machine.node} first. If that does not help and "
             f"{force_stop_advice(request)}"
         )
-    state = f"{machine.label} is in state {machine.status}: {machine.trouble}."
+    state = f"{machine.label} is in state {machine.status}. {machine.trouble}"
     sentences = [state, disk_idle_note, f"A {request.action} would not work."]
     return ProxmoxError(" ".join(filter(None, sentences)), advice)

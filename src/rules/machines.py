@@ -30,7 +30,8 @@ def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
             machines_by_state[machine.ha].append(machine)
     for state, group in machines_by_state.items():
         labels = join_truncated(machine.label for machine in group)
-        text = f"In HA state {state} ({HA_STATES[state]}): {labels}. Look in Datacenter > HA."
+        verb = "is" if len(group) == 1 else "are"
+        text = f"{labels} {verb} in HA state {state}. {HA_STATES[state]} See Datacenter > HA."
         severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
         yield machine_finding(severity, text, group)
 
@@ -47,7 +48,8 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
     for (status, storages), group in groups.items():
         disks = f", with disks on {storages}" if storages else ""
         labels = join_truncated(machine.label for machine in group)
-        text = f"In state {status} ({group[0].trouble}){disks}: {labels}."
+        verb = "is" if len(group) == 1 else "are"
+        text = f"{labels} {verb} in state {status}{disks}. {group[0].trouble}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
         yield machine_finding(severity, text, group)
 
