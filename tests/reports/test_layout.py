@@ -1,0 +1,78 @@
+"""Test the layout of the lists' text, and the details that their rows show."""
+
+import pytest
+
+from src.models import Machine, Storage
+from src.rendering.rows import format_machine, format_storage
+from tests.support.cluster import GIB
+from tests.support.overrides import answer, resource, response_for
+from tests.support.scenarios import NOW, healthy_scenario, overview
+from tests.support.transcripts import HEALTHY, play
+
+
+@pytest.mark.parametrize("scenario", HEALTHY[1:], ids=lambda s: f"{s.tool} {s.arguments}")
+def test_the_table_comes_first_and_its_rows_match_its_header(monkeypatch, scenario):
+    table = play(scenario, monkeypatch)[0].text.split("\n\n")[1]
+    _, header, *lines = table.splitlines()
+    rows = [line for line in lines if not line.startswith("  ")]
+    assert {row.count(" | ") for row in rows} == {header.count(" | ")}
+
+
+def test_a_name_cannot_add_a_column():
+    machine = Machine(vm_id=100, name="a | b", node="pve1", type="qemu", status="stopped")
+    assert format_machine(machine).startswith("VM 100 (a / b) | pve1 | ")
+
+
+def test_unknown_usage_is_not_shown_as_zero():
+    machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", cpus=2)
+    machine.memory_total = GIB
+    assert " | ? of 2 | ? of 1.0 GiB | " in format_machine(machine)
+    storage = Storage(storage="nas", type="nfs", nodes=["pve1"], total=GIB)
+    assert " | ? of 1.0 GiB | " in format_storage(storage)
+
+
+def test_a_node_shows_zfs_cache_swap_and_io_wait_only_if_significant(monkeypatch):
+    def under_pressure(recorded):
+        status = response_for(recorded, "/nodes/pve1/status")["data"]
+        status |= {"wait": 0.31, "swap": {"used": 4 * GIB, "total": 8 * GIB}}
+        response_for(recorded, "/nodes/pve2/status")["data"]["wait"] = 0.01
+
+    scenario = overview(
+        "",
+        under_pressure,
+        resource("storage/pve1/local", plugintype="zfspool"),
+        answer("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW, "arcsize": 3 * GIB}]),
+    )
+    result = play(scenario, monkeypatch)[0]
+    busy, quiet = (line for line in result.text.splitlines() if line[:6] in ("- pve1", "- pve2"))
+    for detail in ("IO wait 31%", "(3.0 GiB is ZFS cache)", "swap 4.0 of 8.0 GiB"):
+        assert detail in busy
+    assert not any(word in quiet for word in ("IO wait", "ZFS", "swap"))
+    node = result.data["nodes"][0]
+    assert (node["io_wait"], node["zfs_cache"]) == (0.31, 3 * GIB)
+
+
+def without_machines(recorded):
+    resources = response_for(recorded, "/cluster/resources")
+    resources["data"] = [row for row in resources["data"] if "vmid" not in row]
+    for path, response in recorded["before"].items():
+        if path.endswith(("/qemu", "/lxc")):
+            response["data"] = []
+
+
+def test_an_empty_host_does_not_doubt_a_privilege_that_the_token_has(monkeypatch):
+    result = play(healthy_scenario("", "list_machines", without_machines), monkeypatch)[0]
+    assert result.text.startswith("0 machines on 3 nodes.")
+    assert "VM.Audit" not in result.text
+
+
+@pytest.mark.parametrize(
+    ("permissions", "expected"),
+    [
+        (answer("/access/permissions", {}), "cannot see machines: it lacks VM.Audit on /vms."),
+        (answer("/access/permissions", None, 500, "failed"), "If machines exist, the token"),
+    ],
+)
+def test_an_empty_list_names_a_privilege_that_may_be_missing(monkeypatch, permissions, expected):
+    scenario = healthy_scenario("", "list_machines", without_machines, permissions)
+    assert expected in play(scenario, monkeypatch)[0].text

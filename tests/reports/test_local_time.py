@@ -1,0 +1,96 @@
+"""Test that lists use the cluster's time zone, and state it."""
+
+from datetime import datetime
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+import pytest
+
+from src.text.times import DAY, HOUR, TimeFormatter
+from tests.support.overrides import NODES, answer
+from tests.support.scenarios import NOW, healthy_scenario
+from tests.support.transcripts import play
+
+PARIS = ZoneInfo("Europe/Paris")
+LISTS = ("list_infrastructure", "list_machines", "list_storage")
+
+
+def zone(node, name, offset=HOUR):
+    clock = {"timezone": name, "time": NOW, "localtime": NOW + offset}
+    return answer(f"/nodes/{node}/time", clock)
+
+
+def paris(text, fold=0):
+    return datetime.fromisoformat(text).replace(tzinfo=PARIS, fold=fold).timestamp()
+
+
+def call(monkeypatch, tool, *overrides, **arguments):
+    return play(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
+
+
+IN_PARIS = [zone(node, "Europe/Paris") for node in NODES]
+
+
+@pytest.mark.parametrize("tool", LISTS)
+def test_every_list_states_the_local_time_once(monkeypatch, tool):
+    result = call(monkeypatch, tool, *IN_PARIS)
+    assert result.data["local_time"] == "Thu 2026-12-17 20:03 CET (Europe/Paris)"
+    assert result.text.count(f"Local time: {result.data['local_time']}.") == 1
+    assert "UTC" not in result.text
+
+
+def test_a_backup_is_dated_in_local_time(monkeypatch):
+    (machine,) = call(monkeypatch, "list_machines", *IN_PARIS, name="db").data["machines"]
+    assert machine["last_backup_time"] == "18:04 (2 h ago)"
+
+
+def test_the_most_common_zone_is_used_and_other_zones_are_named(monkeypatch):
+    tokyo = zone("pve1", "Asia/Tokyo", 9 * HOUR)
+    result = call(monkeypatch, "list_machines", *IN_PARIS, tokyo, node="pve1")
+    expected = "Thu 2026-12-17 20:03 CET (Europe/Paris; pve1 uses Asia/Tokyo)"
+    assert result.data["local_time"] == expected
+
+
+def test_without_a_zone_database_the_offset_of_the_node_is_used(monkeypatch):
+    def missing(name):
+        raise ZoneInfoNotFoundError(name)
+
+    monkeypatch.setattr("src.transport.time_zone.ZoneInfo", missing)
+    india = [zone(node, "Asia/Kolkata", 5 * HOUR + 1800) for node in NODES]
+    result = call(monkeypatch, "list_storage", *india)
+    assert result.data["local_time"] == "Fri 2026-12-18 00:33 UTC+05:30 (Asia/Kolkata)"
+
+
+def test_without_permission_times_are_in_utc_and_the_list_says_why(monkeypatch):
+    refusal = "Permission check failed (/nodes/pve1, Sys.Audit)"
+    refused = [answer(f"/nodes/{node}/time", None, 403, refusal) for node in NODES]
+    assert call(monkeypatch, "list_storage", *refused).data["local_time"] == (
+        "Thu 2026-12-17 19:03 UTC (the cluster's time zone is unknown: the token needs Sys.Audit)"
+    )
+
+
+def test_one_node_is_enough_to_know_the_zone(monkeypatch):
+    failing = [answer(f"/nodes/{node}/time", None, 595, "No route to host") for node in NODES[:2]]
+    result = call(monkeypatch, "list_storage", *IN_PARIS, *failing)
+    assert result.data["local_time"].endswith("CET (Europe/Paris)")
+
+
+def test_times_before_a_change_of_daylight_saving_time_name_their_zone():
+    times = TimeFormatter(paris("2026-10-25 09:00"), PARIS)
+    first, second = paris("2026-10-25 02:30"), paris("2026-10-25 02:30", fold=1)
+    assert times.when(first) == "at 02:30 CEST (8 h ago)"
+    assert times.when(second) == "at 02:30 (6 h ago)"
+    assert times.format_span(first, second) == "02:30 CEST to 02:30"
+
+
+@pytest.mark.parametrize(
+    ("age", "expected"),
+    [
+        (HOUR / 4, "at 00:15 (15 min ago)"),
+        (HOUR, "on Thu at 23:30 (1 h ago)"),
+        (6 * DAY, "on Sat at 00:30 (6 days ago)"),
+        (7 * DAY, "on 2026-12-18 at 00:30 (7 days ago)"),  # "Fri" would mean today
+    ],
+)
+def test_the_day_is_named_unless_it_is_today_in_local_time(age, expected):
+    times = TimeFormatter(paris("2026-12-25 00:30"), PARIS)
+    assert times.when(times.now - age) == expected
