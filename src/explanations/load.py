@@ -13,6 +13,7 @@ from ..inventory.load import (
 from ..inventory.storages import fetch_shared_storage_names
 from ..models import Machine, Node
 from ..text.formatting import format_bytes, format_percent, join_truncated
+from ..text.sanitize import quote
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_number
 
@@ -22,11 +23,11 @@ MIN_REPORTED_USAGE = {
     Resource.MEMORY: 1 << 30,  # bytes
     Resource.DISK: 1 << 20,  # bytes per second
 }
-# The node's memory value includes QEMU's overhead, whereas a VM's row shows the guest's value.
-USAGE_QUALIFIERS = {
-    Resource.CPU: "",
-    Resource.MEMORY: " (as the node sees it)",
-    Resource.DISK: " (on average since its start)",
+TOP_USER_LABELS = {
+    Resource.CPU: "Top CPU users",
+    # The node's value includes QEMU's overhead, whereas a VM's row shows the guest's value.
+    Resource.MEMORY: "Top memory users (as measured by the node)",
+    Resource.DISK: "Top disk users (average since start)",
 }
 
 
@@ -36,8 +37,8 @@ def explain_busiest(reader: ClusterReader, machines: Iterable[Machine]) -> list[
     parts = []
     for resource, usage in fetch_current_usage(reader).items():
         if top_users := _format_top_users(running, resource, usage, with_node=True):
-            parts.append(f"{resource}{USAGE_QUALIFIERS[resource]}: {top_users}")
-    return [f"Machines that use most {'; '.join(parts)}."] if parts else []
+            parts.append(f"{TOP_USER_LABELS[resource]}: {top_users}.")
+    return [" ".join(parts)] if parts else []
 
 
 def _format_top_users(
@@ -46,13 +47,13 @@ def _format_top_users(
     usage: Mapping[int, float],
     with_node: bool = False,
 ) -> str:
-    """List the heaviest users of a resource. Example: VM 101 (db) 3.9 cores."""
+    """List the heaviest users of a resource. Example: VM 101 (db) with 3.9 cores."""
     users = [m for m in machines if usage.get(m.vm_id, 0) > MIN_REPORTED_USAGE[resource]]
     users.sort(key=lambda machine: -usage[machine.vm_id])
     entries = []
     for machine in users[:MAX_TOP_USERS]:
         name = machine.label if with_node else machine.short
-        entries.append(f"{name} {_format_usage(resource, usage[machine.vm_id])}")
+        entries.append(f"{name} with {_format_usage(resource, usage[machine.vm_id])}")
     return ", ".join(entries)
 
 
@@ -69,34 +70,28 @@ def explain_waits(
 
     `machines` are all machines in the cluster.
     """
-    names_by_load: dict[str, list[str]] = defaultdict(list)
+    names_by_cause: dict[tuple[Resource, str], list[str]] = defaultdict(list)
     for machine in waiting:
         resource = Resource(next(iter(machine.waits)))
         if resource is Resource.DISK:
-            load = _explain_disk_load(reader, machines, machine)
+            sentences = _explain_disk_load(reader, machines, machine)
         else:
-            load = _explain_node_load(reader, machines, machine.node, resource)
+            sentences = _explain_node_load(reader, machines, machine.node, resource)
         if resource is Resource.CPU:
             config = fetch_configs(reader, [machine]).get(machine.vm_id)
             if config and config.cpu_limit:
-                load = f"Its configuration limits it to {config.cpu_limit:g} cores. {load}"
-        names_by_load[load].append(f"{machine.short} for {resource}")
+                sentences.insert(0, f"The configured CPU limit is {config.cpu_limit:g} cores.")
+        names_by_cause[resource, " ".join(sentences)].append(machine.short)
     return [
-        f"Waiting most in the last 10 s: {join_truncated(names)}. {load}."
-        for load, names in names_by_load.items()
+        f"{join_truncated(names)} waited mainly for {resource} in the last 10 s. {cause}".rstrip()
+        for (resource, cause), names in names_by_cause.items()
     ]
 
 
 def _explain_node_load(
     reader: ClusterReader, machines: list[Machine], node: str, resource: Resource
-) -> str:
-    """Compare the CPU or memory usage of a node's machines with that of the whole node."""
-    usage = fetch_current_usage(reader)[resource]
-    node_machines = [machine for machine in machines if machine.node == node]
-    machine_usage = sum(usage.get(machine.vm_id, 0) for machine in node_machines)
-    text = f"The machines on {node} use {_format_usage(resource, machine_usage)}"
-    if top_users := _format_top_users(node_machines, resource, usage):
-        text += f": {top_users}"
+) -> list[str]:
+    """Compare a node's CPU or memory usage with that of its machines. Omit what is unknown."""
     row = reader.nodes.get(node, {})
     if resource is Resource.CPU:
         capacity = parse_number(row.get("maxcpu")) or 0
@@ -104,28 +99,49 @@ def _explain_node_load(
     else:
         capacity = parse_number(row.get("maxmem")) or 0
         node_usage = parse_number(row.get("mem")) or 0
-    if not node_usage:  # the token lacks Sys.Audit
-        return text
-    percent = format_percent(node_usage / capacity)
-    text += f". The whole node uses {_format_usage(resource, node_usage)}, {percent}"
+    sentences = []
+    if node_usage:  # unknown without Sys.Audit
+        percent = format_percent(node_usage / capacity)
+        sentences.append(f"Node {node} is using {_format_usage(resource, node_usage)} ({percent}).")
+    usage = fetch_current_usage(reader)[resource]
+    measured = [machine for machine in machines if machine.node == node and machine.vm_id in usage]
+    if not measured:
+        return sentences
+    sentences.append(_describe_machine_usage(measured, resource, usage))
+    machine_usage = sum(usage[machine.vm_id] for machine in measured)
     if resource is Resource.CPU and machine_usage < node_usage / 2:
-        text += ": run top there"
-    return text
+        sentences.append(f"Run top on {node} to see what uses the rest.")
+    return sentences
 
 
-def _explain_disk_load(reader: ClusterReader, machines: list[Machine], waiting: Machine) -> str:
+def _describe_machine_usage(
+    machines: list[Machine], resource: Resource, usage: Mapping[int, float]
+) -> str:
+    """State how much of a resource the machines of one node use in total, and which use most."""
+    total = _format_usage(resource, sum(usage.get(machine.vm_id, 0) for machine in machines))
+    text = f"Machines on {machines[0].node} use {total}"
+    top_users = _format_top_users(machines, resource, usage)
+    return f"{text}, led by {top_users}." if top_users else f"{text}."
+
+
+def _explain_disk_load(
+    reader: ClusterReader, machines: list[Machine], waiting: Machine
+) -> list[str]:
     """Name the storages of a machine's disks, and the machines with the most I/O on them."""
     only_node = waiting.node if _probe_only_local_disks(reader, waiting) else None
     rates = fetch_disk_rates(reader, only_node)
     storages, neighbours = fetch_storage_neighbours(reader, machines, waiting, rates)
     if not storages:
-        return "On which storage its disks are is unknown"
-    text = f"Its disks are on {', '.join(storages)}"
+        return ["The storage of the disks is unknown."]
+    noun = "storage" if len(storages) == 1 else "storages"
+    sentences = [f"The disks are on {noun} {join_truncated(map(quote, storages))}."]
     if top_users := _format_top_users(neighbours, Resource.DISK, rates):
-        text += f". Of the machines with disks there, these read and write most: {top_users}"
+        sentences.append(f"Busiest machines on the same {noun}: {top_users}.")
     # The I/O of a backup or a clone does not appear in any machine's metrics.
     tasks = [f"{machine.task.type} of {machine.short}" for machine in neighbours if machine.task]
-    return f"{text}. Running there: {join_truncated(tasks)}" if tasks else text
+    if tasks:
+        sentences.append(f"Tasks running on the same {noun}: {join_truncated(tasks)}.")
+    return sentences
 
 
 def _probe_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
@@ -137,19 +153,17 @@ def _probe_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
 def explain_memory(
     reader: ClusterReader, machines: list[Machine], node: Node, arc_size: int | None
 ) -> str:
-    """Break down a node's memory usage into the ZFS ARC and its machines.
-
-    Example: 95 % of 64.0 GiB used, 8.0 GiB by ZFS's cache, 50.0 GiB by machines.
-    """
+    """Break down a node's memory usage into the ZFS ARC and its machines, in whole sentences."""
+    if node.memory_used is None or not node.memory_total:
+        return f"The memory usage of {node.node} is unknown."
+    percent = format_percent(node.memory_used / node.memory_total)
+    total = format_bytes(node.memory_total)
+    arc = "an unknown amount" if arc_size is None else format_bytes(arc_size)
+    text = f"Node {node.node} is using {percent} of its {total} of memory; {arc} is ZFS cache."
     usage = fetch_current_usage(reader)[Resource.MEMORY]
-    total = node.memory_total or 1
-    percent = format_percent((node.memory_used or 0) / total)
-    arc = "an unknown part" if arc_size is None else format_bytes(arc_size)
-    text = f"{percent} of {format_bytes(total)} used, {arc} by ZFS's cache"
     running = [machine for machine in machines if machine.node == node.node and machine.runs]
-    if running and not any(machine.vm_id in usage for machine in running):
+    if not running:
+        return f"{text} No machine is running on {node.node}."
+    if not any(machine.vm_id in usage for machine in running):
         return text  # the node reports no usage for its machines
-    machine_usage = sum(usage.get(machine.vm_id, 0) for machine in running)
-    text += f", {format_bytes(machine_usage)} by machines"
-    top_users = _format_top_users(running, Resource.MEMORY, usage)
-    return f"{text}: {top_users}" if top_users else text
+    return f"{text} {_describe_machine_usage(running, Resource.MEMORY, usage)}"

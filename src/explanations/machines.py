@@ -21,17 +21,19 @@ class Problem(NamedTuple):
 def unlock_advice(*machines: Machine) -> str:
     """Return the advice for stale locks. Pass either only creation locks or only other locks."""
     if machines[0].lock in CREATION_LOCKS:
-        return "Half made, because a clone or restore broke off: to be removed, or restored again."
+        return "An interrupted clone or restore leaves an incomplete machine. Remove or restore it."
     commands = [f"{KINDS[machine.type].command} unlock {machine.vm_id}" for machine in machines]
-    return f"Look at what the last task has left half done, then run there: {', '.join(commands)}."
+    return f"Check what the last task left unfinished, then run on the node: {', '.join(commands)}."
 
 
 def describe_lost_cluster(nodes: Iterable[str]) -> Problem:
     """Describe a node that is cut off from its cluster, and therefore lists only itself."""
+    name = join_truncated(nodes)
     return Problem(
-        f"{join_truncated(nodes)} has lost its cluster: it sees no other node, and can "
-        "start nothing. What runs elsewhere is unknown.",
-        "Run systemctl status corosync there. Move no machine's files: it may run on its node.",
+        f"Node {name} is cut off from its cluster: it sees no other node and cannot start "
+        "machines. The state of the other nodes is unknown.",
+        f"Run systemctl status corosync on {name}. Do not move any machine's configuration file: "
+        "the machine may still be running on its node.",
     )
 
 
@@ -40,15 +42,15 @@ def describe_orphaned_machines(node: str, machines: list[Machine]) -> Problem:
     unmanaged = [machine for machine in machines if not machine.managed]
     if not unmanaged:
         names = join_truncated(machine.short for machine in machines)
-        cause = f"The cluster has no node {node} any more, and HA moves {names} to another one."
-        return Problem(cause, "Look again in 3 minutes.")
+        cause = f"Node {node} is no longer in the cluster, and HA is moving {names} to another one."
+        return Problem(cause, "Check again in 3 minutes.")
     names = join_truncated(machine.short for machine in unmanaged)
     files = join_truncated(
         f"/etc/pve/nodes/{node}/{KINDS[machine.type].folder}/{machine.vm_id}.conf"
         for machine in unmanaged
     )
     return Problem(
-        f"The cluster has no node {node} any more, but still has files of {names} there.",
-        f"If {node} is switched off for good or was renamed, an administrator must move {files} "
-        "to the same folder of the node that has the disks, as root on a node with quorum.",
+        f"Node {node} is no longer in the cluster, but still holds the configuration of {names}.",
+        f"If {node} is permanently off or was renamed, move {files} to the matching directory "
+        "of the node that has the disks. Do this as root on a node with quorum.",
     )

@@ -20,7 +20,7 @@ DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
 # For these failures of LXC itself, the task log does not contain the cause.
 LXC_FAILURE_PATTERN = re.compile("lxc|startup for container|another process")
-ASK_BEFORE_STOPPING = "Stop no other machine for it without asking the user."
+ASK_BEFORE_STOPPING = "Ask the user before stopping another machine."
 # The request is slow if any storage is inactive, so it gets a short timeout.
 QUICK_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)
 
@@ -31,9 +31,9 @@ def explain_last_start(reader: ClusterReader, machine: Machine) -> str:
     if not task:
         return ""
     reason = fetch_failure_reason(reader, task.path, task.status)
-    when = reader.times.format_with_age(task.end_time)
+    when = reader.times.when(task.end_time)
     explanation = explain_start_error(reader, machine, reason)
-    return f"Its last start failed at {when}: {quote(reason)}. {explanation}".strip()
+    return f"The last start failed {when}: {quote(reason)}. {explanation}".strip()
 
 
 def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) -> str:
@@ -50,8 +50,8 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
     config = fetch_configs(reader, [machine]).get(machine.vm_id)
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
         devices = [device.label for device in config.devices] if config else []
-        needs = f"It needs {join_truncated(devices)}. " if devices else ""
-        return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} to see why."
+        needs = f"The container requires {join_truncated(devices)}. " if devices else ""
+        return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} for details."
     volumes = _describe_mentioned_volumes(config, reason) if config else ""
     return f"{volumes} {explain_storage_state(reader, machine.node, reason)}".strip()
 
@@ -61,7 +61,10 @@ def _describe_device_holder(vm_id: int, resources: list[ResourceRow]) -> str:
     for row in resources:
         if row.get("type") in KINDS and int(row["vmid"]) == vm_id:
             holder = parse_machine(None, row)
-            return f"{holder.label} is {holder.status} now. {ASK_BEFORE_STOPPING}"
+            return (
+                f"{holder.label} was using the device and is now {holder.status}. "
+                f"{ASK_BEFORE_STOPPING}"
+            )
     return ""
 
 
@@ -75,9 +78,9 @@ def _describe_mentioned_volumes(config: GuestConfig, reason: str) -> str:
     if not volumes:
         return ""
     names = join_truncated(f"{volume.kind.value} {volume.option}" for volume in volumes)
-    text = f"The error is about its {names}."
+    text = f"The error concerns the machine's {names}."
     if any(volume.kind is VolumeKind.ISO for volume in volumes):
-        text += " If it does not need the ISO, take that out of its drive."
+        text += " Eject the ISO if it is not needed."
     return text
 
 
@@ -89,7 +92,7 @@ def explain_storage_state(reader: ClusterReader, node: str, reason: str) -> str:
     storage = match[1]
     rows = reader.fetch_list(QUICK_NODE_STORAGE, node)
     is_active = any(row["storage"] == storage and parse_bool(row.get("active")) for row in rows)
-    return f"Storage {storage} is active on {node} now." if is_active else ""
+    return f"Storage {quote(storage)} is now active on {node}." if is_active else ""
 
 
 def describe_shortages(
@@ -107,26 +110,26 @@ def describe_shortages(
             if storage.storage in storages and storage.is_full:
                 usage = format_percent(storage.fullness)
                 shortages.append(
-                    f"It has disks on {storage.storage}, which is {usage} full: if they cannot "
-                    "grow, it freezes or fails."
+                    f"Storage {quote(storage.storage)} is {usage} full. The machine will freeze or "
+                    "fail if its disks cannot grow."
                 )
     return shortages
 
 
 def _compare_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
-    """Return whether the node has too little free memory for a machine, and a sentence with both.
+    """Compare a machine's maximum memory with its node's free memory.
 
-    The sentence is empty if either amount is unknown.
+    Return whether too little is free, and a sentence that is empty if either amount is unknown.
     """
     node_rows = [row for row in resources if row.get("node") == machine.node]
     node = next((parse_node(row) for row in node_rows if row["type"] == "node"), None)
-    if not (node and node.memory_total and machine.memory_total):
+    if not (node and node.memory_used and node.memory_total and machine.memory_total):
         return False, ""
-    free = node.memory_total - (node.memory_used or 0)
+    free = node.memory_total - node.memory_used
     text = (
-        f"It may take {format_bytes(machine.memory_total)} of memory, and {node.node} now has "
-        f"{format_bytes(free)} free"
+        f"The machine can use up to {format_bytes(machine.memory_total)} of memory, and "
+        f"{node.node} now has {format_bytes(free)} free"
     )
     if any(row.get("plugintype") == "zfspool" for row in node_rows):
-        text += " besides ZFS's cache, which can shrink"
+        text += ", not counting the ZFS cache, which can shrink"
     return free < machine.memory_total, f"{text}."

@@ -24,7 +24,7 @@ def fetch_storage_problems(
     Storages that are healthy or whose state is unknown are omitted.
     """
     problems = {
-        (str(row["storage"]), node): "not enabled for its node"
+        (str(row["storage"]), node): "not enabled on this node"
         for node, row in reader.fetch_node_rows(NODE_STORAGE, nodes)
         if not parse_bool(row.get("enabled", 1))
     }

@@ -10,10 +10,10 @@ from ..models import Action
 from ..text.sanitize import sanitize
 
 EXITED_BEFORE_RESPONSE = (
-    "unknown: it was sent, but this server ended before Proxmox answered. See the machine's tasks "
-    "in Proxmox"
+    "unknown: the request was sent, but this server exited before Proxmox responded. See the "
+    "machine's tasks in Proxmox"
 )
-EXITED_WHILE_WAITING = "not waited for, because this server ended. See this task in Proxmox"
+EXITED_WHILE_WAITING = "unknown: this server exited while waiting. See the task in Proxmox"
 
 log = logging.getLogger("mcp-proxmox")
 _lock = Lock()

@@ -62,22 +62,22 @@ def execute_power_action(
     """
     start_time = time.monotonic()
     audit = Audit(action, vm_id, node)
-    outcome = "unknown, because of an unexpected error"
+    outcome = "unknown: an unexpected error occurred"
     try:
         request = _prepare_request(api, node, vm_id, action)
         if request.was_in_progress:
-            audit.write("is under way", request.task)
+            audit.write("in progress", request.task)
             result = wait_for_outcome(api, request, start_time)
-            note = f"A {action_label(action)} was under way already, so nothing was sent."
+            note = f"A {action_label(action)} was already in progress, so nothing was sent."
             result.message = f"{note} {result.message}"
         elif request.is_no_op:
             result = request.result(request.before, _describe_no_op(request.before))
         else:
             if cancelled():
                 raise ProxmoxError(f"The {request} was cancelled. Nothing was sent")
-            audit.write("is being sent")
+            audit.write("sending request")
             request.task = _post_action(api, request)
-            audit.write("is under way", request.task)
+            audit.write("in progress", request.task)
             result = wait_for_outcome(api, request, start_time)
         outcome = result.message
         return result
@@ -110,7 +110,7 @@ def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRe
         refuse_if_impossible(request, _describe_disk_idle_time(api, live_status))
         if action == "reboot" and not connect_to_quorate_node(api):
             raise ProxmoxError(
-                f"The cluster has no quorum, so {machine.label} would go down and stay down",
+                f"The cluster has no quorum, so {machine.label} would shut down and stay off",
                 "Call list_infrastructure to see which nodes are missing.",
             )
         if request.goal == "running":
@@ -128,7 +128,7 @@ def _describe_disk_idle_time(api: Api, live_status: Row) -> str:
     if not idle_seconds:
         return ""
     times = ClusterReader(api).times
-    return f"It has used no disk since {times.format_with_age(times.now - min(idle_seconds))}."
+    return f"The last disk access was {times.when(times.now - min(idle_seconds))}."
 
 
 def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
@@ -143,7 +143,7 @@ def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
     changed_keys = [row["key"] for row in options if "pending" in row or "delete" in row]
     if changed_keys and not machine.lock:  # a hibernated VM resumes with its old configuration
         names = join_truncated(sanitize(key, 40) for key in changed_keys)
-        notes.append(f"Its start applies pending changes: {names}.")
+        notes.append(f"Pending changes take effect when the machine starts: {names}.")
     if request.action == "start":
         config = {row["key"]: row.get("pending", row.get("value")) for row in options}
         notes += describe_shortages(machine, parse_config(config).storages, resources)
@@ -168,9 +168,9 @@ def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
 def _describe_no_op(machine: Machine) -> str:
     message = f"{machine.label} is already {machine.status}. Nothing was sent."
     if machine.status == "stopped" and machine.ha in ("started", "migrate", "relocate"):
-        message += " But HA may start it again: Datacenter > HA says that it should run."
+        message += " HA may start the machine again: Datacenter > HA says that it should run."
     if machine.status == "stopped" and machine.lock == "backup":
-        message += " But its backup may start it again."
+        message += " A backup is in progress and may start the machine again."
     return message
 
 
@@ -188,8 +188,8 @@ def _post_action(api: Api, request: PowerRequest) -> str:
             advice = error.advice or check_later_advice(machine.vm_id)
             raise ProxmoxError(cause, advice, error.status) from None
         raise ProxmoxError(
-            f"The answer to the {request} was lost, so its outcome is unknown: Proxmox may still "
-            f"carry it out. {error.cause}",
+            f"The response to the {request} was lost, so the outcome is unknown: Proxmox may "
+            f"still carry it out. {error.cause}",
             f'Call list_machines(name="{machine.vm_id}") before you try again.',
             error.status,
             lost=True,

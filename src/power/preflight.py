@@ -2,6 +2,7 @@
 
 from ..explanations.machines import unlock_advice
 from ..models import BROKEN, Action, ProxmoxError
+from ..text.sanitize import quote
 from .advice import HA_ERROR_ADVICE, check_later_advice, force_stop_advice
 from .request import GRACEFUL_ACTIONS, PowerRequest, action_label
 
@@ -15,7 +16,7 @@ def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     is_interruptible = active_action in GRACEFUL_ACTIONS and machine.status != "stopped"
     if request.action == "stop" and is_interruptible:
         return
-    cause = f"A {action_label(active_action)} of {machine.label} is under way"
+    cause = f"A {action_label(active_action)} of {machine.label} is in progress"
     raise ProxmoxError(cause, check_later_advice(machine.vm_id))
 
 
@@ -26,10 +27,11 @@ def refuse_if_impossible(request: PowerRequest, disk_idle_note: str) -> None:
     """
     action, machine = request.action, request.before
     if machine.template:
-        cause = f"{machine.label} is a template, which cannot run"
-        raise ProxmoxError(cause, "Clone it in Proxmox.")
+        cause = f"{machine.label} is a template and cannot run"
+        raise ProxmoxError(cause, "Clone the template in Proxmox to get a machine.")
     if action == "reboot" and machine.status == "stopped":
-        raise ProxmoxError(f"{machine.label} is stopped", "Call start_machine instead.")
+        cause = f"{machine.label} is stopped, so it cannot be rebooted"
+        raise ProxmoxError(cause, "Call start_machine instead.")
     _refuse_if_blocked_by_ha(request)
     # A start resumes a hibernated VM, and one that Proxmox has started only to back it up.
     runs_for_backup = machine.lock == "backup" and machine.status != "stopped"
@@ -50,8 +52,8 @@ def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
         raise ProxmoxError(cause, check_later_advice(machine.vm_id))
     if request.needs_ha and machine.ha == "freeze":
         raise ProxmoxError(
-            "HA is disarmed or restarting (state freeze), so nothing would carry out the "
-            f"{request}",
+            f"{machine.label} is in HA state freeze: HA is disarmed or restarting, and would not "
+            f"carry out the {action_label(request.action)}",
             "Try again in a few minutes. If list_infrastructure says that HA is disarmed, an "
             "administrator must arm it first.",
         )
@@ -60,28 +62,27 @@ def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
 def _lock_error(request: PowerRequest) -> ProxmoxError:
     """Return an error that names the task holding the lock, or explains how to remove it."""
     machine = request.before
-    refusal = f"a {action_label(request.action)} is refused until that ends"
+    refusal = f"A {action_label(request.action)} is not possible until the lock is released"
     if task := machine.task:
-        holder = f"its {task.type} has been running since {task.since_time}"
-        return ProxmoxError(f"{machine.label} is locked: {holder}, and {refusal}")
-    locked = f"{machine.label} is locked ({machine.lock})"
+        holder = f"its {task.type}, which has been running since {task.since_time}"
+        return ProxmoxError(f"{machine.label} is locked by {holder}. {refusal}")
+    locked = f"{machine.label} has the lock {quote(str(machine.lock))}"
     if machine.lock_without_task:
-        return ProxmoxError(f"{locked}, but no task runs on it", unlock_advice(machine))
-    return ProxmoxError(f"{locked}, and {refusal}", check_later_advice(machine.vm_id))
+        return ProxmoxError(f"{locked}, but no task is running", unlock_advice(machine))
+    return ProxmoxError(f"{locked}. {refusal}", check_later_advice(machine.vm_id))
 
 
 def _halted_guest_error(request: PowerRequest, disk_idle_note: str) -> ProxmoxError:
     """Return the error for a VM whose QEMU process exists, but whose guest is not running."""
     machine = request.before
     if machine.status == "io-error":
-        advice = f'Call list_machines(name="{machine.vm_id}") to see which storage it is.'
+        advice = f'Call list_machines(name="{machine.vm_id}") to see which storage is affected.'
     elif machine.status in (*BROKEN, "shutdown", "prelaunch"):
-        advice = f"If {force_stop_advice(request)}"
+        advice = f"To force the VM off, {force_stop_advice(request)}"
     else:
         advice = (
-            f"Run qm resume {machine.vm_id} on {machine.node} first. If that does not help and "
+            f"Run qm resume {machine.vm_id} on {machine.node} first. If resuming does not help, "
             f"{force_stop_advice(request)}"
         )
-    state = f"{machine.label} is in state {machine.status}. {machine.trouble}"
-    sentences = [state, disk_idle_note, f"A {request.action} would not work."]
-    return ProxmoxError(" ".join(filter(None, sentences)), advice)
+    state = f"{machine.label} is in state {machine.status}, so a {request.action} would not work."
+    return ProxmoxError(f"{state} {machine.trouble} {disk_idle_note}".rstrip(), advice)

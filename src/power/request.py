@@ -126,18 +126,20 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
         raise unknown_node_error(node, node_statuses)
     if not machine:
         raise ProxmoxError(
-            f"There is no machine {vm_id}, or the token {api.settings.token_id} lacks VM.Audit on "
-            f"/vms/{vm_id}",
-            "Call list_machines to see what there is.",
+            f"Machine {vm_id} does not exist, or the token {api.settings.token_id} lacks VM.Audit "
+            f"on /vms/{vm_id}",
+            "Call list_machines to see the available machines.",
         )
     if node and machine.node != node:
         raise ProxmoxError(
-            f"{machine.short} is not on {node} but on {machine.node}",
-            f'If you mean that machine, call again with node="{machine.node}".',
+            f"{machine.short} is on {machine.node}, not on {node}",
+            f'If this is the right machine, call again with node="{machine.node}".',
         )
     if node_statuses[machine.node] == "offline":
-        advice = "Look at the node's power. If HA manages the machine, list it in 3 minutes."
-        raise ProxmoxError(f"{machine.node}, the node of {machine.short}, is offline", advice)
+        raise ProxmoxError(
+            f"{machine.short} is on {machine.node}, which is offline",
+            "Check the node's power. If HA manages the machine, call list_machines in 3 minutes.",
+        )
     return machine
 
 

@@ -15,7 +15,7 @@ from ..text.sanitize import quote_proxmox, sanitize
 from ..transport.api import Api, wait_for_result
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
-from .advice import describe_pending_outcome, failure_advice
+from .advice import describe_pending_outcome, describe_status, failure_advice
 from .request import PowerRequest, fetch_later_tasks, fetch_machine
 
 POWER_TIMEOUT = 45.0  # seconds; MCP clients commonly give up after 60
@@ -92,7 +92,7 @@ def _explain_success(
     """Return the message for a machine that has reached the requested state."""
     state = f"{after.label} is {after.status}"
     if request.action == "stop":
-        sentences = [f"{state}: its power was cut."]
+        sentences = [f"{state}: it was forced off."]
     elif is_success(exit_status) and not request.was_in_progress:
         sentences = [f"{state}: the {request.action} took {max(1, round(elapsed))} s."]
     else:  # another user may have forced it off meanwhile
@@ -100,8 +100,9 @@ def _explain_success(
     if after.status == "running":
         addresses = fetch_addresses(ClusterReader(api), [after], timeout=0.5)[after.vm_id]
         if addresses and isinstance(addresses, tuple):
-            sentences.append(f"Its address: {join_truncated(addresses)}.")
-        sentences.append("Its services may need longer.")
+            label = "IP address" if len(addresses) == 1 else "IP addresses"
+            sentences.append(f"{label}: {join_truncated(addresses)}.")
+        sentences.append("Services in the guest may still be starting.")
     sentences += request.notes
     if exit_status != "OK":
         reason = fetch_failure_reason(ClusterReader(api), task_path(request.task), exit_status)
@@ -115,12 +116,13 @@ def _unfinished_result(
     """Return the result after POWER_TIMEOUT. Raises ProxmoxError if the node is not responding."""
     if after.status == "unknown":
         raise ProxmoxError(
-            f"The {request} was sent. But {after.node} does not tell the machine's state now, so "
-            "the outcome is unknown",
+            f"The {request} was sent, but the outcome is unknown: {after.node} is not reporting "
+            "the machine's status",
             "Call list_infrastructure to see what is wrong.",
             lost=True,
         )
-    message = f"The {request} is not finished after {POWER_TIMEOUT:.0f} s: it is {after.status}."
+    message = f"The {request} has not finished after {POWER_TIMEOUT:.0f} s."
+    message += f" {describe_status(after)}"
     if follow_up_error:
         message += f" {quote_proxmox(follow_up_error)}."
     outlook = describe_pending_outcome(request, after, task_has_ended=bool(exit_status))
@@ -139,5 +141,5 @@ def _explain_failure(
     elif request.goal == "running":
         explanation = explain_start_error(reader, after, reason)
     sentences = [f"The {request} failed. {quote_proxmox(reason)}.", explanation, *request.notes]
-    cause = " ".join(filter(None, sentences))
-    return ProxmoxError(cause, failure_advice(request, after, exit_status))
+    advice = f"{describe_status(after)} {failure_advice(request, after, exit_status)}"
+    return ProxmoxError(" ".join(filter(None, sentences)), advice)

@@ -123,8 +123,8 @@ def check_node_memory(context: RuleContext) -> Iterator[Finding]:
         if is_full or not context.is_cluster_wide:
             # Before Proxmox VE 9 the ARC size is unknown, and may account for most of the usage.
             severity = Severity.WARNING if is_full and arc_size is not None else Severity.NOTICE
-            usage = explain_memory(context.reader, context.machines, node, arc_size)
-            yield Finding(severity, f"Memory of {node.node}: {usage}.", nodes=[node.node])
+            text = explain_memory(context.reader, context.machines, node, arc_size)
+            yield Finding(severity, text, nodes=[node.node])
 
 
 def check_shutdowns_and_crashes(context: RuleContext) -> Iterator[Finding]:

@@ -488,9 +488,10 @@ def test_a_long_list_names_the_top_resource_consumers(monkeypatch: Patch) -> Non
     )
     result, _ = play(scenario, monkeypatch)
     assert (
-        "Machines that use most CPU: VM 100 (web) on pve1 2.0 cores, VM 300 (db) on pve2 0.9 "
-        "cores; memory (as the node sees it): VM 100 (web) on pve1 8.0 GiB; disk (on average since "
-        "its start): VM 300 (db) on pve2 10.0 MiB/s, VM 100 (web) on pve1 2.0 MiB/s."
+        "Top CPU users: VM 100 (web) on pve1 with 2.0 cores, VM 300 (db) on pve2 with 0.9 cores. "
+        "Top memory users (as measured by the node): VM 100 (web) on pve1 with 8.0 GiB. "
+        "Top disk users (average since start): VM 300 (db) on pve2 with 10.0 MiB/s, "
+        "VM 100 (web) on pve1 with 2.0 MiB/s."
     ) in result.text
 
 

@@ -103,7 +103,7 @@ def recorded_view(name: str) -> ClusterReader:
 def test_a_storage_whose_server_is_down_is_inactive_on_each_node() -> None:
     reader = recorded_view("health/nas-off")
     expected = {("nas", "pve1"): "not active", ("nas", "pve2"): "not active"}
-    expected["tiny", "pve2"] = "not enabled for its node"
+    expected["tiny", "pve2"] = "not enabled on this node"
     assert fetch_storage_problems(reader, reader.nodes) == expected
     for resource_row in reader.fetch_list(RESOURCES):
         # Proxmox reports this for five minutes after the outage
