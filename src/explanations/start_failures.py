@@ -8,7 +8,7 @@ from ..inventory.guest_config import GuestConfig, VolumeKind, fetch_configs
 from ..inventory.parsing import parse_machine, parse_node, parse_storage_resource
 from ..inventory.storages import NODE_STORAGE
 from ..models import KINDS, Machine
-from ..tasks.failure_reasons import fetch_failure_reason
+from ..tasks.failure_reasons import LXC_ERROR, fetch_failure_reason
 from ..tasks.history import fetch_machine_tasks, last_failed_start
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
@@ -18,8 +18,8 @@ from ..transport.values import parse_bool
 
 DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
-# For these failures of LXC itself, the task log does not contain the cause.
-LXC_FAILURE_PATTERN = re.compile("lxc|startup for container|another process")
+# Failures of LXC itself, of which only its debug log has all details.
+LXC_FAILURE_PATTERN = re.compile(f"lxc|startup for container|another process|^{LXC_ERROR.pattern}")
 ASK_BEFORE_STOPPING = "Ask the user before stopping another machine."
 # The request is slow if any storage is inactive, so it gets a short timeout.
 QUICK_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)

@@ -8,15 +8,15 @@ from ..explanations.start_failures import explain_last_start, explain_start_erro
 from ..inventory.guest_agent import fetch_addresses
 from ..inventory.machines import live_status_endpoint, parse_live_status
 from ..models import Machine, PowerResult, ProxmoxError
-from ..tasks.failure_reasons import fetch_failure_reason
+from ..tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
 from ..tasks.task import is_success, task_path
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote_proxmox, sanitize
 from ..transport.api import Api, wait_for_result
-from ..transport.endpoint import Endpoint
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from .advice import describe_pending_outcome, describe_status, failure_advice
-from .request import PowerRequest, fetch_later_tasks, fetch_machine
+from .request import GRACEFUL_ACTIONS, PowerRequest, fetch_later_tasks, fetch_machine
 
 POWER_TIMEOUT = 45.0  # seconds; MCP clients commonly give up after 60
 SETTLE_TIME = 2.0  # seconds; a container that fails to start briefly appears to run
@@ -62,7 +62,7 @@ def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> Powe
                 if machine.ha == "error" or not machine.managed:  # otherwise HA will retry
                     raise _explain_failure(api, request, machine, follow_up_error, follow_up.upid)
         if elapsed > POWER_TIMEOUT:
-            return _unfinished_result(request, machine, exit_status, follow_up_error)
+            return _explain_unfinished(api, request, machine, exit_status, follow_up_error)
         time.sleep(min(1.0, 0.1 + elapsed / 4))
 
 
@@ -110,8 +110,8 @@ def _explain_success(
     return " ".join(sentences)
 
 
-def _unfinished_result(
-    request: PowerRequest, after: Machine, exit_status: str, follow_up_error: str
+def _explain_unfinished(
+    api: Api, request: PowerRequest, after: Machine, exit_status: str, follow_up_error: str
 ) -> PowerResult:
     """Return the result after POWER_TIMEOUT. Raises ProxmoxError if the node is not responding."""
     if after.status == "unknown":
@@ -125,6 +125,11 @@ def _unfinished_result(
     message += f" {describe_status(after)}"
     if follow_up_error:
         message += f" {quote_proxmox(follow_up_error)}."
+    elif not exit_status and after.type == "qemu" and request.action in GRACEFUL_ACTIONS:
+        # The task fails only after 60 s, but logs at once if the guest agent is not running.
+        reader = ClusterReader(api, DETAIL_TIMEOUT)
+        if log_tail := fetch_log_tail(reader, task_path(request.task)):
+            message += f" {quote_proxmox(log_tail)}."
     outlook = describe_pending_outcome(request, after, task_has_ended=bool(exit_status))
     return request.result(after, f"{message} {outlook}", finished=False)
 

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable
-from itertools import dropwhile
+from itertools import dropwhile, takewhile
 
 from ..text.sanitize import sanitize
 from ..transport.endpoint import Endpoint
@@ -22,35 +22,91 @@ LOG_LINE = re.compile(
     re.MULTILINE,
 )
 HELPER_PROGRAMS = ("kvm", "zstd")  # the exit status does not name these when they fail
+# Errors that are worth quoting, but the lines before them may explain them: the output of a hook
+# script, or a warning that the guest agent is not running.
+ERROR_WITH_CONTEXT = re.compile(r"^hookscript error|powerdown failed")
+# Example: lxc_setup: 3948 Failed to run autodev hooks
+LXC_ERROR = re.compile(r"\w+: \d+ ")
+# LXC logs the cause first, and then a line for each caller that gives up. These add nothing.
+LXC_CALLER_ERROR = re.compile(r"Failed to (setup|spawn|initialize) container|in another process")
+# Proxmox returns "no content" for an empty log.
+IRRELEVANT_LINES = ("no content", "task started by HA resource agent")
+MAX_QUOTED_LINES = 3
 
 
 def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> str:
     """Return why a task or a replication job failed, in Proxmox's words.
 
-    The log at {path}/log is fetched only if the exit status does not give the reason.
+    The log at {path}/log is fetched only if it can add to the exit status.
     """
     exit_status = str(status)
-    log: list[str] = []
-    if GENERIC_ERROR.search(exit_status) or is_success(exit_status):
-        log = reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=5.0, parse=parse_log_lines))
+    is_incomplete = GENERIC_ERROR.search(exit_status) or ERROR_WITH_CONTEXT.search(exit_status)
+    log = _fetch_log(reader, path) if is_incomplete or is_success(exit_status) else []
     return parse_failure_reason(exit_status, log)
 
 
-def parse_failure_reason(status: str, log: Iterable[str]) -> str:
+def fetch_log_tail(reader: ClusterReader, path: str) -> str:
+    """Return the last few lines that a running task has logged, or "" if there are none."""
+    return _join_lines(_parse_last_messages(_fetch_log(reader, path)))
+
+
+def _fetch_log(reader: ClusterReader, path: str) -> list[str]:
+    return reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=5.0, parse=parse_log_lines))
+
+
+def parse_failure_reason(status: str, log: list[str]) -> str:
     """Return the exit status, or the cause from the log if the status is generic.
 
+    If no single line is certain to be the cause, return the few that could be, separated by " | ".
     For a task that ended with warnings, return its log from the first warning on.
     """
     if is_success(status):
         warnings = dropwhile(lambda line: not line.startswith("WARN"), log)
         text = " ".join(line for line in warnings if not line.startswith(("INFO", "TASK ")))
         return sanitize(text.removeprefix("WARN: ") or status, MAX_STATUS_CHARS)
+    if ERROR_WITH_CONTEXT.search(status):
+        context = takewhile(lambda line: status not in line, log)
+        return _join_lines([*_parse_last_messages(context), status])
     if not GENERIC_ERROR.search(status):
         return sanitize(status, MAX_STATUS_CHARS)
+    if "startup for container" in status and (errors := _parse_lxc_errors(log)):
+        return _join_lines(errors[:MAX_QUOTED_LINES])
+    if "apt-get update" in status and (errors := _parse_apt_errors(log)):
+        return _join_lines(errors[:MAX_QUOTED_LINES])
     if status == "unexpected status":
         status += ": its process was killed"
     programs = [*re.findall(r"[\w.-]+", status), *HELPER_PROGRAMS]
     return sanitize(_parse_root_cause(log, programs) or status)
+
+
+def _join_lines(lines: Iterable[str]) -> str:
+    return " | ".join(sanitize(line) for line in lines)
+
+
+def _parse_last_messages(log: Iterable[str]) -> list[str]:
+    """Return the last few lines of a log, without blank lines and Proxmox's own status lines."""
+    messages = [
+        line
+        for line in log
+        if line.strip() and line not in IRRELEVANT_LINES and not line.startswith("TASK ")
+    ]
+    return messages[-MAX_QUOTED_LINES:]
+
+
+def _parse_lxc_errors(log: list[str]) -> list[str]:
+    """Return the errors that LXC logged for a failed start, most specific first."""
+    return [line for line in log if LXC_ERROR.match(line) and not LXC_CALLER_ERROR.search(line)]
+
+
+def _parse_apt_errors(log: list[str]) -> list[str]:
+    """Return the downloads that failed in apt-get update, each with its reason, such as a 401.
+
+    apt's first error may be only a consequence, such as "The repository is no longer signed". Its
+    summary does not always repeat the reason, which is also on the line after "Err:".
+    """
+    text = "\n".join(log)
+    summary_errors = re.findall(r"^[EW]: (Failed to fetch .+)", text, re.MULTILINE)
+    return summary_errors or re.findall(r"^Err:\d+ (.+\n .+)", text, re.MULTILINE)
 
 
 def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
@@ -79,4 +135,7 @@ def normalize_error(reason: str, vm_id: object) -> str:
 
     Errors of different machines that have the same cause then compare equal.
     """
-    return re.sub(rf"'[^']*{vm_id}[^']*'|{vm_id}", "", reason) if vm_id else reason
+    if not vm_id:
+        return reason
+    whole_id = rf"(?<!\d){re.escape(str(vm_id))}(?!\d)"  # not part of a longer number
+    return re.sub(rf"'[^']*{whole_id}[^']*'|{whole_id}", "", reason)

@@ -87,6 +87,7 @@ LONG_STATUS = (
                 'lxc_init: 844 Failed to run lxc.hook.pre-start for container "112"',
                 '__lxc_start: 2027 Failed to initialize container "112"',
             ],
+            "run_buffer: 322 Script exited with status 255 | "
             'lxc_init: 844 Failed to run lxc.hook.pre-start for container "112"',
             id="a container",
         ),

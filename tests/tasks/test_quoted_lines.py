@@ -1,0 +1,177 @@
+"""Test that each tool quotes the log lines that could explain a failure, and no others.
+
+The logs are synthetic. They follow the formats of LXC, Proxmox and apt in public problem reports.
+"""
+
+import pytest
+
+from tests.support.mcp_client import Patch
+from tests.support.overrides import Override
+from tests.support.replay import Row, recording
+from tests.support.scenarios import NOW, Scenario, healthy_scenario, overview
+from tests.support.tasks import task
+from tests.support.transcripts import play
+
+LXC_CALLERS = [
+    'do_start: 1273 Failed to setup container "{id}"',
+    "sync_wait: 34 An error occurred in another process (expected sequence number 4)",
+    '__lxc_start: 2114 Failed to spawn container "{id}"',
+]
+AUTODEV_HOOK = [
+    "run_buffer: 571 Script exited with status 17",
+    "lxc_setup: 3948 Failed to run autodev hooks",
+]
+MOUNT_HOOK = [
+    "run_buffer: 571 Script exited with status 1",
+    "lxc_setup: 3945 Failed to run mount hooks",
+]
+MISSING_DIRECTORY = [
+    'safe_mount: 1425 No such file or directory - Failed to mount "/mnt/media" onto "/rootfs/media"',
+    'mount_entry: 2201 No such file or directory - Failed to mount "/mnt/media" on "/rootfs/media"',
+    "lxc_setup: 3932 Failed to setup mount entries",
+]
+CT_START_FAILED = "startup for container '{id}' failed"
+HOOK_OUTPUT = ["GUEST HOOK: {id} pre-start", "{id} is starting, doing preparations."]
+HOOK_FAILED = (
+    "hookscript error for {id} on pre-start: command '/var/lib/vz/snippets/hook.pl {id} pre-start' "
+    "failed: exit code 255"
+)
+NO_AGENT = "QEMU Guest Agent is not running - VM {id} qga command 'guest-ping' failed - got timeout"
+SHUTDOWN_FAILED = "VM quit/powerdown failed - got timeout"
+
+# The task type, the exit status, the log, and the lines that must be quoted.
+FAILED_STARTS = {
+    "autodev hook": ("vzstart", CT_START_FAILED, AUTODEV_HOOK + LXC_CALLERS, AUTODEV_HOOK),
+    "mount hook": ("vzstart", CT_START_FAILED, MOUNT_HOOK + LXC_CALLERS, MOUNT_HOOK),
+    "bind mount": ("vzstart", CT_START_FAILED, MISSING_DIRECTORY + LXC_CALLERS, MISSING_DIRECTORY),
+    "hook script": ("qmstart", HOOK_FAILED, HOOK_OUTPUT, [*HOOK_OUTPUT, HOOK_FAILED]),
+    "silent hook script": ("qmstart", HOOK_FAILED, [], [HOOK_FAILED]),
+}
+
+
+def log_rows(lines: list[str], vm_id: int | str) -> list[Row]:
+    return [{"n": n, "t": line.format(id=vm_id)} for n, line in enumerate(lines, 1)]
+
+
+def quoted(lines: list[str], vm_id: int | str = "") -> str:
+    """Return the quotation that an answer has for these log lines."""
+    text = " | ".join(lines).format(id=vm_id).replace('"', "'")
+    return f'"{" ".join(text.split())}"'
+
+
+def failed_task(task_type: str, vm_id: int | str, status: str, log: list[str]) -> Override:
+    """Add a task that failed on pve1 a minute ago."""
+    row = {"upid": f"UPID:pve1:{task_type}:{vm_id}:", "node": "pve1", "type": task_type}
+    row |= {"id": str(vm_id), "user": "ops@pve", "status": status.format(id=vm_id)}
+    row |= {"starttime": NOW - 62, "endtime": NOW - 60}
+    return task(row, log_rows([*log, f"TASK ERROR: {status}"], vm_id))
+
+
+def power_action(name: str, tool: str, log: list[str], status: str = "") -> Scenario:
+    """Return a recorded power action whose task has this log.
+
+    If `status` is given, the task fails with it after a second.
+    """
+    recorded = recording(name)
+    vm_id, node = recorded["action"]["vm_id"], recorded["action"]["node"]
+    path = f"/nodes/{node}/tasks/{recorded['post']['data']}"
+    responses = {f"{path}/log": log_rows([*log, f"TASK ERROR: {status}"] if status else log, vm_id)}
+    if status:
+        responses[f"{path}/status"] = {"status": "stopped", "exitstatus": status.format(id=vm_id)}
+    for path, data in responses.items():
+        recorded["after"].append({"t": 1, "path": path, "status": 200, "data": data})
+    return Scenario("", recorded, tool, {"vm_id": vm_id, "node": node})
+
+
+@pytest.mark.parametrize("case", FAILED_STARTS)
+def test_every_tool_quotes_the_cause_of_a_failed_start(monkeypatch: Patch, case: str) -> None:
+    task_type, status, log, expected = FAILED_STARTS[case]
+    name = "ct-start-fails" if task_type == "vzstart" else "vm-start-fails"
+    start = power_action(name, "start_machine", log, status)
+    vm_id = start.arguments["vm_id"]
+    failure = failed_task(task_type, vm_id, status, log)
+    for scenario in (
+        start,
+        healthy_scenario("", "list_machines", failure, name=str(vm_id)),
+        overview("", failure),
+    ):
+        assert quoted(expected, vm_id) in play(scenario, monkeypatch)[0].text
+
+
+@pytest.mark.parametrize("case", FAILED_STARTS)
+def test_starts_that_fail_in_the_same_way_are_one_finding(monkeypatch: Patch, case: str) -> None:
+    """The ID 201 is also part of a line number in the log of the bind mount."""
+    task_type, status, log, _ = FAILED_STARTS[case]
+    vm_ids = (201, 203) if task_type == "vzstart" else (101, 102)
+    failures = [failed_task(task_type, vm_id, status, log) for vm_id in vm_ids]
+    result, _ = play(overview("", *failures), monkeypatch)
+    (finding,) = result.data["attention"]
+    assert all(f" {vm_id} (" in finding for vm_id in vm_ids)
+
+
+def test_starts_that_fail_in_different_hooks_are_separate_findings(monkeypatch: Patch) -> None:
+    autodev = failed_task("vzstart", 201, CT_START_FAILED, AUTODEV_HOOK + LXC_CALLERS)
+    mount = failed_task("vzstart", 203, CT_START_FAILED, MOUNT_HOOK + LXC_CALLERS)
+    result, _ = play(overview("", autodev, mount), monkeypatch)
+    assert len(result.data["attention"]) == 2
+
+
+def test_only_the_end_of_a_long_hook_script_output_is_quoted(monkeypatch: Patch) -> None:
+    output = [f"step {number}" for number in range(50)]
+    result, _ = play(overview("", failed_task("qmstart", 102, HOOK_FAILED, output)), monkeypatch)
+    assert quoted([*output[-3:], HOOK_FAILED], 102) in result.text
+
+
+def test_a_failed_shutdown_quotes_that_the_guest_agent_is_not_running(monkeypatch: Patch) -> None:
+    stop = power_action("vm-shutdown-ignored", "stop_machine", [NO_AGENT], SHUTDOWN_FAILED)
+    result, _ = play(stop, monkeypatch)
+    assert quoted([NO_AGENT, SHUTDOWN_FAILED], 101) in result.text
+    failure = failed_task("qmshutdown", 100, SHUTDOWN_FAILED, [NO_AGENT])
+    for scenario in (
+        healthy_scenario("", "list_machines", failure, name="100"),
+        overview("", failure),
+    ):
+        assert quoted([NO_AGENT, SHUTDOWN_FAILED], 100) in play(scenario, monkeypatch)[0].text
+
+
+def test_a_pending_shutdown_quotes_that_the_guest_agent_is_not_running(monkeypatch: Patch) -> None:
+    result, _ = play(power_action("vm-shutdown-ignored", "stop_machine", [NO_AGENT]), monkeypatch)
+    assert not result.data["finished"]
+    assert quoted([NO_AGENT], 101) in result.data["message"]
+
+
+REPOSITORY = "https://enterprise.proxmox.com/debian/pve"
+UNAUTHORIZED = "  401  Unauthorized [IP: 192.0.2.7 443]"
+APT_DOWNLOADS = [
+    "starting apt-get update",
+    "Hit:1 http://deb.debian.org/debian bookworm InRelease",
+    f"Err:2 {REPOSITORY} bookworm InRelease",
+    UNAUTHORIZED,
+    "Reading package lists...",
+]
+NOT_SIGNED = f"E: The repository '{REPOSITORY} bookworm InRelease' is no longer signed."
+PVE_FAILED = f"Failed to fetch {REPOSITORY}/dists/bookworm/InRelease{UNAUTHORIZED}"
+CEPH_FAILED = PVE_FAILED.replace("/pve/", "/ceph-quincy/")
+
+
+@pytest.mark.parametrize(
+    ("summary", "expected"),
+    [
+        pytest.param([NOT_SIGNED, f"E: {PVE_FAILED}"], [PVE_FAILED], id="the 401 comes second"),
+        pytest.param(
+            [f"E: {CEPH_FAILED}", NOT_SIGNED, f"E: {PVE_FAILED}"],
+            [CEPH_FAILED, PVE_FAILED],
+            id="two repositories fail",
+        ),
+        pytest.param(
+            [NOT_SIGNED],
+            [f"{REPOSITORY} bookworm InRelease{UNAUTHORIZED}"],
+            id="the summary omits the 401",
+        ),
+    ],
+)
+def test_a_failed_apt_update_quotes_the_401(monkeypatch: Patch, summary, expected) -> None:
+    status = "command 'apt-get update' failed: exit code 100"
+    failure = failed_task("aptupdate", "", status, APT_DOWNLOADS + summary)
+    result, _ = play(overview("", failure), monkeypatch)
+    assert quoted(expected) in result.text
