@@ -49,8 +49,9 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
         return f"{text} {ASK_BEFORE_STOPPING}" if is_short else text
     config = fetch_configs(reader, [machine]).get(machine.vm_id)
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
-        devices = [device.label for device in config.devices] if config else []
-        needs = f"The container requires {join_truncated(devices)}. " if devices else ""
+        devices = config.devices if config else []
+        required = join_truncated(device.label for device in devices if not device.is_optional)
+        needs = f"The container requires {required}. " if required else ""
         return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} for details."
     volumes = _describe_mentioned_volumes(config, reason) if config else ""
     return f"{volumes} {explain_storage_state(reader, machine.node, reason)}".strip()

@@ -85,6 +85,7 @@ class Device(NamedTuple):
     kind: DeviceKind
     name: str = ""
     is_mapping: bool = False  # see Datacenter > Resource Mappings; other nodes may have it too
+    is_optional: bool = False  # the guest also starts if it is missing
 
     @property
     def label(self) -> str:
@@ -185,7 +186,9 @@ def _parse_lxc_mounts(config: Row) -> list[Device]:
         path = sanitize(str(value).partition(" ")[0])
         if key == "lxc.mount.entry" and path.startswith("/") and path not in PORTABLE_DEVICES:
             kind = DeviceKind.DEVICE_FILE if path.startswith("/dev/") else DeviceKind.DIRECTORY
-            devices.append(Device(kind, path))
+            # The fields are those of fstab: source, target, type and options.
+            is_optional = "optional" in re.split(r"[\s,]+", str(value))[3:]
+            devices.append(Device(kind, path, is_optional=is_optional))
     return devices
 
 

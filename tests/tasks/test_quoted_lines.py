@@ -6,7 +6,7 @@ The logs are synthetic. They follow the formats of LXC, Proxmox and apt in publi
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override
+from tests.support.overrides import Override, answer
 from tests.support.replay import Row, recording
 from tests.support.scenarios import NOW, Scenario, healthy_scenario, overview
 from tests.support.tasks import task
@@ -26,8 +26,8 @@ MOUNT_HOOK = [
     "lxc_setup: 3945 Failed to run mount hooks",
 ]
 MISSING_DIRECTORY = [
-    'safe_mount: 1425 No such file or directory - Failed to mount "/mnt/media" onto "/rootfs/media"',
-    'mount_entry: 2201 No such file or directory - Failed to mount "/mnt/media" on "/rootfs/media"',
+    'safe_mount: 1425 No such file or directory - Failed to mount "/mnt/media" onto "/media"',
+    'mount_entry: 2201 No such file or directory - Failed to mount "/mnt/media" on "/media"',
     "lxc_setup: 3932 Failed to setup mount entries",
 ]
 CT_START_FAILED = "startup for container '{id}' failed"
@@ -47,6 +47,7 @@ FAILED_STARTS = {
     "hook script": ("qmstart", HOOK_FAILED, HOOK_OUTPUT, [*HOOK_OUTPUT, HOOK_FAILED]),
     "silent hook script": ("qmstart", HOOK_FAILED, [], [HOOK_FAILED]),
 }
+STOPPED_IDS = {"vzstart": (201, 204), "qmstart": (101, 102)}  # in the healthy cluster
 
 
 def log_rows(lines: list[str], vm_id: int | str) -> list[Row]:
@@ -88,10 +89,10 @@ def test_every_tool_quotes_the_cause_of_a_failed_start(monkeypatch: Patch, case:
     task_type, status, log, expected = FAILED_STARTS[case]
     name = "ct-start-fails" if task_type == "vzstart" else "vm-start-fails"
     start = power_action(name, "start_machine", log, status)
-    vm_id = start.arguments["vm_id"]
+    assert quoted(expected, start.arguments["vm_id"]) in play(start, monkeypatch)[0].text
+    vm_id = STOPPED_IDS[task_type][0]
     failure = failed_task(task_type, vm_id, status, log)
     for scenario in (
-        start,
         healthy_scenario("", "list_machines", failure, name=str(vm_id)),
         overview("", failure),
     ):
@@ -102,7 +103,7 @@ def test_every_tool_quotes_the_cause_of_a_failed_start(monkeypatch: Patch, case:
 def test_starts_that_fail_in_the_same_way_are_one_finding(monkeypatch: Patch, case: str) -> None:
     """The ID 201 is also part of a line number in the log of the bind mount."""
     task_type, status, log, _ = FAILED_STARTS[case]
-    vm_ids = (201, 203) if task_type == "vzstart" else (101, 102)
+    vm_ids = STOPPED_IDS[task_type]
     failures = [failed_task(task_type, vm_id, status, log) for vm_id in vm_ids]
     result, _ = play(overview("", *failures), monkeypatch)
     (finding,) = result.data["attention"]
@@ -111,9 +112,29 @@ def test_starts_that_fail_in_the_same_way_are_one_finding(monkeypatch: Patch, ca
 
 def test_starts_that_fail_in_different_hooks_are_separate_findings(monkeypatch: Patch) -> None:
     autodev = failed_task("vzstart", 201, CT_START_FAILED, AUTODEV_HOOK + LXC_CALLERS)
-    mount = failed_task("vzstart", 203, CT_START_FAILED, MOUNT_HOOK + LXC_CALLERS)
+    mount = failed_task("vzstart", 204, CT_START_FAILED, MOUNT_HOOK + LXC_CALLERS)
     result, _ = play(overview("", autodev, mount), monkeypatch)
     assert len(result.data["attention"]) == 2
+
+
+def test_optional_devices_are_not_blamed_for_a_failed_start(monkeypatch: Patch) -> None:
+    mount_entries = [
+        ["lxc.mount.entry", "/dev/ttyUSB0  dev/ttyUSB0  none bind,optional,create=file"],
+        ["lxc.mount.entry", "/mnt/optional optional none bind,create=dir 0 0"],
+    ]
+    config = answer("/nodes/pve1/lxc/204/config", {"lxc": mount_entries})
+    log = AUTODEV_HOOK + LXC_CALLERS
+    start = power_action("ct-start-fails", "start_machine", log, CT_START_FAILED)
+    answer("/nodes/pve1/lxc/203/config", {"lxc": mount_entries})(start.recorded)
+    failure = failed_task("vzstart", 204, CT_START_FAILED, log)
+    for scenario in (
+        start,
+        healthy_scenario("", "list_machines", failure, config, name="204"),
+        overview("", failure, config),
+    ):
+        result, _ = play(scenario, monkeypatch)
+        assert "The container requires directory /mnt/optional." in result.text
+        assert "ttyUSB0" not in result.text
 
 
 def test_only_the_end_of_a_long_hook_script_output_is_quoted(monkeypatch: Patch) -> None:
