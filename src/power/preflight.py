@@ -29,13 +29,17 @@ def refuse_if_impossible(request: PowerRequest, disk_idle_note: str) -> None:
     if machine.template:
         cause = f"{machine.label} is a template and cannot run"
         raise ProxmoxError(cause, "Clone the template in Proxmox to get a machine.")
+    is_hibernated = machine.lock == "suspended"
     if action == "reboot" and machine.status == "stopped":
+        if is_hibernated:
+            cause = f"{machine.label} is hibernated, so it cannot be rebooted"
+            raise ProxmoxError(cause, "Call start_machine to resume it from its saved state.")
         cause = f"{machine.label} is stopped, so it cannot be rebooted"
         raise ProxmoxError(cause, "Call start_machine instead.")
     _refuse_if_blocked_by_ha(request)
     # A start resumes a hibernated VM, and one that Proxmox has started only to back it up.
     runs_for_backup = machine.lock == "backup" and machine.status != "stopped"
-    if action == "start" and (machine.lock == "suspended" or runs_for_backup):
+    if action == "start" and (is_hibernated or runs_for_backup):
         return
     if machine.lock and machine.lock != "mounted":
         raise _lock_error(request)
