@@ -271,19 +271,19 @@ USB = {
 RBD = USB | {"node": "pve2", "storage": "vms", "plugintype": "rbd", "status": "available"}
 SCENARIOS = {
     "memory": [
-        full_node_scenario("ZFS's cache fills it", 10),
-        full_node_scenario("machines fill it", 1, resource(AGENT, memhost=11 << 30)),
-        full_node_scenario("Proxmox VE 8 does not know the cache", None),
+        full_node_scenario("the ZFS cache fills the memory", 10),
+        full_node_scenario("machines fill the memory", 1, resource(AGENT, memhost=11 << 30)),
+        full_node_scenario("Proxmox VE 8 does not report the ZFS cache size", None),
     ],
     "reboot": [
         reboot_scenario(
-            "no machine is on it",
+            "the node has no machines",
             "pve3",
             empty_pve3,
             answer("/nodes/pve3/disks/list", [{"devpath": "/dev/sda", "health": "FAILED!"}]),
         ),
         reboot_scenario(
-            "some start again, some are tied to it",
+            "some machines start at boot, and some depend on the node",
             "pve1",
             config("qemu/100", "700"),
             config("qemu/112", "705"),
@@ -306,31 +306,31 @@ SCENARIOS = {
             task(FAILED_START, []),
         ),
         reboot_scenario(
-            "Ceph lacks copies",
+            "Ceph is degraded",
             "pve2",
             resource("storage/pve2/vms", **RBD),
             answer("/cluster/ceph/status", {"health": CEPH_DEGRADED}),
         ),
         reboot_scenario(
-            "Ceph does not answer in time, and nothing tells of ZFS",
+            "the Ceph and ZFS requests time out",
             "pve2",
             resource("storage/pve2/vms", **RBD),
             answer("/cluster/ceph/status", None, 596, "Connection timed out"),
             answer("/nodes/pve2/disks/zfs", None, 500, "got timeout"),
         ),
         reboot_scenario(
-            "the other nodes are off, and the token sees no storages",
+            "the other nodes are offline, and the token cannot see storages",
             "pve1",
             *(row("/nodes", "node", node, status="offline") for node in ("pve2", "pve3")),
             hide_storages,
         ),
         reboot_scenario(
-            "nobody tells which storages there are",
+            "the list of storages is unavailable",
             "pve1",
             answer("/cluster/resources", None, 500, "got timeout"),
         ),
         reboot_scenario(
-            "HA moves what it can",
+            "HA can migrate only some of the machines",
             "pve3",
             answer("/nodes/pve3/lxc/402/config?current=1", {"lxc": GPU}),
             shared_storage("nas"),
@@ -344,7 +344,7 @@ SCENARIOS = {
             policy="migrate",
         ),
         reboot_scenario(
-            "HA has rules, and no other node takes machines",
+            "HA has affinity rules, and the other nodes are in maintenance mode",
             "pve3",
             answer("/cluster/ha/rules", HA_RULES),
             resource("node/pve1", hastate="maintenance"),
@@ -352,7 +352,7 @@ SCENARIOS = {
             policy="migrate",
         ),
         reboot_scenario(
-            "a rule keeps it off a node, others are broken or off",
+            "one HA rule excludes a node, and the others are invalid or disabled",
             "pve3",
             answer("/cluster/ha/rules", [AVOID_PVE1_RULE, BROKEN_RULE, DISABLED_RULE]),
             policy="migrate",
@@ -372,13 +372,13 @@ SCENARIOS = {
             policy="migrate",
         ),
         reboot_scenario(
-            "nobody tells what is replicated",
+            "the replication jobs are unavailable",
             "pve3",
             answer("/cluster/replication", None, 500, "got timeout"),
             policy="migrate",
         ),
         reboot_scenario(
-            "a QDevice lets the last node go on",
+            "a QDevice keeps the last node quorate",
             "pve2",
             answer("/cluster/config/qdevice", LAST_MAN_STANDING),
             row("/nodes", "node", "pve3", status="offline"),
@@ -391,18 +391,18 @@ SCENARIOS = {
             disk_rates(vm100=3, vm112=500, vm300=180),
         ),
         slow_vm_scenario(
-            "that VM was started a moment ago, and counts from 0 again",
+            "the other VM has just restarted, which reset its counters",
             *(*ON_NAS, disk_rates(vm100=3, vm300=-180)),
         ),
         slow_vm_scenario(
-            "the storage is on pve1 alone, and nobody writes but a backup",
+            "the storage is local, and only a backup is using it",
             disk_on(WEB, "fast"),
             disk_on(AGENT, "fast"),
             disk_rates(vm100=0, vm112=0),
             row("/cluster/tasks", "upid", "UPID:pve1:1", **BACKUP),
         ),
         slow_vm_scenario(
-            "two backups are restored, one of them to the same storage",
+            "two restores are running, one of them to the same storage",
             shared_storage("nas"),
             disk_on(WEB, "nas"),
             *restore(105, "nas"),
@@ -417,32 +417,34 @@ SCENARIOS = {
             disk_rates(vm300=180),
         ),
         slow_vm_scenario(
-            "its configuration cannot be read",
+            "the VM's configuration is unavailable",
             answer("/nodes/pve1/qemu/100/config?current=1", None, 500, "got timeout"),
         ),
         slow_vm_scenario(
-            "others use the CPU, and most is used on another node",
+            "other VMs use the CPU, and the busiest is on another node",
             pressure_stall(cpu=60),
             resource(AGENT, cpu=0.9, maxcpu=2),
             resource(DB, cpu=0.9, maxcpu=64),
         ),
         slow_vm_scenario(
-            "it may not use more CPU",
+            "the VM has a CPU limit",
             pressure_stall(cpu=60),
             answer("/nodes/pve1/qemu/100/config?current=1", {"cpulimit": "0.5"}),
         ),
         slow_vm_scenario(
-            "others use the memory",
+            "other VMs use the memory",
             pressure_stall(memory=60),
             full_memory,
             resource(AGENT, memhost=9 << 30),
         ),
     ],
     "frozen": [
-        overview("a thin pool is full, and another storage has room again", full_pool),
-        healthy_scenario("the same as a list", "list_machines", full_pool, status="io-error"),
+        overview("a thin pool is full, and another storage has free space again", full_pool),
         healthy_scenario(
-            "their storage is gone on one of their nodes",
+            "the same state in list_machines", "list_machines", full_pool, status="io-error"
+        ),
+        healthy_scenario(
+            "a shared storage is inactive on one node",
             "list_machines",
             resource(WEB, status="io-error"),
             resource(DB, status="io-error"),
@@ -461,7 +463,7 @@ SCENARIOS = {
             "QEMU exited",
             resource("node/pve1", mem=20 << 30),
             row("/nodes/pve1/qemu", "vmid", 102, maxmem=8 << 30),
-            title="memory is still short",
+            title="the node is still low on memory",
         ),
         failed_start("startup for container", machine="lxc/201", config=MOUNTS),
         failed_start(
@@ -469,11 +471,13 @@ SCENARIOS = {
             RESTORED_STORAGE,
             slow_storages,
             config={"scsi0": "nosuch:vm-102-disk-0,size=1G"},
-            title="the node's storages hang",
+            title="the node's storage list times out",
         ),
         failed_start("bridge", resource("qemu/102", hastate="error")),
         failed_at_boot(
-            "a start at boot", "VMID '704'", row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM)
+            "a failed start at boot",
+            "VMID '704'",
+            row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM),
         ),
     ],
 }

@@ -65,18 +65,20 @@ def full_storages(recorded: Row) -> None:
 
 
 SCENARIOS = [
-    healthy_scenario("one fills up, the others do not", "list_storage", WEEK, tank(60)),
-    overview("it fills up", WEEK, tank(60)),
-    overview("it is nearly full", WEEK, tank(91), disks("500G", "2T")),
-    healthy_scenario("the same as a list", "list_storage", WEEK, tank(91), disks("500G", "2T")),
-    overview("it is full to the brim", WEEK, tank(99), disks("500G", "2T")),
+    healthy_scenario("only one storage is filling up", "list_storage", WEEK, tank(60)),
+    overview("a storage is filling up", WEEK, tank(60)),
+    overview("a storage is nearly full", WEEK, tank(91), disks("500G", "2T")),
+    healthy_scenario(
+        "the same state in list_storage", "list_storage", WEEK, tank(91), disks("500G", "2T")
+    ),
+    overview("a storage is 99% full", WEEK, tank(99), disks("500G", "2T")),
     overview(
-        "another one has most room, but not for its node",
+        "the storage with the most free space is inactive on this node",
         *(WEEK, tank(99), disks("500G", "2T")),
         row("/nodes/pve1/storage", "storage", "nas", **NAS, active=0),
         row("/nodes/pve2/storage", "storage", "nas", **NAS, active=1, total=9 << 40, avail=8 << 40),
     ),
-    healthy_scenario("a dozen are full", "list_storage", full_storages),
+    healthy_scenario("twelve storages are full", "list_storage", full_storages),
     healthy_scenario(
         "a Proxmox Backup Server is nearly full",
         "list_storage",

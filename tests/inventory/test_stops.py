@@ -101,10 +101,10 @@ AFTER_REBOOT = replace_cluster(
     pve1=1_798_034_500,
 )
 RECORDED_SCENARIOS = [
-    list_stopped("by a person, by a token, from inside, killed, by a rollback", *AT_NOON),
-    list_stopped("by the shutdown of the node", AFTER_REBOOT),
+    list_stopped("stopped by a user, a token, the guest itself, a kill and a rollback", *AT_NOON),
+    list_stopped("stopped by a node shutdown", AFTER_REBOOT),
     list_stopped(
-        "the node lost its power",
+        "the node lost power",
         replace_cluster(
             AFTER_POWER_CUT,
             {"pve2": recorded_tasks("pve2", 1_798_032_200)},
@@ -180,7 +180,7 @@ CT_START_FAILED = "startup for container '111' failed"
 BACKUP_TASK = task("vzdump", "", 60, endtime=START + 70 * 60)
 SYNTHETIC_SCENARIOS = [
     list_stopped(
-        "by somebody",
+        "stopped by a task",
         stopped_after(
             {
                 100: "power-cut-after-a-restart",
@@ -205,7 +205,7 @@ SYNTHETIC_SCENARIOS = [
         ),
     ),
     list_stopped(
-        "by nobody",
+        "stopped without a stop task",
         stopped_after(
             {
                 100: "ignored-a-shutdown-and-obeyed-later",
@@ -241,27 +241,27 @@ SYNTHETIC_SCENARIOS = [
         stopped_by_backups(103, 112),
     ),
     list_stopped(
-        "by nobody, when the memory of its node was full",
+        "no stop task, and the node's memory was full",
         stopped_after({100: ""}, task("qmstart", 100, 0)),
         *(ran_for(100, 33), memory_peak(33, 97, cache=4)),
     ),
     list_stopped(
-        "by nobody, when ZFS's cache filled the memory",
+        "no stop task, and the ZFS cache filled the memory",
         stopped_after({100: ""}, task("qmstart", 100, 0)),
         *(ran_for(100, 33), memory_peak(33, 97, cache=30)),
     ),
     list_stopped(
-        "by nobody, and how large ZFS's cache was is unknown",
+        "no stop task, and the ZFS cache size is unknown",
         stopped_after({100: ""}, task("qmstart", 100, 0)),
         *(ran_for(100, 33), memory_peak(33, 97, cache=None)),
     ),
     list_stopped(
-        "by nobody, long after the memory was full",
+        "no stop task, some minutes after the memory was full",
         stopped_after({100: ""}, task("qmstart", 100, 0)),
         *(ran_for(100, 33), memory_peak(30, 97)),
     ),
     list_stopped(
-        "by nobody, right after its node had booted",
+        "no stop task, right after the node booted",
         stopped_after(
             {100: ""},
             task("qmstart", 100, -60.1, endtime=START - HOUR - 5),
@@ -270,14 +270,14 @@ SYNTHETIC_SCENARIOS = [
         ran_for(100, -60),
     ),
     list_stopped(
-        "HA moved it from a node that went offline, and could not start it",
+        "HA moved the VM from an offline node, but could not start it",
         stopped_after({100: ""}, task("qmstart", 100, 240, "no space")),
         row("/nodes", "node", "pve2", status="offline"),
         row("/cluster/tasks", "upid", "1", **task("qmstart", 100, 0, node="pve2") | {"upid": "1"}),
         ran_for(100, 200),
     ),
     list_stopped(
-        "by nobody, long after it could not be moved",
+        "no stop task, long after a failed migration",
         replace_cluster(
             LATER,
             {
@@ -292,7 +292,7 @@ SYNTHETIC_SCENARIOS = [
         ran_for(100, 150),
     ),
     list_stopped(
-        "its move stopped it, and it did not start where it went",
+        "a migration stopped the container, which did not start on the target",
         replace_cluster(
             LATER,
             {
@@ -309,7 +309,7 @@ SYNTHETIC_SCENARIOS = [
         ran_for(110, 20, "pve2"),
     ),
     list_stopped(
-        "from inside, right after a move that worked",
+        "the guest shut down right after a successful migration",
         replace_cluster(
             LATER,
             {
@@ -321,7 +321,7 @@ SYNTHETIC_SCENARIOS = [
         ran_for(110, 21, "pve2"),
     ),
     list_stopped(
-        "from inside, after a needless start and a minute before somebody started others",
+        "the guest shut down after a redundant start, a minute before a bulk start",
         stopped_after(
             {100: ""},
             *(task("qmstart", 100, 0), task("qmstart", 100, 30, "VM 100 already running")),
@@ -330,7 +330,7 @@ SYNTHETIC_SCENARIOS = [
         ran_for(100, 60),
     ),
     list_stopped(
-        "from inside, before somebody cut the power in vain",
+        "the guest shut down before a redundant forced stop",
         stopped_after(
             {100: ""},
             *(task("qmstart", 100, 0), task("qmstop", 100, 99, endtime=START + 99 * 60, **ADMIN)),
@@ -338,7 +338,7 @@ SYNTHETIC_SCENARIOS = [
         ran_for(100, 30),
     ),
     list_stopped(
-        "by somebody, on a node whose clock is an hour ahead",
+        "a forced stop on a node whose clock is an hour ahead",
         stopped_after(
             {100: ""},
             *(task("qmstart", 100, 0), task("qmstop", 100, 360, endtime=START + 21601, **ADMIN)),
@@ -346,7 +346,7 @@ SYNTHETIC_SCENARIOS = [
         ran_for(100, 295),
     ),
     list_stopped(
-        "more than ten",
+        "more than ten stopped machines",
         stopped_after(
             {
                 **dict.fromkeys(range(130, 133), "power-cut"),
@@ -361,7 +361,7 @@ SYNTHETIC_SCENARIOS = [
         ),
     ),
     list_stopped(
-        "no right to see tasks",
+        "the token cannot see tasks",
         replace_cluster(LATER, {}, [stopped_machine(100)]),
         *(row("/nodes", "node", node, uptime=None) for node in ("pve1", "pve2", "pve3")),
     ),
@@ -380,10 +380,10 @@ def running_task(kind: str, node: str, vm_id: int | str = "") -> Override:
 
 
 OVERVIEW_SCENARIOS = [
-    overview("two were shut down from inside, and one was killed", *AT_NOON, onboot(703)),
+    overview("two guests shut themselves down, and one was killed", *AT_NOON, onboot(703)),
     overview("a node was rebooted", AFTER_REBOOT),
     overview(
-        "nothing that somebody has to deal with",
+        "no stop needs attention",
         stopped_after(
             {
                 100: "power-cut",
@@ -403,17 +403,17 @@ OVERVIEW_SCENARIOS = [
         *(resource("qemu/103", hastate="started"), running_task("qmstart", "pve1", 104)),
     ),
     overview(
-        "the memory of their node was full",
+        "the node's memory was full",
         stopped_after({100: "", 101: ""}, task("qmstart", 100, 0), task("qmstart", 101, 0)),
         *(ran_for(100, 33), ran_for(101, 33), memory_peak(33, 97), onboot(100), onboot(101)),
     ),
     overview(
-        "its node starts all machines",
+        "the node is running a bulk start",
         stopped_after({100: "waits-for-its-turn"}, task("qmstart", 100, 0), pve1=LATER - 90),
         *(ran_for(100, 290), running_task("startall", "pve1")),
     ),
     overview(
-        "its node has just booted, and starts none yet",
+        "the node has just booted and has not started any machine yet",
         stopped_after(
             {100: "waits-for-its-turn"},
             *(task("qmstart", 100, 0), task("stopall", "", 297), task("qmshutdown", 100, 297.1)),
@@ -421,12 +421,12 @@ OVERVIEW_SCENARIOS = [
         ),
     ),
     overview(
-        "the token sees no tasks, and the node has booted today",
+        "the token cannot see tasks, and the node booted today",
         stopped_after({100: "went-down-with-its-node-or-before"}, pve1=START),
         ran_for(100, 0),
     ),
     overview(
-        "figures hang",
+        "the RRD request times out",
         stopped_after({100: "shut-down-from-inside"}, task("qmstart", 100, 0)),
         lambda recorded: recorded["before"].update(
             {"/nodes/pve1/qemu/100/rrddata?timeframe=day": {"status": 200, "seconds": 60}}
@@ -437,7 +437,11 @@ OVERVIEW_SCENARIOS = [
 
 @pytest.mark.parametrize(
     ("name", "scenarios"),
-    [("seen", RECORDED_SCENARIOS), ("told", SYNTHETIC_SCENARIOS), ("health", OVERVIEW_SCENARIOS)],
+    [
+        ("recorded", RECORDED_SCENARIOS),
+        ("synthetic", SYNTHETIC_SCENARIOS),
+        ("overview", OVERVIEW_SCENARIOS),
+    ],
 )
 def test_the_cause_and_time_of_each_stop_are_reported(
     monkeypatch: Patch, name: str, scenarios: list[Scenario]
