@@ -5,9 +5,9 @@ from typing import TypedDict
 
 from ..inventory.backups import BACKUP_JOBS, BackupJob
 from ..inventory.storages import CLUSTER_STORAGE
-from ..models import Machine, ProxmoxError
+from ..models import KINDS, Machine, ProxmoxError
 from ..text.formatting import join_truncated, pluralize
-from ..text.sanitize import sanitize
+from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS
@@ -15,6 +15,7 @@ from ..transport.permissions import missing_privileges
 from ..transport.values import Flag, parse_bool, parse_int, parse_rows
 from .base import Finding, Severity, machine_finding
 from .context import RuleContext
+from .wording import inflect
 
 
 class VolumeTree(TypedDict, total=False):
@@ -33,7 +34,8 @@ def check_backup_jobs(
     enabled_jobs = [job for job in jobs if job.enabled]
     yield from _check_job_storages(context, enabled_jobs)
     if disabled := [job.name for job in jobs if not job.enabled]:
-        text = f"Backup jobs that are switched off: {join_truncated(disabled)}."
+        noun, verb = inflect(disabled, "job", "jobs"), inflect(disabled, "is", "are")
+        text = f"Backup {noun} {join_truncated(disabled)} {verb} disabled."
         yield Finding(Severity.NOTICE, text)
     if (jobs or context.is_cluster_wide) and not context.reader.fetch_error(BACKUP_JOBS):
         yield from _check_coverage(enabled_jobs, machines)
@@ -52,8 +54,8 @@ def _check_job_storages(context: RuleContext, jobs: list[BackupJob]) -> Iterator
     for job in jobs:
         if job.storage not in storages:
             text = (
-                f"The backup job {job.name} cannot run: storage {job.storage} does not exist, or "
-                "is disabled. Choose another in Datacenter > Backup."
+                f"Backup job {job.name} cannot run: storage {quote(job.storage)} does not exist or "
+                "is disabled. Choose another storage in Datacenter > Backup."
             )
             yield machine_finding(Severity.WARNING, text, job.machines, [job.storage])
 
@@ -63,7 +65,8 @@ def _check_coverage(jobs: list[BackupJob], machines: list[Machine]) -> Iterator[
     covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
     if uncovered := [machine for machine in machines if machine.vm_id not in covered_ids]:
         names = join_truncated(machine.short for machine in uncovered)
-        text = f"{pluralize(len(uncovered), 'machine')} in no backup job that runs: {names}."
+        count = pluralize(len(uncovered), "machine")
+        text = f"{count} {inflect(uncovered, 'is', 'are')} not in any enabled backup job: {names}."
         yield machine_finding(Severity.NOTICE, text, uncovered)
 
 
@@ -75,31 +78,39 @@ def _check_included_volumes(context: RuleContext, jobs: list[BackupJob]) -> Iter
     for job_name, tree in reader.fetch_many(endpoints).items():
         if isinstance(tree, ProxmoxError):
             if "does not exist" in tree.detail:
-                text = f"The backup job {job_name} never runs. {tree.cause}"
-                yield Finding(Severity.WARNING, f"{text} Edit or remove it in Datacenter > Backup.")
+                text = f"Backup job {job_name} cannot run. {tree.cause} Edit or remove the job"
+                yield Finding(Severity.WARNING, f"{text} in Datacenter > Backup.")
             else:
-                reader.gaps.add("disks that backups leave out", tree)
+                reader.gaps.add("disks excluded from backups", tree)
             continue
         for guest in parse_rows(tree.get("children") if tree else None):
             vm_id = parse_int(guest.get("id")) or 0
             if not context.covers(vm_id):
                 continue
             if guest.get("type") == "unknown":
-                text = f"The backup job {job_name} fails for machine {vm_id}: that is gone"
-                text += ". Remove it in Datacenter > Backup."
+                text = (
+                    f"Backup job {job_name} fails for machine {vm_id}, which no longer exists. "
+                    "Remove the machine from the job in Datacenter > Backup."
+                )
                 yield Finding(Severity.NOTICE, text, [vm_id])
                 reader.invalidate(endpoints[job_name])
             for volume in _excluded_volumes(guest):
-                excluded[f"{volume} of {vm_id} ({sanitize(guest.get('name'), 40)})"] = vm_id
+                excluded[f"{volume} of {_format_guest(guest)}"] = vm_id
                 reader.invalidate(endpoints[job_name])
     if excluded:
-        text = f"Backups leave out {join_truncated(sorted(excluded))}."
+        text = f"Backups exclude {join_truncated(excluded)}."
         yield Finding(Severity.NOTICE, text, sorted(set(excluded.values())))
 
 
 def _included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:
     path = f"cluster/backup/{job.id}/included_volumes"
     return Endpoint(path, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.BACKUP_VOLUMES)
+
+
+def _format_guest(guest: VolumeTree) -> str:
+    kind = KINDS.get(guest.get("type", ""))
+    noun = kind.noun if kind else "machine"
+    return f"{noun} {sanitize(guest.get('id'), 20)} ({sanitize(guest.get('name'), 40)})"
 
 
 def _excluded_volumes(guest: VolumeTree) -> Iterator[str]:

@@ -55,7 +55,7 @@ def fetch_job_outcome(
         last = BackupResult(run.task.start_time, run.error)
     elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
-            context.reader.gaps.add("backups", "one still runs", machine.node)
+            context.reader.gaps.add("backup results", "a backup is still running", machine.node)
         if run or not _sees_all_tasks(context):
             return None
         if last != NO_BACKUP:

@@ -32,8 +32,7 @@ from .backup_outcomes import (
 )
 from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
-
-BACKED_UP = "Backed up to"
+from .wording import inflect
 
 
 def check_backups(context: RuleContext) -> Iterator[Finding]:
@@ -55,11 +54,11 @@ def _check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Itera
     for task in context.history.running:
         if task.operation is not Operation.BACKUP:
             continue
-        activity = "waiting for another" if task.upid in waiting_upids else "running"
-        since = context.reader.times.format_range([task.start_time])
+        activity = "waiting for another backup" if task.upid in waiting_upids else "running"
+        since = context.reader.times.format_with_age(task.start_time)
         text = f"A backup has been {activity} on {task.node} since {since}."
         if task.start_time < context.reader.now - DAY:
-            text += " It may hang: see its log there."
+            text += " It may be stuck. Check its task log."
             yield Finding(Severity.WARNING, text, nodes=[task.node])
         else:
             yield Finding(Severity.OK, text, nodes=[task.node])
@@ -102,28 +101,33 @@ def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
 
 def _describe_problem(group: list[BackupOutcome], times: TimeFormatter) -> str:
     first = group[0]
-    target = f" to {first.storage}" if first.storage else ""
     names = join_truncated(outcome.machine.short for outcome in group)
-    when = times.format_range(outcome.last.end_time for outcome in group)
+    target = _format_target(first.storage)
+    when = times.when(*(outcome.last.end_time for outcome in group))
+    error = quote(first.last.error)
     if first.last.is_good:
-        return (
-            f"After backing up {names}{target} at {when}, this failed: {quote(first.last.error)}."
-        )
-    last_good = f"No good one{target} is known."
+        verb = inflect(group, "was", "were")
+        return f"{names} {verb} backed up{target} {when}, but a later step failed: {error}."
+    last_good = f"No good backup{target} is known."
     if first.last_good_time:
-        last_good = f"Last good: {times.format_range(o.last_good_time for o in group)}."
+        good_times = times.format_range(outcome.last_good_time for outcome in group)
+        last_good = f"Last good backup: {good_times}."
     if first.was_missed:
         return (
-            f"No backup{target} was made of {names} when due at {when}, unless they are new in the "
-            f"job. {last_good} The job's option Repeat missed makes up for a node that was off."
+            f"{names} missed the backup{target} that was due {when}, unless added to the job "
+            f'since. {last_good} The job option "Repeat missed" catches up after node downtime.'
         )
-    return f"Backup{target} failed for {names} at {when}: {quote(first.last.error)}. {last_good}"
+    return f"Backup of {names}{target} failed {when}: {error}. {last_good}"
+
+
+def _format_target(storage: str) -> str:
+    return f" to storage {quote(storage)}" if storage else ""
 
 
 def _failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
-    target = f" to {log.storage}" if log.storage else ""
-    when = times.format_range([log.task.end_time])
-    text = f"A backup task{target} failed on {log.task.node} at {when}: {quote(log.error)}."
+    target = _format_target(log.storage)
+    when = times.when(log.task.end_time)
+    text = f"A backup task{target} failed on {log.task.node} {when}: {quote(log.error)}."
     storages = [log.storage] if log.storage else []
     return Finding(Severity.WARNING, text, nodes=[log.task.node], storages=storages)
 
@@ -142,11 +146,14 @@ def _summarize_outcomes(
     due_counts = Counter(storage for _, storage in due)
     for storage, group in good.items():
         count = f"{len(group)} of {pluralize(due_counts[storage], 'machine')}"
-        when = times.format_range(outcome.last_good_time for outcome in group)
-        yield _outcome_finding(Severity.OK, f"{BACKED_UP} {storage}: {count}, {when}.", group)
+        when = times.when(*(outcome.last_good_time for outcome in group))
+        text = f"{count} {inflect(group, 'was', 'were')} backed up{_format_target(storage)} {when}."
+        yield _outcome_finding(Severity.OK, text, group)
     for storage, group in never.items():
         names = join_truncated(outcome.machine.short for outcome in group)
-        yield _outcome_finding(Severity.OK, f"No backup to {storage} is known yet: {names}.", group)
+        verb = inflect(group, "has", "have")
+        text = f"{names} {verb} no known backup on storage {quote(storage)} yet."
+        yield _outcome_finding(Severity.OK, text, group)
 
 
 def _outcome_finding(severity: Severity, text: str, group: list[BackupOutcome]) -> Finding:
@@ -167,9 +174,10 @@ def _check_unscheduled_backups(
             without_backup.append(machine.short)
     if end_times:
         count = f"{len(end_times)} of {pluralize(len(machines), 'machine')}"
-        text = f"Backed up in the last week: {count}, {times.format_range(end_times)}."
+        verb = inflect(end_times, "was", "were")
+        text = f"{count} {verb} backed up in the last week, {times.when(*end_times)}."
         if without_backup:
-            text += f" Not so: {join_truncated(without_backup)}."
+            text += f" No recent backup is known for {join_truncated(without_backup)}."
         yield machine_finding(Severity.OK, text, machines)
 
 

@@ -20,7 +20,7 @@ from ..inventory.disks import (
     parse_disk,
 )
 from ..inventory.guest_config import fetch_configs
-from ..models import ProxmoxError, share
+from ..models import Disk, ProxmoxError, share
 from ..text.formatting import format_percent, join_truncated
 from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
@@ -28,7 +28,9 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.values import Number, parse_bool, parse_int, parse_number, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
+from .wording import inflect, run_on
 
+MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
 NO_ZFS_ERRORS = "No known data errors"
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
 FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL")  # the pool has lost too many disks
@@ -68,54 +70,59 @@ SAN_STATUS: Endpoint[dict[str, list[Lun]]] = Endpoint(
 
 def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     """Report the disks that are failing or worn out, and what is stored on them."""
-    descriptions: dict[object, str] = {}  # by serial number: multipath lists a disk twice
-    nodes = set()
-    is_any_used = False
+    failing: dict[object, tuple[Disk, DiskRow]] = {}
     for node, row in context.reader.fetch_node_rows(DISK_HEALTH, context.online):
         disk = parse_disk(node, row)
-        key = disk.serial or (node, disk.device)
-        if not is_failing(disk) or key in descriptions:
-            continue
-        reason = f"SMART says {quote(disk.health)}"
-        if disk.health in HEALTHY_SMART_STATES:
-            reason = f"{format_percent(disk.worn or 0)} of its rated life is used"
-        usage = _explain_disk_usage(context, node, row)
-        is_any_used = is_any_used or usage is not None
-        descriptions[key] = f"{disk.device} on {node} ({usage or 'unused'}): {reason}"
-        nodes.add(node)
-    if descriptions:
-        precaution = ", and first save what is on them" if is_any_used else ""
-        text = f"Replace these disks{precaution}: {join_truncated(descriptions.values())}."
-        yield Finding(Severity.WARNING, text, nodes=sorted(nodes))
+        if is_failing(disk):  # multipath lists a disk twice, with the same serial number
+            failing.setdefault(disk.serial or (node, disk.device), (disk, row))
+    disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
+    for disk, row in disks[:MAX_DISK_FINDINGS]:
+        advice = "It is unused. Replace it."
+        if usage := _explain_disk_usage(context, disk.node, row):
+            advice = f"It is used for {usage}. Back up its data, then replace it."
+        text = f"Disk {_describe_disk_problem(disk)}. {advice}"
+        yield Finding(Severity.WARNING, text, nodes=[disk.node])
+    if others := [disk for disk, _ in disks[MAX_DISK_FINDINGS:]]:
+        problems = join_truncated(map(_describe_disk_problem, others))
+        text = f"More disks need to be backed up and replaced: {problems}."
+        yield Finding(Severity.WARNING, text, nodes=sorted({disk.node for disk in others}))
 
 
-def _explain_disk_usage(context: RuleContext, node: str, disk: DiskRow) -> str | None:
-    """Name the pool, storages and machines on a disk, or return None if it is unused.
+def _describe_disk_problem(disk: Disk) -> str:
+    name = f"{disk.device} on {disk.node}"
+    if disk.health in HEALTHY_SMART_STATES:
+        return f"{name} has used {format_percent(disk.worn or 0)} of its rated life"
+    return f"{name} has SMART status {quote(disk.health)}"
 
-    Example: ZFS pool tank, storage fast: VM 100 (db), CT 201 (web)
+
+def _explain_disk_usage(context: RuleContext, node: str, disk: DiskRow) -> str:
+    """Name the pool, storages and machines on a disk, or return "" if it is unused.
+
+    Example: ZFS pool "tank", which holds storage "fast" with VM 100 (db), CT 201 (web)
     """
     if (osd := parse_int(disk.get("osdid"))) is not None:
-        return f"OSD {osd}"
+        return f"Ceph OSD {osd}"
     if not (group := fetch_disk_group(context.reader, node, disk)):
-        return f"used for {sanitize(disk['used'])}" if disk.get("used") else None
-    kind, name = group
-    storages = {
+        return sanitize(disk.get("used") or "")
+    text = f"{group.kind.value} {quote(group.name)}"
+    storages = sorted(
         str(row["storage"])
         for row in context.reader.fetch_list(STORAGE_CONFIGS)
-        if name in (row.get("vgname"), str(row.get("pool")).partition("/")[0])
+        if group.name in (row.get("vgname"), str(row.get("pool")).partition("/")[0])
         and node in str(row.get("nodes") or node).split(",")
-    }
+    )
     if not storages:
-        return f"{kind.value} {name}"
+        return text
+    noun = inflect(storages, "storage", "storages")
+    text += f", which holds {noun} {join_truncated(map(quote, storages))}"
     machines = [machine for machine in context.machines if machine.node == node]
     configs = fetch_configs(context.reader, machines)
     affected = join_truncated(
         machine.short
         for machine in machines
-        if machine.vm_id in configs and storages.intersection(configs[machine.vm_id].storages)
+        if machine.vm_id in configs and set(storages).intersection(configs[machine.vm_id].storages)
     )
-    text = f"{kind.value} {name}, storage {join_truncated(sorted(storages))}"
-    return f"{text}: {affected}" if affected else text
+    return f"{text} with {affected}" if affected else text
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
@@ -135,9 +142,10 @@ def _describe_pool_problem(pool: ZfsPool) -> str:
     problems += filter(None, map(_describe_device_problem, pool.disks))
     if pool.health == "ONLINE" and not problems:
         return ""
-    text = f"ZFS pool {pool.name} on {pool.node} is {pool.health}"
+    text = f"ZFS pool {quote(pool.name)} on {pool.node} is {pool.health}"
     if problems:
-        text += f", with {join_truncated(problems)}"
+        text += " but has problems" if pool.health == "ONLINE" else ""
+        text += f": {join_truncated(problems)}"
     advice = " ".join(filter(None, [details.get("status"), details.get("action")]))
     return f"{text}. ZFS says: {quote(sanitize(advice, 500))}" if advice else f"{text}."
 
@@ -146,12 +154,12 @@ def _describe_device_problem(device: DeviceTree) -> str:
     name, state = sanitize(device.get("name")), sanitize(device.get("state"))
     # Proxmox truncates "1.19K" errors to 1.19, so the real count is unknown.
     if any(parse_number(device.get(counter)) for counter in ("read", "write", "cksum")):
-        return f"{name} ({state}, errors)"
+        return f"{name} is {state} with errors"
     if state not in HEALTHY_ZFS_DEVICE_STATES:
-        return f"{name} ({state})"
+        return f"{name} is {state}"
     if "resilvering" in str(device.get("msg")):  # it lacks data until the resilver ends
-        return f"{name} (resilvering)"
-    return f"the spare {name} in use" if state == "INUSE" else ""
+        return f"{name} is resilvering"
+    return f"spare {name} is in use" if state == "INUSE" else ""
 
 
 def check_thin_pool_metadata(context: RuleContext) -> Iterator[Finding]:
@@ -162,8 +170,8 @@ def check_thin_pool_metadata(context: RuleContext) -> Iterator[Finding]:
         if usage >= METADATA_WARNING_RATIO:
             name = f"{sanitize(pool.get('vg'))}/{sanitize(pool.get('lv'))}"
             text = (
-                f"The metadata of thin pool {name} on {node} are {format_percent(usage)} full. "
-                "Without room for them, the pool breaks."
+                f"The metadata of thin pool {quote(name)} on {node} is {format_percent(usage)} "
+                "full. Extend it: the pool fails when its metadata is full."
             )
             yield Finding(Severity.WARNING, text, nodes=[node])
 
@@ -178,7 +186,7 @@ def check_multipath(context: RuleContext) -> Iterator[Finding]:
         states = {node: row.get("state") for node, row in (lun.get("nodes") or {}).items()}
         for node in context.online:
             if states.get(node) == "unknown":
-                reader.gaps.add("multipath LUNs", "its multipathd does not tell", node)
+                reader.gaps.add("multipath LUNs", "multipathd does not report their state", node)
         bad_states = {
             node: states[node]
             for node in sorted(context.node_names)
@@ -192,9 +200,10 @@ def _lost_paths_finding(lun: Lun, states_by_node: dict[str, str]) -> Finding:
     name = sanitize(lun.get("name") or lun.get("wwid"), 80)
     storage = sanitize(lun.get("used-by-storage") or "", 80)
     if storage:
-        name += f" of storage {storage}"
+        name += f" of storage {quote(storage)}"
     states = join_truncated(f"{node} ({state})" for node, state in states_by_node.items())
-    text = f"Multipath LUN {name} has lost paths: {states}. Run multipath -ll there to see why."
+    advice = run_on(list(states_by_node), "multipath -ll")
+    text = f"Multipath LUN {name} has lost paths on {states}. {advice}"
     is_down = storage and any(state in PATHLESS_LUN_STATES for state in states_by_node.values())
     severity = Severity.CRITICAL if is_down else Severity.WARNING
     return Finding(
@@ -209,8 +218,8 @@ def check_ceph(context: RuleContext) -> Iterator[Finding]:
             yield Finding(Severity.WARNING, text)
     elif status.status == 500:
         text = (
-            f"Ceph does not answer, so machines with disks on it may hang. {status.cause} "
-            "Run ceph -s on a node that has a monitor."
+            f"Ceph is not responding, so machines with Ceph disks may hang. {status.cause} "
+            "Run ceph -s on a monitor node."
         )
         yield Finding(Severity.CRITICAL, text)
     else:
@@ -227,7 +236,7 @@ def _describe_ceph_problem(status: CephStatus | None) -> str:
         for check in (health.get("checks") or {}).values()
         if not parse_bool(check.get("muted"))
     )
-    return f"Ceph is {sanitize(health['status'], 40)}: {messages}. Look in Datacenter > Ceph."
+    return f"Ceph reports {sanitize(health['status'], 40)}: {messages}. See Datacenter > Ceph."
 
 
 RULES = (
@@ -235,5 +244,5 @@ RULES = (
     Rule(Topic.DISKS, "ZFS pools", check_zfs_pools, (ZFS_POOLS,)),
     Rule(Topic.DISKS, "thin pools", check_thin_pool_metadata, (THIN_POOLS,)),
     Rule(Topic.DISKS, "multipath LUNs", check_multipath, (SAN_STATUS,)),
-    Rule(Topic.DISKS, "the disks' health", check_disk_health, (DISK_HEALTH,)),
+    Rule(Topic.DISKS, "disk health", check_disk_health, (DISK_HEALTH,)),
 )

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TypedDict
 
 from ..text.formatting import join_truncated
-from ..text.times import DAY
+from ..text.times import DAY, TimeFormatter
 from ..tls import NEW_CA
 from ..transport.api import Api
 from ..transport.cache import Ttl
@@ -47,7 +47,7 @@ CERTIFICATES: Endpoint[list[CertificateRow]] = Endpoint(
     "nodes/{node}/certificates/info", "certificates", cache_ttl=Ttl.CERTIFICATES
 )
 USERS: Endpoint[list[UserRow]] = Endpoint(
-    "access/users?full=1", "when the token expires", cache_ttl=Ttl.TOKEN_EXPIRY
+    "access/users?full=1", "token expiry", cache_ttl=Ttl.TOKEN_EXPIRY
 )
 
 
@@ -64,19 +64,18 @@ def check_certificates(context: RuleContext) -> Iterator[Finding]:
         ):
             if expiry := _imminent_expiry(rows.get(filename, {}), reader.now):
                 reader.invalidate(CERTIFICATES, node)
-                verb = "expired" if expiry < reader.now else "expires"
-                nodes_by_expiry[filename, f"{verb} at {reader.times.format(expiry)}"].append(node)
+                nodes_by_expiry[filename, _describe_expiry(expiry, reader.times)].append(node)
     for (filename, expires), nodes in nodes_by_expiry.items():
         if filename == CA_FILE:
             text = (
-                f"Proxmox's own CA {expires}, and with it all certificates that it has signed. "
-                f"For a new one, {NEW_CA}, and give clients a copy."
+                f"The Proxmox CA {expires}, and with it every certificate that it signed. "
+                f"To create a new CA, {NEW_CA}. Then give clients a copy."
             )
         else:
             text = (
-                f"The certificate of {join_truncated(nodes)} {expires}. Proxmox renews its own and "
-                "those of ACME: find out why it did not. Upload another one in System > "
-                "Certificates."
+                f"The TLS certificate of {join_truncated(nodes)} {expires}. Upload a new one in "
+                "System > Certificates or, for a Proxmox or ACME certificate, find out why "
+                "automatic renewal failed."
             )
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
@@ -89,6 +88,12 @@ def _imminent_expiry(certificate: CertificateRow, now: float) -> float | None:
     if certificate.get("filename") == CA_FILE:
         period = CA_WARNING_PERIOD
     return end if 0 < end < now + period else None
+
+
+def _describe_expiry(expiry: float, times: TimeFormatter) -> str:
+    if expiry < times.now:
+        return f"expired {times.when(expiry)}"
+    return f"expires at {times.format(expiry)}"
 
 
 def check_token_expiry(context: RuleContext) -> Iterator[Finding]:
@@ -104,7 +109,7 @@ def check_token_expiry(context: RuleContext) -> Iterator[Finding]:
         if expiry and expiry < reader.now + TOKEN_NOTICE_PERIOD:
             reader.invalidate(USERS)
             text = (
-                f"The {subject} expires at {reader.times.format(expiry)}. To extend that, run on a "
+                f"The {subject} {_describe_expiry(expiry, reader.times)}. To extend it, run on a "
                 f"node: pveum user {command} --expire $(date -d '30 days' +%s)"
             )
             yield Finding(Severity.NOTICE, text)
@@ -115,7 +120,7 @@ def explain_token_expiry(api: Api) -> Iterator[str]:
     reader = ClusterReader(api)
     _, token = _fetch_user_and_token(reader)
     if expiry := parse_number(token.get("expire")):
-        yield f"The token expires at {reader.times.format(expiry)}."
+        yield f"The token {_describe_expiry(expiry, reader.times)}."
 
 
 def _fetch_user_and_token(reader: ClusterReader) -> tuple[UserRow, TokenRow]:
@@ -129,5 +134,5 @@ def _fetch_user_and_token(reader: ClusterReader) -> tuple[UserRow, TokenRow]:
 
 RULES = (
     Rule(Topic.EXPIRY, "certificates", check_certificates, (CERTIFICATES,)),
-    Rule(Topic.EXPIRY, "when the token expires", check_token_expiry, (USERS,)),
+    Rule(Topic.EXPIRY, "token expiry", check_token_expiry, (USERS,)),
 )

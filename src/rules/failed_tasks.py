@@ -10,11 +10,12 @@ from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS, START_TYPES, unresolved_failures
 from ..tasks.task import Operation, Task
 from ..text.formatting import join_truncated
-from ..text.sanitize import quote
+from ..text.sanitize import quote, sanitize
 from ..text.times import DAY
 from ..transport.reader import ClusterReader
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
+from .wording import inflect
 
 
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
@@ -57,15 +58,15 @@ def _explain_failure(
 ) -> str:
     """Describe tasks of one kind that failed for the same reason.
 
-    Example: Start of VM 100 (web) failed on pve1 at 20:01 UTC (5 h ago): "got timeout".
+    Example: Start of VM 100 (web) failed on pve1 at 20:01 (5 h ago): "got timeout".
     """
     subject = tasks[0].label.capitalize()
     ids = [task.id for task in tasks if task.id]
-    if names := join_truncated(machines[id_].short if id_ in machines else id_ for id_ in ids):
+    if names := join_truncated(_format_id(id_, machines) for id_ in ids):
         subject += f" of {names}"
     nodes = join_truncated(sorted({task.node for task in tasks}))
-    when = reader.times.format_range(task.end_time for task in tasks)
-    sentences = [f"{subject} failed on {nodes} at {when}: {quote(reason)}."]
+    when = reader.times.when(*(task.end_time for task in tasks))
+    sentences = [f"{subject} failed on {nodes} {when}: {quote(reason)}."]
     if last.operation is Operation.RESTORE:
         restored = [machines[id_] for id_ in ids if id_ in machines]
         sentences.append(_explain_lost_disks(reader, restored))
@@ -77,16 +78,26 @@ def _explain_failure(
     return " ".join(filter(None, sentences))
 
 
+def _format_id(id_: str, machines: Mapping[str, Machine]) -> str:
+    """Name what a task ran on: a machine, a machine that does not exist, or a storage."""
+    if id_ in machines:
+        return machines[id_].short
+    return f"machine {id_}" if id_.isdecimal() else quote(sanitize(id_, 80))
+
+
 def _explain_lost_disks(reader: ClusterReader, machines: list[Machine]) -> str:
     """Name the machines that a failed restore has left without any disk."""
     stopped = [machine for machine in machines if not machine.runs]
     configs = fetch_configs(reader, stopped)
-    names = join_truncated(
+    names = [
         machine.short
         for machine in stopped
         if machine.vm_id in configs and not configs[machine.vm_id].disks
-    )
-    return f"No disk is left of {names} until a restore works." if names else ""
+    ]
+    if not names:
+        return ""
+    verb = inflect(names, "has", "have")
+    return f"{join_truncated(names)} {verb} no disks until a restore succeeds."
 
 
 RULES = (Rule(Topic.TASKS, "failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),)

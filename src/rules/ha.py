@@ -11,6 +11,7 @@ from ..transport.time_zone import NODE_TIME
 from ..transport.values import parse_bool, parse_int
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
+from .wording import run_on
 
 # HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.
 OLD_TIMESTAMP = "old timestamp"  # in a daemon's status if the timestamp is over 30 s old
@@ -27,8 +28,8 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
         return  # HA is not in use
     if any(row.get("armed-state") in ("disarmed", "disarming") for row in rows):
         text = (
-            "HA is disarmed: it restarts and moves nothing. When the work that it was disarmed "
-            "for is over, arm it in Datacenter > HA."
+            "HA is disarmed, so it will not restart or move any machine. When the maintenance is "
+            "over, arm it in Datacenter > HA."
         )
         yield Finding(Severity.CRITICAL, text)
     nodes = [node for node in context.online if not probe_booting(reader, context.history, node)]
@@ -64,20 +65,19 @@ def _check_timestamps(daemons: list[HaStatusRow], lags: dict[str, int]) -> Itera
     ]
     if len(dead) < len(daemons):
         late = {node: lag for node, lag in lags.items() if lag > 1}
-        text = "The nodes' clocks differ, and HA needs them to agree"
+        text = "The nodes' clocks differ, but HA needs them in sync."
         if late:
-            amounts = (f"{node} by {format_duration(lag)}" for node, lag in late.items())
-            text += f" (behind the foremost one: {join_truncated(amounts)})"
-        yield Finding(
-            Severity.WARNING, f"{text}. Run chronyc tracking on each node.", nodes=[*late]
-        )
+            amounts = (f"{node} is {format_duration(lag)} behind" for node, lag in late.items())
+            text += f" Compared with the fastest clock, {join_truncated(amounts)}."
+        yield Finding(Severity.WARNING, f"{text} Run chronyc tracking on each node.", nodes=[*late])
     if dead:
-        statuses = (f"{sanitize(row['id'], 80)} ({quote(sanitize(row['status']))})" for row in dead)
-        text = (
-            f"HA may not watch over all its machines: see {join_truncated(statuses)}. "
-            "Run systemctl status pve-ha-crm pve-ha-lrm there."
+        statuses = join_truncated(
+            f"{sanitize(row['id'], 80)} reports {quote(sanitize(row['status']))}" for row in dead
         )
-        yield Finding(Severity.CRITICAL, text, nodes=sorted({row["node"] for row in dead}))
+        nodes = sorted({row["node"] for row in dead})
+        advice = run_on(nodes, "systemctl status pve-ha-crm pve-ha-lrm")
+        text = f"HA may not be protecting all its machines: {statuses}. {advice}"
+        yield Finding(Severity.CRITICAL, text, nodes=nodes)
 
 
 RULES = (Rule(Topic.HA, "HA", check_ha, (HA_STATUS,)),)

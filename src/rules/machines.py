@@ -10,9 +10,11 @@ from ..inventory.machines import CREATION_LOCKS
 from ..models import BROKEN, FULL, HA_STATES, Machine, share
 from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_percent, join_truncated
+from ..text.sanitize import quote
 from ..transport.endpoints import PERMISSIONS, RESOURCES
 from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
+from .wording import inflect
 
 PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
 
@@ -30,7 +32,7 @@ def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
             machines_by_state[machine.ha].append(machine)
     for state, group in machines_by_state.items():
         labels = join_truncated(machine.label for machine in group)
-        verb = "is" if len(group) == 1 else "are"
+        verb = inflect(group, "is", "are")
         text = f"{labels} {verb} in HA state {state}. {HA_STATES[state]} See Datacenter > HA."
         severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
         yield machine_finding(severity, text, group)
@@ -48,7 +50,7 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
     for (status, storages), group in groups.items():
         disks = f", with disks on {storages}" if storages else ""
         labels = join_truncated(machine.label for machine in group)
-        verb = "is" if len(group) == 1 else "are"
+        verb = inflect(group, "is", "are")
         text = f"{labels} {verb} in state {status}{disks}. {group[0].trouble}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
         yield machine_finding(severity, text, group)
@@ -65,8 +67,10 @@ def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
     if not context.is_cluster_wide:
         return
     if full := [machine for machine in context.machines if _disk_usage(machine) >= FULL]:
-        usages = (f"{machine.label} ({format_percent(_disk_usage(machine))})" for machine in full)
-        text = f"The root disk is nearly full in {join_truncated(usages)}."
+        usages = (
+            f"{format_percent(_disk_usage(machine))} full in {machine.label}" for machine in full
+        )
+        text = f"The root disk is {join_truncated(usages)}."
         yield machine_finding(Severity.WARNING, text, full)
 
 
@@ -81,8 +85,11 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
         if machine.lock_without_task:
             groups[machine.lock in CREATION_LOCKS].append(machine)
     for group in groups.values():
-        locks = join_truncated(f"{machine.label} ({machine.lock})" for machine in group)
-        text = f"Locked, but no task runs on it: {locks}. {unlock_advice(*group)}"
+        locks = join_truncated(
+            f"{machine.label} is locked for {quote(str(machine.lock))}" for machine in group
+        )
+        text = f"{locks}, but no task holds the {inflect(group, 'lock', 'locks')}."
+        text += f" {unlock_advice(*group)}"
         yield machine_finding(Severity.NOTICE, text, group)
 
 

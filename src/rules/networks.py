@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from ..text.formatting import join_truncated
-from ..text.sanitize import sanitize
+from ..text.sanitize import quote, sanitize
 from ..transport.endpoints import RESOURCES
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
@@ -24,10 +24,10 @@ def check_sdn(context: RuleContext) -> Iterator[Finding]:
                 nodes_by_problem[network, status].append(row["node"])
     for (network, status), nodes in nodes_by_problem.items():
         nodes.sort()
-        text = f"SDN {network} is in state {status} on {join_truncated(nodes)}"
+        text = f"SDN network {quote(network)} has status {quote(status)} on {join_truncated(nodes)}"
         # "pending" means that a configuration change has not been applied yet.
         severity = Severity.NOTICE if status == "pending" else Severity.WARNING
-        yield Finding(severity, f"{text}. Look in Datacenter > SDN.", nodes=nodes)
+        yield Finding(severity, f"{text}. See Datacenter > SDN.", nodes=nodes)
 
 
 RULES = (Rule(Topic.NETWORKS, "networks", check_sdn, (RESOURCES,)),)

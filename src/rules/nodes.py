@@ -7,12 +7,18 @@ from typing import NamedTuple, TypedDict
 from ..explanations.load import explain_busiest, explain_memory
 from ..inventory.disks import ZFS_POOLS
 from ..inventory.load import fetch_arc_sizes
-from ..inventory.nodes import fetch_recent_boots, final_shutdown, probe_booting, probe_unresponsive
+from ..inventory.nodes import (
+    Boot,
+    fetch_recent_boots,
+    final_shutdown,
+    probe_booting,
+    probe_unresponsive,
+)
 from ..models import FULL, Node, share
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
-from ..text.times import MINUTE
+from ..text.times import MINUTE, TimeFormatter
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import HA_STATUS, NODE_STATUS
@@ -20,6 +26,7 @@ from ..transport.reader import ClusterReader
 from ..transport.values import parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
+from .wording import inflect, run_on
 
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
@@ -42,7 +49,7 @@ class Outage(NamedTuple):
     """The way in which a node is unavailable. Nodes with equal outages share a finding."""
 
     severity: Severity
-    problem: str
+    problem: str  # follows "pve1 is" or "pve1, pve2 are"
     advice: str
 
 
@@ -56,9 +63,10 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
         machines = [machine for machine in context.machines if machine.node in nodes]
         if outage.severity is Severity.WARNING:  # the node is up, so its machines are not at risk
             machines = []
-        text = f"{outage.problem}: {join_truncated(nodes)}."
+        text = f"{inflect(nodes, 'Node', 'Nodes')} {join_truncated(nodes)}"
+        text += f" {inflect(nodes, 'is', 'are')} {outage.problem}."
         if machines:
-            text += f" Machines there: {join_truncated(machine.short for machine in machines)}."
+            text += f" Affected machines: {join_truncated(machine.short for machine in machines)}."
         vm_ids = [machine.vm_id for machine in machines]
         yield Finding(outage.severity, f"{text} {outage.advice}", vm_ids, nodes)
 
@@ -69,31 +77,31 @@ def _fetch_outage(reader: ClusterReader, node: Node) -> Outage | None:
     shutdown = final_shutdown(task for task in tasks if task.node == node.node and not task.id)
     is_down = node.status == "offline" or probe_unresponsive(reader, node.node)
     if is_down and shutdown and shutdown.start_time > reader.now - MAX_REBOOT_DURATION:
-        advice = "Look again in some minutes."
-        return Outage(Severity.NOTICE, "Nodes that are being shut down or rebooted", advice)
+        advice = "Check again in a few minutes."
+        return Outage(Severity.NOTICE, "shutting down or rebooting", advice)
     if node.status == "offline":
-        advice = "Look at power, console and network."
         if shutdown:
-            when = reader.times.format_range([shutdown.start_time])
-            advice = f"Shut down at {when}, maybe on purpose. Else: look at power and console."
-        return Outage(Severity.CRITICAL, "Nodes that are offline", advice)
+            problem = f"offline after a shutdown {reader.times.when(shutdown.start_time)}"
+            advice = "If the shutdown was not intended, check power and console."
+            return Outage(Severity.CRITICAL, problem, advice)
+        return Outage(Severity.CRITICAL, "offline", "Check power, console and network.")
     error = reader.fetch_error(NODE_STATUS, node.node)
     if error and error.status == 596 and not error.lost:
-        problem = f"Nodes that others refuse to talk to ({quote(error.detail)})"
+        problem = f"rejected by the other nodes: {quote(error.detail)}"
         return Outage(Severity.WARNING, problem, error.advice)
     if is_down:
-        advice = "Look at the console, and run systemctl status pveproxy pvedaemon there."
-        return Outage(Severity.CRITICAL, "Nodes that do not answer, or only in part", advice)
+        advice = "On the node's console, run systemctl status pveproxy pvedaemon."
+        return Outage(Severity.CRITICAL, "not responding to some or all requests", advice)
     if reader.nodes[node.node].get("status") == "unknown":
-        advice = "Run systemctl status pvestatd there."
-        return Outage(Severity.WARNING, "Nodes that send no news of machines and storages", advice)
+        advice = "On the node, run systemctl status pvestatd."
+        return Outage(Severity.WARNING, "not reporting machine and storage status", advice)
     return None
 
 
 def check_node_load(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes on which more processes wait than run, and their busiest machines."""
     loads = {
-        node.node: f"{node.node} ({node.load[-1]:.0f} on {node.cpus} cores)"
+        node.node: f"{node.node} has a 15-minute load of {node.load[-1]:.0f} on {node.cpus} cores"
         for node in context.nodes
         if node.cpus and node.load and node.load[-1] > MAX_LOAD_PER_CORE * node.cpus
         if node.load[0] > node.cpus  # otherwise the overload has already ended
@@ -101,10 +109,10 @@ def check_node_load(context: RuleContext) -> Iterator[Finding]:
     if loads:
         machines = [machine for machine in context.machines if machine.node in loads]
         busiest = explain_busiest(context.reader, machines)
-        cause = busiest[0] if busiest else "Run top on the node to see why."
+        cause = busiest[0] if busiest else run_on(list(loads), "top")
         text = (
-            "The load of the last 15 min is too high, so that programs wait for CPU or disks: "
-            f"{join_truncated(loads.values())}. {cause}"
+            f"Node {join_truncated(loads.values())}, so processes are waiting for CPU or disk. "
+            f"{cause}"
         )
         yield Finding(Severity.WARNING, text, nodes=list(loads))
 
@@ -132,22 +140,28 @@ def check_shutdowns_and_crashes(context: RuleContext) -> Iterator[Finding]:
     reader, history = context.reader, context.history
     for task in history.running:
         if final_shutdown([task]):
-            since = reader.times.format_range([task.start_time])
+            since = reader.times.format_with_age(task.start_time)
             text = (
-                f"A bulk shutdown has been running on {task.node} since {since}: the node may go "
-                "down next."
+                f"A bulk shutdown has been running on {task.node} since {since}. The node may "
+                "shut down next."
             )
             yield Finding(Severity.NOTICE, text, nodes=[task.node])
     boots = fetch_recent_boots(reader, history, context.online)
     if crashes := [boot for boot in boots if boot.is_crash]:
-        boot_times = join_truncated(
-            f"{boot.node} at about {reader.times.format_range([boot.time])}" for boot in crashes
-        )
-        text = f"Booted without a shutdown, as after a crash or power cut: {boot_times}."
+        nodes = [boot.node for boot in crashes]
+        text = _describe_crashes(crashes, reader.times)
         if len(crashes) > 1 and _probe_ha_in_use(reader):
             text += " HA also resets nodes that lose quorum."
-        text += " Run journalctl -b -1 -e there to see what was before."
-        yield Finding(Severity.WARNING, text, nodes=[boot.node for boot in crashes])
+        text += f" {run_on(nodes, 'journalctl -b -1 -e')}"
+        yield Finding(Severity.WARNING, text, nodes=nodes)
+
+
+def _describe_crashes(boots: list[Boot], times: TimeFormatter) -> str:
+    evidence = "without a prior shutdown, as after a crash or power failure"
+    if len(boots) == 1:
+        return f"Node {boots[0].node} booted {times.when(boots[0].time)} {evidence}."
+    boot_times = join_truncated(f"{boot.node} {times.when(boot.time)}" for boot in boots)
+    return f"{len(boots)} nodes booted {evidence}: {boot_times}."
 
 
 def _probe_ha_in_use(reader: ClusterReader) -> bool:
@@ -166,9 +180,11 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
     for name, affected_nodes in nodes_by_service.items():
         services_by_nodes[tuple(affected_nodes)].append(name)
     for nodes, names in services_by_nodes.items():
+        noun, verb = inflect(names, "Service", "Services"), inflect(names, "is", "are")
+        advice = run_on(nodes, f"systemctl status {' '.join(names)}")
         text = (
-            f"Enabled, but not running on {join_truncated(nodes)}: {join_truncated(names)}. "
-            f"Run systemctl status {' '.join(names)} there."
+            f"{noun} {join_truncated(names)} {verb} enabled but not running on "
+            f"{join_truncated(nodes)}. {advice}"
         )
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
@@ -188,8 +204,8 @@ def _is_service_down(service: ServiceRow) -> bool:
 
 RULES = (
     Rule(Topic.NODES, "nodes", check_node_availability, (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS)),
-    Rule(Topic.NODES, "memory", check_node_memory, (NODE_STATUS,)),
-    Rule(Topic.NODES, "load", check_node_load, (NODE_STATUS,)),
-    Rule(Topic.NODES, "crashes of nodes", check_shutdowns_and_crashes, (CLUSTER_TASKS, NODE_TASKS)),
+    Rule(Topic.NODES, "node memory", check_node_memory, (NODE_STATUS,)),
+    Rule(Topic.NODES, "node load", check_node_load, (NODE_STATUS,)),
+    Rule(Topic.NODES, "node crashes", check_shutdowns_and_crashes, (CLUSTER_TASKS, NODE_TASKS)),
     Rule(Topic.NODES, "services", check_services, (SERVICES,)),
 )

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from ..explanations.machines import describe_lost_cluster
-from ..text.sanitize import sanitize
+from ..text.sanitize import quote, sanitize
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, QDEVICE
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
@@ -12,7 +12,7 @@ from .context import RuleContext
 def check_quorum(context: RuleContext) -> Iterator[Finding]:
     cluster_name, quorate = context.quorum
     if quorate is False and cluster_name:
-        text = "The cluster has NO QUORUM: nothing can be started. Run pvecm status on a node."
+        text = "The cluster has NO QUORUM, so no machine can start. Run pvecm status on a node."
         yield Finding(Severity.CRITICAL, text)
     elif quorate is False:
         text = str(describe_lost_cluster(context.reader.nodes))
@@ -23,8 +23,8 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
     if state != "Connected":
         host = sanitize(qdevice.get("QNetd host"), 80)
         text = (
-            f"The cluster cannot reach its QDevice at {host} ({state}), so it may lose quorum if "
-            "a node fails. Run systemctl status corosync-qnetd on that host."
+            f"The cluster cannot reach its QDevice at {host}: {quote(state)}. It may lose quorum "
+            "if a node fails. Run systemctl status corosync-qnetd on the QDevice host."
         )
         yield Finding(Severity.WARNING, text)
 

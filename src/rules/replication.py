@@ -41,7 +41,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     vm_ids = {_vm_id(job) for job in jobs if not parse_bool(job.get("disable"))}
     nodes = sorted({machines[vm_id].node for vm_id in vm_ids & machines.keys()} - reader.offline)
     if nodes and context.quorum[1] is False:
-        reader.gaps.add("replication", "needs quorum")
+        reader.gaps.add("replication", "the cluster has no quorum")
         return
     failures_by_reason: dict[str, list[FailingJob]] = defaultdict(list)
     for node, job in reader.fetch_node_rows(REPLICATION_STATUS, nodes):
@@ -67,7 +67,7 @@ def _failure_finding(
 ) -> Finding:
     jobs = join_truncated(_describe_job(failure.job, machines, times) for failure in failures)
     reason = quote(failures[0].reason)
-    text = f"Replication fails of {jobs}: {reason}. Look in Replication of the node."
+    text = f"Replication of {jobs} is failing: {reason}. See the node's Replication page."
     vm_ids = sorted({_vm_id(failure.job) for failure in failures})
     return Finding(Severity.WARNING, text, vm_ids, sorted({failure.node for failure in failures}))
 
@@ -76,10 +76,10 @@ def _describe_job(
     job: ReplicationJob, machines: Mapping[int, Machine], times: TimeFormatter
 ) -> str:
     machine = machines.get(_vm_id(job))
-    name = machine.label if machine else sanitize(job.get("guest"), 20)
+    name = machine.label if machine else f"machine {_vm_id(job)}"
     last_sync = parse_int(job.get("last_sync"))
-    when = times.format_range([last_sync]) if last_sync else "never"
-    return f"{name} to {sanitize(job.get('target'), 63)} (last copied: {when})"
+    sync = f"last synced {times.when(last_sync)}" if last_sync else "never synced"
+    return f"{name} to {sanitize(job.get('target'), 63)} ({sync})"
 
 
 RULES = (Rule(Topic.REPLICATION, "replication", check_replication, (REPLICATION_JOBS,)),)

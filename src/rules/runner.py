@@ -43,5 +43,5 @@ def record_failure(reader: ClusterReader, subject: str) -> Iterator[None]:
     except ProxmoxError as error:
         reader.gaps.add(subject, error)
     except Exception:
-        log.exception("This should not happen. Please report it:")
-        reader.gaps.add(subject, "an unexpected answer from Proxmox; the server's log has it")
+        log.exception("Unexpected error. Please report it:")
+        reader.gaps.add(subject, "unexpected response from Proxmox, see the server log")

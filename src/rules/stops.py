@@ -13,6 +13,7 @@ from ..text.formatting import join_truncated
 from ..text.times import DAY
 from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
+from .wording import inflect
 
 
 def check_unexpected_stops(context: RuleContext) -> Iterator[Finding]:
@@ -29,7 +30,9 @@ def check_unexpected_stops(context: RuleContext) -> Iterator[Finding]:
         id_: stop for id_, stop in stops.items() if stop.time > since and not stop.was_intended
     }
     runs = [run for run in runs if run.machine.vm_id in stops]
-    configs = fetch_configs(reader, [run.machine for run in runs], "onboot of stopped machines")
+    configs = fetch_configs(
+        reader, [run.machine for run in runs], "start at boot of stopped machines"
+    )
     groups: dict[tuple[bool, str], list[Machine]] = defaultdict(list)
     for run in runs:
         vm_id = run.machine.vm_id
@@ -37,15 +40,15 @@ def check_unexpected_stops(context: RuleContext) -> Iterator[Finding]:
         groups[starts_at_boot, describe_stop(run, stops[vm_id], reader.times)].append(run.machine)
     for (starts_at_boot, cause), machines in groups.items():
         stop_times = join_truncated(
-            f"{machine.label} since about {reader.times.format_range([stops[machine.vm_id].time])}"
+            f"{machine.label} stopped {reader.times.when(stops[machine.vm_id].time)}"
             for machine in machines
         )
-        text = f"Off ({cause}): {stop_times}."
+        text = f"{stop_times}{inflect(machines, '', '. In each case')}: {cause}."
         if starts_at_boot:
-            text += " Start at boot is set, so it should run."
+            text += f" {inflect(machines, 'It is', 'They are')} set to start at boot."
             yield machine_finding(Severity.WARNING, text, machines)
         else:
-            text += " Ask the user what should run."
+            text += f" Ask the user whether {inflect(machines, 'it', 'they')} should be running."
             yield machine_finding(Severity.NOTICE, text, machines)
 
 
@@ -71,17 +74,16 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
             continue
         if restarts := fetch_ha_restarts(reader, context.history, machine):
             count = f" {len(restarts)} times" if len(restarts) > 1 else ""
-            descriptions.append(f"{machine.short}{count} at {reader.times.format_range(restarts)}")
+            descriptions.append(f"{machine.short}{count} {reader.times.when(*restarts)}")
             restarted.append(machine)
     if restarted:
         names = join_truncated(descriptions)
-        text = f"Went off without a request, so that HA started them again: {names}."
+        pronoun = inflect(restarted, "it", "they")
+        text = f"HA restarted {names} because {pronoun} had stopped without a stop task."
         yield machine_finding(Severity.WARNING, text, restarted)
 
 
 RULES = (
-    Rule(
-        Topic.MACHINES, "machines that stopped by themselves", check_unexpected_stops, (NODE_TASKS,)
-    ),
-    Rule(Topic.MACHINES, "restarts by HA", check_ha_restarts, (NODE_TASKS,)),
+    Rule(Topic.MACHINES, "unexpected stops", check_unexpected_stops, (NODE_TASKS,)),
+    Rule(Topic.MACHINES, "HA restarts", check_ha_restarts, (NODE_TASKS,)),
 )

@@ -22,6 +22,7 @@ from ..text.sanitize import quote
 from ..transport.reader import ClusterReader
 from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
+from .wording import inflect, run_on
 
 GUEST_DISK_CONTENT = {"images", "rootdir"}
 FORECAST_MIN_USAGE = 0.5  # an emptier storage has enough time left, so its RRD data is not fetched
@@ -67,24 +68,27 @@ def _full_root_disks(context: RuleContext) -> Iterator[Storage]:
 def _describe_usage(group: list[Storage]) -> str:
     """Describe the usage and the forecast of the storages on one file system."""
     first, *others = group
-    name = f"Storage {first.storage}" if first.type else "The root disk"
+    name = f"Storage {quote(first.storage)}" if first.type else "The root disk"
     location = "" if first.shared else f" on {first.nodes[0]}"
     text = f"{name}{location} is {format_percent(first.fullness)} full"
     if first.full_in_days is not None:
-        text += f", {format_days_left(first.full_in_days)}"
-    other_names = ", ".join(storage.storage for storage in others)
-    return f"{text}. On the same file system: {other_names}." if others else f"{text}."
+        text += f" and will be {format_days_left(first.full_in_days)}"
+    other_names = ", ".join(
+        f"storage {quote(storage.storage)}" if storage.type else "the root disk"
+        for storage in others
+    )
+    return f"{text}. It shares its file system with {other_names}." if others else f"{text}."
 
 
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:
     """Say what uses the space of a full file system, or where to look for it."""
     names = {storage.storage for storage in group if _holds_guest_disks(storage)}
     if group[0].type == "pbs":
-        return ["Prune old backups there, then collect its garbage: only that frees room."]
+        return ["To free space, prune old backups, then run garbage collection."]
     if not names:
-        return ["It has no disks of machines: look for old backups, ISO images and logs there."]
+        return ["It holds no guest disks, so look for old backups, ISO images and logs."]
     if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
-        return ["Call list_storage to see what takes most room there."]
+        return ["Call list_storage to see its largest disks."]
     machines = [
         machine
         for machine in context.machines
@@ -117,16 +121,18 @@ def _explain_largest_disks(
     disks.sort(key=lambda disk: -disk[0])
     sentences = []
     if unused:
-        sentences.append(f"Unused disks there, whose size is unknown: {join_truncated(unused)}.")
+        sentences.append(f"Unused disks of unknown size: {join_truncated(unused)}.")
     if disks:
-        sentences.append(f"The largest disks there, as configured: {_format_largest(disks)}.")
+        sentences.append(f"Largest disks by configured size: {_format_largest(disks)}.")
     if stopped := [(size, machine) for size, machine in disks if machine.status == "stopped"]:
-        sentences.append(f"Of machines that are off: {_format_largest(stopped)}.")
+        sentences.append(f"Largest disks of stopped machines: {_format_largest(stopped)}.")
     with_snapshots = [machine.short for _, machine in disks if configs[machine.vm_id].has_snapshots]
     if with_snapshots:
-        sentences.append(f"With snapshots: {join_truncated(dict.fromkeys(with_snapshots))}.")
+        sentences.append(
+            f"Machines with snapshots: {join_truncated(dict.fromkeys(with_snapshots))}."
+        )
     if sentences:
-        sentences.append("This token sees neither what they really use nor backups.")
+        sentences.append("This token cannot see actual disk usage or backup files.")
     return sentences
 
 
@@ -149,16 +155,14 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     for name, group in sorted(storages_by_name.items()):
         nodes = sorted(storage.nodes[0] for storage in group)
         reason = _explain_inactive(reader, name, nodes)
-        text = (
-            f"Storage {name} ({group[0].type}) is not active on {join_truncated(nodes)}. {reason}"
-        )
+        subject = f"Storage {quote(name)} ({group[0].type})"
+        text = f"{subject} is inactive on {join_truncated(nodes)}. {reason}"
         yield Finding(Severity.WARNING, text, nodes=nodes, storages=[name])
     if inactive:
         yield from _check_dependent_machines(context, inactive)
     elif nodes := [node for node in online if _probe_storage_hangs(reader, node)]:
-        text = (
-            f"A storage may hang on {join_truncated(nodes)}: run pvesm status there to see which."
-        )
+        text = f"The storage list timed out on {join_truncated(nodes)}, so a storage may be"
+        text += f" hanging. {run_on(nodes, 'pvesm status')}"
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
@@ -171,10 +175,10 @@ def _explain_inactive(reader: ClusterReader, storage: str, nodes: list[str]) -> 
         if task.node in nodes and any(error in str(task.status) for error in errors)
     ]
     if not failures:
-        return "Run pvesm status there to see why."
+        return run_on(nodes, "pvesm status")
     last = max(failures, key=lambda task: task.end_time)
-    when = reader.times.format(last.end_time)
-    return f"A task failed there at {when}: {quote(str(last.status))}."
+    when = reader.times.when(last.end_time)
+    return f"A task on {last.node} failed {when}: {quote(str(last.status))}."
 
 
 def _probe_storage_hangs(reader: ClusterReader, node: str) -> bool:
@@ -205,11 +209,13 @@ def _check_dependent_machines(context: RuleContext, inactive: list[Storage]) -> 
             storages |= missing
     if affected:
         names = join_truncated(machine.short for machine in affected)
-        text = f"Running with disks on a storage that is not active: {names}."
+        verb, noun = inflect(affected, "is", "are"), inflect(storages, "storage", "storages")
+        storage_names = join_truncated(map(quote, sorted(storages)))
+        text = f"{names} {verb} running with disks on inactive {noun} {storage_names}."
         yield machine_finding(Severity.CRITICAL, text, affected, sorted(storages))
 
 
 RULES = (
-    Rule(Topic.STORAGE, "full storages", check_storage_usage, (CLUSTER_STORAGE, NODE_STORAGE)),
-    Rule(Topic.STORAGE, "storages", check_inactive_storages, (CLUSTER_STORAGE, NODE_STORAGE)),
+    Rule(Topic.STORAGE, "storage usage", check_storage_usage, (CLUSTER_STORAGE, NODE_STORAGE)),
+    Rule(Topic.STORAGE, "storage status", check_inactive_storages, (CLUSTER_STORAGE, NODE_STORAGE)),
 )

@@ -69,7 +69,10 @@ def _check_pending_updates(packages_by_node: dict[str, Packages]) -> Iterator[Fi
     if pending:
         nodes = sorted({node for node, _ in pending})
         names = join_truncated(dict.fromkeys(name for _, name in pending))
-        text = f"Updates wait on {join_truncated(nodes)}: {names}. Install them in Updates there."
+        text = (
+            f"Updates are available on {join_truncated(nodes)}: {names}. "
+            "Install them on the node's Updates page."
+        )
         yield Finding(Severity.NOTICE, text, nodes=nodes)
 
 
@@ -86,8 +89,8 @@ def _check_running_kernels(
             nodes_by_kernels[match[1], newest].append(node)
     for (running, newest), nodes in nodes_by_kernels.items():
         text = (
-            f"Kernel {newest} is installed on {join_truncated(nodes)}, but {running} still runs. "
-            f"Reboot when convenient, unless {running} is pinned."
+            f"Kernel {newest} is installed on {join_truncated(nodes)}, but {running} is still "
+            f"running. Reboot when convenient, unless {running} is pinned."
         )
         yield Finding(Severity.NOTICE, text, nodes=nodes)
 
@@ -106,8 +109,8 @@ def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
             nodes_by_reason[reason].append(node)
     for reason, nodes in nodes_by_reason.items():
         text = (
-            f"{join_truncated(nodes)} may miss new updates: {quote(reason)}. "
-            "Look in Updates > Repositories of the node."
+            f"The check for updates failed on {join_truncated(nodes)}: {quote(reason)}. "
+            "See the node's Updates > Repositories page."
         )
         yield Finding(Severity.NOTICE, text, nodes=nodes)
 

@@ -332,5 +332,5 @@ def test_a_node_crash_is_reported_even_in_a_long_machine_list(monkeypatch: Patch
         healthy_scenario("", TOOL, crashed, older, answer("/cluster/tasks", []), node="pve1"),
         monkeypatch,
     )
-    assert "Booted without a shutdown" in result.text
+    assert "without a prior shutdown" in result.text
     assert len(result.data["machines"]) > 10

@@ -192,7 +192,7 @@ def test_a_malformed_detail_does_not_hide_the_other_details(monkeypatch: Patch) 
     result, _ = play(short_list("", recorded_machines(706), malformed), monkeypatch)
     assert "VM 706 (why706) |" in result.text
     assert "Disks on: local" in result.text
-    assert "some details: an unexpected answer from Proxmox" in result.text
+    assert "some details: unexpected response from Proxmox" in result.text
 
 
 def test_only_node_boots_in_the_last_day_are_reported(call: Call, demo: Cluster) -> None:

@@ -177,4 +177,4 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
     result, _ = play(
         backup_scenario("", MORNING, monthly, good, backup(due, 300, node="pve2")), monkeypatch
     )
-    assert "Backed up to nas: 7 of 7 machines, 2026-11-30" in result.text
+    assert '7 of 7 machines were backed up to storage "nas" between 2026-11-30' in result.text

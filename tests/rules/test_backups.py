@@ -458,9 +458,9 @@ def test_a_disk_added_to_a_job_is_no_longer_reported_as_excluded(monkeypatch: Pa
     first, replay = play(
         backup_scenario("", MORNING, job(LAST_NIGHT, left_out=left_out, all=1)), monkeypatch
     )
-    assert "Backups leave out scsi1 of 101 (files)" in first.text
+    assert "Backups exclude scsi1 of VM 101 (files)" in first.text
     del replay.before["/cluster/backup/backup-nightly/included_volumes"]
-    assert "leave out" not in call_tool("list_infrastructure").text
+    assert "Backups exclude" not in call_tool("list_infrastructure").text
 
 
 PVE2_OFFLINE = row("/nodes", "node", "pve2", status="offline", uptime=0)

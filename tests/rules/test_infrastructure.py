@@ -115,4 +115,4 @@ def test_a_rule_that_raises_keeps_its_earlier_findings(monkeypatch: Patch) -> No
     lines = result.data["attention"]
     assert len(lines) == 20
     assert lines[-2:] == ["NOTICE: Trouble 18.", "And 11 more, none of them more severe."]
-    assert "the rest: an unexpected answer" in result.text
+    assert "the rest: unexpected response" in result.text

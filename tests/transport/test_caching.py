@@ -47,7 +47,7 @@ def test_a_slow_response_is_used_by_the_next_call(monkeypatch: Patch) -> None:
     first, _ = play(slowed, monkeypatch)
     assert "updates on pve2: no answer in time" in first.text
     second = call_tool("list_infrastructure")
-    assert "Updates wait on pve2: pve-manager" in second.text
+    assert "Updates are available on pve2: pve-manager" in second.text
     assert "no answer" not in second.text
 
 
