@@ -1,31 +1,58 @@
-"""The filters of list_machines, what they find, and what they may miss."""
+"""The filters of list_machines, and notes about what they hide or may miss."""
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from string import punctuation
 
-from ..models import Machine
+from ..models import RUN_STATES, Machine, ProxmoxError
 from ..text.formatting import join_truncated
+from ..text.sanitize import quote, sanitize
 
-MAX_DETAILED_MACHINES = 10  # in a short list
-IGNORED = str.maketrans("", "", " " + punctuation.replace("/", ""))  # / separates pools
+MAX_DETAILED_MACHINES = 10  # longer lists omit the details that need requests per machine
+MAX_SUGGESTIONS = 5
+DROP_PUNCTUATION = str.maketrans("", "", " " + punctuation.replace("/", ""))  # / separates pools
+IPV4_ADDRESS = re.compile(r"\d+(\.\d+){3}")
+
+# QEMU's RunState values, which Proxmox passes on as the status of a VM.
+QEMU_STATES = (
+    "paused",
+    "suspended",
+    "prelaunch",
+    "io-error",
+    "internal-error",
+    "guest-panicked",
+    "watchdog",
+    "shutdown",
+    "inmigrate",
+    "postmigrate",
+    "finish-migrate",
+    "save-vm",
+    "restore-vm",
+    "debug",
+    "colo",
+)
+STATUS_SYNONYMS = {
+    "running": ("on", "up", "online", "active", "started", "powered-on"),
+    "stopped": ("off", "down", "offline", "inactive", "halted", "powered-off", "shut-down"),
+}
 
 
 @dataclass(frozen=True)
 class Filters:
-    """The arguments of list_machines. None is no filter."""
+    """The filter arguments of list_machines. None matches every machine."""
 
     node: str | None = None
-    status: str | None = None
-    name: str | None = None  # part of the name, or the id: web, 110, VM 110 (web1)
+    status: str | None = None  # as returned by parse_status
+    name: str | None = None  # part of a name, an ID or an address: web, 110, VM 110 (web1)
     tag: str | None = None
-    pool: str | None = None  # or one inside it: lab has the machines of lab/web, too
+    pool: str | None = None  # includes nested pools: lab also matches lab/web
 
     @property
     def reboot_candidate(self) -> str | None:
-        """The node, if the filters ask for all that runs on it, as before a reboot."""
-        wants_running = (self.status or "running").lower() == "running"
+        """The node, if the filters select everything that runs on it, as before a reboot."""
+        wants_running = self.status in (None, "running")
         return self.node if wants_running and not (self.name or self.tag or self.pool) else None
 
     @property
@@ -34,84 +61,140 @@ class Filters:
 
     @property
     def wants_stopped(self) -> bool:
-        return (self.status or "").lower() == "stopped"
+        return self.status == "stopped"
 
     def match(self, machine: Machine) -> bool:
-        """Compare everything but the node."""
-        tag, pool = normalize_name(self.tag), normalize_name(self.pool)
-        own_pool = normalize_name(machine.pool)
+        """Return True if a machine passes all filters. The node filter is not applied here."""
         return (
-            (self.status or "").lower() in ("", machine.status)
-            and (not self.name or self.has_id(machine) or self._has_name(machine))
-            and tag in ("", *map(normalize_name, machine.tags))
-            and (pool in ("", own_pool) or own_pool.startswith(f"{pool}/"))
+            self.status in (None, machine.status)
+            and self._matches_name(machine)
+            and self._matches_tag(machine)
+            and self._matches_pool(machine)
         )
 
     def has_id(self, machine: Machine) -> bool:
-        """Whether the name that they ask for has the machine's id as a word."""
+        """Return True if the name filter contains the machine's ID as a word."""
         return str(machine.vm_id) in (self.name or "").split()
 
-    def _has_name(self, machine: Machine) -> bool:
-        wanted, name = self.name or "", normalize_name(machine.name)
-        host = wanted.partition(".")[0]  # of web1.example.com, whose machine may be called web1
-        return normalize_name(wanted) in name or normalize_name(host) == name
+    def _matches_name(self, machine: Machine) -> bool:
+        if not self.name or self.has_id(machine):
+            return True
+        # Scripts tag machines with their IP addresses, which helps where there is no guest agent.
+        if IPV4_ADDRESS.fullmatch(self.name) and _numbers(self.name) in map(_numbers, machine.tags):
+            return True
+        name = normalize_name(machine.name)
+        host = self.name.partition(".")[0]  # web1.example.com finds the machine web1
+        return normalize_name(self.name) in name or normalize_name(host) == name
+
+    def _matches_tag(self, machine: Machine) -> bool:
+        if not self.tag or not normalize_name(self.tag):
+            return True
+        return any(_is_same_tag(self.tag, tag) for tag in machine.tags)
+
+    def _matches_pool(self, machine: Machine) -> bool:
+        wanted, pool = normalize_name(self.pool), normalize_name(machine.pool)
+        return wanted in ("", pool) or pool.startswith(f"{wanted}/")
 
     def __str__(self) -> str:
-        """status paused, name web"""
+        """Example: "status paused, name web"."""
         return ", ".join(f"{key} {value}" for key, value in vars(self).items() if value)
 
 
+def parse_status(text: str | None) -> str | None:
+    """Convert a status filter to Proxmox's term, or to None if it selects all machines.
+
+    Raises ProxmoxError, which lists the valid values, if the status is unknown.
+    """
+    word = re.sub(r"[\s_]+", "-", (text or "").strip().lower())
+    if word in ("", "all", "any"):
+        return None
+    if word in (*RUN_STATES, *QEMU_STATES):
+        return word
+    for status, synonyms in STATUS_SYNONYMS.items():
+        if word in synonyms:
+            return status
+    raise ProxmoxError(
+        f"Nothing was sent to Proxmox: {quote(sanitize(text, 40))} is not a valid status",
+        f"Use {', '.join(RUN_STATES)} or one of these QEMU states: {', '.join(QEMU_STATES)}.",
+    )
+
+
 def normalize_name(name: str | None) -> str:
-    """Return what counts of a name: homeassistant of Home-Assistant*."""
-    return (name or "").lower().translate(IGNORED)
+    """Remove case, spaces and punctuation. Example: Home-Assistant* becomes homeassistant."""
+    return (name or "").lower().translate(DROP_PUNCTUATION)
+
+
+def _numbers(text: str) -> list[str]:
+    return re.findall(r"\d+", text)
+
+
+def _is_same_tag(first: str, second: str) -> bool:
+    """Compare tags without punctuation, but keep 10.0.1.12 distinct from 10.0.11.2."""
+    if normalize_name(first) != normalize_name(second):
+        return False
+    first_numbers, second_numbers = _numbers(first), _numbers(second)
+    # The counts differ if the punctuation was left out, as in ubuntu2204 for ubuntu-22.04.
+    return first_numbers == second_numbers or len(first_numbers) != len(second_numbers)
 
 
 def suggest_alternatives(filters: Filters, machines: list[Machine]) -> list[str]:
-    """Say of each name, tag and pool that they ask for who has it, or else what is nearest."""
-    known: dict[str, list[str | None]] = {
+    """For an empty result, say what each filter matches on its own, or suggest similar values."""
+    values_by_filter: dict[str, list[str | None]] = {
         "name": [machine.name for machine in machines],
         "tag": [tag for machine in machines for tag in machine.tags],
         "pool": [machine.pool for machine in machines],
     }
     notes = []
-    for kind, names in known.items():
-        if wanted := getattr(filters, kind):
-            alone = Filters(**{kind: wanted})
-            if having := join_truncated(
-                machine.label for machine in machines if alone.match(machine)
-            ):
-                notes.append(f"{kind.capitalize()} {wanted} alone finds {having}.")
-            elif nearest := _find_nearest(wanted, names):
-                notes.append(f"Nearest {kind}s: {', '.join(nearest)}.")
-            else:
-                notes.append(f"No {kind} is like {wanted}: list all without it.")
+    for key, values in values_by_filter.items():
+        wanted = getattr(filters, key)
+        if not wanted:
+            continue
+        single_filter = Filters(**{key: wanted})
+        matches = [machine.label for machine in machines if single_filter.match(machine)]
+        quoted = quote(sanitize(wanted))
+        if matches:
+            notes.append(f"On its own, the {key} {quoted} matches {join_truncated(matches)}.")
+        elif similar := _similar_names(wanted, values):
+            notes.append(f"Similar {key}s: {', '.join(similar)}.")
+        else:
+            notes.append(f"No {key} is similar to {quoted}. Try without the {key} filter.")
     return notes
 
 
-def _find_nearest(wanted: str, names: Iterable[str | None]) -> list[str]:
-    """Return five names that, without their domain, have or are near a word of the wanted one."""
-    known = {normalize_name(name.partition(".")[0]): name for name in names if name}
-    near: list[str] = []
+def _similar_names(wanted: str, names: Iterable[str | None]) -> list[str]:
+    """Return the names that contain or resemble a word of `wanted`, ignoring their domains."""
+    names_by_key = {normalize_name(name.partition(".")[0]): name for name in names if name}
+    keys: list[str] = []
     for word in map(normalize_name, wanted.split()):
-        near += [each for each in known if len(word) > 2 and word in each]
-        near += get_close_matches(word, known)
-    return [known[each] for each in dict.fromkeys(near)][:5]
+        keys += [key for key in names_by_key if len(word) > 2 and word in key]
+        keys += get_close_matches(word, names_by_key)
+    return [names_by_key[key] for key in dict.fromkeys(keys)][:MAX_SUGGESTIONS]
 
 
 def filter_caveats(filters: Filters, machines: list[Machine]) -> list[str]:
-    """Say what the filters hide that matters, and which of all machines they may miss."""
-    on_node = [machine for machine in machines if filters.node in (None, machine.node)]
+    """Return notes about relevant machines that the filters hide or may have missed."""
+    candidates = [machine for machine in machines if filters.node in (None, machine.node)]
     notes = []
-    if (filters.status or "").lower() == "running":
-        others = replace(filters, status=None)
-        frozen = [each for each in on_node if others.match(each) and each.status != "running"]
-        if names := join_truncated(f"{each.vm_id} ({each.status})" for each in frozen if each.runs):
-            notes.append(f"Not running, but still using memory: {names}.")
-    nameless = [str(each.vm_id) for each in on_node if each.name is None]
-    is_id = any(map(filters.has_id, on_node))  # only one machine has it
-    if nameless and not is_id and (filters.name or filters.tag or filters.pool):
-        which = f"Names, tags and pools are unknown of {join_truncated(nameless)}"
-        notes.append(f"{which}, which may match, too.")
+    if filters.status == "running":
+        other_filters = replace(filters, status=None)
+        frozen = [
+            f"{machine.short} in state {machine.status}"
+            for machine in candidates
+            if machine.runs and machine.status != "running" and other_filters.match(machine)
+        ]
+        if frozen:
+            notes.append(f"Not running, but still using memory: {join_truncated(frozen)}.")
+    unnamed = [str(machine.vm_id) for machine in candidates if machine.name is None]
+    matched_by_id = any(map(filters.has_id, candidates))  # IDs are unique, so nothing was missed
+    if unnamed and not matched_by_id and (filters.name or filters.tag or filters.pool):
+        notes.append(_describe_unnamed(unnamed))
     if filters.pool and not any(machine.pool for machine in machines):
-        notes.append("No machine shows its pool: the token may lack Pool.Audit on /pool.")
+        notes.append("No machine is shown in any pool. The token may lack Pool.Audit on /pool.")
     return notes
+
+
+def _describe_unnamed(vm_ids: list[str]) -> str:
+    if len(vm_ids) == 1:
+        return f"Machine {vm_ids[0]} might also match: its name, tags and pool are unavailable."
+    ids = join_truncated(vm_ids)
+    return f"Machines {ids} might also match: their names, tags and pools are unavailable."

@@ -2,8 +2,10 @@
 
 import pytest
 
-from src.models import Machine
-from src.reports.filters import Filters, suggest_alternatives
+from src.client import ProxmoxClient
+from src.models import STATES, Machine, ProxmoxError
+from src.reports.filters import Filters, parse_status, suggest_alternatives
+from src.settings import Settings
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Call
 
@@ -36,10 +38,10 @@ MATCHES = {
     "10.0.0.110": [],
 }
 SUGGESTIONS = {
-    "home asistant": "Nearest names: home-assistant, HomeAssistant-test.",
-    "the web server": "Nearest names: web1, web2.example.com.",
-    "the mail server": "Nearest names: mailcow.",
-    "accounting": "No name is like accounting: list all without it.",
+    "home asistant": "Similar names: home-assistant, HomeAssistant-test.",
+    "the web server": "Similar names: web1, web2.example.com.",
+    "the mail server": "Similar names: mailcow.",
+    "accounting": 'No name is similar to "accounting". Try without the name filter.',
 }
 
 
@@ -63,6 +65,74 @@ def test_tag_and_pool_filters_ignore_case_and_separators() -> None:
         assert filters.match(machine)
     for filters in (Filters(tag="home"), Filters(pool="lab"), Filters(pool="web")):
         assert not filters.match(machine)
+
+
+def tagged(vm_id, *tags):
+    return Machine(vm_id=vm_id, name="app", node="pve1", type="lxc", status="running", tags=tags)
+
+
+@pytest.mark.parametrize(
+    ("filters", "vm_ids"),
+    [
+        (Filters(name="10.0.1.12"), [100]),
+        (Filters(name="10.0.11.2"), [101]),
+        (Filters(name="10.0.1.1"), []),
+        (Filters(tag="10.0.1.12"), [100]),
+        (Filters(tag="10.0.11.2"), [101]),
+        (Filters(tag="1.12"), [102]),
+        (Filters(tag="11.2"), []),
+        (Filters(tag="ubuntu2204"), [102]),
+    ],
+    ids=str,
+)
+def test_an_ip_address_that_is_used_as_a_tag_is_found(filters, vm_ids):
+    machines = [
+        tagged(100, "web", "10.0.1.12"),
+        tagged(101, "10.0.11.2"),
+        tagged(102, "1.12", "ubuntu-22.04"),
+    ]
+    assert [machine.vm_id for machine in machines if filters.match(machine)] == vm_ids
+
+
+def test_a_vm_without_a_guest_agent_is_found_by_its_address_tag(call, cluster):
+    cluster.pve.add_vm(100, "web", status="running", tags="10.0.1.12")
+    cluster.pve.add_vm(101, "db", status="running", tags="10.0.11.2")
+    for argument in ("name", "tag"):
+        machines = call("list_machines", **{argument: "10.0.1.12"}).data["machines"]
+        assert [machine["vm_id"] for machine in machines] == [100]
+
+
+def test_synonyms_of_a_status_are_accepted_in_any_case():
+    for word in ("Stopped", "off", "OFF", "down", "halted", "powered off", "shut down", "offline"):
+        assert parse_status(word) == "stopped"
+    for word in ("RUNNING", "on", "Up", "powered_on", "started", "online"):
+        assert parse_status(word) == "running"
+    for word in (None, "", "all"):
+        assert parse_status(word) is None
+
+
+def test_qemu_states_are_not_mistaken_for_synonyms():
+    for state in (*STATES, "unknown", "inmigrate", "finish-migrate"):
+        assert parse_status(state.upper()) == state
+
+
+def test_a_synonym_lists_the_same_machines_as_the_status(call, demo):
+    stopped = call("list_machines", status="stopped").data["machines"]
+    assert stopped
+    vm_ids = [machine["vm_id"] for machine in stopped]
+    powered_off = call("list_machines", status="Powered Off").data["machines"]
+    assert [machine["vm_id"] for machine in powered_off] == vm_ids
+    off = ProxmoxClient(Settings.read()).get_all_machines(status="off").machines
+    assert [machine.vm_id for machine in off] == vm_ids
+
+
+def test_an_unknown_status_lists_the_valid_ones_and_sends_nothing(call, demo):
+    answer = call("list_machines", status="broken")
+    assert answer.is_error
+    assert '"broken" is not a valid status. Use running, stopped, unknown or' in answer.text
+    with pytest.raises(ProxmoxError, match="paused, suspended"):
+        ProxmoxClient(Settings.read()).get_all_machines(status="broken")
+    assert demo.sent == []
 
 
 def test_a_machine_label_from_an_answer_works_as_a_name_filter(call: Call, demo: Cluster) -> None:
