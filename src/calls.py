@@ -19,10 +19,9 @@ from .rendering.response import Result, render
 from .settings import Settings
 
 INTERNAL_ERROR = (
-    "The server stumbled over an answer from Proxmox; its log has the details. If this was a "
-    "start, stop or reboot, its outcome is unknown: look at the machine before you try again."
+    "The MCP server could not process a response from Proxmox. Its log has the details. If this "
+    "was a start, stop or reboot, the outcome is unknown: check the machine before trying again."
 )
-
 # anyio's default limiter allows 40 threads, which the SDK also uses for stdin and stdout. With that
 # limiter, 40 calls that wait for Proxmox would block the whole server.
 UNLIMITED_THREADS = anyio.CapacityLimiter(math.inf)
@@ -46,7 +45,7 @@ async def run_tool(
             log.error("%s", error)
         raise ToolError(str(error)) from None
     except Exception:
-        log.exception("This should not happen. Please report it:")
+        log.exception("Unexpected error. Please report it as a bug:")
         raise ToolError(INTERNAL_ERROR) from None
     return CallToolResult(content=[TextContent(type="text", text=text)], structured_content=content)
 
@@ -79,6 +78,6 @@ def current_client() -> ProxmoxClient:
 def client_for(settings: Settings) -> ProxmoxClient:
     """Create a client and log its URLs. The client is reused until the settings change."""
     urls = ", ".join(settings.urls)
-    warning = "" if settings.verify_ssl else ", whose certificate is NOT verified,"
-    log.info("Serving %s%s to the MCP client on stdin", urls, warning)
+    warning = "" if settings.verify_ssl else " (the certificate is NOT verified)"
+    log.info("Serving MCP over stdio for %s%s", urls, warning)
     return ProxmoxClient(settings)

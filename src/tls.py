@@ -14,11 +14,11 @@ from .text.sanitize import sanitize
 CA_BUNDLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # how companies add their own CAs
 CA_FILE = "/etc/pve/pve-root-ca.pem"
 EXPORT_CA_STEPS = (
-    f"run echo PROXMOX_VERIFY_SSL=$(base64 -w0 {CA_FILE}) on a node, and put the line that it "
-    "prints into your settings"
+    f"run echo PROXMOX_VERIFY_SSL=$(base64 -w0 {CA_FILE}) on a node and copy its output into "
+    "your settings"
 )
 NEW_CA = (
-    f"move {CA_FILE} away once, for the whole cluster, then run pvecm updatecerts --force and "
+    f"move {CA_FILE} out of the way on one node, then run pvecm updatecerts --force and "
     "systemctl reload-or-restart pveproxy on each node"
 )
 # A PEM file in base64, or the body of a certificate. With `docker --env-file` or single quotes,
@@ -50,8 +50,8 @@ def load_ca(value: str) -> str:
         return _parse_certificates(value)
     except (OSError, ValueError):  # email programs wrap the long line
         raise ValueError(
-            "PROXMOX_VERIFY_SSL is only a part of a certificate: write all of it on one line, also "
-            "what is on the lines below"
+            "PROXMOX_VERIFY_SSL contains an incomplete certificate. Put the whole certificate on "
+            "one line."
         ) from None
 
 
@@ -64,12 +64,13 @@ def _load_ca_file(path: str) -> str:
         # PowerShell's > writes UTF-16, in which a null byte follows each ASCII character.
         return _parse_certificates(content.replace(b"\0", b"").decode("ascii", errors="ignore"))
     except (OSError, ValueError):
-        problem = "but must be true, false or the path of a certificate that this user can read"
+        problem = "but must be true, false or the path of a readable certificate file"
         if os.path.isdir(path):
-            problem = "a folder instead of a file with a certificate"
+            problem = "which is a directory instead of a certificate file"
         safe_path = sanitize(re.sub(UUID, "***", path), 80)  # it may be the misplaced secret
         raise ValueError(
-            f"PROXMOX_VERIFY_SSL is {safe_path}, {problem}: {EXPORT_CA_STEPS}"
+            f"PROXMOX_VERIFY_SSL is {safe_path}, {problem}. To use Proxmox's own CA, "
+            f"{EXPORT_CA_STEPS}."
         ) from None
 
 
@@ -105,8 +106,8 @@ def tls_context(ca: str, verify: bool) -> ssl.SSLContext:
             context = ssl.create_default_context(cafile=default_bundle)
     except OSError:
         raise ProxmoxError(
-            f"{default_bundle} has no certificates, or this user cannot read it",
-            f"In the environment, correct {' or '.join(CA_BUNDLES)}, or remove it.",
+            f"The CA bundle {default_bundle} is unreadable or has no certificates",
+            f"Correct or unset the environment variable {' or '.join(CA_BUNDLES)}.",
         ) from None
     # Strict mode, the default since Python 3.13, rejects the CAs that Proxmox created before 2026.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT

@@ -109,11 +109,11 @@ def wait_for_result(request: Future[T], timeout: float) -> T | ProxmoxError:
     """Wait for a request and return its result, or a ProxmoxError if it fails or times out."""
     wait([request], max(timeout, 0))
     if request.cancel() or not request.done():
-        return ProxmoxError("No answer came in time", "Look again in a minute.", lost=True)
+        return ProxmoxError("Proxmox did not respond in time", "Try again in a minute.", lost=True)
     error = request.exception()
     if error is None:
         return request.result()
     if isinstance(error, ProxmoxError):
         return error
-    log.error("This should not happen. Please report it:", exc_info=error)
-    return ProxmoxError("An unexpected answer came from Proxmox; the server's log has it")
+    log.error("Unexpected error. Please report it as a bug:", exc_info=error)
+    return ProxmoxError("Proxmox sent an unexpected response (see the MCP server's log)")

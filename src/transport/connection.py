@@ -44,7 +44,7 @@ class Connection(HTTPAdapter):
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # type: ignore[override]
         """Send a request if the allowlist permits it. Retry a GET once if the connection breaks."""
         if not ALLOWED_REQUESTS.fullmatch(f"{request.method} {request.url}"):
-            raise ProxmoxError(f"This server never sends {request.method} {request.url}")
+            raise ProxmoxError(f"This MCP server never sends {request.method} {request.url}")
         self._close_if_idle()
         try:
             response = super().send(request, **options)

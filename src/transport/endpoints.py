@@ -103,13 +103,13 @@ class ReplicationJob(TypedDict, total=False):
 NODES: Endpoint[list[ResourceRow]] = Endpoint("nodes")
 # Each node broadcasts its rows every 10 s. They stay for five minutes after the node stops.
 RESOURCES: Endpoint[list[ResourceRow]] = Endpoint(
-    "cluster/resources", "the cluster's list of machines and storages"
+    "cluster/resources", "cluster-wide list of machines and storages"
 )
 PERMISSIONS: Endpoint[Permissions] = Endpoint("access/permissions")
 CLUSTER_STATUS: Endpoint[list[ClusterStatusRow]] = Endpoint("cluster/status", "quorum")
-HA_STATUS: Endpoint[list[HaStatusRow]] = Endpoint("cluster/ha/status/current", "HA")
-NODE_STATUS: Endpoint[NodeStatus] = Endpoint("nodes/{node}/status", "the nodes' live figures")
-QDEVICE: Endpoint[QDeviceStatus] = Endpoint("cluster/config/qdevice", "the QDevice")
+HA_STATUS: Endpoint[list[HaStatusRow]] = Endpoint("cluster/ha/status/current", "HA status")
+NODE_STATUS: Endpoint[NodeStatus] = Endpoint("nodes/{node}/status", "live node metrics")
+QDEVICE: Endpoint[QDeviceStatus] = Endpoint("cluster/config/qdevice", "QDevice")
 REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
     "cluster/replication", "replication jobs", DETAIL_TIMEOUT
 )

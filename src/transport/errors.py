@@ -23,64 +23,59 @@ ERRORS_BEFORE_SENDING = (*PROXY_ERRORS, *CONNECT_ERRORS, requests.exceptions.SSL
 CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
     (
         PROXY_ERRORS,
-        "the proxy cannot be used",
-        (
-            "Add the host in PROXMOX_URL to NO_PROXY, or correct the proxy (http://host:port) in "
-            "HTTPS_PROXY, ALL_PROXY or this computer's settings."
-        ),
+        "the proxy is unreachable or misconfigured",
+        "Add the Proxmox host to NO_PROXY, or correct the proxy (http://host:port) in "
+        "HTTPS_PROXY, ALL_PROXY or the system settings.",
     ),
     (
         socket.gaierror,
-        "its name does not resolve",
+        "the host name does not resolve",
         "Correct the name in PROXMOX_URL, or use the node's IP address.",
     ),
     (
         ConnectionRefusedError,
-        "it refuses the connection",
-        "Check the port (usually 8006) and pveproxy. In a container, 127.0.0.1 is the container.",
+        "the connection was refused",
+        "Check the port (usually 8006) and that pveproxy is running. Inside a container, "
+        "127.0.0.1 is the container itself.",
     ),
     (
         CONNECT_ERRORS,
-        "it cannot be reached",
-        (
-            "Check the node, the network and PROXMOX_URL, which may name several nodes. On macOS, "
-            "allow the client in Privacy & Security > Local Network."
-        ),
+        "the host is unreachable",
+        "Check the node, the network and PROXMOX_URL, which can list several nodes. On macOS, "
+        "allow the MCP client under Privacy & Security > Local Network.",
     ),
     (
         requests.Timeout,
-        "it does not answer in time",
-        "Proxmox may be overloaded, or a node down: look again in a minute.",
+        "the request timed out",
+        "Proxmox may be overloaded, or a node may be down. Try again in a minute.",
     ),
     (
         Exception,
-        "it closed the connection, or does not speak HTTPS",
+        "the host closed the connection or does not use HTTPS",
         "Try again, or check the port (usually 8006) and ALLOW_FROM in /etc/default/pveproxy.",
     ),
 )
 
 HOSTNAME_MISMATCH = (
-    "it is for another name",
-    "In PROXMOX_URL, use a name or address that the node's System > Certificates shows.",
+    "it was issued for a different host name",
+    "In PROXMOX_URL, use a name or address listed under the node's System > Certificates.",
 )
 # Reason and advice by OpenSSL's verify_code, which is more stable than its messages.
 CERTIFICATE_FAILURES = {
-    9: ("it is not valid yet", "Correct the clock of this computer or of the node."),
+    9: ("it is not valid yet", "Correct the clock on this computer or on the node."),
     10: (
         "it has expired",
-        (
-            "On the node, run pvecm updatecerts --force and systemctl reload-or-restart pveproxy "
-            "(with ACME: pvenode acme cert renew), or upload a new one. If Proxmox's own CA has "
-            f"expired, {NEW_CA}; then {EXPORT_CA_STEPS}."
-        ),
+        "On the node, run pvecm updatecerts --force and systemctl reload-or-restart pveproxy "
+        "(with ACME: pvenode acme cert renew), or upload a new certificate. If Proxmox's own CA "
+        f"has expired, {NEW_CA}. Then {EXPORT_CA_STEPS}.",
     ),
     62: HOSTNAME_MISMATCH,
     64: HOSTNAME_MISMATCH,
 }
 UNKNOWN_CA_CODES = (18, 19, 20, 21)  # a self-signed certificate or an unknown issuer
 TRUST_CA_ADVICE = (
-    f"For Proxmox's own certificate, {EXPORT_CA_STEPS}. If you uploaded another one to the node, "
-    "write /etc/pve/local/pveproxy-ssl.pem in this command"
+    f"To trust Proxmox's own CA, {EXPORT_CA_STEPS}. If the node has a custom certificate, use "
+    "/etc/pve/local/pveproxy-ssl.pem in the command instead."
 )
 
 
@@ -93,14 +88,14 @@ def error_from_exception(error: Exception, url: str, node: str, settings: Settin
         if isinstance(cause, ssl.SSLCertVerificationError):
             reason, advice = _describe_certificate_error(cause, settings)
             return ProxmoxError(
-                f"Cannot talk to {url}: its certificate is not trusted: {reason}",
+                f"The certificate of {url} is not trusted: {reason}",
                 f"{advice} {settings.about}".strip(),
             )
     matches = (
         row for row in CONNECTION_FAILURES if any(isinstance(cause, row[0]) for cause in causes)
     )
     _, reason, advice = next(matches)
-    return ProxmoxError(f"Cannot talk to {target}: {reason}", advice, lost=lost)
+    return ProxmoxError(f"Cannot reach {target}: {reason}", advice, lost=lost)
 
 
 def _describe_certificate_error(
@@ -110,14 +105,11 @@ def _describe_certificate_error(
     if error.verify_code in CERTIFICATE_FAILURES:
         return CERTIFICATE_FAILURES[error.verify_code]
     if settings.ca:
-        public_ca_advice = "if a public CA signed it, set PROXMOX_VERIFY_SSL=true."
-        return (
-            "the CA in PROXMOX_VERIFY_SSL did not sign it",
-            f"{TRUST_CA_ADVICE} or, {public_ca_advice}",
-        )
+        advice = f"{TRUST_CA_ADVICE} If a public CA signed it, set PROXMOX_VERIFY_SSL=true."
+        return "it was not signed by the CA in PROXMOX_VERIFY_SSL", advice
     if error.verify_code in UNKNOWN_CA_CODES:
-        return "this computer does not know the CA that signed it", f"{TRUST_CA_ADVICE}."
-    return error.verify_message, f"{TRUST_CA_ADVICE}."
+        return "it was signed by an unknown CA", TRUST_CA_ADVICE
+    return error.verify_message, TRUST_CA_ADVICE
 
 
 def _exception_chain(error: Any) -> Iterator[BaseException]:
@@ -130,9 +122,9 @@ def _exception_chain(error: Any) -> Iterator[BaseException]:
 def not_proxmox_error(url: str, status: int = 0) -> ProxmoxError:
     """Build the error for a response that does not come from the Proxmox VE API."""
     return ProxmoxError(
-        f"{url} answers, but not as a Proxmox VE API: it may be a login page, a proxy or another "
-        "service",
-        "Check that, or point PROXMOX_URL at Proxmox itself, usually port 8006.",
+        f"The response from {url} is not from the Proxmox VE API. It may come from a login page, "
+        "a proxy or another service",
+        "Check the proxy, or point PROXMOX_URL directly at Proxmox (usually port 8006).",
         status,
         lost=True,
     )
@@ -157,18 +149,18 @@ def error_from_response(
 def _error_for_status(
     status: int, detail: str, url: str, node: str, settings: Settings
 ) -> ProxmoxError:
-    quotation = quote_proxmox(detail) if detail else "Proxmox gives no reason"
+    quotation = quote_proxmox(detail) if detail else "Proxmox gave no reason"
     if status == 401:
-        rejected = f"{url} rejects the API token {settings.token_id}. {quotation}"
+        rejected = f"{url} rejected the API token {settings.token_id}. {quotation}"
         if "access expired" in detail:  # either the token or its user has expired
-            advice = "In Datacenter > Permissions, give it a later expiry date."
+            advice = "Under Datacenter > Permissions, extend the expiry of the token or its user."
             return ProxmoxError(rejected, advice, status)
         return ProxmoxError(
             rejected,
-            f"In Datacenter > Permissions, see whether the user {settings.user}, with this realm, "
-            "or its token is missing, disabled or expired; if neither is, PROXMOX_TOKEN_SECRET is "
-            "wrong: copy it again, or create a new token. If there is a proxy or a login page in "
-            "front of Proxmox, it must let /api2/json and the header Authorization pass.",
+            f"Under Datacenter > Permissions, check that the user {settings.user} and the token "
+            "exist, are enabled and have not expired. If so, PROXMOX_TOKEN_SECRET is wrong: copy "
+            "it again, or create a new token. Any proxy or login page in front of Proxmox must "
+            "pass on /api2/json and the Authorization header.",
             status,
         )
     if status == 403:
@@ -177,19 +169,19 @@ def _error_for_status(
         # Proxmox names no privilege if any of several would do. Sys.Audit on / is one of them.
         if detail == "Permission check failed":
             return missing_privilege_error("/", "Sys.Audit", settings)
-        advice = "Check the token's privileges, and that no proxy or firewall answers instead."
-        return ProxmoxError(f"{url} does not allow this. {quotation}", advice, status)
+        advice = "Check the token's privileges, and whether a proxy or firewall blocks the request."
+        return ProxmoxError(f"{url} denied the request. {quotation}", advice, status)
     if status in (400, 501):  # 501: this version lacks the endpoint
         return ProxmoxError(quotation, status=status)
     if status == 500:
-        advice = "Try again in a minute; if that does not help, look at the node's system log."
+        advice = "Try again in a minute. If the error persists, check the node's system log."
         if "no quorum" in detail:
-            advice = "A start needs a majority of the nodes: bring back those that are offline."
+            advice = "Starting a machine requires quorum. Bring the offline nodes back online."
         return ProxmoxError(quotation, advice, status)
     if status >= 595 and "certificate" in detail:
         return ProxmoxError(
-            f"Other nodes refuse to talk to node {node}. {quotation}",
-            f"Run pvecm updatecerts on {node}, and systemctl reload-or-restart pveproxy on all "
+            f"The other nodes do not trust the certificate of {node}. {quotation}",
+            f"Run pvecm updatecerts on {node}, then systemctl reload-or-restart pveproxy on all "
             "nodes.",
             status,
         )
@@ -198,8 +190,8 @@ def _error_for_status(
         return ProxmoxError(
             f"Proxmox could not reach {target}. {quotation}",
             # A plain restart would abort running backups and migrations.
-            f"If {node or 'it'} is online, run systemctl reload-or-restart pveproxy pvedaemon "
-            "there.",
+            f"If {node or 'the node'} is online, run systemctl reload-or-restart pveproxy "
+            "pvedaemon on it.",
             status,
             lost=status > 595,
         )

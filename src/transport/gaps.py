@@ -42,13 +42,13 @@ class GapLog:
 def _describe_error(error: ProxmoxError) -> str:
     """Summarise in a few words why a request failed."""
     if error.privilege:
-        return f"needs {error.privilege}"
+        return f"the token needs {error.privilege}"
     if error.status == 501:
-        return "unknown to this version of Proxmox VE"
+        return "not supported by this Proxmox VE version"
     if error.lost:
-        return "no answer in time"
+        return "no response in time"
     if error.status >= 595 and "certificate" in error.detail:
-        return "others do not trust its certificate"
+        return "other nodes do not trust the node's certificate"
     if error.status >= 595:
-        return "the node cannot be reached"
+        return "the node is unreachable"
     return error.cause.rstrip(".")

@@ -61,11 +61,11 @@ def missing_privilege_error(path: str, privilege: str, settings: Settings) -> Pr
     """Build the error for a missing privilege, with instructions for granting it."""
     base = "/vms" if privilege.startswith("VM.") else "/"
     commands = grant_commands({path if privilege == POWER_PRIVILEGE else base: privilege}, settings)
-    advice = f"To grant it, run on a node as root: {'; '.join(commands)}"
+    advice = f"To grant it, run as root on a node: {'; '.join(commands)}"
     if privilege == "VM.GuestAgent.Audit":  # the token may see the machine only through a pool
         advice = (
-            "Add the role PVEAuditor to the token and its user where they have their other "
-            "roles: on /vms, or on the machine's /pool/NAME."
+            "Grant the PVEAuditor role to the token and its user on the same path as their other "
+            "roles: /vms, or the machine's /pool/NAME."
         )
     message = f"The token {settings.token_id} lacks the privilege {privilege}"
     return ProxmoxError(message, advice, 403, privilege=privilege)
@@ -90,4 +90,4 @@ def grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
             f"pveum acl modify {path} --tokens {token} --roles {roles}",
             f"{user_check} || pveum acl modify {path} --users {user} --roles {roles}",
         ]
-    return [*commands[:-1], f"{commands[-1]}  # replaces roles from its groups"]
+    return [*commands[:-1], f"{commands[-1]}  # overrides the user's group roles"]

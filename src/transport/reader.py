@@ -203,4 +203,4 @@ def matches_node_name(node: str, name: str) -> bool:
 
 
 def unknown_node_error(node: str, nodes: Iterable[str]) -> ProxmoxError:
-    return ProxmoxError(f"There is no node {node}", f"The nodes are: {', '.join(sorted(nodes))}.")
+    return ProxmoxError(f"Node {node} does not exist", f"Known nodes: {', '.join(sorted(nodes))}.")

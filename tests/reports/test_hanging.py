@@ -142,7 +142,7 @@ def test_list_infrastructure_reports_requests_that_timed_out(
     result, _ = play(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
     again = call_tool("list_infrastructure")  # while the first request still hangs
     for text in (result.text, again.text):
-        assert f"{subject} on pve1: no answer in time" in text
+        assert f"{subject} on pve1: no response in time" in text
 
 
 def test_list_infrastructure_ignores_requests_pending_for_another_call(

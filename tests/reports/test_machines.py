@@ -240,7 +240,7 @@ def test_machines_are_listed_with_their_state(monkeypatch: Patch, name: str) -> 
 
 
 def test_a_filter_says_which_machines_it_may_miss(monkeypatch: Patch) -> None:
-    assert_golden(f"{TOOL}/unknown-names", UNKNOWN_NAME_SCENARIOS, monkeypatch, about="may match")
+    assert_golden(f"{TOOL}/unknown-names", UNKNOWN_NAME_SCENARIOS, monkeypatch, about="also match")
 
 
 @pytest.mark.parametrize(

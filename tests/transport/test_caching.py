@@ -45,10 +45,10 @@ def test_a_slow_response_is_used_by_the_next_call(monkeypatch: Patch) -> None:
     package = {"CurrentState": "Installed", "ManagerVersion": "9.2.11/1"} | versions
     slowed = overview("", row(path, "Package", "pve-manager", **package), slow_down(path, 5))
     first, _ = play(slowed, monkeypatch)
-    assert "updates on pve2: no answer in time" in first.text
+    assert "updates on pve2: no response in time" in first.text
     second = call_tool("list_infrastructure")
     assert "Updates are available on pve2: pve-manager" in second.text
-    assert "no answer" not in second.text
+    assert "no response" not in second.text
 
 
 def test_a_fixed_problem_is_not_reported_by_the_next_call(monkeypatch: Patch) -> None:

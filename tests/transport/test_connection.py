@@ -136,7 +136,7 @@ def test_no_proxy_is_evaluated_for_each_address(
     monkeypatch.setenv("NO_PROXY", "127.0.0.1")
     assert connect("https://pve.lan", cluster.pve.url).get_nodes()
     cluster.raw["/cluster/status"] = drop_connection
-    with pytest.raises(ProxmoxError, match=r"pve\.lan:8006: the proxy cannot be used"):
+    with pytest.raises(ProxmoxError, match=r"pve\.lan:8006: the proxy is unreachable"):
         connect(cluster.pve.url, "https://pve.lan").get_nodes()
 
 
@@ -190,10 +190,10 @@ def test_a_node_name_never_changes_a_path(call: Call, cluster: Cluster, connect:
     for node in ("pve1/qemu", "..", "pve1?x=1", "pve1#", "pve%31"):
         for tool, arguments in (("list_machines", {}), ("start_machine", {"vm_id": 100})):
             assert "node must be" in call(tool, node=node, **arguments).text
-        with pytest.raises(ProxmoxError, match="There is no node"):
+        with pytest.raises(ProxmoxError, match="does not exist"):
             connect().get_machine_status(node, 100)
         for read in (connect().get_node_resources, connect().get_storage_status):
-            with pytest.raises(ProxmoxError, match="is not the name of a node"):
+            with pytest.raises(ProxmoxError, match="is not a valid node name"):
                 read(node)
     assert {path for _, path in cluster.sent} == {"/api2/json/cluster/resources"}
 
@@ -337,7 +337,7 @@ def test_a_node_that_died_since_the_last_list_is_reported_only_as_offline(
     client.get_overview()
     cluster.pve.set_node_offline("pve2")
     cluster.raw["/nodes/pve2/status"] = hang
-    assert not any("no answer in time" in gap for gap in client.get_overview().not_seen)
+    assert not any("no response in time" in gap for gap in client.get_overview().not_seen)
 
 
 def test_a_failing_ceph_request_does_not_cause_a_failover(

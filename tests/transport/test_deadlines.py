@@ -12,7 +12,7 @@ from tests.support.transcripts import play
 def test_hanging_endpoints_are_awaited_concurrently(monkeypatch: Patch) -> None:
     slow = [slow_down(f"/nodes/pve2/{path}", 60) for path in ("apt/versions", "status")]
     answer, replay = play(overview("", *slow), monkeypatch)
-    assert "the nodes' live figures, updates on pve2: no answer in time" in answer.text
+    assert "live node metrics, updates on pve2: no response in time" in answer.text
     assert replay.clock.now < 11
 
 
@@ -26,4 +26,4 @@ def test_a_list_ends_after_ten_seconds_if_the_nodes_cannot_be_listed(
         scenario = healthy_scenario("", tool, *(slow_down(path, 60) for path in hanging))
         answer, replay = play(scenario, monkeypatch)
         assert replay.clock.now < 12.1
-        assert answer.text.startswith("No answer came in time")
+        assert answer.text.startswith("Proxmox did not respond in time")

@@ -75,10 +75,10 @@ def test_following_the_advice_makes_the_certificate_trusted(title: str, pve: Pat
     (leaf, chain), trusted = MISTAKES[title]
     with serving(leaf, *chain) as node:
         advice = tls_error(node.pve.url, trusted)
-        (command,) = re.findall(r"run (echo .+\)) on a node, and put the line", advice)
+        (command,) = re.findall(r"run (echo .+\)) on a node and copy", advice)
         if leaf is not DEFAULT_NODE.certificate:
             uploaded = "/etc/pve/local/pveproxy-ssl.pem"
-            assert f"If you uploaded another one to the node, write {uploaded}" in advice
+            assert f"If the node has a custom certificate, use {uploaded}" in advice
             (pve / "local").mkdir()
             (pve / "local/pveproxy-ssl.pem").write_text("".join(c.pem for c in (leaf, *chain)))
             command = command.replace("/etc/pve/pve-root-ca.pem", uploaded)
@@ -86,7 +86,7 @@ def test_following_the_advice_makes_the_certificate_trusted(title: str, pve: Pat
         line = check_output(["bash", "-c", command], text=True)
         assert not tls_error(node.pve.url, line.strip().partition("=")[2])
         if leaf is PUBLIC_NODE.certificate:
-            assert "if a public CA signed it, set PROXMOX_VERIFY_SSL=true" in advice
+            assert "If a public CA signed it, set PROXMOX_VERIFY_SSL=true" in advice
             assert not tls_error(node.pve.url, "true")
 
 
@@ -119,7 +119,7 @@ def test_each_certificate_error_says_how_to_fix_it(pve: Path) -> None:
 def test_a_rare_certificate_error_quotes_openssl() -> None:
     error = ssl.SSLCertVerificationError()
     error.verify_code, error.verify_message = 66, "EE certificate key too weak"
-    assert "not trusted: EE certificate key too weak. For" in str(
+    assert "not trusted: EE certificate key too weak. To trust" in str(
         error_from_exception(SSLError(error), "https://pve.lan:8006", "", SETTINGS)
     )
 
@@ -152,5 +152,5 @@ def test_a_ca_bundle_from_the_environment_replaces_the_public_cas(
             # The bundle applies only if the settings have no CA.
             assert "is not trusted" in tls_error(node.pve.url, PROXMOX_CA.pem)
     monkeypatch.setenv(variable, __file__)
-    with pytest.raises(ProxmoxError, match=f"has no certificates.* correct .*{variable}"):
+    with pytest.raises(ProxmoxError, match=f"has no certificates.* Correct .*{variable}"):
         tls_error("https://pve.lan", "true")
