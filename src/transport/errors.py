@@ -16,16 +16,28 @@ from ..text.sanitize import quote_proxmox, sanitize
 from ..tls import EXPORT_CA_STEPS, NEW_CA
 from .permissions import POWER_PRIVILEGE, missing_privilege_error
 
-PROXY_ERRORS = (requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
+# requests raises this for a socks5:// proxy, because its optional SOCKS package is not installed.
+SOCKS_ERROR = requests.exceptions.InvalidSchema
+PROXY_ERRORS = (SOCKS_ERROR, requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
 CONNECT_ERRORS = (NewConnectionError, requests.ConnectTimeout)
 ERRORS_BEFORE_SENDING = (*PROXY_ERRORS, *CONNECT_ERRORS, requests.exceptions.SSLError)
 # Exception types, reason and advice. The first matching row applies.
 CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
     (
+        SOCKS_ERROR,
+        "SOCKS proxies are not supported",
+        (
+            "Add the Proxmox host to NO_PROXY, or remove the SOCKS proxy from ALL_PROXY, HTTPS_PROXY "
+            "or the system settings."
+        ),
+    ),
+    (
         PROXY_ERRORS,
         "the proxy is unreachable or misconfigured",
-        "Add the Proxmox host to NO_PROXY, or correct the proxy (http://host:port) in "
-        "HTTPS_PROXY, ALL_PROXY or the system settings.",
+        (
+            "Add the Proxmox host to NO_PROXY, or correct the proxy (http://host:port) in "
+            "HTTPS_PROXY, ALL_PROXY or the system settings."
+        ),
     ),
     (
         socket.gaierror,
@@ -35,14 +47,18 @@ CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
     (
         ConnectionRefusedError,
         "the connection was refused",
-        "Check the port (usually 8006) and that pveproxy is running. Inside a container, "
-        "127.0.0.1 is the container itself.",
+        (
+            "Check the port (usually 8006) and that pveproxy is running. Inside a container, "
+            "127.0.0.1 is the container itself."
+        ),
     ),
     (
         CONNECT_ERRORS,
         "the host is unreachable",
-        "Check the node, the network and PROXMOX_URL, which can list several nodes. On macOS, "
-        "allow the MCP client under Privacy & Security > Local Network.",
+        (
+            "Check the node, the network and PROXMOX_URL, which can list several nodes. On macOS, "
+            "allow the MCP client under Privacy & Security > Local Network."
+        ),
     ),
     (
         requests.Timeout,
@@ -65,9 +81,11 @@ CERTIFICATE_FAILURES = {
     9: ("it is not valid yet", "Correct the clock on this computer or on the node."),
     10: (
         "it has expired",
-        "On the node, run pvecm updatecerts --force and systemctl reload-or-restart pveproxy "
-        "(with ACME: pvenode acme cert renew), or upload a new certificate. If Proxmox's own CA "
-        f"has expired, {NEW_CA}. Then {EXPORT_CA_STEPS}.",
+        (
+            "On the node, run pvecm updatecerts --force and systemctl reload-or-restart pveproxy "
+            "(with ACME: pvenode acme cert renew), or upload a new certificate. If Proxmox's own CA "
+            f"has expired, {NEW_CA}. Then {EXPORT_CA_STEPS}."
+        ),
     ),
     62: HOSTNAME_MISMATCH,
     64: HOSTNAME_MISMATCH,

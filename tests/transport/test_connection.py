@@ -129,6 +129,19 @@ def test_each_connection_error_says_how_to_fix_it(
     )
 
 
+@pytest.mark.parametrize("variable", ["ALL_PROXY", "all_proxy", "HTTPS_PROXY"])
+def test_a_socks_proxy_is_named_as_the_cause(cluster, connect, monkeypatch, variable):
+    monkeypatch.setenv(variable, "socks5://me:hunter2@127.0.0.1:1")
+    error = request_error(connect(), START)
+    assert error.cause.endswith("SOCKS proxies are not supported.")
+    assert variable.upper() in error.advice
+    assert "hunter2" not in str(error)
+    assert not error.lost
+    assert cluster.sent == []
+    monkeypatch.setenv("NO_PROXY", "127.0.0.1")  # as the error advises
+    assert connect().get_nodes()
+
+
 def test_no_proxy_is_evaluated_for_each_address(
     cluster: Cluster, connect: Connect, monkeypatch: Patch
 ) -> None:
