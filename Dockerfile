@@ -2,12 +2,12 @@ FROM python:3.11-slim
 
 WORKDIR /app
 
-# The packages come first, so that a change in the source does not install them again.
+# Install the dependencies first, so that a change to the source reuses this layer.
 COPY requirements.txt .
 RUN pip install --no-cache-dir --root-user-action=ignore -r requirements.txt
 
-# Every user may read the files, whatever their modes in the checkout. Importing them compiles them
-# and what they import, which is impossible later, when the server can write no files.
+# Make the files readable for the non-root user, whatever their modes in the checkout. Import all
+# modules to cache their bytecode, because the server cannot write files at run time.
 COPY src src
 RUN chmod -R a+rX . && python -c "import src.server, src.check"
 

@@ -1,8 +1,8 @@
-# The README's container with fewer rights, and a .env beside this file. To build it and check the
-# set-up, run:
+# Runs the server in a hardened container, with the settings from the .env next to this file.
+# To build the image and check the setup:
 # docker compose build
 # docker compose run --rm -T mcp-proxmox --check
-# An MCP client runs it from another folder, so it needs this file's path:
+# An MCP client starts the server from another directory, so give it the path of this file:
 # docker compose -f /path/to/docker-compose.yml run --rm -T mcp-proxmox
 services:
   mcp-proxmox:
@@ -15,6 +15,6 @@ services:
     security_opt: ["no-new-privileges:true"]
     networks: [proxmox]
 
-# A dedicated network, which no other container joins.
+# A dedicated network isolates the server from other containers.
 networks:
   proxmox: {}

@@ -16,22 +16,20 @@ from src.version import VERSION
 from tests.support.process import ROOT
 
 NAME = "mcp-proxmox.mcpb"
-PROJECT_FILES = (
-    "pyproject.toml",
-    "requirements.txt",
-    "README.md",
-)  # uv needs these besides src
+# uv needs these files in addition to src.
+PROJECT_FILES = ("pyproject.toml", "requirements.txt", "README.md")
+URL_HELP = "Example: https://10.0.0.10:8006. Separate several nodes with commas."
 CERTIFICATE_HELP = (
-    "The text of Proxmox's CA certificate, or the path of its file; true for a public certificate; "
-    "false, only in a lab, for no check"
+    "Proxmox's CA certificate, as text or as a file path. Enter true if a public CA signed the "
+    "certificate, or false to skip verification (only in a lab)."
 )
 # The form's fields: title, description, default. Claude Desktop treats a required value as missing
 # until the form is saved, even if it has a default.
 FORM = {
-    "PROXMOX_URL": ("Address", "https://10.0.0.10:8006; several nodes with commas between", None),
-    "PROXMOX_USER": ("User", "The token's owner with the realm", "mcp@pve"),
-    "PROXMOX_TOKEN_ID": ("Token ID", "The token's name", "mcp-token"),
-    "PROXMOX_TOKEN_SECRET": ("Secret", "What Proxmox showed when you created the token", None),
+    "PROXMOX_URL": ("URL", URL_HELP, None),
+    "PROXMOX_USER": ("User", "The user who owns the API token, including the realm.", "mcp@pve"),
+    "PROXMOX_TOKEN_ID": ("Token ID", "The name of the API token.", "mcp-token"),
+    "PROXMOX_TOKEN_SECRET": ("Secret", "The secret shown when you created the token.", None),
     "PROXMOX_VERIFY_SSL": ("Certificate", CERTIFICATE_HELP, "true"),
 }
 
@@ -46,8 +44,8 @@ def manifest() -> dict[str, Any]:
     form["proxmox_token_secret"]["sensitive"] = True
     form["read_only"] = {
         "type": "boolean",
-        "title": "Read only",
-        "description": "Offer only the lists, and no tool that starts or stops a machine",
+        "title": "Read-only",
+        "description": "Disable the tools that start, stop and reboot machines.",
         "default": False,
     }
     tools = asyncio.run(server.mcp.list_tools())
