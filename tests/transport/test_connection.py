@@ -37,14 +37,34 @@ ERROR_RESPONSES = {
     "another service": ("nodes", 200, "OK", '{"status": "up"}'),
     "a wrong secret, or an expired token": ("nodes", 401, "Authentication failed!", ""),
     "a proxy that removes the token": ("nodes", 401, "No ticket", ""),
-    "a user who is disabled, before 9.1.5": ("nodes", 401, "user 'mcp@pve' is disabled", ""),
+    "a disabled user, before 9.1.5": ("nodes", 401, "user 'mcp@pve' is disabled", ""),
     "an expired token, before 9.1.5": ("nodes", 401, "token 't' access expired", ""),
-    "a proxy that wants a login": ("nodes", 401, "Unauthorized", "<html>401 Unauthorized</html>"),
-    "no right to see": (STATUS, 403, "Permission check failed (/nodes/pve1, Sys.Audit)", ""),
-    "no right to start": (START, 403, "Permission check failed (/vms/100, VM.PowerMgmt)", ""),
-    "a web firewall": ("nodes", 403, "Forbidden", "<html>"),
-    "a wrong parameter": ("nodes", 400, "Bad parameter.", '{"errors": {"upid": "no such task"}}'),
-    "an error of several lines": ("nodes", 500, "got", '{"message": "got\\ntimeout\\n"}'),
+    "a proxy that requires a login": (
+        "nodes",
+        401,
+        "Unauthorized",
+        "<html>401 Unauthorized</html>",
+    ),
+    "a missing audit privilege": (
+        STATUS,
+        403,
+        "Permission check failed (/nodes/pve1, Sys.Audit)",
+        "",
+    ),
+    "a missing power privilege": (
+        START,
+        403,
+        "Permission check failed (/vms/100, VM.PowerMgmt)",
+        "",
+    ),
+    "a web application firewall": ("nodes", 403, "Forbidden", "<html>"),
+    "an invalid parameter": (
+        "nodes",
+        400,
+        "Bad parameter.",
+        '{"errors": {"upid": "no such task"}}',
+    ),
+    "a multi-line error": ("nodes", 500, "got", '{"message": "got\\ntimeout\\n"}'),
     "no quorum": (START, 500, "cluster not ready - no quorum?", ""),
     "a node that is down": (STATUS, 595, "No route to host", ""),
     "a daemon that hangs": ("cluster/status", 596, "Connection timed out", ""),
@@ -52,13 +72,13 @@ ERROR_RESPONSES = {
     "a reverse proxy without Proxmox behind it": ("nodes", 502, "Bad Gateway", "<html>"),
 }
 UNREACHABLE = {
-    "an unknown name": socket.gaierror(-2, "Name or service not known"),
+    "an unknown host name": socket.gaierror(-2, "Name or service not known"),
     "no route": OSError(EHOSTUNREACH, "No route to host"),
     "a firewall that drops everything": TimeoutError(),
 }
 CLOSING_HANDLERS = {
     "a port without TLS": BaseHTTPRequestHandler,
-    "a computer that ALLOW_FROM does not name": BaseRequestHandler,
+    "a client that is not in ALLOW_FROM": BaseRequestHandler,
 }
 
 
@@ -106,7 +126,7 @@ def test_each_connection_error_says_how_to_fix_it(
         with monkeypatch.context() as patch:
             patch.setattr("urllib3.util.connection.create_connection", Mock(side_effect=error))
             errors[title] = request_error(connect("https://pve.lan"))
-    errors["nothing listens there"] = request_error(connect(REFUSING_URL))
+    errors["a closed port"] = request_error(connect(REFUSING_URL))
     for title, handler in CLOSING_HANDLERS.items():
         with TCPServer(("127.0.0.1", 0), handler) as server:
             Thread(target=server.serve_forever).start()
@@ -117,7 +137,7 @@ def test_each_connection_error_says_how_to_fix_it(
         cluster.raw = {"/nodes": hang}
         errors["an overloaded node"] = request_error(connect())
     monkeypatch.setenv("HTTPS_PROXY", REFUSING_URL)
-    errors["a proxy for the Internet only"] = request_error(connect())
+    errors["an unreachable proxy"] = request_error(connect())
     monkeypatch.setenv("HTTPS_PROXY", "http://proxy.lan:312B")
     errors["a proxy with a letter in its port"] = request_error(connect())
     titles: dict[str, list[str]] = {}

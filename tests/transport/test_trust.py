@@ -40,14 +40,17 @@ NO_CHAIN_NODE = Node(COMPANY_NODE.certificate)
 PUBLIC_NODE = Node(Certificate(issuer=PUBLIC_CA))
 # The node's certificates, and the value of PROXMOX_VERIFY_SSL.
 MISTAKES = {
-    "Proxmox's own": (DEFAULT_NODE, "true"),
-    "a new CA of Proxmox": (DEFAULT_NODE, OLD_PROXMOX_CA.pem),
-    "a company's": (COMPANY_NODE, "true"),
-    "a company's instead of Proxmox's": (COMPANY_NODE, PROXMOX_CA.pem),
-    "a company's that was uploaded alone": (NO_CHAIN_NODE, "true"),
-    "the same, renewed": (NO_CHAIN_NODE, Certificate(issuer=INTERMEDIATE_CA).pem),
-    "one that signed itself": (Node(SELF_SIGNED), "true"),
-    "a public one instead of Proxmox's": (PUBLIC_NODE, PROXMOX_CA.pem),
+    "the default certificate": (DEFAULT_NODE, "true"),
+    "a regenerated Proxmox CA": (DEFAULT_NODE, OLD_PROXMOX_CA.pem),
+    "a company certificate": (COMPANY_NODE, "true"),
+    "a company certificate, with the Proxmox CA configured": (COMPANY_NODE, PROXMOX_CA.pem),
+    "a company certificate without its chain": (NO_CHAIN_NODE, "true"),
+    "a renewed company certificate without its chain": (
+        NO_CHAIN_NODE,
+        Certificate(issuer=INTERMEDIATE_CA).pem,
+    ),
+    "a self-signed certificate": (Node(SELF_SIGNED), "true"),
+    "a public certificate, with the Proxmox CA configured": (PUBLIC_NODE, PROXMOX_CA.pem),
 }
 
 
@@ -103,15 +106,19 @@ def test_each_certificate_error_says_how_to_fix_it(pve: Path) -> None:
         Certificate(subject, is_ca=True, valid_from_days=-60)
         for subject in (PROXMOX_CA_SUBJECT, "CN=Example CA")
     )
-    add("Proxmox's own, and no CA is set", "true", DEFAULT_NODE.certificate)
-    add("Proxmox's own, and another CA is set", COMPANY_CA.pem, DEFAULT_NODE.certificate)
-    add("an uploaded one, and no CA is set", "true", COMPANY_NODE.certificate)
-    add("an uploaded one, and another CA is set", PROXMOX_CA.pem, COMPANY_NODE.certificate)
-    add("a public one, and a CA is set", PROXMOX_CA.pem, PUBLIC_NODE.certificate)
-    add("another name", PROXMOX_CA.pem, DEFAULT_NODE.certificate)
-    add("an old certificate", PROXMOX_CA.pem, Certificate(issuer=PROXMOX_CA, valid_from_days=-60))
-    add("an old CA of Proxmox", expired_ca.pem, Certificate(issuer=expired_ca))
-    add("an old CA of a company", expired_company_ca.pem, Certificate(issuer=expired_company_ca))
+    add("the default certificate, no CA configured", "true", DEFAULT_NODE.certificate)
+    add("the default certificate, wrong CA configured", COMPANY_CA.pem, DEFAULT_NODE.certificate)
+    add("a custom certificate, no CA configured", "true", COMPANY_NODE.certificate)
+    add("a custom certificate, wrong CA configured", PROXMOX_CA.pem, COMPANY_NODE.certificate)
+    add("a public certificate, Proxmox CA configured", PROXMOX_CA.pem, PUBLIC_NODE.certificate)
+    add("a different host name", PROXMOX_CA.pem, DEFAULT_NODE.certificate)
+    add(
+        "an expired certificate",
+        PROXMOX_CA.pem,
+        Certificate(issuer=PROXMOX_CA, valid_from_days=-60),
+    )
+    add("an expired Proxmox CA", expired_ca.pem, Certificate(issuer=expired_ca))
+    add("an expired company CA", expired_company_ca.pem, Certificate(issuer=expired_company_ca))
     add("a wrong clock", PROXMOX_CA.pem, Certificate(issuer=PROXMOX_CA, valid_from_days=10))
     assert_golden_text("trust", "\n".join(texts))
 
