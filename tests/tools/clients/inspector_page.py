@@ -44,6 +44,8 @@ with sync_playwright() as playwright:
     page.get_by_role("switch", name=re.compile("^Connect or disconnect")).check(force=True)
     page.get_by_role("radiogroup").get_by_text("Tools", exact=True).click()
     page.get_by_role("heading", name=re.compile(r"^Tools \([1-9]")).wait_for()
+    if warnings := page.get_by_label("Schema portability").count():
+        sys.exit(f"The Inspector warns about the schemas of {warnings} tools.")
     buttons = page.get_by_role("main").get_by_role("button", name=re.compile("_"))
     tools = re.findall(r"\w+_\w+", " ".join(buttons.all_inner_texts()))
     print(json.dumps([tools, [call(page, *tool_call) for tool_call in calls]]))
