@@ -90,4 +90,4 @@ def grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
             f"pveum acl modify {path} --tokens {token} --roles {roles}",
             f"{user_check} || pveum acl modify {path} --users {user} --roles {roles}",
         ]
-    return [*commands[:-1], f"{commands[-1]}  # overrides the user's group roles"]
+    return [*commands[:-1], f"{commands[-1]}  # overrides roles from groups"]

@@ -95,8 +95,8 @@ def test_an_ip_address_that_is_used_as_a_tag_is_found(filters, vm_ids):
 
 
 def test_a_vm_without_a_guest_agent_is_found_by_its_address_tag(call, cluster):
-    cluster.pve.add_vm(100, "web", status="running", tags="10.0.1.12")
-    cluster.pve.add_vm(101, "db", status="running", tags="10.0.11.2")
+    cluster.pve.add_vm(100, "web", status="running", config={"tags": "10.0.1.12"})
+    cluster.pve.add_vm(101, "db", status="running", config={"tags": "10.0.11.2"})
     for argument in ("name", "tag"):
         machines = call("list_machines", **{argument: "10.0.1.12"}).data["machines"]
         assert [machine["vm_id"] for machine in machines] == [100]
