@@ -27,8 +27,8 @@ CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
         SOCKS_ERROR,
         "SOCKS proxies are not supported",
         (
-            "Add the Proxmox host to NO_PROXY, or remove the SOCKS proxy from ALL_PROXY, HTTPS_PROXY "
-            "or the system settings."
+            "Add the Proxmox host to NO_PROXY, or remove the SOCKS proxy from ALL_PROXY, "
+            "HTTPS_PROXY or the system settings."
         ),
     ),
     (
@@ -83,8 +83,8 @@ CERTIFICATE_FAILURES = {
         "it has expired",
         (
             "On the node, run pvecm updatecerts --force and systemctl reload-or-restart pveproxy "
-            "(with ACME: pvenode acme cert renew), or upload a new certificate. If Proxmox's own CA "
-            f"has expired, {NEW_CA}. Then {EXPORT_CA_STEPS}."
+            "(with ACME: pvenode acme cert renew), or upload a new certificate. If Proxmox's own "
+            f"CA has expired, {NEW_CA}. Then {EXPORT_CA_STEPS}."
         ),
     ),
     62: HOSTNAME_MISMATCH,
