@@ -22,15 +22,15 @@ LOG_LINE = re.compile(
     re.MULTILINE,
 )
 HELPER_PROGRAMS = ("kvm", "zstd")  # the exit status does not name these when they fail
-# Errors that are worth quoting, but the lines before them may explain them: the output of a hook
-# script, or a warning that the guest agent is not running.
+# Errors that are quoted together with the preceding lines, which may explain them: the output of a
+# hook script, or a warning that the guest agent is not running.
 ERROR_WITH_CONTEXT = re.compile(r"^hookscript error|powerdown failed")
 # Example: lxc_setup: 3948 Failed to run autodev hooks
 LXC_ERROR = re.compile(r"\w+: \d+ ")
 # LXC logs the cause first, and then a line for each caller that gives up. These add nothing.
 LXC_CALLER_ERROR = re.compile(r"Failed to (setup|spawn|initialize) container|in another process")
-# Proxmox returns "no content" for an empty log.
-IRRELEVANT_LINES = ("no content", "task started by HA resource agent")
+# Lines that only report progress or repeat the exit status. An empty log has the line "no content".
+ROUTINE_LINE = re.compile(r"INFO: |TASK |task started by HA|no content$")
 MAX_QUOTED_LINES = 3
 
 
@@ -57,7 +57,7 @@ def _fetch_log(reader: ClusterReader, path: str) -> list[str]:
 def parse_failure_reason(status: str, log: list[str]) -> str:
     """Return the exit status, or the cause from the log if the status is generic.
 
-    If no single line is certain to be the cause, return the few that could be, separated by " | ".
+    If no single line is certain to be the cause, return the few that could be, separated by " / ".
     For a task that ended with warnings, return its log from the first warning on.
     """
     if is_success(status):
@@ -80,16 +80,12 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
 
 
 def _join_lines(lines: Iterable[str]) -> str:
-    return " | ".join(sanitize(line) for line in lines)
+    return " / ".join(sanitize(line) for line in lines)
 
 
 def _parse_last_messages(log: Iterable[str]) -> list[str]:
-    """Return the last few lines of a log, without blank lines and Proxmox's own status lines."""
-    messages = [
-        line
-        for line in log
-        if line.strip() and line not in IRRELEVANT_LINES and not line.startswith("TASK ")
-    ]
+    """Return the last few lines of a log, not counting blank and routine lines."""
+    messages = [line for line in log if line.strip() and not ROUTINE_LINE.match(line)]
     return messages[-MAX_QUOTED_LINES:]
 
 

@@ -56,7 +56,7 @@ def log_rows(lines: list[str], vm_id: int | str) -> list[Row]:
 
 def quoted(lines: list[str], vm_id: int | str = "") -> str:
     """Return the quotation that an answer has for these log lines."""
-    text = " | ".join(lines).format(id=vm_id).replace('"', "'")
+    text = " / ".join(lines).format(id=vm_id).replace('"', "'")
     return f'"{" ".join(text.split())}"'
 
 

@@ -26,6 +26,7 @@ VMA_EXTRACT_FAILED = (
 BROKEN_PIPE = "vma_queue_write: write error - Broken pipe"
 FSFREEZE_TIMEOUT = "ERROR: VM 100 qmp command 'guest-fsfreeze-freeze' failed - got timeout"
 SNAPSHOT_FAILED = "API Return-Code: 500. Message: Could not restore snapshot snap_1, because:"
+HOOK_FAILED = "hookscript error for 100 on pre-start: command 'hook.sh' failed: exit code 1"
 STORAGE_DOWN = "could not activate storage 'nas': mount error: Host is down"
 LONG_STATUS = (
     f"refusing to restore: the backup is of another guest{350 * '.'} use 'allow-...' to allow it"
@@ -87,7 +88,7 @@ LONG_STATUS = (
                 'lxc_init: 844 Failed to run lxc.hook.pre-start for container "112"',
                 '__lxc_start: 2027 Failed to initialize container "112"',
             ],
-            "run_buffer: 322 Script exited with status 255 | "
+            "run_buffer: 322 Script exited with status 255 / "
             'lxc_init: 844 Failed to run lxc.hook.pre-start for container "112"',
             id="a container",
         ),
@@ -236,6 +237,17 @@ LONG_STATUS = (
             ["ERROR: could not notify via target `mail-to-root`: could not send mail"],
             STORAGE_DOWN,
             id="a failed notification is not the cause",
+        ),
+        pytest.param(
+            HOOK_FAILED,
+            [
+                "INFO: starting kvm to execute backup task",
+                "/mnt/nas is not mounted",
+                f"ERROR: Backup of VM 100 failed - {HOOK_FAILED}",
+                "INFO: Failed at 2026-12-24 01:00:04",
+            ],
+            f"/mnt/nas is not mounted / {HOOK_FAILED}",
+            id="a hook script that fails during a backup",
         ),
         pytest.param(LONG_STATUS, [], LONG_STATUS, id="a long status keeps the advice at its end"),
         pytest.param(HA_MIGRATE_FAILED, [], HA_MIGRATE_FAILED, id="a log without further details"),
