@@ -158,8 +158,11 @@ def explain_memory(
         return f"The memory usage of {node.node} is unknown."
     percent = format_percent(node.memory_used / node.memory_total)
     total = format_bytes(node.memory_total)
-    arc = "an unknown amount" if arc_size is None else format_bytes(arc_size)
-    text = f"Node {node.node} is using {percent} of its {total} of memory; {arc} is ZFS cache."
+    text = f"Node {node.node} is using {percent} of its {total} of memory"
+    if arc_size is None:
+        text += ". The ZFS cache size is unknown."
+    else:
+        text += f", including {format_bytes(arc_size)} of ZFS cache."
     usage = fetch_current_usage(reader)[Resource.MEMORY]
     running = [machine for machine in machines if machine.node == node.node and machine.runs]
     if not running:

@@ -517,3 +517,11 @@ def test_a_ballooned_vm_shows_its_reduced_memory(monkeypatch: Patch) -> None:
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_answers_explain_the_cause_of_a_problem(monkeypatch: Patch, name: str) -> None:
     assert_golden(f"causes/{name}", SCENARIOS[name], monkeypatch)
+
+
+def test_unknown_machine_usage_is_not_reported_as_zero(monkeypatch: Patch) -> None:
+    no_resources = answer("/cluster/resources", None, 500, "got timeout")
+    result, _ = play(slow_vm_scenario("", pressure_stall(cpu=60), no_resources), monkeypatch)
+    assert "VM 100 (web) waited mainly for CPU" in result.text
+    assert "Machines on pve1 use" not in result.text
+    assert "Run top" not in result.text
