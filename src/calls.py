@@ -1,10 +1,17 @@
-"""Run a tool call: load the settings, call the client in a thread, and render the result."""
+"""Run a tool call: load the settings, call the client in a thread, and render the result.
+
+The first call imports the client and the renderer. Importing them at start-up would add a quarter
+to the time that MCP clients wait for the list of tools, which needs neither.
+"""
+
+from __future__ import annotations
 
 import logging
 import math
 from collections.abc import Callable
 from functools import lru_cache
 from threading import Event, Lock
+from typing import TYPE_CHECKING
 
 import anyio
 import anyio.from_thread
@@ -13,10 +20,12 @@ from mcp.server.mcpserver import Context
 from mcp.server.mcpserver.exceptions import ToolError
 from mcp.types import CallToolResult, TextContent
 
-from .client import ProxmoxClient
 from .models import Action, PowerResult, ProxmoxError
-from .rendering.response import Result, render
 from .settings import Settings
+
+if TYPE_CHECKING:
+    from .client import ProxmoxClient
+    from .rendering.response import Rendered, Result
 
 INTERNAL_ERROR = (
     "The MCP server could not process a response from Proxmox. Its log has the details. If this "
@@ -36,9 +45,7 @@ async def run_tool(
     """Run `call` in a thread, so that the server stays responsive. Raises ToolError if it fails."""
     try:
         text, content = await anyio.to_thread.run_sync(
-            lambda: render(call(current_client())),
-            abandon_on_cancel=True,
-            limiter=UNLIMITED_THREADS,
+            _call_and_render, call, abandon_on_cancel=True, limiter=UNLIMITED_THREADS
         )
     except ProxmoxError as error:
         if not is_audited:  # otherwise the audit log already has the error
@@ -67,6 +74,12 @@ async def run_power_tool(ctx: Context, vm_id: int, node: str, action: Action) ->
         cancelled.set()  # the thread outlives a cancelled call, and must not send anything more
 
 
+def _call_and_render(call: Callable[[ProxmoxClient], Result]) -> Rendered:
+    from .rendering.response import render
+
+    return render(call(current_client()))
+
+
 def current_client() -> ProxmoxClient:
     """Return the client for the current settings, so that edits to .env need no restart."""
     settings = Settings.read()
@@ -76,8 +89,15 @@ def current_client() -> ProxmoxClient:
 
 @lru_cache(maxsize=1)
 def client_for(settings: Settings) -> ProxmoxClient:
-    """Create a client and log its URLs. The client is reused until the settings change."""
-    urls = ", ".join(settings.urls)
-    warning = "" if settings.verify_ssl else " (the certificate is NOT verified)"
-    log.info("Serving MCP over stdio for %s%s", urls, warning)
+    """Create a client, which is reused until the settings change."""
+    from .client import ProxmoxClient
+
+    log_settings(settings)
     return ProxmoxClient(settings)
+
+
+@lru_cache(maxsize=1)
+def log_settings(settings: Settings) -> None:
+    """Log the URLs in use, unless the same settings were the last ones logged."""
+    warning = "" if settings.verify_ssl else " (the certificate is NOT verified)"
+    log.info("Serving MCP over stdio for %s%s", ", ".join(settings.urls), warning)

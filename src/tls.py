@@ -6,8 +6,6 @@ import ssl
 from base64 import b64decode
 from pathlib import Path
 
-from requests.utils import DEFAULT_CA_BUNDLE_PATH
-
 from .models import ProxmoxError
 from .text.sanitize import sanitize
 
@@ -93,10 +91,10 @@ def _normalize_pem(text: str) -> str:
     return "".join(map(ssl.DER_cert_to_PEM_cert, decoded))
 
 
-def tls_context(ca: str, verify: bool) -> ssl.SSLContext:
+def tls_context(ca: str, verify: bool, public_bundle: str) -> ssl.SSLContext:
     """Create an SSL context that trusts the certificates in `ca`, or by default the public CAs."""
     bundles = [os.environ.get(name, "") for name in CA_BUNDLES]
-    default_bundle = next(filter(os.path.exists, bundles), DEFAULT_CA_BUNDLE_PATH)
+    default_bundle = next(filter(os.path.exists, bundles), public_bundle)
     try:
         if ca:
             context = ssl.create_default_context(cadata=ca)

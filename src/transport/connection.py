@@ -10,6 +10,7 @@ from typing import Any
 import requests
 from requests import PreparedRequest, Response
 from requests.adapters import HTTPAdapter
+from requests.utils import DEFAULT_CA_BUNDLE_PATH
 from urllib3.exceptions import ProtocolError
 
 from ..models import ProxmoxError
@@ -33,7 +34,7 @@ class Connection(HTTPAdapter):
         self.date = ""  # the Date header of the latest response
         self._last_used = 0.0  # when something was last sent or received
         self._idle_lock = Lock()
-        self._tls_context = tls_context(settings.ca, settings.verify_ssl)
+        self._tls_context = tls_context(settings.ca, settings.verify_ssl, DEFAULT_CA_BUNDLE_PATH)
         super().__init__(pool_maxsize=MAX_CONNECTIONS)
 
     @property
