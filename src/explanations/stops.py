@@ -4,7 +4,8 @@ import math
 
 from ..inventory.stops import LastRun, StopCause, StopInfo
 from ..models import FULL
-from ..tasks.task import Operation, Task
+from ..tasks.task import Task
+from ..tasks.task_types import Operation
 from ..text.formatting import format_percent
 from ..text.times import TimeFormatter
 

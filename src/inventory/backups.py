@@ -78,6 +78,28 @@ def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[Ba
     return [_parse_job(row, machines, run_times, reader.now) for row in rows]
 
 
+def fetch_job_name(reader: ClusterReader, log: BackupLog) -> str:
+    """Return the comment or the ID of the job that wrote a log, or "" if that is unclear.
+
+    A log does not name its job, so the job is recognised by its options.
+    """
+    rows = [row for row in reader.fetch_list(BACKUP_JOBS) if _may_have_written(row, log)]
+    return sanitize(rows[0].get("comment") or rows[0].get("id"), 60) if len(rows) == 1 else ""
+
+
+def _may_have_written(job: BackupJobRow, log: BackupLog) -> bool:
+    if job.get("node") not in (None, "", log.task.node):
+        return False
+    if str(job.get("storage") or "local") != log.storage:
+        return False
+    if job.get("pool"):
+        return f"--pool {job['pool']} " in f"{log.command} "
+    if job.get("vmid"):
+        listed_ids = _parse_vm_ids(log.command.partition("--")[0])
+        return bool(listed_ids) and listed_ids <= _parse_vm_ids(job["vmid"])
+    return "--all 1" in log.command
+
+
 def _schedule_paths(row: BackupJobRow) -> list[str]:
     """Return the API paths that list a job's past run times. A disabled job has none."""
     next_run = parse_int(row.get("next-run"))
@@ -177,12 +199,14 @@ def _without_other_machines(
     return log._replace(results=results)
 
 
-def fetch_task_logs(reader: ClusterReader, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
+def fetch_task_logs(
+    reader: ClusterReader, tasks: Iterable[Task], gap_label: str = "backups"
+) -> dict[Task, BackupLog]:
     """Fetch and parse the log of each backup task. The logs of finished tasks are cached."""
     endpoints = {
         task: Endpoint(
             f"{task.path}/log?limit=0",
-            "backups",
+            gap_label,
             timeout=DETAIL_TIMEOUT,
             cache_ttl=Ttl.IMMUTABLE if task.end_time else 0,
             throttle_per_node=True,

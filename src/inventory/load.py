@@ -9,7 +9,8 @@ from typing import TypedDict
 
 from ..models import KINDS, Machine
 from ..tasks.history import fetch_history
-from ..tasks.task import Operation, Task, parse_log_lines
+from ..tasks.task import Task, parse_log_lines
+from ..tasks.task_types import Operation
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES

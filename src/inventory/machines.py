@@ -9,7 +9,8 @@ from dataclasses import replace
 
 from ..models import KINDS, Machine, RunningTask
 from ..tasks.history import TaskHistory
-from ..tasks.task import Operation, Task
+from ..tasks.task import Task
+from ..tasks.task_types import Operation
 from ..text.times import TimeFormatter
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import RESOURCES

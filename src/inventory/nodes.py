@@ -1,13 +1,12 @@
-"""The status of nodes, and their boots and shutdowns."""
+"""The status of nodes, and whether they are booting or shutting down."""
 
 from collections.abc import Collection, Iterable
-from typing import NamedTuple
 
 from ..models import Node
 from ..tasks.history import TaskHistory
-from ..tasks.task import Task
+from ..tasks.task import ROOT_USER, Task
 from ..text.sanitize import sanitize
-from ..text.times import DAY, MINUTE
+from ..text.times import MINUTE
 from ..transport.endpoints import NODE_STATUS, RESOURCES
 from ..transport.reader import ClusterReader
 from .disks import ZFS_POOLS
@@ -16,7 +15,6 @@ from .parsing import parse_node
 # A node runs these tasks as root when it boots and when it shuts down.
 BULK_START_TYPE = "startall"
 BULK_STOP_TYPE = "stopall"
-ROOT_USER = "root@pam"
 BOOT_TOLERANCE = 5 * MINUTE  # the cluster's data on a node may be this old, or a clock may be off
 
 
@@ -63,42 +61,21 @@ def final_shutdown(node_tasks: Iterable[Task]) -> Task | None:
 def fetch_startall_task(reader: ClusterReader, history: TaskHistory, node: str) -> Task | None:
     """Return the task that started a node's machines after its last boot."""
     boot_time = reader.fetch_boot_time(node)
-    starts = [t for t in history.node_level_tasks.get(node, ()) if t.type == BULK_START_TYPE]
-    boot_starts = [task for task in starts if abs(task.start_time - boot_time) < BOOT_TOLERANCE]
-    return min(
-        boot_starts, key=lambda task: task.start_time, default=None
-    )  # a user may run another
+    node_tasks = history.node_level_tasks.get(node, ())
+    nearby = [task for task in node_tasks if abs(task.start_time - boot_time) < BOOT_TOLERANCE]
+    nearby.sort(key=lambda task: task.start_time)
+    start_task = None
+    for task in nearby:
+        if task.type == BULK_START_TYPE:
+            start_task = task
+            if task.start_time >= boot_time:
+                break  # a user may run another one
+        elif task.type == BULK_STOP_TYPE and task.start_time < boot_time:
+            start_task = None  # that startall belongs to the previous boot
+    return start_task
 
 
 def probe_booting(reader: ClusterReader, history: TaskHistory, node: str) -> bool:
     """Return True if a node has just booted and has not finished starting its machines."""
     start = fetch_startall_task(reader, history, node)
     return start.is_running if start else reader.fetch_boot_time(node) > reader.now - 2 * MINUTE
-
-
-class Boot(NamedTuple):
-    """The last boot of a node."""
-
-    node: str
-    time: float  # seconds since 1970
-    is_crash: bool  # no shutdown preceded the boot
-
-
-def fetch_recent_boots(
-    reader: ClusterReader, history: TaskHistory, nodes: Iterable[str]
-) -> list[Boot]:
-    """Return the boots of the last 24 hours, at most one per node."""
-    boots = []
-    for node in sorted(nodes):
-        start_task = fetch_startall_task(reader, history, node)
-        boot_time = reader.fetch_boot_time(node)
-        if boot_time <= reader.now - DAY:
-            continue
-        up_since = start_task.start_time if start_task else boot_time
-        node_tasks = history.node_level_tasks.get(node, ())
-        earlier_tasks = [task for task in node_tasks if task.start_time < up_since]
-        # A newly installed node has no shutdown task either.
-        ran_before = any(task.start_time < up_since - 2 * BOOT_TOLERANCE for task in earlier_tasks)
-        is_crash = ran_before and not final_shutdown(earlier_tasks)
-        boots.append(Boot(node, boot_time, is_crash))
-    return boots

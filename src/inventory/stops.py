@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 from ..models import Machine, ProxmoxError
 from ..tasks.history import IDENTITY_RESETS, START_TYPES, STOP_TYPES, TaskHistory
-from ..tasks.task import Operation, Task
+from ..tasks.task import Task
+from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint

@@ -10,6 +10,7 @@ from ..text.formatting import (
     format_duration,
     format_percent,
     join_present,
+    join_truncated,
     pluralize,
 )
 from ..text.sanitize import quote
@@ -69,6 +70,7 @@ def format_machine(machine: Machine) -> str:
         _format_failed_start(machine),
         _format_addresses(machine),
         _format_setup(machine),
+        _format_pending_changes(machine),
         _format_data_protection(machine),
         separator="\n  ",
     )
@@ -144,6 +146,11 @@ def _format_setup(machine: Machine) -> str:
         free is not None and f"Free memory on node: {format_bytes(free)}",
         separator="; ",
     )
+
+
+def _format_pending_changes(machine: Machine) -> str:
+    changes = join_truncated(machine.pending_changes)
+    return changes and f"Pending until the next start: {changes}"
 
 
 def _format_data_protection(machine: Machine) -> str:

@@ -82,9 +82,13 @@ class Filters:
         # Scripts tag machines with their IP addresses, which helps where there is no guest agent.
         if IPV4_ADDRESS.fullmatch(self.name) and _numbers(self.name) in map(_numbers, machine.tags):
             return True
-        name = normalize_name(machine.name)
-        host = self.name.partition(".")[0]  # web1.example.com finds the machine web1
-        return normalize_name(self.name) in name or normalize_name(host) == name
+        return self.has_name(machine.name)
+
+    def has_name(self, machine_name: str | None) -> bool:
+        """Return True if the name filter matches a machine's name."""
+        wanted, name = self.name or "", normalize_name(machine_name)
+        host = wanted.partition(".")[0]  # web1.example.com finds the machine web1
+        return normalize_name(wanted) in name or normalize_name(host) == name
 
     def _matches_tag(self, machine: Machine) -> bool:
         if not self.tag or not normalize_name(self.tag):

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from ..models import Machine
+from ..models import Event, Machine
 from ..tasks.history import TaskHistory
 from ..transport.reader import ClusterReader
 from .filters import MAX_DETAILED_MACHINES, Filters
@@ -19,7 +19,8 @@ class Details:
     problems: list[str] = field(default_factory=list)
     reboot: list[str] = field(default_factory=list)
     load: list[str] = field(default_factory=list)
-    activity: list[str] = field(default_factory=list)
+    timeline: list[Event] = field(default_factory=list)
+    activity: list[str] = field(default_factory=list)  # notes on the timeline
     notes: list[str] = field(default_factory=list)
 
     def update(self, machine: Machine, **values: object) -> None:
@@ -33,6 +34,7 @@ class Details:
         self.problems += other.problems
         self.reboot += other.reboot
         self.load += other.load
+        self.timeline += other.timeline
         self.activity += other.activity
         self.notes += other.notes
 

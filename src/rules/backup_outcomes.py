@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from ..inventory.backups import NO_BACKUP, BackupJob, backup_results, last_good_backup
 from ..models import Machine
-from ..tasks.task import Operation
+from ..tasks.log_details import CLONE_TYPES
 from ..tasks.vzdump_log import BackupLog, BackupResult
 from ..text.times import MINUTE
 from .context import RuleContext
@@ -58,7 +58,7 @@ def fetch_job_outcome(
             context.reader.gaps.add("backup results", "a backup is still running", machine.node)
         if run or not _sees_all_tasks(context):
             return None
-        if last != NO_BACKUP:
+        if last != NO_BACKUP and not context.history.was_destroyed_at(machine, job.last_due):
             missed = BackupResult(job.last_due, "")
             is_up_to_date = last_good_time > job.last_due
             return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
@@ -111,7 +111,7 @@ def _may_be_cloned(context: RuleContext, machine: Machine, since: float) -> bool
     """
     if any(task.start_time < since for task in context.history.for_id(str(machine.vm_id))):
         return False
-    return any(task.operation is Operation.CLONE for task in context.history.since(since))
+    return bool(context.history.active_since(since, CLONE_TYPES))
 
 
 def failed_outcomes(

@@ -8,7 +8,8 @@ from ..inventory.guest_config import fetch_configs
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS, START_TYPES, unresolved_failures
-from ..tasks.task import Operation, Task
+from ..tasks.task import Task
+from ..tasks.task_types import Operation
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 from ..text.times import DAY

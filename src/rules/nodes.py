@@ -5,20 +5,15 @@ from collections.abc import Iterator
 from typing import NamedTuple, TypedDict
 
 from ..explanations.load import explain_busiest, explain_memory
+from ..inventory.boots import Boot, fetch_boots
 from ..inventory.disks import ZFS_POOLS
 from ..inventory.load import fetch_arc_sizes
-from ..inventory.nodes import (
-    Boot,
-    fetch_recent_boots,
-    final_shutdown,
-    probe_booting,
-    probe_unresponsive,
-)
+from ..inventory.nodes import final_shutdown, probe_booting, probe_unresponsive
 from ..models import FULL, Node, share
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
-from ..text.times import MINUTE, TimeFormatter
+from ..text.times import DAY, MINUTE, TimeFormatter
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import HA_STATUS, NODE_STATUS
@@ -146,13 +141,16 @@ def check_shutdowns_and_crashes(context: RuleContext) -> Iterator[Finding]:
                 "shut down next."
             )
             yield Finding(Severity.NOTICE, text, nodes=[task.node])
-    boots = fetch_recent_boots(reader, history, context.online)
-    if crashes := [boot for boot in boots if boot.is_crash]:
-        nodes = [boot.node for boot in crashes]
+    boots = fetch_boots(reader, history, context.online, reader.now - DAY)
+    if last_crashes := {boot.node: boot for boot in boots if boot.is_crash}:
+        nodes, crashes = list(last_crashes), list(last_crashes.values())
         text = _describe_crashes(crashes, reader.times)
         if len(crashes) > 1 and _probe_ha_in_use(reader):
             text += " HA also resets nodes that lose quorum."
-        text += f" {run_on(nodes, 'journalctl -b -1 -e')}"
+        last_boots = {boot.node: boot for boot in boots}
+        has_rebooted = any(last_boots[boot.node] != boot for boot in crashes)
+        command = "journalctl --list-boots" if has_rebooted else "journalctl -b -1 -e"
+        text += f" {run_on(nodes, command)}"
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
 

@@ -40,9 +40,14 @@ def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> st
     The log at {path}/log is fetched only if it can add to the exit status.
     """
     exit_status = str(status)
-    is_incomplete = GENERIC_ERROR.search(exit_status) or ERROR_WITH_CONTEXT.search(exit_status)
-    log = _fetch_log(reader, path) if is_incomplete or is_success(exit_status) else []
+    log = _fetch_log(reader, path) if needs_log(exit_status) else []
     return parse_failure_reason(exit_status, log)
+
+
+def needs_log(status: str) -> bool:
+    """Whether a task's log can add to its exit status."""
+    is_incomplete = GENERIC_ERROR.search(status) or ERROR_WITH_CONTEXT.search(status)
+    return bool(is_incomplete) or is_success(status)
 
 
 def fetch_log_tail(reader: ClusterReader, path: str) -> str:

@@ -5,6 +5,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
+from itertools import chain
 from typing import NamedTuple
 
 from ..models import Machine
@@ -13,7 +14,8 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_number, parse_rows
-from .task import Operation, Task, parse_task
+from .task import Task, parse_task
+from .task_types import Operation
 
 CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")
 # After one of these, the ID belongs to a different machine.
@@ -114,13 +116,21 @@ class TaskHistory:
     def for_id(self, id_: str) -> list[Task]:
         """Return the tasks with an ID by end time, omitting the subtasks of migrations."""
         if id_ not in self._tasks_by_id:
-            nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
-            nodes |= {node for node, index in self.indexes.items() if id_ in index.tasks}
-            tasks = [task for node in nodes for task in self._node_tasks(node, id_)]
-            tasks = _without_migration_subtasks(tasks)
+            tasks = _without_migration_subtasks(self.with_subtasks(id_))
             tasks.sort(key=lambda task: (task.end_time or math.inf, task.start_time))
             self._tasks_by_id[id_] = tasks
         return self._tasks_by_id[id_]
+
+    def with_subtasks(self, id_: str) -> list[Task]:
+        """Return all tasks with an ID, in no particular order."""
+        nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
+        nodes |= {node for node, index in self.indexes.items() if id_ in index.tasks}
+        return [task for node in sorted(nodes) for task in self._node_tasks(node, id_)]
+
+    @property
+    def ids(self) -> set[str]:
+        """All IDs that have a task."""
+        return set().union(*self._recent.values(), *(i.tasks for i in self.indexes.values()))
 
     def _node_tasks(self, node: str, id_: str) -> list[Task]:
         """Return one node's tasks with an ID, from both its index and /cluster/tasks."""
@@ -136,13 +146,26 @@ class TaskHistory:
             tasks.append(task if task.node == node else task._replace(node=node))
         return [task for task in tasks if task.start_time >= index.join_time]
 
-    def since(self, time: float) -> list[Task]:
-        """Return all tasks that started after `time`, newest first."""
-        groups = [tasks for index in self.indexes.values() for tasks in index.tasks.values()]
-        groups += [tasks for by_id in self._recent.values() for tasks in by_id.values()]
-        by_upid = {task.upid: task for tasks in groups for task in tasks if task.start_time > time}
-        tasks = _without_migration_subtasks(list(by_upid.values()))
-        return sorted(tasks, key=lambda task: (-task.start_time, task.upid))
+    def active_since(self, time: float, types: Collection[str] = ()) -> list[Task]:
+        """Return the tasks that ended after `time` or are running, in no particular order.
+
+        If `types` is given, only tasks of these types are returned.
+        """
+        by_upid: dict[str, Task] = {}
+        for node in sorted(self._recent.keys() | self.indexes.keys()):
+            index = self.indexes.get(node, NodeTaskIndex({}))
+            recent = chain.from_iterable(self._recent.get(node, {}).values())
+            tasks = [task for task in recent if task.is_running or task.end_time >= time]
+            # The index comes last: it may have the end of a task that the cluster lists as running.
+            tasks += [
+                task
+                for task in chain.from_iterable(index.tasks.values())
+                if task.end_time >= time and task.status is not None
+            ]
+            for task in tasks:
+                if task.start_time >= index.join_time and (not types or task.type in types):
+                    by_upid[task.upid] = task if task.node == node else task._replace(node=node)
+        return list(by_upid.values())
 
     def since_creation(self, id_: str) -> list[Task]:
         """Return a machine's tasks by end time, starting with its creation or last restore."""
@@ -190,6 +213,12 @@ class TaskHistory:
             tasks += self.node_level_tasks.get(node, ())
         backups = [task for task in tasks if task.type == "vzdump"]
         return sorted(backups, key=lambda task: (-task.start_time, task.upid))
+
+    def was_destroyed_at(self, machine: Machine, time: float) -> bool:
+        """Whether a machine had been destroyed at `time`, and was restored only afterwards."""
+        tasks = self.for_id(str(machine.vm_id))
+        earlier = [task for task in tasks if task.succeeded and task.end_time <= time]
+        return bool(earlier) and earlier[-1].operation is Operation.DESTROY
 
     def owns_backup(self, machine: Machine, name: str, end_time: float) -> bool:
         """Whether a backup belongs to this machine and not to an earlier one with the same ID.

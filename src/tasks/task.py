@@ -1,51 +1,17 @@
-"""A Proxmox task and the operations that tasks perform."""
+"""A Proxmox task, as the task lists report it."""
 
+import math
 import re
-from enum import Enum
 from typing import NamedTuple, TypedDict
 
 from ..text.sanitize import sanitize
 from ..transport.values import Number, parse_int, parse_rows
+from .task_types import MACHINE, OPERATIONS, Operation, TaskType, describe_task_type
 
 MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
-
-
-class Operation(Enum):
-    """What a task does, whether to a VM, to a container or through HA."""
-
-    START = ("qmstart", "vzstart", "hastart")
-    SHUTDOWN = ("qmshutdown", "vzshutdown")
-    STOP = ("qmstop", "vzstop")
-    HA_STOP = ("hastop",)  # a shutdown or a forced stop: the task does not say which
-    REBOOT = ("qmreboot", "vzreboot")
-    HIBERNATE = ("qmsuspend",)
-    BULK_START = ("startall",)
-    BULK_SHUTDOWN = ("stopall",)
-    BACKUP = ("vzdump",)
-    RESTORE = ("qmrestore", "vzrestore")
-    MIGRATE = ("qmigrate", "vzmigrate", "hamigrate")
-    CREATE = ("qmcreate", "vzcreate")
-    CLONE = ("qmclone", "vzclone")
-    DESTROY = ("qmdestroy", "vzdestroy")
-    CONVERT_TO_TEMPLATE = ("qmtemplate", "vztemplate")
-    SNAPSHOT = ("qmsnapshot", "vzsnapshot")
-    DELETE_SNAPSHOT = ("qmdelsnapshot", "vzdelsnapshot")
-    ROLLBACK = ("qmrollback", "vzrollback")
-    OTHER = ()
-
-
-OPERATIONS = {type_: operation for operation in Operation for type_ in operation.value}
-LABELS = {  # any other task is labelled with its type, minus the prefix
-    Operation.BACKUP: "backup",
-    Operation.MIGRATE: "migration",
-    Operation.BULK_START: "bulk start",
-    Operation.BULK_SHUTDOWN: "bulk shutdown",
-    Operation.STOP: "forced stop",
-    Operation.DELETE_SNAPSHOT: "removal of a snapshot",
-    Operation.HA_STOP: "stop through HA",
-    Operation.HIBERNATE: "hibernation",
-}
-TYPE_PREFIX = re.compile("^(ha|qm|vz)")
+ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
+UPTIME_TICKS_PER_SECOND = 100
+MACHINE_ID = re.compile(r"(\d+)(?:$|@|-\w+>)", re.ASCII)
 
 
 class TaskRow(TypedDict, total=False):
@@ -108,9 +74,36 @@ class Task(NamedTuple):
         return OPERATIONS.get(self.type, self.type)
 
     @property
+    def description(self) -> TaskType:
+        return describe_task_type(self.type, self.id)
+
+    @property
     def label(self) -> str:
         """A noun for display, such as "backup". Logic uses `operation` instead."""
-        return LABELS.get(self.operation) or TYPE_PREFIX.sub("", self.type)
+        return self.description.label
+
+    @property
+    def vm_id(self) -> int | None:
+        """The ID of the machine that the task works on, if there is one."""
+        vm_id = parse_vm_id(self.id)
+        if vm_id is None or "@" in self.id or self.description.subject == MACHINE:
+            return vm_id
+        return None  # a pool or a storage may have a number as its name
+
+    @property
+    def node_uptime(self) -> float:
+        """The node's uptime in seconds when the task started, or infinity if it is unknown.
+
+        The fourth field of a UPID is the start time of the task's process, in ticks since the boot.
+        """
+        match = re.match(r"UPID:[^:]+:\w+:([0-9A-F]{8,}):", self.upid)
+        return int(match[1], 16) / UPTIME_TICKS_PER_SECOND if match else math.inf
+
+
+def parse_vm_id(task_id: str) -> int | None:
+    """Return the machine in a task's ID. Examples: 104, 104@usb, 104-scsi1>105-scsi1."""
+    match = MACHINE_ID.match(task_id)
+    return int(match[1]) if match else None
 
 
 def is_success(status: str) -> bool:

@@ -12,6 +12,7 @@ from .task import Task, parse_log_lines
 STORAGE_LINE = re.compile(
     r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)"
 )
+COMMAND_LINE = re.compile(r"INFO: starting new backup job: (.*)")
 START_LINE = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
 FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
 # The date format is strict because a hook script may log the same words with another format.
@@ -47,6 +48,7 @@ class BackupLog(NamedTuple):
     stopped: set[int]  # the machines that were shut down for the backup (stop mode)
     unread: ProxmoxError | None = None  # why the log could not be fetched
     waits: bool = False  # the task is waiting for another backup to finish
+    command: str = ""  # the vzdump command line, if the task got as far as logging it
 
 
 def parse_backup_log(task: Task, data: object) -> BackupLog:
@@ -77,7 +79,8 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         results[vm_id] = _parse_result(section, task.start_time, status or str(task.status))
     is_waiting = lines == ["INFO: trying to get global lock - waiting..."]
     error = "" if task.status == "job errors" else error
-    return BackupLog(task, storage, results, error, stopped, waits=is_waiting)
+    command = next((match[1] for line in lines if (match := COMMAND_LINE.match(line))), "")
+    return BackupLog(task, storage, results, error, stopped, waits=is_waiting, command=command)
 
 
 def _parse_section_status(lines: list[str]) -> tuple[int, str]:

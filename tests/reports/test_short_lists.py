@@ -196,6 +196,6 @@ def test_a_malformed_detail_does_not_hide_the_other_details(monkeypatch: Patch) 
 
 
 def test_only_node_boots_in_the_last_day_are_reported(call: Call, demo: Cluster) -> None:
-    assert "Booted" not in call(TOOL, name="web").text
+    assert "booted" not in call(TOOL, name="web").text
     demo.pve.nodes["pve1"]["usage"]["uptime"] = 7200
-    assert "Booted: pve1 at about" in call(TOOL, name="web").text
+    assert "pve1 booted." in call(TOOL, name="web").text

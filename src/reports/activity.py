@@ -1,0 +1,52 @@
+"""The timeline of a machine list: the history of the listed machines, or of a destroyed one."""
+
+from collections.abc import Collection
+
+from ..text.times import DAY
+from ..timeline.build import fetch_destroyed_ids, fetch_timeline
+from .selection import Details, Selection
+
+MAX_FULL_HISTORIES = 3  # the timeline of more machines covers only the last 24 hours
+CONFIG_NOTE = "Most configuration changes leave no task and are not listed."
+FULL_HISTORY_NOTE = f"{CONFIG_NOTE} Successful backup jobs are listed for the last 24 hours only."
+
+
+def activity_title(machine_count: int) -> str:
+    return "History" if machine_count <= MAX_FULL_HISTORIES else "Recent activity (last 24 hours)"
+
+
+def fetch_activity(selection: Selection) -> Details:
+    """Fetch the timeline of the listed machines."""
+    return _fetch_history(selection, [machine.vm_id for machine in selection.shown])
+
+
+def fetch_destroyed_machines(selection: Selection) -> Details:
+    """Fetch the history of the machines that the name filter matches but that no longer exist."""
+    reader, history, filters = selection.reader, selection.history, selection.filters
+    if not filters.name:
+        return Details()
+    existing_ids = {machine.vm_id for machine in selection.all_machines}
+    ids = [int(word) for word in filters.name.split() if word.isdecimal() and history.for_id(word)]
+    if not ids and not any(map(filters.has_name, (m.name for m in selection.all_machines))):
+        ids = fetch_destroyed_ids(reader, history, filters.has_name)
+    missing_ids = [vm_id for vm_id in dict.fromkeys(ids) if vm_id not in existing_ids]
+    if not missing_ids:
+        return Details()
+    missing_ids = missing_ids[:MAX_FULL_HISTORIES]
+    details = _fetch_history(selection, missing_ids)
+    details.notes += [
+        f"Machine {vm_id} was not found, but the history shows its tasks." for vm_id in missing_ids
+    ]
+    return details
+
+
+def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
+    reader, machines = selection.reader, selection.all_machines
+    scope: Collection[int] | None = vm_ids
+    if len(vm_ids) <= MAX_FULL_HISTORIES:
+        start, note = 0.0, FULL_HISTORY_NOTE
+    else:  # a list of all machines also shows what happened to nodes and destroyed machines
+        start, note = reader.now - DAY, CONFIG_NOTE
+        scope = None if selection.filters.is_empty else vm_ids
+    timeline = fetch_timeline(reader, selection.history, machines, start, reader.now, vm_ids=scope)
+    return Details(timeline=timeline.events, activity=[*timeline.notes, note])

@@ -1,0 +1,63 @@
+"""What the first lines of a task's log say about the task."""
+
+import re
+from typing import NamedTuple
+
+from ..text.sanitize import sanitize
+from .task import Task
+
+MAX_DETAIL_CHARS = 120
+HA_MARKER = "task started by HA resource agent"
+EMPTY_LOG = ["no content"]
+
+CLONE_LINE = re.compile(r"^creating a clone of \w+ \d+ with ID (\d+)$", re.MULTILINE)
+DISK_NAME = re.compile(r"\b(?:vm|subvol)-(\d+)-disk-")
+MIGRATION_LINE = re.compile(r"(?:starting|Requesting HA) migration \w+ \w+ \d+ to node '?([\w.-]+)")
+ARCHIVE_NAME = re.compile(r"vzdump-(?:qemu|lxc)-\d+-[\w.-]+|\b(?:vm|ct)/\d+/\d{4}-[\dT:-]+Z")
+CONFIG_LINE = re.compile(r"^update VM \d+: (.+)", re.MULTILINE)
+DELETION_LINE = re.compile(r"^Removed volume '(.+)'", re.MULTILINE)
+UPLOAD_LINE = re.compile(r"^target file: (?:.*/)?(.+)", re.MULTILINE)
+DISK_COPY_LINE = re.compile(
+    r"^create full clone of (?:drive|mountpoint) (\w+ \(.+\))", re.MULTILINE
+)
+ITEM_PATTERNS = {
+    "qmrestore": ARCHIVE_NAME,
+    "vzrestore": ARCHIVE_NAME,
+    "qmconfig": CONFIG_LINE,
+    "imgdel": DELETION_LINE,
+    "imgcopy": UPLOAD_LINE,
+    "qmmove": DISK_COPY_LINE,
+}
+CLONE_TYPES = ("qmclone", "vzclone")
+MIGRATION_TYPES = ("qmigrate", "vzmigrate", "hamigrate")
+TYPES_WITH_DETAILS = frozenset((*ITEM_PATTERNS, *CLONE_TYPES, *MIGRATION_TYPES))
+# Options whose values are free text, which may contain credentials.
+PRIVATE_OPTIONS = ("args", "cipassword", "description", "env", "sshkeys")
+PRIVATE_VALUE = re.compile(rf"(-(?:{'|'.join(PRIVATE_OPTIONS)})) .*")
+
+
+class LogDetails(NamedTuple):
+    """The facts in the first lines of a log. Text is sanitised, and empty if it is unknown."""
+
+    by_ha: bool | None = None  # None if the log is empty or was not read
+    new_vm_id: int | None = None  # the machine that a clone creates
+    target_node: str = ""  # of a migration
+    item: str = ""  # the restored backup, the changed options, or the volume or file
+
+
+def parse_log_details(task: Task, lines: list[str]) -> LogDetails:
+    """Parse the first lines of a task's log."""
+    if not lines or lines == EMPTY_LOG:
+        return LogDetails()
+    text = "\n".join(lines)
+    details = LogDetails(by_ha=lines[0] == HA_MARKER)
+    if task.type in CLONE_TYPES:
+        # Proxmox VE 8 does not log the new ID, but the names of the new disks contain it.
+        ids = CLONE_LINE.findall(text) + [id_ for id_ in DISK_NAME.findall(text) if id_ != task.id]
+        return details._replace(new_vm_id=int(ids[0]) if ids else None)
+    if task.type in MIGRATION_TYPES and (match := MIGRATION_LINE.search(text)):
+        return details._replace(target_node=sanitize(match[1], MAX_DETAIL_CHARS))
+    if task.type in ITEM_PATTERNS and (items := ITEM_PATTERNS[task.type].findall(text)):
+        item = PRIVATE_VALUE.sub(r"\1 ...", items[0]) if task.type == "qmconfig" else items[0]
+        return details._replace(item=sanitize(item, MAX_DETAIL_CHARS))
+    return details

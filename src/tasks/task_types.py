@@ -1,0 +1,247 @@
+"""The types of Proxmox tasks: what each one does, the words for it, and how much it matters."""
+
+import re
+from enum import Enum, IntEnum, auto
+from typing import NamedTuple
+
+from ..text.sanitize import quote, sanitize
+
+
+class Operation(Enum):
+    """What a task does, whether to a VM, to a container or through HA."""
+
+    START = auto()
+    SHUTDOWN = auto()
+    STOP = auto()
+    HA_STOP = auto()  # a shutdown or a forced stop: the task does not say which
+    REBOOT = auto()
+    HIBERNATE = auto()
+    BULK_START = auto()
+    BULK_SHUTDOWN = auto()
+    BACKUP = auto()
+    RESTORE = auto()
+    MIGRATE = auto()
+    CREATE = auto()
+    CLONE = auto()
+    DESTROY = auto()
+    CONVERT_TO_TEMPLATE = auto()
+    SNAPSHOT = auto()
+    DELETE_SNAPSHOT = auto()
+    ROLLBACK = auto()
+    OTHER = auto()
+
+
+class Rank(IntEnum):
+    """How much an event matters. A full timeline drops the lowest rank first."""
+
+    ROUTINE = 0
+    CHANGE = 1
+    DISRUPTION = 2  # failures, forced stops and minor deletions
+    LOSS = 3  # data was deleted or overwritten, or a node went down
+
+
+class TaskType(NamedTuple):
+    """The description of a task type.
+
+    Attributes:
+        label: A noun, such as "disk move".
+        phrase: An infinitive with {} for the task's subject, such as "move a disk of {}".
+        past: The past tense of the phrase's first word.
+        subject: What the task's ID names: MACHINE, or a noun such as "disk".
+        detailed_phrase: Replaces `phrase` if the task's log names an {item}, such as a backup.
+    """
+
+    label: str
+    phrase: str
+    past: str
+    rank: Rank
+    subject: str = ""
+    operation: Operation = Operation.OTHER
+    detailed_phrase: str = ""
+
+    def to_past(self, action: str) -> str:
+        """Put a phrase of this type into the past tense."""
+        return f"{self.past} {action.partition(' ')[2]}"
+
+    def with_item(self, phrase: str) -> "TaskType":
+        return self._replace(detailed_phrase=phrase)
+
+
+MACHINE = "machine"
+UNSAFE_TYPE_CHARS = re.compile(r"[^\w.-]")  # an unknown type becomes part of a format string
+ROUTINE, CHANGE, DISRUPTION, LOSS = Rank
+
+
+def _guest(
+    label: str, phrase: str, past: str, rank: Rank, operation: Operation = Operation.OTHER
+) -> TaskType:
+    return TaskType(label, phrase, past, rank, MACHINE, operation)
+
+
+def _creation(noun: str) -> TaskType:
+    return TaskType(f"{noun} creation", "create {}", "created", CHANGE, noun)
+
+
+def _removal(noun: str) -> TaskType:
+    return TaskType(f"{noun} removal", "destroy {}", "destroyed", LOSS, noun)
+
+
+# A key lists the types that share a description. "type:id" applies to one task ID only.
+_TABLE = {
+    # Power
+    "qmstart vzstart hastart": _guest("start", "start {}", "started", ROUTINE, Operation.START),
+    "qmshutdown vzshutdown": _guest(
+        "shutdown", "shut down {}", "shut", ROUTINE, Operation.SHUTDOWN
+    ),
+    "qmstop vzstop": _guest(
+        "forced stop", "force-stop {}", "force-stopped", DISRUPTION, Operation.STOP
+    ),
+    "hastop hashutdown": _guest(
+        "stop through HA", "stop {}", "stopped", ROUTINE, Operation.HA_STOP
+    ),
+    "qmreboot vzreboot": _guest("reboot", "reboot {}", "rebooted", ROUTINE, Operation.REBOOT),
+    "qmreset": _guest("reset", "hard-reset {}", "hard-reset", DISRUPTION),
+    "qmpause vzsuspend": _guest("pause", "pause {}", "paused", ROUTINE),
+    "qmresume vzresume": _guest("resume", "resume {}", "resumed", ROUTINE),
+    "qmsuspend": _guest("hibernation", "hibernate {}", "hibernated", ROUTINE, Operation.HIBERNATE),
+    # Lifecycle
+    "qmcreate vzcreate": _guest("creation", "create {}", "created", CHANGE, Operation.CREATE),
+    "qmclone vzclone": _guest("clone", "clone {}", "cloned", CHANGE, Operation.CLONE),
+    "qmdestroy vzdestroy": _guest("deletion", "destroy {}", "destroyed", LOSS, Operation.DESTROY),
+    "qmtemplate vztemplate": _guest(
+        "template conversion",
+        "convert {} to a template",
+        "converted",
+        CHANGE,
+        Operation.CONVERT_TO_TEMPLATE,
+    ),
+    "qmigrate vzmigrate hamigrate": _guest(
+        "migration", "migrate {}", "migrated", CHANGE, Operation.MIGRATE
+    ),
+    "qmtunnel vzmtunnel": _guest(
+        "incoming migration", "receive {} from another cluster", "received", CHANGE
+    ),
+    "qmconfig": _guest("configuration change", "reconfigure {}", "reconfigured", CHANGE).with_item(
+        "reconfigure {} with {item}"
+    ),
+    # Disks, snapshots and backups of a machine
+    "resize qmresize": _guest("disk resize", "resize a disk of {}", "resized", CHANGE),
+    "qmmove move_volume": _guest("disk move", "move a disk of {}", "moved", CHANGE).with_item(
+        "move disk {item} of {}"
+    ),
+    "qmsnapshot vzsnapshot": _guest(
+        "snapshot", "take a snapshot of {}", "took", ROUTINE, Operation.SNAPSHOT
+    ),
+    "qmdelsnapshot vzdelsnapshot": _guest(
+        "snapshot removal",
+        "delete a snapshot of {}",
+        "deleted",
+        DISRUPTION,
+        Operation.DELETE_SNAPSHOT,
+    ),
+    "qmrollback vzrollback": _guest(
+        "rollback", "roll back {} to a snapshot", "rolled", LOSS, Operation.ROLLBACK
+    ),
+    "vzdump": _guest("backup", "back up {}", "backed", CHANGE, Operation.BACKUP),
+    "qmrestore vzrestore": _guest(
+        "restore", "restore {} from a backup", "restored", LOSS, Operation.RESTORE
+    ).with_item("restore {} from backup {item}"),
+    "vzmount": _guest("mount", "mount the file system of {}", "mounted", ROUTINE),
+    "vzumount": _guest("unmount", "unmount the file system of {}", "unmounted", ROUTINE),
+    "push_file": _guest("file copy", "copy a file into {}", "copied", ROUTINE),
+    "pull_file": _guest("file copy", "copy a file out of {}", "copied", ROUTINE),
+    # Bulk actions
+    "startall": TaskType("bulk start", "start {}", "started", CHANGE, "", Operation.BULK_START),
+    "stopall": TaskType(
+        "bulk shutdown", "shut down {}", "shut", CHANGE, "", Operation.BULK_SHUTDOWN
+    ),
+    "bulk-start": TaskType("bulk start", "start {}", "started", CHANGE),
+    "bulk-shutdown": TaskType("bulk shutdown", "shut down {}", "shut", CHANGE),
+    "suspendall bulk-suspend": TaskType("bulk suspend", "suspend {}", "suspended", CHANGE),
+    "migrateall bulk-migrate": TaskType("bulk migration", "migrate {}", "migrated", CHANGE),
+    # Storage content. The ID is "104@usb" for a machine's volume, otherwise the storage.
+    "imgdel": TaskType(
+        "volume deletion", "delete a volume of {}", "deleted", LOSS, "storage"
+    ).with_item("delete {volume} {item} of {}"),
+    "imgdel:": TaskType("volume deletion", "erase a deleted volume", "erased", CHANGE),
+    "unknownimgdel": TaskType("volume deletion", "delete an orphaned disk", "deleted", LOSS),
+    "prunebackups": TaskType(
+        "backup pruning", "prune the backups of {}", "pruned", LOSS, "storage"
+    ),
+    "imgcopy": TaskType("upload", "upload a file", "uploaded", ROUTINE).with_item("upload {item}"),
+    "download": TaskType("download", "download {}", "downloaded", ROUTINE, "file"),
+    "ociregistrypull": TaskType("image download", "download {}", "downloaded", ROUTINE, "image"),
+    "pbs-download": TaskType("file restore", "download files from a backup", "downloaded", ROUTINE),
+    # Disks of a node
+    "wipedisk": TaskType("disk wipe", "wipe {}", "wiped", LOSS, "disk"),
+    "diskinit": TaskType("disk initialization", "initialize {}", "initialized", CHANGE, "disk"),
+    "dircreate": _creation("directory storage"),
+    "dirremove": _removal("directory storage"),
+    "lvmcreate": _creation("volume group"),
+    "lvmremove": _removal("volume group"),
+    "lvmthincreate": _creation("thin pool"),
+    "lvmthinremove": _removal("thin pool"),
+    "zfscreate": _creation("ZFS pool"),
+    "zfsremove": _removal("ZFS pool"),
+    # Nodes and the cluster
+    "aptupdate": TaskType("package list update", "update the package lists", "updated", ROUTINE),
+    "srvstart": TaskType("service start", "start {}", "started", ROUTINE, "service"),
+    "srvstop": TaskType("service stop", "stop {}", "stopped", CHANGE, "service"),
+    "srvrestart": TaskType("service restart", "restart {}", "restarted", CHANGE, "service"),
+    "srvreload": TaskType("service reload", "reload {}", "reloaded", ROUTINE, "service"),
+    "srvreload:networking": TaskType(
+        "network reload", "apply the network configuration", "applied", CHANGE
+    ),
+    "reloadnetworkall": TaskType(
+        "SDN reload", "apply the SDN configuration of all nodes", "applied", CHANGE
+    ),
+    "clustercreate": _creation("cluster"),
+    "clusterjoin": TaskType("cluster join", "join {node} to the cluster", "joined", CHANGE),
+    "auth-realm-sync": TaskType("realm sync", "sync {}", "synced", ROUTINE, "realm"),
+    "auth-realm-sync-test": TaskType(
+        "realm sync preview", "preview a sync of {}", "previewed", ROUTINE, "realm"
+    ),
+    # Certificates
+    "acmenewcert": TaskType("certificate order", "order a certificate", "ordered", CHANGE),
+    "acmerenew": TaskType("certificate renewal", "renew the certificate", "renewed", ROUTINE),
+    "acmerevoke": TaskType("certificate revocation", "revoke the certificate", "revoked", CHANGE),
+    "acmeregister": TaskType("ACME registration", "register an ACME account", "registered", CHANGE),
+    "acmeupdate acmerefresh": TaskType("ACME update", "update an ACME account", "updated", ROUTINE),
+    "acmedeactivate": TaskType(
+        "ACME deactivation", "deactivate an ACME account", "deactivated", CHANGE
+    ),
+    # Ceph
+    "cephcreateosd": TaskType(
+        "Ceph OSD creation", "create a Ceph OSD on {}", "created", CHANGE, "disk"
+    ),
+    "cephdestroyosd": _removal("Ceph OSD"),
+    "cephcreatemon": _creation("Ceph monitor"),
+    "cephdestroymon": _removal("Ceph monitor"),
+    "cephcreatemgr": _creation("Ceph manager"),
+    "cephdestroymgr": _removal("Ceph manager"),
+    "cephcreatemds": _creation("Ceph metadata server"),
+    "cephdestroymds": _removal("Ceph metadata server"),
+    "cephcreatepool": _creation("Ceph pool"),
+    "cephdestroypool": _removal("Ceph pool"),
+    "cephfscreate": _creation("Ceph file system"),
+    "cephdestroyfs": _removal("Ceph file system"),
+    "cephsetpool": TaskType("Ceph pool change", "edit {}", "edited", CHANGE, "Ceph pool"),
+    "cephsetflags": TaskType("Ceph flag change", "change the Ceph flags", "changed", CHANGE),
+}
+TASK_TYPES = {name: task_type for names, task_type in _TABLE.items() for name in names.split()}
+OPERATIONS = {
+    name: task_type.operation
+    for name, task_type in TASK_TYPES.items()
+    if task_type.operation is not Operation.OTHER
+}
+
+
+def describe_task_type(name: str, task_id: str) -> TaskType:
+    """Return the description of a task type, or a generic one if the type is unknown."""
+    if known := TASK_TYPES.get(f"{name}:{task_id}") or TASK_TYPES.get(name):
+        return known
+    label = f"task {quote(sanitize(UNSAFE_TYPE_CHARS.sub('', name), 40))}"
+    if not task_id:
+        return TaskType(label, f"run {label}", "ran", CHANGE)
+    subject = MACHINE if name.startswith(("qm", "vz", "ha")) else "ID"
+    return TaskType(label, f"run {label} for {{}}", "ran", CHANGE, subject)

@@ -1,0 +1,178 @@
+"""Builds the timeline of a period: collects, folds, limits and describes its entries."""
+
+from collections.abc import Callable, Collection, Iterable
+from typing import NamedTuple
+
+from ..models import Event, Machine
+from ..tasks.history import TaskHistory
+from ..tasks.task import Task
+from ..tasks.task_types import Rank
+from ..text.formatting import join_truncated, pluralize
+from ..text.times import HOUR
+from ..transport.reader import ClusterReader
+from .entry import NODE_KINDS, Entry
+from .folding import fold_entries
+from .ha import mark_recoveries, mark_restarts
+from .logs import LogReader
+from .merging import Group, arrange
+from .names import MachineNames, fetch_former_names
+from .phrases import Phrases
+from .scope import Scope
+from .sentences import describe_group
+from .sources import fetch_node_entries, fetch_untracked_stops, task_entries, untracked_restarts
+
+DEFAULT_LIMIT = 15  # events
+FOLD_MARGIN = HOUR  # how far before the period to look for the other tasks of an action
+DESTROY_TYPES = ("qmdestroy", "vzdestroy")
+
+
+class Timeline(NamedTuple):
+    """The events of a period, oldest first, and notes on what is missing from them."""
+
+    events: list[Event]
+    notes: list[str]
+
+    @property
+    def lines(self) -> list[str]:
+        return [event.text for event in self.events] + self.notes
+
+
+def fetch_timeline(
+    reader: ClusterReader,
+    history: TaskHistory,
+    machines: Iterable[Machine],
+    start: float,
+    end: float,
+    *,
+    vm_ids: Collection[int] | None = None,
+    limit: int = DEFAULT_LIMIT,
+) -> Timeline:
+    """Return the events that overlap a period. Times are in seconds since 1970.
+
+    Args:
+        machines: All machines of the cluster.
+        start: The start of the period, or 0 for the whole history of `vm_ids`.
+        vm_ids: The machines to report on. By default, the timeline covers the cluster.
+        limit: The number of events. Failures and losses may exceed it by a third.
+    """
+    scope = Scope(reader, history, {m.vm_id: m for m in machines}, start, end, vm_ids)
+    logs = LogReader(scope)
+    entries, tasks = _fetch_entries(scope, logs)
+
+    # Logs are fetched only for the entries that fit. What they say can split or join groups.
+    groups, omitted = arrange(entries, limit)
+    logs.fetch_details(groups)
+    entries = [entry for group in groups for entry in group]
+    entries += [part for entry in entries for part in _release_unconfirmed_parts(entry)]
+    entries = sorted((e for e in entries if _is_in_scope(scope, e)), key=_chronological)
+    groups, more_omitted = arrange(entries, limit)
+
+    names = MachineNames(scope, tasks)
+    names.fetch_former_names(entries, logs)
+    phrases = Phrases(reader, names)
+    groups.sort(key=lambda group: _chronological(group[0]))
+    events = [_to_event(group, describe_group(phrases, group)) for group in groups]
+    return Timeline(events, _describe_limits(scope, omitted + more_omitted))
+
+
+def fetch_destroyed_ids(
+    reader: ClusterReader, history: TaskHistory, matches: Callable[[str], bool]
+) -> list[int]:
+    """Return the IDs of destroyed machines whose name in a backup log matches, newest first."""
+    deletions = [task for task in history.active_since(0, DESTROY_TYPES) if task.succeeded]
+    deletions.sort(key=lambda task: (task.start_time, task.upid), reverse=True)
+    logs = LogReader(Scope(reader, history, {}, 0, reader.now))
+    names = fetch_former_names(history, deletions, logs)
+    return [task.vm_id for task, name in names.items() if task.vm_id and matches(name)]
+
+
+def _fetch_entries(scope: Scope, logs: LogReader) -> tuple[list[Entry], list[Task]]:
+    """Return the folded entries of the period, and the tasks that they were made from."""
+    node_entries = fetch_node_entries(scope)
+    earliest = min([scope.start, *(entry.time for entry in node_entries)])
+    tasks = {*scope.tasks_since(earliest - FOLD_MARGIN), *logs.fetch_origin_clones()}
+    ordered_tasks = sorted(tasks, key=lambda task: (task.start_time, task.upid))
+    entries = node_entries + task_entries(scope, ordered_tasks)
+    mark_recoveries(scope, entries)
+    entries = fold_entries(entries)
+    mark_restarts(scope, entries)
+    entries += [*fetch_untracked_stops(scope), *untracked_restarts(scope)]
+    entries = [entry for entry in entries if _is_in_scope(scope, entry)]
+    return sorted(entries, key=_chronological), ordered_tasks
+
+
+def _is_in_scope(scope: Scope, entry: Entry) -> bool:
+    """Whether an entry overlaps the period and may concern the selected machines."""
+    if entry.end_time < scope.start or (entry.time > scope.end and scope.end < scope.reader.now):
+        return False  # a period that ends now includes tasks from a clock that is ahead
+    if scope.vm_ids is None or entry.vm_id:
+        return True
+    if entry.end_time < min(scope.creation_times.values(), default=0):
+        return False
+    is_recent = entry.end_time >= scope.routine_start
+    if entry.type == "vzdump":
+        if entry.backup:
+            return bool(entry.vm_ids or (entry.backup.error and is_recent))
+        return is_recent or entry.failed
+    if entry.type in NODE_KINDS and is_recent:
+        nodes = {machine.node for machine in scope.selected_machines}
+        return bool(entry.vm_ids) or entry.node in nodes
+    return bool(entry.vm_ids)
+
+
+def _release_unconfirmed_parts(entry: Entry) -> list[Entry]:
+    """Detach and return the tasks that ran during a backup but, as its log shows, not for it."""
+    log = entry.backup
+    if not log or not log.command:
+        return []
+    released = [
+        part
+        for part in entry.parts
+        if part.vm_id
+        not in (log.stopped if part.type in ("qmshutdown", "qmstart") else log.results)
+    ]
+    entry.parts = [part for part in entry.parts if part not in released]
+    for part in released:
+        part.parent = None
+    return released
+
+
+def _chronological(entry: Entry) -> tuple[int, str]:
+    return entry.time, entry.task.upid if entry.task else ""
+
+
+def _to_event(group: Group, text: str) -> Event:
+    first = group[0]
+    is_running = any(entry.is_running for entry in group)
+    return Event(
+        time=first.time,
+        end_time=None if is_running else max(entry.end_time for entry in group),
+        node=first.node,
+        user=first.parent.user if first.parent else first.user,
+        vm_ids=sorted(set().union(*(entry.vm_ids for entry in group))),
+        succeeded=None if is_running and not first.failed else not first.failed,
+        text=text,
+    )
+
+
+def _describe_limits(scope: Scope, omitted: list[Group]) -> list[str]:
+    """Say what the timeline leaves out."""
+    notes = []
+    if omitted:
+        count = sum(map(len, omitted))
+        important = sum(len(group) for group in omitted if group[0].rank >= Rank.DISRUPTION)
+        if important:
+            events = pluralize(count, "more event")
+            notes.append(f"Not listed: {events}, including {important:,} failed or disruptive.")
+        else:
+            notes.append(f"Not listed: {pluralize(count, 'routine event')}.")
+    indexes = scope.history.indexes
+    record_starts = {node: indexes[node].complete_since for node in scope.nodes if node in indexes}
+    truncated = {node: time for node, time in record_starts.items() if time > scope.start}
+    if truncated:
+        time = scope.reader.times.format(max(truncated.values()))
+        notes.append(
+            f"The task history of {join_truncated(truncated)} is complete only from {time} on: "
+            "Proxmox discards older tasks."
+        )
+    return notes

@@ -1,0 +1,107 @@
+"""An entry of the timeline: one thing that happened, before it is merged or put into words."""
+
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+from enum import Enum, auto
+
+from ..inventory.boots import Boot
+from ..tasks.log_details import LogDetails
+from ..tasks.task import Task
+from ..tasks.task_types import Rank
+from ..tasks.vzdump_log import BackupLog
+
+
+class Kind(Enum):
+    """The kinds of entries that no single task describes."""
+
+    NODE_BOOT = auto()  # includes the shutdown before it
+    NODE_SHUTDOWN = auto()  # the node has not booted since
+    HA_RECOVERY = auto()  # HA started a machine on another node, without a migration
+    HA_RESTART = auto()  # HA started a machine that no task had stopped
+    STOP_WITH_NODE = auto()
+    STOP_WITHOUT_TASK = auto()
+    RESTART_WITHOUT_TASK = auto()
+
+
+NO_DETAILS = LogDetails()
+NODE_KINDS = (Kind.NODE_BOOT, Kind.NODE_SHUTDOWN)
+LOSS_KINDS = (*NODE_KINDS, Kind.HA_RECOVERY)
+
+
+@dataclass(eq=False, slots=True)
+class Entry:
+    """One action with the tasks that belong to it. Times are in seconds since 1970.
+
+    Attributes:
+        type: The type of `task`, or a Kind.
+        end_time: The current time if the action is still running.
+        user: Who asked for the action, or None if nobody is known to have asked.
+        is_managed: HA manages the machine now.
+        by_ha: There is evidence that HA acted on its own.
+        request: The HA request that `task` carried out.
+        parts: The entries that were folded into this one.
+        parent: The action that this entry belongs to. A failed part remains an entry of its own.
+        lost_node: The node from which HA recovered the machine.
+        job: The name of the backup job, if it is known.
+        error: Why the task failed, in Proxmox's words.
+    """
+
+    type: str | Kind
+    time: int
+    end_time: int
+    node: str
+    vm_id: int | None = None
+    task: Task | None = None
+    user: str | None = None
+    is_managed: bool = False
+    by_ha: bool = False
+    request: Task | None = None
+    parts: list["Entry"] = field(default_factory=list)
+    parent: "Entry | None" = None
+    boot: Boot | None = None
+    lost_node: str = ""
+    details: LogDetails = NO_DETAILS
+    backup: BackupLog | None = None
+    job: str = ""
+    error: str = ""
+
+    @property
+    def failed(self) -> bool:
+        return bool(self.error)
+
+    @property
+    def is_running(self) -> bool:
+        if self.task:
+            return self.task.is_running
+        return any(part.is_running for part in self.parts)
+
+    @property
+    def is_backup_job(self) -> bool:
+        """Whether the scheduler started this backup, rather than a user."""
+        return self.type == "vzdump" and self.user is None
+
+    @property
+    def subject(self) -> Hashable:
+        """A key for what the entry is about: a machine, a node, or something on a node."""
+        return self.vm_id or (self.node, self.task and self.task.id)
+
+    @property
+    def target_node(self) -> str:
+        """The node that a migration went to, or an empty string if that is unknown."""
+        other_nodes = (part.node for part in self.parts if part.node != self.node)
+        return self.details.target_node or next(other_nodes, "")
+
+    @property
+    def rank(self) -> Rank:
+        if self.task is None or isinstance(self.type, Kind):
+            return Rank.LOSS if self.type in LOSS_KINDS else Rank.DISRUPTION
+        rank = self.task.description.rank
+        return max(rank, Rank.DISRUPTION) if self.failed else rank
+
+    @property
+    def vm_ids(self) -> set[int]:
+        """The IDs of all machines that the action is known to involve."""
+        ids = {self.vm_id, self.details.new_vm_id, *(part.vm_id for part in self.parts)}
+        if self.backup:
+            ids.update(self.backup.results, self.backup.stopped)
+        return {vm_id for vm_id in ids if vm_id}

@@ -1,0 +1,66 @@
+"""Recognises the starts with which HA recovered or restarted a machine.
+
+HA runs its tasks as root@pam, so the user is no evidence. The sequence of a machine's tasks is.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from ..inventory.stops import fetch_ha_restarts
+from ..tasks.history import IDENTITY_RESETS, STOP_TYPES
+from ..tasks.task import ROOT_USER, Task
+from ..tasks.task_types import Operation
+from .entry import Entry, Kind
+from .folding import STARTS
+from .scope import Scope
+
+
+def mark_recoveries(scope: Scope, entries: Iterable[Entry]) -> None:
+    """Mark the starts of HA-managed machines that had last run on another node."""
+    for vm_id, starts in _root_starts(entries).items():
+        lost_nodes = dict(_unexplained_moves(scope.history.with_subtasks(str(vm_id))))
+        for entry in starts:
+            if entry.task in lost_nodes:
+                entry.type, entry.lost_node = Kind.HA_RECOVERY, lost_nodes[entry.task]
+                entry.user, entry.by_ha = None, True
+
+
+def mark_restarts(scope: Scope, entries: Iterable[Entry]) -> None:
+    """Mark the starts of HA-managed machines that no task had stopped. Call this after folding."""
+    for vm_id, starts in _root_starts(entries).items():
+        times = fetch_ha_restarts(scope.reader, scope.history, scope.machines[vm_id])
+        for entry in starts:
+            if entry.time in times:
+                entry.type, entry.user, entry.by_ha = Kind.HA_RESTART, None, True
+
+
+def _root_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]]:
+    """Return the starts by root that HA may have made on its own, by machine."""
+    starts = defaultdict(list)
+    for entry in entries:
+        is_root_start = entry.type in STARTS and entry.user == ROOT_USER and not entry.request
+        if entry.is_managed and entry.vm_id and is_root_start and not entry.failed:
+            starts[entry.vm_id].append(entry)
+    return starts
+
+
+def _unexplained_moves(tasks: Iterable[Task]) -> Iterator[tuple[Task, str]]:
+    """Yield each start of a machine that was running on another node, and that node."""
+    running_on = ""  # empty if the machine was stopped or its node is unknown
+    migration: Task | None = None
+    for task in sorted(tasks, key=lambda task: task.start_time):
+        if task.type == "hamigrate":
+            continue
+        if task.operation is Operation.MIGRATE:
+            migration = task
+            if task.status != "migration aborted":  # any other migration may have moved it
+                running_on = ""
+        elif migration and (migration.is_running or task.start_time <= migration.end_time):
+            if task.type in STARTS and migration.succeeded:
+                running_on = task.node
+        elif task.type in STARTS and task.succeeded:
+            if running_on not in ("", task.node):
+                yield task, running_on
+            running_on = task.node
+        elif task.succeeded and (task.type in STOP_TYPES or task.operation in IDENTITY_RESETS):
+            running_on = ""

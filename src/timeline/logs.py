@@ -1,0 +1,158 @@
+"""Adds what task logs say to the entries that are shown, within a budget of requests."""
+
+from collections.abc import Iterable
+from itertools import zip_longest
+
+from ..inventory.backups import fetch_job_name, fetch_task_logs
+from ..tasks.failure_reasons import needs_log, parse_failure_reason
+from ..tasks.log_details import CLONE_TYPES, TYPES_WITH_DETAILS, parse_log_details
+from ..tasks.task import ROOT_USER, Task, parse_log_lines
+from ..tasks.task_types import Operation
+from ..tasks.vzdump_log import BackupLog
+from ..transport.cache import Ttl
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from .entry import Entry, Kind
+from .folding import STARTS, STOPS
+from .scope import Scope
+
+MAX_LOGS = 20  # per call
+MAX_CLONE_LOGS = 10  # to find the clones that created the selected machines
+HEAD_LINES = 20
+
+
+class LogReader:
+    """Fetches at most MAX_LOGS task logs. A log that cannot be fetched only costs its details."""
+
+    def __init__(self, scope: Scope) -> None:
+        self._scope = scope
+        self._reader = scope.reader
+        self._reserved: set[Task] = set()
+
+    def reserve(self, tasks: Iterable[Task]) -> bool:
+        """Count these logs against the budget, or return False if they do not all fit."""
+        reserved = self._reserved.union(tasks)
+        if len(reserved) > MAX_LOGS:
+            return False
+        self._reserved = reserved
+        return True
+
+    def fetch_origin_clones(self) -> list[Task]:
+        """Return the clone tasks that created, or failed to create, a selected machine.
+
+        A clone task has the ID of its source, so only its log names the new machine.
+        """
+        scope = self._scope
+        uncreated = {
+            vm_id: tasks
+            for vm_id, tasks in scope.machine_tasks.items()
+            if not (tasks and tasks[0].operation is Operation.CREATE)
+        }
+        if not uncreated:
+            return []
+        clones = scope.history.active_since(scope.start, CLONE_TYPES)
+        clones.sort(key=lambda task: (task.start_time, task.upid), reverse=True)
+        candidates = {vm_id: self._possible_origins(vm_id, clones) for vm_id in uncreated}
+        nearest_first = [task for row in zip_longest(*candidates.values()) for task in row if task]
+        tasks = list(dict.fromkeys(nearest_first))[:MAX_CLONE_LOGS]
+        if not self.reserve(tasks):
+            return []
+        return [
+            task
+            for task, lines in self._fetch_lines(tasks).items()
+            if task in candidates.get(parse_log_details(task, lines).new_vm_id or 0, ())
+        ]
+
+    def _possible_origins(self, vm_id: int, clones: list[Task]) -> list[Task]:
+        """Return the clones between the ID's last release and the machine's first task."""
+        tasks = self._scope.machine_tasks[vm_id]
+        first_use = next((task.start_time for task in tasks if task.succeeded), self._reader.now)
+        release = self._scope.creation_times[vm_id]
+        return [clone for clone in clones if release <= clone.start_time <= first_use]
+
+    def fetch_details(self, groups: Iterable[list[Entry]]) -> None:
+        """Add the details to each group whose logs fit into the budget, in the given order.
+
+        A group is read completely or not at all, so that the budget cannot split it.
+        """
+        entries: dict[Task, Entry] = {}
+        for group in groups:
+            wanted = {entry.task: entry for entry in group if entry.task and _wants_log(entry)}
+            if self.reserve(task for task in wanted if not self._is_latest_job(task)):
+                entries |= wanted
+        backups = [task for task in entries if task.type == "vzdump"]
+        others = [task for task in entries if task.type != "vzdump"]
+        self._reader.prefetch(*map(_log_endpoint, self._reachable(others)))
+        for task, log in self.fetch_backup_logs(backups).items():
+            self._add_backup_log(entries[task], log)
+        for task, lines in self._fetch_lines(others).items():
+            _add_log(entries[task], task, lines)
+
+    def fetch_backup_logs(self, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
+        """Return the logs of reserved backup tasks, without those that cannot be fetched."""
+        logs = fetch_task_logs(self._reader, self._reachable(tasks), gap_label="")
+        return {task: log for task, log in logs.items() if not log.unread}
+
+    def _reachable(self, tasks: Iterable[Task]) -> list[Task]:
+        """Drop the tasks of nodes that are offline or did not send their task list."""
+        return [task for task in tasks if task.node in self._scope.history.indexes]
+
+    def _is_latest_job(self, task: Task) -> bool:
+        """Whether this is a node's latest backup job, whose log the call fetches in any case."""
+        if task.type != "vzdump" or task.id:
+            return False
+        node_tasks = self._scope.history.node_level_tasks.get(task.node, [])
+        return task == next((t for t in reversed(node_tasks) if t.type == "vzdump"), None)
+
+    def _fetch_lines(self, tasks: list[Task]) -> dict[Task, list[str]]:
+        endpoints = {task: _log_endpoint(task) for task in self._reachable(tasks)}
+        responses = self._reader.fetch_many(endpoints)
+        return {task: lines for task, lines in responses.items() if isinstance(lines, list)}
+
+    def _add_backup_log(self, entry: Entry, log: BackupLog) -> None:
+        if log.command:
+            is_scheduled = log.task.user == ROOT_USER and "--quiet 1" in log.command
+            entry.user = None if is_scheduled else log.task.user
+            entry.job = fetch_job_name(self._reader, log) if is_scheduled else ""
+        if self._scope.vm_ids is not None:
+            times = self._scope.creation_times
+            ids = {vm_id for vm_id, time in times.items() if time <= entry.end_time}
+            results = {vm_id: result for vm_id, result in log.results.items() if vm_id in ids}
+            log = log._replace(results=results, stopped=log.stopped & ids)
+        entry.backup = log
+        errors = [result.error for result in log.results.values() if result.error]
+        if log.task.failed and (errors or log.error or log.results):
+            entry.error = next(iter(errors), log.error)
+
+
+def _wants_log(entry: Entry) -> bool:
+    """Whether the log of an entry's task may add to its sentence."""
+    may_be_ha = entry.is_managed and entry.user == ROOT_USER and not entry.request
+    return (
+        entry.type == "vzdump"
+        or entry.type in TYPES_WITH_DETAILS
+        or entry.by_ha
+        or (may_be_ha and entry.type in (*STARTS, *STOPS))
+        or (entry.failed and needs_log(entry.error))
+    )
+
+
+def _log_endpoint(task: Task) -> Endpoint[list[str]]:
+    """Return the endpoint for the head of a log, or for all of it if it explains a failure."""
+    limit = 0 if task.failed and needs_log(str(task.status)) else HEAD_LINES
+    return Endpoint(
+        f"{task.path}/log?limit={limit}",
+        timeout=DETAIL_TIMEOUT,
+        cache_ttl=0 if task.is_running else Ttl.IMMUTABLE,
+        throttle_per_node=True,
+        parse=parse_log_lines,
+    )
+
+
+def _add_log(entry: Entry, task: Task, lines: list[str]) -> None:
+    entry.details = parse_log_details(task, lines[:HEAD_LINES])
+    if entry.failed:
+        entry.error = parse_failure_reason(str(task.status), lines)
+    if entry.details.by_ha and not entry.request:
+        entry.user, entry.by_ha = None, True
+    elif entry.details.by_ha is False and entry.type in (Kind.HA_RECOVERY, Kind.HA_RESTART):
+        entry.type, entry.user, entry.by_ha = task.type, task.user, False

@@ -1,0 +1,163 @@
+"""Merges repetitions of an action into one line, and chooses the lines that fit the limit.
+
+Only entries with the same action, actor and outcome are ever merged.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterable, Iterator
+from itertools import pairwise
+
+from ..tasks.failure_reasons import normalize_error
+from ..tasks.task_types import MACHINE, Operation, Rank
+from ..text.times import MINUTE
+from .entry import Entry, Kind
+from .folding import HA_REQUESTS
+
+Group = list[Entry]  # the entries of one line, oldest first
+
+BURST_GAP = 2 * MINUTE  # between entries that count as one burst
+MIN_SERIES_LENGTH = 3
+INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
+IMPORTANT_SHARE = 2 / 3  # of the limit, that disruptions and losses may take before they are merged
+OVERFLOW_RATIO = 4 / 3  # by how much disruptions and losses may exceed the limit
+
+
+def arrange(entries: list[Entry], limit: int) -> tuple[list[Group], list[Group]]:
+    """Return the groups to show, most important first, and the groups that do not fit.
+
+    Bursts and regular series are always merged. If there are still too many lines, all repetitions
+    are merged, from the lowest rank upwards. `entries` must be sorted by time.
+    """
+    by_action: dict[Hashable, Group] = defaultdict(list)
+    for entry in entries:
+        by_action[_action_key(entry)].append(entry)
+    actions = sorted(by_action.values(), key=lambda action: (action[0].rank, -len(action)))
+
+    previous = _previous_entries(entries)
+    # An action with more entries than this cannot be listed in detail anyway.
+    lines = [_split(action, previous) if len(action) < limit**2 else [action] for action in actions]
+    line_counts = Counter[Rank]()
+    for action, action_lines in zip(actions, lines, strict=True):
+        line_counts[action[0].rank] += len(action_lines)
+    for position, action in enumerate(actions):
+        if _needs_merging(action[0].rank, line_counts, limit):
+            line_counts[action[0].rank] -= len(lines[position]) - 1
+            lines[position] = [action]
+
+    groups = [group for action_lines in lines for group in action_lines]
+    groups.sort(key=lambda group: (group[0].rank, group[-1].time), reverse=True)
+    important = sum(group[0].rank >= Rank.DISRUPTION for group in groups)
+    count = max(limit, min(important, int(limit * OVERFLOW_RATIO)))
+    return groups[:count], groups[count:]
+
+
+def _needs_merging(rank: Rank, line_counts: Counter[Rank], limit: int) -> bool:
+    """Whether to merge an action. Important ones keep their own lines unless they are many."""
+    if line_counts.total() <= limit:
+        return False
+    competing_lines = sum(count for other, count in line_counts.items() if other >= rank)
+    return rank < Rank.DISRUPTION or competing_lines > limit * IMPORTANT_SHARE
+
+
+def regular_interval(group: Group) -> float | None:
+    """Return the seconds between the entries of a regular series, or None for any other group."""
+    gaps = [later.time - earlier.time for earlier, later in pairwise(group)]
+    if len(group) < MIN_SERIES_LENGTH or not all(_is_same_gap(gaps[0], gap) for gap in gaps):
+        return None
+    return sum(gaps) / len(gaps)
+
+
+def _action_key(entry: Entry) -> Hashable:
+    """Return a key that is equal for the same action by the same actor with the same outcome."""
+    task, parent = entry.task, entry.parent
+    if task is None or isinstance(entry.type, Kind):
+        boot = entry.boot and (entry.boot.is_crash, bool(entry.boot.shutdown))
+        node = entry.node if entry.type in (Kind.HA_RECOVERY, Kind.STOP_WITH_NODE) else None
+        return entry.type, boot, entry.lost_node, node, entry.is_running
+    description = task.description
+    return (
+        description,
+        entry.user,
+        entry.job,
+        task.is_running,
+        task.type in HA_REQUESTS,
+        bool(entry.request),
+        entry.error and normalize_error(entry.error, entry.vm_id),
+        parent and (parent.type, parent.user, parent.node),
+        # Names such as "sdb" only mean something together with their node.
+        entry.node if description.subject not in ("", MACHINE) else None,
+        entry.vm_id if description.operation is Operation.CLONE else entry.vm_id is None,
+    )
+
+
+def _detail_key(entry: Entry) -> Hashable:
+    """Return a key for the details that a line loses if its entries differ in them."""
+    if entry.task and entry.task.operation is Operation.MIGRATE:
+        return entry.node, entry.target_node
+    return entry.details.item, entry.backup and entry.backup.storage
+
+
+def _previous_entries(entries: Iterable[Entry]) -> dict[Entry, Entry]:
+    """Map each entry to the previous entry about the same machine, disk or other subject."""
+    latest: dict[Hashable, Entry] = {}
+    previous = {}
+    for entry in entries:
+        subject = entry.subject
+        if subject in latest:
+            previous[entry] = latest[subject]
+        latest[subject] = entry
+    return previous
+
+
+def _split(action: Group, previous: dict[Entry, Entry]) -> list[Group]:
+    """Split the entries of one action into regular series, bursts and single entries."""
+    by_detail: dict[Hashable, Group] = defaultdict(list)
+    for entry in action:
+        by_detail[_detail_key(entry)].append(entry)
+    if action[0].is_backup_job and not action[0].failed:
+        return list(by_detail.values())
+    groups = []
+    for entries in by_detail.values():
+        series = list(_regular_series(entries))
+        in_series = {entry for group in series for entry in group}
+        groups += series + _bursts([e for e in entries if e not in in_series], previous)
+    return groups
+
+
+def _regular_series(entries: Group) -> Iterator[Group]:
+    """Yield the runs of entries that repeat for one subject at a fixed interval."""
+    by_subject: dict[Hashable, Group] = defaultdict(list)
+    for entry in entries:
+        by_subject[entry.subject].append(entry)
+    for repeats in by_subject.values():
+        first = 0
+        while first + MIN_SERIES_LENGTH <= len(repeats):
+            interval = repeats[first + 1].time - repeats[first].time
+            end = first + 2
+            while end < len(repeats) and _is_same_gap(
+                interval, repeats[end].time - repeats[end - 1].time
+            ):
+                end += 1
+            if end - first >= MIN_SERIES_LENGTH:
+                yield repeats[first:end]
+                first = end
+            else:
+                first += 1
+
+
+def _is_same_gap(interval: int, gap: int) -> bool:
+    return interval > BURST_GAP and abs(gap - interval) <= interval * INTERVAL_TOLERANCE
+
+
+def _bursts(entries: Group, previous: dict[Entry, Entry]) -> list[Group]:
+    """Group entries that are close in time, unless that would reorder a machine's events."""
+    bursts: list[Group] = []
+    for entry in entries:
+        burst = bursts[-1] if bursts else []
+        before = previous.get(entry)
+        is_close = burst and entry.time - burst[-1].time <= BURST_GAP
+        if is_close and (not before or before in burst or before.time < burst[0].time):
+            burst.append(entry)
+        else:
+            bursts.append([entry])
+    return bursts

@@ -1,0 +1,93 @@
+"""The phrases that the timeline's sentences share: actors, machines, nodes, counts and errors."""
+
+from collections.abc import Iterable
+
+from ..tasks.task_types import Rank
+from ..text.formatting import format_duration, join_truncated, pluralize
+from ..text.sanitize import quote, sanitize
+from ..text.times import DAY, HOUR, MINUTE
+from ..transport.reader import ClusterReader
+from .entry import Entry
+from .merging import Group, regular_interval
+from .names import MachineNames
+
+MAX_ROUTINE_NAMES = 4  # a routine action on more machines or nodes only counts them
+MAX_ERROR_CHARS = 200
+INTERVAL_WORDS = {HOUR: "once an hour", DAY: "once a day", 7 * DAY: "once a week"}
+INTERVAL_WORD_TOLERANCE = 0.02
+STILL_RUNNING = "; the task is still running"
+
+
+class Phrases:
+    """Formats the phrases that depend on the cluster of one call."""
+
+    def __init__(self, reader: ClusterReader, names: MachineNames) -> None:
+        self.times = reader.times
+        self.is_cluster = len(reader.nodes) > 1
+        self._token_id = reader.settings.token_id
+        self._names = names
+
+    def actor(self, entry: Entry) -> str:
+        if entry.user is None:
+            return "HA"
+        is_own_token = entry.user == self._token_id
+        return f"{sanitize(entry.user, 80)}{' (this server)' if is_own_token else ''}"
+
+    def machines(self, entries: list[Entry]) -> str:
+        """Name the machines of these entries. Many are only counted if the action is routine."""
+        pairs = [(entry.vm_id, entry) for entry in entries if entry.vm_id]
+        return self.names(pairs) if entries[0].rank >= Rank.DISRUPTION else self.few_names(pairs)
+
+    def names(self, machines: Iterable[tuple[int, Entry]]) -> str:
+        """Name machines, each as it was called at the time of its entry."""
+        entries = dict(machines)
+        return join_truncated(self._names.format(id_, entries[id_]) for id_ in sorted(entries))
+
+    def few_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
+        """Name a few machines, or count many."""
+        entries = dict(machines)
+        if len(entries) > MAX_ROUTINE_NAMES:
+            return pluralize(len(entries), "machine")
+        return self.names(entries.items())
+
+
+def format_nodes(group: Group) -> str:
+    nodes = sorted({entry.node for entry in group})
+    if len(nodes) > MAX_ROUTINE_NAMES and group[0].rank < Rank.DISRUPTION:
+        return pluralize(len(nodes), "node")
+    return join_truncated(nodes)
+
+
+def format_route(migrations: list[Entry]) -> str:
+    """Format the source and the targets of migrations, as far as they are unambiguous."""
+    sources = {entry.node for entry in migrations}
+    targets = sorted({entry.target_node for entry in migrations})
+    source = f" from {migrations[0].node}" if len(sources) == 1 else ""
+    is_unambiguous = "" not in targets and (len(targets) == 1 or source)
+    return source + (f" to {join_truncated(targets)}" if is_unambiguous else "")
+
+
+def format_count(group: Group) -> str:
+    """Say how often an action was repeated. Example: " 4 times, once an hour"."""
+    subjects = {(entry.subject, entry.details.new_vm_id, entry.details.item) for entry in group}
+    if len(subjects) == len(group):
+        return ""
+    if len(subjects) > 1:
+        return f" ({len(group)} times in total)"
+    interval = regular_interval(group)
+    return f" {len(group)} times{f', {_format_interval(interval)}' if interval else ''}"
+
+
+def _format_interval(seconds: float) -> str:
+    for interval, words in INTERVAL_WORDS.items():
+        if abs(seconds - interval) < interval * INTERVAL_WORD_TOLERANCE:
+            return words
+    return f"every {format_duration(round(seconds / MINUTE) * MINUTE)}"
+
+
+def format_error(error: str) -> str:
+    return f": {quote(sanitize(error, MAX_ERROR_CHARS))}"
+
+
+def was_or_were(count: int) -> str:
+    return "was" if count == 1 else "were"

@@ -1,0 +1,108 @@
+"""The period and the machines that a timeline covers, and the tasks that concern them."""
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from functools import cached_property
+
+from ..models import Machine
+from ..tasks.history import TaskHistory
+from ..tasks.task import Task, parse_vm_id
+from ..tasks.task_types import Operation
+from ..text.times import DAY
+from ..transport.reader import ClusterReader
+from .folding import CLUSTER_BULK_TYPES
+
+
+@dataclass(frozen=True)
+class Scope:
+    """What a timeline covers. Times are in seconds since 1970.
+
+    Attributes:
+        machines: All machines of the cluster, by ID.
+        start: The start of the period, or 0 for the whole history of the selected machines.
+        vm_ids: The selected machines, which may have been destroyed. None selects the cluster.
+    """
+
+    reader: ClusterReader
+    history: TaskHistory
+    machines: dict[int, Machine]
+    start: float
+    end: float
+    vm_ids: Collection[int] | None = None
+
+    @property
+    def selected_machines(self) -> list[Machine]:
+        if self.vm_ids is None:
+            return list(self.machines.values())
+        return [self.machines[vm_id] for vm_id in self.vm_ids if vm_id in self.machines]
+
+    @property
+    def routine_start(self) -> float:
+        """The time from which a machine's timeline includes backup jobs and its node's boots."""
+        return self.start or self.reader.now - DAY
+
+    @cached_property
+    def nodes(self) -> list[str]:
+        """The nodes on which the selected machines are or have been."""
+        if self.vm_ids is None:
+            return sorted(self.reader.nodes)
+        nodes = {machine.node for machine in self.selected_machines}
+        nodes.update(task.node for tasks in self.machine_tasks.values() for task in tasks)
+        return sorted(nodes & self.reader.nodes.keys())
+
+    @cached_property
+    def machine_tasks(self) -> dict[int, list[Task]]:
+        """The tasks of each selected machine, without those of earlier machines with its ID."""
+        tasks: dict[int | None, list[Task]] = {vm_id: [] for vm_id in self.vm_ids or ()}
+        for task_id in self.history.ids:
+            if (vm_id := parse_vm_id(task_id)) in tasks:
+                tasks[vm_id] += (t for t in self.history.with_subtasks(task_id) if t.vm_id)
+        return {
+            vm_id: _since_id_reuse(tasks[vm_id], exists=vm_id in self.machines)
+            for vm_id in self.vm_ids or ()
+        }
+
+    @cached_property
+    def creation_times(self) -> dict[int, int]:
+        """The earliest time at which each selected machine may have existed, or 0."""
+        times = {}
+        for vm_id, tasks in self.machine_tasks.items():
+            earlier_deletions = [
+                task.end_time
+                for task in self.history.for_id(str(vm_id))
+                if task.operation is Operation.DESTROY and task.succeeded and task not in tasks
+            ]
+            was_created = tasks and tasks[0].operation is Operation.CREATE
+            times[vm_id] = tasks[0].start_time if was_created else max(earlier_deletions, default=0)
+        return times
+
+    def tasks_since(self, time: float) -> list[Task]:
+        """Return the tasks that were active after `time` and may concern the selection."""
+        if self.vm_ids is None:
+            return self.history.active_since(time)
+        tasks = [task for tasks in self.machine_tasks.values() for task in tasks]
+        for node, node_tasks in self.history.node_level_tasks.items():
+            is_used = node in self.nodes
+            tasks += (task for task in node_tasks if is_used or task.type in CLUSTER_BULK_TYPES)
+        return [task for task in tasks if task.is_running or task.end_time >= time]
+
+
+def _since_id_reuse(tasks: list[Task], exists: bool) -> list[Task]:
+    """Drop the tasks of earlier machines with the same ID, and sort the rest by start time.
+
+    A machine that was destroyed and then restored keeps its history.
+    """
+    tasks = sorted(tasks, key=lambda task: (task.start_time, task.upid))
+    next_success: Task | None = None
+    for position in reversed(range(len(tasks))):
+        task = tasks[position]
+        if not task.succeeded or not task.id.isdecimal():
+            continue
+        if task.operation is Operation.CREATE:
+            return tasks[position:]
+        if task.operation is Operation.DESTROY:
+            was_restored = next_success and next_success.operation is Operation.RESTORE
+            if (exists or next_success) and not was_restored:
+                return tasks[position + 1 :]
+        next_success = task
+    return tasks

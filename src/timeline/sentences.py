@@ -1,0 +1,173 @@
+"""Puts a group of timeline entries into one line of words."""
+
+from urllib.parse import unquote
+
+from ..tasks.task import Task
+from ..tasks.task_types import MACHINE, Operation
+from ..text.formatting import join_truncated
+from ..text.sanitize import quote, sanitize
+from ..text.times import MINUTE
+from .backup_sentences import describe_backups
+from .entry import NODE_KINDS, Entry, Kind
+from .folding import BULK_TYPES, CLUSTER_BULK_TYPES, CREATIONS, HA_REQUESTS, STARTS, STOPS
+from .merging import Group
+from .phrases import (
+    MAX_ROUTINE_NAMES,
+    STILL_RUNNING,
+    Phrases,
+    format_count,
+    format_error,
+    format_nodes,
+    format_route,
+    was_or_were,
+)
+
+LONG_ACTION = 15 * MINUTE  # from this duration on, a line also gives the end time
+ESTIMATED_KINDS = (Kind.STOP_WITH_NODE, Kind.STOP_WITHOUT_TASK)  # their times come from RRD data
+KIND_SENTENCES = {
+    Kind.HA_RECOVERY: "HA recovered {machines}{count} on {node} after losing node {lost_node}",
+    Kind.HA_RESTART: "HA restarted {machines}{count} after a stop that nobody had requested",
+    Kind.STOP_WITH_NODE: "{machines} went down with node {node}",
+    Kind.STOP_WITHOUT_TASK: (
+        "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash)"
+    ),
+    Kind.RESTART_WITHOUT_TASK: "{machines} restarted without a Proxmox task, as the uptime shows",
+}
+
+
+def describe_group(phrases: Phrases, group: Group) -> str:
+    """Return the line for a group. Example: 18:00 root@pam destroyed VM 120 (test)."""
+    first, last = group[0], group[-1]
+    if first.type in NODE_KINDS:
+        text = _describe_node_event(phrases, group)
+    elif isinstance(first.type, Kind) or not first.task:
+        text = KIND_SENTENCES[Kind(first.type)].format(
+            machines=phrases.machines(group),
+            count=format_count(group),
+            node=first.node,
+            lost_node=first.lost_node,
+        )
+    elif first.parent:
+        text = _describe_failed_part(phrases, group, first.task, first.parent)
+    elif first.type == "vzdump":
+        text = describe_backups(phrases, group)
+    elif first.type in BULK_TYPES:
+        text = _describe_bulk_action(phrases, group, first.task)
+    else:
+        text = _describe_task(phrases, group, first.task)
+    is_long = last.end_time - last.time >= LONG_ACTION and not last.is_running
+    span = phrases.times.format_span(first.time, last.end_time if is_long else last.time)
+    return f"{'About ' if first.type in ESTIMATED_KINDS else ''}{span} {text}."
+
+
+def _describe_task(phrases: Phrases, group: Group, task: Task) -> str:
+    first, actor = group[0], phrases.actor(group[0])
+    action = _format_action(phrases, group, task)
+    is_request = task.type in HA_REQUESTS  # HA has not carried it out
+    if first.request or (is_request and first.failed):
+        action += " through HA"
+    if first.type in CREATIONS and all(entry.parts for entry in group):
+        action += f" and started {'it' if len(group) == 1 else 'them'}"
+    action += format_count(group)
+    if first.failed:
+        return f"{actor} failed to {action}{format_error(group[-1].error)}"
+    if is_request:
+        return f"{actor} asked HA to {action}"
+    if first.is_running:
+        return f"{actor} began to {action}{STILL_RUNNING}"
+    return f"{actor} {task.description.to_past(action)}"
+
+
+def _format_action(phrases: Phrases, group: Group, task: Task) -> str:
+    """Format an action as an infinitive. Example: migrate VM 200 (web) from pve1 to pve2."""
+    first, description = group[0], task.description
+    items = dict.fromkeys(entry.details.item for entry in group)
+    phrase = description.phrase
+    if description.detailed_phrase and "" not in items and len(items) <= MAX_ROUTINE_NAMES:
+        phrase = description.detailed_phrase
+    is_backup = all(":backup/" in item for item in items)
+    action = phrase.format(
+        _format_subject(phrases, group, task),
+        item=", ".join(map(quote, items)),
+        volume="backup" if is_backup else "volume",
+        node=format_nodes(group),
+    )
+    if task.operation is Operation.MIGRATE:
+        return action + format_route(group)
+    if clones := [(entry.details.new_vm_id, entry) for entry in group if entry.details.new_vm_id]:
+        action += f" to {phrases.names(clones)}"
+    needs_node = (first.failed and phrases.is_cluster) or not first.vm_id
+    return f"{action} on {format_nodes(group)}" if needs_node and "{node}" not in phrase else action
+
+
+def _format_subject(phrases: Phrases, group: Group, task: Task) -> str:
+    """Name what the tasks worked on. Examples: VM 100 (web), disks "sda", "sdb"."""
+    if group[0].vm_id:
+        return phrases.machines(group)
+    noun = task.description.subject
+    ids = dict.fromkeys(entry.task.id for entry in group if entry.task and entry.task.id)
+    if not ids or noun == MACHINE:
+        return noun and f"an unnamed {noun}"
+    names = join_truncated(quote(sanitize(unquote(task_id), 80)) for task_id in ids)
+    return f"{noun}{'s' if len(ids) > 1 else ''} {names}"
+
+
+def _describe_failed_part(phrases: Phrases, group: Group, task: Task, parent: Entry) -> str:
+    if parent.task:
+        actor = f" by {phrases.actor(parent)}" if parent.user or parent.by_ha else ""
+        context = f"a {parent.task.label}{actor}"
+    elif parent.boot:
+        context = f"the {'reboot' if parent.boot.shutdown else 'boot'} of {parent.node}"
+    else:
+        context = f"the shutdown of {parent.node}"
+    subject = f" of {phrases.machines(group)}" if group[0].vm_id else ""
+    failure = f"failed{format_count(group)} during {context}{format_error(group[-1].error)}"
+    return f"The {task.label}{subject} {failure}"
+
+
+def _describe_bulk_action(phrases: Phrases, group: Group, task: Task) -> str:
+    first, actor = group[0], phrases.actor(group[0])
+    parts = [part for entry in group for part in entry.parts]
+    label = f"a {task.label}" if len(group) == 1 else f"{len(group)} {task.label}s"
+    route = format_route(parts) if parts and parts[0].target_node else ""
+    if not route and first.type not in CLUSTER_BULK_TYPES:
+        label += f" on {format_nodes(group)}"
+    state = STILL_RUNNING if first.is_running else ""
+    if first.failed:
+        state = f"; the task failed{format_error(group[-1].error)}"
+    if not parts:
+        return f"{actor} ran {label}{state}"
+    action = task.description.phrase.format(phrases.machines(parts)) + route
+    action = f"began to {action}" if first.is_running else task.description.to_past(action)
+    return f"{actor} {action} in {label}{state}"
+
+
+def _describe_node_event(phrases: Phrases, group: Group) -> str:
+    boot = group[0].boot
+    count = format_count(group)
+    if not boot:
+        action = "shut down"
+    elif boot.is_crash:
+        action = f"booted{count} without a prior shutdown, as after a crash or power failure"
+    elif boot.shutdown and boot.time - boot.shutdown.end_time >= LONG_ACTION:
+        action = f"shut down and later booted again{count}"
+    else:
+        action = f"{'rebooted' if boot.shutdown else 'booted'}{count}"
+    text = f"{format_nodes(group)} {action}"
+
+    parts = [part for entry in group for part in entry.parts]
+    stopped = {part.vm_id: part for part in parts if part.type in STOPS}
+    started = {part.vm_id: part for part in parts if part.type in STARTS}
+    clauses = {
+        "shut down and started again": [started[id_] for id_ in started if id_ in stopped],
+        "shut down": [stopped[id_] for id_ in stopped if id_ not in started],
+        "started": [started[id_] for id_ in started if id_ not in stopped],
+    }
+    for participle, entries in clauses.items():
+        if entries:
+            text += f"; {phrases.machines(entries)} {was_or_were(len(entries))} {participle}"
+    if boot and group[-1].is_running:
+        text += "; the node is still starting its machines"
+    if not boot or boot.shutdown:
+        text += f". Proxmox does not record who {'rebooted' if boot else 'shut down'} a node"
+    return text

@@ -1,0 +1,120 @@
+"""Creates the timeline's entries from tasks, node boots, uptimes and RRD data."""
+
+from collections.abc import Iterable, Iterator
+
+from ..inventory.boots import fetch_boots
+from ..inventory.nodes import final_shutdown, probe_booting, probe_unreachable
+from ..inventory.stops import RRD_TIMEFRAMES, StopCause, fetch_last_runs, fetch_stops
+from ..models import Machine
+from ..tasks.history import START_TYPES
+from ..tasks.task import ROOT_USER, Task
+from ..text.times import DAY, MINUTE
+from .entry import Entry, Kind
+from .scope import Scope
+
+UPTIME_TOLERANCE = 2 * MINUTE  # between a task and the start that a machine's uptime shows
+STOP_KINDS = {
+    StopCause.NO_STOP_TASK: Kind.STOP_WITHOUT_TASK,
+    StopCause.WITH_NODE: Kind.STOP_WITH_NODE,
+}
+
+
+def task_entries(scope: Scope, tasks: Iterable[Task]) -> list[Entry]:
+    """Return an entry for each task, except for tasks that changed nothing."""
+    managed = {machine.vm_id for machine in scope.machines.values() if machine.managed}
+    now = int(scope.reader.now)
+    entries = []
+    for task in tasks:
+        if _is_noise(task):
+            continue
+        vm_id = task.vm_id
+        entry = Entry(task.type, task.start_time, _end_time(task, now), task.node, vm_id, task)
+        entry.is_managed = vm_id in managed
+        entry.error = str(task.status) if task.failed else ""
+        # Until its log says otherwise, root's backup of several machines is a scheduled job.
+        is_job = task.type == "vzdump" and not task.id and task.user == ROOT_USER
+        entry.user = None if is_job else task.user
+        entries.append(entry)
+    return entries
+
+
+def _end_time(task: Task, now: int) -> int:
+    return task.end_time or max(now, task.start_time)  # the node's clock may be ahead
+
+
+def _is_noise(task: Task) -> bool:
+    if task.type == "aptupdate":
+        return task.user == ROOT_USER and not task.failed  # every node does this daily
+    return task.status is not None and task.status.endswith("already running")
+
+
+def fetch_node_entries(scope: Scope) -> list[Entry]:
+    """Return the boots of nodes, and the shutdowns of nodes that are still down."""
+    reader, history = scope.reader, scope.history
+    now = int(reader.now)
+    entries = []
+    for boot in fetch_boots(reader, history, scope.nodes, scope.start):
+        time = boot.shutdown.start_time if boot.shutdown else int(boot.time)
+        end_time = _end_time(boot.startup, now) if boot.startup else int(boot.time)
+        entries.append(Entry(Kind.NODE_BOOT, time, end_time, boot.node, boot=boot))
+    for node in scope.nodes:
+        if node in reader.offline or probe_unreachable(reader, node):
+            shutdown = final_shutdown(history.node_level_tasks.get(node, ()))
+            if shutdown:
+                end_time = _end_time(shutdown, now)
+                entries.append(Entry(Kind.NODE_SHUTDOWN, shutdown.start_time, end_time, node))
+    return entries
+
+
+def fetch_untracked_stops(scope: Scope) -> Iterator[Entry]:
+    """Yield the stops of machines that are off although no task stopped them."""
+    reader, history = scope.reader, scope.history
+    stopped = [
+        machine
+        for machine in scope.selected_machines
+        if machine.status == "stopped" and not (machine.template or machine.task)
+    ]
+    booting = {node for node in {m.node for m in stopped} if probe_booting(reader, history, node)}
+    runs = fetch_last_runs(reader, history, [m for m in stopped if m.node not in booting])
+    runs = [run for run in runs if run.start_task]
+    stops = fetch_stops(reader, runs, _rrd_timeframes(scope))
+    for run in runs:
+        stop = stops[run.machine.vm_id]
+        if stop.time and stop.cause in STOP_KINDS:
+            yield Entry(STOP_KINDS[stop.cause], stop.time, stop.time, run.node, run.machine.vm_id)
+
+
+def _rrd_timeframes(scope: Scope) -> tuple[str, ...]:
+    """Return the timeframes to search for a stop. The reports request the same ones."""
+    if scope.vm_ids is not None:
+        return RRD_TIMEFRAMES
+    return ("day",) if scope.start >= scope.reader.now - DAY else RRD_TIMEFRAMES[1:]
+
+
+def untracked_restarts(scope: Scope) -> Iterator[Entry]:
+    """Yield the restarts that only the uptime of a running machine shows."""
+    reporting = scope.reader.reporting
+    for machine in scope.selected_machines:
+        is_current = machine.live or machine.node in reporting
+        if machine.runs and is_current and machine.uptime:
+            time = int(scope.reader.now - machine.uptime)
+            if time >= scope.start and _is_untracked_restart(scope, machine, time):
+                yield Entry(Kind.RESTART_WITHOUT_TASK, time, time, machine.node, machine.vm_id)
+
+
+def _is_untracked_restart(scope: Scope, machine: Machine, time: int) -> bool:
+    """Whether a machine had been started long before `time`, and no task was active then."""
+    if machine.node not in scope.history.indexes:
+        return False
+    tasks = scope.history.for_machine(machine)
+    starts = [task.start_time for task in tasks if task.type in START_TYPES and task.succeeded]
+    if not starts or max(starts) > time:
+        return False
+    # A backup in stop mode restarts a machine without a task of its own.
+    backups = [
+        t for t in scope.history.node_level_tasks.get(machine.node, ()) if t.type == "vzdump"
+    ]
+    return not any(
+        task.start_time - UPTIME_TOLERANCE < time < (task.end_time or time) + UPTIME_TOLERANCE
+        for task in tasks + backups
+    )
