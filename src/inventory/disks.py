@@ -68,7 +68,7 @@ INVERTED_WEAROUT_MODELS = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
 # the next call. Only list_storage needs a recent response; the other tools use DISK_HEALTH.
 LISTED_DISKS: Endpoint[list[DiskRow]] = Endpoint(
     "nodes/{node}/disks/list",
-    "the disks' health",
+    "disk health",
     12.0,
     cache_ttl=Ttl.DISKS,
     max_age=Ttl.LISTED_DISKS,

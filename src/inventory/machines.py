@@ -20,7 +20,7 @@ from .parsing import GuestStatus, parse_machine
 
 # The whole request fails if a machine migrates away while the node builds the list.
 MACHINE_LISTS: dict[str, Endpoint[list[GuestStatus]]] = {
-    kind: Endpoint(f"nodes/{{node}}/{kind}", "the live state of machines", retry_on_500=True)
+    kind: Endpoint(f"nodes/{{node}}/{kind}", "live machine status", retry_on_500=True)
     for kind in KINDS
 }
 SNAPSHOT_LOCKS = ("snapshot", "snapshot-delete")

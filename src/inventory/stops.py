@@ -273,7 +273,7 @@ def fetch_stop_windows(
                 windows[run.machine.vm_id] = response
             # A machine that has never had metrics has no RRD file.
             elif isinstance(response, ProxmoxError) and "No such file" not in response.detail:
-                reader.gaps.add("when machines stopped", response, run.machine.node)
+                reader.gaps.add("machine stop times", response, run.machine.node)
         # Try the next timeframe only for the runs that ended before this one begins.
         runs = [run for run in runs if responses[run.machine.vm_id] is None]
     return windows

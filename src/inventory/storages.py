@@ -16,7 +16,7 @@ from .rrd import RrdRow
 # A node checks its storages one by one, and needs 4 to 6 s to find out that an NFS server is gone.
 NODE_STORAGE: Endpoint[list[StorageRow]] = Endpoint(
     "nodes/{node}/storage",
-    "the state of storages",
+    "storage status",
     timeout=7.0,
     cache_ttl=Ttl.STORAGE_STATUS,
     cost=Cost.SLOW,

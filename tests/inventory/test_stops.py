@@ -1,4 +1,4 @@
-"""Test that the answers say when machines stopped, and who or what stopped them.
+"""Test that the answers say machine stop times, and who or what stopped them.
 
 In the synthetic scenarios, each machine's name describes what happened to it.
 """

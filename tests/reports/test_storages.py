@@ -1,4 +1,4 @@
-"""Test that list_storage reports the state of storages and disks."""
+"""Test that list_storage reports storage status and disks."""
 
 from collections.abc import Iterable
 

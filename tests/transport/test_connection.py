@@ -359,7 +359,7 @@ def test_a_node_that_went_offline_since_the_last_list_is_not_waited_for(
     cluster.pve.set_node_offline("pve2")
     cluster.raw["/nodes/pve2/storage"] = partial(respond, 595, "No route to host", "")
     notes = client.get_all_storage().notes
-    assert notes == ["Not checked: the disks' health, the state of storages on pve2: offline."]
+    assert notes == ["Not checked: disk health, storage status on pve2: offline."]
 
 
 def test_a_node_that_died_since_the_last_list_is_reported_only_as_offline(
