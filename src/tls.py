@@ -15,7 +15,7 @@ EXPORT_CA_STEPS = (
     f"run echo PROXMOX_VERIFY_SSL=$(base64 -w0 {CA_FILE}) on a node and copy its output into "
     "your settings"
 )
-NEW_CA = (
+RENEW_CA_STEPS = (
     f"move {CA_FILE} out of the way on one node, then run pvecm updatecerts --force and "
     "systemctl reload-or-restart pveproxy on each node"
 )

@@ -7,7 +7,7 @@ from typing import TypedDict
 
 from ..text.formatting import join_truncated
 from ..text.times import DAY, TimeFormatter
-from ..tls import NEW_CA
+from ..tls import RENEW_CA_STEPS
 from ..transport.api import Api
 from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
@@ -69,7 +69,7 @@ def check_certificates(context: RuleContext) -> Iterator[Finding]:
         if filename == CA_FILE:
             text = (
                 f"The Proxmox CA {expires}, and with it every certificate that it signed. "
-                f"To create a new CA, {NEW_CA}. Then give clients a copy."
+                f"To create a new CA, {RENEW_CA_STEPS}. Then give clients a copy."
             )
         else:
             text = (

@@ -13,7 +13,7 @@ from urllib3.exceptions import NewConnectionError
 from ..models import ProxmoxError
 from ..settings import Settings
 from ..text.sanitize import quote_proxmox, sanitize
-from ..tls import EXPORT_CA_STEPS, NEW_CA
+from ..tls import EXPORT_CA_STEPS, RENEW_CA_STEPS
 from .permissions import POWER_PRIVILEGE, missing_privilege_error
 
 # requests raises this for a socks5:// proxy, because its optional SOCKS package is not installed.
@@ -84,7 +84,7 @@ CERTIFICATE_FAILURES = {
         (
             "On the node, run pvecm updatecerts --force and systemctl reload-or-restart pveproxy "
             "(with ACME: pvenode acme cert renew), or upload a new certificate. If Proxmox's own "
-            f"CA has expired, {NEW_CA}. Then {EXPORT_CA_STEPS}."
+            f"CA has expired, {RENEW_CA_STEPS}. Then {EXPORT_CA_STEPS}."
         ),
     ),
     62: HOSTNAME_MISMATCH,
