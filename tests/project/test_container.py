@@ -113,7 +113,7 @@ def test_compose_serves_mcp(project: Path, env_file: Path) -> None:
 def test_a_ca_file_can_be_mounted(command: list[str], fakepve_cafile: str) -> None:
     Path(fakepve_cafile).chmod(0o644)
     options = ["-v", f"{fakepve_cafile}:{CA}:ro", "-e", f"PROXMOX_VERIFY_SSL={CA}"]
-    assert "All is well with the set-up." in docker(*command[1:-1], *options, IMAGE, "--check")
+    assert "All checks passed." in docker(*command[1:-1], *options, IMAGE, "--check")
 
 
 def test_the_image_has_only_the_source_and_four_packages_and_no_root(project: Path) -> None:

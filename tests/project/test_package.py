@@ -95,7 +95,7 @@ def test_uvx_runs_the_newest_version_in_the_folder_of_its_env_file(
     (folder / ".env").write_text(lines, "utf-8-sig")  # as Windows saves it, with a BOM
     address = f"git+file://{repository}"
     command = [UVX, "--directory", str(folder), "--from", address, "mcp-proxmox"]
-    assert "All is well" in check_output([*command, "--check"], text=True)
+    assert "All checks passed." in check_output([*command, "--check"], text=True)
     assert len(exercise_server(command, tmp_path, {})) == 6
     modify(repository / "src/rules/ha.py")
     commit(repository)
