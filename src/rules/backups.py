@@ -1,4 +1,4 @@
-"""Report running, failed, missed and successful backups."""
+"""Report failed, missed and successful backups."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
@@ -32,6 +32,7 @@ from .backup_outcomes import (
 )
 from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
+from .running_backups import check_running_backups
 from .wording import inflect
 
 
@@ -42,26 +43,11 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     due = due_backups(jobs)
     logs = fetch_backup_logs(context.reader, context.history, context.machines, due)
     if context.is_cluster_wide:
-        yield from _check_running_backups(context, logs)
+        yield from check_running_backups(context, jobs, logs)
     yield from _check_last_backups(context, due, logs)
     if not due:
         yield from _check_unscheduled_backups(machines, logs, context.reader.times)
     yield from check_backup_jobs(context, jobs, machines)
-
-
-def _check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Iterator[Finding]:
-    waiting_upids = {log.task.upid for log in logs if log.waits}
-    for task in context.history.running:
-        if task.operation is not Operation.BACKUP:
-            continue
-        activity = "waiting for another backup" if task.upid in waiting_upids else "running"
-        since = context.reader.times.format_with_age(task.start_time)
-        text = f"A backup has been {activity} on {task.node} since {since}."
-        if task.start_time < context.reader.now - DAY:
-            text += " It may be stuck. Check its task log."
-            yield Finding(Severity.WARNING, text, nodes=[task.node])
-        else:
-            yield Finding(Severity.OK, text, nodes=[task.node])
 
 
 def _check_last_backups(

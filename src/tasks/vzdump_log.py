@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from ..models import ProxmoxError
+from ..text.times import DAY, HOUR, MINUTE
 from ..transport.values import parse_text
 from .failure_reasons import parse_failure_reason
 from .task import Task, parse_log_lines
@@ -19,6 +20,11 @@ FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
 TIMESTAMP_LINE = re.compile(
     r"INFO: (Backup started|Backup finished|Failed) at (\d{4}-[01]\d-[0-3]\d [0-2]\d:\d\d:\d\d)$"
 )
+DURATION_LINE = re.compile(r"INFO: Finished Backup of VM \d+ \((\d{1,6}):(\d\d):(\d\d)\)$")
+# Only a VM's backup logs its progress. Example: INFO:  42% (43.0 GiB of 100.0 GiB) in 1h 3m 5s, ...
+PROGRESS_LINE = re.compile(r"INFO: +(\d{1,3})% \(.*?\) in ((?:\d{1,6}[dhm] )*\d{1,6}[dhms]),")
+SECONDS_BY_UNIT = {"d": DAY, "h": HOUR, "m": MINUTE, "s": 1}
+GOT_LOCK_LINE = "INFO: got global lock"  # logged only after waiting for another backup
 NAME_LINE = re.compile(r"INFO: (?:VM|CT) Name: (.*)")
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
@@ -36,6 +42,17 @@ class BackupResult(NamedTuple):
     is_good: bool = False  # the archive is complete, even if a later step failed
     name: str = ""  # the machine's name at the time, if the log has it
     left_out: tuple[str, ...] = ()  # excluded disks and mount points, such as scsi1 or mp0
+    duration: int | None = None  # in seconds
+
+
+class CurrentBackup(NamedTuple):
+    """The machine that a running backup task is working on."""
+
+    vm_id: int
+    local_start_time: int | None  # by the node's wall clock, as if that were UTC
+    utc_offset: int | None  # add it to get UTC; unknown if the task waited for another backup
+    percent: int | None = None  # the last progress that was logged
+    seconds_to_percent: int = 0  # how long the backup took to reach `percent`
 
 
 class BackupLog(NamedTuple):
@@ -108,7 +125,15 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         is_good=not status or any(map(COMPLETION_LINE.match, lines)),
         name=next(names, None) or "",
         left_out=tuple(excluded_disks),
+        duration=_parse_duration(lines),
     )
+
+
+def _parse_duration(lines: list[str]) -> int | None:
+    for line in reversed(lines):
+        if match := DURATION_LINE.match(line):
+            return int(match[1]) * HOUR + int(match[2]) * MINUTE + int(match[3])
+    return None
 
 
 def _utc_offset(task: Task, lines: list[str]) -> int:
@@ -119,7 +144,7 @@ def _utc_offset(task: Task, lines: list[str]) -> int:
     times = [_parse_local_time(match) for line in lines if (match := TIMESTAMP_LINE.match(line))]
     if not times:
         return 0
-    if "INFO: got global lock" in lines and task.end_time:
+    if GOT_LOCK_LINE in lines and task.end_time:
         return task.end_time - times[-1]
     return task.start_time - times[0]
 

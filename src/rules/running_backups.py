@@ -1,0 +1,125 @@
+"""Report which machine each running backup is on, and whether the backup appears to be stuck."""
+
+from collections.abc import Iterator
+
+from ..inventory.backups import BackupJob, backup_results, last_good_backup
+from ..models import Machine
+from ..tasks.task import Operation, Task
+from ..tasks.vzdump_log import BackupLog, CurrentBackup
+from ..text.formatting import format_duration, join_truncated
+from ..text.times import DAY, HOUR, MINUTE
+from ..transport.reader import ClusterReader
+from ..transport.time_zone import NODE_TIME
+from ..transport.values import parse_int
+from .backup_outcomes import JOB_START_TOLERANCE
+from .base import Finding, Severity, machine_finding
+from .context import RuleContext
+from .wording import inflect
+
+# A machine's backup is overdue after this multiple of its last duration, plus the margin. The
+# margin also covers a daylight saving change, since the log has local times.
+OVERDUE_FACTOR = 4
+OVERDUE_MARGIN = HOUR
+MAX_PROGRESS_INTERVAL = 30 * MINUTE  # vzdump logs each further percent of a VM's backup
+STUCK_ADVICE = "It may be stuck. Check its task log."
+
+
+def check_running_backups(
+    context: RuleContext, jobs: list[BackupJob], logs: list[BackupLog]
+) -> Iterator[Finding]:
+    machines = {machine.vm_id: machine for machine in context.machines}
+    logs_by_upid = {log.task.upid: log for log in logs}
+    for task in context.history.running:
+        if task.operation is not Operation.BACKUP:
+            continue
+        log = logs_by_upid.get(task.upid)
+        if log and log.current and log.current.vm_id in machines:
+            machine = machines[log.current.vm_id]
+            yield _check_current_machine(context.reader, log, log.current, machine, jobs, logs)
+        else:
+            yield _check_task_age(context.reader, task, is_waiting=bool(log and log.waits))
+
+
+def _check_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Finding:
+    """Judge a backup by its age alone, because its log names no machine."""
+    activity = "waiting for another backup" if is_waiting else "running"
+    since = reader.times.format_with_age(task.start_time)
+    text = f"A backup on {task.node} has been {activity} since {since}."
+    if task.start_time < reader.now - DAY:
+        return Finding(Severity.WARNING, f"{text} {STUCK_ADVICE}", nodes=[task.node])
+    return Finding(Severity.OK, text, nodes=[task.node])
+
+
+def _check_current_machine(
+    reader: ClusterReader,
+    log: BackupLog,
+    current: CurrentBackup,
+    machine: Machine,
+    jobs: list[BackupJob],
+    logs: list[BackupLog],
+) -> Finding:
+    """Compare the time spent on the current machine with that machine's last backup."""
+    elapsed = _fetch_elapsed_time(reader, log.task.node, current)
+    last_duration = last_good_backup(backup_results(logs, machine.vm_id, log.storage)).duration
+    is_progressing = _is_progressing(current, elapsed)
+    position = machine.short
+    if current.percent is not None:
+        position += f", {current.percent}% done"
+    if (
+        elapsed is not None
+        and last_duration is not None
+        and elapsed > OVERDUE_FACTOR * last_duration + OVERDUE_MARGIN
+    ):
+        # A slow backup that progresses is normal after a VM has lost its dirty bitmap.
+        severity = Severity.NOTICE if is_progressing else Severity.WARNING
+        sentences = [
+            f"The backup of {machine.label} has been running for {format_duration(elapsed)}, "
+            f"but took {format_duration(last_duration)} last time.",
+            f"It is progressing: {current.percent}% done." if is_progressing else STUCK_ADVICE,
+            _describe_waiting_machines(log, machine, jobs),
+        ]
+        return machine_finding(severity, " ".join(filter(None, sentences)), [machine])
+    since = reader.times.format_with_age(log.task.start_time)
+    text = f"A backup on {log.task.node} has been running since {since} and is now at {position}."
+    if log.task.start_time < reader.now - DAY and not is_progressing:
+        return machine_finding(Severity.WARNING, f"{text} {STUCK_ADVICE}", [machine])
+    return machine_finding(Severity.OK, text, [machine])
+
+
+def _fetch_elapsed_time(reader: ClusterReader, node: str, current: CurrentBackup) -> int | None:
+    """Return the seconds spent on the current machine, or None if that is unknown."""
+    if current.local_start_time is None:
+        return None
+    if current.utc_offset is not None:
+        return int(reader.now) - current.local_start_time - current.utc_offset
+    local_now = parse_int(reader.fetch_dict(NODE_TIME, node).get("localtime"))
+    return local_now - current.local_start_time if local_now else None
+
+
+def _is_progressing(current: CurrentBackup, elapsed: int | None) -> bool:
+    if current.percent is None or elapsed is None:
+        return False
+    return elapsed - current.seconds_to_percent < MAX_PROGRESS_INTERVAL
+
+
+def _describe_waiting_machines(log: BackupLog, current: Machine, jobs: list[BackupJob]) -> str:
+    """Name the machines that the task has not reached. vzdump proceeds in the order of IDs."""
+    if log.task.id:  # the task has only one machine
+        return ""
+    for job in jobs:
+        delay = log.task.start_time - job.last_due
+        if (
+            job.storage == log.storage
+            and 0 <= delay < JOB_START_TOLERANCE
+            and current in job.machines
+        ):
+            waiting = [
+                machine.short
+                for machine in job.machines
+                if machine.node == log.task.node and machine.vm_id > current.vm_id
+            ]
+            verb = inflect(waiting, "is", "are")
+            return (
+                f"{join_truncated(waiting)} {verb} still waiting for a backup." if waiting else ""
+            )
+    return "Any machines after it in the job are still waiting."
