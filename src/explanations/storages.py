@@ -4,10 +4,24 @@ from collections.abc import Collection
 
 from ..inventory.guest_config import GuestConfig
 from ..inventory.storages import NODE_STORAGE, fetch_node_storages
-from ..models import Machine
+from ..models import Machine, Storage
 from ..text.formatting import format_percent, pluralize
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool
+
+USAGE_TRENDS = {
+    "steady": "usage is steady",
+    "falling": "usage is falling",
+    "irregular": "usage grew too irregularly for a forecast",
+    "unknown": "usage trend is unknown",
+}
+
+
+def format_usage_trend(storage: Storage) -> str:
+    """Format the trend of a storage that has no forecast, or return "" if there is none."""
+    if storage.full_in_days is not None or not storage.usage_trend:
+        return ""
+    return USAGE_TRENDS[storage.usage_trend]
 
 
 def format_days_left(days: int) -> str:

@@ -28,6 +28,8 @@ TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
 FORECAST_HORIZON_DAYS = 365
 # Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
 FORECAST_MAX_USAGE = 0.98
+FILLING_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
+STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 
 
 def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
@@ -85,7 +87,7 @@ def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list
 
 
 def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
-    """Return the storages with `full_in_days` filled in from the last week's RRD data."""
+    """Return the storages with `full_in_days` and `usage_trend`, from a week of RRD data."""
     endpoints: dict[int, Endpoint[list[RrdRow]]] = {
         index: Endpoint(
             STORAGE_RRD_PATH.format(node=storage.nodes[0], storage=storage.storage),
@@ -100,9 +102,37 @@ def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Stor
     for index, response in reader.fetch_many(endpoints).items():
         storage = storages[index]
         free = (storage.total or 0) - (storage.used or 0)
-        days_left = forecast_days_left(parse_rows(response), free)
-        result[index] = replace(storage, full_in_days=days_left)
+        history = parse_rows(response)
+        days_left = forecast_days_left(history, free)
+        trend = None
+        if days_left is not None:
+            trend = "growing"
+        elif storage.fullness >= FILLING_RATIO:
+            trend = _trend_without_forecast(history, storage.total or 0)
+        result[index] = replace(storage, full_in_days=days_left, usage_trend=trend)
     return result
+
+
+def _trend_without_forecast(history: list[RrdRow], total: int) -> str:
+    """Classify the net change in usage as steady, falling or irregular, or return "unknown"."""
+    samples = _parse_usage_samples(history)
+    if not samples or samples[-1][0] - samples[0][0] < DAY:
+        return "unknown"
+    change = samples[-1][1] - samples[0][1]
+    if abs(change) <= STEADY_CHANGE_RATIO * total:
+        return "steady"
+    return "falling" if change < 0 else "irregular"
+
+
+def _parse_usage_samples(history: list[RrdRow]) -> list[tuple[float, float]]:
+    """Return (time, bytes used) for each row that has both."""
+    samples = []
+    for row in history:
+        time = parse_number(row.get("time"))
+        used = parse_number(row.get("used"))
+        if time and used is not None:
+            samples.append((time, used))
+    return samples
 
 
 def forecast_days_left(history: list[RrdRow], free: float) -> int | None:
@@ -110,12 +140,7 @@ def forecast_days_left(history: list[RrdRow], free: float) -> int | None:
 
     Returns None if the growth was not steady, or if the space lasts for more than a year.
     """
-    samples = []
-    for row in history:
-        time = parse_number(row.get("time"))
-        used = parse_number(row.get("used"))
-        if time and used is not None:
-            samples.append((time, used))
+    samples = _parse_usage_samples(history)
     rate = max(_steady_growth_rate(samples, days) for days in TREND_DAYS)
     return int(free / rate) if rate * FORECAST_HORIZON_DAYS > free else None
 

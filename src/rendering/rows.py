@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from ..explanations.storages import format_days_left
+from ..explanations.storages import format_days_left, format_usage_trend
 from ..inventory.disks import is_failing
 from ..models import Disk, Machine, Node, Storage, share
 from ..text.formatting import (
@@ -173,6 +173,9 @@ def format_storage(storage: Storage) -> str:
     details = join_present(
         storage.inactive_on and f"not active on {', '.join(storage.inactive_on)}",
         storage.full_in_days is not None and format_days_left(storage.full_in_days),
+        format_usage_trend(storage),
+        storage.shares_free_space_with
+        and f"shares its free space with {', '.join(storage.shares_free_space_with)} (one ZFS pool)",
         storage.content and f"content: {', '.join(storage.content)}",
         separator="; ",
     )

@@ -20,11 +20,12 @@ from ..inventory.disks import (
     parse_disk,
 )
 from ..inventory.guest_config import fetch_configs
+from ..inventory.zfs_storages import STORAGE_CONFIGS
 from ..models import Disk, ProxmoxError, share
 from ..text.formatting import format_percent, join_truncated
 from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
-from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.endpoint import Endpoint
 from ..transport.values import Number, parse_bool, parse_int, parse_number, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
@@ -45,13 +46,6 @@ class ThinPoolRow(TypedDict, total=False):
     metadata_size: Number
 
 
-class StorageConfig(TypedDict, total=False):
-    storage: str
-    vgname: str  # for LVM
-    pool: str  # for ZFS, such as rpool/data
-    nodes: str  # comma-separated; missing means all nodes
-
-
 Lun = TypedDict(
     "Lun",
     {"name": str, "wwid": str, "used-by-storage": str, "nodes": dict[str, dict[str, str]]},
@@ -61,7 +55,6 @@ Lun = TypedDict(
 THIN_POOLS: Endpoint[list[ThinPoolRow]] = Endpoint(
     "nodes/{node}/disks/lvmthin", "thin pools", timeout=5.0, cache_ttl=Ttl.THIN_POOLS
 )
-STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint("storage", timeout=DETAIL_TIMEOUT)
 # Available since Proxmox VE 9.3.
 SAN_STATUS: Endpoint[dict[str, list[Lun]]] = Endpoint(
     "cluster/san/status", timeout=5.0, cache_ttl=Ttl.MULTIPATH_STATUS

@@ -3,12 +3,13 @@
 from collections import defaultdict
 from collections.abc import Iterator
 
-from ..explanations.storages import format_days_left
+from ..explanations.storages import format_days_left, format_usage_trend
 from ..inventory.guest_config import VolumeKind, fetch_configs
 from ..inventory.nodes import probe_unresponsive
 from ..inventory.parsing import parse_node
 from ..inventory.storages import (
     CLUSTER_STORAGE,
+    FILLING_RATIO,
     NODE_STORAGE,
     fetch_forecasts,
     fetch_merged_storages,
@@ -25,7 +26,6 @@ from .context import RuleContext
 from .wording import inflect, run_on
 
 GUEST_DISK_CONTENT = {"images", "rootdir"}
-FORECAST_MIN_USAGE = 0.5  # an emptier storage has enough time left, so its RRD data is not fetched
 FORECAST_WARNING_DAYS = 7
 FORECAST_NOTICE_DAYS = 30
 MAX_LARGEST_DISKS = 3
@@ -37,7 +37,7 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     storages = [
         storage
         for storage in fetch_merged_storages(context.reader, online)
-        if storage.fullness >= FORECAST_MIN_USAGE and not set(storage.nodes).isdisjoint(online)
+        if storage.fullness >= FILLING_RATIO and not set(storage.nodes).isdisjoint(online)
     ]
     storages = fetch_forecasts(context.reader, storages)
     for group in group_by_file_system([*storages, *_full_root_disks(context)]):
@@ -73,6 +73,8 @@ def _describe_usage(group: list[Storage]) -> str:
     text = f"{name}{location} is {format_percent(first.fullness)} full"
     if first.full_in_days is not None:
         text += f" and will be {format_days_left(first.full_in_days)}"
+    elif trend := format_usage_trend(first):
+        text += f", and its {trend}"
     other_names = ", ".join(
         f"storage {quote(storage.storage)}" if storage.type else "the root disk"
         for storage in others
