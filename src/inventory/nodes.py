@@ -7,8 +7,9 @@ from ..tasks.history import TaskHistory
 from ..tasks.task import ROOT_USER, Task
 from ..text.sanitize import sanitize
 from ..text.times import MINUTE
-from ..transport.endpoints import NODE_STATUS, RESOURCES
+from ..transport.endpoints import CLUSTER_STATUS, NODE_STATUS, RESOURCES, ClusterStatusRow
 from ..transport.reader import ClusterReader
+from ..transport.values import parse_bool
 from .disks import ZFS_POOLS
 from .parsing import parse_node
 
@@ -27,7 +28,7 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
         status = reader.fetch_dict(NODE_STATUS, name) if name in reader.online else {}
         node = parse_node(reader.nodes[name], status)
         if probe_unreachable(reader, name):
-            node = Node(name, "unknown")
+            node = Node(name, "unknown", online_in_cluster=name in fetch_cluster_members(reader))
         elif node.status == "unknown" and status:
             node.status = "online"
             node.cpu = None  # only pvestatd measures it; the node's own value starts at 0
@@ -35,6 +36,12 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
         node.maintenance = rows.get(name, {}).get("hastate") == "maintenance"
         nodes.append(node)
     return nodes
+
+
+def fetch_cluster_members(reader: ClusterReader) -> dict[str, ClusterStatusRow]:
+    """Return the nodes that corosync reports as online, by name."""
+    rows = reader.fetch_list(CLUSTER_STATUS)
+    return {row["name"]: row for row in rows if parse_bool(row.get("online"))}
 
 
 def probe_unreachable(reader: ClusterReader, node: str) -> bool:

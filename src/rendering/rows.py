@@ -37,6 +37,7 @@ def format_node(node: Node) -> str:
     io_wait = node.io_wait or 0
     return join_present(
         f"- {node.node}: {node.status}",
+        node.online_in_cluster and "not responding although the cluster reports it online",
         node.maintenance and "in HA maintenance",
         cpu,
         io_wait >= SIGNIFICANT_IO_WAIT and f"IO wait {format_percent(io_wait)}",

@@ -16,9 +16,9 @@ from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, MINUTE, TimeFormatter
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ..transport.endpoints import HA_STATUS, NODE_STATUS
+from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS
 from ..transport.reader import ClusterReader
-from ..transport.values import parse_rows
+from ..transport.values import parse_bool, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 from .wording import inflect, run_on
@@ -46,6 +46,7 @@ class Outage(NamedTuple):
     severity: Severity
     problem: str  # follows "pve1 is" or "pve1, pve2 are"
     advice: str
+    is_member: bool = False  # corosync reports the node online, but the API does not respond
 
 
 def check_node_availability(context: RuleContext) -> Iterator[Finding]:
@@ -62,6 +63,8 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
         text += f" {inflect(nodes, 'is', 'are')} {outage.problem}."
         if machines:
             text += f" Affected machines: {join_truncated(machine.short for machine in machines)}."
+        if outage.is_member:
+            text += _explain_forwarding(context.reader, nodes)
         vm_ids = [machine.vm_id for machine in machines]
         yield Finding(outage.severity, f"{text} {outage.advice}", vm_ids, nodes)
 
@@ -86,11 +89,30 @@ def _fetch_outage(reader: ClusterReader, node: Node) -> Outage | None:
         return Outage(Severity.WARNING, problem, error.advice)
     if is_down:
         advice = "On the node's console, run systemctl status pveproxy pvedaemon."
+        if node.online_in_cluster:
+            problem = "online in the cluster, but not responding to API requests"
+            return Outage(Severity.CRITICAL, problem, advice, is_member=True)
         return Outage(Severity.CRITICAL, "not responding to some or all requests", advice)
     if reader.nodes[node.node].get("status") == "unknown":
         advice = "On the node, run systemctl status pvestatd."
         return Outage(Severity.WARNING, "not reporting machine and storage status", advice)
     return None
+
+
+def _explain_forwarding(reader: ClusterReader, nodes: list[str]) -> str:
+    """Name the addresses to which Proxmox forwards the requests for these nodes."""
+    members = fetch_cluster_members(reader)
+    addresses = join_truncated(
+        f"{node} to {sanitize(members[node]['ip'], 50)}"
+        for node in nodes
+        if members[node].get("ip") and not parse_bool(members[node].get("local"))
+    )
+    if not addresses:
+        return ""
+    return (
+        f" Proxmox forwards requests for {addresses}. Check that the other nodes can reach port "
+        "8006 at that address."
+    )
 
 
 def check_node_load(context: RuleContext) -> Iterator[Finding]:
@@ -187,6 +209,27 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
+def check_corosync(context: RuleContext) -> Iterator[Finding]:
+    """Report the cluster nodes on which corosync is disabled. A standalone host does not need it.
+
+    Booting nodes are included: without corosync, a node waits for quorum and never finishes.
+    """
+    reader = context.reader
+    nodes = [
+        node
+        for node, service in reader.fetch_node_rows(SERVICES, context.online)
+        if service.get("service") == "corosync" and service.get("unit-state") == "disabled"
+    ]
+    if nodes and context.quorum[1] is not None:
+        for node in nodes:
+            reader.invalidate(SERVICES, node)
+        text = (
+            f"Service corosync is disabled on {join_truncated(nodes)}. Without it, a node does not "
+            f"join the cluster at boot. {run_on(nodes, 'systemctl enable --now corosync')}"
+        )
+        yield Finding(Severity.WARNING, text, nodes=nodes)
+
+
 def _is_service_down(service: ServiceRow) -> bool:
     """Return True if an enabled service has failed, or if a pve* service was stopped.
 
@@ -206,4 +249,5 @@ RULES = (
     Rule(Topic.NODES, "node load", check_node_load, (NODE_STATUS,)),
     Rule(Topic.NODES, "node crashes", check_shutdowns_and_crashes, (CLUSTER_TASKS, NODE_TASKS)),
     Rule(Topic.NODES, "services", check_services, (SERVICES,)),
+    Rule(Topic.QUORUM, "services", check_corosync, (SERVICES, CLUSTER_STATUS)),
 )

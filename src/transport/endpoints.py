@@ -77,6 +77,9 @@ class ClusterStatusRow(TypedDict, total=False):
     type: str  # cluster or node
     name: str
     quorate: Flag
+    online: Flag  # the node is a corosync member
+    local: Flag  # the node that answered this request
+    ip: str  # where other nodes forward API requests to; corosync may use another address
 
 
 HaStatusRow = TypedDict(
