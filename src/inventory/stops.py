@@ -128,7 +128,10 @@ def fetch_stops(
         window = windows.get(vm_id)
         task_time = stops[vm_id].time
         if not task_time or (window and window.latest + 2 * MINUTE < task_time):
-            stops[vm_id] = _fetch_stop_without_task(reader, run, window)
+            stop = _fetch_stop_without_task(reader, run, window)
+            # Only the absence of RRD data shows that a machine has never run.
+            is_unproven = stop.cause is StopCause.NEVER_RAN and vm_id in windows
+            stops[vm_id] = StopInfo() if is_unproven else stop
     return stops
 
 
@@ -250,9 +253,12 @@ def _boot_after_stop(run: LastRun, window: StopWindow | None) -> float:
 
 def fetch_stop_windows(
     reader: ClusterReader, runs: list[LastRun], timeframes: Collection[str]
-) -> dict[int, StopWindow]:
-    """Estimate from RRD data when each run ended, by vm_id. Runs without data are omitted."""
-    windows: dict[int, StopWindow] = {}
+) -> dict[int, StopWindow | None]:
+    """Estimate from RRD data when each run ended, by vm_id.
+
+    Runs without RRD data are omitted. None means that the request failed.
+    """
+    windows: dict[int, StopWindow | None] = {}
     for timeframe in timeframes:
         endpoints = {
             run.machine.vm_id: Endpoint(
@@ -274,6 +280,7 @@ def fetch_stop_windows(
             # A machine that has never had metrics has no RRD file.
             elif isinstance(response, ProxmoxError) and "No such file" not in response.detail:
                 reader.gaps.add("machine stop times", response, run.machine.node)
+                windows[run.machine.vm_id] = None
         # Try the next timeframe only for the runs that ended before this one begins.
         runs = [run for run in runs if responses[run.machine.vm_id] is None]
     return windows

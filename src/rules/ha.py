@@ -1,9 +1,10 @@
-"""Report when HA is disarmed, its daemons are dead, or the nodes' clocks differ."""
+"""Report whether HA is healthy, disarmed, or has dead daemons or differing clocks."""
 
 from collections.abc import Iterator
 
-from ..inventory.nodes import probe_booting
-from ..text.formatting import format_duration, join_truncated
+from ..inventory.nodes import probe_booting, probe_unreachable
+from ..models import HA_STATES
+from ..text.formatting import format_duration, join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
 from ..transport.endpoints import HA_STATUS, HaStatusRow
 from ..transport.reader import ClusterReader
@@ -24,19 +25,22 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
     rows = reader.fetch_list(HA_STATUS)
     if not all(parse_bool(row.get("quorate", 1)) for row in rows):
         return  # without quorum, no daemon can write its timestamp
-    if all(row.get("type") != "service" for row in rows):
+    services = [row for row in rows if row.get("type") == "service"]
+    if not services:
         return  # HA is not in use
-    if any(row.get("armed-state") in ("disarmed", "disarming") for row in rows):
+    is_disarmed = any(row.get("armed-state") in ("disarmed", "disarming") for row in rows)
+    if is_disarmed:
         text = (
             "HA is disarmed, so it will not restart or move any machine. When the maintenance is "
             "over, arm it in Datacenter > HA."
         )
         yield Finding(Severity.CRITICAL, text)
-    nodes = [node for node in context.online if not probe_booting(reader, context.history, node)]
     # HA keeps the rows of nodes that were removed from the cluster.
-    daemons = [row for row in rows if row.get("node") in nodes and _has_bad_timestamp(row)]
-    if daemons:
-        yield from _check_timestamps(daemons, _fetch_clock_lags(reader, nodes))
+    suspects = [row for row in rows if row.get("node") in reader.nodes and _has_bad_timestamp(row)]
+    if suspects:
+        yield from _check_timestamps(context, suspects)
+    elif not is_disarmed:
+        yield from _confirm_health(context, rows, services)
 
 
 def _has_bad_timestamp(row: HaStatusRow) -> bool:
@@ -44,40 +48,77 @@ def _has_bad_timestamp(row: HaStatusRow) -> bool:
     return OLD_TIMESTAMP in status or TIME_DRIFT in status
 
 
-def _fetch_clock_lags(reader: ClusterReader, nodes: list[str]) -> dict[str, int]:
-    """Return by how many seconds each node's clock is behind the fastest one."""
-    responses = reader.fetch_many({node: NODE_TIME.for_node(node) for node in nodes})
-    clocks = {
-        node: parse_int(response.get("time")) or 0
-        for node, response in responses.items()
-        if isinstance(response, dict)
-    }
-    fastest = max(clocks.values(), default=0)
-    return {node: fastest - clock for node, clock in clocks.items()}
+def _confirm_health(
+    context: RuleContext, rows: list[HaStatusRow], services: list[HaStatusRow]
+) -> Iterator[Finding]:
+    """Report good news if the manager is active, all nodes respond, and no resource is stuck."""
+    has_master = any(
+        row.get("type") == "master" and "(active" in row.get("status", "") for row in rows
+    )
+    states = {row.get("state") for row in services} | {machine.ha for machine in context.machines}
+    managed = [row for row in services if row.get("state") != "ignored"]
+    if not (has_master and managed and states.isdisjoint(HA_STATES)):
+        return
+    reader = context.reader
+    if not reader.offline and not any(probe_unreachable(reader, node) for node in context.online):
+        count = pluralize(len(managed), "machine")
+        yield Finding(Severity.OK, f"HA is active and manages {count} without errors.")
 
 
-def _check_timestamps(daemons: list[HaStatusRow], lags: dict[str, int]) -> Iterator[Finding]:
-    """Attribute each bad timestamp to either a late clock or a dead daemon."""
-    dead = [
+def _check_timestamps(context: RuleContext, suspects: list[HaStatusRow]) -> Iterator[Finding]:
+    """Attribute each bad timestamp to a late clock or a dead daemon, if the clocks are known."""
+    reader = context.reader
+    nodes = [node for node in context.online if not probe_booting(reader, context.history, node)]
+    daemons = [row for row in suspects if row["node"] in nodes]
+    if not daemons:
+        return
+    lags = _fetch_clock_lags(reader, nodes)
+    stale = [
         row
         for row in daemons
         if OLD_TIMESTAMP in row["status"] and lags.get(row["node"], 0) < MISLEADING_CLOCK_LAG
     ]
-    if len(dead) < len(daemons):
-        late = {node: lag for node, lag in lags.items() if lag > 1}
-        text = "The nodes' clocks differ, but HA needs them in sync."
-        if late:
-            amounts = (f"{node} is {format_duration(lag)} behind" for node, lag in late.items())
-            text += f" Compared with the fastest clock, {join_truncated(amounts)}."
-        yield Finding(Severity.WARNING, f"{text} Run chronyc tracking on each node.", nodes=[*late])
-    if dead:
-        statuses = join_truncated(
-            f"{sanitize(row['id'], 80)} reports {quote(sanitize(row['status']))}" for row in dead
-        )
-        nodes = sorted({row["node"] for row in dead})
-        advice = run_on(nodes, "systemctl status pve-ha-crm pve-ha-lrm")
-        text = f"HA may not be protecting all its machines: {statuses}. {advice}"
-        yield Finding(Severity.CRITICAL, text, nodes=nodes)
+    if len(stale) < len(daemons):
+        yield _clock_finding(lags)
+    if stale:
+        # The node that answers compares each timestamp with its own clock.
+        rows = reader.fetch_list(HA_STATUS)
+        judges = {row.get("node") for row in rows if row.get("type") == "quorum"} - {None}
+        are_clocks_known = judges | {row["node"] for row in stale} <= lags.keys()
+        yield _stale_daemon_finding(stale, are_clocks_known)
+
+
+def _fetch_clock_lags(reader: ClusterReader, nodes: list[str]) -> dict[str, int]:
+    """Return by how many seconds each known clock is behind the fastest one."""
+    reader.prefetch(NODE_TIME, nodes=nodes)
+    clocks = {}
+    for node in nodes:
+        if (clock := parse_int(reader.fetch_dict(NODE_TIME, node).get("time"))) is not None:
+            clocks[node] = clock
+    fastest = max(clocks.values(), default=0)
+    return {node: fastest - clock for node, clock in clocks.items()}
+
+
+def _clock_finding(lags: dict[str, int]) -> Finding:
+    late = {node: lag for node, lag in lags.items() if lag > 1}
+    text = "The nodes' clocks differ, but HA needs them in sync."
+    if late:
+        amounts = (f"{node} is {format_duration(lag)} behind" for node, lag in late.items())
+        text += f" Compared with the fastest clock, {join_truncated(amounts)}."
+    return Finding(Severity.WARNING, f"{text} Run chronyc tracking on each node.", nodes=[*late])
+
+
+def _stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bool) -> Finding:
+    statuses = join_truncated(
+        f"{sanitize(row['id'], 80)} reports {quote(sanitize(row['status']))}" for row in daemons
+    )
+    text = f"HA may not be protecting all its machines: {statuses}."
+    commands = "systemctl status pve-ha-crm pve-ha-lrm"
+    if not are_clocks_known:
+        text += " A late clock looks the same, and the nodes' clocks could not be compared."
+        commands += " and chronyc tracking"
+    nodes = sorted({row["node"] for row in daemons})
+    return Finding(Severity.CRITICAL, f"{text} {run_on(nodes, commands)}", nodes=nodes)
 
 
 RULES = (Rule(Topic.HA, "HA", check_ha, (HA_STATUS,)),)

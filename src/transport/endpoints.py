@@ -84,7 +84,15 @@ class ClusterStatusRow(TypedDict, total=False):
 
 HaStatusRow = TypedDict(
     "HaStatusRow",
-    {"id": str, "type": str, "node": str, "status": str, "quorate": Flag, "armed-state": str},
+    {
+        "id": str,
+        "type": str,
+        "node": str,
+        "status": str,
+        "quorate": Flag,
+        "armed-state": str,
+        "state": str,
+    },
     total=False,
 )
 QDeviceStatus = TypedDict(
