@@ -54,6 +54,16 @@ def _parse_pressure(value: Number | None) -> float | None:
     return round(percent / 100, 4) if percent and percent >= MIN_PRESSURE_PERCENT else None
 
 
+def parse_waits(row: GuestStatus) -> dict[str, float]:
+    """Return a guest's significant waits, as fractions of the time, by resource."""
+    shares = {
+        "CPU": _parse_pressure(row.get("pressurecpusome")),
+        "disk": _parse_pressure(row.get("pressureiosome")),
+        "memory": _parse_pressure(row.get("pressurememorysome")),
+    }
+    return {resource: share for resource, share in shares.items() if share}
+
+
 def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
     """Parse a row of /nodes, overlaid with the response of nodes/{node}/status.
 

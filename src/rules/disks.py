@@ -119,12 +119,22 @@ def _explain_disk_usage(context: RuleContext, node: str, disk: DiskRow) -> str:
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
-    """Report the ZFS pools that have lost disks or have damaged files."""
-    for pool in fetch_zfs_pools(context.reader, context.online):
+    """Report the ZFS pools that have lost disks or have damaged files, or that all are healthy."""
+    reader = context.reader
+    pools = fetch_zfs_pools(reader, context.online)
+    is_healthy = all(isinstance(pool.details, dict) for pool in pools)
+    for pool in pools:
         if text := _describe_pool_problem(pool):
             has_failed = pool.health in FAILED_ZFS_POOL_STATES
             severity = Severity.CRITICAL if has_failed else Severity.WARNING
+            is_healthy = False
             yield Finding(severity, text, nodes=[pool.node])
+    if pools and is_healthy and not any(reader.fetch_error(ZFS_POOLS, n) for n in context.online):
+        nodes = sorted({pool.node for pool in pools})
+        subject = inflect(pools, f"ZFS pool {quote(pools[0].name)}", f"All {len(pools)} ZFS pools")
+        verb = inflect(pools, "is", "are")
+        text = f"{subject} on {join_truncated(nodes)} {verb} ONLINE without errors."
+        yield Finding(Severity.OK, text, nodes=nodes)
 
 
 def _describe_pool_problem(pool: ZfsPool) -> str:
@@ -209,6 +219,8 @@ def check_ceph(context: RuleContext) -> Iterator[Finding]:
     if not isinstance(status, ProxmoxError):
         if text := _describe_ceph_problem(status):
             yield Finding(Severity.WARNING, text)
+        elif status and (status.get("health") or {}).get("status") == "HEALTH_OK":
+            yield Finding(Severity.OK, "Ceph reports HEALTH_OK.")
     elif status.status == 500:
         text = (
             f"Ceph is not responding, so machines with Ceph disks may hang. {status.cause} "

@@ -14,6 +14,7 @@ from . import (
     stops,
     storages,
     updates,
+    waits,
 )
 
 # Findings of the same severity appear in this order.
@@ -22,6 +23,7 @@ ALL_RULES = (
     *nodes.RULES,
     *machines.RULES,
     *stops.RULES,
+    *waits.RULES,
     *ha.RULES,
     *disks.RULES,
     *storages.RULES,

@@ -8,14 +8,16 @@ from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
-from ..text.times import TimeFormatter
+from ..text.times import HOUR, TimeFormatter
 from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ..transport.values import parse_bool, parse_int, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
+from .wording import inflect
 
+MAX_DELAY = HOUR  # a job that has been due for longer is not reported as healthy
 # To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.
 # Proxmox retries a failed job after 5, 10 and 15 minutes, then every 30 minutes.
 REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
@@ -37,14 +39,17 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     """Report the failing jobs, grouped by reason. Only nodes that have jobs are queried."""
     reader = context.reader
     machines = {machine.vm_id: machine for machine in context.machines}
-    jobs = reader.fetch_list(REPLICATION_JOBS)
-    vm_ids = {_vm_id(job) for job in jobs if not parse_bool(job.get("disable"))}
+    jobs = [
+        job for job in reader.fetch_list(REPLICATION_JOBS) if not parse_bool(job.get("disable"))
+    ]
+    vm_ids = {_vm_id(job) for job in jobs}
     nodes = sorted({machines[vm_id].node for vm_id in vm_ids & machines.keys()} - reader.offline)
     if nodes and context.quorum[1] is False:
         reader.gaps.add("replication", "the cluster has no quorum")
         return
     failures_by_reason: dict[str, list[FailingJob]] = defaultdict(list)
-    for node, job in reader.fetch_node_rows(REPLICATION_STATUS, nodes):
+    statuses = list(reader.fetch_node_rows(REPLICATION_STATUS, nodes))
+    for node, job in statuses:
         if _is_failing(job) and context.covers(job.get("guest")):
             path = f"{REPLICATION_STATUS.for_node(node).path}/{job.get('id')}"
             reason = fetch_failure_reason(reader, path, job["error"])
@@ -52,6 +57,30 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
             failures_by_reason[normalize_error(reason, job.get("guest"))].append(failure)
     for failures in failures_by_reason.values():
         yield _failure_finding(failures, machines, reader.times)
+    yield from _confirm_health(jobs, [job for _, job in statuses], reader.times)
+
+
+def _confirm_health(
+    enabled_jobs: list[ReplicationJob], statuses: list[ReplicationJob], times: TimeFormatter
+) -> Iterator[Finding]:
+    """Report good news if every enabled job has synced, and none is failing or overdue.
+
+    The statuses may be cached, so the text states when the jobs synced.
+    """
+    sync_times = {
+        job.get("id"): parse_int(job.get("last_sync")) or 0
+        for job in statuses
+        if not job.get("error") and (parse_int(job.get("next_sync")) or 0) > times.now - MAX_DELAY
+    }
+    last_syncs = [sync_times.get(job.get("id"), 0) for job in enabled_jobs]
+    if last_syncs and all(last_syncs):
+        subject = inflect(
+            last_syncs,
+            "The only enabled replication job",
+            f"All {len(last_syncs)} enabled replication jobs",
+        )
+        text = f"{subject} synced successfully {times.when(*last_syncs)}."
+        yield Finding(Severity.OK, text, sorted(set(map(_vm_id, enabled_jobs))))
 
 
 def _vm_id(job: ReplicationJob) -> int:

@@ -1,4 +1,4 @@
-"""Report machines that stopped although nobody asked for it."""
+"""Report machines that stopped unexpectedly, or that were stopped despite `onboot`."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -6,30 +6,54 @@ from collections.abc import Iterator
 from ..explanations.stops import describe_stop
 from ..inventory.guest_config import fetch_configs
 from ..inventory.nodes import probe_booting
-from ..inventory.stops import fetch_ha_restarts, fetch_last_runs, fetch_stops
+from ..inventory.stops import (
+    LastRun,
+    StopCause,
+    StopInfo,
+    fetch_ha_restarts,
+    fetch_last_runs,
+    fetch_stops,
+)
 from ..models import Machine
 from ..tasks.history import NODE_TASKS
+from ..tasks.task import Operation
 from ..text.formatting import join_truncated
 from ..text.times import DAY
+from ..transport.cache import Ttl
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.reader import ClusterReader
+from ..transport.values import parse_bool
 from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
 from .wording import inflect
 
+MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
+ONBOOT_SUBJECT = "start at boot of stopped machines"
 
-def check_unexpected_stops(context: RuleContext) -> Iterator[Finding]:
-    """Report the last day's unexpected stops. It is a warning if the machine has `onboot` set."""
+
+def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
     reader, since = context.reader, context.reader.now - DAY
     runs = fetch_last_runs(reader, context.history, _fetch_stopped_machines(context))
     # If the start task is no longer retained, RRD data can only show that a machine went down with
     # its node. `later_tasks` is empty if the token may not list tasks.
-    runs = [
+    traceable = [
         run for run in runs if run.start_task or (run.later_tasks and run.node_boot_time > since)
     ]
-    stops = fetch_stops(reader, runs, ["day"])
-    stops = {
-        id_: stop for id_, stop in stops.items() if stop.time > since and not stop.was_intended
-    }
-    runs = [run for run in runs if run.machine.vm_id in stops]
+    stops = fetch_stops(reader, traceable, ["day"])
+    unexpected = {id_ for id_, stop in stops.items() if stop.time > since and not stop.was_intended}
+    yield from _check_unexpected_stops(
+        reader, [run for run in runs if run.machine.vm_id in unexpected], stops
+    )
+    stops |= fetch_stops(reader, [run for run in runs if run.machine.vm_id not in stops], [])
+    yield from _check_requested_stops(
+        reader, [run for run in runs if run.machine.vm_id not in unexpected], stops
+    )
+
+
+def _check_unexpected_stops(
+    reader: ClusterReader, runs: list[LastRun], stops: dict[int, StopInfo]
+) -> Iterator[Finding]:
+    """Report the last day's unexpected stops. It is a warning if the machine has `onboot` set."""
     configs = fetch_configs(
         reader, [run.machine for run in runs], "start at boot of stopped machines"
     )
@@ -50,6 +74,54 @@ def check_unexpected_stops(context: RuleContext) -> Iterator[Finding]:
         else:
             text += f" Ask the user whether {inflect(machines, 'it', 'they')} should be running."
             yield machine_finding(Severity.NOTICE, text, machines)
+
+
+def _check_requested_stops(
+    reader: ClusterReader, runs: list[LastRun], stops: dict[int, StopInfo]
+) -> Iterator[Finding]:
+    """Mention the machines with `onboot` that somebody shut down in the last week."""
+    runs = [run for run in runs if _was_requested_recently(stops[run.machine.vm_id], reader.now)]
+    runs.sort(key=lambda run: -stops[run.machine.vm_id].time)
+    if len(runs) > MAX_ONBOOT_LOOKUPS:
+        reason = f"only the last {MAX_ONBOOT_LOOKUPS} of this week's {len(runs)} are checked"
+        reader.gaps.add(ONBOOT_SUBJECT, reason)
+        runs = runs[:MAX_ONBOOT_LOOKUPS]
+    onboot = reader.fetch_many({run.machine.vm_id: _onboot_endpoint(run.machine) for run in runs})
+    machines_by_cause: dict[str, list[Machine]] = defaultdict(list)
+    for run in runs:
+        if onboot[run.machine.vm_id] is True:
+            cause = describe_stop(run, stops[run.machine.vm_id], reader.times)
+            machines_by_cause[cause].append(run.machine)
+    for cause, machines in machines_by_cause.items():
+        names = join_truncated(machine.short for machine in machines)
+        when = reader.times.when(*(stops[machine.vm_id].time for machine in machines))
+        verb = inflect(machines, "is", "are")
+        text = f"{names} {verb} set to start at boot, but stopped {when}: {cause}."
+        yield machine_finding(Severity.INFO, text, machines)
+
+
+def _was_requested_recently(stop: StopInfo, now: float) -> bool:
+    return (
+        stop.cause in (StopCause.BY_TASK, StopCause.IN_BULK)
+        and stop.task is not None
+        and stop.task.operation in (Operation.SHUTDOWN, Operation.STOP)
+        and stop.time > now - 7 * DAY
+    )
+
+
+def _onboot_endpoint(machine: Machine) -> Endpoint[bool]:
+    return Endpoint(
+        f"{machine.path}/config",
+        ONBOOT_SUBJECT,
+        timeout=DETAIL_TIMEOUT,
+        cache_ttl=Ttl.START_AT_BOOT,
+        throttle_per_node=True,
+        parse=_parse_onboot,
+    )
+
+
+def _parse_onboot(config: object) -> bool:
+    return isinstance(config, dict) and parse_bool(config.get("onboot"))
 
 
 def _fetch_stopped_machines(context: RuleContext) -> list[Machine]:
@@ -84,6 +156,6 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
 
 
 RULES = (
-    Rule(Topic.MACHINES, "unexpected stops", check_unexpected_stops, (NODE_TASKS,)),
+    Rule(Topic.MACHINES, "unexpected stops", check_stopped_machines, (NODE_TASKS,)),
     Rule(Topic.MACHINES, "HA restarts", check_ha_restarts, (NODE_TASKS,)),
 )

@@ -21,12 +21,14 @@ class Ttl:
     LISTED_STORAGE_STATUS = 1  # list_storage wants fresher values
     CEPH_STATUS = 10
     MULTIPATH_STATUS = 10
+    GUEST_PRESSURE = 30  # in the overview; list_machines requests it each time
     ZFS_POOLS = 30
     ZFS_POOL_DETAILS = MINUTE
     STOP_TIME = MINUTE  # when a machine stopped, according to its RRD data
     NODE_METRICS = MINUTE
     THIN_POOLS = 5 * MINUTE
     TIME_ZONE = 10 * MINUTE
+    START_AT_BOOT = 5 * MINUTE  # of the stopped machines that the overview mentions
     SERVICES = 10 * MINUTE
     REPLICATION_STATUS = 10 * MINUTE
     LISTED_DISKS = 10 * MINUTE  # in list_storage, and for a failing disk that is slow to query

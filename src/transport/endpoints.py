@@ -101,7 +101,7 @@ QDeviceStatus = TypedDict(
 
 
 class ReplicationJob(TypedDict, total=False):
-    """A row of /cluster/replication. Only a node's own list has `error` and `last_sync`."""
+    """A row of /cluster/replication. Only a node's own list has `error` and the times."""
 
     id: str
     guest: Number
@@ -109,6 +109,7 @@ class ReplicationJob(TypedDict, total=False):
     disable: Flag
     error: str
     last_sync: Number
+    next_sync: Number
 
 
 NODES: Endpoint[list[ResourceRow]] = Endpoint("nodes")

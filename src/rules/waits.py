@@ -1,0 +1,69 @@
+"""Mention the machines that wait heavily for CPU, disk or memory."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from ..inventory.parsing import parse_waits
+from ..models import KINDS, Machine
+from ..text.formatting import format_percent, join_truncated
+from ..transport.cache import Ttl
+from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ..transport.endpoints import NODE_STATUS
+from ..transport.values import parse_rows
+from .base import Finding, Rule, Severity, Topic, machine_finding
+from .context import RuleContext
+from .wording import inflect
+
+SUBJECT = "machines waiting for CPU, disk or memory"
+
+
+def _parse_guest_list(data: object) -> list[tuple[int, str, float]]:
+    """Return (vm_id, resource, share of the time) for each significant wait."""
+    return [
+        (int(row["vmid"]), resource, share)
+        for row in parse_rows(data)
+        for resource, share in parse_waits(row).items()
+    ]
+
+
+# Only a node's own guest lists have pressure values; /cluster/resources does not.
+GUEST_WAITS = tuple(
+    Endpoint(
+        f"nodes/{{node}}/{kind}",
+        SUBJECT,
+        timeout=DETAIL_TIMEOUT,
+        cache_ttl=Ttl.GUEST_PRESSURE,
+        cost=Cost.SLOW,
+        retry_on_500=True,
+        parse=_parse_guest_list,
+    )
+    for kind in KINDS
+)
+
+
+def check_waits(context: RuleContext) -> Iterator[Finding]:
+    reader = context.reader
+    running = {machine.vm_id: machine for machine in context.machines if machine.runs}
+    nodes = sorted({machine.node for machine in running.values()}.intersection(context.online))
+    for node in nodes:
+        version = str(reader.fetch_dict(NODE_STATUS, node).get("pveversion"))
+        if version.startswith(("pve-manager/7.", "pve-manager/8.")):
+            reader.gaps.add(SUBJECT, "needs Proxmox VE 9", node)
+    waits_by_resource: dict[str, list[tuple[float, Machine]]] = defaultdict(list)
+    for endpoint in GUEST_WAITS:
+        for _, (vm_id, resource, share) in reader.fetch_node_rows(endpoint, nodes):
+            if vm_id in running:
+                waits_by_resource[resource].append((share, running[vm_id]))
+    for resource, waits in sorted(waits_by_resource.items()):
+        waits.sort(key=lambda wait: -wait[0])
+        machines = [machine for _, machine in waits]
+        names = join_truncated(machine.label for machine in machines)
+        shares = " to ".join(dict.fromkeys(map(format_percent, (waits[-1][0], waits[0][0]))))
+        text = (
+            f"{names} {inflect(machines, 'is', 'are')} waiting for {resource}: {shares} of the "
+            "time in a recent 10 s sample. Use list_machines for details."
+        )
+        yield machine_finding(Severity.INFO, text, machines)
+
+
+RULES = (Rule(Topic.MACHINES, SUBJECT, check_waits, (NODE_STATUS, *GUEST_WAITS)),)
