@@ -171,12 +171,12 @@ def format_storage(storage: Storage) -> str:
     if storage.total:
         percent = "?" if storage.used is None else format_percent(storage.fullness)
         used = f"{percent} of {format_bytes(storage.total)}"
+    same_pool = ", ".join(storage.shares_free_space_with)
     details = join_present(
         storage.inactive_on and f"not active on {', '.join(storage.inactive_on)}",
         storage.full_in_days is not None and format_days_left(storage.full_in_days),
         format_usage_trend(storage),
-        storage.shares_free_space_with
-        and f"shares its free space with {', '.join(storage.shares_free_space_with)} (one ZFS pool)",
+        same_pool and f"shares its free space with {same_pool} on the same ZFS pool",
         storage.content and f"content: {', '.join(storage.content)}",
         separator="; ",
     )

@@ -15,7 +15,6 @@ from ..inventory.storages import NODE_STORAGE
 from ..models import Machine
 from ..tasks.failure_reasons import normalize_error
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS
-from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog
 from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote

@@ -8,7 +8,12 @@ from ..explanations.load import explain_busiest, explain_memory
 from ..inventory.boots import Boot, fetch_boots
 from ..inventory.disks import ZFS_POOLS
 from ..inventory.load import fetch_arc_sizes
-from ..inventory.nodes import final_shutdown, probe_booting, probe_unresponsive
+from ..inventory.nodes import (
+    fetch_cluster_members,
+    final_shutdown,
+    probe_booting,
+    probe_unresponsive,
+)
 from ..models import FULL, Node, share
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS
 from ..text.formatting import join_truncated

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 from ..inventory.backups import BackupJob, backup_results, last_good_backup
 from ..models import Machine
-from ..tasks.task import Operation, Task
+from ..tasks.task import Task
+from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog, CurrentBackup
 from ..text.formatting import format_duration, join_truncated
 from ..text.times import DAY, HOUR, MINUTE
@@ -72,9 +73,12 @@ def _check_current_machine(
     ):
         # A slow backup that progresses is normal after a VM has lost its dirty bitmap.
         severity = Severity.NOTICE if is_progressing else Severity.WARNING
-        sentences = [
+        comparison = (
             f"The backup of {machine.label} has been running for {format_duration(elapsed)}, "
-            f"but took {format_duration(last_duration)} last time.",
+            f"but took {format_duration(last_duration)} last time."
+        )
+        sentences = [
+            comparison,
             f"It is progressing: {current.percent}% done." if is_progressing else STUCK_ADVICE,
             _describe_waiting_machines(log, machine, jobs),
         ]

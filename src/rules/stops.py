@@ -16,7 +16,7 @@ from ..inventory.stops import (
 )
 from ..models import Machine
 from ..tasks.history import NODE_TASKS
-from ..tasks.task import Operation
+from ..tasks.task_types import Operation
 from ..text.formatting import join_truncated
 from ..text.times import DAY
 from ..transport.cache import Ttl
@@ -54,9 +54,7 @@ def _check_unexpected_stops(
     reader: ClusterReader, runs: list[LastRun], stops: dict[int, StopInfo]
 ) -> Iterator[Finding]:
     """Report the last day's unexpected stops. It is a warning if the machine has `onboot` set."""
-    configs = fetch_configs(
-        reader, [run.machine for run in runs], "start at boot of stopped machines"
-    )
+    configs = fetch_configs(reader, [run.machine for run in runs], ONBOOT_SUBJECT)
     groups: dict[tuple[bool, str], list[Machine]] = defaultdict(list)
     for run in runs:
         vm_id = run.machine.vm_id

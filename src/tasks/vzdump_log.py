@@ -66,6 +66,7 @@ class BackupLog(NamedTuple):
     unread: ProxmoxError | None = None  # why the log could not be fetched
     waits: bool = False  # the task is waiting for another backup to finish
     command: str = ""  # the vzdump command line, if the task got as far as logging it
+    current: CurrentBackup | None = None
 
 
 def parse_backup_log(task: Task, data: object) -> BackupLog:
@@ -97,7 +98,24 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     is_waiting = lines == ["INFO: trying to get global lock - waiting..."]
     error = "" if task.status == "job errors" else error
     command = next((match[1] for line in lines if (match := COMMAND_LINE.match(line))), "")
-    return BackupLog(task, storage, results, error, stopped, waits=is_waiting, command=command)
+    known_offset = None if GOT_LOCK_LINE in lines else offset
+    current = _parse_current_backup(section, known_offset) if task.is_running else None
+    return BackupLog(
+        task, storage, results, error, stopped, waits=is_waiting, command=command, current=current
+    )
+
+
+def _parse_current_backup(section: list[str], utc_offset: int | None) -> CurrentBackup | None:
+    """Parse the unfinished section at the end of a running task's log."""
+    vm_id, _ = _parse_section_status(section)
+    current = CurrentBackup(vm_id, None, utc_offset)
+    for line in section:
+        if match := TIMESTAMP_LINE.match(line):
+            current = current._replace(local_start_time=_parse_local_time(match))
+        elif match := PROGRESS_LINE.match(line):
+            seconds = sum(int(part[:-1]) * SECONDS_BY_UNIT[part[-1]] for part in match[2].split())
+            current = current._replace(percent=int(match[1]), seconds_to_percent=seconds)
+    return current if vm_id else None
 
 
 def _parse_section_status(lines: list[str]) -> tuple[int, str]:

@@ -149,7 +149,7 @@ def full_disk(recorded: Row) -> None:
 
 def test_storages_on_one_full_file_system_are_reported_as_one_finding(monkeypatch: Patch) -> None:
     result, _ = play(overview("", full_disk), monkeypatch)
-    text = 'Storage "backup" on pve1 is 95% full. It shares its file system with storage "iso", '
-    text += 'storage "local", the root disk.'
+    text = 'Storage "backup" on pve1 is 95% full, and its usage trend is unknown. It shares its '
+    text += 'file system with storage "iso", storage "local", the root disk.'
     advice = "It holds no guest disks, so look for old backups, ISO images and logs."
     assert result.data["attention"] == [f"WARNING: {text} {advice}"]

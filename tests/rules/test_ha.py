@@ -16,7 +16,7 @@ from tests.support.overrides import (
 from tests.support.replay import Row
 from tests.support.scenarios import Scenario, healthy_scenario, overview
 from tests.support.tasks import DAY
-from tests.support.transcripts import assert_golden, assert_no_findings
+from tests.support.transcripts import assert_golden, assert_no_findings, play
 
 HA_STATUS = "/cluster/ha/status/current"
 
@@ -134,3 +134,15 @@ def test_ha_and_quorum_problems_are_reported(monkeypatch: Patch, name: str) -> N
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
 def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert_no_findings(scenario, monkeypatch)
+
+
+@pytest.mark.parametrize("node", ["pve1", "pve2"], ids=["the answering node", "the late node"])
+def test_without_a_clock_an_old_timestamp_may_be_a_late_clock(
+    monkeypatch: Patch, node: str
+) -> None:
+    late = *(clock_offset(name, -95) for name in ("pve2", "pve3")), clock_offset("pve1", 0)
+    missing = answer(f"/nodes/{node}/time", None, 500, "got timeout")
+    scenario = overview("", ha_timestamp("lrm:pve2", LRM_DEAD), *late, missing)
+    (finding,) = play(scenario, monkeypatch)[0].data["attention"]
+    assert "A late clock looks the same" in finding
+    assert "chronyc tracking" in finding

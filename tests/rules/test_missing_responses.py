@@ -90,6 +90,7 @@ CRASH = (
     finished_task("startall", "", HOUR - 30, node="pve2"),
 )
 FAILED_SERVICE = {"service": "pvescheduler", "unit-state": "enabled", "active-state": "failed"}
+COROSYNC_OFF = {"service": "corosync", "unit-state": "disabled"}
 QDEVICE = {"State": "Connect failed", "QNetd host": "qnetd.lan:5403"}
 CEPH_HEALTH = {"status": "HEALTH_WARN", "checks": {"OSD": {"summary": {"message": "1 osds down"}}}}
 CEPH_ON_PVE2 = (
@@ -125,6 +126,7 @@ NODE_PROBLEMS = [
     problem(
         "WARNING", ["pve1"], ["pvescheduler"], answer("/nodes/pve1/services", [FAILED_SERVICE])
     ),
+    problem("WARNING", ["pve2"], ["corosync"], answer("/nodes/pve2/services", [COROSYNC_OFF])),
     problem("CRITICAL", ["pve2"], ["pve-ha-lrm"], HA_SERVICE, ha_daemon("old timestamp - dead?")),
     problem("WARNING", [], ["Ceph"], *CEPH_ON_PVE2),
     problem("WARNING", ["pve1"], ["tank", "3 data errors"], *DAMAGED_POOL, subject="tank"),
@@ -171,7 +173,9 @@ LATE_CLOCK = (
     answer("/nodes/pve1/time", {"time": NOW}),
     answer("/nodes/pve2/time", {"time": NOW - 95}),
 )
+DISK_WAIT = row("/nodes/pve1/lxc", "vmid", 202, pressureiosome="61.00")
 GUEST_PROBLEMS = [
+    problem("INFO", [202], ["61%"], DISK_WAIT),
     problem("CRITICAL", ["pve3"], [], row("/nodes", "node", "pve3", status="offline")),
     problem("CRITICAL", [101], ["io-error"], resource("qemu/101", status="io-error")),
     problem("WARNING", [200], ["96"], resource("qemu/200", disk=96, maxdisk=100)),

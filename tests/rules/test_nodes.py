@@ -8,7 +8,7 @@ from tests.support.overrides import Override, answer, health, resource, response
 from tests.support.replay import Row
 from tests.support.scenarios import NOW, Scenario, overview
 from tests.support.tasks import storage
-from tests.support.transcripts import assert_golden, assert_no_findings
+from tests.support.transcripts import assert_golden, assert_no_findings, play
 
 
 def network(status: str, node: str = "pve1") -> Override:
@@ -143,3 +143,26 @@ def test_node_problems_are_reported(monkeypatch: Patch, name: str) -> None:
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
 def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert_no_findings(scenario, monkeypatch)
+
+
+def test_disabled_corosync_is_reported_only_on_a_cluster_node(monkeypatch: Patch) -> None:
+    disabled = stopped_service("corosync", **{"unit-state": "disabled"})
+    (finding,) = play(overview("", disabled), monkeypatch)[0].data["attention"]
+    assert finding.startswith("WARNING: Service corosync is disabled on pve1.")
+    assert not play(overview("", disabled, STANDALONE), monkeypatch)[0].data["attention"]
+
+
+def test_an_unreachable_cluster_member_is_not_counted_as_offline(monkeypatch: Patch) -> None:
+    timeout = answer("/nodes/pve2/status", None, 595, "Connection timed out")
+    data = play(overview("", timeout), monkeypatch)[0].data
+    assert "3 of 3 nodes online (1 not responding)" in data["summary"]
+    assert "Node pve2 is online in the cluster" in data["attention"][0]
+    assert "requests for pve2 to 10.99.0.2." in data["attention"][0]
+
+
+def test_a_node_that_corosync_has_lost_is_not_counted_as_online(monkeypatch: Patch) -> None:
+    timeout = answer("/nodes/pve2/status", None, 595, "Connection timed out")
+    lost = row("/cluster/status", "name", "pve2", online=0)
+    data = play(overview("", timeout, lost), monkeypatch)[0].data
+    assert "2 of 3 nodes online," in data["summary"]
+    assert "10.99.0.2" not in data["attention"][0]

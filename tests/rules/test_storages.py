@@ -3,10 +3,11 @@
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, disk_on, resource, response_for, row
+from tests.support.overrides import Override, answer, disk_on, resource, response_for, row
 from tests.support.replay import Row
-from tests.support.scenarios import Scenario, overview
-from tests.support.transcripts import assert_golden, assert_no_findings
+from tests.support.scenarios import NOW, Scenario, healthy_scenario, overview
+from tests.support.tasks import DAY
+from tests.support.transcripts import assert_golden, assert_no_findings, play
 
 
 def dead_storage(recorded: Row) -> None:
@@ -60,3 +61,67 @@ def test_storage_problems_are_reported(monkeypatch: Patch, name: str) -> None:
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
 def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert_no_findings(scenario, monkeypatch)
+
+
+def local_storage(name: str, type_: str, used: int, free: int) -> Override:
+    """Add an active storage to pve1. Sizes are in GiB."""
+    sizes = {"used": used << 30, "avail": free << 30, "total": (used + free) << 30}
+    return row("/nodes/pve1/storage", "storage", name, type=type_, enabled=1, active=1, **sizes)
+
+
+def zfs_config(**datasets: str) -> Override:
+    return answer("/storage", [{"storage": name, "pool": pool} for name, pool in datasets.items()])
+
+
+def list_storage(monkeypatch: Patch, *overrides: Override) -> tuple[str, dict[str, Row]]:
+    """Return the text of list_storage, and pve1's storages by name."""
+    result, _ = play(healthy_scenario("", "list_storage", *overrides), monkeypatch)
+    storages = [entry for entry in result.data["storages"] if entry["nodes"] == ["pve1"]]
+    return result.text, {entry["storage"]: entry for entry in storages}
+
+
+def test_storages_on_one_zfs_pool_say_that_they_share_its_free_space(monkeypatch: Patch) -> None:
+    text, storages = list_storage(
+        monkeypatch,
+        local_storage("local", "dir", 20, 400),
+        local_storage("vms", "zfspool", 90, 400),
+        zfs_config(vms="rpool/data"),
+    )
+    assert storages["local"]["shares_free_space_with"] == ["vms"]
+    assert storages["vms"]["shares_free_space_with"] == ["local"]
+    assert "shares its free space with vms on the same ZFS pool" in text
+
+
+def test_two_pools_with_equal_free_space_do_not_share_it(monkeypatch: Patch) -> None:
+    text, _ = list_storage(
+        monkeypatch,
+        local_storage("local", "dir", 20, 80),
+        local_storage("left", "zfspool", 0, 400),
+        local_storage("right", "zfspool", 0, 400),
+        zfs_config(left="tank1", right="tank2"),
+    )
+    assert "shares its free space" not in text
+
+
+@pytest.mark.parametrize(
+    ("daily_usage", "trend", "phrase"),
+    [
+        ([92] * 7, "steady", "usage is steady"),
+        ([99] * 3 + [92] * 4, "falling", "usage is falling"),
+        ([50] * 2 + [92] * 5, "irregular", "usage grew too irregularly"),
+        ([92], "unknown", "usage trend is unknown"),
+        ([], "unknown", "usage trend is unknown"),
+    ],
+)
+def test_a_filling_storage_without_a_forecast_states_its_trend(
+    monkeypatch: Patch, daily_usage: list[int], trend: str, phrase: str
+) -> None:
+    history = [
+        {"time": NOW - (len(daily_usage) - day) * DAY, "used": used << 30}
+        for day, used in enumerate(daily_usage)
+    ]
+    rrd = answer("/nodes/pve1/storage/usb/rrddata?timeframe=week", history)
+    text, storages = list_storage(monkeypatch, local_storage("usb", "dir", 92, 8), rrd)
+    assert storages["usb"]["usage_trend"] == trend
+    assert f"8.0 GiB | {phrase}" in text
+    assert f"92% full, and its {phrase}" in text

@@ -46,6 +46,8 @@ RESPONSES: dict[str, Any] = {
 REPLAY_ONLY_RESPONSES: dict[str, Any] = {
     "/cluster/status": [],
     "/cluster/tasks": [],
+    "/nodes/*/lxc": [],
+    "/nodes/*/qemu": [],
     "/nodes/*/rrddata": [],
     "/nodes/*/status": {},
     "/nodes/*/storage": [],

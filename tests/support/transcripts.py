@@ -46,9 +46,9 @@ def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
 
 
 def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
-    """Assert that the answer equals the healthy cluster's, except for the recent task summary."""
+    """Assert that only activity, good news and observations differ from the healthy cluster."""
     lines = diff_from_baseline(scenario, patch)
-    assert not [line for line in lines if not line.startswith(ACTIVITY_MARKER)]
+    assert not [line for line in lines if not line.startswith((ACTIVITY_MARKER, "+ ", "i "))]
 
 
 def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str = "") -> None:

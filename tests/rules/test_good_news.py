@@ -1,0 +1,64 @@
+"""Test that a feature is called healthy only if it is in use and was completely checked."""
+
+import pytest
+
+from tests.support.faults import PVE3_OFFLINE
+from tests.support.overrides import answer, health, resource, row
+from tests.support.scenarios import NOW, overview
+from tests.support.tasks import DAY
+from tests.support.transcripts import play
+
+HA_STATUS = "/cluster/ha/status/current"
+JOB = {"id": "100-0", "guest": 100, "target": "pve2"}
+POOLS = health("zfs", "healthy, scrubbed")
+
+
+def failing(path):
+    return answer(path, None, 500, "got timeout")
+
+
+def replication(**changes):
+    status = JOB | {"last_sync": NOW - 300, "next_sync": NOW + 600} | changes
+    return answer("/cluster/replication", [JOB]), answer("/nodes/pve1/replication", [status])
+
+
+def good_news(monkeypatch, feature, *overrides):
+    lines = play(overview("", *overrides), monkeypatch)[0].data["good_news"]
+    return [line for line in lines if feature in line]
+
+
+def test_each_healthy_feature_gets_one_line(monkeypatch):
+    lines = good_news(monkeypatch, "", POOLS, *replication())
+    assert [line for line in lines if "backed up" not in line] == [
+        "HA is active and manages 4 machines without errors.",
+        "Ceph reports HEALTH_OK.",
+        "All 2 ZFS pools on pve1 are ONLINE without errors.",
+        "The only enabled replication job synced successfully at 18:58 (5 min ago).",
+    ]
+
+
+UNCONFIRMED = {
+    "HA is not in use": [answer(HA_STATUS, [{"type": "quorum", "quorate": 1}])],
+    "HA status is missing": [failing(HA_STATUS)],
+    "HA is disarmed": [row(HA_STATUS, "id", "fencing", **{"armed-state": "disarmed"})],
+    "HA has a dead daemon": [row(HA_STATUS, "id", "lrm:pve2", status="old timestamp - dead?")],
+    "HA has a resource in error": [resource("qemu/400", hastate="error")],
+    "HA has lost a node": [PVE3_OFFLINE],
+    "Ceph is not installed": [answer("/cluster/ceph/status", None, 500, "binary not installed")],
+    "Ceph sends no health": [answer("/cluster/ceph/status", {})],
+    "ZFS is not in use": [],
+    "ZFS pool details are missing": [POOLS, failing("/nodes/pve1/disks/zfs/tank")],
+    "ZFS pools of one node are missing": [POOLS, failing("/nodes/pve2/disks/zfs")],
+    "ZFS has a degraded pool": [health("zfs", "one disk of the mirror is offline")],
+    "replication is not in use": [],
+    "replication status is missing": [*replication(), failing("/nodes/pve1/replication")],
+    "replication has never run": replication(last_sync=0),
+    "replication is overdue": replication(next_sync=NOW - DAY),
+    "replication is failing": replication(error="dataset is busy"),
+}
+
+
+@pytest.mark.parametrize("case", UNCONFIRMED)
+def test_an_unused_unchecked_or_unhealthy_feature_is_not_good_news(monkeypatch, case):
+    feature = case.split()[0]
+    assert not good_news(monkeypatch, feature, *UNCONFIRMED[case])

@@ -1,0 +1,70 @@
+"""Test what the overview mentions without raising an alarm."""
+
+from tests.support.faults import PVE1_STATUS
+from tests.support.mcp_client import call_tool
+from tests.support.overrides import answer, row
+from tests.support.replay import Replay
+from tests.support.scenarios import NOW, overview
+from tests.support.tasks import DAY, shutdown
+from tests.support.transcripts import play
+
+
+def stopped_vm(vm_id, age, onboot=1):
+    """Add a VM on pve1 that ops@pve shut down `age` seconds ago."""
+    fields = {"vmid": vm_id, "name": "app", "type": "qemu", "node": "pve1", "status": "stopped"}
+    return (
+        row("/cluster/resources", "id", f"qemu/{vm_id}", **fields),
+        shutdown(vm_id, "qemu", "pve1", NOW - age),
+        answer(f"/nodes/pve1/qemu/{vm_id}/config", {"onboot": onboot}),
+    )
+
+
+def fetch_overview(monkeypatch, *overrides):
+    return play(overview("", *overrides), monkeypatch)[0].data
+
+
+def test_only_a_recent_shutdown_of_an_onboot_machine_is_mentioned(monkeypatch):
+    machines = *stopped_vm(500, DAY), *stopped_vm(501, DAY, onboot=0), *stopped_vm(502, 8 * DAY)
+    data = fetch_overview(monkeypatch, *machines)
+    (line,) = (line for line in data["observations"] if "start at boot" in line)
+    assert "VM 500 (app)" in line
+    assert "by ops@pve" in line
+    assert "VM 501" not in line
+    assert "VM 502" not in line
+    assert not data["attention"]
+
+
+def test_onboot_lookups_are_limited_cached_and_the_rest_is_listed(monkeypatch):
+    paths, send = [], Replay.send
+
+    def record_config_requests(self, request, *, timeout):
+        if request.url.endswith("/config"):
+            paths.append(request.url)
+        return send(self, request, timeout=timeout)
+
+    monkeypatch.setattr(Replay, "send", record_config_requests)
+    machines = [override for vm_id in range(500, 540) for override in stopped_vm(vm_id, DAY)]
+    data = fetch_overview(monkeypatch, *machines)
+    call_tool("list_infrastructure")
+    assert len(paths) == 30
+    assert any("only the last 30" in line for line in data["not_seen"])
+
+
+def test_only_heavy_waits_are_mentioned(monkeypatch):
+    data = fetch_overview(
+        monkeypatch,
+        row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=45.2, pressurecpusome=9),
+        row("/nodes/pve1/lxc", "vmid", 200, pressureiosome="80.00"),
+    )
+    assert [line for line in data["observations"] if "waiting" in line] == [
+        (
+            "CT 200 (ct) on pve1, VM 100 (web) on pve1 are waiting for disk: 45% to 80% of the "
+            "time in a recent 10 s sample. Use list_machines for details."
+        )
+    ]
+    assert not data["attention"]
+
+
+def test_waits_are_listed_as_not_checked_on_proxmox_ve_8(monkeypatch):
+    data = fetch_overview(monkeypatch, answer(PVE1_STATUS, {"pveversion": "pve-manager/8.4.1/0"}))
+    assert any("memory on pve1: needs Proxmox VE 9" in line for line in data["not_seen"])
