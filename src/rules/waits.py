@@ -14,7 +14,7 @@ from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
 from .wording import inflect
 
-SUBJECT = "machines waiting for CPU, disk or memory"
+SUBJECT = "CPU/disk/memory waits of machines"
 
 
 def _parse_guest_list(data: object) -> list[tuple[int, str, float]]:

@@ -67,4 +67,4 @@ def test_only_heavy_waits_are_mentioned(monkeypatch):
 
 def test_waits_are_listed_as_not_checked_on_proxmox_ve_8(monkeypatch):
     data = fetch_overview(monkeypatch, answer(PVE1_STATUS, {"pveversion": "pve-manager/8.4.1/0"}))
-    assert any("memory on pve1: needs Proxmox VE 9" in line for line in data["not_seen"])
+    assert any("waits of machines on pve1: needs Proxmox VE 9" in line for line in data["not_seen"])
