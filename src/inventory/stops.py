@@ -92,6 +92,7 @@ def fetch_last_runs(
 ) -> list[LastRun]:
     """Return the last run of each stopped machine."""
     is_history_complete = history.is_complete(reader.nodes)
+    boot_times: dict[str, float] = {}
     runs = []
     for machine in machines:
         start_task = None
@@ -107,10 +108,12 @@ def fetch_last_runs(
         while_running = takewhile(lambda t: t.type not in STOP_TYPES or t.failed, later_tasks)
         has_migrated = any(t.operation is Operation.MIGRATE and t.succeeded for t in while_running)
         node = machine.node if has_migrated or not start_task else start_task.node
-        boot_time = math.inf if node in reader.offline else reader.fetch_boot_time(node)
+        if node not in boot_times:
+            boot_times[node] = math.inf if node in reader.offline else reader.fetch_boot_time(node)
+        boot_time = boot_times[node]
         # The boot time is 0 if the token lacks the privilege that is also needed to see tasks.
         has_full_history = boot_time > 0 and (bool(start_task) or is_history_complete)
-        later_tasks += history.node_level_tasks.get(node, [])
+        later_tasks += history.node_tasks_since(node, start_task.start_time if start_task else 0)
         later_tasks.sort(key=lambda task: task.start_time)
         runs.append(LastRun(machine, node, start_task, later_tasks, boot_time, has_full_history))
     return runs

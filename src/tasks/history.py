@@ -2,6 +2,7 @@
 
 import math
 import re
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
@@ -200,11 +201,16 @@ class TaskHistory:
 
     @cached_property
     def node_level_tasks(self) -> dict[str, list[Task]]:
-        """The tasks without an ID, such as backup jobs and bulk starts, by node."""
+        """The tasks without an ID, such as backup jobs and bulk starts, by node and end time."""
         by_node: dict[str, list[Task]] = defaultdict(list)
         for task in self.for_id(""):
             by_node[task.node].append(task)
         return by_node
+
+    def node_tasks_since(self, node: str, time: float) -> list[Task]:
+        """Return a node's tasks without an ID that ended after `time` or are running."""
+        tasks = self.node_level_tasks.get(node, [])
+        return tasks[bisect_left(tasks, time, key=lambda task: task.end_time or math.inf) :]
 
     def backups_of(self, machine: Machine) -> list[Task]:
         """Return the backup tasks that may have included a machine, newest first."""
@@ -240,7 +246,9 @@ def _resets_identity(task: Task) -> bool:
 
 
 def _without_migration_subtasks(tasks: list[Task]) -> list[Task]:
-    migrations = [task for task in tasks if task.operation is Operation.MIGRATE]
+    migrations = [task for task in tasks if task.id and task.operation is Operation.MIGRATE]
+    if not migrations:
+        return tasks
     return [
         task
         for task in tasks

@@ -85,6 +85,8 @@ class Task(NamedTuple):
     @property
     def vm_id(self) -> int | None:
         """The ID of the machine that the task works on, if there is one."""
+        if not self.id:
+            return None
         vm_id = parse_vm_id(self.id)
         if vm_id is None or "@" in self.id or self.description.subject == MACHINE:
             return vm_id

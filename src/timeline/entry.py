@@ -18,6 +18,7 @@ class Kind(Enum):
     NODE_SHUTDOWN = auto()  # the node has not booted since
     HA_RECOVERY = auto()  # HA started a machine on another node, without a migration
     HA_RESTART = auto()  # HA started a machine that no task had stopped
+    STOP_BY_BACKUP = auto()  # a backup in stop mode did not start the machine again
     STOP_WITH_NODE = auto()
     STOP_WITHOUT_TASK = auto()
     RESTART_WITHOUT_TASK = auto()

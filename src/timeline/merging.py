@@ -18,6 +18,7 @@ Group = list[Entry]  # the entries of one line, oldest first
 BURST_GAP = 2 * MINUTE  # between entries that count as one burst
 MIN_SERIES_LENGTH = 3
 INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
+MAX_SPLIT_ENTRIES = 100  # an action with more entries always takes one line
 IMPORTANT_SHARE = 2 / 3  # of the limit, that disruptions and losses may take before they are merged
 OVERFLOW_RATIO = 4 / 3  # by how much disruptions and losses may exceed the limit
 
@@ -34,8 +35,10 @@ def arrange(entries: list[Entry], limit: int) -> tuple[list[Group], list[Group]]
     actions = sorted(by_action.values(), key=lambda action: (action[0].rank, -len(action)))
 
     previous = _previous_entries(entries)
-    # An action with more entries than this cannot be listed in detail anyway.
-    lines = [_split(action, previous) if len(action) < limit**2 else [action] for action in actions]
+    lines = [
+        _split(action, previous) if len(action) <= MAX_SPLIT_ENTRIES else [action]
+        for action in actions
+    ]
     line_counts = Counter[Rank]()
     for action, action_lines in zip(actions, lines, strict=True):
         line_counts[action[0].rank] += len(action_lines)
@@ -76,7 +79,8 @@ def _action_key(entry: Entry) -> Hashable:
         return entry.type, boot, entry.lost_node, node, entry.is_running
     description = task.description
     return (
-        description,
+        description.label,
+        description.phrase,
         entry.user,
         entry.job,
         task.is_running,

@@ -10,7 +10,7 @@ from ..tasks.task import Task, parse_vm_id
 from ..tasks.task_types import Operation
 from ..text.times import DAY
 from ..transport.reader import ClusterReader
-from .folding import CLUSTER_BULK_TYPES
+from .folding import BULK_TYPES, CLUSTER_BULK_TYPES
 
 
 @dataclass(frozen=True)
@@ -82,8 +82,8 @@ class Scope:
             return self.history.active_since(time)
         tasks = [task for tasks in self.machine_tasks.values() for task in tasks]
         for node, node_tasks in self.history.node_level_tasks.items():
-            is_used = node in self.nodes
-            tasks += (task for task in node_tasks if is_used or task.type in CLUSTER_BULK_TYPES)
+            types = ("vzdump", *BULK_TYPES) if node in self.nodes else CLUSTER_BULK_TYPES
+            tasks += (task for task in node_tasks if task.type in types)
         return [task for task in tasks if task.is_running or task.end_time >= time]
 
 

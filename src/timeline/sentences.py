@@ -23,10 +23,12 @@ from .phrases import (
 )
 
 LONG_ACTION = 15 * MINUTE  # from this duration on, a line also gives the end time
-ESTIMATED_KINDS = (Kind.STOP_WITH_NODE, Kind.STOP_WITHOUT_TASK)  # their times come from RRD data
+# The times of these come from RRD data.
+ESTIMATED_KINDS = (Kind.STOP_BY_BACKUP, Kind.STOP_WITH_NODE, Kind.STOP_WITHOUT_TASK)
 KIND_SENTENCES = {
     Kind.HA_RECOVERY: "HA recovered {machines}{count} on {node} after losing node {lost_node}",
     Kind.HA_RESTART: "HA restarted {machines}{count} after a stop that nobody had requested",
+    Kind.STOP_BY_BACKUP: "A backup stopped {machines}, and no start followed",
     Kind.STOP_WITH_NODE: "{machines} went down with node {node}",
     Kind.STOP_WITHOUT_TASK: (
         "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash)"

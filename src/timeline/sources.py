@@ -8,6 +8,7 @@ from ..inventory.stops import RRD_TIMEFRAMES, StopCause, fetch_last_runs, fetch_
 from ..models import Machine
 from ..tasks.history import START_TYPES
 from ..tasks.task import ROOT_USER, Task
+from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
 from .entry import Entry, Kind
 from .scope import Scope
@@ -81,7 +82,9 @@ def fetch_untracked_stops(scope: Scope) -> Iterator[Entry]:
     for run in runs:
         stop = stops[run.machine.vm_id]
         if stop.time and stop.cause in STOP_KINDS:
-            yield Entry(STOP_KINDS[stop.cause], stop.time, stop.time, run.node, run.machine.vm_id)
+            is_backup = stop.task and stop.task.operation is Operation.BACKUP
+            kind = Kind.STOP_BY_BACKUP if is_backup else STOP_KINDS[stop.cause]
+            yield Entry(kind, stop.time, stop.time, run.node, run.machine.vm_id)
 
 
 def _rrd_timeframes(scope: Scope) -> tuple[str, ...]:
@@ -108,12 +111,11 @@ def _is_untracked_restart(scope: Scope, machine: Machine, time: int) -> bool:
         return False
     tasks = scope.history.for_machine(machine)
     starts = [task.start_time for task in tasks if task.type in START_TYPES and task.succeeded]
-    if not starts or max(starts) > time:
+    if not starts or max(starts) > time - UPTIME_TOLERANCE:
         return False
     # A backup in stop mode restarts a machine without a task of its own.
-    backups = [
-        t for t in scope.history.node_level_tasks.get(machine.node, ()) if t.type == "vzdump"
-    ]
+    node_tasks = scope.history.node_tasks_since(machine.node, time - UPTIME_TOLERANCE)
+    backups = [task for task in node_tasks if task.operation is Operation.BACKUP]
     return not any(
         task.start_time - UPTIME_TOLERANCE < time < (task.end_time or time) + UPTIME_TOLERANCE
         for task in tasks + backups
