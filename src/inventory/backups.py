@@ -175,7 +175,9 @@ def fetch_backup_logs(
     for size in LOG_BATCH_SIZES:
         batch = {task for tasks in pending.values() for task in tasks[:size]}
         logs |= fetch_task_logs(reader, batch - logs.keys())
-        slow_nodes = {task.node for task, log in logs.items() if log.unread and log.unread.lost}
+        slow_nodes = {
+            task.node for task, log in logs.items() if log.fetch_error and log.fetch_error.lost
+        }
         for (vm_id, storage), tasks in list(pending.items()):
             results = backup_results([logs[task] for task in tasks[:size]], vm_id, storage)
             if last_good_backup(results) == NO_BACKUP:

@@ -235,7 +235,7 @@ def _fetch_stopping_backup(
 ) -> Task | None:
     """Return the backup among `tasks` that shut the machine down, if any."""
     logs = fetch_task_logs(reader, [task for task in tasks if task.type == "vzdump"])
-    return next((task for task, log in logs.items() if machine.vm_id in log.stopped), None)
+    return next((task for task, log in logs.items() if machine.vm_id in log.stopped_ids), None)
 
 
 def _boot_after_stop(run: LastRun, window: StopWindow | None) -> float:

@@ -98,7 +98,7 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
         delay >= 0
         and log.task.node == machine.node
         and log.task.id in ("", str(machine.vm_id))
-        and bool(log.error or log.unread or log.task.is_running)
+        and bool(log.error or log.fetch_error or log.task.is_running)
         # Until a task logs its storage, only its start time links it to a job.
         and (log.storage == job.storage or (not log.storage and delay < JOB_START_TOLERANCE))
     )

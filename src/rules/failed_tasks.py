@@ -25,7 +25,7 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     machines = {str(machine.vm_id): machine for machine in context.machines}
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
-        for id_ in sorted(context.history.failed)
+        for id_ in sorted(context.history.failed_ids)
         for task in unresolved_failures(context.history.since_creation(id_), machines.get(id_))
         if task.end_time > reader.now - DAY and _should_report(context, task, machines.get(id_))
     }

@@ -38,7 +38,7 @@ def check_running_backups(
             machine = machines[log.current.vm_id]
             yield _check_current_machine(context.reader, log, log.current, machine, jobs, logs)
         else:
-            yield _check_task_age(context.reader, task, is_waiting=bool(log and log.waits))
+            yield _check_task_age(context.reader, task, is_waiting=bool(log and log.is_waiting))
 
 
 def _check_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Finding:

@@ -103,8 +103,10 @@ class TaskHistory:
         recent = sorted(recent, key=lambda task: -task.start_time)
         self.running = [task for task in recent if task.is_running]  # newest first
         # The IDs that have a failed task. The empty ID stands for node-level tasks.
-        self.failed = {task.id for task in recent if task.failed}
-        self.failed = self.failed.union(*(index.failed_ids for index in self.indexes.values()))
+        self.failed_ids = {task.id for task in recent if task.failed}
+        self.failed_ids = self.failed_ids.union(
+            *(index.failed_ids for index in self.indexes.values())
+        )
         # Without Sys.Audit, /cluster/tasks is empty, but a node still lists the token's own tasks.
         self.is_empty = not recent
         self._creation_times = creation_times or {}

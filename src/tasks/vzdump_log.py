@@ -41,7 +41,7 @@ class BackupResult(NamedTuple):
     error: str
     is_good: bool = False  # the archive is complete, even if a later step failed
     name: str = ""  # the machine's name at the time, if the log has it
-    left_out: tuple[str, ...] = ()  # excluded disks and mount points, such as scsi1 or mp0
+    excluded_disks: tuple[str, ...] = ()  # and mount points. Examples: scsi1, mp0
     duration: int | None = None  # in seconds
 
 
@@ -62,9 +62,9 @@ class BackupLog(NamedTuple):
     storage: str  # empty if the task failed before it logged the storage
     results: dict[int, BackupResult]  # by vm_id
     error: str  # why the whole task failed; it may not have reached all of its machines
-    stopped: set[int]  # the machines that were shut down for the backup (stop mode)
-    unread: ProxmoxError | None = None  # why the log could not be fetched
-    waits: bool = False  # the task is waiting for another backup to finish
+    stopped_ids: set[int]  # the machines that were shut down for the backup (stop mode)
+    fetch_error: ProxmoxError | None = None  # why the log could not be fetched
+    is_waiting: bool = False  # the task is waiting for another backup to finish
     command: str = ""  # the vzdump command line, if the task got as far as logging it
     current: CurrentBackup | None = None
 
@@ -101,7 +101,14 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     known_offset = None if GOT_LOCK_LINE in lines else offset
     current = _parse_current_backup(section, known_offset) if task.is_running else None
     return BackupLog(
-        task, storage, results, error, stopped, waits=is_waiting, command=command, current=current
+        task,
+        storage,
+        results,
+        error,
+        stopped,
+        is_waiting=is_waiting,
+        command=command,
+        current=current,
     )
 
 
@@ -142,7 +149,7 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         error=parse_failure_reason(status, lines) if status else "",
         is_good=not status or any(map(COMPLETION_LINE.match, lines)),
         name=next(names, None) or "",
-        left_out=tuple(excluded_disks),
+        excluded_disks=tuple(excluded_disks),
         duration=_parse_duration(lines),
     )
 

@@ -102,7 +102,7 @@ def _format_storage(group: Group) -> str:
 
 
 def _format_stops(group: Group, machine_count: int) -> str:
-    count = len({vm_id for entry in group if entry.backup for vm_id in entry.backup.stopped})
+    count = len({vm_id for entry in group if entry.backup for vm_id in entry.backup.stopped_ids})
     if not count:
         return ""
     subject = "it" if machine_count == 1 else count

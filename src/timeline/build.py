@@ -129,7 +129,7 @@ def _release_unconfirmed_parts(entry: Entry) -> list[Entry]:
         part
         for part in entry.parts
         if part.vm_id
-        not in (log.stopped if part.type in ("qmshutdown", "qmstart") else log.results)
+        not in (log.stopped_ids if part.type in ("qmshutdown", "qmstart") else log.results)
     ]
     entry.parts = [part for part in entry.parts if part not in released]
     for part in released:

@@ -104,5 +104,5 @@ class Entry:
         """The IDs of all machines that the action is known to involve."""
         ids = {self.vm_id, self.details.new_vm_id, *(part.vm_id for part in self.parts)}
         if self.backup:
-            ids.update(self.backup.results, self.backup.stopped)
+            ids.update(self.backup.results, self.backup.stopped_ids)
         return {vm_id for vm_id in ids if vm_id}

@@ -90,7 +90,7 @@ class LogReader:
     def fetch_backup_logs(self, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
         """Return the logs of reserved backup tasks, without those that cannot be fetched."""
         logs = fetch_task_logs(self._reader, self._reachable(tasks), gap_label="")
-        return {task: log for task, log in logs.items() if not log.unread}
+        return {task: log for task, log in logs.items() if not log.fetch_error}
 
     def _reachable(self, tasks: Iterable[Task]) -> list[Task]:
         """Drop the tasks of nodes that are offline or did not send their task list."""
@@ -117,7 +117,7 @@ class LogReader:
             times = self._scope.creation_times
             ids = {vm_id for vm_id, time in times.items() if time <= entry.end_time}
             results = {vm_id: result for vm_id, result in log.results.items() if vm_id in ids}
-            log = log._replace(results=results, stopped=log.stopped & ids)
+            log = log._replace(results=results, stopped_ids=log.stopped_ids & ids)
         entry.backup = log
         errors = [result.error for result in log.results.values() if result.error]
         if log.task.failed and (errors or log.error or log.results):
