@@ -7,6 +7,7 @@ from ..models import Event, Machine
 from ..tasks.history import TaskHistory
 from ..tasks.task import Task
 from ..tasks.task_types import Rank
+from ..tasks.vzdump_log import BackupLog
 from ..text.formatting import join_truncated, pluralize
 from ..text.times import HOUR
 from ..transport.reader import ClusterReader
@@ -125,16 +126,17 @@ def _release_unconfirmed_parts(entry: Entry) -> list[Entry]:
     log = entry.backup
     if not log or not log.command:
         return []
-    released = [
-        part
-        for part in entry.parts
-        if part.vm_id
-        not in (log.stopped_ids if part.type in ("qmshutdown", "qmstart") else log.results)
-    ]
+    released = [part for part in entry.parts if not _is_caused_by_backup(part, log)]
     entry.parts = [part for part in entry.parts if part not in released]
     for part in released:
         part.parent = None
     return released
+
+
+def _is_caused_by_backup(part: Entry, log: BackupLog) -> bool:
+    if part.type in ("qmshutdown", "qmstart"):
+        return part.vm_id in log.stopped_ids
+    return part.vm_id in log.results or log.task.is_running  # a pause or resume in suspend mode
 
 
 def _chronological(entry: Entry) -> tuple[int, str]:
