@@ -158,15 +158,16 @@ class TaskHistory:
         for node in sorted(self._recent.keys() | self.indexes.keys()):
             index = self.indexes.get(node, NodeTaskIndex({}))
             recent = chain.from_iterable(self._recent.get(node, {}).values())
-            tasks = [task for task in recent if task.is_running or task.end_time >= time]
+            indexed = chain.from_iterable(index.tasks.values())
             # The index comes last: it may have the end of a task that the cluster lists as running.
+            tasks = [task for task in recent if not types or task.type in types]
             tasks += [
                 task
-                for task in chain.from_iterable(index.tasks.values())
-                if task.end_time >= time and task.status is not None
+                for task in indexed
+                if (task.type in types if types else task.end_time >= time) and not task.is_running
             ]
             for task in tasks:
-                if task.start_time >= index.join_time and (not types or task.type in types):
+                if task.start_time >= index.join_time and (task.end_time or math.inf) >= time:
                     by_upid[task.upid] = task if task.node == node else task._replace(node=node)
         return list(by_upid.values())
 

@@ -1,5 +1,6 @@
 """The period and the machines that a timeline covers, and the tasks that concern them."""
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection
 from dataclasses import dataclass
 from functools import cached_property
@@ -81,10 +82,18 @@ class Scope:
         if self.vm_ids is None:
             return self.history.active_since(time)
         tasks = [task for tasks in self.machine_tasks.values() for task in tasks]
+        start_times = sorted(task.start_time for task in tasks)
         for node, node_tasks in self.history.node_level_tasks.items():
             types = ("vzdump", *BULK_TYPES) if node in self.nodes else CLUSTER_BULK_TYPES
-            tasks += (task for task in node_tasks if task.type in types)
+            candidates = [task for task in node_tasks if task.type in types]
+            tasks += (task for task in candidates if self._may_concern(task, start_times))
         return [task for task in tasks if task.is_running or task.end_time >= time]
+
+    def _may_concern(self, task: Task, start_times: list[int]) -> bool:
+        """Whether a node-level task is recent, failed, or ran while a machine's task started."""
+        if task.end_time >= self.routine_start or not task.succeeded:
+            return True
+        return bisect_left(start_times, task.start_time) < bisect_right(start_times, task.end_time)
 
 
 def _since_id_reuse(tasks: list[Task], exists: bool) -> list[Task]:
