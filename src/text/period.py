@@ -1,0 +1,132 @@
+"""Parsing of the `since` and `until` arguments into a span of time."""
+
+import re
+from datetime import date, datetime, time, timedelta, tzinfo
+from typing import NamedTuple
+
+from ..models import ProxmoxError
+from .sanitize import quote, sanitize
+from .times import DAY, HOUR, MINUTE, TimeFormatter
+
+UNIT_SECONDS = {"m": MINUTE, "min": MINUTE, "h": HOUR, "d": DAY, "w": 7 * DAY}
+DURATION = re.compile(r"([0-9]{1,6}(?:\.[0-9]{1,3})?) ?(m|min|h|d|w)")
+CLOCK_TIME = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(?::([0-5][0-9]))?")
+DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
+DATE_TIME = re.compile(rf"{DATE.pattern}[T ][0-9]{{2}}:[0-9]{{2}}[0-9:.]*(Z|[+-][0-9:]+)?")
+CLOCK_TOLERANCE = MINUTE  # the caller's clock may be slightly ahead of the cluster's
+ACCEPTED_FORMS = (
+    "Use a duration before now (90m, 24h, 7d), a local date or date and time (2026-12-24, "
+    "2026-12-24 02:00), ISO 8601 with an offset (2026-12-24T02:00+01:00), or a clock time (02:00)."
+)
+
+
+class Span(NamedTuple):
+    """A span of time, in seconds since 1970."""
+
+    start: float
+    end: float
+
+    @property
+    def duration(self) -> float:
+        return self.end - self.start
+
+    def contains(self, start: float, end: float) -> bool:
+        return self.start <= start and end <= self.end
+
+    def overlap(self, start: float, end: float) -> float:
+        """Return how many seconds this span has in common with another."""
+        return max(0, min(self.end, end) - max(self.start, start))
+
+
+class _InvalidTimeError(Exception):
+    """A time or period that cannot be used. The message says why."""
+
+
+def parse_period(since: str | None, until: str | None, now: float, zone: tzinfo) -> Span:
+    """Parse a period in the past. `until` defaults to now.
+
+    A date stands for the start of that day, but the same date twice for the whole day. Two clock
+    times stand for the most recent such period that has ended.
+
+    Raises ProxmoxError, with the accepted forms and the current time, if the period is invalid.
+    """
+    try:
+        return _parse_period((since or "").strip(), (until or "").strip(), now, zone)
+    except _InvalidTimeError as error:
+        current_time = TimeFormatter(now, zone).format_now()
+        advice = f"{ACCEPTED_FORMS} The cluster's current time is {current_time}."
+        raise ProxmoxError(f"Invalid period: {error}", advice) from None
+
+
+def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
+    if not since:
+        raise _InvalidTimeError("until requires since")
+    end = _parse_argument("until", until or "now", now, zone)
+    if CLOCK_TIME.fullmatch(since) and CLOCK_TIME.fullmatch(until):
+        start = _parse_argument("since", since, end, zone)
+    else:
+        start = _parse_argument("since", since, now, zone)
+    if since == until and DATE.fullmatch(since):
+        end = min(now, _start_of_day(date.fromisoformat(since) + timedelta(days=1), zone))
+    if start >= end:
+        times = TimeFormatter(now, zone)
+        raise _InvalidTimeError(
+            f"since ({times.format(start)}) must be before until ({times.format(end)})"
+        )
+    return Span(int(start), int(end))
+
+
+def _parse_argument(name: str, text: str, now: float, zone: tzinfo) -> float:
+    """Parse one argument into a time that is not after `now`."""
+    subject = f"{name} {quote(sanitize(text, 40))}"
+    try:
+        timestamp = _parse_time(text, now, zone)
+    except _InvalidTimeError as error:
+        raise _InvalidTimeError(f"{subject} {error}") from None
+    except (ValueError, OverflowError):
+        raise _InvalidTimeError(f"{subject} is not a valid date or time") from None
+    if timestamp > now + CLOCK_TOLERANCE:
+        raise _InvalidTimeError(f"{subject} is in the future")
+    if timestamp < DAY:  # Windows cannot convert earlier times to local time
+        raise _InvalidTimeError(f"{subject} is too long ago")
+    return int(min(timestamp, now))
+
+
+def _parse_time(text: str, now: float, zone: tzinfo) -> float:
+    if text == "now":
+        return now
+    if match := DURATION.fullmatch(text):
+        return now - float(match[1]) * UNIT_SECONDS[match[2]]
+    if match := CLOCK_TIME.fullmatch(text):
+        hour, minute, second = map(int, match.groups("0"))
+        return _most_recent(time(hour, minute, second), now, zone)
+    if DATE.fullmatch(text):
+        return _start_of_day(date.fromisoformat(text), zone)
+    if DATE_TIME.fullmatch(text):
+        parsed = datetime.fromisoformat(text)
+        return parsed.timestamp() if parsed.tzinfo else _to_timestamp(parsed.replace(tzinfo=zone))
+    raise _InvalidTimeError("is not in an accepted form")
+
+
+def _start_of_day(day: date, zone: tzinfo) -> float:
+    """Return the first moment of a day, even if daylight saving time skips or repeats midnight."""
+    return datetime.combine(day, time(), zone).timestamp()
+
+
+def _most_recent(clock_time: time, now: float, zone: tzinfo) -> float:
+    """Return the last time at which the local clock showed `clock_time`."""
+    local = datetime.combine(datetime.fromtimestamp(now, zone).date(), clock_time, zone)
+    if local.timestamp() > now:
+        local -= timedelta(days=1)
+    return _to_timestamp(local)
+
+
+def _to_timestamp(local: datetime) -> float:
+    """Convert a local time, unless a change of daylight saving time skips or repeats it."""
+    first = local.timestamp()
+    second = local.replace(fold=1).timestamp()
+    if first > second:
+        raise _InvalidTimeError(f"did not exist on {local.date()}, when the clocks went forward")
+    if first < second:
+        raise _InvalidTimeError(f"is ambiguous on {local.date()}, when the clocks went back")
+    return first

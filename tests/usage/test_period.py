@@ -1,0 +1,166 @@
+"""Test the parsing of `since` and `until`."""
+
+from datetime import UTC, datetime, timedelta, timezone
+from zoneinfo import ZoneInfo
+
+import pytest
+from hypothesis import assume, given
+from hypothesis import strategies as st
+
+from src.models import ProxmoxError
+from src.text.period import parse_period
+from tests.support.random_values import QUICK, TEXT
+
+PARIS = ZoneInfo("Europe/Paris")
+HOUR, DAY = 3600, 86_400
+# Lord Howe shifts its clocks by 30 minutes, and Santiago at midnight.
+ZONES = st.sampled_from(
+    [UTC, PARIS, *map(ZoneInfo, ("Australia/Lord_Howe", "America/Santiago", "Asia/Kathmandu"))]
+)
+CLOCK_CHANGES = (1774746000, 1792890000, 1775314800, 1788667200)
+NOWS = st.one_of(
+    st.integers(1_700_000_000, 1_900_000_000),
+    st.builds(int.__add__, st.sampled_from(CLOCK_CHANGES), st.integers(-DAY, 2 * DAY)),
+)
+CLOCK_TIMES = st.times().map(lambda time: f"{time:%H:%M}")
+
+
+def local(text):
+    return datetime.fromisoformat(text).replace(tzinfo=PARIS).timestamp()
+
+
+NOW = local("2026-12-25 03:00")
+
+
+@pytest.mark.parametrize(
+    ("since", "until", "start", "end"),
+    [
+        ("90m", None, "2026-12-25 01:30", "2026-12-25 03:00"),
+        ("1.5h", "now", "2026-12-25 01:30", "2026-12-25 03:00"),
+        ("7d", "24h", "2026-12-18 03:00", "2026-12-24 03:00"),
+        ("2026-12-24", None, "2026-12-24 00:00", "2026-12-25 03:00"),
+        ("2026-12-23", "2026-12-24", "2026-12-23 00:00", "2026-12-24 00:00"),
+        ("2026-12-24", "2026-12-24", "2026-12-24 00:00", "2026-12-25 00:00"),
+        ("2026-12-25", "2026-12-25", "2026-12-25 00:00", "2026-12-25 03:00"),
+        ("2026-12-24 02:00", "2026-12-24T04:00:30", "2026-12-24 02:00", "2026-12-24 04:00:30"),
+        ("2026-12-24T02:00Z", "2026-12-24T02:00-05:00", "2026-12-24 03:00", "2026-12-24 08:00"),
+        ("2h", "2026-12-25T03:00:20+01:00", "2026-12-25 01:00", "2026-12-25 03:00"),
+        ("2:00", None, "2026-12-25 02:00", "2026-12-25 03:00"),
+        ("10:00", None, "2026-12-24 10:00", "2026-12-25 03:00"),
+        ("02:00", "04:00", "2026-12-24 02:00", "2026-12-24 04:00"),
+        ("22:00", "02:00", "2026-12-24 22:00", "2026-12-25 02:00"),
+    ],
+)
+def test_each_accepted_form_gives_its_period(since, until, start, end):
+    assert parse_period(since, until, NOW, PARIS) == (local(start), local(end))
+
+
+@pytest.mark.parametrize(
+    ("since", "until", "problem"),
+    [
+        ("last night", None, 'since "last night" is not in an accepted form'),
+        ("24", None, "not in an accepted form"),
+        ("1M", None, "not in an accepted form"),
+        ("03/04/2026", None, "not in an accepted form"),
+        ("-2h", None, "not in an accepted form"),
+        ("2026-02-30", None, "is not a valid date or time"),
+        ("2h", "25:00", 'until "25:00"'),
+        (None, "2h", "until requires since"),
+        ("1h", "2h", "since (02:00) must be before until (01:00)"),
+        ("02:00", "02:00", "must be before"),
+        ("2026-12-26", None, "is in the future"),
+        ("2h", "2026-12-25 04:00", 'until "2026-12-25 04:00" is in the future'),
+        ("999999w", None, "is too long ago"),
+        ("2026-10-25 02:30", None, "is ambiguous on 2026-10-25"),
+        ("2026-03-29 02:30", None, "did not exist on 2026-03-29"),
+    ],
+)
+def test_a_refusal_gives_the_reason_the_accepted_forms_and_the_time(since, until, problem):
+    with pytest.raises(ProxmoxError) as error:
+        parse_period(since, until, NOW, PARIS)
+    assert problem in error.value.cause
+    assert "90m, 24h, 7d" in error.value.advice
+    assert "Fri 2026-12-25 03:00 CET" in error.value.advice
+
+
+def test_a_clock_time_that_occurred_twice_last_night_is_refused():
+    with pytest.raises(ProxmoxError, match="ambiguous"):
+        parse_period("02:30", None, local("2026-10-25 09:00"), PARIS)
+
+
+def test_a_whole_day_has_25_hours_when_the_clocks_go_back():
+    assert parse_period("2026-10-25", "2026-10-25", NOW, PARIS).duration == 25 * HOUR
+
+
+def parse_or_refusal(since, until, now, zone):
+    try:
+        return parse_period(since, until, now, zone)
+    except ProxmoxError as error:
+        return str(error)
+
+
+ARGUMENTS = st.one_of(
+    st.none(),
+    TEXT,
+    CLOCK_TIMES,
+    st.text("0123456789:-+TZ .mhd"),
+    st.dates().map(str),
+    st.datetimes().map(str),
+    st.datetimes(timezones=st.just(UTC)).map(str),
+    st.builds("{}{}".format, st.integers(0, 10**7), st.sampled_from("mhdw")),
+)
+
+
+@QUICK
+@given(ARGUMENTS, ARGUMENTS, NOWS, ZONES)
+def test_any_input_gives_a_past_period_or_a_printable_refusal(since, until, now, zone):
+    period = parse_or_refusal(since, until, now, zone)
+    if isinstance(period, str):
+        assert period.isprintable()
+    else:
+        assert 0 < period.start < period.end <= now
+
+
+@QUICK
+@given(st.integers(1, 5000), st.sampled_from([("m", 60), ("h", HOUR), ("d", DAY)]), NOWS, ZONES)
+def test_a_duration_is_elapsed_time_in_any_zone(count, unit, now, zone):
+    name, seconds = unit
+    assert parse_period(f"{count}{name}", None, now, zone) == (now - count * seconds, now)
+
+
+@QUICK
+@given(st.integers(1, 400 * DAY), st.integers(-12 * 60, 14 * 60), NOWS, ZONES)
+def test_a_time_with_an_offset_does_not_depend_on_the_zone(age, offset, now, zone):
+    text = datetime.fromtimestamp(now - age, timezone(timedelta(minutes=offset))).isoformat()
+    assert parse_period(text, None, now, zone).start == now - age
+
+
+@QUICK
+@given(st.integers(1, DAY), NOWS, ZONES)
+def test_a_local_time_is_exact_unless_it_occurred_twice(age, now, zone):
+    def wall_clock(time):
+        return f"{datetime.fromtimestamp(time, zone):%Y-%m-%d %H:%M:%S}"
+
+    start = now - age
+    shifts = (-HOUR, -HOUR // 2, HOUR // 2, HOUR)
+    if any(wall_clock(start + shift) == wall_clock(start) for shift in shifts):
+        with pytest.raises(ProxmoxError, match="ambiguous"):
+            parse_period(wall_clock(start), None, now, zone)
+    else:
+        assert parse_period(wall_clock(start), None, now, zone).start == start
+
+
+@QUICK
+@given(CLOCK_TIMES, CLOCK_TIMES, NOWS, ZONES)
+def test_two_clock_times_give_the_most_recent_such_period(since, until, now, zone):
+    assume(since != until)
+    period = parse_or_refusal(since, until, now, zone)
+    if isinstance(period, str):
+        assert "when the clocks went" in period
+        return
+    start, end, current = (
+        datetime.fromtimestamp(time, zone).replace(tzinfo=None) for time in (*period, now)
+    )
+    assert (f"{start:%H:%M}", f"{end:%H:%M}") == (since, until)
+    assert end - start < timedelta(days=1)
+    assert current - end < timedelta(days=1)
