@@ -16,16 +16,15 @@ from .connection import parse_node_from_path
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Endpoint
 from .endpoints import NODE_STATUS, ResourceRow
 from .gaps import GapLog
+from .throttle import LOCAL_RRD_PATH, Throttle
 from .time_zone import ClusterZone, request_time_zone
 from .values import parse_int
-from .workers import WorkerPool
 
 T = TypeVar("T")
 K = TypeVar("K")
 D = TypeVar("D", bound=Mapping[str, object])
 
 GRACE_TIMEOUT = 1.0  # seconds for a request that starts near or after the call's deadline
-MAX_THROTTLED_PER_NODE = 2  # leaves one of a node's three pvedaemon workers for other clients
 BOOT_TIME = replace(NODE_STATUS, gap_label="", timeout=DETAIL_TIMEOUT)
 
 
@@ -45,6 +44,7 @@ class ClusterReader:
     Attributes:
         nodes: The rows of /nodes by name. Filled in by `open_reader`, otherwise empty.
         offline: The nodes that the cluster reports as offline. They are never queried.
+        throttle: The queues that keep this call from overloading a node.
         gaps: What could not be checked.
         timeouts: The first timeout of each node, including those of optional requests.
     """
@@ -57,13 +57,13 @@ class ClusterReader:
         self.nodes: dict[str, ResourceRow] = {}
         self.offline: set[str] = set()
         self.gaps = GapLog()
+        self.throttle = Throttle()
         self.timeouts: dict[str, ProxmoxError] = {}
         self._url = url or api.urls[0]  # fixed, even if another call fails over meanwhile
         self._deadline = time.monotonic() + timeout
         self._now: float | None = None
         self._time_zone: Future[ClusterZone] | None = None
         self._requests: dict[CacheKey, PendingRequest] = {}
-        self._throttled_pools: dict[str, WorkerPool] = {}
         self._lock = Lock()
 
     @property
@@ -109,7 +109,8 @@ class ClusterReader:
         After a timeout, an earlier response is returned instead if it showed a problem.
         """
         endpoint, node = endpoint.for_node(node), node or parse_node_from_path(endpoint.path)
-        result = ProxmoxError("offline") if node in self.offline else self._wait(endpoint)
+        is_offline = node in self.offline and not LOCAL_RRD_PATH.match(endpoint.path)
+        result = ProxmoxError("offline") if is_offline else self._wait(endpoint)
         if not isinstance(result, ProxmoxError):
             return result
         if endpoint.gap_label:
@@ -177,19 +178,11 @@ class ClusterReader:
         with self._lock:
             if endpoint.key not in self._requests:
                 now = time.monotonic()
-                request = self.api.start_get(endpoint, self._url, self._pool_for(endpoint))
-                deadline = min(now + endpoint.timeout, max(self._deadline, now + GRACE_TIMEOUT))
+                pool, timeout = self.throttle.route(endpoint)
+                request = self.api.start_get(endpoint, self._url, pool)
+                deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT))
                 self._requests[endpoint.key] = PendingRequest(request, deadline)
             return self._requests[endpoint.key]
-
-    def _pool_for(self, endpoint: Endpoint[Any]) -> WorkerPool | None:
-        """Return the small pool that throttles this request, or None if it is not throttled."""
-        if not endpoint.throttle_per_node:
-            return None
-        node = parse_node_from_path(endpoint.path)
-        if node not in self._throttled_pools:
-            self._throttled_pools[node] = WorkerPool(MAX_THROTTLED_PER_NODE, idle_timeout=0)
-        return self._throttled_pools[node]
 
     def _wait(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
         request, deadline = self._start(endpoint)

@@ -119,7 +119,7 @@ class Replay:
         )
         for module in (*modules, "power.wait", "power.execute"):
             patch.setattr(f"src.{module}.time", self.clock)
-        for module in ("api", "reader"):
+        for module in ("api", "throttle"):
             patch.setattr(f"src.transport.{module}.WorkerPool", lambda *_, **__: self.clock)
         for module in ("api", "scheduler"):
             patch.setattr(f"src.transport.{module}.wait", self.clock.wait)

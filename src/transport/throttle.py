@@ -1,0 +1,50 @@
+"""Limit how many requests about individual machines one call sends at a time."""
+
+import re
+from typing import Any
+
+from .connection import parse_node_from_path
+from .endpoint import Endpoint
+from .workers import WorkerPool
+
+MAX_CONCURRENT_REQUESTS = 2  # leaves one of a node's three pvedaemon workers for other clients
+# The node that we connect to serves these itself, whichever node is in the path. A storage's RRD
+# data is different: it comes from the node in the path.
+LOCAL_RRD_PATH = re.compile(r"nodes/[^/]+/((qemu|lxc)/\d+/)?rrddata")
+GUEST_PATH = re.compile(r"nodes/[^/]+/(qemu|lxc)/\d+/")
+RRD_QUEUE = "/rrddata"  # the other queues have the names of nodes
+# A timeout includes the wait in a queue, so the requests in a long queue get at least these.
+RRD_QUEUE_TIMEOUT = 20.0
+GUEST_QUEUE_TIMEOUT = 10.0
+
+
+class Throttle:
+    """The request queues of one call. The caller must serialise access.
+
+    Attributes:
+        shares_rrd_queue: Send all requests for the RRD data of nodes and guests through one queue.
+        queues_all_guest_requests: Throttle every request about a guest, per node.
+    """
+
+    def __init__(self) -> None:
+        self.shares_rrd_queue = False
+        self.queues_all_guest_requests = False
+        self._pools: dict[str, WorkerPool] = {}
+
+    def route(self, endpoint: Endpoint[Any]) -> tuple[WorkerPool | None, float]:
+        """Return the pool for a request, or None if it is not throttled, and its timeout."""
+        path, timeout = endpoint.path, endpoint.timeout
+        if self.shares_rrd_queue and LOCAL_RRD_PATH.match(path):
+            return self._pool(RRD_QUEUE), max(timeout, RRD_QUEUE_TIMEOUT)
+        if self.queues_all_guest_requests and (
+            endpoint.throttle_per_node or GUEST_PATH.match(path)
+        ):
+            return self._pool(parse_node_from_path(path)), max(timeout, GUEST_QUEUE_TIMEOUT)
+        if endpoint.throttle_per_node:
+            return self._pool(parse_node_from_path(path)), timeout
+        return None, timeout
+
+    def _pool(self, queue: str) -> WorkerPool:
+        if queue not in self._pools:
+            self._pools[queue] = WorkerPool(MAX_CONCURRENT_REQUESTS, idle_timeout=0)
+        return self._pools[queue]
