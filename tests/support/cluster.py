@@ -101,10 +101,10 @@ class Cluster:
         """Add the fields that fakepve omits, and correct those that differ from pve-manager's."""
         _, top, *rest = path.split("/")
         if top == "nodes" and rest[1:] == ["status"]:
-            return node_status(self._usage(rest[0]))
+            return node_status(self.node_usage(rest[0]))
         if path == "/nodes":
             for row in data:
-                row |= self._usage(row["node"]) if row["status"] == "online" else {}
+                row |= self.node_usage(row["node"]) if row["status"] == "online" else {}
         if path == "/cluster/tasks":
             return [self.pve._task_view(task, listing=True) for task in self.pve.tasklog]
         if path == "/cluster/resources":
@@ -114,14 +114,14 @@ class Cluster:
             data += [zone | {"node": name} for name in self.pve.nodes]  # every node has this zone
         return data
 
-    def _usage(self, name: str) -> Row:
+    def node_usage(self, name: str) -> Row:
         """Return a node's metrics: fakepve's defaults, updated with `pve.nodes[name]["usage"]`."""
         usage: Row = self.pve._node_stats(True) | self.pve.nodes[name].get("usage", {})
         return usage
 
     def _correct_resource(self, row: Row) -> None:
         if row["type"] == "node" and row["status"] == "online":
-            row |= self._usage(row["node"])
+            row |= self.node_usage(row["node"])
         if row["type"] == "storage":
             total, used, _ = self.pve._space(self.pve.storages[row["storage"]])
             row |= {"disk": used, "maxdisk": total}
@@ -277,12 +277,13 @@ def add_task(
     began: int,
     user: str = "admin@pve",
     status: str = "OK",
+    seconds: int = 2,
 ) -> None:
-    """Add a task that took two seconds. Example of `type_and_id`: "qmstart:106"."""
+    """Add a finished task. Example of `type_and_id`: "qmstart:106"."""
     kind, id_ = type_and_id.split(":")
     upid = f"UPID:{node}:0000C350:0A0B0C0D:{began:08X}:{type_and_id}:{user}:"
     task = {"upid": upid, "node": node, "type": kind, "id": id_, "user": user}
-    times = {"starttime": began, "endtime": began + 2}
+    times = {"starttime": began, "endtime": began + seconds}
     cluster.pve.tasklog.append(task | times | {"status": "stopped", "exitstatus": status})
 
 

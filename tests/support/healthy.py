@@ -63,6 +63,7 @@ REPLAY_ONLY_RESPONSES: dict[str, Any] = {
     "/nodes/*/*/*/pending": [],
     "/nodes/*/*/*/rrddata": [],
     "/nodes/*/*/*/snapshot": [{"name": "current"}],
+    "/version": {"version": "9.2.11"},
 }
 
 

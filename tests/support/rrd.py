@@ -1,0 +1,146 @@
+"""Generate `rrddata` responses as Proxmox does, from a function that gives each minute's values."""
+
+import math
+import time
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from aiohttp import web
+
+from tests.support.cluster import Cluster, Row
+
+# Returns the values of the minute that ends at a time, or {} if nothing was measured.
+Source = Callable[[int], Row]
+
+MINUTE, HOUR, DAY = 60, 3600, 86_400
+MIB = 1024**2
+TIMEFRAMES = {  # by major version: the seconds per row, and the number of rows
+    8: {"hour": (60, 70), "day": (1800, 70), "week": (3 * HOUR, 70)}
+    | {"month": (12 * HOUR, 70), "year": (7 * DAY, 70)},
+    9: {"hour": (60, 60), "day": (60, 1440), "week": (1800, 336)}
+    | {"month": (1800, 1440), "year": (6 * HOUR, 1440)},
+}
+MAX_READINGS_PER_ROW = 30  # a coarser row is computed from this many of its minutes
+PRESSURES = ("cpusome", "iosome", "iofull", "memorysome", "memoryfull")
+
+
+class Episode(NamedTuple):
+    """A span of time with other values. `values` is None for a gap in the data."""
+
+    start: float
+    end: float
+    values: Row | None
+
+
+def stopped(start: float, end: float = math.inf) -> Episode:
+    """Return an episode in which a guest is stopped."""
+    return Episode(start, end, {"cpu": None})
+
+
+def node_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2) -> Source:
+    """Return the history of a node whose row in /nodes is `usage`.
+
+    Its load varies by the fraction `swing` in the course of a day.
+    """
+    fixed = {"maxcpu": usage["maxcpu"], "memtotal": usage["maxmem"], "memused": usage["mem"]}
+    fixed |= {"memavailable": usage["maxmem"] - usage["mem"], "arcsize": 0}
+    fixed |= {"roottotal": usage["maxdisk"], "rootused": usage["disk"]}
+    fixed |= {"swaptotal": 0, "swapused": 0}
+    load = {"cpu": usage["cpu"], "iowait": 0.004, "netin": 2 * MIB, "netout": MIB}
+    load |= {"loadavg": usage["cpu"] * usage["maxcpu"]}
+    load |= {f"pressure{name}": 0.3 for name in PRESSURES}
+    return _source(fixed, load, episodes, swing)
+
+
+def guest_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2) -> Source:
+    """Return the history of a guest with this `cpu`, `maxcpu`, `mem` and `maxmem`.
+
+    Its disk and network traffic are proportional to its CPU usage.
+    """
+    fixed = {"maxcpu": usage["maxcpu"], "maxmem": usage["maxmem"], "maxdisk": 32 << 30, "disk": 0}
+    cpu = usage["cpu"]
+    load = {"cpu": cpu, "diskread": cpu * MIB, "diskwrite": cpu * 3 * MIB}
+    load |= {"netin": cpu * MIB, "netout": cpu * 2 * MIB}
+    load |= {f"pressure{name}": cpu for name in ("cpufull", *PRESSURES)}
+    running = _source(fixed | {"mem": usage["mem"], "memhost": usage["mem"]}, load, episodes, swing)
+
+    def values_at(moment: int) -> Row:
+        values = running(moment)
+        return fixed if values and values["cpu"] is None else values
+
+    return values_at
+
+
+def _source(fixed: Row, load: Row, episodes: Sequence[Episode], swing: float) -> Source:
+    def values_at(moment: int) -> Row:
+        factor = 1 - swing * math.cos(
+            2 * math.pi * (moment - 2 * HOUR) / DAY
+        )  # lowest at 02:00 UTC
+        values = fixed | {name: value * factor for name, value in load.items()}
+        for episode in episodes:
+            if episode.start < moment <= episode.end:
+                if episode.values is None:
+                    return {}
+                values |= episode.values
+        return values
+
+    return values_at
+
+
+def rrd_rows(source: Source, query: Mapping[str, str], now: float, version: int = 9) -> list[Row]:
+    """Return the response to a query with `timeframe` and, optionally, `cf`."""
+    step, count = TIMEFRAMES[version][query["timeframe"]]
+    last = int(now) // step * step
+    interval = max(MINUTE, step // MAX_READINGS_PER_ROW)
+    rows = []
+    for end in range(last - (count - 1) * step, last + 1, step):
+        readings = [source(moment) for moment in range(end, end - step, -interval)]
+        row = _consolidate(readings, use_maximum=query.get("cf") == "MAX")
+        if version < 9:
+            new_fields = ("pressure", "arcsize", "memhost", "memavailable")
+            row = {name: value for name, value in row.items() if not name.startswith(new_fields)}
+        rows.append({"time": end} | row)
+    return rows
+
+
+def _consolidate(readings: list[Row], use_maximum: bool) -> Row:
+    """Combine readings into a row. RRDtool omits a value that is unknown for most of the time."""
+    if len(readings) == 1:
+        return readings[0]
+    row = {}
+    for name in max(readings, key=len):
+        values = [reading[name] for reading in readings if name in reading]
+        if 2 * len(values) >= len(readings):
+            row[name] = max(values) if use_maximum else sum(values) / len(values)
+    return row
+
+
+def serve_rrd_data(
+    cluster: Cluster, episodes: Mapping[str | int, Sequence[Episode]] | None = None
+) -> None:
+    """Give every node and guest of a fake cluster a history that resembles its current state.
+
+    `episodes` has the exceptions, by node name or VMID. A stopped guest has always been stopped,
+    unless it has episodes. RRD data in `cluster.rows` is left as it is.
+    """
+    pve, episodes = cluster.pve, episodes or {}
+    sources = {
+        f"/nodes/{node}": node_source(cluster.node_usage(node), episodes.get(node, ()))
+        for node in pve.nodes
+    }
+    for kind, guests in (("qemu", pve.vms), ("lxc", pve.cts)):
+        for guest in guests:
+            memory = int(guest.config.get("memory", 512)) * MIB
+            usage = {"cpu": 0.02, "mem": memory // 2} | guest.stats
+            usage |= {"maxcpu": int(guest.config.get("cores", 1)), "maxmem": memory}
+            default = [] if guest.status == "running" else [stopped(0)]
+            source = guest_source(usage, episodes.get(guest.vmid, default))
+            sources[f"/nodes/{guest.node}/{kind}/{guest.vmid}"] = source
+    for path, source in sources.items():
+        if f"{path}/rrddata" not in cluster.rows:
+            cluster.raw[f"{path}/rrddata"] = partial(_respond, source)
+
+
+async def _respond(source: Source, request: web.Request) -> web.Response:
+    return web.json_response({"data": rrd_rows(source, request.query, time.time())})
