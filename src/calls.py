@@ -24,7 +24,7 @@ from .models import Action, PowerResult, ProxmoxError
 from .settings import Settings
 
 if TYPE_CHECKING:
-    from .client import ProxmoxClient
+    from .client import Progress, ProxmoxClient
     from .rendering.response import Rendered, Result
 
 INTERNAL_ERROR = (
@@ -61,12 +61,10 @@ async def run_power_tool(ctx: Context, vm_id: int, node: str, action: Action) ->
     """Run a power action, with progress notifications and support for cancellation."""
     cancelled = Event()
 
-    # Some clients give up on a call that reports no progress.
-    def report_progress(elapsed: float, timeout: float, message: str) -> None:
-        anyio.from_thread.run(ctx.report_progress, elapsed, timeout, message)
-
     def set_state(proxmox: ProxmoxClient) -> PowerResult:
-        return proxmox.set_machine_state(node, vm_id, action, report_progress, cancelled.is_set)
+        return proxmox.set_machine_state(
+            node, vm_id, action, progress_reporter(ctx), cancelled.is_set
+        )
 
     try:
         return await run_tool(set_state, is_audited=True)
@@ -78,6 +76,15 @@ def _call_and_render(call: Callable[[ProxmoxClient], Result]) -> Rendered:
     from .rendering.response import render
 
     return render(call(current_client()))
+
+
+def progress_reporter(ctx: Context) -> Progress:
+    """Return a callback for the thread of `run_tool`. Some clients give up without progress."""
+
+    def report_progress(elapsed: float, timeout: float, message: str) -> None:
+        anyio.from_thread.run(ctx.report_progress, elapsed, timeout, message)
+
+    return report_progress
 
 
 def current_client() -> ProxmoxClient:

@@ -9,7 +9,14 @@ class RrdRow(TypedDict, total=False):
     time: int  # the end of the step that the row covers
     cpu: float  # missing while a guest is stopped
     maxcpu: float
+    netin: float  # bytes per second
+    netout: float
+    # Guests
+    mem: float
+    diskread: float  # bytes per second
+    diskwrite: float
     # Nodes
+    iowait: float
     memused: float
     memtotal: float
     arcsize: float  # since Proxmox VE 9

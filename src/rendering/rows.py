@@ -14,6 +14,7 @@ from ..text.formatting import (
     pluralize,
 )
 from ..text.sanitize import quote
+from ..usage.figures import format_usage
 
 MACHINE_HEADER = "machine | node | status | CPU cores | memory | details"
 STORAGE_HEADER = "storage | type | nodes | status | used | free | details"
@@ -28,7 +29,7 @@ SIGNIFICANT_IO_WAIT = 0.05
 def format_node(node: Node) -> str:
     """Format a node as one line."""
     cpu = node.cpus and f"CPU {_format_cpu_usage(node.cpu)} of {pluralize(node.cpus, 'core')}"
-    memory = node.memory_total and f"memory {_format_usage(node.memory_total, node.memory_used)}"
+    memory = node.memory_total and f"memory {_format_fill(node.memory_total, node.memory_used)}"
     if node.zfs_cache and share(node.zfs_cache, node.memory_total) >= SIGNIFICANT_ZFS_CACHE:
         memory = f"{memory} ({format_bytes(node.zfs_cache)} is ZFS cache)"
     swap = None
@@ -44,7 +45,7 @@ def format_node(node: Node) -> str:
         node.load and f"load {node.load[-1]:.1f}",
         memory,
         swap,
-        node.disk_total and f"root disk {_format_usage(node.disk_total, node.disk_used)}",
+        node.disk_total and f"root disk {_format_fill(node.disk_total, node.disk_used)}",
         node.uptime and f"up {format_duration(node.uptime)}",
         node.version and f"version {node.version}",
     )
@@ -56,7 +57,7 @@ def format_machine(machine: Machine) -> str:
     memory = machine.memory_total and format_bytes(machine.memory_total)
     if machine.status != "stopped":
         cpu = cpu and f"{_format_cpu_usage(machine.cpu)} of {cpu}"
-        memory = machine.memory_total and _format_usage(machine.memory_total, machine.memory_used)
+        memory = machine.memory_total and _format_fill(machine.memory_total, machine.memory_used)
     row = _format_row(
         machine.short,
         machine.node,
@@ -73,6 +74,7 @@ def format_machine(machine: Machine) -> str:
         _format_setup(machine),
         _format_pending_changes(machine),
         _format_data_protection(machine),
+        machine.usage and f"Usage: {format_usage(machine.usage)}",
         separator="\n  ",
     )
 
@@ -230,6 +232,6 @@ def _format_cpu_usage(usage: float | None) -> str:
     return "?" if usage is None else format_percent(usage)
 
 
-def _format_usage(total: int, used: int | None) -> str:
+def _format_fill(total: int, used: int | None) -> str:
     """Format used and total bytes, with a question mark if the usage is unknown."""
     return f"? of {format_bytes(total)}" if used is None else format_bytes(total, used)

@@ -4,6 +4,7 @@ from collections.abc import Collection
 
 from ..text.times import DAY
 from ..timeline.build import fetch_destroyed_ids, fetch_timeline
+from .period import PERIOD_ACTIVITY, fetch_period_timeline
 from .selection import Details, Selection
 
 MAX_FULL_HISTORIES = 3  # the timeline of more machines covers only the last 24 hours
@@ -11,8 +12,11 @@ CONFIG_NOTE = "Most configuration changes leave no task and are not listed."
 FULL_HISTORY_NOTE = f"{CONFIG_NOTE} Successful backup jobs are listed for the last 24 hours only."
 
 
-def activity_title(machine_count: int) -> str:
-    return "History" if machine_count <= MAX_FULL_HISTORIES else "Recent activity (last 24 hours)"
+def activity_title(selection: Selection) -> str:
+    if selection.period:
+        return PERIOD_ACTIVITY
+    is_full_history = len(selection.shown) <= MAX_FULL_HISTORIES
+    return "History" if is_full_history else "Recent activity (last 24 hours)"
 
 
 def fetch_activity(selection: Selection) -> Details:
@@ -43,6 +47,12 @@ def fetch_destroyed_machines(selection: Selection) -> Details:
 def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
     reader, machines = selection.reader, selection.all_machines
     scope: Collection[int] | None = vm_ids
+    if selection.period:
+        scope = None if selection.filters.is_empty else vm_ids
+        timeline = fetch_period_timeline(
+            reader, selection.history, machines, selection.period, scope
+        )
+        return Details(timeline=timeline.events, activity=[*timeline.notes, CONFIG_NOTE])
     if len(vm_ids) <= MAX_FULL_HISTORIES:
         start, note = 0.0, FULL_HISTORY_NOTE
     else:  # a list of all machines also shows what happened to nodes and destroyed machines

@@ -11,6 +11,7 @@ from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 
 MAX_DETAILED_MACHINES = 10  # longer lists omit the details that need requests per machine
+MAX_BULK_MACHINES = 100  # the limit for `details`, and for usage in a period
 MAX_SUGGESTIONS = 5
 DROP_PUNCTUATION = str.maketrans("", "", " " + punctuation.replace("/", ""))  # / separates pools
 IPV4_ADDRESS = re.compile(r"\d+(\.\d+){3}")

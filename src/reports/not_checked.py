@@ -49,6 +49,13 @@ def format_gap_notes(reader: ClusterReader) -> list[str]:
     return [" ".join([f"Not checked: {'; '.join(gaps)}.", *format_gap_advice(reader)])]
 
 
+def record_optional_timeouts(reader: ClusterReader) -> None:
+    """Record a gap for each node on which only optional requests timed out."""
+    listed_nodes = {gap.node for gap in reader.gaps if gap.timed_out}
+    for node in reader.timeouts.keys() - listed_nodes:
+        reader.gaps.add("some details", reader.timeouts[node], node)
+
+
 def check_visibility(reader: ClusterReader, *paths: str) -> None:
     """Record a gap for each of these ACL paths on which the token lacks its audit privilege."""
     required = {path: HIDDEN_WITHOUT_PRIVILEGE[path][0] for path in paths}

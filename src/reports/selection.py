@@ -7,8 +7,9 @@ from typing import Any
 
 from ..models import Event, Machine
 from ..tasks.history import TaskHistory
+from ..text.period import Span
 from ..transport.reader import ClusterReader
-from .filters import MAX_DETAILED_MACHINES, Filters
+from .filters import MAX_BULK_MACHINES, MAX_DETAILED_MACHINES, Filters
 
 
 @dataclass(kw_only=True)
@@ -22,6 +23,9 @@ class Details:
     timeline: list[Event] = field(default_factory=list)
     activity: list[str] = field(default_factory=list)  # notes on the timeline
     notes: list[str] = field(default_factory=list)
+    usage: list[str] = field(default_factory=list)
+    peaks: list[str] = field(default_factory=list)
+    resolution: int | None = None  # of the RRD data behind `usage` and `peaks`
 
     def update(self, machine: Machine, **values: object) -> None:
         """Record new values for fields of a machine, without modifying the machine."""
@@ -37,6 +41,9 @@ class Details:
         self.timeline += other.timeline
         self.activity += other.activity
         self.notes += other.notes
+        self.usage += other.usage
+        self.peaks += other.peaks
+        self.resolution = self.resolution or other.resolution
 
     def apply_to(self, machines: Iterable[Machine]) -> list[Machine]:
         """Return the machines, each replaced by an updated copy if it has new values."""
@@ -57,11 +64,23 @@ class Selection:
     all_machines: list[Machine]  # of the whole cluster
     shown: list[Machine]
     history: TaskHistory
+    period: Span | None = None
+    wants_details: bool = False
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the list has details only on request."""
+        return len(self.shown) > MAX_DETAILED_MACHINES
+
+    @property
+    def is_too_long(self) -> bool:
+        """Whether the list has too many machines for any request per machine."""
+        return len(self.shown) > MAX_BULK_MACHINES
 
     @property
     def is_detailed(self) -> bool:
-        """Whether the list is short enough for details that need requests per machine."""
-        return len(self.shown) <= MAX_DETAILED_MACHINES
+        """Whether the list has the details that need requests per machine."""
+        return not self.is_long or (self.wants_details and not self.is_too_long)
 
     def with_details(self, details: Details) -> "Selection":
         """Return a copy whose machines have these details."""

@@ -32,6 +32,13 @@ def format_bytes(total: float, used: float | None = None) -> str:
     return f"{prefix}{total / factor:.1f} {unit}"
 
 
+def format_rate(bytes_per_second: float) -> str:
+    """Format a data rate. Examples: 40 KiB/s, 12.5 MiB/s."""
+    if bytes_per_second < 1024**2:
+        return f"{bytes_per_second / 1024:.0f} KiB/s"
+    return f"{format_bytes(bytes_per_second)}/s"
+
+
 def format_duration(seconds: int) -> str:
     """Format a duration. Examples: 12 days, 28 h, 4 h 10 min, 25 min, 1 min 35 s, 5 s."""
     if seconds >= 2 * DAY:

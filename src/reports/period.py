@@ -1,0 +1,78 @@
+"""The period that a list covers if it is called with `since`."""
+
+from collections.abc import Collection
+from typing import Any
+
+from ..models import Machine, Period
+from ..tasks.history import TaskHistory
+from ..text.formatting import format_duration
+from ..text.period import Span, parse_period
+from ..text.times import MINUTE, TimeFormatter
+from ..timeline.build import Timeline, fetch_timeline
+from ..transport.api import Api
+from ..transport.endpoint import BULK_TIMEOUT, Endpoint
+from ..transport.failover import open_reader
+from ..transport.reader import ClusterReader, matches_node_name
+from ..usage.timeframes import VERSION
+from .sections import Section
+
+MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters
+PEAKS, PERIOD_ACTIVITY = "Peaks", "Activity in this period"
+NO_EVENTS = "No events are on record for this period."
+
+
+def open_period_reader(
+    api: Api,
+    since: str | None,
+    until: str | None,
+    endpoints: Collection[Endpoint[Any]],
+    only_node: str | None = None,
+) -> tuple[ClusterReader, Span]:
+    """Open a reader and parse the period. `endpoints` are prefetched only if the period is valid.
+
+    Raises ProxmoxError if it is not.
+    """
+    reader = open_reader(api, BULK_TIMEOUT, [VERSION])
+    period = parse_period(since, until, reader.now, reader.times.zone)
+    reader.throttle.shares_rrd_queue = True
+    nodes = [node for node in reader.online if not only_node or matches_node_name(node, only_node)]
+    reader.prefetch(*endpoints, nodes=nodes)
+    return reader, period
+
+
+def fetch_period_timeline(
+    reader: ClusterReader,
+    history: TaskHistory,
+    machines: list[Machine],
+    period: Span,
+    vm_ids: Collection[int] | None = None,
+) -> Timeline:
+    """Return the events of a period, or a note that none are on record."""
+    timeline = fetch_timeline(
+        reader, history, machines, *period, vm_ids=vm_ids, limit=MAX_PERIOD_EVENTS
+    )
+    return timeline if timeline.events else Timeline([], [NO_EVENTS, *timeline.notes])
+
+
+def to_period(span: Span, resolution: int | None, times: TimeFormatter) -> Period:
+    return Period(
+        since=int(span.start),
+        since_time=times.format(span.start),
+        until=int(span.end),
+        until_time=times.format(span.end),
+        resolution=resolution,
+    )
+
+
+def period_section(period: Period, times: TimeFormatter) -> Section:
+    """State the period that was used, and how precise its usage figures are."""
+    span = times.format_span(period.since, period.until)
+    duration = format_duration(period.until - period.since)
+    lines = [f"This answer covers {span} ({duration}). Problems and statuses are current."]
+    if period.resolution:
+        step = format_duration(period.resolution)
+        line = f"Usage has a resolution of {step}."
+        if period.resolution > MINUTE:
+            line += f" Times, and the edges of the period, can be off by up to {step}."
+        lines.append(line)
+    return Section("Period", lines)

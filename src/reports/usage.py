@@ -1,0 +1,52 @@
+"""The usage that the lists show for a period."""
+
+from typing import NamedTuple
+
+from ..models import Usage
+from ..rules.context import RuleContext
+from ..rules.runner import record_failure
+from ..text.period import Span
+from ..usage.analysis import fetch_cluster_analysis, fetch_machine_analysis
+from ..usage.figures import to_usage
+from ..usage.peak_sentences import describe_peaks
+from ..usage.rankings import describe_heaviest, describe_idle
+from .selection import Details, Selection
+
+
+class ClusterUsage(NamedTuple):
+    """The usage of each node by name, the sentences on their peaks, and the data's resolution."""
+
+    nodes: dict[str, Usage]
+    peaks: list[str]
+    resolution: int | None = None
+
+
+def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
+    """Fetch the usage of all nodes, and explain their peaks."""
+    reader = context.reader
+    with record_failure(reader, "past usage"):
+        analysis = fetch_cluster_analysis(reader, period, context.history, context.machines)
+        nodes = {
+            node: to_usage(summary, period, reader.times, is_machine=False)
+            for node, summary in analysis.nodes.items()
+        }
+        peaks = describe_peaks(analysis, context.machines, reader.times)
+        return ClusterUsage(nodes, peaks, analysis.resolution)
+    return ClusterUsage({}, [])
+
+
+def fetch_machine_usage(period: Span, selection: Selection) -> Details:
+    """Fetch the usage of the listed machines, rank them, and explain the peaks of their nodes."""
+    reader, all_machines = selection.reader, selection.all_machines
+    machines = [machine for machine in selection.shown if not machine.template]
+    analysis = fetch_machine_analysis(reader, period, selection.history, all_machines, machines)
+    details = Details(
+        usage=describe_heaviest(machines, analysis.machines),
+        peaks=describe_peaks(analysis, all_machines, reader.times),
+        resolution=analysis.resolution,
+    )
+    details.usage += describe_idle(machines, analysis.machines, period)
+    for machine in machines:
+        if summary := analysis.machines.get(machine.vm_id):
+            details.update(machine, usage=to_usage(summary, period, reader.times, is_machine=True))
+    return details

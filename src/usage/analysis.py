@@ -1,0 +1,171 @@
+"""The usage of nodes and machines in a period, and what coincided with the nodes' peaks."""
+
+import math
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from itertools import chain, zip_longest
+from typing import NamedTuple
+
+from ..models import Machine
+from ..tasks.history import TaskHistory
+from ..tasks.task import Task
+from ..tasks.task_types import Operation
+from ..text.period import Span
+from ..transport.reader import ClusterReader
+from .peaks import Peak, rank_peaks
+from .placement import Stay, list_stays
+from .records import MachineRecord, fetch_exact_peaks, fetch_machine_records, fetch_node_records
+from .samples import Summary
+
+MAX_EXPLAINED_PEAKS = 3
+MAX_PEAK_REQUESTS = 60  # for machines that are only needed to explain peaks
+
+Stays = Mapping[int, list[Stay]]  # by vm_id
+
+
+class PeakContext(NamedTuple):
+    """What coincided with a peak.
+
+    Attributes:
+        loads: The usage of each machine while it was on the node during the peak.
+        unchecked: The machines that were on the node, but whose usage was not fetched.
+        unlocated: The machines for which the task history does not show if they were on the node.
+        tasks: The tasks that were running on the node, the longest overlap first.
+        has_all_tasks: Whether the node's task history reaches back to the peak.
+    """
+
+    peak: Peak
+    loads: list[tuple[Machine, Summary]]
+    unchecked: list[Machine]
+    unlocated: list[Machine]
+    tasks: list[Task]
+    has_all_tasks: bool
+
+
+@dataclass(frozen=True)
+class Analysis:
+    """The usage in a period. Nodes and machines whose RRD data could not be fetched are missing."""
+
+    nodes: dict[str, Summary]
+    machines: dict[int, Summary]
+    explained_peaks: list[PeakContext]
+    other_peaks: list[Peak]
+
+    @property
+    def resolution(self) -> int | None:
+        """The duration of the coarsest RRD row in seconds, or None without any data."""
+        summaries = [*self.nodes.values(), *self.machines.values()]
+        return int(max((summary.step for summary in summaries), default=0)) or None
+
+
+def fetch_cluster_analysis(
+    reader: ClusterReader, period: Span, history: TaskHistory, all_machines: list[Machine]
+) -> Analysis:
+    """Return the usage and the peaks of all nodes."""
+    records = fetch_node_records(reader, period, reader.nodes)
+    peaks = rank_peaks(record.peaks for record in records.values())
+    contexts, _ = _fetch_peak_contexts(reader, period, history, all_machines, [], peaks)
+    by_path = {f"nodes/{node}": record.summary for node, record in records.items()}
+    exact = fetch_exact_peaks(reader, period, by_path)
+    nodes = {node: exact[f"nodes/{node}"] for node in records}
+    return Analysis(nodes, {}, contexts, peaks[MAX_EXPLAINED_PEAKS:])
+
+
+def fetch_machine_analysis(
+    reader: ClusterReader,
+    period: Span,
+    history: TaskHistory,
+    all_machines: list[Machine],
+    selected: list[Machine],
+) -> Analysis:
+    """Return the usage of the selected machines, and the peaks of the nodes that they were on."""
+    nodes = {machine.node for machine in selected}
+    for stays in _list_all_stays(reader, history, selected).values():
+        nodes.update(stay.node for stay in stays if stay.span.overlap(*period))
+    node_records = fetch_node_records(reader, period, nodes & reader.nodes.keys())
+    peaks = rank_peaks(record.peaks for record in node_records.values())
+    contexts, records = _fetch_peak_contexts(reader, period, history, all_machines, selected, peaks)
+    measured = [machine for machine in selected if machine.vm_id in records]
+    exact = fetch_exact_peaks(reader, period, {m.path: records[m.vm_id].summary for m in measured})
+    machines = {machine.vm_id: exact[machine.path] for machine in measured}
+    node_summaries = {node: record.summary for node, record in node_records.items()}
+    return Analysis(node_summaries, machines, contexts, peaks[MAX_EXPLAINED_PEAKS:])
+
+
+def _fetch_peak_contexts(
+    reader: ClusterReader,
+    period: Span,
+    history: TaskHistory,
+    all_machines: list[Machine],
+    selected: list[Machine],
+    ranked_peaks: list[Peak],
+) -> tuple[list[PeakContext], dict[int, MachineRecord]]:
+    """Return what coincided with the top peaks, and the records of all fetched machines.
+
+    The `selected` machines are always fetched, so that one request serves both purposes.
+    """
+    peaks = sorted(ranked_peaks[:MAX_EXPLAINED_PEAKS], key=lambda peak: peak.span)
+    machines = [machine for machine in all_machines if not machine.template] if peaks else selected
+    stays = _list_all_stays(reader, history, machines)
+    residents = [[m for m in machines if _was_on_node(stays[m.vm_id], peak)] for peak in peaks]
+    wanted = selected + _choose_extra_machines(residents, {machine.vm_id for machine in selected})
+    records = fetch_machine_records(reader, period, wanted, peaks, stays)
+    contexts = []
+    for index, peak in enumerate(peaks):
+        checked = [machine for machine in residents[index] if machine.vm_id in records]
+        task_index = history.indexes.get(peak.node)
+        has_all_tasks = task_index is not None and task_index.complete_since <= peak.span.start
+        context = PeakContext(
+            peak,
+            loads=[(machine, records[machine.vm_id].during_peaks[index]) for machine in checked],
+            unchecked=[machine for machine in residents[index] if machine.vm_id not in records],
+            unlocated=[m for m in machines if _may_have_been_on_node(m, stays[m.vm_id], peak)],
+            tasks=_concurrent_tasks(history, stays, peak),
+            has_all_tasks=has_all_tasks and not history.is_empty,
+        )
+        contexts.append(context)
+    return contexts, records
+
+
+def _list_all_stays(
+    reader: ClusterReader, history: TaskHistory, machines: Iterable[Machine]
+) -> Stays:
+    return {m.vm_id: list_stays(m, history, reader.nodes, reader.now) for m in machines}
+
+
+def _was_on_node(stays: list[Stay], peak: Peak) -> bool:
+    return any(stay.node == peak.node and stay.span.overlap(*peak.span) for stay in stays)
+
+
+def _may_have_been_on_node(machine: Machine, stays: list[Stay], peak: Peak) -> bool:
+    """Whether a machine's location is unknown, and the peak's node is a plausible one."""
+    if any(stay.span.overlap(*peak.span) for stay in stays):
+        return False
+    # A machine leaves a node with a migration task there, unless HA recovers it.
+    return machine.managed or peak.node in (machine.node, *(stay.node for stay in stays))
+
+
+def _choose_extra_machines(
+    residents: list[list[Machine]], selected_ids: Collection[int]
+) -> list[Machine]:
+    """Share the request budget between the peaks, preferring running machines with many cores."""
+    queues = [sorted(group, key=lambda m: (not m.runs, -(m.cpus or 0))) for group in residents]
+    in_turns = filter(None, chain.from_iterable(zip_longest(*queues)))
+    extra = {machine.vm_id: machine for machine in in_turns if machine.vm_id not in selected_ids}
+    return list(extra.values())[:MAX_PEAK_REQUESTS]
+
+
+def _concurrent_tasks(history: TaskHistory, stays: Stays, peak: Peak) -> list[Task]:
+    """Return the tasks that ran on the peak's node, and the migrations to that node."""
+
+    def overlap(task: Task) -> float:
+        return peak.span.overlap(task.start_time, task.end_time or math.inf)
+
+    def is_incoming(task: Task) -> bool:
+        arrivals = [(stay.node, stay.span.start) for stay in stays.get(task.vm_id or 0, ())]
+        return task.operation is Operation.MIGRATE and (peak.node, task.end_time) in arrivals
+
+    tasks = [task for task in history.active_since(peak.span.start) if overlap(task)]
+    tasks = [task for task in tasks if task.node == peak.node or is_incoming(task)]
+    tasks = [task for task in tasks if task in history.for_id(task.id)]  # no parts of migrations
+    return sorted(tasks, key=lambda task: (-overlap(task), task.upid))

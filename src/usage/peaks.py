@@ -1,0 +1,100 @@
+"""The notable peaks in the load of nodes."""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from ..text.period import Span
+from ..text.times import MINUTE
+from .samples import Metric, Sample, Summary, summarize
+
+THRESHOLDS = {Metric.CPU: 0.8, Metric.IO_WAIT: 0.15, Metric.MEMORY_RATIO: 0.9}
+COARSE_THRESHOLD_RATIO = 0.75
+MIN_PEAK_DURATION = 3 * MINUTE
+MAX_DIP_DURATION = 2 * MINUTE  # a longer dip ends a peak
+
+
+class Peak(NamedTuple):
+    """A span of time in which a node's load was above a threshold."""
+
+    node: str
+    span: Span
+    levels: dict[Metric, float]  # the average of each metric that was high in that span
+
+    @property
+    def weight(self) -> float:
+        """A measure of importance that grows with the duration and the height of the peak."""
+        heights = (level / THRESHOLDS[metric] for metric, level in self.levels.items())
+        return self.span.duration * sum(heights)
+
+    @property
+    def is_memory_only(self) -> bool:
+        return self.levels.keys() == {Metric.MEMORY_RATIO}
+
+
+def detect_peaks(node: str, samples: list[Sample], summary: Summary) -> list[Peak]:
+    """Return a node's peaks, the most important first. Of two that overlap, only one is kept."""
+    thresholds = _thresholds(summary)
+    candidates = [
+        _measure_peak(node, samples, span, thresholds, metric)
+        for metric, threshold in thresholds.items()
+        for span in _high_spans(samples, metric, threshold)
+    ]
+    peaks: list[Peak] = []
+    for candidate in sorted(candidates, key=_importance):
+        if not any(peak.span.overlap(*candidate.span) for peak in peaks):
+            peaks.append(candidate)
+    return peaks
+
+
+def _thresholds(summary: Summary) -> dict[Metric, float]:
+    """Return the thresholds for a node. They are lower in coarse data, whose rows dilute a peak.
+
+    A coarse row must still stand out: it must be at least halfway from the average to THRESHOLDS.
+    """
+    thresholds = dict(THRESHOLDS)
+    for metric in (Metric.CPU, Metric.IO_WAIT):
+        if summary.step > MINUTE and metric in summary.statistics:
+            threshold = THRESHOLDS[metric]
+            halfway = (summary.statistics[metric].average + threshold) / 2
+            thresholds[metric] = min(threshold, max(halfway, COARSE_THRESHOLD_RATIO * threshold))
+    return thresholds
+
+
+def _high_spans(samples: list[Sample], metric: Metric, threshold: float) -> list[Span]:
+    """Return the spans in which a metric stayed above its threshold, apart from short dips."""
+    spans: list[Span] = []
+    for sample in samples:
+        if sample.values.get(metric, 0) < threshold:
+            continue
+        if spans and sample.start - spans[-1].end <= MAX_DIP_DURATION:
+            spans[-1] = Span(spans[-1].start, sample.end)
+        else:
+            spans.append(Span(sample.start, sample.end))
+    return [span for span in spans if span.duration >= MIN_PEAK_DURATION]
+
+
+def _measure_peak(
+    node: str, samples: list[Sample], span: Span, thresholds: dict[Metric, float], trigger: Metric
+) -> Peak:
+    statistics = summarize(s for s in samples if span.start <= s.start < span.end).statistics
+    levels = {
+        metric: statistics[metric].average
+        for metric, threshold in thresholds.items()
+        if metric is trigger or (metric in statistics and statistics[metric].average >= threshold)
+    }
+    return Peak(node, span, levels)
+
+
+def _importance(peak: Peak) -> tuple[bool, float]:
+    """Return a sort key. Memory comes last, because it often stays high for days."""
+    return peak.is_memory_only, -peak.weight
+
+
+def rank_peaks(peaks_by_node: Iterable[list[Peak]]) -> list[Peak]:
+    """Merge the peaks of several nodes, with each node's first before any node's second."""
+    ranked = [
+        ((peak.is_memory_only, position, -peak.weight, peak.node), peak)
+        for peaks in peaks_by_node
+        for position, peak in enumerate(peaks)
+    ]
+    return [peak for _, peak in sorted(ranked, key=lambda item: item[0])]

@@ -1,0 +1,100 @@
+"""The heaviest users of each resource in a period, and the machines that were idle."""
+
+from collections.abc import Mapping
+
+from ..models import Machine
+from ..text.formatting import format_percent, format_rate, pluralize
+from ..text.period import Span
+from .figures import format_value
+from .samples import Metric, Summary
+
+RANKED_MACHINES = 3
+MAX_NAMED_MACHINES = 25  # a longer list has only their IDs
+RESOURCES = {
+    Metric.CORES: "CPU",
+    Metric.MEMORY: "memory",
+    Metric.DISK: "disk",
+    Metric.NETWORK: "network",
+}
+IDLE_CPU_AVERAGE = 0.05
+IDLE_CPU_PEAK = 0.2
+IDLE_CORES = 0.5  # 5% of a large machine is real work
+IDLE_RATE = 200 * 1024  # bytes per second
+MIN_IDLE_RUNNING_SHARE = 0.9  # allows for reboots
+MIN_IDLE_COVERAGE = 0.8  # with more gaps, a machine may have been busy unnoticed
+
+
+def describe_heaviest(machines: list[Machine], summaries: Mapping[int, Summary]) -> list[str]:
+    """Name the machines that used most of each resource over the whole period."""
+    measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
+    lines = []
+    for metric, resource in RESOURCES.items():
+        users = [(machine, summary) for machine, summary in measured if summary.total(metric)]
+        users.sort(key=lambda user: -user[1].total(metric))
+        texts = [_format_user(*user, metric) for user in users[:RANKED_MACHINES]]
+        if texts and len(measured) > 1:
+            lines.append(f"Heaviest {resource} use: {'; '.join(texts)}.")
+    containers = [s for machine, s in measured if machine.type == "lxc" and s.running_seconds]
+    if any(not summary.total(Metric.DISK) for summary in containers):
+        lines.append("Proxmox records no disk IO for containers on ZFS, so 0 can mean unknown.")
+    return lines
+
+
+def _format_user(machine: Machine, summary: Summary, metric: Metric) -> str:
+    statistic = summary.statistics[metric]
+    text = f"{machine.short} average {format_value(metric, statistic.average)}"
+    if summary.has_exact_peaks:
+        text += f", peak {format_value(metric, statistic.peak)}"
+    if summary.running_seconds < summary.measured_seconds:
+        share = summary.running_seconds / summary.measured_seconds
+        text += f", ran {format_percent(share)} of the time"
+    return text
+
+
+def describe_idle(
+    machines: list[Machine], summaries: Mapping[int, Summary], period: Span
+) -> list[str]:
+    """Name the machines that were idle, and those that were stopped, for the whole period."""
+    measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
+    covered = [(machine, summary) for machine, summary in measured if _is_covered(summary, period)]
+    if not covered:
+        return []
+    idle = [machine for machine, summary in covered if _is_idle(summary)]
+    stopped = [machine for machine, summary in covered if not summary.running_seconds]
+    criteria = (
+        f"Idle means CPU below {format_percent(IDLE_CPU_AVERAGE)} on average and "
+        f"{format_percent(IDLE_CPU_PEAK)} at its peak, and disk and network below "
+        f"{format_rate(IDLE_RATE)} on average."
+    )
+    lines = [f"Idle throughout: {format_all_machines(idle) or 'none'}. {criteria}"]
+    if unknown_count := len(machines) - len(covered):
+        lines[0] += f" For {pluralize(unknown_count, 'machine')}, there is too little data to tell."
+    if stopped:
+        lines.append(f"Stopped throughout: {format_all_machines(stopped)}.")
+    return lines
+
+
+def _is_covered(summary: Summary, period: Span) -> bool:
+    has_peaks = summary.has_exact_peaks or not summary.running_seconds
+    return has_peaks and summary.measured_seconds >= MIN_IDLE_COVERAGE * period.duration
+
+
+def _is_idle(summary: Summary) -> bool:
+    limits = {
+        Metric.CPU: IDLE_CPU_AVERAGE,
+        Metric.CORES: IDLE_CORES,
+        Metric.DISK: IDLE_RATE,
+        Metric.NETWORK: IDLE_RATE,
+    }
+    statistics = summary.statistics
+    if summary.running_seconds < MIN_IDLE_RUNNING_SHARE * summary.measured_seconds:
+        return False
+    is_quiet = all(statistics[m].average < limit for m, limit in limits.items() if m in statistics)
+    return is_quiet and statistics[Metric.CPU].peak < IDLE_CPU_PEAK
+
+
+def format_all_machines(machines: list[Machine]) -> str:
+    """Name every machine, or give only the IDs if there are many."""
+    if len(machines) > MAX_NAMED_MACHINES:
+        return f"machines {', '.join(str(machine.vm_id) for machine in machines)}"
+    return ", ".join(machine.short for machine in machines)

@@ -1,0 +1,117 @@
+"""Requests for RRD data. Each response is reduced in its worker thread, and is never cached."""
+
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+from ..models import Machine, ProxmoxError
+from ..text.period import Span
+from ..transport.connection import parse_node_from_path
+from ..transport.endpoint import Endpoint
+from ..transport.reader import ClusterReader
+from .peaks import Peak, detect_peaks
+from .placement import Stay
+from .samples import Summary, parse_samples, summarize
+from .timeframes import fetch_timeframe
+
+T = TypeVar("T")
+
+
+class NodeRecord(NamedTuple):
+    """What a node's RRD data says about a period."""
+
+    summary: Summary
+    peaks: list[Peak]
+
+
+class MachineRecord(NamedTuple):
+    """What a machine's RRD data says about a period."""
+
+    summary: Summary
+    during_peaks: list[Summary]  # for each given peak, the time that it spent on the peak's node
+
+
+def fetch_node_records(
+    reader: ClusterReader, period: Span, nodes: Iterable[str]
+) -> dict[str, NodeRecord]:
+    """Return the usage and the peaks of nodes, including offline ones. Failures are omitted."""
+    reducers = {f"nodes/{node}": partial(_reduce_node, node, period) for node in sorted(nodes)}
+    records = _fetch_reduced(reader, period, reducers, "past usage")
+    return {parse_node_from_path(path): record for path, record in records.items()}
+
+
+def fetch_machine_records(
+    reader: ClusterReader,
+    period: Span,
+    machines: list[Machine],
+    peaks: list[Peak],
+    stays: Mapping[int, list[Stay]],
+) -> dict[int, MachineRecord]:
+    """Return the usage of machines in a period and during peaks, by vm_id. Failures are omitted."""
+    reducers = {m.path: partial(_reduce_machine, period, peaks, stays[m.vm_id]) for m in machines}
+    records = _fetch_reduced(reader, period, reducers, "past usage of machines")
+    return {machine.vm_id: records[machine.path] for machine in machines if machine.path in records}
+
+
+def fetch_exact_peaks(
+    reader: ClusterReader, period: Span, summaries: Mapping[str, Summary]
+) -> dict[str, Summary]:
+    """Return summaries with one-minute peaks. The keys are the API paths of nodes or machines.
+
+    A coarse RRD row is an average that hides short peaks. Its maximum takes a second request.
+    """
+    coarse_paths = [path for path, s in summaries.items() if s.statistics and not s.has_exact_peaks]
+    reducers = dict.fromkeys(coarse_paths, partial(_reduce_maxima, period))
+    maxima = _fetch_reduced(reader, period, reducers, "usage peaks", "&cf=MAX")
+    return {
+        path: summary.with_maxima(maxima[path]) if path in maxima else summary
+        for path, summary in summaries.items()
+    }
+
+
+def _fetch_reduced(
+    reader: ClusterReader,
+    period: Span,
+    reducers: Mapping[str, Callable[[object], T]],
+    gap_label: str,
+    options: str = "",
+) -> dict[str, T]:
+    """Fetch the RRD data below each API path, and return what its reducer makes of the rows."""
+    query = f"timeframe={fetch_timeframe(reader, period)}{options}"
+    endpoints = {
+        path: Endpoint(f"{path}/rrddata?{query}", parse=reduce) for path, reduce in reducers.items()
+    }
+    results = {}
+    for path, response in reader.fetch_many(endpoints).items():
+        if not isinstance(response, ProxmoxError):
+            results[path] = response
+        elif "No such file" in response.detail:  # it has never had metrics
+            results[path] = reducers[path]([])
+        else:
+            reader.gaps.add(gap_label, response, parse_node_from_path(path))
+    return results
+
+
+def _reduce_node(node: str, period: Span, data: object) -> NodeRecord:
+    samples = parse_samples(data, period)
+    summary = summarize(samples)
+    return NodeRecord(summary, detect_peaks(node, samples, summary))
+
+
+def _reduce_machine(
+    period: Span, peaks: list[Peak], stays: list[Stay], data: object
+) -> MachineRecord:
+    samples = parse_samples(data, period)
+    during_peaks = []
+    for peak in peaks:
+        spans = [stay.span for stay in stays if stay.node == peak.node]
+        in_peak = (s for s in samples if peak.span.contains(s.start, s.end))
+        # A row that spans a migration mixes the load on two nodes, so it does not count.
+        on_node = (s for s in in_peak if any(span.contains(s.start, s.end) for span in spans))
+        during_peaks.append(summarize(on_node))
+    return MachineRecord(summarize(samples), during_peaks)
+
+
+def _reduce_maxima(period: Span, data: object) -> Summary:
+    # The maxima of the two directions may be from different minutes, so their sum could overstate.
+    return summarize(parse_samples(data, period, combine=max))
