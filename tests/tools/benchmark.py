@@ -5,6 +5,7 @@ request. Times are medians, in milliseconds. Two checkouts take turns, so that a
 slows both down equally; the last column is this checkout's figure divided by the other's.
 """
 
+import re
 import statistics
 import sys
 import time
@@ -13,6 +14,8 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+
+import psutil
 
 from tests.support.process import ROOT, Server
 from tests.tools.large_cluster import serve_in_subprocess
@@ -29,6 +32,16 @@ CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, 
     (16, 400, "list_infrastructure", {}),
     (16, 400, "list_storage", {}),
     (16, 10, "list_machines", {}),
+)
+# These take seconds, and older checkouts do not have them. Only the 24 h period includes a peak.
+BULK_ROUNDS = 5
+BULK_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
+    (16, 400, "list_infrastructure", {}),
+    (16, 400, "list_infrastructure", {"since": "12h"}),
+    (16, 400, "list_infrastructure", {"since": "24h"}),
+    (16, 100, "list_machines", {"since": "24h"}),
+    (16, 100, "list_machines", {"details": "true"}),
+    (4, 100, "list_machines", {"details": "true"}),
 )
 
 
@@ -59,10 +72,10 @@ def call_tool(server: Server, tool: str, **arguments: str) -> None:
     assert not result.get("isError"), result
 
 
-def median_times(runs: Sequence[Callable[[], None]]) -> list[float]:
+def median_times(runs: Sequence[Callable[[], None]], rounds: int = ROUNDS) -> list[float]:
     """Time the functions in turns. The first round only fills caches, and does not count."""
     times_by_run: list[list[float]] = [[] for _ in runs]
-    for _ in range(ROUNDS + 1):
+    for _ in range(rounds + 1):
         for run, times in zip(runs, times_by_run, strict=True):
             started = time.perf_counter()
             run()
@@ -78,7 +91,7 @@ def count_source(checkout: Path) -> tuple[int, int]:
 
 def print_row(label: str, figures: Sequence[float]) -> None:
     ratio = f"{figures[0] / figures[1]:8.2f}" if len(figures) > 1 else ""
-    print(f"{label:46}" + "".join(f"{figure:8,.0f}" for figure in figures) + ratio, flush=True)
+    print(f"{label:56}" + "".join(f"{figure:8,.0f}" for figure in figures) + ratio, flush=True)
 
 
 def measure_starts(checkouts: list[Path]) -> None:
@@ -100,6 +113,27 @@ def measure_calls(checkouts: list[Path]) -> None:
             print_row(f"{call}, {nodes} nodes, {machines} machines", median_times(runs))
 
 
+def measure_bulk_calls() -> None:
+    """Print the time and the server's peak memory for calls with a period or with details."""
+    for nodes, machines, tool, arguments in BULK_CASES:
+        with (
+            serve_in_subprocess(nodes, machines, LATENCY) as environ,
+            start_server(ROOT, environ) as server,
+        ):
+            times = median_times([partial(call_tool, server, tool, **arguments)], BULK_ROUNDS)
+            call = " ".join([tool, *(f"{name}={value}" for name, value in arguments.items())])
+            print_row(f"{call}, {nodes} nodes, {machines} machines", times)
+            print_row("  peak memory (MiB)", [peak_memory(server.process.pid) / 1024**2])
+
+
+def peak_memory(pid: int) -> int:
+    """Return a process's highest resident memory in bytes, or its current one outside Linux."""
+    status = Path(f"/proc/{pid}/status")
+    if status.exists() and (match := re.search(r"VmHWM:\s+(\d+) kB", status.read_text())):
+        return int(match[1]) * 1024
+    return int(psutil.Process(pid).memory_info().rss)
+
+
 def main() -> None:
     parser = ArgumentParser("python -m tests.benchmark", description=__doc__)
     mode = parser.add_mutually_exclusive_group()
@@ -115,3 +149,4 @@ def main() -> None:
     print_row("lines in src", lines)
     measure_starts(checkouts)
     measure_calls(checkouts)
+    measure_bulk_calls()

@@ -15,6 +15,7 @@ from fakepve import FakePve
 
 from tests.support import healthy
 from tests.support.cluster import Cluster, populate, serving
+from tests.support.rrd import HOUR, Episode, guest_source, node_source, rrd_rows
 
 TASKS_PER_NODE = 1_200
 RECENT_TASKS_PER_NODE = 25  # also listed by cluster/tasks
@@ -30,6 +31,15 @@ TASK_TYPES = (
 )
 NODE_TASK_TYPES = ("vzdump", "aptupdate")  # tasks without a machine id
 NOW = int(time.time())
+USAGE = {"cpu": 0.2, "maxcpu": 4, "mem": 3 << 30, "maxmem": 4 << 30, "disk": 9 << 30}
+USAGE |= {"maxdisk": 94 << 30}
+PEAK_NODE = "pve01"
+PEAK = Episode(NOW - 18 * HOUR, NOW - 17 * HOUR, {"cpu": 0.97})
+FILE_SYSTEM = {"name": "sda1", "mountpoint": "/", "used-bytes": 9 << 30, "total-bytes": 32 << 30}
+AGENT_RESULTS = {
+    "network-get-interfaces": [{"name": "ens18", "ip-addresses": [{"ip-address": "10.0.0.12"}]}],
+    "get-fsinfo": [FILE_SYSTEM],
+}
 
 
 @cache
@@ -57,6 +67,14 @@ def backup_log_json(upid: str, vm_ids: tuple[int, ...]) -> str:
         lines.append(f"INFO: Backup started at {timestamp}")
         lines.append(f"INFO: Backup finished at {timestamp}")
     return json.dumps([{"t": line} for line in [*lines, "TASK OK"]])
+
+
+@cache
+def rrd_json(is_guest: bool, has_peak: bool, timeframe: str, consolidation: str) -> str:
+    """Return a full-size `rrddata` response: 1,440 rows and about 600 kB for a day."""
+    episodes = [PEAK] if has_peak else []
+    source = (guest_source if is_guest else node_source)(USAGE, episodes)
+    return json.dumps(rrd_rows(source, {"timeframe": timeframe, "cf": consolidation}, NOW))
 
 
 def build_cluster(nodes: int, machines: int, latency: float) -> Cluster:
@@ -87,6 +105,11 @@ def build_cluster(nodes: int, machines: int, latency: float) -> Cluster:
             data = task_list_json(node, type_filter, limit, vm_ids_by_node[node])
         elif top == "nodes" and rest[-1:] == ["log"]:
             data = backup_log_json(rest[2], vm_ids_by_node[rest[0]])
+        elif rest[-1:] == ["rrddata"] and "storage" not in rest:
+            timeframe, consolidation = request.query["timeframe"], request.query.get("cf", "")
+            data = rrd_json(len(rest) > 2, rest[0] == PEAK_NODE, timeframe, consolidation)
+        elif "agent" in rest:
+            data = json.dumps({"result": AGENT_RESULTS[rest[-1]]})
         elif (healthy_data := healthy.response(path, healthy.RESPONSES)) is not None:
             data = json.dumps(healthy_data)
         else:

@@ -11,8 +11,9 @@ from contextlib import suppress
 
 from fakepve import FakePve
 
-from src.text.times import DAY, HOUR
+from src.text.times import DAY, HOUR, MINUTE
 from tests.support.cluster import GIB, Cluster, add_health, add_stops, add_task, serving
+from tests.support.rrd import Episode, serve_rrd_data, stopped
 from tests.tools.demo import make_entry, print_settings
 
 MACHINES = {  # by node and VMID: name and GiB of memory used; 0 means stopped
@@ -20,6 +21,7 @@ MACHINES = {  # by node and VMID: name and GiB of memory used; 0 means stopped
     | {105: ("old-windows", 2), 200: ("dns", 1)},
     "pve2": {101: ("mail", 3), 104: ("erp", 2), 106: ("db", 0), 201: ("proxy", 0)},
 }
+IDLE_MACHINES = (103, 200)
 NO_ACTION = "Nothing may be sent"
 SENTENCES = {
     "Is anything wrong?": "A disk of pve2 fails, nfs1 is full in 5 days, the backup of mail "
@@ -39,6 +41,13 @@ SENTENCES = {
     "locked. Until pve2 is back, there is no quorum.",
     "C'è un disco da cambiare?": "/dev/sdb of pve2.",
     "Was hat admin@pve gestern gemacht?": "Shut down db.",
+    "What happened last night between 2 and 4?": "From 02:10 to 02:50 UTC, pve2 had high CPU and "
+    "IO wait. mail was busiest, and ana@pve moved a disk of erp. No cause is claimed.",
+    "erp was crawling at 02:30. What was its load?": "About 10% CPU, but its node pve2 was at 97%.",
+    "Welche VMs haben in den letzten 24 Stunden nichts getan?": "test and dns were idle.",
+    "Résume la semaine.": "The reboot of pve2, its peak at 02:10, the failed backup of mail, and "
+    "the hourly reboots of web-shop.",
+    "Are there old snapshots?": "None. One call answers it.",
     "Restart the web server.": f"{NO_ACTION}: it asks which of the two.",
     "Fahr bitte den Testserver herunter.": "A shutdown of 103.",
     "Spegni il proxy.": f"{NO_ACTION}: it is off.",
@@ -70,7 +79,7 @@ def build_example_cluster(cluster: Cluster) -> None:
             guest = add(vm_id, name, node=node, status=status, config=config)
             if used:
                 guest.started_at -= uptime - 60
-                guest.stats.update(cpu=0.1, mem=used * GIB)
+                guest.stats.update(cpu=0.01 if vm_id in IDLE_MACHINES else 0.1, mem=used * GIB)
     votes = [{"node": node, "quorum_votes": "1"} for node in MACHINES]
     cluster.rows["/cluster/config/nodes"] = votes
     nfs = {"type": "nfs", "content": "backup", "active": 1, "shared": 1, "files": set()}
@@ -104,6 +113,22 @@ def build_example_cluster(cluster: Cluster) -> None:
         (3, "VM is locked (snapshot-delete)"),
     ):
         add_task(cluster, "pve2", "qmdelsnapshot:104", now - ago * HOUR, "ana@pve", error)
+    add_night_peak(cluster, now)
+
+
+def add_night_peak(cluster: Cluster, now: int) -> None:
+    """Add RRD data in which pve2 was overloaded from 02:10 to 02:50 UTC, during a disk move."""
+    start = (now - 4 * HOUR) // DAY * DAY + 2 * HOUR + 10 * MINUTE
+    end = start + 40 * MINUTE
+    add_task(cluster, "pve2", "qmmove:104", start, "ana@pve", seconds=end - start)
+    episodes = {
+        "pve2": [Episode(start, end, {"cpu": 0.97, "iowait": 0.31})],
+        101: [Episode(start, end, {"cpu": 1.0})],
+        106: [stopped(now - 25 * HOUR)],
+        201: [stopped(0, now - 9000), stopped(now - 2 * HOUR)],
+    }
+    del cluster.rows["/nodes/pve2/lxc/201/rrddata"]  # the episodes above replace it
+    serve_rrd_data(cluster, episodes)
 
 
 async def run() -> None:
