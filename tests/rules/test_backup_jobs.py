@@ -45,7 +45,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
     ids, others = "100 101 --storage nas", "101 200 --storage nas"
     scenarios = [
         morning_scenario(
-            "the later of two jobs failed, and somebody has backed up db to the other storage",
+            "the later of two jobs failed, and db was backed up manually to the other storage",
             *(
                 offsite,
                 *GOOD_BACKUPS,
@@ -62,7 +62,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
             backup(LAST_NIGHT + 9 * HOUR, 100, options="100 --storage nas --node pve1", id="100"),
         ),
         morning_scenario(
-            "the storage of one is away since a week",
+            "one job's storage has been unreachable for a week",
             *(offsite, *GOOD_BACKUPS),
             *(
                 failed_backup(
@@ -73,7 +73,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
             ),
         ),
         morning_scenario(
-            "a monthly one failed for one machine",
+            "a monthly job failed for one machine",
             *(
                 monthly,
                 *GOOD_BACKUPS,
@@ -85,20 +85,20 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
             backup(due + 5, 300, node="pve2", options="--all 1 --storage archive"),
         ),
         backup_scenario(
-            "two jobs have the same storage, and one of them failed for a machine of both",
+            "two jobs share a storage and a machine, and one job failed for that machine",
             MORNING,
             *(first, second),
             backup(LAST_NIGHT, 100, 101, options=ids, _101="got timeout"),
             backup(LAST_NIGHT + HOUR, 101, 200, options=others),
         ),
         backup_scenario(
-            "the job has another storage now",
+            "the job's storage was changed",
             MORNING,
             job(LAST_NIGHT, all=1, storage="new"),
             *GOOD_BACKUPS,
         ),
         backup_scenario(
-            "the clocks were put back during the backup",
+            "daylight saving time ended during the backup",
             BEFORE_DST_END + 8 * HOUR,
             job(BEFORE_DST_END, vmid="100"),
             failed_backup(
@@ -114,7 +114,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
             ),
         ),
         backup_scenario(
-            "they were put forward",
+            "daylight saving time began during the backup",
             BEFORE_DST_START + 8 * HOUR,
             job(BEFORE_DST_START, vmid="100"),
             failed_backup(
@@ -130,7 +130,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
             ),
         ),
         backup_scenario(
-            "before it failed, one failed that did not come to name its storage",
+            "a backup failed after an earlier one had failed before logging its storage",
             MORNING,
             job(LAST_NIGHT, vmid="100"),
             failed_backup(LAST_NIGHT - 2 * HOUR, "got timeout", id="100"),

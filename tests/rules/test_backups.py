@@ -106,10 +106,10 @@ def recorded_state(
 
 def test_each_job_is_evaluated_separately(monkeypatch: Patch) -> None:
     scenarios = [
-        recorded_state("one of two jobs fails each time", "dead-job"),
+        recorded_state("one of two jobs always fails", "dead-job"),
         recorded_state("the pool of a job was deleted", "deleted-pool"),
     ]
-    assert_golden("backups/each-job", scenarios, monkeypatch)
+    assert_golden("backups/several-jobs", scenarios, monkeypatch)
 
 
 NO_SPACE_LOG = (
@@ -158,13 +158,13 @@ def nightly_outcomes() -> list[Scenario]:
     good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     return [
         morning(
-            "all is well, but for the mail",
+            "the backups succeeded, but the notification mail failed",
             *PREVIOUS_BACKUPS,
             backup(LAST_NIGHT, *PVE1_MACHINES, end=mail),
             PVE2_BACKUP,
         ),
         morning(
-            "the storage was full for two containers, and a file of another cannot be read",
+            "two containers ran out of backup space, and a third has an unreadable file",
             *PREVIOUS_BACKUPS,
             backup(
                 LAST_NIGHT, *PVE1_MACHINES, _200=NO_SPACE_LOG, _201=NO_SPACE_LOG, _202=TAR_ERROR_LOG
@@ -172,7 +172,7 @@ def nightly_outcomes() -> list[Scenario]:
             PVE2_BACKUP,
         ),
         morning(
-            "a hook script failed when all were backed up",
+            "a hook script failed after all machines were backed up",
             *PREVIOUS_BACKUPS,
             backup(
                 LAST_NIGHT, *PVE1_MACHINES, end=(f"TASK ERROR: {HOOK_ERROR}",), status=HOOK_ERROR
@@ -180,7 +180,7 @@ def nightly_outcomes() -> list[Scenario]:
             PVE2_BACKUP,
         ),
         morning(
-            "old backups of db cannot be removed, and that of files not protected",
+            "pruning fails for db, and protecting the backup fails for files",
             *(
                 *PREVIOUS_BACKUPS,
                 backup(LAST_NIGHT, *PVE1_MACHINES, _100=PRUNE_ERROR_LOG, _101=PROTECT_ERROR_LOG),
@@ -194,7 +194,7 @@ def nightly_outcomes() -> list[Scenario]:
             backup(LAST_NIGHT, 100, options="100 --storage nas", id="100", _100=COPY_ERROR_LOG),
         ),
         morning(
-            "a hook that says nothing failed before the backup of db, and after that of files",
+            "a hook failed without output, before db's backup and after files' backup",
             *(
                 *PREVIOUS_BACKUPS,
                 backup(
@@ -207,13 +207,13 @@ def nightly_outcomes() -> list[Scenario]:
             PVE2_BACKUP,
         ),
         morning(
-            "the storage was away",
+            "the storage was unreachable",
             *PREVIOUS_BACKUPS,
             failed_backup(LAST_NIGHT, STORAGE_DOWN),
             PVE2_BACKUP,
         ),
         morning(
-            "it was away, and db was cloned since",
+            "the storage was unreachable, and db has been cloned since",
             *(
                 *PREVIOUS_BACKUPS,
                 failed_backup(LAST_NIGHT, STORAGE_DOWN),
@@ -224,7 +224,7 @@ def nightly_outcomes() -> list[Scenario]:
             row("/nodes/pve1/qemu", "id", "qemu/103", **CLONE),
         ),
         morning(
-            "it is not for this node",
+            "the storage is not enabled on pve1",
             *(
                 *PREVIOUS_BACKUPS,
                 failed_backup(LAST_NIGHT, "storage 'nas' is not available on node 'pve1'"),
@@ -233,18 +233,18 @@ def nightly_outcomes() -> list[Scenario]:
             answer("/nodes/pve2/storage", [NAS]),
         ),
         morning(
-            "it is back",
+            "the storage was unreachable, and is active again",
             *(*PREVIOUS_BACKUPS, failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
             *(answer(f"/nodes/{node}/storage", [NAS]) for node in ("pve1", "pve2")),
         ),
         morning(
-            "each node has its own, and that of pve1 is away",
+            "the storage is local to each node, and is inactive on pve1",
             *(*PREVIOUS_BACKUPS, failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
             answer("/nodes/pve1/storage", [NAS | {"shared": 0, "active": 0}]),
             answer("/nodes/pve2/storage", [NAS | {"shared": 0}]),
         ),
         backup_scenario(
-            "it is away, and the job was due a minute ago",
+            "the storage is unreachable, and the job was due a minute ago",
             LAST_NIGHT + 60,
             NIGHTLY_JOB,
             *PREVIOUS_BACKUPS,
@@ -252,7 +252,7 @@ def nightly_outcomes() -> list[Scenario]:
             PVE2_BACKUP,
         ),
         morning(
-            "another backup took so long that this one gave up",
+            "the job timed out waiting for another backup",
             *PREVIOUS_BACKUPS,
             failed_backup(
                 LAST_NIGHT, "unexpected status", *LOCK_TIMEOUT_LOG, endtime=LAST_NIGHT + 3 * HOUR
@@ -260,7 +260,7 @@ def nightly_outcomes() -> list[Scenario]:
             PVE2_BACKUP,
         ),
         morning(
-            "the power failed during its first machine",
+            "the power failed during the job's first machine",
             *PREVIOUS_BACKUPS,
             failed_backup(
                 LAST_NIGHT,
@@ -271,33 +271,41 @@ def nightly_outcomes() -> list[Scenario]:
             PVE2_BACKUP,
         ),
         morning(
-            "it still runs on pve1",
+            "the job is still running on pve1",
             *PREVIOUS_BACKUPS,
             running_backup(LAST_NIGHT, 100, 101),
             PVE2_BACKUP,
         ),
         morning(
-            "it has been running on pve1 for two nights",
+            "the job has been running on pve1 for two nights",
             running_backup(PREVIOUS_NIGHT, 100, 101),
             PVE2_BACKUP,
         ),
-        morning("pve2 was off", *PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES)),
         morning(
-            "it waited for three hours until another backup had ended",
+            "pve2 was down when the job was due",
+            *PREVIOUS_BACKUPS,
+            backup(LAST_NIGHT, *PVE1_MACHINES),
+        ),
+        morning(
+            "the job waited three hours for another backup",
             *PREVIOUS_BACKUPS,
             backup(LAST_NIGHT, *PVE1_MACHINES, waited=3 * HOUR),
             PVE2_BACKUP,
         ),
-        morning("old is new", backup(LAST_NIGHT, *PVE1_MACHINES[:-1]), PVE2_BACKUP),
+        morning(
+            "CT 202 was created after the last run",
+            backup(LAST_NIGHT, *PVE1_MACHINES[:-1]),
+            PVE2_BACKUP,
+        ),
         morning("the job is new"),
         morning(
-            "db moved to pve2 meanwhile",
+            "db was on pve2 during the backup",
             *PREVIOUS_BACKUPS,
             backup(LAST_NIGHT, *PVE1_MACHINES[1:]),
             backup(LAST_NIGHT, 300, 100, node="pve2"),
         ),
         morning(
-            "somebody made up for a failure, and failed to back up db to a stick",
+            "a manual backup fixed a failure, and a manual backup of db to a USB stick failed",
             *PREVIOUS_BACKUPS,
             backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"),
             backup(LAST_NIGHT + 2 * HOUR, 101, options="101 --storage nas", id="101"),
@@ -311,13 +319,13 @@ def nightly_outcomes() -> list[Scenario]:
             PVE2_BACKUP,
         ),
         morning(
-            "somebody repeated a good backup in vain, and others to a stick that was away",
+            "after a good job, two manual backups failed, one to an unreachable storage",
             *good,
             failed_backup(MORNING - 2 * HOUR, STORAGE_DOWN.replace("nas", "usb")),
             backup(MORNING - HOUR, 101, options="101 --storage nas", id="101", _101="no space"),
         ),
         backup_scenario(
-            "the job was due at 20:00, and is now due at 05:00",
+            "the job's schedule was changed from 20:00 to 05:00",
             MORNING,
             job(LAST_NIGHT + 9 * HOUR, all=1),
             *good,
@@ -348,18 +356,22 @@ def incomplete_data() -> list[Scenario]:
             row("/nodes", "node", "pve2", status="offline", uptime=0),
             resource("qemu/300", node="pve1"),
         ),
-        morning("no right to see tasks", answer("/access/permissions", {"/vms": {"VM.Audit": 1}})),
-        morning("no right to see where the backups go", *good, hide_nas),
         morning(
-            "a log is slow", *good, raw_response(log_path(LAST_NIGHT), 200, data=[], seconds=20)
+            "the token may not list tasks", answer("/access/permissions", {"/vms": {"VM.Audit": 1}})
+        ),
+        morning("the token may not see the backup storage", *good, hide_nas),
+        morning(
+            "the request for a log times out",
+            *good,
+            raw_response(log_path(LAST_NIGHT), 200, data=[], seconds=20),
         ),
         morning(
-            "the jobs cannot be read",
+            "the request for the jobs fails",
             *good,
             raw_response("/cluster/backup", 500, reason="got timeout"),
         ),
         morning(
-            "no calendar, and a machine has failed that never had a good one",
+            "the schedule is unknown, and a machine without a good backup failed",
             *(backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"), PVE2_BACKUP),
             raw_response(SCHEDULE_PATH.format("21:00"), 501, reason="Method not implemented"),
         ),
@@ -398,7 +410,7 @@ def typical_jobs() -> Scenario:
         backup(PREVIOUS_NIGHT + 2 * HOUR, 200, options="200 --storage nas", id="200"),
     ):
         override(recorded)
-    title = "each guest is in a job, 101 in one that is disabled"
+    title = "every guest is in a job, but VM 101's job is disabled"
     return Scenario(title, recorded, "list_infrastructure", {}, 0)
 
 
@@ -420,7 +432,7 @@ def job_coverage() -> list[Scenario]:
         typical_jobs(),
         backup_scenario("no jobs at all", MORNING, health("backup-jobs", "no jobs at all")),
         backup_scenario(
-            "a script makes the backups, but not that of old",
+            "a script backs up all machines except CT 202",
             MORNING,
             *(
                 backup(LAST_NIGHT, *PVE1_MACHINES[:-1]),
@@ -429,7 +441,7 @@ def job_coverage() -> list[Scenario]:
             ),
         ),
         backup_scenario(
-            "lab was restored as 902, and the job has its old id",
+            "lab was restored as VM 902, and the job still has its old ID",
             MORNING,
             job(LAST_NIGHT, vmid="100,102", left_out=[gone]),
             backup(PREVIOUS_NIGHT, 100, 102),
@@ -437,14 +449,18 @@ def job_coverage() -> list[Scenario]:
             renumber,
         ),
         backup_scenario(
-            "disks are left out", MORNING, job(LAST_NIGHT, left_out=left_out, all=1), *good
+            "disks are excluded", MORNING, job(LAST_NIGHT, left_out=left_out, all=1), *good
         ),
     ]
 
 
 @pytest.mark.parametrize(
     ("name", "build_scenarios"),
-    [("nights", nightly_outcomes), ("unseen", incomplete_data), ("jobs", job_coverage)],
+    [
+        ("nightly-job", nightly_outcomes),
+        ("incomplete-data", incomplete_data),
+        ("job-coverage", job_coverage),
+    ],
 )
 def test_the_overview_reports_the_state_of_backups(
     monkeypatch: Patch, name: str, build_scenarios: Any
@@ -512,28 +528,43 @@ def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch
     )
     scenarios = [
         Scenario("", recorded, "list_machines", {}, 0),
-        Scenario("no copy to a second storage works", second, "list_machines", {"name": "db"}, 0),
-        Scenario("pve2 is slow", slow, "list_machines", {"name": "db"}, 0),
-        Scenario("its last one by hand is older", older, "list_machines", {"name": "files"}, 0),
-        Scenario("a disk is left out", left_out, "list_machines", {"name": "files"}, 0),
         Scenario(
-            "two others are backed up every hour", hourly, "list_machines", {"name": "lab"}, 0
+            "every backup to a second storage fails", second, "list_machines", {"name": "db"}, 0
         ),
-        Scenario("old ones cannot be removed", pruned, "list_machines", {"name": "db"}, 0),
-        machine_after_backup("it was restored in place", vm_100_task("qmrestore")),
+        Scenario("pve2's task list times out", slow, "list_machines", {"name": "db"}, 0),
+        Scenario(
+            "the last manual backup is older than the job's",
+            older,
+            "list_machines",
+            {"name": "files"},
+            0,
+        ),
+        Scenario("a disk is excluded", left_out, "list_machines", {"name": "files"}, 0),
+        Scenario(
+            "two other machines are backed up every hour",
+            hourly,
+            "list_machines",
+            {"name": "lab"},
+            0,
+        ),
+        Scenario("pruning fails", pruned, "list_machines", {"name": "db"}, 0),
+        machine_after_backup("the VM was restored in place", vm_100_task("qmrestore")),
         machine_after_backup(
-            "another VM was restored over it", vm_100_task("qmrestore"), name="old"
+            "another VM's backup was restored over the VM", vm_100_task("qmrestore"), name="old"
         ),
         machine_after_backup(
-            "it is new, and has the id of a destroyed one",
+            "the VM is new, and reuses the ID of a destroyed VM",
             vm_100_task("qmdestroy"),
             vm_100_task("qmcreate"),
         ),
         machine_after_backup(
-            "its node has been off for long", PVE2_OFFLINE, answer("/cluster/tasks", []), vm="dns"
+            "the machine's node has been offline for a long time",
+            PVE2_OFFLINE,
+            answer("/cluster/tasks", []),
+            vm="dns",
         ),
         machine_after_backup(
-            "it was moved from a node that is off",
+            "the VM was migrated from a node that is now offline",
             backup(LAST_NIGHT + HOUR, 100, node="pve2"),
             vm_100_task("qmigrate", node="pve2"),
             PVE2_OFFLINE,

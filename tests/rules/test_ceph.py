@@ -24,19 +24,21 @@ NO_CEPH = answer(CEPH_STATUS, None, 500, "binary not installed: /usr/bin/ceph-mo
 CEPH_ON_PVE2 = (NO_CEPH, answer(CEPH_VERSIONS, {"node": {"gone": {}, "pve2": {}}}))
 SCENARIOS = [
     overview("one warning is muted", ceph("HEALTH_WARN", OSD_DOWN, MUTED_NOSCRUB)),
-    overview("down", answer(CEPH_STATUS, None, 500, "got timeout")),
+    overview("Ceph does not respond", answer(CEPH_STATUS, None, 500, "got timeout")),
     overview(
-        "not on pve1, with a warning",
+        "Ceph runs only on pve2, and has a warning",
         *CEPH_ON_PVE2,
         ceph("HEALTH_WARN", OSD_DOWN, path=PVE2_CEPH_STATUS),
     ),
     overview(
-        "not on pve1, and nobody says where",
+        "Ceph is not on pve1, and the request for its hosts fails",
         NO_CEPH,
         answer(CEPH_VERSIONS, None, 500, "got timeout"),
     ),
     overview(
-        "not on pve1, down", *CEPH_ON_PVE2, answer(PVE2_CEPH_STATUS, None, 500, "got timeout")
+        "Ceph runs only on pve2, and does not respond",
+        *CEPH_ON_PVE2,
+        answer(PVE2_CEPH_STATUS, None, 500, "got timeout"),
     ),
 ]
 HEALTHY_SCENARIOS = [

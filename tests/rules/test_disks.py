@@ -87,21 +87,27 @@ SCENARIOS = {
     "multipath": [
         overview("some paths are lost", luns(lun(pve1=3, pve2=2))),
         overview("all paths are lost", luns(lun(pve1=0, pve2=0, pve3=0))),
-        overview("a node does not tell", luns(UNKNOWN_LUN, pve2=MULTIPATHD_HUNG)),
-        overview("it has no map on a node", luns(MISSING_LUN)),
+        overview("multipathd does not respond on a node", luns(UNKNOWN_LUN, pve2=MULTIPATHD_HUNG)),
+        overview("a LUN has no multipath map on a node", luns(MISSING_LUN)),
         overview(
-            "no right", answer(SAN_STATUS, None, 403, "Permission check failed (/, Sys.Audit)")
+            "the token lacks Sys.Audit",
+            answer(SAN_STATUS, None, 403, "Permission check failed (/, Sys.Audit)"),
         ),
     ],
     "disks": [
-        overview("two fail, and one is worn", *FAILING_DISKS),
-        healthy_scenario("the same, of a node", "list_machines", *FAILING_DISKS, node="pve1"),
+        overview("two disks are failing, and one is worn out", *FAILING_DISKS),
+        healthy_scenario(
+            "the same disks in the list of pve1's machines",
+            "list_machines",
+            *FAILING_DISKS,
+            node="pve1",
+        ),
         overview(
-            "one has two paths, and is beyond its rated life",
+            "a disk with two paths is beyond its rated life",
             disks(*(disk(f"/dev/sd{letter}", "SSD1", wearout=-4) for letter in "ab")),
         ),
         overview(
-            "one hangs on pve1, and one of pve2 fails",
+            "a disk hangs on pve1, and a disk is failing on pve2",
             hang_smartctl,
             disks(disk("/dev/sda", "SSD2", health="FAILED!", osdid=7), node="pve2"),
         ),

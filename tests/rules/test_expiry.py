@@ -18,24 +18,23 @@ def token_expires(days: int) -> Override:
 IN_TEN_DAYS = NOW + 10 * DAY
 SCENARIOS = {
     "certificates": [
-        overview("a custom one has ended", health("certificates", "pveproxy-ssl.pem")),
-        overview("a custom one ends in ten days", certificate(CUSTOM_CERT, 10)),
+        overview("a custom certificate has expired", health("certificates", "pveproxy-ssl.pem")),
+        overview("a custom certificate expires in ten days", certificate(CUSTOM_CERT, 10)),
+        overview("a one-week certificate was not renewed", certificate(CUSTOM_CERT, 1.5, life=7)),
+        overview("Proxmox did not renew its own certificate", certificate(DEFAULT_CERT, 10)),
+        overview("the CA expires", certificate("pve-root-ca.pem", 29)),
         overview(
-            "one that lives for a week was not renewed", certificate(CUSTOM_CERT, 1.5, life=7)
-        ),
-        overview("Proxmox did not renew its own", certificate(DEFAULT_CERT, 10)),
-        overview("the CA ends", certificate("pve-root-ca.pem", 29)),
-        overview(
-            "the CA ends, and its certificates",
+            "the CA and a certificate that it signed expire",
             certificate("pve-root-ca.pem", 9),
             certificate(DEFAULT_CERT, 7),
         ),
     ],
     "expiry": [
         overview(
-            "in ten days", row("/access/users?full=1", "userid", "mcp@pve", expire=IN_TEN_DAYS)
+            "the user expires in ten days",
+            row("/access/users?full=1", "userid", "mcp@pve", expire=IN_TEN_DAYS),
         ),
-        overview("the token, in 13 days", token_expires(13)),
+        overview("the token expires in 13 days", token_expires(13)),
     ],
 }
 HEALTHY_SCENARIOS = [

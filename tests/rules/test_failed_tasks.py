@@ -11,12 +11,12 @@ from tests.support.transcripts import assert_golden, assert_no_findings
 SCENARIOS = [
     overview("the start of a machine failed", finished_task("qmstart", 108, 30, "no space")),
     overview(
-        "it failed on another node, too",
+        "the start also failed on another node",
         finished_task("qmstart", 108, 30, "no space"),
         finished_task("qmstart", 108, 29, "no space", "pve2"),
     ),
     overview(
-        "three could not be restored, of which one runs, nor a disk be moved",
+        "three restores failed, one of a running VM, and a disk move failed",
         finished_task("vzrestore", 704, 30, "no space"),
         finished_task("qmrestore", 108, 30, "no space"),
         finished_task("qmrestore", 112, 31, "no space"),
@@ -25,12 +25,12 @@ SCENARIOS = [
         finished_task("qmmove", 100, 30, "no space"),
     ),
     overview(
-        "nothing could be made, and no backups be pruned",
+        "creating a VM and pruning backups failed",
         finished_task("qmcreate", 704, 30, "no space"),
         finished_task("prunebackups", "nas", 30, "Read-only file system"),
     ),
     overview(
-        "a start and a backup failed on a node that is off now",
+        "a start and a backup failed on a node that is now offline",
         finished_task("qmstart", 400, 30, "no space", "pve3"),
         finished_task("vzdump", "", 20, "job errors", "pve3"),
         PVE3_OFFLINE,

@@ -56,23 +56,23 @@ SYNCED_CLOCKS = everywhere("time", health("time", "Europe"))  # pve1 reports 179
 NO_QUORUM = row(HA_STATUS, "id", "quorum", quorate=0, status="No quorum on node 'pve1'!")
 SCENARIOS = {
     "qdevice": [
-        overview("its host does not answer", health("qdevice", "the QNetd host")),
+        overview("the QDevice host does not respond", health("qdevice", "the QNetd host")),
     ],
-    "restarts": [
+    "ha-restarts": [
         overview(
-            "HA started it again",
+            "HA restarted a VM",
             *(finished_task("qmstart", 400, n, node="pve3") for n in (300, 30)),
         ),
     ],
-    "time": [
+    "ha-clocks": [
         overview(
-            "clocks agree, HA is dead",
+            "the clocks agree, and an HA daemon is dead",
             ha_timestamp("lrm:pve2", LRM_DEAD),
             SYNCED_CLOCKS,
             clock_offset("pve2", 1),
         ),
         overview(
-            "a clock is late",
+            "a clock is behind",
             ha_timestamp("lrm:pve2", LRM_DEAD),
             SYNCED_CLOCKS,
             clock_offset("pve2", -95),
@@ -86,22 +86,31 @@ SCENARIOS = {
     ],
     "no-quorum": [
         overview(
-            "pve1 is alone",
+            "pve1 has lost contact with the other nodes",
             health("no-quorum"),
             *(row("/nodes", "node", "pve1", uptime=30 * DAY), PVE3_OFFLINE, NO_QUORUM),
             ha_timestamp("lrm:pve1", LRM_DEAD),
         ),
-        overview("corosync does not run on pve1", stop_corosync),
+        overview("corosync is not running on pve1", stop_corosync),
         healthy_scenario(
-            "the same, of a machine elsewhere", "list_machines", stop_corosync, name="db"
+            "corosync is not running, and a machine on another node is listed",
+            "list_machines",
+            stop_corosync,
+            name="db",
         ),
         healthy_scenario(
-            "and somebody starts it", "start_machine", stop_corosync, vm_id=300, node="pve2"
+            "corosync is not running, and a machine on another node is started",
+            "start_machine",
+            stop_corosync,
+            vm_id=300,
+            node="pve2",
         ),
     ],
     "removed-node": [
         overview(
-            "with two machines", resource("qemu/105", node="pve9"), resource("lxc/204", node="pve9")
+            "a removed node still has two machines",
+            resource("qemu/105", node="pve9"),
+            resource("lxc/204", node="pve9"),
         ),
     ],
 }

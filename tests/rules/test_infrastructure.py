@@ -64,7 +64,7 @@ FULL_NODE = {
     "pveversion": "pve-manager/9.1.2/9d43",
 }
 add_scenario(
-    "much is wrong",
+    "many problems at once",
     row("/nodes", "node", "pve3", status="unknown"),
     row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
     row("/cluster/backup", "id", "backup-nightly", exclude="100"),
@@ -91,10 +91,10 @@ add_scenario(
     answer("/nodes/pve2/status", None, 595, "No route to host"),
     answer("/nodes/pve2/tasks?source=all", None, 595, "No route to host"),
 )
-add_scenario("no right to see machines and storages", only_nodes)
-add_scenario("pvestatd has stopped, so the nodes' own figures are all there is", no_pvestatd)
-add_scenario("the cluster's own list fails", answer("/cluster/resources", None, 500))
-add_scenario("an answer that Proxmox never sends", answer("/cluster/ceph/status", {"health": "?"}))
+add_scenario("the token may not see machines and storages", only_nodes)
+add_scenario("pvestatd has stopped, so only the nodes' own metrics are available", no_pvestatd)
+add_scenario("the request for /cluster/resources fails", answer("/cluster/resources", None, 500))
+add_scenario("a malformed response", answer("/cluster/ceph/status", {"health": "?"}))
 
 
 @pytest.mark.parametrize("name", SCENARIOS)

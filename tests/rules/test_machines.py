@@ -17,21 +17,30 @@ SHUT_DOWN_IN_BACKUP = resource("qemu/100", status="shutdown", lock="backup")
 SCENARIOS = {
     "locks": [
         overview(
-            "no clone is made", resource("qemu/105", lock="clone"), running_task("qmstart", 100)
+            "a clone lock without a clone task",
+            resource("qemu/105", lock="clone"),
+            running_task("qmstart", 100),
         ),
         overview(
-            "tasks cannot be seen",
+            "the request for tasks fails",
             *(resource("qemu/105", lock="snapshot"), resource("qemu/112", status="paused")),
             answer("/cluster/tasks", None, 500, "got timeout"),
         ),
     ],
     "states": [
-        overview("HA has not done what it should", resource("qemu/100", hastate="queued")),
-        overview("a start broke off", resource("qemu/100", status="prelaunch")),
+        overview("a VM is in HA state queued", resource("qemu/100", hastate="queued")),
+        overview("a start was interrupted", resource("qemu/100", status="prelaunch")),
     ],
-    "shut-down": [
-        overview("without a backup", resource("qemu/100", status="shutdown")),
-        overview("during its backup", SHUT_DOWN_IN_BACKUP, running_task("vzdump", 100)),
+    "guest-shutdown": [
+        overview(
+            "a guest has shut down, but its QEMU is still running",
+            resource("qemu/100", status="shutdown"),
+        ),
+        overview(
+            "a guest has shut down during its backup",
+            SHUT_DOWN_IN_BACKUP,
+            running_task("vzdump", 100),
+        ),
     ],
 }
 HEALTHY_SCENARIOS = [

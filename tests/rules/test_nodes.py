@@ -55,7 +55,7 @@ STARTALL_TASK = {"type": "startall", "node": "pve3", "id": "", "user": "root@pam
 SCENARIOS = {
     "services": [
         overview("pvestatd was killed", health("services", "cron was stopped")),
-        overview("pvestatd fails at its start", health("services", "pvestatd fails")),
+        overview("pvestatd fails to start", health("services", "pvestatd fails")),
         overview("pvestatd stopped five minutes ago", stop_pvestatd),
         overview(
             "pvescheduler and pvestatd were stopped",
@@ -66,7 +66,7 @@ SCENARIOS = {
     "boots": [
         overview("pve3 was reset", *PVE3_BOOTED),
         overview(
-            "the same, after somebody had shut down all its machines",
+            "pve3 was reset after a user's bulk shutdown",
             *(*PVE3_BOOTED, finished_task("stopall", "", 12, "OK", "pve3")),
             row("/cluster/tasks", "type", "stopall", user="ops@pve"),
         ),
@@ -76,7 +76,7 @@ SCENARIOS = {
             finished_task("stopall", "", 12, "broken pipe", "pve3"),
         ),
         overview(
-            "it was rebooted, and somebody started others meanwhile",
+            "pve3 was rebooted, and a user ran a bulk start during the boot",
             row("/nodes", "node", "pve3", uptime=600),
             finished_task("stopall", "", 12, "broken pipe", "pve3"),
             row(
@@ -97,16 +97,24 @@ SCENARIOS = {
         overview("pve3 is being shut down", finished_task("stopall", "", 1, "RUNNING", "pve3")),
     ],
     "load": [
-        overview("for a quarter of an hour", load("9.20", "4.10", "4.10")),
+        overview("the load has been high for 15 minutes", load("9.20", "4.10", "4.10")),
     ],
     "memory": [
-        overview("full beside ZFS's cache", FULL_MEMORY, healthy_pool, zfs_arc(1 << 30)),
-        overview("Proxmox VE 8", FULL_MEMORY, zfs_arc(None)),
+        overview(
+            "memory is full even without the ZFS cache", FULL_MEMORY, healthy_pool, zfs_arc(1 << 30)
+        ),
+        overview(
+            "memory is full, and Proxmox VE 8 does not report the ZFS cache",
+            FULL_MEMORY,
+            zfs_arc(None),
+        ),
     ],
     "networks": [
-        overview("in error", network("error")),
-        overview("not applied", network("pending")),
-        overview("in error when its node went offline", PVE3_OFFLINE, network("error", "pve3")),
+        overview("a zone has an error", network("error")),
+        overview("a zone change has not been applied", network("pending")),
+        overview(
+            "a zone had an error when its node went offline", PVE3_OFFLINE, network("error", "pve3")
+        ),
     ],
 }
 HEALTHY_SCENARIOS = [

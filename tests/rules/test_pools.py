@@ -62,7 +62,7 @@ def add_spare(state: str) -> Override:
 SCRUBBED, FULL_THIN_POOL = health("zfs", "healthy, scrubbed"), health("lvmthin", "vmdata is full")
 PROBLEM_SCENARIOS = [
     *(
-        overview(state, health("zfs", state))
+        overview(state.removesuffix(" ("), health("zfs", state))
         for state in (
             "one disk of the mirror is offline",
             "one disk of the mirror has lost data",
@@ -71,24 +71,26 @@ PROBLEM_SCENARIOS = [
             "after a reboot",
         )
     ),
-    overview("its files are damaged, and its disks seem well", SCRUBBED, damage_files),
+    overview("a pool has damaged files, but its disks look healthy", SCRUBBED, damage_files),
     overview("the only disk of a pool is unplugged", SCRUBBED, unplug_disk),
     overview("a hot spare is in use", SCRUBBED, add_spare("INUSE")),
     healthy_scenario(
-        "a list of storages, one of them on a pool that has lost a disk",
+        "a listed storage is on a pool that has lost a disk",
         "list_storage",
         health("zfs", "one disk of the mirror is offline"),
         row("/nodes/pve1/storage", "storage", "tank", type="zfspool", active=1, content="images"),
     ),
     healthy_scenario(
-        "the same, but nobody tells how that pool is",
+        "a pool has lost a disk, and the request for its details fails",
         "list_storage",
         health("zfs", "one disk of the mirror is offline"),
         answer(TANK_DETAILS, None, 500, "got timeout"),
         row("/nodes/pve1/storage", "storage", "tank", type="zfspool", active=1, content="images"),
     ),
-    overview("the metadata of a thin pool are full", FULL_THIN_POOL, full_metadata),
-    overview("it is a storage, besides", FULL_THIN_POOL, full_metadata, thin_pool_storage),
+    overview("the metadata of a thin pool is full", FULL_THIN_POOL, full_metadata),
+    overview(
+        "the full thin pool is also a storage", FULL_THIN_POOL, full_metadata, thin_pool_storage
+    ),
 ]
 HEALTHY_SCENARIOS = [
     *(
@@ -101,7 +103,7 @@ HEALTHY_SCENARIOS = [
 
 
 def test_pool_problems_are_reported(monkeypatch: Patch) -> None:
-    assert_golden("pools", PROBLEM_SCENARIOS, monkeypatch)
+    assert_golden("health/pools", PROBLEM_SCENARIOS, monkeypatch)
 
 
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS)

@@ -10,14 +10,16 @@ from tests.support.transcripts import assert_golden, assert_no_findings
 
 NO_VM_AUDIT = "Permission check failed (/vms/104, VM.Audit)"
 SCENARIOS = [
-    overview("all fail", REPLICATION_JOBS, health("replication", "failing")),
-    overview("one works again", REPLICATION_JOBS, health("replication", "105-0")),
-    overview("one fails", REPLICATION_JOBS, health("replication", "100-0")),
+    overview("all jobs fail", REPLICATION_JOBS, health("replication", "failing")),
+    overview("one job has recovered", REPLICATION_JOBS, health("replication", "105-0")),
+    overview("one job fails", REPLICATION_JOBS, health("replication", "100-0")),
     overview(
-        "one fails, the target is offline", REPLICATION_JOBS, health("replication", "quorate")
+        "one job fails because its target is offline",
+        REPLICATION_JOBS,
+        health("replication", "quorate"),
     ),
     overview(
-        "a machine is hidden",
+        "the token may not see a replicated machine",
         REPLICATION_JOBS,
         answer("/nodes/pve1/replication", None, 403, NO_VM_AUDIT),
     ),

@@ -40,12 +40,12 @@ def nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
 
 SCENARIOS = {
     "storages": [
-        overview("it was switched off a minute ago", nfs_storage("available", 0, 6.3)),
-        overview("its server drops the questions", nfs_storage("available", 0, 12)),
-        overview("it has been off for weeks", nfs_storage("unknown", 0, 12)),
+        overview("the NFS server was switched off a minute ago", nfs_storage("available", 0, 6.3)),
+        overview("the NFS server drops all packets", nfs_storage("available", 0, 12)),
+        overview("the NFS server has been off for weeks", nfs_storage("unknown", 0, 12)),
     ],
-    "one-cause": [
-        overview("a dead storage hits forty machines", dead_storage),
+    "failed-storage": [
+        overview("a failed storage freezes forty machines", dead_storage),
     ],
 }
 HEALTHY_SCENARIOS = [

@@ -22,17 +22,24 @@ def apt_update_failed(recorded: Row) -> None:
 
 UPDATED_VERSIONS = {"pveversion": "pve-manager/9.2.12/0", "kversion": "Linux 6.17.9-1-pve #1 SMP"}
 SCENARIOS = [
-    overview("updates and a reboot wait", health("updates", "updates wait")),
-    overview("old daemons", health("updates", "pve-manager was")),
-    overview("the enterprise repository needs a subscription", apt_update_failed),
-    overview("it was disabled since", apt_update_failed, finished_task("aptupdate", "", 5)),
+    overview("updates and a reboot are pending", health("updates", "updates wait")),
     overview(
-        "the last search is no longer among the cluster's tasks",
+        "pve-manager was upgraded, but the old daemons are still running",
+        health("updates", "pve-manager was"),
+    ),
+    overview("the enterprise repository needs a subscription", apt_update_failed),
+    overview(
+        "the enterprise repository has been disabled since",
+        apt_update_failed,
+        finished_task("aptupdate", "", 5),
+    ),
+    overview(
+        "the last apt-get update is no longer in /cluster/tasks",
         apt_update_failed,
         answer("/cluster/tasks", []),
     ),
     overview(
-        "updated since",
+        "the node was upgraded after its package list was read",
         health("updates", "updates wait"),
         answer(PVE1_STATUS, UPDATED_VERSIONS),
     ),
