@@ -30,9 +30,6 @@ class Span(NamedTuple):
     def duration(self) -> float:
         return self.end - self.start
 
-    def contains(self, start: float, end: float) -> bool:
-        return self.start <= start and end <= self.end
-
     def overlap(self, start: float, end: float) -> float:
         """Return how many seconds this span has in common with another."""
         return max(0, min(self.end, end) - max(self.start, start))

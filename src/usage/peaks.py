@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from ..text.period import Span
 from ..text.times import MINUTE
-from .samples import Metric, Sample, Summary, summarize
+from .samples import Metric, Samples, Summary, summarize
 
 THRESHOLDS = {Metric.CPU: 0.8, Metric.IO_WAIT: 0.15, Metric.MEMORY_RATIO: 0.9}
 COARSE_THRESHOLD_RATIO = 0.75
@@ -31,12 +31,13 @@ class Peak(NamedTuple):
         return self.levels.keys() == {Metric.MEMORY_RATIO}
 
 
-def detect_peaks(node: str, samples: list[Sample], summary: Summary) -> list[Peak]:
+def detect_peaks(node: str, samples: Samples, summary: Summary) -> list[Peak]:
     """Return a node's peaks, the most important first. Of two that overlap, only one is kept."""
     thresholds = _thresholds(summary)
     candidates = [
         _measure_peak(node, samples, span, thresholds, metric)
         for metric, threshold in thresholds.items()
+        if metric in summary.statistics
         for span in _high_spans(samples, metric, threshold)
     ]
     peaks: list[Peak] = []
@@ -60,23 +61,23 @@ def _thresholds(summary: Summary) -> dict[Metric, float]:
     return thresholds
 
 
-def _high_spans(samples: list[Sample], metric: Metric, threshold: float) -> list[Span]:
+def _high_spans(samples: Samples, metric: Metric, threshold: float) -> list[Span]:
     """Return the spans in which a metric stayed above its threshold, apart from short dips."""
     spans: list[Span] = []
-    for sample in samples:
-        if sample.values.get(metric, 0) < threshold:
+    for start, end, value in zip(samples.starts, samples.ends, samples.values[metric], strict=True):
+        if value is None or value < threshold:
             continue
-        if spans and sample.start - spans[-1].end <= MAX_DIP_DURATION:
-            spans[-1] = Span(spans[-1].start, sample.end)
+        if spans and start - spans[-1].end <= MAX_DIP_DURATION:
+            spans[-1] = Span(spans[-1].start, end)
         else:
-            spans.append(Span(sample.start, sample.end))
+            spans.append(Span(start, end))
     return [span for span in spans if span.duration >= MIN_PEAK_DURATION]
 
 
 def _measure_peak(
-    node: str, samples: list[Sample], span: Span, thresholds: dict[Metric, float], trigger: Metric
+    node: str, samples: Samples, span: Span, thresholds: dict[Metric, float], trigger: Metric
 ) -> Peak:
-    statistics = summarize(s for s in samples if span.start <= s.start < span.end).statistics
+    statistics = summarize(samples.within(span)).statistics
     levels = {
         metric: statistics[metric].average
         for metric, threshold in thresholds.items()

@@ -102,14 +102,20 @@ def _reduce_machine(
     period: Span, peaks: list[Peak], stays: list[Stay], data: object
 ) -> MachineRecord:
     samples = parse_samples(data, period)
-    during_peaks = []
-    for peak in peaks:
-        spans = [stay.span for stay in stays if stay.node == peak.node]
-        in_peak = (s for s in samples if peak.span.contains(s.start, s.end))
-        # A row that spans a migration mixes the load on two nodes, so it does not count.
-        on_node = (s for s in in_peak if any(span.contains(s.start, s.end) for span in spans))
-        during_peaks.append(summarize(on_node))
+    # A row that spans a migration mixes the load on two nodes, so `within` leaves it out.
+    during_peaks = [summarize(samples.within(_time_on_node(stays, peak))) for peak in peaks]
     return MachineRecord(summarize(samples), during_peaks)
+
+
+def _time_on_node(stays: list[Stay], peak: Peak) -> Span:
+    """Return the longest part of a peak that a machine spent on its node, or an empty span."""
+    start, end = peak.span
+    parts = [
+        Span(max(start, stay.span.start), min(end, stay.span.end))
+        for stay in stays
+        if stay.node == peak.node and stay.span.overlap(start, end)
+    ]
+    return max(parts, key=lambda part: part.duration, default=Span(start, start))
 
 
 def _reduce_maxima(period: Span, data: object) -> Summary:

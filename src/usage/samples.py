@@ -1,16 +1,20 @@
 """Conversion of RRD rows into samples, and of samples into averages and peaks."""
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable
 from enum import StrEnum, auto
+from itertools import compress
+from operator import add, mul, sub
 from typing import NamedTuple
 
 from ..inventory.rrd import RrdRow
+from ..models import share
 from ..text.period import Span
 from ..text.times import MINUTE
 from ..transport.values import parse_number, parse_rows
 
-Combine = Callable[[list[float]], float]
+Column = list[float | None]
+Combine = Callable[[float, float], float]
 
 
 class Metric(StrEnum):
@@ -25,13 +29,22 @@ class Metric(StrEnum):
     NETWORK = auto()  # bytes per second, received and sent
 
 
-class Sample(NamedTuple):
-    """The part of an RRD row that lies in the period. A stopped machine has no values."""
+class Samples(NamedTuple):
+    """The measured RRD rows of a period, oldest first, clipped to that period.
 
-    start: float
-    end: float
-    step: float  # the duration of the whole row
-    values: dict[Metric, float]
+    They are stored by column, which is several times faster than an object for each row.
+    """
+
+    starts: list[float]
+    ends: list[float]
+    values: dict[Metric, Column]  # all None in the rows in which a machine was stopped
+    step: float  # the duration of the coarsest row, or 0 if there are no rows
+
+    def within(self, span: Span) -> "Samples":
+        """Return the rows that lie completely within a span."""
+        rows = slice(bisect_left(self.starts, span.start), bisect_right(self.ends, span.end))
+        values = {metric: column[rows] for metric, column in self.values.items()}
+        return Samples(self.starts[rows], self.ends[rows], values, self.step)
 
 
 class Statistic(NamedTuple):
@@ -39,7 +52,7 @@ class Statistic(NamedTuple):
 
     average: float
     peak: float
-    peak_time: float  # the start of the first sample with that value
+    peak_time: float  # the start of the first row with that value
 
 
 class Summary(NamedTuple):
@@ -66,70 +79,77 @@ class Summary(NamedTuple):
         return self._replace(statistics=statistics, has_exact_peaks=True)
 
 
-def parse_samples(data: object, period: Span, combine: Combine = sum) -> list[Sample]:
-    """Return the measured parts of a period. Times without RRD data have no sample.
+def parse_samples(data: object, period: Span, combine: Combine = add) -> Samples:
+    """Return the measured parts of a period. Times without RRD data have no row.
 
     `combine` makes one value of the two directions of disk and network traffic.
     """
     rows: list[RrdRow] = [row for row in parse_rows(data) if isinstance(row.get("time"), int)]
     if not rows:
-        return []
+        return Samples([], [], {}, 0)
     first_step = rows[1]["time"] - rows[0]["time"] if len(rows) > 1 else MINUTE
     previous_time = rows[0]["time"] - first_step
-    samples = []
-    # After an upgrade to Proxmox VE 9, coarse old rows precede the new ones and may overlap them.
+    starts, ends, measured_rows = [], [], []
+    step = 0
     for row in rows:
-        start = max(previous_time, period.start)
-        end = min(row["time"], period.end)
-        if start < end and ("maxcpu" in row or "cpu" in row):
-            step = row["time"] - previous_time
-            samples.append(Sample(start, end, step, _parse_values(row, combine)))
-        previous_time = max(previous_time, row["time"])
-    return samples
+        time = row["time"]
+        # After an upgrade to Proxmox VE 9, coarse old rows precede the new ones and overlap them.
+        if time <= previous_time:
+            continue
+        if time > period.start and previous_time < period.end and ("maxcpu" in row or "cpu" in row):
+            starts.append(max(previous_time, period.start))
+            ends.append(min(time, period.end))
+            measured_rows.append(row if "cpu" in row else RrdRow())
+            step = max(step, time - previous_time)
+        previous_time = time
+    return Samples(starts, ends, _parse_columns(measured_rows, combine), step)
 
 
-def _parse_values(row: RrdRow, combine: Combine) -> dict[Metric, float]:
-    cpu = parse_number(row.get("cpu"))
-    if cpu is None:
-        return {}
-    cores = parse_number(row.get("maxcpu"))
-    memory = parse_number(row.get("mem", row.get("memused")))
-    values = {
+def _parse_columns(rows: list[RrdRow], combine: Combine) -> dict[Metric, Column]:
+    def column(name: str) -> Column:
+        values = [row.get(name) for row in rows]
+        return [v if v is None or isinstance(v, (float, int)) else parse_number(v) for v in values]
+
+    cpu = column("cpu")
+    columns = {
         Metric.CPU: cpu,
-        Metric.CORES: cpu * cores if cores else None,
-        Metric.IO_WAIT: parse_number(row.get("iowait")),
-        Metric.MEMORY: memory,
-        Metric.DISK: _parse_traffic(row.get("diskread"), row.get("diskwrite"), combine),
-        Metric.NETWORK: _parse_traffic(row.get("netin"), row.get("netout"), combine),
+        Metric.CORES: _merge(mul, cpu, column("maxcpu")),
+        Metric.NETWORK: _merge(combine, column("netin"), column("netout")),
     }
-    arc_size = parse_number(row.get("arcsize"))
-    if memory and arc_size is not None and (total := parse_number(row.get("memtotal"))):
-        values[Metric.MEMORY_RATIO] = (memory - arc_size) / total
-    return {metric: value for metric, value in values.items() if value is not None}
+    if any("memused" in row or "iowait" in row for row in rows):  # a node
+        memory = column("memused")
+        without_arc = _merge(sub, memory, column("arcsize"))
+        columns[Metric.IO_WAIT] = column("iowait")
+        columns[Metric.MEMORY] = memory
+        columns[Metric.MEMORY_RATIO] = _merge(share, without_arc, column("memtotal"))
+    else:
+        columns[Metric.MEMORY] = column("mem")
+        columns[Metric.DISK] = _merge(combine, column("diskread"), column("diskwrite"))
+    return columns
 
 
-def _parse_traffic(inbound: object, outbound: object, combine: Combine) -> float | None:
-    first, second = parse_number(inbound), parse_number(outbound)
-    return None if first is None or second is None else combine([first, second])
+def _merge(combine: Combine, first: Column, second: Column) -> Column:
+    """Combine two columns row by row. The result is unknown where either value is."""
+    pairs = zip(first, second, strict=True)
+    return [None if a is None or b is None else combine(a, b) for a, b in pairs]
 
 
-def summarize(samples: Iterable[Sample]) -> Summary:
+def summarize(samples: Samples) -> Summary:
     """Reduce samples. A metric's average counts only the time for which it has a value."""
-    totals: dict[Metric, float] = defaultdict(float)
-    durations: dict[Metric, float] = defaultdict(float)
-    peaks: dict[Metric, Sample] = {}
-    measured_seconds = step = 0.0
-    for sample in samples:
-        duration = sample.end - sample.start
-        measured_seconds += duration
-        step = max(step, sample.step)
-        for metric, value in sample.values.items():
-            totals[metric] += value * duration
-            durations[metric] += duration
-            if metric not in peaks or value > peaks[metric].values[metric]:
-                peaks[metric] = sample
-    statistics = {
-        metric: Statistic(totals[metric] / durations[metric], peak.values[metric], peak.start)
-        for metric, peak in peaks.items()
-    }
-    return Summary(statistics, measured_seconds, durations[Metric.CPU], step, step <= MINUTE)
+    durations = list(map(sub, samples.ends, samples.starts))
+    statistics = {}
+    running_seconds = 0.0
+    for metric, column in samples.values.items():
+        is_known = [value is not None for value in column]
+        values = [value for value in column if value is not None]
+        if not values:
+            continue
+        weights = list(compress(durations, is_known))
+        average = sum(map(mul, values, weights)) / sum(weights)
+        peak = max(values)
+        statistics[metric] = Statistic(average, peak, samples.starts[column.index(peak)])
+        if metric is Metric.CPU:
+            running_seconds = sum(weights)
+    return Summary(
+        statistics, sum(durations), running_seconds, samples.step, samples.step <= MINUTE
+    )

@@ -29,7 +29,7 @@ def nodes_at_times(tasks, node, known_since=None, **fields):
     other_machine = task("qmstart", "a", 900)._replace(id="999")
     machine = Machine(vm_id=100, node=node, type="qemu", status="running", **fields)
     stays = list_stays(machine, TaskHistory([other_machine], indexes), NODES, NOW)
-    return "".join(next((s.node for s in stays if s.span.contains(t, t)), "?") for t in TIMES)
+    return "".join(next((s.node for s in stays if s.span.overlap(t, t + 1)), "?") for t in TIMES)
 
 
 LIVE_MIGRATION = [task("qmigrate", "a", 100, 200), task("qmstart", "b", 101)]
