@@ -117,7 +117,7 @@ def measure_bulk_calls() -> None:
     """Print the time and the server's peak memory for calls with a period or with details."""
     for nodes, machines, tool, arguments in BULK_CASES:
         with (
-            serve_in_subprocess(nodes, machines, LATENCY) as environ,
+            serve_in_subprocess(nodes, machines, LATENCY, with_rrd=True) as environ,
             start_server(ROOT, environ) as server,
         ):
             times = median_times([partial(call_tool, server, tool, **arguments)], BULK_ROUNDS)

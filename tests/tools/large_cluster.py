@@ -71,18 +71,27 @@ def backup_log_json(upid: str, vm_ids: tuple[int, ...]) -> str:
 
 @cache
 def rrd_json(is_guest: bool, has_peak: bool, timeframe: str, consolidation: str) -> str:
-    """Return a full-size `rrddata` response: 1,440 rows and about 600 kB for a day."""
+    """Return a full-size `rrddata` response: 1,440 rows and about 650 kB for a day."""
     episodes = [PEAK] if has_peak else []
     source = (guest_source if is_guest else node_source)(USAGE, episodes)
-    return json.dumps(rrd_rows(source, {"timeframe": timeframe, "cf": consolidation}, NOW))
+    rows = rrd_rows(source, {"timeframe": timeframe, "cf": consolidation}, NOW)
+    # Like Perl, write 15 significant digits and no spaces.
+    rows = json.loads(json.dumps(rows), parse_float=lambda text: float(f"{float(text):.15g}"))
+    return json.dumps(rows, separators=(",", ":"))
 
 
-def build_cluster(nodes: int, machines: int, latency: float) -> Cluster:
-    """Return a cluster that adds `latency` seconds to each request. Its last node is offline."""
+def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = False) -> Cluster:
+    """Return a cluster that adds `latency` seconds to each request. Its last node is offline.
+
+    `with_rrd` adds full-size RRD data, and makes all machines run as that data says.
+    """
     pve = FakePve()
     cluster = Cluster(pve)
     fakepve_respond = cluster.original
     populate(pve, nodes, machines)
+    if with_rrd:
+        for guest in (*pve.vms, *pve.cts):
+            guest.status = guest.qmpstatus = "running"
     pve.time_scale = 1.0 if latency else 0.0  # at 0, requests and tasks take no time
     pve.slow_network(latency)
     vm_ids_by_node = {  # as `populate` distributes them
@@ -105,7 +114,7 @@ def build_cluster(nodes: int, machines: int, latency: float) -> Cluster:
             data = task_list_json(node, type_filter, limit, vm_ids_by_node[node])
         elif top == "nodes" and rest[-1:] == ["log"]:
             data = backup_log_json(rest[2], vm_ids_by_node[rest[0]])
-        elif rest[-1:] == ["rrddata"] and "storage" not in rest:
+        elif with_rrd and rest[-1:] == ["rrddata"] and "storage" not in rest:
             timeframe, consolidation = request.query["timeframe"], request.query.get("cf", "")
             data = rrd_json(len(rest) > 2, rest[0] == PEAK_NODE, timeframe, consolidation)
         elif "agent" in rest:
@@ -121,12 +130,14 @@ def build_cluster(nodes: int, machines: int, latency: float) -> Cluster:
 
 
 @contextmanager
-def serve_in_subprocess(nodes: int, machines: int, latency: float) -> Iterator[dict[str, str]]:
+def serve_in_subprocess(
+    nodes: int, machines: int, latency: float, with_rrd: bool = False
+) -> Iterator[dict[str, str]]:
     """Serve the cluster, and yield the environment variables that point to it.
 
     In its own process, the cluster does not share the GIL with the code that measures times.
     """
-    command = [sys.executable, "-m", __name__, str(nodes), str(machines), str(latency)]
+    command = [sys.executable, "-m", __name__, json.dumps([nodes, machines, latency, with_rrd])]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.PIPE) as process:
         assert process.stdout
         try:
@@ -135,11 +146,11 @@ def serve_in_subprocess(nodes: int, machines: int, latency: float) -> Iterator[d
             process.terminate()
 
 
-async def main(nodes: int, machines: int, latency: float) -> None:
-    async with serving(build_cluster(nodes, machines, latency)) as environ:
+async def main(nodes: int, machines: int, latency: float, with_rrd: bool) -> None:
+    async with serving(build_cluster(nodes, machines, latency, with_rrd)) as environ:
         print(json.dumps(environ), flush=True)
         await asyncio.Event().wait()
 
 
 if __name__ == "__main__":
-    asyncio.run(main(int(sys.argv[1]), int(sys.argv[2]), float(sys.argv[3])))
+    asyncio.run(main(*json.loads(sys.argv[1])))
