@@ -193,8 +193,6 @@ def filter_caveats(filters: Filters, machines: list[Machine]) -> list[str]:
     matched_by_id = any(map(filters.has_id, candidates))  # IDs are unique, so nothing was missed
     if unnamed and not matched_by_id and (filters.name or filters.tag or filters.pool):
         notes.append(_describe_unnamed(unnamed))
-    if filters.pool and not any(machine.pool for machine in machines):
-        notes.append("No machine is shown in any pool. The token may lack Pool.Audit on /pool.")
     return notes
 
 

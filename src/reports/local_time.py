@@ -3,6 +3,7 @@
 from ..models import ProxmoxError
 from ..text.formatting import join_truncated
 from ..transport.reader import ClusterReader
+from ..transport.time_zone import UTC_NAMES
 
 
 def explain_local_time(reader: ClusterReader) -> str:
@@ -11,7 +12,7 @@ def explain_local_time(reader: ClusterReader) -> str:
     if isinstance(zone, ProxmoxError):
         reason = f"the token needs {zone.privilege}" if zone.privilege else "no node reported it"
         return f"{now} (the cluster's time zone is unknown: {reason})"
-    remarks = [] if zone.name in ("UTC", "Etc/UTC") else [zone.name]
+    remarks = [] if zone.name in UTC_NAMES else [zone.name]
     if zone.other_zones:
         remarks.append(join_truncated(f"{n} uses {name}" for n, name in zone.other_zones.items()))
     return f"{now} ({'; '.join(remarks)})" if remarks else now

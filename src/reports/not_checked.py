@@ -12,6 +12,7 @@ HIDDEN_WITHOUT_PRIVILEGE = {
     "/": ("Sys.Audit", "tasks and backups"),
     "/vms": ("VM.Audit", "machines"),
     "/storage": ("Datastore.Audit", "storages"),
+    "/pool": ("Pool.Audit", "pools"),
     "/sdn": ("SDN.Audit", "SDN zones"),
     "/access": ("Sys.Audit", "token expiry"),
 }

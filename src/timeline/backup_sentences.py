@@ -38,6 +38,8 @@ def describe_backups(phrases: Phrases, group: Group) -> str:
     ]
     if not results or not all(entry.backup for entry in group):
         return _describe_without_results(phrases, group)
+    # The backup rules do not count templates, and both counts appear in the same answer.
+    results = [r for r in results if r.error or r.vm_id not in phrases.template_ids] or results
     failures = [result for result in results if result.error]
     machine_count = len({result.vm_id for result in results})
     if machine_count <= MAX_ROUTINE_NAMES and len(failures) in (0, len(results)):

@@ -70,7 +70,7 @@ def fetch_timeline(
 
     names = MachineNames(scope, tasks)
     names.fetch_former_names(entries, logs)
-    phrases = Phrases(reader, names)
+    phrases = Phrases(reader, names, {m.vm_id for m in scope.machines.values() if m.template})
     groups.sort(key=lambda group: _chronological(group[0]))
     events = [_to_event(group, describe_group(phrases, group)) for group in groups]
     return Timeline(events, _describe_limits(scope, omitted + more_omitted))

@@ -1,6 +1,6 @@
 """The phrases that the timeline's sentences share: actors, machines, nodes, counts and errors."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from ..tasks.task_types import Rank
 from ..text.formatting import format_duration, join_truncated, pluralize
@@ -21,11 +21,14 @@ STILL_RUNNING = "; the task is still running"
 class Phrases:
     """Formats the phrases that depend on the cluster of one call."""
 
-    def __init__(self, reader: ClusterReader, names: MachineNames) -> None:
+    def __init__(
+        self, reader: ClusterReader, names: MachineNames, template_ids: Collection[int]
+    ) -> None:
         self.times = reader.times
         self.is_cluster = len(reader.nodes) > 1
         self._token_id = reader.settings.token_id
         self._names = names
+        self.template_ids = template_ids
 
     def actor(self, entry: Entry) -> str:
         if entry.user is None:

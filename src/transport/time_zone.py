@@ -17,6 +17,8 @@ from .endpoint import DETAIL_TIMEOUT, Endpoint
 from .endpoints import NODES
 from .values import Number, parse_int
 
+UTC_NAMES = ("UTC", "Etc/UTC")
+
 
 class NodeTime(TypedDict, total=False):
     """The response of nodes/{node}/time. `localtime` is `time` plus the node's UTC offset."""
@@ -62,7 +64,9 @@ def _fetch_zone(api: Api, url: str, nodes: Collection[str]) -> ClusterZone:
     if not responses:
         raise errors[0] if errors else ProxmoxError("no node reports its time zone")
     names = {node: sanitize(response["timezone"], 60) for node, response in responses.items()}
-    name = Counter(names.values()).most_common(1)[0][0]
+    # A node that is on UTC while others have a local zone was probably never configured.
+    local_names = [name for name in names.values() if name not in UTC_NAMES]
+    name = Counter(local_names or names.values()).most_common(1)[0][0]
     response = next(responses[node] for node in names if names[node] == name)
     other_zones = {node: other for node, other in names.items() if other != name}
     return ClusterZone(name, _parse_zone(name, response), other_zones)

@@ -76,3 +76,15 @@ def test_an_empty_host_does_not_doubt_a_privilege_that_the_token_has(monkeypatch
 def test_an_empty_list_names_a_privilege_that_may_be_missing(monkeypatch, permissions, expected):
     scenario = healthy_scenario("", "list_machines", without_machines, permissions)
     assert expected in play(scenario, monkeypatch)[0].text
+
+
+def test_a_pool_filter_doubts_the_token_only_if_it_lacks_pool_audit(monkeypatch):
+    def with_pool_audit(recorded):
+        response_for(recorded, "/access/permissions")["data"]["/pool"] = {"Pool.Audit": 1}
+
+    def text(*overrides):
+        scenario = healthy_scenario("", "list_machines", *overrides, pool="lab")
+        return play(scenario, monkeypatch)[0].text
+
+    assert "lacks Pool.Audit on /pool" in text()
+    assert "Pool.Audit" not in text(with_pool_audit)

@@ -50,6 +50,11 @@ def test_the_most_common_zone_is_used_and_other_zones_are_named(monkeypatch):
     assert result.data["local_time"] == expected
 
 
+def test_a_local_zone_is_preferred_to_utc(monkeypatch):
+    result = call(monkeypatch, "list_storage", zone("pve3", "Europe/Paris"))
+    assert result.data["local_time"].endswith("CET (Europe/Paris; pve1 uses UTC, pve2 uses UTC)")
+
+
 def test_without_a_zone_database_the_offset_of_the_node_is_used(monkeypatch):
     def missing(name):
         raise ZoneInfoNotFoundError(name)
