@@ -2,10 +2,10 @@
 
 import re
 import sys
-from html import unescape
 from io import StringIO
 from subprocess import check_output
 from unittest.mock import Mock
+from xml.etree import ElementTree
 
 import anyio
 import anyio.to_thread
@@ -15,17 +15,23 @@ from dotenv import dotenv_values
 from src import server
 from src.client import ProxmoxClient
 from src.settings import Settings
+from tests.support.cluster import serving
 from tests.support.mcp_client import Patch
 from tests.support.process import ROOT
 from tests.tools import demo, install
-from tests.tools.picture import PICTURE, select_calls
+from tests.tools.demo_cluster import DemoCluster
+from tests.tools.picture import PICTURE, draw_picture, select_examples
 
 DEMO = [sys.executable, "-m", "tests.demo"]
+# What depends on when the demo runs. Example: on Sat at 01:20 CEST (23 h ago)
+TIMES = r"(on )?(\b(Mon|Tue|Wed|Thu|Fri|Sat|Sun) )?(at )?\d\d:\d\d( CES?T)?( \([^()]* ago\))?"
+DURATIONS = r"took \d+ s"
 
 
-def without_times(text: str) -> str:
-    """Remove times, digits and whitespace. The picture wraps lines differently."""
-    return re.sub(r"\([^()]*ago\)|\d", "", "".join(text.split()))
+def timeless_text(picture):
+    """Return a picture's text without times, durations and line breaks."""
+    words = " ".join(ElementTree.fromstring(picture).itertext()).split()
+    return re.sub(f"{TIMES}|{DURATIONS}", "...", " ".join(words))
 
 
 def test_the_demo_calls_every_tool_and_matches_the_readme_picture() -> None:
@@ -33,9 +39,29 @@ def test_the_demo_calls_every_tool_and_matches_the_readme_picture() -> None:
     tools = {tool.name for tool in server.mcp._tool_manager.list_tools()}
     assert set(re.findall(r"(?m)^> (\w+)\(", output)) == tools
     assert "VM 106 (build) on pve2 is running: the start took" in output
-    picture_text = unescape("".join(re.findall("([^<>]*)</text>", PICTURE.read_text())))
-    redraw = "python -m tests.picture draws it again"
-    assert without_times(select_calls(output)) in without_times(picture_text), redraw
+    assert "Running: disk move of VM 104 (erp) by anna@pve." in output
+    expected = timeless_text(draw_picture(select_examples(output)))
+    actual = timeless_text(PICTURE.read_text(encoding="utf-8"))
+    assert actual == expected, "Redraw the picture with python -m tests.picture."
+
+
+def test_the_figures_of_the_demo_cluster_add_up():
+    def fetch_lists(environ):
+        client = ProxmoxClient(Settings.parse(environ))
+        return client.get_overview(), client.get_all_machines(), client.get_all_storage()
+
+    async def query_cluster():
+        async with serving(DemoCluster()) as environ:
+            return await anyio.to_thread.run_sync(fetch_lists, environ)
+
+    overview, machines, storages = anyio.run(query_cluster)
+    online_nodes = [node for node in overview.nodes if node.status == "online"]
+    assert len(online_nodes) == 2
+    for node in online_nodes:
+        running = [m for m in machines.machines if m.node == node.node and m.uptime]
+        assert max(machine.uptime for machine in running) < node.uptime
+        assert sum(m.memory_used for m in running) < node.memory_used < node.memory_total
+    assert all(storage.used for storage in storages.storages if storage.active)
 
 
 def test_the_demo_serves_settings_that_need_no_local_file(

@@ -13,26 +13,32 @@ from pathlib import Path
 from subprocess import DEVNULL
 from typing import Any
 
-from fakepve import FakePve
 from mcp import Client
 from mcp.client.stdio import StdioServerParameters, stdio_client
 
-from tests.support.cluster import Cluster, add_health, add_stops, build_demo_cluster, serving
+from tests.support.cluster import serving
 from tests.support.process import ROOT
+from tests.tools.demo_cluster import DemoCluster
 
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
+EARLY_MORNING = {"since": "03:00", "until": "05:00"}
 CALLS: list[tuple[str, str, dict[str, Any]]] = [
     ("Is anything wrong? Did last night's backups work?", "list_infrastructure", {}),
+    (
+        "Everything was slow between 3 and 5 am. What happened?",
+        "list_infrastructure",
+        EARLY_MORNING,
+    ),
     ("Which machines are there?", "list_machines", {}),
-    ("Which machines stopped by themselves?", "list_machines", {"status": "stopped"}),
+    ("Which machines are off, and who stopped them?", "list_machines", {"status": "off"}),
     ("Start the build server.", "start_machine", {"vm_id": 106} | PVE2),
-    ("Shut down the old Windows.", "stop_machine", {"vm_id": 105} | PVE1),
-    ("Start the broken one.", "start_machine", {"vm_id": 102} | PVE1),
-    ("Cut the power of the old Windows.", "stop_machine", {"vm_id": 105, "force": True} | PVE1),
-    ("Reboot the name server.", "reboot_machine", {"vm_id": 200} | PVE1),
-    ("Shut down the one that is in a backup.", "stop_machine", {"vm_id": 104} | PVE2),
+    ("Start the archive server.", "start_machine", {"vm_id": 102} | PVE1),
+    ("Shut down the old Windows VM.", "stop_machine", {"vm_id": 105} | PVE1),
+    ("Then cut its power.", "stop_machine", {"vm_id": 105} | PVE1 | {"force": True}),
+    ("Reboot the DNS server.", "reboot_machine", {"vm_id": 200} | PVE1),
+    ("Reboot the test VM.", "reboot_machine", {"vm_id": 108} | PVE1),
     ("Can I reboot pve2 tonight?", "list_machines", PVE2),
-    ("How are the disks?", "list_storage", {}),
+    ("How full is the storage, and are the disks healthy?", "list_storage", {}),
 ]
 
 CONTAINER_HINT = (
@@ -43,9 +49,7 @@ CONTAINER_HINT = (
 
 async def run_calls(server: StdioServerParameters) -> None:
     """Make the example calls, using the protocol version of desktop clients."""
-    print(
-        "# is your question, > the assistant's call, and the lines below are the answer it reads."
-    )
+    print("Each example has your question (#), the assistant's tool call (>) and the result.")
     async with Client(stdio_client(server, DEVNULL), mode="legacy") as client:
         for question, tool, arguments in CALLS:
             formatted = ", ".join(
@@ -70,12 +74,7 @@ def print_settings(entry: dict[str, Any]) -> None:
 
 
 async def run(serve: bool) -> None:
-    cluster = Cluster(FakePve())
-    build_demo_cluster(cluster.pve)
-    add_health(cluster)
-    add_stops(cluster)
-    cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
-    async with serving(cluster) as environ:
+    async with serving(DemoCluster()) as environ:
         entry = make_entry(environ)
         if not serve:
             await run_calls(StdioServerParameters(**entry))
