@@ -1,4 +1,4 @@
-"""Test the README's setup script, which users paste into a root shell on a node."""
+"""Test the README's setup commands and script, which users paste into a root shell on a node."""
 
 import re
 import time
@@ -19,6 +19,7 @@ from tests.support.process import ROOT
 
 README = (ROOT / "README.md").read_text()
 SETUP_SCRIPT = re.findall(r"(?s)```sh\n(\(\n.*?)```", README)[0]
+SETUP_COMMANDS = re.findall(r"(?s)```sh\n(pveum user add .*?)```", README)[0]
 SECRET = "12345678-1234-1234-1234-1234567890ab"
 # Shell functions that imitate the commands of Proxmox VE 9.1.
 FAKE_COMMANDS = r"""
@@ -107,6 +108,15 @@ def test_the_setup_script_prints_settings_that_fit_the_node(pve: Path) -> None:
         copy(pve / "nodes/pve1/pveproxy-ssl.pem", pve / f"nodes/pve{number}")
     add("one wildcard certificate on twenty nodes")
     assert_golden_text("quick-start", "\n".join(texts))
+
+
+def test_the_short_setup_grants_and_trusts_the_same_as_the_script(pve):
+    certificate_line = paste(pve, SETUP_COMMANDS).splitlines()[-1]
+    changes = (pve / "user.cfg").read_text()
+    (pve / "user.cfg").unlink()
+    assert certificate_line.startswith("PROXMOX_VERIFY_SSL=")
+    assert certificate_line in paste(pve).splitlines()
+    assert changes == (pve / "user.cfg").read_text().replace(" --output-format json", "")
 
 
 def test_a_token_that_must_expire_can_be_created_as_the_readme_says(pve: Path) -> None:
