@@ -184,7 +184,7 @@ def parse_storage_resource(row: ResourceRow) -> Storage:
         nodes=[str(row["node"])],
         shared=parse_bool(row.get("shared")),
         content=_parse_content_types(row.get("content")),
-        used=parse_int(row.get("disk")) if total else None,
+        used=parse_size(row.get("disk")) if total else None,
         total=total or None,
     )
 

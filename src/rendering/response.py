@@ -46,7 +46,9 @@ class Table(NamedTuple):
     field: str
     heading: str
     format_item: Callable[[Any], str]
-    merge: Callable[[list[Any]], list[Any]] = list  # combines items that share a line of text
+    merge: Callable[[list[Any]], list[Any]] | None = (
+        None  # combines items that share a line of text
+    )
 
 
 NODES = Table("nodes", "Nodes", rows.format_node)
@@ -87,17 +89,19 @@ def _render_listing(result: Listing, tables: Sequence[Table], omission_hint: str
     room = MAX_RESPONSE_CHARS - RESERVED_CHARS - used
     blocks = []
     for table in tables:
-        items, shown = getattr(result, table.field), []
+        items, lines = getattr(result, table.field), []
         for item in items:
-            row = _to_row(item, len(items))
-            room -= max(len(table.format_item(item)), len(str(row))) + 1
+            line, row = table.format_item(item), _to_row(item, len(items))
+            room -= max(len(line), len(str(row))) + 1
             if room < 0:
                 break
-            shown.append(item)
+            lines.append(line)
             content[table.field].append(row)
-        content["not_shown"] += len(items) - len(shown)
-        if shown:
-            blocks.append("\n".join([table.heading, *map(table.format_item, table.merge(shown))]))
+        content["not_shown"] += len(items) - len(lines)
+        if table.merge:
+            lines = [table.format_item(item) for item in table.merge(items[: len(lines)])]
+        if lines:
+            blocks.append("\n".join([table.heading, *lines]))
     if omitted := content["not_shown"]:
         note = f"Not shown: {pluralize(omitted, 'more row')}, to keep the answer short."
         notes.append(join_present(note, omission_hint, separator=" "))

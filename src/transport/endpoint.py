@@ -3,7 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import IntEnum
-from typing import Any, Generic, Self, TypeVar
+from functools import lru_cache
+from typing import Any, Generic, TypeVar
 
 T_co = TypeVar("T_co", covariant=True)
 CacheKey = tuple[str, object]
@@ -21,7 +22,7 @@ class Cost(IntEnum):
     WAKES_DISKS = 2  # seconds, and sleeping disks spin up
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Endpoint(Generic[T_co]):
     """A GET endpoint whose parsed response has the type T.
 
@@ -49,11 +50,16 @@ class Endpoint(Generic[T_co]):
     parse: Callable[[Any], T_co] = lambda data: data
     shows_problem: Callable[[Any], bool] = lambda response: False
 
-    def for_node(self, node: str) -> Self:
+    def for_node(self, node: str) -> "Endpoint[T_co]":
         """Return the endpoint with the node's name filled in."""
-        return replace(self, path=self.path.replace("{node}", node)) if node else self
+        return _fill_in_node(self, node) if node and "{node}" in self.path else self
 
     @property
     def key(self) -> CacheKey:
         """The cache key. It includes the parser, since two endpoints may share a path."""
         return self.path, getattr(self.parse, "func", self.parse)
+
+
+@lru_cache(maxsize=1024)  # a call needs hundreds of these, and `replace` is slow
+def _fill_in_node(endpoint: Endpoint[T_co], node: str) -> Endpoint[T_co]:
+    return replace(endpoint, path=endpoint.path.replace("{node}", node))
