@@ -8,11 +8,15 @@ from ..models import ProxmoxError
 from .sanitize import quote, sanitize
 from .times import DAY, HOUR, MINUTE, TimeFormatter
 
-UNIT_SECONDS = {"m": MINUTE, "min": MINUTE, "h": HOUR, "d": DAY, "w": 7 * DAY}
-DURATION = re.compile(r"([0-9]{1,6}(?:\.[0-9]{1,3})?) ?(m|min|h|d|w)")
+UNIT_SECONDS = {"m": MINUTE, "h": HOUR, "d": DAY, "w": 7 * DAY}  # by the unit's first letter
+# A capital M is not accepted, because it often means months.
+UNIT = r"m|(?ai:min(?:ute)?s?|h(?:ours?)?|d(?:ays?)?|w(?:eeks?)?)"
+DURATION_PART = re.compile(rf"([0-9]{{1,6}}(?:\.[0-9]{{1,3}})?) ?({UNIT})")
+DURATION = re.compile(rf"(?:{DURATION_PART.pattern} ?)+(?:ago)?")
+DAYS_AGO = {"today": 0, "yesterday": 1}
 CLOCK_TIME = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(?::([0-5][0-9]))?")
 DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
-DATE_TIME = re.compile(rf"{DATE.pattern}[T ][0-9]{{2}}:[0-9]{{2}}[0-9:.]*(Z|[+-][0-9:]+)?")
+DATE_TIME = re.compile(rf"({DATE.pattern})[T ]([0-9]{{1,2}})(:[0-9:.]{{2,}}(?:Z|[+-][0-9:]+)?)")
 CLOCK_TOLERANCE = MINUTE  # the caller's clock may be slightly ahead of the cluster's
 ACCEPTED_FORMS = (
     "Use a duration before now (90m, 24h, 7d), a local date or date and time (2026-12-24, "
@@ -58,6 +62,8 @@ def parse_period(since: str | None, until: str | None, now: float, zone: tzinfo)
 def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
     if not since:
         raise _InvalidTimeError("until requires since")
+    today = datetime.fromtimestamp(now, zone).date()
+    since, until = _resolve_day_name(since, today), _resolve_day_name(until, today)
     end = _parse_argument("until", until or "now", now, zone)
     if CLOCK_TIME.fullmatch(since) and CLOCK_TIME.fullmatch(until):
         start = _parse_argument("since", since, end, zone)
@@ -71,6 +77,14 @@ def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
             f"since ({times.format(start)}) must be before until ({times.format(end)})"
         )
     return Span(int(start), int(end))
+
+
+def _resolve_day_name(text: str, today: date) -> str:
+    """Replace "today" or "yesterday", alone or before a clock time, with its date."""
+    word, space, rest = text.partition(" ")
+    if word.lower() not in DAYS_AGO or (rest and not CLOCK_TIME.fullmatch(rest)):
+        return text
+    return f"{today - timedelta(days=DAYS_AGO[word.lower()])}{space}{rest}"
 
 
 def _parse_argument(name: str, text: str, now: float, zone: tzinfo) -> float:
@@ -90,17 +104,18 @@ def _parse_argument(name: str, text: str, now: float, zone: tzinfo) -> float:
 
 
 def _parse_time(text: str, now: float, zone: tzinfo) -> float:
-    if text == "now":
+    if text.lower() == "now":
         return now
-    if match := DURATION.fullmatch(text):
-        return now - float(match[1]) * UNIT_SECONDS[match[2]]
+    if DURATION.fullmatch(text):
+        parts = DURATION_PART.findall(text)
+        return now - sum(float(count) * UNIT_SECONDS[unit[0].lower()] for count, unit in parts)
     if match := CLOCK_TIME.fullmatch(text):
         hour, minute, second = map(int, match.groups("0"))
         return _most_recent(time(hour, minute, second), now, zone)
     if DATE.fullmatch(text):
         return _start_of_day(date.fromisoformat(text), zone)
-    if DATE_TIME.fullmatch(text):
-        parsed = datetime.fromisoformat(text)
+    if match := DATE_TIME.fullmatch(text):
+        parsed = datetime.fromisoformat(f"{match[1]}T{match[2].zfill(2)}{match[3]}")
         return parsed.timestamp() if parsed.tzinfo else _to_timestamp(parsed.replace(tzinfo=zone))
     raise _InvalidTimeError("is not in an accepted form")
 
