@@ -59,9 +59,18 @@ def _format_metric(usage: Usage, metric: Metric) -> str:
     peak_time = getattr(usage, f"{metric}_peak_time")
     if average is None:
         return ""
-    text = f"{LABELS[metric]} average {format_value(metric, average)}"
-    text += f", peak {'unknown' if peak is None else format_value(metric, peak)}"
-    return f"{text} at {peak_time}" if peak_time else text
+    return f"{LABELS[metric]} {format_statistic(metric, average, peak, peak_time)}"
+
+
+def format_statistic(
+    metric: Metric, average: float, peak: float | None, peak_time: str | None = None
+) -> str:
+    """Format an average and its peak. Examples: average 12%, peak 97% at 02:10; steady at 3%."""
+    average_text = format_value(metric, average)
+    peak_text = "unknown" if peak is None else format_value(metric, peak)
+    if peak_text == average_text:
+        return f"steady at {average_text}"
+    return join_present(f"average {average_text}, peak {peak_text}", peak_time, separator=" at ")
 
 
 def format_value(metric: Metric, value: float) -> str:

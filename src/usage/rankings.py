@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from ..models import Machine
 from ..text.formatting import format_percent, format_rate, pluralize
 from ..text.period import Span
-from .figures import format_value
+from .figures import format_statistic, format_value
 from .samples import Metric, Summary
 
 RANKED_MACHINES = 3
@@ -16,6 +16,8 @@ RESOURCES = {
     Metric.DISK: "disk",
     Metric.NETWORK: "network",
 }
+# A machine with a lower peak is not ranked, because its figures would be shown as 0.
+MIN_PEAKS = {Metric.CORES: 0.05, Metric.MEMORY: 1024**2, Metric.DISK: 1024, Metric.NETWORK: 1024}
 IDLE_CPU_AVERAGE = 0.05
 IDLE_CPU_PEAK = 0.2
 IDLE_CORES = 0.5  # 5% of a large machine is real work
@@ -29,7 +31,7 @@ def describe_heaviest(machines: list[Machine], summaries: Mapping[int, Summary])
     measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
     lines = []
     for metric, resource in RESOURCES.items():
-        users = [(machine, summary) for machine, summary in measured if summary.total(metric)]
+        users = [(machine, summary) for machine, summary in measured if _has_used(summary, metric)]
         users.sort(key=lambda user: -user[1].total(metric))
         texts = [_format_user(*user, metric) for user in users[:RANKED_MACHINES]]
         if texts and len(measured) > 1:
@@ -40,11 +42,15 @@ def describe_heaviest(machines: list[Machine], summaries: Mapping[int, Summary])
     return lines
 
 
+def _has_used(summary: Summary, metric: Metric) -> bool:
+    statistic = summary.statistics.get(metric)
+    return statistic is not None and statistic.peak >= MIN_PEAKS[metric]
+
+
 def _format_user(machine: Machine, summary: Summary, metric: Metric) -> str:
     statistic = summary.statistics[metric]
-    text = f"{machine.short} average {format_value(metric, statistic.average)}"
-    if summary.has_exact_peaks:
-        text += f", peak {format_value(metric, statistic.peak)}"
+    peak = statistic.peak if summary.has_exact_peaks else None
+    text = f"{machine.short} {format_statistic(metric, statistic.average, peak)}"
     if summary.running_seconds < summary.measured_seconds:
         share = summary.running_seconds / summary.measured_seconds
         text += f", ran {format_percent(share)} of the time"

@@ -280,3 +280,17 @@ def test_above_100_machines_a_filter_is_required_for_usage_and_details(ask):
     for arguments in ({"since": "1h"}, {"details": True}):
         assert "Add a filter" in ask("list_machines", *machines, **arguments).text
     assert not [path for path in ask.paths if "/qemu/10" in path]
+
+
+def test_a_peak_that_equals_the_average_has_no_time_in_the_text(ask):
+    lines = ask("list_infrastructure", *BUSY_HOUR, since="1h").text.splitlines()
+    usage = next(line for line in lines if line.startswith("- pve2: CPU"))
+    assert "CPU steady at 20%; IO wait steady at 0%;" in usage
+    assert "peak" not in usage
+
+
+def test_machines_that_did_next_to_nothing_are_not_the_heaviest_users(ask):
+    histories = [guest_rrd(f"pve1/qemu/{vm_id}", cpu=0.0001) for vm_id in (100, 103)]
+    text = ask("list_machines", *histories, since="1h").text
+    assert "Heaviest memory use" in text
+    assert "Heaviest CPU use" not in text
