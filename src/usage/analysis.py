@@ -1,7 +1,7 @@
 """The usage of nodes and machines in a period, and what coincided with the nodes' peaks."""
 
 import math
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import chain, zip_longest
 from typing import NamedTuple
@@ -29,7 +29,8 @@ class PeakContext(NamedTuple):
     Attributes:
         loads: The usage of each machine while it was on the node during the peak.
         unchecked: The machines that were on the node, but whose usage was not fetched.
-        unlocated: The machines for which the task history does not show if they were on the node.
+        unlocated: The machines that may have been running on the node. The task history does not
+            show where they were.
         tasks: The tasks that were running on the node, the longest overlap first.
         has_all_tasks: Whether the node's task history reaches back to the peak.
     """
@@ -108,8 +109,11 @@ def _fetch_peak_contexts(
     machines = [machine for machine in all_machines if not machine.template] if peaks else selected
     stays = _list_all_stays(reader, history, machines)
     residents = [[m for m in machines if _was_on_node(stays[m.vm_id], peak)] for peak in peaks]
-    wanted = selected + _choose_extra_machines(residents, {machine.vm_id for machine in selected})
-    records = fetch_machine_records(reader, period, wanted, peaks, stays)
+    unlocated = [
+        [m for m in machines if _may_have_been_on_node(m, stays[m.vm_id], peak)] for peak in peaks
+    ]
+    extra = _choose_extra_machines(residents, unlocated, selected)
+    records = fetch_machine_records(reader, period, selected, extra, peaks, stays)
     contexts = []
     for index, peak in enumerate(peaks):
         checked = [machine for machine in residents[index] if machine.vm_id in records]
@@ -119,7 +123,7 @@ def _fetch_peak_contexts(
             peak,
             loads=[(machine, records[machine.vm_id].during_peaks[index]) for machine in checked],
             unchecked=[machine for machine in residents[index] if machine.vm_id not in records],
-            unlocated=[m for m in machines if _may_have_been_on_node(m, stays[m.vm_id], peak)],
+            unlocated=[m for m in unlocated[index] if not _was_stopped(m, records, index, peak)],
             tasks=_concurrent_tasks(history, stays, peak),
             has_all_tasks=has_all_tasks and not history.is_empty,
         )
@@ -145,13 +149,27 @@ def _may_have_been_on_node(machine: Machine, stays: list[Stay], peak: Peak) -> b
     return machine.managed or peak.node in (machine.node, *(stay.node for stay in stays))
 
 
+def _was_stopped(
+    machine: Machine, records: Mapping[int, MachineRecord], index: int, peak: Peak
+) -> bool:
+    """Whether RRD data shows that a machine was stopped throughout the peak with this index."""
+    if machine.vm_id not in records:
+        return False
+    summary = records[machine.vm_id].during_peaks[index]
+    return summary.measured_seconds >= peak.span.duration and not summary.running_seconds
+
+
 def _choose_extra_machines(
-    residents: list[list[Machine]], selected_ids: Collection[int]
+    residents: list[list[Machine]], unlocated: list[list[Machine]], selected: list[Machine]
 ) -> list[Machine]:
-    """Share the request budget between the peaks, preferring running machines with many cores."""
+    """Share the request budget between the peaks, preferring running machines with many cores.
+
+    The `unlocated` machines come last, because their data can only rule them out.
+    """
     queues = [sorted(group, key=lambda m: (not m.runs, -(m.cpus or 0))) for group in residents]
     in_turns = filter(None, chain.from_iterable(zip_longest(*queues)))
-    extra = {machine.vm_id: machine for machine in in_turns if machine.vm_id not in selected_ids}
+    selected_ids = {machine.vm_id for machine in selected}
+    extra = {m.vm_id: m for m in chain(in_turns, *unlocated) if m.vm_id not in selected_ids}
     return list(extra.values())[:MAX_PEAK_REQUESTS]
 
 

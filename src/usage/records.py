@@ -28,7 +28,7 @@ class MachineRecord(NamedTuple):
     """What a machine's RRD data says about a period."""
 
     summary: Summary
-    during_peaks: list[Summary]  # for each given peak, the time that it spent on the peak's node
+    during_peaks: list[Summary]  # for each given peak; only the time on its node, if there was any
 
 
 def fetch_node_records(
@@ -43,13 +43,21 @@ def fetch_node_records(
 def fetch_machine_records(
     reader: ClusterReader,
     period: Span,
-    machines: list[Machine],
+    selected: list[Machine],
+    extra: list[Machine],
     peaks: list[Peak],
     stays: Mapping[int, list[Stay]],
 ) -> dict[int, MachineRecord]:
-    """Return the usage of machines in a period and during peaks, by vm_id. Failures are omitted."""
-    reducers = {m.path: partial(_reduce_machine, period, peaks, stays[m.vm_id]) for m in machines}
+    """Return the usage of machines in a period and during peaks, by vm_id. Failures are omitted.
+
+    The `extra` machines only explain the peaks, so their records cover only the time of the peaks.
+    """
+    reducers = {m.path: partial(_reduce_machine, period, peaks, stays[m.vm_id]) for m in selected}
+    if extra:
+        span = Span(min(peak.span.start for peak in peaks), max(peak.span.end for peak in peaks))
+        reducers |= {m.path: partial(_reduce_machine, span, peaks, stays[m.vm_id]) for m in extra}
     records = _fetch_reduced(reader, period, reducers, "past usage of machines")
+    machines = selected + extra
     return {machine.vm_id: records[machine.path] for machine in machines if machine.path in records}
 
 
@@ -108,14 +116,14 @@ def _reduce_machine(
 
 
 def _time_on_node(stays: list[Stay], peak: Peak) -> Span:
-    """Return the longest part of a peak that a machine spent on its node, or an empty span."""
+    """Return the longest part of a peak that a machine spent on its node, or else all of it."""
     start, end = peak.span
     parts = [
         Span(max(start, stay.span.start), min(end, stay.span.end))
         for stay in stays
         if stay.node == peak.node and stay.span.overlap(start, end)
     ]
-    return max(parts, key=lambda part: part.duration, default=Span(start, start))
+    return max(parts, key=lambda part: part.duration, default=peak.span)
 
 
 def _reduce_maxima(period: Span, data: object) -> Summary:

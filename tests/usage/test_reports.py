@@ -261,6 +261,25 @@ def test_a_machine_that_ha_may_have_recovered_since_a_peak_is_not_attributed(ask
     assert "Not counted: VM 400 (app), whose node at that time is unknown." in peak
 
 
+@pytest.mark.parametrize(
+    ("episode", "is_named"),
+    [
+        (stopped(0, NOW - 120), False),
+        (stopped(0, PEAK[1] - 300), True),
+        (Episode(*PEAK, None), True),
+    ],
+)
+def test_an_unknown_location_does_not_matter_if_the_machine_was_stopped(ask, episode, is_named):
+    (peak,) = ask(
+        "list_infrastructure",
+        node_rrd("pve3", Episode(*PEAK, {"cpu": 0.9})),
+        guest_rrd("pve3/qemu/400", episode),
+        ran("qmstart", 400, "pve3", NOW - 124, NOW - 122, "root@pam"),
+        since="1h",
+    ).data["peaks"]
+    assert ("VM 400" in peak) == is_named
+
+
 def test_at_most_three_peaks_are_explained_with_a_limited_number_of_requests(ask):
     starts = range(PEAK[0], PEAK[1], 8 * MINUTE)
     peaks = [Episode(start, start + 4 * MINUTE, {"cpu": 0.9}) for start in starts]
