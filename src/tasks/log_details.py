@@ -17,20 +17,18 @@ ARCHIVE_NAME = re.compile(r"vzdump-(?:qemu|lxc)-\d+-[\w.-]+|\b(?:vm|ct)/\d+/\d{4
 CONFIG_LINE = re.compile(r"^update VM \d+: (.+)", re.MULTILINE)
 DELETION_LINE = re.compile(r"^Removed volume '(.+)'", re.MULTILINE)
 UPLOAD_LINE = re.compile(r"^target file: (?:.*/)?(.+)", re.MULTILINE)
-DISK_COPY_LINE = re.compile(
-    r"^create full clone of (?:drive|mountpoint) (\w+ \(.+\))", re.MULTILINE
-)
+# Captures the disk and the storage that it is moved from. The log does not name the target storage.
+DISK_MOVE_LINE = re.compile(r"^create full clone of drive (\w+) \(([\w.-]+):", re.MULTILINE)
 ITEM_PATTERNS = {
     "qmrestore": ARCHIVE_NAME,
     "vzrestore": ARCHIVE_NAME,
     "qmconfig": CONFIG_LINE,
     "imgdel": DELETION_LINE,
     "imgcopy": UPLOAD_LINE,
-    "qmmove": DISK_COPY_LINE,
 }
 CLONE_TYPES = ("qmclone", "vzclone")
 MIGRATION_TYPES = ("qmigrate", "vzmigrate", "hamigrate")
-TYPES_WITH_DETAILS = frozenset((*ITEM_PATTERNS, *CLONE_TYPES, *MIGRATION_TYPES))
+TYPES_WITH_DETAILS = frozenset((*ITEM_PATTERNS, *CLONE_TYPES, *MIGRATION_TYPES, "qmmove"))
 # Options whose values are free text, which may contain credentials.
 PRIVATE_OPTIONS = ("args", "cipassword", "description", "env", "sshkeys")
 PRIVATE_VALUE = re.compile(rf"(-(?:{'|'.join(PRIVATE_OPTIONS)})) .*")
@@ -42,7 +40,8 @@ class LogDetails(NamedTuple):
     by_ha: bool | None = None  # None if the log is empty or was not read
     new_vm_id: int | None = None  # the machine that a clone creates
     target_node: str = ""  # of a migration
-    item: str = ""  # the restored backup, the changed options, or the volume or file
+    source_storage: str = ""  # of a disk move
+    item: str = ""  # the restored backup, the changed options, or the disk, volume or file
 
 
 def parse_log_details(task: Task, lines: list[str]) -> LogDetails:
@@ -57,6 +56,9 @@ def parse_log_details(task: Task, lines: list[str]) -> LogDetails:
         return details._replace(new_vm_id=int(ids[0]) if ids else None)
     if task.type in MIGRATION_TYPES and (match := MIGRATION_LINE.search(text)):
         return details._replace(target_node=sanitize(match[1], MAX_DETAIL_CHARS))
+    if task.type == "qmmove" and (match := DISK_MOVE_LINE.search(text)):
+        disk, storage = (sanitize(name, MAX_DETAIL_CHARS) for name in match.groups())
+        return details._replace(item=disk, source_storage=storage)
     if task.type in ITEM_PATTERNS and (items := ITEM_PATTERNS[task.type].findall(text)):
         item = PRIVATE_VALUE.sub(r"\1 ...", items[0]) if task.type == "qmconfig" else items[0]
         return details._replace(item=sanitize(item, MAX_DETAIL_CHARS))

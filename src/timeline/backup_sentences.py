@@ -4,7 +4,6 @@ from collections import Counter
 from typing import NamedTuple
 
 from ..tasks.failure_reasons import normalize_error
-from ..text.formatting import pluralize
 from ..text.sanitize import quote, sanitize
 from .entry import Entry
 from .merging import Group
@@ -15,15 +14,18 @@ from .phrases import (
     format_count,
     format_error,
     format_nodes,
+    format_task_error,
+    format_times,
     was_or_were,
 )
 
 
 class Result(NamedTuple):
-    """One machine's backup in one task. `error` is empty if it succeeded."""
+    """One machine's backup in one task. A complete backup has an error if a later step failed."""
 
     vm_id: int
     entry: Entry
+    is_complete: bool
     error: str
 
 
@@ -31,7 +33,7 @@ def describe_backups(phrases: Phrases, group: Group) -> str:
     """Describe a group of backup tasks. Example: Backup job "nightly": 7 of 7 succeeded."""
     first = group[0]
     results = [
-        Result(vm_id, entry, result.error)
+        Result(vm_id, entry, result.is_good, result.error)
         for entry in group
         if entry.backup
         for vm_id, result in entry.backup.results.items()
@@ -40,44 +42,63 @@ def describe_backups(phrases: Phrases, group: Group) -> str:
         return _describe_without_results(phrases, group)
     # The backup rules do not count templates, and both counts appear in the same answer.
     results = [r for r in results if r.error or r.vm_id not in phrases.template_ids] or results
-    failures = [result for result in results if result.error]
+    failures = [result for result in results if not result.is_complete]
     machine_count = len({result.vm_id for result in results})
     if machine_count <= MAX_ROUTINE_NAMES and len(failures) in (0, len(results)):
         verb = "failed to back up" if failures else "backed up"
-        machines = phrases.names((result.vm_id, result.entry) for result in results)
-        text = f"{_format_actor(phrases, first)} {verb} {machines}{_format_storage(group)}"
-        if len(results) > machine_count:
-            text += f" {len(group)} times" if machine_count == 1 else f" ({len(results)} backups)"
+        text = f"{_format_actor(phrases, first)} {verb} {_format_machines(phrases, results)}"
+        text += _format_storage(group)
+        if machine_count == 1:
+            text += format_times(len(results))
+        elif len(results) > machine_count:
+            text += f" ({len(results)} backups)"
         text += _format_reason(failures) + _format_stops(group, machine_count)
     else:
-        runs = max(Counter(entry.node for entry in group).values())
-        text = _format_title(phrases, group) + (f", {runs} runs" if runs > 1 else "")
-        text += f": {len(results) - len(failures)} of {len(results)} succeeded"
+        text = _describe_totals(phrases, group, len(results) - len(failures), len(results))
         text += _format_stops(group, machine_count)
         if failures:
-            machines = phrases.names((result.vm_id, result.entry) for result in failures)
-            text += f"; {machines} failed{_format_reason(failures)}"
+            text += f"; {_format_machines(phrases, failures)} failed{_format_reason(failures)}"
+    if late_failures := [result for result in results if result.is_complete and result.error]:
+        subject = "" if machine_count == 1 else f" for {_format_machines(phrases, late_failures)}"
+        text += f"; a step after the backup failed{subject}{_format_reason(late_failures)}"
     if first.is_running:
         return text + STILL_RUNNING
-    if first.failed and not failures:
-        return f"{text}; then the task failed{format_error(group[-1].error)}"
+    if first.failed and not (failures or late_failures):
+        return f"{text}; then the task failed{format_task_error(group)}"
     return text
+
+
+def _describe_totals(phrases: Phrases, group: Group, successes: int, total: int) -> str:
+    title, place, runs = _format_title(phrases, group), _format_place(phrases, group), _runs(group)
+    if runs == 1:
+        return f"{title}{place}: {successes} of {total} succeeded"
+    return f"{title} ran{format_times(runs)}{place}: {successes} of {total} backups succeeded"
 
 
 def _describe_without_results(phrases: Phrases, group: Group) -> str:
     """Describe tasks whose logs are unavailable, or that did not finish any machine."""
     first = group[0]
-    error = format_error(group[-1].error) if first.failed else ""
+    error = format_task_error(group) if first.failed else ""
     if first.vm_id:
         verb = "failed to back up" if first.failed else "backed up"
         verb = "began to back up" if first.is_running else verb
         machines = f"{phrases.machines(group)}{_format_storage(group)}{format_count(group)}"
         state = STILL_RUNNING if first.is_running else error
         return f"{_format_actor(phrases, first)} {verb} {machines}{state}"
+    title, place = _format_title(phrases, group), _format_place(phrases, group)
     if first.is_running:
-        return f"{_format_title(phrases, group)} is still running"
-    count = f" ({pluralize(len(group), 'task')})" if len(group) > 1 else ""
-    return f"{_format_title(phrases, group)} {'failed' if error else 'succeeded'}{count}{error}"
+        return f"{title}{place} began{STILL_RUNNING}"
+    outcome = "failed" if first.failed else "succeeded"
+    return f"{title}{place} {outcome}{format_times(_runs(group))}{error}"
+
+
+def _runs(group: Group) -> int:
+    """Count how often a job ran. Each run has one task on every node."""
+    return max(Counter(entry.node for entry in group).values())
+
+
+def _format_machines(phrases: Phrases, results: list[Result]) -> str:
+    return phrases.names((result.vm_id, result.entry) for result in results)
 
 
 def _format_actor(phrases: Phrases, entry: Entry) -> str:
@@ -87,12 +108,15 @@ def _format_actor(phrases: Phrases, entry: Entry) -> str:
 
 
 def _format_title(phrases: Phrases, group: Group) -> str:
-    first = group[0]
-    title = _format_actor(phrases, first)
+    """Name what ran. Several runs without a job name may belong to different jobs."""
+    first, is_single = group[0], _runs(group) == 1
     if not first.is_backup_job:
-        title = f"Manual backup by {title}"
-    nodes = f" on {format_nodes(group)}" if phrases.is_cluster else ""
-    return title + _format_storage(group) + nodes
+        return f"{'A manual backup' if is_single else 'Manual backups'} by {phrases.actor(first)}"
+    return _format_actor(phrases, first) if first.job or is_single else "Backup jobs"
+
+
+def _format_place(phrases: Phrases, group: Group) -> str:
+    return _format_storage(group) + (f" on {format_nodes(group)}" if phrases.is_cluster else "")
 
 
 def _format_storage(group: Group) -> str:
@@ -108,11 +132,14 @@ def _format_stops(group: Group, machine_count: int) -> str:
     if not count:
         return ""
     subject = "it" if machine_count == 1 else count
-    return f"; {subject} {was_or_were(count)} stopped temporarily (stop mode)"
+    # A backup that failed or is still running may not have started the machine again.
+    duration = "for the backup" if group[0].failed or group[0].is_running else "temporarily"
+    return f"; {subject} {was_or_were(count)} stopped {duration} (stop mode)"
 
 
 def _format_reason(failures: list[Result]) -> str:
     if not failures:
         return ""
     is_same = len({normalize_error(result.error, result.vm_id) for result in failures}) == 1
-    return ("" if is_same else " for different reasons, last") + format_error(failures[-1].error)
+    reasons = "" if is_same else " for different reasons"
+    return reasons + format_error([result.error for result in failures])

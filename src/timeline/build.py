@@ -47,6 +47,7 @@ def fetch_timeline(
     *,
     vm_ids: Collection[int] | None = None,
     limit: int = DEFAULT_LIMIT,
+    has_routine_backups: bool = True,
 ) -> Timeline:
     """Return the events that overlap a period. Times are in seconds since 1970.
 
@@ -55,8 +56,10 @@ def fetch_timeline(
         start: The start of the period, or 0 for the whole history of `vm_ids`.
         vm_ids: The machines to report on. By default, the timeline covers the cluster.
         limit: The number of events. Failures and losses may exceed it by a third.
+        has_routine_backups: Whether to include the backup jobs that succeeded.
     """
-    scope = Scope(reader, history, {m.vm_id: m for m in machines}, start, end, vm_ids)
+    machines_by_id = {machine.vm_id: machine for machine in machines}
+    scope = Scope(reader, history, machines_by_id, start, end, vm_ids, has_routine_backups)
     logs = LogReader(scope)
     entries, tasks = _fetch_entries(scope, logs)
 
@@ -65,15 +68,17 @@ def fetch_timeline(
     logs.fetch_details(groups)
     entries = [entry for group in groups for entry in group]
     entries += [part for entry in entries for part in _release_unconfirmed_parts(entry)]
-    entries = sorted((e for e in entries if _is_in_scope(scope, e)), key=_chronological)
-    groups, more_omitted = arrange(entries, limit)
+    entries = [e for e in entries if _is_in_scope(scope, e) and not _is_unconfirmed(scope, e)]
+    groups, more_omitted = arrange(sorted(entries, key=_chronological), limit)
+    unlisted = [e for group in omitted + more_omitted for e in group]
+    unlisted = [entry for entry in unlisted if not _is_unconfirmed(scope, entry)]
 
     names = MachineNames(scope, tasks)
     names.fetch_former_names(entries, logs)
     phrases = Phrases(reader, names, {m.vm_id for m in scope.machines.values() if m.template})
     groups.sort(key=lambda group: _chronological(group[0]))
     events = [_to_event(group, describe_group(phrases, group)) for group in groups]
-    return Timeline(events, _describe_limits(scope, omitted + more_omitted))
+    return Timeline(events, _describe_limits(scope, unlisted))
 
 
 def fetch_destroyed_ids(
@@ -106,6 +111,8 @@ def _is_in_scope(scope: Scope, entry: Entry) -> bool:
     """Whether an entry overlaps the period and may concern the selected machines."""
     if entry.end_time < scope.start or (entry.time > scope.end and scope.end < scope.reader.now):
         return False  # a period that ends now includes tasks from a clock that is ahead
+    if not scope.has_routine_backups and _is_routine_backup(entry):
+        return False
     if scope.vm_ids is None or entry.vm_id:
         return True
     if entry.end_time < min(scope.creation_times.values(), default=0):
@@ -114,11 +121,23 @@ def _is_in_scope(scope: Scope, entry: Entry) -> bool:
     if entry.type == "vzdump":
         if entry.backup:
             return bool(entry.vm_ids or (entry.backup.error and is_recent))
-        return is_recent or entry.failed
+        return is_recent or entry.failed or not entry.is_backup_job
     if entry.type in NODE_KINDS and is_recent:
         nodes = {machine.node for machine in scope.selected_machines}
         return bool(entry.vm_ids) or entry.node in nodes
     return bool(entry.vm_ids)
+
+
+def _is_routine_backup(entry: Entry) -> bool:
+    """Whether an entry is a successful backup job that hides no unrelated task among its parts."""
+    is_successful_job = entry.is_backup_job and not (entry.failed or entry.is_running)
+    return is_successful_job and bool(entry.backup or not entry.parts)
+
+
+def _is_unconfirmed(scope: Scope, entry: Entry) -> bool:
+    """Whether an entry is a successful backup that is not known to include a selected machine."""
+    is_successful_backup = entry.type == "vzdump" and not (entry.failed or entry.is_running)
+    return scope.vm_ids is not None and is_successful_backup and not entry.vm_ids
 
 
 def _release_unconfirmed_parts(entry: Entry) -> list[Entry]:
@@ -150,24 +169,24 @@ def _to_event(group: Group, text: str) -> Event:
         time=first.time,
         end_time=None if is_running else max(entry.end_time for entry in group),
         node=first.node,
-        user=first.parent.user if first.parent else first.user,
+        user=(first.parent or first).user or None,
         vm_ids=sorted(set().union(*(entry.vm_ids for entry in group))),
         succeeded=None if is_running and not first.failed else not first.failed,
         text=text,
     )
 
 
-def _describe_limits(scope: Scope, omitted: list[Group]) -> list[str]:
+def _describe_limits(scope: Scope, unlisted: list[Entry]) -> list[str]:
     """Say what the timeline leaves out."""
     notes = []
-    if omitted:
-        count = sum(map(len, omitted))
-        important = sum(len(group) for group in omitted if group[0].rank >= Rank.DISRUPTION)
+    if unlisted:
+        important = sum(entry.rank >= Rank.DISRUPTION for entry in unlisted)
+        events = pluralize(len(unlisted), "more event" if important else "routine event")
         if important:
-            events = pluralize(count, "more event")
-            notes.append(f"Not listed: {events}, including {important:,} failed or disruptive.")
-        else:
-            notes.append(f"Not listed: {pluralize(count, 'routine event')}.")
+            events += f", including {important:,} failed or disruptive"
+        is_one_machine = scope.vm_ids is not None and len(scope.vm_ids) == 1
+        alternative = "" if is_one_machine else ", or call list_machines with a name"
+        notes.append(f"Not listed: {events}. To see more, set since and until{alternative}.")
     indexes = scope.history.indexes
     record_starts = {node: indexes[node].complete_since for node in scope.nodes if node in indexes}
     truncated = {node: time for node, time in record_starts.items() if time > scope.start}

@@ -72,9 +72,10 @@ class Entry:
 
     @property
     def is_running(self) -> bool:
-        if self.task:
-            return self.task.is_running
-        return any(part.is_running for part in self.parts)
+        if self.task and self.task.is_running:
+            return True
+        # A bulk action can end before HA has carried out its parts.
+        return self.vm_id is None and any(part.is_running for part in self.parts)
 
     @property
     def is_backup_job(self) -> bool:

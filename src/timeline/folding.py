@@ -24,6 +24,7 @@ HA_REQUESTS = ("hastart", "hastop", "hashutdown", "hamigrate")
 CLUSTER_BULK_TYPES = ("bulk-start", "bulk-shutdown", "bulk-suspend", "bulk-migrate")
 BULK_TYPES = ("startall", "stopall", "suspendall", "migrateall", *CLUSTER_BULK_TYPES)
 HA_DELAY = 10 * MINUTE  # HA usually reacts within 20 s, but runs only four actions at a time
+NODE_SHUTDOWN_STATUS = "broken pipe"  # how stopall often ends when its node shuts down
 
 
 class Match(Flag):
@@ -83,15 +84,16 @@ FOLDS = (
     Fold((Kind.NODE_BOOT,), ("stopall", "startall", *STOPS, *STARTS), ON_NODE),
     Fold((Kind.NODE_BOOT,), STARTS, ON_NODE | Match.MANAGED | Match.FIRST, after=MINUTE),
     Fold((Kind.NODE_SHUTDOWN,), ("stopall", *STOPS), ON_NODE, after=HA_DELAY),
-    # Bulk actions on one node, and on the whole cluster.
-    Fold(("startall",), (*STARTS, "hastart"), IN_NODE_BULK),
-    Fold(("stopall",), (*SHUTDOWNS, "hastop"), IN_NODE_BULK),
+    # Bulk actions on one node, and on the whole cluster. A request to HA becomes a part only
+    # once HA carries it out.
+    Fold(("startall",), STARTS, IN_NODE_BULK),
+    Fold(("stopall",), SHUTDOWNS, IN_NODE_BULK),
     Fold(("suspendall",), ("qmsuspend",), IN_NODE_BULK),
-    Fold(("migrateall",), (*MIGRATIONS, "hamigrate"), IN_NODE_BULK),
-    Fold(("bulk-start",), (*STARTS, "hastart", "qmresume"), Match.SAME_USER),
-    Fold(("bulk-shutdown",), (*SHUTDOWNS, "hastop"), Match.SAME_USER),
+    Fold(("migrateall",), MIGRATIONS, IN_NODE_BULK),
+    Fold(("bulk-start",), (*STARTS, "qmresume"), Match.SAME_USER),
+    Fold(("bulk-shutdown",), SHUTDOWNS, Match.SAME_USER),
     Fold(("bulk-suspend",), ("qmsuspend", "qmpause"), Match.SAME_USER),
-    Fold(("bulk-migrate",), (*MIGRATIONS, "hamigrate"), Match.SAME_USER),
+    Fold(("bulk-migrate",), MIGRATIONS, Match.SAME_USER),
 )
 start_time = attrgetter("time")
 
@@ -110,7 +112,13 @@ def fold_entries(entries: list[Entry]) -> list[Entry]:
             for parent in parents:
                 if parent.request:
                     by_type[parent.type].append(parent)
-    return [entry for entry in entries if not entry.parent or entry.failed]
+    remaining = [entry for entry in entries if not entry.parent or entry.failed]
+    for entry in remaining:
+        # The action that a request delegated ran as root. The request knows who asked for it.
+        request = entry.parent.parent if entry.parent else None
+        if entry.parent and request and request.task == entry.parent.task:
+            entry.parent = request
+    return remaining
 
 
 def _unclaimed(by_type: dict[str | Kind, list[Entry]], types: Iterable[str | Kind]) -> list[Entry]:
@@ -162,6 +170,8 @@ def _is_repeat(part: Entry, other: Entry) -> bool:
 
 def _attach(fold: Fold, parent: Entry, part: Entry) -> None:
     part.parent = parent
+    if part.type == "stopall" and part.error == NODE_SHUTDOWN_STATUS:
+        part.error = ""
     if fold.delegates:
         parent.request, parent.task = parent.task, part.task
         parent.type, parent.node, parent.end_time = part.type, part.node, part.end_time

@@ -12,11 +12,12 @@ from ..tasks.vzdump_log import BackupLog
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from .entry import Entry, Kind
-from .folding import STARTS, STOPS
+from .folding import MIGRATIONS, STARTS, STOPS
 from .scope import Scope
 
 MAX_LOGS = 20  # per call
 MAX_CLONE_LOGS = 10  # to find the clones that created the selected machines
+NAME_LOGS = 2  # left over for the names of destroyed machines, which are looked up last
 HEAD_LINES = 20
 
 
@@ -27,11 +28,13 @@ class LogReader:
         self._scope = scope
         self._reader = scope.reader
         self._reserved: set[Task] = set()
+        # A call about a destroyed machine has two readers: for its name, and for its history.
+        self._budget = MAX_LOGS if scope.selected_machines else MAX_LOGS // 2
 
-    def reserve(self, tasks: Iterable[Task]) -> bool:
-        """Count these logs against the budget, or return False if they do not all fit."""
+    def reserve(self, tasks: Iterable[Task], spare: int = 0) -> bool:
+        """Count these logs against the budget, or return False unless `spare` more would fit."""
         reserved = self._reserved.union(tasks)
-        if len(reserved) > MAX_LOGS:
+        if len(reserved) + spare > self._budget:
             return False
         self._reserved = reserved
         return True
@@ -76,8 +79,10 @@ class LogReader:
         """
         entries: dict[Task, Entry] = {}
         for group in groups:
-            wanted = {entry.task: entry for entry in group if entry.task and _wants_log(entry)}
-            if self.reserve(task for task in wanted if not self._is_latest_job(task)):
+            members = [*filter(_wants_log, group), *_migrations_without_target(group)]
+            wanted = {entry.task: entry for entry in members if entry.task}
+            counted = [task for task in wanted if not self._is_latest_job(task)]
+            if not counted or self.reserve(counted, spare=NAME_LOGS):
                 entries |= wanted
         backups = [task for task in entries if task.type == "vzdump"]
         others = [task for task in entries if task.type != "vzdump"]
@@ -134,6 +139,12 @@ def _wants_log(entry: Entry) -> bool:
         or (may_be_ha and entry.type in (*STARTS, *STOPS))
         or (entry.failed and needs_log(entry.error))
     )
+
+
+def _migrations_without_target(group: list[Entry]) -> list[Entry]:
+    """Return the parts of bulk migrations that ran no task on the target: the offline ones."""
+    parts = (part for entry in group for part in entry.parts)
+    return [part for part in parts if part.type in MIGRATIONS and not part.target_node]
 
 
 def _log_endpoint(task: Task) -> Endpoint[list[str]]:

@@ -1,6 +1,6 @@
 """The phrases that the timeline's sentences share: actors, machines, nodes, counts and errors."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 
 from ..tasks.task_types import Rank
 from ..text.formatting import format_duration, join_truncated, pluralize
@@ -33,6 +33,8 @@ class Phrases:
     def actor(self, entry: Entry) -> str:
         if entry.user is None:
             return "HA"
+        if not entry.user:
+            return "An unknown user"
         is_own_token = entry.user == self._token_id
         return f"{sanitize(entry.user, 80)}{' (this server)' if is_own_token else ''}"
 
@@ -78,7 +80,12 @@ def format_count(group: Group) -> str:
     if len(subjects) > 1:
         return f" ({len(group)} times in total)"
     interval = regular_interval(group)
-    return f" {len(group)} times{f', {_format_interval(interval)}' if interval else ''}"
+    return format_times(len(group)) + (f", {_format_interval(interval)}" if interval else "")
+
+
+def format_times(count: int) -> str:
+    """Format a number of repetitions, or nothing for a single occurrence. Example: " twice"."""
+    return {1: "", 2: " twice"}.get(count, f" {count} times")
 
 
 def _format_interval(seconds: float) -> str:
@@ -88,8 +95,14 @@ def _format_interval(seconds: float) -> str:
     return f"every {format_duration(round(seconds / MINUTE) * MINUTE)}"
 
 
-def format_error(error: str) -> str:
-    return f": {quote(sanitize(error, MAX_ERROR_CHARS))}"
+def format_error(errors: Sequence[str]) -> str:
+    """Quote the error of some failures, or the last one if they differ."""
+    label = "" if len(set(errors)) == 1 else "; last error"
+    return f"{label}: {quote(sanitize(errors[-1], MAX_ERROR_CHARS))}"
+
+
+def format_task_error(group: Group) -> str:
+    return format_error([entry.error for entry in group])
 
 
 def was_or_were(count: int) -> str:

@@ -7,7 +7,7 @@ from functools import cached_property
 
 from ..models import Machine
 from ..tasks.history import TaskHistory
-from ..tasks.task import Task, parse_vm_id
+from ..tasks.task import ROOT_USER, Task, parse_vm_id
 from ..tasks.task_types import Operation
 from ..text.times import DAY
 from ..transport.reader import ClusterReader
@@ -22,6 +22,7 @@ class Scope:
         machines: All machines of the cluster, by ID.
         start: The start of the period, or 0 for the whole history of the selected machines.
         vm_ids: The selected machines, which may have been destroyed. None selects the cluster.
+        has_routine_backups: Whether to include the backup jobs that succeeded.
     """
 
     reader: ClusterReader
@@ -30,6 +31,7 @@ class Scope:
     start: float
     end: float
     vm_ids: Collection[int] | None = None
+    has_routine_backups: bool = True
 
     @property
     def selected_machines(self) -> list[Machine]:
@@ -90,8 +92,8 @@ class Scope:
         return [task for task in tasks if task.is_running or task.end_time >= time]
 
     def _may_concern(self, task: Task, start_times: list[int]) -> bool:
-        """Whether a node-level task is recent, failed, or ran while a machine's task started."""
-        if task.end_time >= self.routine_start or not task.succeeded:
+        """Whether a node-level task is recent, failed or manual, or spans a machine's task."""
+        if task.end_time >= self.routine_start or not task.succeeded or task.user != ROOT_USER:
             return True
         return bisect_left(start_times, task.start_time) < bisect_right(start_times, task.end_time)
 

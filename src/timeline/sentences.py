@@ -2,7 +2,7 @@
 
 from urllib.parse import unquote
 
-from ..tasks.task import Task
+from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import MACHINE, Operation
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
@@ -16,9 +16,9 @@ from .phrases import (
     STILL_RUNNING,
     Phrases,
     format_count,
-    format_error,
     format_nodes,
     format_route,
+    format_task_error,
     was_or_were,
 )
 
@@ -72,7 +72,7 @@ def _describe_task(phrases: Phrases, group: Group, task: Task) -> str:
         action += f" and started {'it' if len(group) == 1 else 'them'}"
     action += format_count(group)
     if first.failed:
-        return f"{actor} failed to {action}{format_error(group[-1].error)}"
+        return f"{actor} failed to {action}{format_task_error(group)}"
     if is_request:
         return f"{actor} asked HA to {action}"
     if first.is_running:
@@ -85,7 +85,9 @@ def _format_action(phrases: Phrases, group: Group, task: Task) -> str:
     first, description = group[0], task.description
     items = dict.fromkeys(entry.details.item for entry in group)
     phrase = description.phrase
-    if description.detailed_phrase and "" not in items and len(items) <= MAX_ROUTINE_NAMES:
+    # A line with several machines and several items would not show which belong together.
+    max_items = MAX_ROUTINE_NAMES if len({entry.subject for entry in group}) == 1 else 1
+    if description.detailed_phrase and "" not in items and len(items) <= max_items:
         phrase = description.detailed_phrase
     is_backup = all(":backup/" in item for item in items)
     action = phrase.format(
@@ -96,6 +98,9 @@ def _format_action(phrases: Phrases, group: Group, task: Task) -> str:
     )
     if task.operation is Operation.MIGRATE:
         return action + format_route(group)
+    storages = {entry.details.source_storage for entry in group}
+    if len(storages) == 1 and "" not in storages:
+        action += f" from storage {quote(storages.pop())}"
     if clones := [(entry.details.new_vm_id, entry) for entry in group if entry.details.new_vm_id]:
         action += f" to {phrases.names(clones)}"
     needs_node = (first.failed and phrases.is_cluster) or not first.vm_id
@@ -123,7 +128,7 @@ def _describe_failed_part(phrases: Phrases, group: Group, task: Task, parent: En
     else:
         context = f"the shutdown of {parent.node}"
     subject = f" of {phrases.machines(group)}" if group[0].vm_id else ""
-    failure = f"failed{format_count(group)} during {context}{format_error(group[-1].error)}"
+    failure = f"failed{format_count(group)} during {context}{format_task_error(group)}"
     return f"The {task.label}{subject} {failure}"
 
 
@@ -131,14 +136,16 @@ def _describe_bulk_action(phrases: Phrases, group: Group, task: Task) -> str:
     first, actor = group[0], phrases.actor(group[0])
     parts = [part for entry in group for part in entry.parts]
     label = f"a {task.label}" if len(group) == 1 else f"{len(group)} {task.label}s"
-    route = format_route(parts) if parts and parts[0].target_node else ""
+    route = format_route(parts) if any(part.target_node for part in parts) else ""
     if not route and first.type not in CLUSTER_BULK_TYPES:
         label += f" on {format_nodes(group)}"
     state = STILL_RUNNING if first.is_running else ""
+    if first.is_running and first.type == "stopall" and first.user == ROOT_USER:
+        state += ", and the node itself may be shutting down"
     if first.failed:
-        state = f"; the task failed{format_error(group[-1].error)}"
+        state = f"; the task failed{format_task_error(group)}"
     if not parts:
-        return f"{actor} ran {label}{state}"
+        return f"{actor} {'began' if first.is_running else 'ran'} {label}{state}"
     action = task.description.phrase.format(phrases.machines(parts)) + route
     action = f"began to {action}" if first.is_running else task.description.to_past(action)
     return f"{actor} {action} in {label}{state}"
