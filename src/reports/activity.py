@@ -8,8 +8,9 @@ from .period import PERIOD_ACTIVITY, fetch_period_timeline
 from .selection import Details, Selection
 
 MAX_FULL_HISTORIES = 3  # the timeline of more machines covers only the last 24 hours
-CONFIG_NOTE = "Most configuration changes leave no task and are not listed."
-FULL_HISTORY_NOTE = f"{CONFIG_NOTE} Successful backup jobs are listed for the last 24 hours only."
+MAX_RECENT_EVENTS = 5  # in the timeline of more machines
+CONFIG_NOTE = "Most configuration changes leave no task."
+FULL_HISTORY_NOTE = f"{CONFIG_NOTE} Older backup jobs are not listed."
 
 
 def activity_title(selection: Selection) -> str:
@@ -45,18 +46,25 @@ def fetch_destroyed_machines(selection: Selection) -> Details:
 
 
 def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
-    reader, machines = selection.reader, selection.all_machines
-    scope: Collection[int] | None = vm_ids
+    reader, history, machines = selection.reader, selection.history, selection.all_machines
+    # A list of all machines also shows what happened to nodes and destroyed machines.
+    scope = None if selection.filters.is_empty else vm_ids
     if selection.period:
-        scope = None if selection.filters.is_empty else vm_ids
-        timeline = fetch_period_timeline(
-            reader, selection.history, machines, selection.period, scope
+        timeline = fetch_period_timeline(reader, history, machines, selection.period, scope)
+        notes = [CONFIG_NOTE]
+    elif len(vm_ids) <= MAX_FULL_HISTORIES:
+        timeline = fetch_timeline(reader, history, machines, 0, reader.now, vm_ids=vm_ids)
+        notes = [FULL_HISTORY_NOTE]
+    else:
+        timeline = fetch_timeline(
+            reader,
+            history,
+            machines,
+            reader.now - DAY,
+            reader.now,
+            vm_ids=scope,
+            limit=MAX_RECENT_EVENTS,
+            has_routine_backups=False,  # each row has the machine's last backup
         )
-        return Details(timeline=timeline.events, activity=[*timeline.notes, CONFIG_NOTE])
-    if len(vm_ids) <= MAX_FULL_HISTORIES:
-        start, note = 0.0, FULL_HISTORY_NOTE
-    else:  # a list of all machines also shows what happened to nodes and destroyed machines
-        start, note = reader.now - DAY, CONFIG_NOTE
-        scope = None if selection.filters.is_empty else vm_ids
-    timeline = fetch_timeline(reader, selection.history, machines, start, reader.now, vm_ids=scope)
-    return Details(timeline=timeline.events, activity=[*timeline.notes, note])
+        notes = [CONFIG_NOTE] if timeline.events else []
+    return Details(timeline=timeline.events, activity=timeline.notes + notes)

@@ -38,6 +38,18 @@ def booted(at, node="pve1"):
     return row("/nodes", "node", node, uptime=NOW - START - at)
 
 
+def record_requests(monkeypatch):
+    """Return a list that receives the URL of each request."""
+    urls, send = [], Replay.send
+
+    def record_and_send(replay, request, **options):
+        urls.append(request.url)
+        return send(replay, request, **options)
+
+    monkeypatch.setattr(Replay, "send", record_and_send)
+    return urls
+
+
 @pytest.fixture
 def call(monkeypatch):
     def call_tool(*overrides, tool="list_infrastructure", **arguments):
@@ -179,8 +191,8 @@ def test_tasks_on_nodes_and_disks_have_plain_words(lines):
         '18:00 alice@pve wiped disks "sdb", "sdc", "sdd" on pve1.',
         '18:01 alice@pve failed to apply the network configuration on pve1: "bond0: no slaves".',
         (
-            '18:02 alice@pve began to move disk "scsi0 (local:100/vm-100-disk-0.qcow2)" of '
-            "VM 100 (web); the task is still running."
+            '18:02 alice@pve began to move disk "scsi0" of VM 100 (web) from storage "local"; '
+            "the task is still running."
         ),
         '18:03 alice@pve uploaded "debian.iso" on pve1.',
         '18:04 alice@pve destroyed Ceph pool "100" on pve1.',
@@ -220,7 +232,7 @@ def test_a_deletion_and_a_cleared_failure_outlast_routine_events(call):
     assert "18:00 alice@pve destroyed VM 555." in done
     assert '18:00 alice@pve failed to start VM 100 (web) on pve1: "no space".' in done
     assert len(done) == 16
-    assert re.fullmatch(r"Not listed: \d+ routine events\.", done[-1])
+    assert re.match(r"Not listed: \d+ routine events\. To see more, set since and until", done[-1])
 
 
 def test_at_most_20_logs_are_requested(call, monkeypatch):
@@ -228,13 +240,7 @@ def test_at_most_20_logs_are_requested(call, monkeypatch):
         ran(n * 200, "qmconfig", 100, f"user{n % 12}@pve", log=[f"update VM 100: -cores {n}"])
         for n in range(-30, 0)
     ]
-    urls, send = [], Replay.send
-
-    def record_and_send(replay, request, **options):
-        urls.append(request.url)
-        return send(replay, request, **options)
-
-    monkeypatch.setattr(Replay, "send", record_and_send)
+    urls = record_requests(monkeypatch)
     result = call(*changes)
     assert 0 < len([url for url in urls if "qmconfig" in url]) <= 20
     assert "-cores" in result.text
@@ -248,3 +254,127 @@ def test_a_clone_belongs_to_the_history_of_the_new_machine(lines):
         tool="list_machines",
         name="106",
     ) == ["18:01 alice@pve cloned VM 900 (tmpl) to VM 106 (spare)."]
+
+
+def test_a_broken_pipe_is_the_normal_end_of_a_node_shutdown(lines):
+    assert lines(
+        ran(0, "stopall", user=ROOT, status="broken pipe"),
+        ran(80, "startall", user=ROOT, uptime=20),
+        booted(60),
+    ) == [f"18:00 pve1 rebooted. {UNKNOWN_REBOOTER}"]
+
+
+def test_a_running_bulk_shutdown_by_root_may_be_the_nodes_own(lines):
+    (line,) = lines(ran(0, "stopall", user=ROOT, status=None))
+    assert line == (
+        "18:00 root@pam began a bulk shutdown on pve1; the task is still running, and the node "
+        "itself may be shutting down."
+    )
+
+
+def test_a_bulk_action_does_not_claim_what_ha_has_not_done(lines):
+    request = (ran(0, "migrateall", node="pve3", seconds=5), ran(1, "hamigrate", 400, node="pve3"))
+    assert lines(*request) == [
+        "18:00 alice@pve ran a bulk migration on pve3.",
+        "18:00 alice@pve asked HA to migrate VM 400 (app) from pve3.",
+    ]
+    log = [BY_HA, "starting migration of VM 400 to node 'pve2' (10.0.0.2)"]
+    (line,) = lines(*request, ran(10, "qmigrate", 400, ROOT, node="pve3", status=None, log=log))
+    assert line == (
+        "18:00 alice@pve began to migrate VM 400 (app) from pve3 to pve2 in a bulk migration; "
+        "the task is still running."
+    )
+
+
+def test_a_bulk_migration_names_the_target_of_stopped_machines(lines):
+    assert lines(
+        ran(0, "migrateall", seconds=30),
+        ran(1, "qmigrate", 101, log=["starting migration of VM 101 to node 'pve2' (10.0.0.2)"]),
+    ) == ["18:00 alice@pve migrated VM 101 (ignorer) from pve1 to pve2 in a bulk migration."]
+
+
+def test_a_task_without_a_user_has_an_unknown_actor(call):
+    event = call(ran(0, "qmreset", 100, user="")).data["timeline"][-1]
+    assert event["text"] == "18:00 An unknown user hard-reset VM 100 (web)."
+    assert event["user"] is None
+
+
+def test_one_machines_error_is_not_attributed_to_another(lines):
+    assert lines(
+        ran(0, "qmstart", 101, status="no volume 'vm-101-disk-0'"),
+        ran(5, "qmstart", 102, status="no volume 'vm-102-disk-0'"),
+    ) == [
+        (
+            "18:00 alice@pve failed to start VM 101 (ignorer), VM 102 (broken) on pve1; "
+            "last error: \"no volume 'vm-102-disk-0'\"."
+        )
+    ]
+
+
+def test_a_backup_is_complete_even_if_pruning_fails(lines):
+    pruning = "INFO: prune older backups with retention: keep-last=3\npermission denied"
+    assert lines(backup(START, 100, by="hand", _100=pruning)) == [
+        (
+            '18:00 root@pam backed up VM 100 (web) to storage "nas"; a step after the backup '
+            'failed: "permission denied".'
+        )
+    ]
+
+
+def test_a_stop_for_a_failed_backup_is_not_called_temporary(lines):
+    (line,) = lines(backup(START, 100, _100="INFO: stopping virtual guest\nno space"))
+    assert line.endswith('"no space"; it was stopped for the backup (stop mode).')
+
+
+def test_a_history_has_old_manual_backups_but_no_jobs_of_other_machines(call):
+    manual = backup(START - 3 * DAY, 100, 101, by="hand", user=ALICE)
+    hourly = [backup(START - n * HOUR, 101, options="101 --storage nas") for n in range(22)]
+    result = call(manual, *hourly, tool="list_machines", name="web")
+    backups = [event["text"] for event in result.data["timeline"] if "back" in event["text"]]
+    assert backups == ['Mon 18:00 alice@pve backed up VM 100 (web) to storage "nas".']
+
+
+def test_a_list_of_several_machines_has_only_the_important_events(call):
+    routine = [ran(100 + n * 50, "qmsnapshot", 100, f"user{n}@pve") for n in range(10)]
+    result = call(
+        ran(0, "qmrollback", 100), *routine, tool="list_machines", node="pve1", status="running"
+    )
+    events = [event["text"] for event in result.data["timeline"]]
+    assert len(events) == 5
+    assert events[0] == "18:00 alice@pve rolled back VM 100 (web) to a snapshot."
+    assert "Backup job" not in result.text
+    (note,) = [note for note in result.data["notes"] if note.startswith("Not listed: 6 routine")]
+    assert note in result.text
+
+
+def test_the_search_for_a_destroyed_machine_keeps_to_the_log_budget(call, monkeypatch):
+    overrides = [ran(-n * 200, "qmconfig", 500, f"user{n}@pve") for n in range(1, 14)]
+    for n in range(25):
+        name = "" if n else "gone"
+        overrides.append(backup(START - DAY - n * HOUR, 500 + n, name=name, id=str(500 + n)))
+        overrides.append(ran(100 - n, "qmdestroy", 500 + n))
+    urls = record_requests(monkeypatch)
+    result = call(*overrides, tool="list_machines", name="gone")
+    assert "destroyed VM 500 (gone)" in result.text
+    assert len([url for url in urls if "/log" in url]) <= 20
+
+
+def test_a_merged_line_does_not_pair_machines_with_the_wrong_details(lines):
+    changes = [
+        ran(n * 300, "qmconfig", vm_id, log=[f"update VM {vm_id}: -cores {n + 1}"])
+        for n, vm_id in enumerate((103, 100))
+    ]
+    routine = [ran(900 + n * 50, "qmsnapshot", 100, f"user{n}@pve") for n in range(10)]
+    first, *_ = lines(*changes, *routine, tool="list_machines", node="pve1", status="running")
+    assert first == "18:00 to 18:05 alice@pve reconfigured VM 100 (web), VM 103 (pausable)."
+
+
+def test_a_failure_inside_an_action_of_ha_names_who_asked(lines):
+    assert (
+        lines(
+            ran(0, "hamigrate", 400, node="pve3"),
+            ran(10, "qmigrate", 400, ROOT, node="pve3", seconds=9, status="migration aborted"),
+            ran(12, "qmstart", 400, ROOT, node="pve2", status="no space"),
+        )[-1]
+        == '18:00 The start of VM 400 (app) failed during a migration by alice@pve: "no space".'
+    )
