@@ -16,8 +16,6 @@ class Operation(Enum):
     HA_STOP = auto()  # a shutdown or a forced stop: the task does not say which
     REBOOT = auto()
     HIBERNATE = auto()
-    BULK_START = auto()
-    BULK_SHUTDOWN = auto()
     BACKUP = auto()
     RESTORE = auto()
     MIGRATE = auto()
@@ -151,12 +149,8 @@ _TABLE = {
     "push_file": _guest("file copy", "copy a file into {}", "copied", ROUTINE),
     "pull_file": _guest("file copy", "copy a file out of {}", "copied", ROUTINE),
     # Bulk actions
-    "startall": TaskType("bulk start", "start {}", "started", CHANGE, "", Operation.BULK_START),
-    "stopall": TaskType(
-        "bulk shutdown", "shut down {}", "shut", CHANGE, "", Operation.BULK_SHUTDOWN
-    ),
-    "bulk-start": TaskType("bulk start", "start {}", "started", CHANGE),
-    "bulk-shutdown": TaskType("bulk shutdown", "shut down {}", "shut", CHANGE),
+    "startall bulk-start": TaskType("bulk start", "start {}", "started", CHANGE),
+    "stopall bulk-shutdown": TaskType("bulk shutdown", "shut down {}", "shut", CHANGE),
     "suspendall bulk-suspend": TaskType("bulk suspend", "suspend {}", "suspended", CHANGE),
     "migrateall bulk-migrate": TaskType("bulk migration", "migrate {}", "migrated", CHANGE),
     # Storage content. The ID is "104@usb" for a machine's volume, otherwise the storage.
