@@ -19,6 +19,7 @@ from ..tasks.history import NODE_TASKS
 from ..tasks.task_types import Operation
 from ..text.formatting import join_truncated
 from ..text.times import DAY
+from ..timeline.ha import recoveries
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
@@ -136,13 +137,19 @@ def _fetch_stopped_machines(context: RuleContext) -> list[Machine]:
 
 
 def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
-    """Report the machines that HA restarted in the last day."""
+    """Report the machines that HA restarted or recovered in the last day."""
     reader = context.reader
     restarted, descriptions = [], []
+    recovered: dict[str, list[tuple[Machine, int]]] = defaultdict(list)  # by the lost node
     for machine in context.machines:
         if not (machine.runs and machine.managed):
             continue
-        if restarts := fetch_ha_restarts(reader, context.history, machine):
+        restarts = fetch_ha_restarts(reader, context.history, machine)
+        for task, lost_node in recoveries(context.history, machine.vm_id).items():
+            if task.start_time in restarts:
+                restarts.remove(task.start_time)
+                recovered[lost_node].append((machine, task.start_time))
+        if restarts:
             count = f" {len(restarts)} times" if len(restarts) > 1 else ""
             descriptions.append(f"{machine.short}{count} {reader.times.when(*restarts)}")
             restarted.append(machine)
@@ -151,6 +158,12 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
         pronoun = inflect(restarted, "it", "they")
         text = f"HA restarted {names} because {pronoun} had stopped without a stop task."
         yield machine_finding(Severity.WARNING, text, restarted)
+    for lost_node, starts in recovered.items():
+        machines = list({machine.vm_id: machine for machine, _ in starts}.values())
+        names = join_truncated(machine.short for machine in machines)
+        when = reader.times.when(*(time for _, time in starts))
+        text = f"HA recovered {names} {when} after losing node {lost_node}."
+        yield machine_finding(Severity.WARNING, text, machines)
 
 
 RULES = (

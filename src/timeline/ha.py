@@ -4,10 +4,10 @@ HA runs its tasks as root@pam, so the user is no evidence. The sequence of a mac
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from ..inventory.stops import fetch_ha_restarts
-from ..tasks.history import IDENTITY_RESETS, STOP_TYPES
+from ..tasks.history import IDENTITY_RESETS, STOP_TYPES, TaskHistory
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
 from .entry import Entry, Kind
@@ -18,7 +18,7 @@ from .scope import Scope
 def mark_recoveries(scope: Scope, entries: Iterable[Entry]) -> None:
     """Mark the starts of HA-managed machines that had last run on another node."""
     for vm_id, starts in _root_starts(entries).items():
-        lost_nodes = dict(_unexplained_moves(scope.history.with_subtasks(str(vm_id))))
+        lost_nodes = recoveries(scope.history, vm_id)
         for entry in starts:
             if entry.task in lost_nodes:
                 entry.type, entry.lost_node = Kind.HA_RECOVERY, lost_nodes[entry.task]
@@ -44,11 +44,12 @@ def _root_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]]:
     return starts
 
 
-def _unexplained_moves(tasks: Iterable[Task]) -> Iterator[tuple[Task, str]]:
-    """Yield each start of a machine that was running on another node, and that node."""
+def recoveries(history: TaskHistory, vm_id: int) -> dict[Task, str]:
+    """Return the starts of a machine that was still running on another node, with that node."""
+    lost_nodes = {}
     running_on = ""  # empty if the machine was stopped or its node is unknown
     migration: Task | None = None
-    for task in sorted(tasks, key=lambda task: task.start_time):
+    for task in sorted(history.with_subtasks(str(vm_id)), key=lambda task: task.start_time):
         if task.type == "hamigrate":
             continue
         if task.operation is Operation.MIGRATE:
@@ -60,7 +61,8 @@ def _unexplained_moves(tasks: Iterable[Task]) -> Iterator[tuple[Task, str]]:
                 running_on = task.node
         elif task.type in STARTS and task.succeeded:
             if running_on not in ("", task.node):
-                yield task, running_on
+                lost_nodes[task] = running_on
             running_on = task.node
         elif task.succeeded and (task.type in STOP_TYPES or task.operation in IDENTITY_RESETS):
             running_on = ""
+    return lost_nodes

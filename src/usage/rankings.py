@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from ..models import Machine
 from ..text.formatting import format_percent, format_rate, pluralize
 from ..text.period import Span
-from .figures import format_statistic, format_value
+from .figures import format_statistic
 from .samples import Metric, Summary
 
 RANKED_MACHINES = 3

@@ -127,6 +127,7 @@ def test_a_bulk_migration_names_its_machines_and_target(lines):
 
 def test_a_recovery_names_the_lost_node_and_the_new_one(call):
     result = call(
+        ran(-900, "qmstart", 400, ROOT),
         ran(-600, "qmigrate", 400, seconds=20),
         ran(-598, "qmstart", 400, ROOT, node="pve2"),
         ran(0, "qmstart", 400, ROOT, node="pve3"),
@@ -142,6 +143,9 @@ def test_a_recovery_names_the_lost_node_and_the_new_one(call):
         "text": "18:00 HA recovered VM 400 (app) on pve3 after losing node pve2.",
     }
     assert event["text"] in result.data["done"]
+    assert [line for line in result.data["attention"] if "VM 400" in line] == [
+        "WARNING: HA recovered VM 400 (app) at 18:00 (1 h ago) after losing node pve2."
+    ]
 
 
 @pytest.mark.parametrize(("log", "actor"), [([BY_HA], "HA"), (["TASK OK"], ROOT), ([], ROOT)])
