@@ -22,7 +22,8 @@ TIMEFRAMES = {  # by major version: the seconds per row, and the number of rows
     | {"month": (1800, 1440), "year": (6 * HOUR, 1440)},
 }
 MAX_READINGS_PER_ROW = 30  # a coarser row is computed from this many of its minutes
-PRESSURES = ("cpusome", "iosome", "iofull", "memorysome", "memoryfull")
+# These are 0 in the recorded rows, which makes a row much shorter than six fractions would.
+NO_PRESSURE = {f"pressure{name}": 0 for name in ("iosome", "iofull", "memorysome", "memoryfull")}
 
 
 class Episode(NamedTuple):
@@ -49,8 +50,8 @@ def node_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2
     fixed |= {"swaptotal": 0, "swapused": 0}
     load = {"cpu": usage["cpu"], "iowait": 0.004, "netin": 2 * MIB, "netout": MIB}
     load |= {"loadavg": usage["cpu"] * usage["maxcpu"]}
-    load |= {f"pressure{name}": 0.3 for name in PRESSURES}
-    return _source(fixed, load, episodes, swing)
+    load |= {"pressurecpusome": 0.3}
+    return _source(fixed | NO_PRESSURE, load, episodes, swing)
 
 
 def guest_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2) -> Source:
@@ -62,8 +63,9 @@ def guest_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.
     cpu = usage["cpu"]
     load = {"cpu": cpu, "diskread": cpu * MIB, "diskwrite": cpu * 3 * MIB}
     load |= {"netin": cpu * MIB, "netout": cpu * 2 * MIB}
-    load |= {f"pressure{name}": cpu for name in ("cpufull", *PRESSURES)}
-    running = _source(fixed | {"mem": usage["mem"], "memhost": usage["mem"]}, load, episodes, swing)
+    load |= {"pressurecpusome": cpu, "pressurecpufull": cpu}
+    memory = {"mem": usage["mem"], "memhost": usage["mem"]}
+    running = _source(fixed | memory | NO_PRESSURE, load, episodes, swing)
 
     def values_at(moment: int) -> Row:
         values = running(moment)

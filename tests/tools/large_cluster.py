@@ -1,6 +1,7 @@
 """A large fake cluster whose nodes have a full task history, for the benchmark and the soak run."""
 
 import asyncio
+import gzip
 import json
 import subprocess
 import sys
@@ -70,14 +71,17 @@ def backup_log_json(upid: str, vm_ids: tuple[int, ...]) -> str:
 
 
 @cache
-def rrd_json(is_guest: bool, has_peak: bool, timeframe: str, consolidation: str) -> str:
-    """Return a full-size `rrddata` response: 1,440 rows and about 650 kB for a day."""
+def rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation: str) -> bytes:
+    """Return a full-size `rrddata` response, compressed with gzip as by pveproxy.
+
+    A day has 1,440 rows and about 600 kB before compression.
+    """
     episodes = [PEAK] if has_peak else []
     source = (guest_source if is_guest else node_source)(USAGE, episodes)
     rows = rrd_rows(source, {"timeframe": timeframe, "cf": consolidation}, NOW)
     # Like Perl, write 15 significant digits and no spaces.
     rows = json.loads(json.dumps(rows), parse_float=lambda text: float(f"{float(text):.15g}"))
-    return json.dumps(rows, separators=(",", ":"))
+    return gzip.compress(json.dumps({"data": rows}, separators=(",", ":")).encode())
 
 
 def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = False) -> Cluster:
@@ -116,7 +120,9 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
             data = backup_log_json(rest[2], vm_ids_by_node[rest[0]])
         elif with_rrd and rest[-1:] == ["rrddata"] and "storage" not in rest:
             timeframe, consolidation = request.query["timeframe"], request.query.get("cf", "")
-            data = rrd_json(len(rest) > 2, rest[0] == PEAK_NODE, timeframe, consolidation)
+            body = rrd_body(len(rest) > 2, rest[0] == PEAK_NODE, timeframe, consolidation)
+            headers = {"Content-Encoding": "gzip"}
+            return web.Response(body=body, headers=headers, content_type="application/json")
         elif "agent" in rest:
             data = json.dumps({"result": AGENT_RESULTS[rest[-1]]})
         elif (healthy_data := healthy.response(path, healthy.RESPONSES)) is not None:
