@@ -2,12 +2,12 @@
 
 from collections import defaultdict
 
-from ..models import FileSystem, Machine
+from ..models import FULL, FileSystem, Machine
 from ..text.formatting import format_percent, join_truncated, pluralize
 from ..text.sanitize import quote
 from ..usage.rankings import format_all_machines
 
-MAX_FULLEST = 5
+MIN_FULLEST = 5  # and all others that are nearly full
 
 
 def describe_details(machines: list[Machine]) -> list[str]:
@@ -23,9 +23,10 @@ def _describe_file_systems(machines: list[Machine]) -> list[str]:
     running = [machine for machine in machines if machine.runs]
     known = [(machine, disk) for machine in running if (disk := _fullest_disk(machine))]
     known.sort(key=lambda item: -item[1].fullness)
+    count = max(MIN_FULLEST, sum(disk.fullness >= FULL for _, disk in known))
     fullest = ", ".join(
         f"{machine.short} {quote(disk.mountpoint)} {format_percent(disk.fullness)}"
-        for machine, disk in known[:MAX_FULLEST]
+        for machine, disk in known[:count]
     )
     lines = [f"Fullest guest file systems: {fullest}."] if fullest else []
     return lines + _describe_unknown("File system usage is", len(running) - len(known), "running ")

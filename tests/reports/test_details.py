@@ -4,11 +4,14 @@ import asyncio
 from collections import Counter
 
 import anyio
+import pytest
 from aiohttp import web
 from mcp import Client
 
 from src import server
-from src.rendering.response import MAX_RESPONSE_CHARS
+from src.models import FileSystem, Machine, Machines, Usage
+from src.rendering.response import MAX_RESPONSE_CHARS, render
+from src.reports.digest import describe_details
 from tests.support.overrides import ETHERNET, answer, disk_on, guest, response_for
 from tests.support.rrd import serve_rrd_data
 from tests.support.scenarios import NOW, healthy_scenario
@@ -109,6 +112,66 @@ def test_rows_that_do_not_fit_are_counted_and_the_digest_still_covers_them(
     assert len(result.data["machines"]) + result.data["not_shown"] == 12
     assert f"Not shown: {result.data['not_shown']} more rows" in result.text
     assert "VM 111 (application-server-011.example.com)." in result.text
+
+
+def running_vm(vm_id, **fields):
+    defaults = {"name": f"app-{vm_id}", "node": "pve1", "type": "qemu", "status": "running"}
+    defaults |= {"cpu": 0.1234, "cpus": 4, "memory_used": 3 * GIB, "memory_total": 4 * GIB}
+    return Machine(vm_id=vm_id, **defaults | {"uptime": 30 * DAY} | fields)
+
+
+def render_machines(machines):
+    """Render machines beside as much other content as a busy period has."""
+    text, data = render(Machines(summary="", notes=["x" * 5000], machines=machines))
+    assert max(len(text), len(str(data))) <= MAX_RESPONSE_CHARS
+    return text, data
+
+
+@pytest.mark.parametrize(
+    ("count", "peak_fields"),
+    [(35, 12), (36, 5), (70, 5), (71, 1), (100, 1)],
+)
+def test_every_machine_with_usage_fits_into_a_list(count, peak_fields):
+    fields = {}
+    for metric, value in {"cpu": 0.1234, "memory": 3 * GIB, "disk": 900_000, "network": 1}.items():
+        fields |= {f"{metric}_average": value, f"{metric}_peak": 2 * value}
+        fields |= {f"{metric}_peak_at": NOW, f"{metric}_peak_time": "Thu 02:10"}
+    usage = Usage(running_share=1, coverage=0.9995, **fields)
+    text, data = render_machines([running_vm(100 + n, usage=usage) for n in range(count)])
+    assert data["not_shown"] == 0
+    assert sum("_peak" in key for key in data["machines"][0]["usage"]) == peak_fields
+    assert text.count("memory average 3.0 GiB, peak 6.0 GiB at Thu 02:10") == count
+
+
+def test_a_long_list_omits_only_the_details_that_repeat_other_fields():
+    root = {"disk_used": GIB, "disk_total": 9 * GIB, "storages": ("nas",), "last_backup": NOW}
+    plain = {"fullest_disk": FileSystem("/", GIB, 9 * GIB), "disks_on": "nas"}
+    notable = {"fullest_disk": FileSystem("/var", GIB, 2 * GIB), "disks_on": "nas (not active)"}
+    machines = [running_vm(100 + n, **root, **plain, last_backup_time="02:10") for n in range(99)]
+    _, data = render_machines([*machines, running_vm(199, **root, **notable)])
+    first, *_, last = data["machines"]
+    assert data["not_shown"] == 0
+    assert first.keys() >= root.keys()
+    assert not first.keys() & {*plain, "last_backup_time"}
+    assert last.keys() >= notable.keys()
+
+
+def test_stopped_and_idle_machines_are_dropped_first():
+    stopped = [running_vm(n, status="stopped", cpu=0) for n in range(100, 110)]
+    idle = [running_vm(n, cpu=0.01) for n in range(200, 500)]
+    notable = [running_vm(900, cpu=0.9), running_vm(901, status="stopped", cpu=0, lock="backup")]
+    text, data = render_machines(stopped + idle + notable)
+    vm_ids = [machine["vm_id"] for machine in data["machines"]]
+    assert vm_ids == [*range(200, 198 + len(vm_ids)), 900, 901]
+    assert "VM 901 " in text
+    assert "VM 100 " not in text
+
+
+def test_the_digest_names_every_guest_that_is_nearly_full():
+    machines = [running_vm(100 + n, disk_used=99 - n, disk_total=100) for n in range(20)]
+    fullest = describe_details(machines)[0]
+    assert fullest.endswith('VM 109 (app-109) "/" 90%.')
+    assert fullest.count("VM ") == 10
 
 
 def test_only_calls_with_a_period_or_details_report_progress(demo, configured):
