@@ -136,9 +136,10 @@ def failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]
     For example, a hook script failed after good backups, or the storage was unreachable.
     """
     last_by_storage = {(log.task.node, log.storage, log.task.id): log for log in reversed(logs)}
-    last_by_node = {(log.task.node, log.task.id): log for log in reversed(logs)}
+    last_jobs = {log.task.node: log for log in reversed(logs) if not log.task.id}
     for log in last_by_storage.values():
-        # A task that failed before it logged its storage is superseded by any later task.
-        is_current = log.storage or log is last_by_node[log.task.node, log.task.id]
+        # A job that failed before it logged its storage is superseded by any later job. If the
+        # task was for one machine, `failed_outcomes` compares it with that machine's later backups.
+        is_current = log.storage or log is last_jobs.get(log.task.node)
         if log.error and is_current and log.task.end_time > since:
             yield log

@@ -623,3 +623,10 @@ def test_any_backup_log_can_be_parsed(lines: list[str], row: Row) -> None:
     for vm_id, result in log_path.results.items():
         assert result.error.isprintable()
         assert result.error or vm_id in finished
+
+
+def test_an_early_failure_of_one_machine_is_superseded_by_the_next_job(monkeypatch: Patch) -> None:
+    manual = failed_backup(LAST_NIGHT - HOUR, "unable to find command 'lvcreate'", id="100")
+    overrides = NIGHTLY_JOB, manual, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP
+    result, _ = play(backup_scenario("", MORNING, *overrides), monkeypatch)
+    assert not result.data["attention"]
