@@ -9,8 +9,10 @@ from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
 from ..tasks.history import fetch_machine_tasks
 from ..tasks.task import Task
 from ..transport.api import Api
-from ..transport.endpoints import ResourceRow
+from ..transport.endpoint import DETAIL_TIMEOUT
+from ..transport.endpoints import PERMISSIONS, ResourceRow
 from ..transport.failover import connect_to_quorate_node, fail_over
+from ..transport.permissions import has_privilege
 from ..transport.reader import ClusterReader, unknown_node_error
 from ..transport.values import Row, parse_int
 
@@ -125,11 +127,7 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
     if node and node not in node_statuses:
         raise unknown_node_error(node, node_statuses)
     if not machine:
-        raise ProxmoxError(
-            f"Machine {vm_id} does not exist, or the token {api.settings.token_id} lacks VM.Audit "
-            f"on /vms/{vm_id}",
-            "Call list_machines to see the available machines.",
-        )
+        raise _explain_missing_machine(api, vm_id)
     if node and machine.node != node:
         raise ProxmoxError(
             f"{machine.short} is on {machine.node}, not on {node}",
@@ -141,6 +139,17 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
             "Check the node's power. If HA manages the machine, call list_machines in 3 minutes.",
         )
     return machine
+
+
+def _explain_missing_machine(api: Api, vm_id: int) -> ProxmoxError:
+    """Return the error for an unlisted machine. Proxmox omits those that a token may not audit."""
+    cause, path = f"Machine {vm_id} was not found", f"/vms/{vm_id}"
+    permissions = ClusterReader(api, DETAIL_TIMEOUT).fetch_dict(PERMISSIONS)
+    if not has_privilege(permissions, path if path in permissions else "/vms", "VM.Audit"):
+        cause += (
+            f": it does not exist, or the token {api.settings.token_id} lacks VM.Audit on {path}"
+        )
+    return ProxmoxError(cause, "Call list_machines to see the available machines.")
 
 
 def fetch_live_state(api: Api, machine: Machine) -> tuple[Machine, Row]:
