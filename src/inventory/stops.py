@@ -74,6 +74,12 @@ class StopInfo(NamedTuple):
     node_memory_ratio: float = 0  # the node's memory usage at a stop without a task
 
     @property
+    def is_time_estimated(self) -> bool:
+        """True if the time comes from RRD data rather than from a task."""
+        is_by_task = self.cause in (StopCause.BY_TASK, StopCause.IN_BULK)
+        return not (is_by_task and self.task and self.task.succeeded)
+
+    @property
     def was_intended(self) -> bool:
         """True unless the evidence shows that the machine was meant to keep running."""
         if self.cause is StopCause.NO_STOP_TASK:  # the guest may have shut down after a timeout

@@ -93,7 +93,7 @@ def _imminent_expiry(certificate: CertificateRow, now: float) -> float | None:
 def _describe_expiry(expiry: float, times: TimeFormatter) -> str:
     if expiry < times.now:
         return f"expired {times.when(expiry)}"
-    return f"expires at {times.format(expiry)}"
+    return f"expires {times.format_moment(expiry)}"
 
 
 def check_token_expiry(context: RuleContext) -> Iterator[Finding]:

@@ -29,7 +29,7 @@ class TimeFormatter:
 
     def format_with_age(self, time: float) -> str:
         """Format a past time with its age. Example: Thu 23:41 (20 h ago)."""
-        return f"{self.format(time)} ({self._format_ages(time)})"
+        return f"{self.format(time)} ({self._format_ages(time, time)})"
 
     def format_span(self, start: float, end: float, joiner: str = "to") -> str:
         """Format two times, naming a common day only once. Example: Thu 09:00 to 12:00."""
@@ -47,17 +47,23 @@ class TimeFormatter:
         first, last = ordered[0], ordered[-1]
         return f"{self.format_span(first, last)} ({self._format_ages(first, last)})"
 
-    def when(self, *times: float) -> str:
+    def format_moment(self, time: float, is_estimate: bool = False) -> str:
+        """Format a time with its prepositions. Examples: at about 18:05, on 2026-12-27 at 23:41."""
+        clock = f"at {'about ' if is_estimate else ''}{self._format_clock(time)}"
+        day = self._format_day(time)
+        return f"on {day} {clock}" if day else clock
+
+    def when(self, *times: float, is_estimate: bool = False) -> str:
         """Say when something happened, as a phrase with its preposition and age.
 
         Examples: at 18:05 (2 h ago), on Thu at 23:41 (20 h ago), between 01:01 and 01:44 (7 h ago).
         """
         first, last = min(times), max(times)
         ages = self._format_ages(first, last)
-        if first // MINUTE != last // MINUTE:
-            return f"between {self.format_span(first, last, 'and')} ({ages})"
-        day = self._format_day(first)
-        return f"{f'on {day} ' if day else ''}at {self._format_clock(first)} ({ages})"
+        if first // MINUTE == last // MINUTE:
+            return f"{self.format_moment(first, is_estimate)} ({ages})"
+        span = self.format_span(first, last, "and")
+        return f"between {'about ' if is_estimate else ''}{span} ({ages})"
 
     def to_local(self, time: float) -> datetime:
         return datetime.fromtimestamp(time, self.zone)
@@ -77,15 +83,19 @@ class TimeFormatter:
             return f"{local:%H:%M}"
         return f"{local:%H:%M} {local.tzname()}"
 
-    def _format_ages(self, *times: float) -> str:
-        if max(times) > self.now + MINUTE:
+    def _format_ages(self, first: float, last: float) -> str:
+        if last > self.now + MINUTE:
             return "by a clock that is ahead"
-        ages = dict.fromkeys(_format_age(self.now - time) for time in times)
-        return f"{' to '.join(ages)} ago"
+        oldest, newest = _format_age(self.now - first), _format_age(self.now - last)
+        if oldest == newest or first // MINUTE == last // MINUTE:
+            return f"{newest} ago"
+        return f"{oldest} to {newest} ago"
 
 
 def _format_age(seconds: float) -> str:
     """Format an age in its largest unit. Examples: 5 min, 5 h, 3 days."""
+    if seconds < MINUTE:
+        return "under 1 min"
     if seconds < HOUR:
-        return f"{max(1, int(seconds // MINUTE))} min"
+        return f"{int(seconds // MINUTE)} min"
     return f"{seconds / HOUR:.0f} h" if seconds < 2 * DAY else f"{seconds / DAY:.0f} days"

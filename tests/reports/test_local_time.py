@@ -90,6 +90,7 @@ def test_times_before_a_change_of_daylight_saving_time_name_their_zone():
 @pytest.mark.parametrize(
     ("age", "expected"),
     [
+        (5, "at 00:29 (under 1 min ago)"),
         (HOUR / 4, "at 00:15 (15 min ago)"),
         (HOUR, "on Thu at 23:30 (1 h ago)"),
         (6 * DAY, "on Sat at 00:30 (6 days ago)"),
@@ -99,3 +100,9 @@ def test_times_before_a_change_of_daylight_saving_time_name_their_zone():
 def test_the_day_is_named_unless_it_is_today_in_local_time(age, expected):
     times = TimeFormatter(paris("2026-12-25 00:30"), PARIS)
     assert times.when(times.now - age) == expected
+
+
+def test_times_within_one_minute_have_one_age():
+    first = paris("2026-12-25 01:01")
+    times = TimeFormatter(first + 6.5 * HOUR + 20, PARIS)
+    assert times.when(first, first + 40) == "at 01:01 (6 h ago)"
