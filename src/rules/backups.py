@@ -41,8 +41,10 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
     due = due_backups(jobs)
     logs = fetch_backup_logs(context.reader, context.history, context.machines, due)
-    if context.is_cluster_wide:
-        yield from check_running_backups(context, jobs, logs)
+    for finding in check_running_backups(context, jobs, logs):
+        # A list of a few machines mentions a running backup only if one of them holds it up.
+        if context.is_cluster_wide or (finding.vm_ids and finding.severity is not Severity.OK):
+            yield finding
     yield from _check_last_backups(context, due, logs)
     if not due:
         yield from _check_unscheduled_backups(machines, logs, context.reader.times)
@@ -70,7 +72,7 @@ def _check_last_backups(
     for log in failed_task_logs(logs, times.now - DAY):
         if log.error not in reported_errors:
             yield _failed_task_finding(log, times)
-    yield from _summarize_outcomes(outcomes, due, times)
+    yield from _summarize_outcomes(context, outcomes, due)
 
 
 def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
@@ -118,7 +120,7 @@ def _failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
 
 
 def _summarize_outcomes(
-    outcomes: list[BackupOutcome], due: DueBackups, times: TimeFormatter
+    context: RuleContext, outcomes: list[BackupOutcome], due: DueBackups
 ) -> Iterator[Finding]:
     """Count the machines with a good backup on each storage, and name those with none yet."""
     good: dict[str, list[BackupOutcome]] = defaultdict(list)
@@ -131,14 +133,37 @@ def _summarize_outcomes(
     due_counts = Counter(storage for _, storage in due)
     for storage, group in good.items():
         count = f"{len(group)} of {pluralize(due_counts[storage], 'machine')}"
-        when = times.when(*(outcome.last_good_time for outcome in group))
-        text = f"{count} {inflect(group, 'was', 'were')} backed up{_format_target(storage)} {when}."
+        when = context.reader.times.when(*(outcome.last_good_time for outcome in group))
+        text = f"{count} {inflect(group, 'was', 'were')} backed up{_format_target(storage)} {when}"
+        rest = _describe_rest(context, storage, outcomes, due)
+        text += f". Others: {rest}." if rest else "."
         yield _outcome_finding(Severity.OK, text, group)
     for storage, group in never.items():
         names = join_truncated(outcome.machine.short for outcome in group)
         verb = inflect(group, "has", "have")
         text = f"{names} {verb} no known backup on storage {quote(storage)} yet."
         yield _outcome_finding(Severity.OK, text, group)
+
+
+def _describe_rest(
+    context: RuleContext, storage: str, outcomes: list[BackupOutcome], due: DueBackups
+) -> str:
+    """Count the machines that lack a current backup on a storage. Example: 1 failed, 2 missed."""
+    outcomes_by_id = {o.machine.vm_id: o for o in outcomes if o.storage == storage}
+    counts: Counter[str] = Counter()
+    for (vm_id, due_storage), (_, machine) in due.items():
+        outcome = outcomes_by_id.get(vm_id)
+        if due_storage != storage or (outcome and outcome.is_up_to_date):
+            continue
+        if outcome and outcome.is_problem:
+            counts["missed" if outcome.was_missed else "failed"] += 1
+        elif outcome:
+            counts["not backed up yet"] += 1
+        elif machine.node in context.reader.offline:
+            counts["on an offline node"] += 1
+        else:
+            counts["with no known result"] += 1
+    return ", ".join(f"{count} {state}" for state, count in counts.items())
 
 
 def _outcome_finding(severity: Severity, text: str, group: list[BackupOutcome]) -> Finding:

@@ -42,6 +42,14 @@ def test_a_stuck_backup_names_its_machine_and_those_that_wait(monkeypatch):
     ]
 
 
+def test_a_list_of_machines_warns_only_about_their_own_stuck_backup(monkeypatch):
+    overrides = NIGHTLY_JOB, *PREVIOUS_BACKUPS, running_at(200)
+    scenario = backup_scenario("", LAST_NIGHT + 5 * HOUR, *overrides)
+    for name, is_stuck in (("200", True), ("100", False)):
+        listing = scenario._replace(tool="list_machines", arguments={"name": name})
+        assert ("It may be stuck" in play(listing, monkeypatch)[0].text) is is_stuck
+
+
 def test_a_backup_whose_progress_ended_hours_ago_is_stuck(monkeypatch):
     stuck = running_at(101, progress(3, "5s"))
     (finding,) = overview_after(monkeypatch, 5 * HOUR, *PREVIOUS_BACKUPS, stuck)["attention"]
