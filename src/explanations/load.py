@@ -59,7 +59,7 @@ def _format_top_users(
 
 def _format_usage(resource: Resource, amount: float) -> str:
     if resource is Resource.CPU:
-        return f"{amount:.1f} cores"
+        return f"{amount:.1f} cores" if amount >= 0.1 else "less than 0.1 cores"
     return f"{format_bytes(amount)}/s" if resource is Resource.DISK else format_bytes(amount)
 
 

@@ -1,4 +1,4 @@
-"""Stale locks, and machines on a node that is no longer in the cluster."""
+"""Abnormal states, stale locks, and machines on a node that is no longer in the cluster."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -6,6 +6,8 @@ from typing import NamedTuple
 from ..inventory.machines import CREATION_LOCKS
 from ..models import KINDS, Machine
 from ..text.formatting import join_truncated
+
+PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
 
 
 class Problem(NamedTuple):
@@ -16,6 +18,11 @@ class Problem(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.cause} {self.advice}"
+
+
+def format_state(status: str) -> str:
+    """Format a QEMU state to follow "is". Examples: paused, in state io-error."""
+    return status if status in PAUSED_STATES else f"in state {status}"
 
 
 def unlock_advice(*machines: Machine) -> str:

@@ -1,6 +1,6 @@
 """Refuse power actions that cannot work, before anything is sent."""
 
-from ..explanations.machines import unlock_advice
+from ..explanations.machines import format_state, unlock_advice
 from ..models import BROKEN, Action, ProxmoxError
 from ..text.sanitize import quote
 from .advice import HA_ERROR_ADVICE, check_later_advice, force_stop_advice
@@ -88,5 +88,6 @@ def _halted_guest_error(request: PowerRequest, disk_idle_note: str) -> ProxmoxEr
             f"Run qm resume {machine.vm_id} on {machine.node} first. If resuming does not help, "
             f"{force_stop_advice(request)}"
         )
-    state = f"{machine.label} is in state {machine.status}, so a {request.action} would not work."
+    state = f"{machine.label} is {format_state(machine.status)}"
+    state += f", so a {request.action} would not work."
     return ProxmoxError(f"{state} {machine.trouble} {disk_idle_note}".rstrip(), advice)

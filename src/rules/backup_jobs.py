@@ -78,8 +78,11 @@ def _check_included_volumes(context: RuleContext, jobs: list[BackupJob]) -> Iter
     for job_name, tree in reader.fetch_many(endpoints).items():
         if isinstance(tree, ProxmoxError):
             if "does not exist" in tree.detail:
-                text = f"Backup job {job_name} cannot run. {tree.cause} Edit or remove the job"
-                yield Finding(Severity.WARNING, f"{text} in Datacenter > Backup.")
+                text = (
+                    f"Backup job {job_name} cannot run: {quote(tree.detail)}. Edit or remove the "
+                    "job in Datacenter > Backup."
+                )
+                yield Finding(Severity.WARNING, text)
             else:
                 reader.gaps.add("disks excluded from backups", tree)
             continue

@@ -76,7 +76,7 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
         text = f"Disk {_describe_disk_problem(disk)}. {advice}"
         yield Finding(Severity.WARNING, text, nodes=[disk.node])
     if others := [disk for disk, _ in disks[MAX_DISK_FINDINGS:]]:
-        problems = join_truncated(map(_describe_disk_problem, others))
+        problems = join_truncated(map(_describe_disk_problem, others), "; ")
         text = f"More disks need to be backed up and replaced: {problems}."
         yield Finding(Severity.WARNING, text, nodes=sorted({disk.node for disk in others}))
 
@@ -148,7 +148,7 @@ def _describe_pool_problem(pool: ZfsPool) -> str:
     text = f"ZFS pool {quote(pool.name)} on {pool.node} is {pool.health}"
     if problems:
         text += " but has problems" if pool.health == "ONLINE" else ""
-        text += f": {join_truncated(problems)}"
+        text += f": {join_truncated(problems, '; ')}"
     advice = " ".join(filter(None, [details.get("status"), details.get("action")]))
     return f"{text}. ZFS says: {quote(sanitize(advice, 500))}" if advice else f"{text}."
 

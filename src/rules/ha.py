@@ -103,16 +103,16 @@ def _clock_finding(lags: dict[str, int]) -> Finding:
     late = {node: lag for node, lag in lags.items() if lag > 1}
     text = "The nodes' clocks differ, but HA needs them in sync."
     if late:
-        amounts = (f"{node} is {format_duration(lag)} behind" for node, lag in late.items())
-        text += f" Compared with the fastest clock, {join_truncated(amounts)}."
+        amounts = (f"{format_duration(lag)} on {node}" for node, lag in late.items())
+        text += f" The lag behind the fastest clock is {join_truncated(amounts)}."
     return Finding(Severity.WARNING, f"{text} Run chronyc tracking on each node.", nodes=[*late])
 
 
 def _stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bool) -> Finding:
-    statuses = join_truncated(
+    statuses = [
         f"{sanitize(row['id'], 80)} reports {quote(sanitize(row['status']))}" for row in daemons
-    )
-    text = f"HA may not be protecting all its machines: {statuses}."
+    ]
+    text = f"HA may not be protecting all its machines: {join_truncated(statuses, '; ')}."
     commands = "systemctl status pve-ha-crm pve-ha-lrm"
     if not are_clocks_known:
         text += " A late clock looks the same, and the nodes' clocks could not be compared."

@@ -3,20 +3,24 @@
 from collections import defaultdict
 from collections.abc import Iterator
 
-from ..explanations.machines import describe_lost_cluster, describe_orphaned_machines, unlock_advice
+from ..explanations.machines import (
+    PAUSED_STATES,
+    describe_lost_cluster,
+    describe_orphaned_machines,
+    format_state,
+    unlock_advice,
+)
 from ..explanations.storages import explain_disk_storages
 from ..inventory.guest_config import fetch_configs
 from ..inventory.machines import CREATION_LOCKS
 from ..models import BROKEN, FULL, HA_STATES, Machine, share
 from ..tasks.history import CLUSTER_TASKS
-from ..text.formatting import format_percent, join_truncated
+from ..text.formatting import format_percent
 from ..text.sanitize import quote
 from ..transport.endpoints import PERMISSIONS, RESOURCES
 from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
-from .wording import inflect
-
-PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
+from .wording import inflect, itemize, join_labels
 
 
 def check_machine_states(context: RuleContext) -> Iterator[Finding]:
@@ -31,8 +35,7 @@ def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
         if machine.ha in HA_STATES:
             machines_by_state[machine.ha].append(machine)
     for state, group in machines_by_state.items():
-        labels = join_truncated(machine.label for machine in group)
-        verb = inflect(group, "is", "are")
+        labels, verb = join_labels(group), inflect(group, "is", "are")
         text = f"{labels} {verb} in HA state {state}. {HA_STATES[state]} See Datacenter > HA."
         severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
         yield machine_finding(severity, text, group)
@@ -49,9 +52,8 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
             groups[machine.status, storages_by_id.get(machine.vm_id, "")].append(machine)
     for (status, storages), group in groups.items():
         disks = f", with disks on {storages}" if storages else ""
-        labels = join_truncated(machine.label for machine in group)
-        verb = inflect(group, "is", "are")
-        text = f"{labels} {verb} in state {status}{disks}. {group[0].trouble}"
+        labels, verb = join_labels(group), inflect(group, "is", "are")
+        text = f"{labels} {verb} {format_state(status)}{disks}. {group[0].trouble}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
         yield machine_finding(severity, text, group)
 
@@ -67,10 +69,11 @@ def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
     if not context.is_cluster_wide:
         return
     if full := [machine for machine in context.machines if _disk_usage(machine) >= FULL]:
-        usages = (
-            f"{format_percent(_disk_usage(machine))} full in {machine.label}" for machine in full
-        )
-        text = f"The root disk is {join_truncated(usages)}."
+        usages = [format_percent(_disk_usage(machine)) for machine in full]
+        if len(full) == 1:
+            text = f"The root disk of {full[0].label} is {usages[0]} full."
+        else:
+            text = itemize(full, "have a nearly full root disk", (f"at {u}" for u in usages))
         yield machine_finding(Severity.WARNING, text, full)
 
 
@@ -85,10 +88,12 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
         if machine.lock_without_task:
             groups[machine.lock in CREATION_LOCKS].append(machine)
     for group in groups.values():
-        locks = join_truncated(
-            f"{machine.label} is locked for {quote(str(machine.lock))}" for machine in group
-        )
-        text = f"{locks}, but no task holds the {inflect(group, 'lock', 'locks')}."
+        locks = [f"for {quote(str(machine.lock))}" for machine in group]
+        if len(set(locks)) == 1:
+            verb, noun = inflect(group, "is", "are"), inflect(group, "lock", "locks")
+            text = f"{join_labels(group)} {verb} locked {locks[0]}, but no task holds the {noun}."
+        else:
+            text = itemize(group, "are locked, but no task holds the locks", locks)
         text += f" {unlock_advice(*group)}"
         yield machine_finding(Severity.NOTICE, text, group)
 

@@ -16,7 +16,7 @@ from ..inventory.nodes import (
 )
 from ..models import FULL, Node, share
 from ..tasks.history import CLUSTER_TASKS, NODE_TASKS
-from ..text.formatting import join_truncated
+from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, MINUTE, TimeFormatter
 from ..transport.cache import Ttl
@@ -50,7 +50,8 @@ class Outage(NamedTuple):
 
     severity: Severity
     problem: str  # follows "pve1 is" or "pve1, pve2 are"
-    advice: str
+    advice: str = ""
+    command: str = ""  # to run on each node, instead of other advice
     is_member: bool = False  # corosync reports the node online, but the API does not respond
 
 
@@ -71,7 +72,8 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
         if outage.is_member:
             text += _explain_forwarding(context.reader, nodes)
         vm_ids = [machine.vm_id for machine in machines]
-        yield Finding(outage.severity, f"{text} {outage.advice}", vm_ids, nodes)
+        advice = run_on(nodes, outage.command) if outage.command else outage.advice
+        yield Finding(outage.severity, f"{text} {advice}", vm_ids, nodes)
 
 
 def _fetch_outage(reader: ClusterReader, node: Node) -> Outage | None:
@@ -93,14 +95,14 @@ def _fetch_outage(reader: ClusterReader, node: Node) -> Outage | None:
         problem = f"rejected by the other nodes: {quote(error.detail)}"
         return Outage(Severity.WARNING, problem, error.advice)
     if is_down:
-        advice = "On the node's console, run systemctl status pveproxy pvedaemon."
+        command = "systemctl status pveproxy pvedaemon"
         if node.online_in_cluster:
             problem = "online in the cluster, but not responding to API requests"
-            return Outage(Severity.CRITICAL, problem, advice, is_member=True)
-        return Outage(Severity.CRITICAL, "not responding to some or all requests", advice)
+            return Outage(Severity.CRITICAL, problem, command=command, is_member=True)
+        return Outage(Severity.CRITICAL, "not responding to some or all requests", command=command)
     if reader.nodes[node.node].get("status") == "unknown":
-        advice = "On the node, run systemctl status pvestatd."
-        return Outage(Severity.WARNING, "not reporting machine and storage status", advice)
+        problem = "not reporting machine and storage status"
+        return Outage(Severity.WARNING, problem, command="systemctl status pvestatd")
     return None
 
 
@@ -116,14 +118,14 @@ def _explain_forwarding(reader: ClusterReader, nodes: list[str]) -> str:
         return ""
     return (
         f" Proxmox forwards requests for {addresses}. Check that the other nodes can reach port "
-        "8006 at that address."
+        f"8006 at {inflect(nodes, 'that address', 'those addresses')}."
     )
 
 
 def check_node_load(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes on which more processes wait than run, and their busiest machines."""
     loads = {
-        node.node: f"{node.node} has a 15-minute load of {node.load[-1]:.0f} on {node.cpus} cores"
+        node.node: f"{node.load[-1]:.0f} on {pluralize(node.cpus, 'core')}"
         for node in context.nodes
         if node.cpus and node.load and node.load[-1] > MAX_LOAD_PER_CORE * node.cpus
         if node.load[0] > node.cpus  # otherwise the overload has already ended
@@ -132,11 +134,16 @@ def check_node_load(context: RuleContext) -> Iterator[Finding]:
         machines = [machine for machine in context.machines if machine.node in loads]
         busiest = explain_busiest(context.reader, machines)
         cause = busiest[0] if busiest else run_on(list(loads), "top")
-        text = (
-            f"Node {join_truncated(loads.values())}, so processes are waiting for CPU or disk. "
-            f"{cause}"
-        )
-        yield Finding(Severity.WARNING, text, nodes=list(loads))
+        yield Finding(Severity.WARNING, f"{_describe_loads(loads)} {cause}", nodes=list(loads))
+
+
+def _describe_loads(loads_by_node: dict[str, str]) -> str:
+    effect = "so processes are waiting for CPU or disk"
+    if len(loads_by_node) == 1:
+        ((node, load),) = loads_by_node.items()
+        return f"Node {node} has a 15-minute load of {load}, {effect}."
+    loads = join_truncated(f"{node} ({load})" for node, load in loads_by_node.items())
+    return f"{len(loads_by_node)} nodes have a high 15-minute load, {effect}: {loads}."
 
 
 def check_node_memory(context: RuleContext) -> Iterator[Finding]:

@@ -94,21 +94,26 @@ def _is_failing(job: ReplicationJob) -> bool:
 def _failure_finding(
     failures: list[FailingJob], machines: Mapping[int, Machine], times: TimeFormatter
 ) -> Finding:
-    jobs = join_truncated(_describe_job(failure.job, machines, times) for failure in failures)
+    jobs = [_describe_job(failure, machines, times) for failure in failures]
     reason = quote(failures[0].reason)
-    text = f"Replication of {jobs} is failing: {reason}. See the node's Replication page."
+    subject = inflect(jobs, "A replication job is", f"{len(jobs)} replication jobs are")
+    text = (
+        f"{subject} failing: {reason}. Affected: {join_truncated(jobs, '; ')}. "
+        "See the node's Replication page."
+    )
     vm_ids = sorted({_vm_id(failure.job) for failure in failures})
     return Finding(Severity.WARNING, text, vm_ids, sorted({failure.node for failure in failures}))
 
 
 def _describe_job(
-    job: ReplicationJob, machines: Mapping[int, Machine], times: TimeFormatter
+    failure: FailingJob, machines: Mapping[int, Machine], times: TimeFormatter
 ) -> str:
+    job = failure.job
     machine = machines.get(_vm_id(job))
-    name = machine.label if machine else f"machine {_vm_id(job)}"
+    name = machine.short if machine else f"machine {_vm_id(job)}"
     last_sync = parse_int(job.get("last_sync"))
     sync = f"last synced {times.when(last_sync)}" if last_sync else "never synced"
-    return f"{name} to {sanitize(job.get('target'), 63)} ({sync})"
+    return f"{name} from {failure.node} to {sanitize(job.get('target'), 63)}, {sync}"
 
 
 RULES = (Rule(Topic.REPLICATION, "replication", check_replication, (REPLICATION_JOBS,)),)

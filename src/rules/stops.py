@@ -18,7 +18,7 @@ from ..models import Machine
 from ..tasks.history import NODE_TASKS
 from ..tasks.task_types import Operation
 from ..text.formatting import join_truncated
-from ..text.times import DAY
+from ..text.times import DAY, TimeFormatter
 from ..timeline.ha import recoveries
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
@@ -26,7 +26,7 @@ from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool
 from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
-from .wording import inflect
+from .wording import inflect, itemize, join_labels
 
 MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
 ONBOOT_SUBJECT = "start at boot of stopped machines"
@@ -62,17 +62,21 @@ def _check_unexpected_stops(
         starts_at_boot = vm_id in configs and configs[vm_id].starts_at_boot
         groups[starts_at_boot, describe_stop(run, stops[vm_id], reader.times)].append(run.machine)
     for (starts_at_boot, cause), machines in groups.items():
-        stop_times = join_truncated(
-            f"{machine.label} stopped {reader.times.when(stops[machine.vm_id].time)}"
-            for machine in machines
-        )
-        text = f"{stop_times}{inflect(machines, '', '. In each case')}: {cause}."
+        stop_times = [_format_stop_time(stops[machine.vm_id], reader.times) for machine in machines]
+        if len(set(stop_times)) == 1:
+            text = f"{join_labels(machines)} stopped {stop_times[0]}: {cause}."
+        else:
+            text = f"{itemize(machines, 'stopped', stop_times)} Cause: {cause}."
         if starts_at_boot:
             text += f" {inflect(machines, 'It is', 'They are')} set to start at boot."
             yield machine_finding(Severity.WARNING, text, machines)
         else:
             text += f" Ask the user whether {inflect(machines, 'it', 'they')} should be running."
             yield machine_finding(Severity.NOTICE, text, machines)
+
+
+def _format_stop_time(stop: StopInfo, times: TimeFormatter) -> str:
+    return times.when(stop.time, is_estimate=stop.is_time_estimated)
 
 
 def _check_requested_stops(

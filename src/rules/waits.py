@@ -5,16 +5,16 @@ from collections.abc import Iterator
 
 from ..inventory.parsing import parse_waits
 from ..models import KINDS, Machine
-from ..text.formatting import format_percent, join_truncated
+from ..text.formatting import format_percent
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.endpoints import NODE_STATUS
 from ..transport.values import parse_rows
 from .base import Finding, Rule, Severity, Topic, machine_finding
 from .context import RuleContext
-from .wording import inflect
+from .wording import join_labels
 
-SUBJECT = "CPU/disk/memory waits of machines"
+SUBJECT = "wait times of machines"
 
 
 def _parse_guest_list(data: object) -> list[tuple[int, str, float]]:
@@ -48,20 +48,20 @@ def check_waits(context: RuleContext) -> Iterator[Finding]:
     for node in nodes:
         version = str(reader.fetch_dict(NODE_STATUS, node).get("pveversion"))
         if version.startswith(("pve-manager/7.", "pve-manager/8.")):
-            reader.gaps.add(SUBJECT, "needs Proxmox VE 9", node)
+            reader.gaps.add(SUBJECT, "not available before Proxmox VE 9", node)
     waits_by_resource: dict[str, list[tuple[float, Machine]]] = defaultdict(list)
     for endpoint in GUEST_WAITS:
-        for _, (vm_id, resource, share) in reader.fetch_node_rows(endpoint, nodes):
+        for node, (vm_id, resource, share) in reader.fetch_node_rows(endpoint, nodes):
             if vm_id in running:
                 waits_by_resource[resource].append((share, running[vm_id]))
+                reader.invalidate(endpoint, node)  # a cached wait may be over by the next call
     for resource, waits in sorted(waits_by_resource.items()):
         waits.sort(key=lambda wait: -wait[0])
         machines = [machine for _, machine in waits]
-        names = join_truncated(machine.label for machine in machines)
         shares = " to ".join(dict.fromkeys(map(format_percent, (waits[-1][0], waits[0][0]))))
         text = (
-            f"{names} {inflect(machines, 'is', 'are')} waiting for {resource}: {shares} of the "
-            "time in a recent 10 s sample. Use list_machines for details."
+            f"{join_labels(machines)} waited for {resource} {shares} of the time in the last "
+            "10 s. Use list_machines for details."
         )
         yield machine_finding(Severity.INFO, text, machines)
 

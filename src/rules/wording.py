@@ -1,6 +1,10 @@
 """Phrases that the findings of several rules share."""
 
-from collections.abc import Sequence, Sized
+from collections import defaultdict
+from collections.abc import Iterable, Sequence, Sized
+
+from ..models import Machine
+from ..text.formatting import MAX_NAMES, join_truncated
 
 
 def inflect(items: Sized, singular: str, plural: str) -> str:
@@ -11,3 +15,30 @@ def inflect(items: Sized, singular: str, plural: str) -> str:
 def run_on(nodes: Sequence[str], command: str) -> str:
     """Advise running a command. Example: Run pvesm status on pve1."""
     return f"Run {command} on {inflect(nodes, nodes[0], 'each affected node')}."
+
+
+def join_labels(machines: Sequence[Machine]) -> str:
+    """Name machines, and each of their nodes once. Example: VM 100 (db), CT 200 (web) on pve1."""
+    if len({machine.node for machine in machines}) == 1:
+        return f"{join_truncated(machine.short for machine in machines)} on {machines[0].node}"
+    names_by_node: dict[str, list[str]] = defaultdict(list)
+    for machine in machines[:MAX_NAMES]:
+        names_by_node[machine.node].append(machine.short)
+    groups = [f"{', '.join(names)} on {node}" for node, names in names_by_node.items()]
+    if len(machines) > MAX_NAMES:
+        groups.append(f"{len(machines) - MAX_NAMES} more")
+    return " and ".join(groups)
+
+
+def itemize(machines: Sequence[Machine], problem: str, details: Iterable[str]) -> str:
+    """State a problem of several machines, then list them with one detail each.
+
+    Example: 2 machines on pve1 stopped: VM 100 (db) at 13:55, CT 200 (web) at 13:57.
+    """
+    is_one_node = len({machine.node for machine in machines}) == 1
+    location = f" on {machines[0].node}" if is_one_node else ""
+    items = join_truncated(
+        f"{machine.short if is_one_node else machine.label} {detail}"
+        for machine, detail in zip(machines, details, strict=True)
+    )
+    return f"{len(machines)} machines{location} {problem}: {items}."

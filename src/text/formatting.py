@@ -8,11 +8,11 @@ MAX_NAMES = 10
 BYTE_UNITS = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"))
 
 
-def join_truncated(names: Iterable[str]) -> str:
-    """Join the first ten names with commas, and count the rest."""
+def join_truncated(names: Iterable[str], separator: str = ", ") -> str:
+    """Join the first ten names, and count the rest. Pass "; " to join clauses."""
     names = list(names)
     rest = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    return ", ".join(names[:MAX_NAMES]) + rest
+    return separator.join(names[:MAX_NAMES]) + rest
 
 
 def join_present(*parts: object, separator: str = ", ") -> str:

@@ -56,15 +56,25 @@ def test_only_heavy_waits_are_mentioned(monkeypatch):
         row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=45.2, pressurecpusome=9),
         row("/nodes/pve1/lxc", "vmid", 200, pressureiosome="80.00"),
     )
-    assert [line for line in data["observations"] if "waiting" in line] == [
+    assert [line for line in data["observations"] if "waited" in line] == [
         (
-            "CT 200 (ct) on pve1, VM 100 (web) on pve1 are waiting for disk: 45% to 80% of the "
-            "time in a recent 10 s sample. Use list_machines for details."
+            "CT 200 (ct), VM 100 (web) on pve1 waited for disk 45% to 80% of the time in the last "
+            "10 s. Use list_machines for details."
         )
     ]
     assert not data["attention"]
 
 
+def test_a_wait_that_has_ended_is_not_repeated_from_the_cache(monkeypatch):
+    waiting = row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=45.2)
+    first, replay = play(overview("", waiting), monkeypatch)
+    assert "waited for disk" in first.text
+    for machine in replay.before["/nodes/pve1/qemu"]["data"]:
+        machine["pressureiosome"] = 0
+    assert "waited for disk" not in call_tool("list_infrastructure").text
+
+
 def test_waits_are_listed_as_not_checked_on_proxmox_ve_8(monkeypatch):
     data = fetch_overview(monkeypatch, answer(PVE1_STATUS, {"pveversion": "pve-manager/8.4.1/0"}))
-    assert any("waits of machines on pve1: needs Proxmox VE 9" in line for line in data["not_seen"])
+    gap = "wait times of machines on pve1: not available before Proxmox VE 9"
+    assert any(gap in line for line in data["not_seen"])
