@@ -116,14 +116,14 @@ def _fetch_peak_contexts(
     records = fetch_machine_records(reader, period, selected, extra, peaks, stays)
     contexts = []
     for index, peak in enumerate(peaks):
-        checked = [machine for machine in residents[index] if machine.vm_id in records]
+        usage = {vm_id: record.during_peaks[index] for vm_id, record in records.items()}
         task_index = history.indexes.get(peak.node)
         has_all_tasks = task_index is not None and task_index.complete_since <= peak.span.start
         context = PeakContext(
             peak,
-            loads=[(machine, records[machine.vm_id].during_peaks[index]) for machine in checked],
-            unchecked=[machine for machine in residents[index] if machine.vm_id not in records],
-            unlocated=[m for m in unlocated[index] if not _was_stopped(m, records, index, peak)],
+            loads=[(m, usage[m.vm_id]) for m in residents[index] if m.vm_id in usage],
+            unchecked=[m for m in residents[index] if m.vm_id not in usage],
+            unlocated=[m for m in unlocated[index] if not _was_stopped(usage.get(m.vm_id), peak)],
             tasks=_concurrent_tasks(history, stays, peak),
             has_all_tasks=has_all_tasks and not history.is_empty,
         )
@@ -149,13 +149,10 @@ def _may_have_been_on_node(machine: Machine, stays: list[Stay], peak: Peak) -> b
     return machine.managed or peak.node in (machine.node, *(stay.node for stay in stays))
 
 
-def _was_stopped(
-    machine: Machine, records: Mapping[int, MachineRecord], index: int, peak: Peak
-) -> bool:
-    """Whether RRD data shows that a machine was stopped throughout the peak with this index."""
-    if machine.vm_id not in records:
+def _was_stopped(summary: Summary | None, peak: Peak) -> bool:
+    """Whether a machine's usage during a peak shows that it was stopped throughout."""
+    if summary is None:
         return False
-    summary = records[machine.vm_id].during_peaks[index]
     return summary.measured_seconds >= peak.span.duration and not summary.running_seconds
 
 
