@@ -1,12 +1,13 @@
 """Test the lists with a period, on the virtual clock."""
 
+from statistics import fmean
 from urllib.parse import parse_qsl
 
 import pytest
 
 from tests.support.golden import assert_golden_text
 from tests.support.overrides import answer, resource, response_for, row
-from tests.support.replay import Replay, key
+from tests.support.replay import Replay, key, recording
 from tests.support.rrd import MIB, Episode, guest_source, node_source, rrd_rows, stopped
 from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.tasks import DAY, HOUR, task
@@ -194,6 +195,24 @@ def test_a_machine_that_was_mostly_stopped_is_not_called_idle(ask):
     assert usage_of(result, 100)["running_share"] == pytest.approx(13 / 60, abs=0.01)
     assert "Idle throughout: none." in result.text
     assert "The data of pve1 shows no peak above 80% CPU or 15% IO wait" in result.text
+
+
+def test_the_usage_of_a_real_vm_that_stopped_matches_its_rows(ask):
+    responses = recording("causes/rrd-stopped")["answers"]
+    rows = next(r["data"] for r in responses if r["path"] == "/nodes/pve1/qemu/702/rrddata")
+    shift = LAST_HOUR - rows[-1]["time"]
+    rows = [recorded | {"time": recorded["time"] + shift} for recorded in rows]
+    history = answer("/nodes/pve1/qemu/100/rrddata?timeframe=hour", rows)
+    usage = usage_of(ask("list_machines", history, name="web", since="1h"), 100)
+    running = [recorded for recorded in rows if "cpu" in recorded]
+    measured = [recorded for recorded in rows if "maxcpu" in recorded]
+    busiest = max(running, key=lambda recorded: recorded["cpu"])
+    assert usage["cpu_average"] == round(fmean(recorded["cpu"] for recorded in running), 4)
+    assert usage["memory_peak"] == round(max(recorded["mem"] for recorded in running))
+    assert usage["cpu_peak_at"] == busiest["time"] - MINUTE
+    assert usage["running_share"] == round(len(running) / len(measured), 4) < 1
+    assert usage["coverage"] == round(len(measured) / 60, 4)
+    assert "disk_average" not in usage  # the VM had no disk
 
 
 def test_a_container_without_disk_io_gets_a_caveat_about_zfs(ask):
