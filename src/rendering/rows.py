@@ -17,8 +17,6 @@ from ..text.sanitize import quote
 from ..usage.figures import format_usage
 
 MACHINE_HEADER = "machine | node | status | CPU cores | memory | details"
-STORAGE_HEADER = "storage | type | nodes | status | used | free | details"
-DISK_HEADER = "node | device | type | model | size | SMART | details"
 EMPTY_CELL = "-"
 # A node's line mentions these only from this fraction on.
 SIGNIFICANT_ZFS_CACHE = 0.1  # of its memory
@@ -168,30 +166,27 @@ def _format_data_protection(machine: Machine) -> str:
 
 
 def format_storage(storage: Storage) -> str:
-    """Format a storage as a table row."""
+    """Format a storage as one line."""
     used = None
     if storage.total:
         percent = "?" if storage.used is None else format_percent(storage.fullness)
-        used = f"{percent} of {format_bytes(storage.total)}"
-    same_pool = ", ".join(storage.shares_free_space_with)
-    details = join_present(
-        storage.inactive_on and f"not active on {', '.join(storage.inactive_on)}",
+        used = f"{percent} of {format_bytes(storage.total)} used"
+    free = storage.available is not None and f"{format_bytes(storage.available)} free"
+    if free and storage.shares_free_space_with:
+        same_pool = " and ".join(storage.shares_free_space_with)
+        free = f"{free} (shared with {same_pool} on the same ZFS pool)"
+    scope = "shared by" if storage.shared else "on each of" if len(storage.nodes) > 1 else "on"
+    state = join_present(
+        storage.state,
+        storage.inactive_on and f"not active on {' and '.join(storage.inactive_on)}",
+        used,
+        free,
         storage.full_in_days is not None and format_days_left(storage.full_in_days),
         format_usage_trend(storage),
-        same_pool and f"shares its free space with {same_pool} on the same ZFS pool",
-        storage.content and f"content: {', '.join(storage.content)}",
-        separator="; ",
     )
-    scope = "shared by " if storage.shared else "each of " if len(storage.nodes) > 1 else ""
-    return _format_row(
-        storage.storage,
-        storage.type,
-        scope + ", ".join(storage.nodes),
-        storage.state,
-        used,
-        storage.available is not None and format_bytes(storage.available),
-        details,
-    )
+    content = f"; for {', '.join(storage.content)}" if storage.content else ""
+    where = f"{scope} {', '.join(storage.nodes)}"
+    return f"- {storage.storage} ({storage.type}) {where}: {state}{content}"
 
 
 def merge_identical_storages(storages: list[Storage]) -> list[Storage]:
@@ -205,20 +200,14 @@ def merge_identical_storages(storages: list[Storage]) -> list[Storage]:
 
 
 def format_disk(disk: Disk) -> str:
-    """Format a physical disk as a table row."""
-    details = join_present(
-        disk.worn is not None and f"{format_percent(disk.worn)} worn",
-        disk.serial and is_failing(disk) and f"serial {disk.serial}",
-        separator="; ",
-    )
-    return _format_row(
-        disk.node,
-        disk.device,
+    """Format a physical disk as one line."""
+    return f"- {disk.device} on {disk.node}: " + join_present(
         disk.type != "unknown" and disk.type,
         disk.model,
+        disk.serial and is_failing(disk) and f"serial {disk.serial}",
         disk.size and format_bytes(disk.size),
-        disk.health,
-        details,
+        "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
+        disk.worn is not None and f"{format_percent(disk.worn)} worn",
     )
 
 

@@ -10,6 +10,7 @@ from ..tasks.history import START_TYPES
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
+from ..transport.endpoints import NODE_STATUS
 from .entry import Entry, Kind
 from .scope import Scope
 
@@ -53,6 +54,7 @@ def fetch_node_entries(scope: Scope) -> list[Entry]:
     """Return the boots of nodes, and the shutdowns of nodes that are still down."""
     reader, history = scope.reader, scope.history
     now = int(reader.now)
+    reader.prefetch(NODE_STATUS, nodes=scope.nodes)
     entries = []
     for boot in fetch_boots(reader, history, scope.nodes, scope.start):
         time = boot.shutdown.start_time if boot.shutdown else int(boot.time)

@@ -10,7 +10,7 @@ from tests.support.scenarios import NOW, healthy_scenario, overview
 from tests.support.transcripts import HEALTHY, play
 
 
-@pytest.mark.parametrize("scenario", HEALTHY[1:], ids=lambda s: f"{s.tool} {s.arguments}")
+@pytest.mark.parametrize("scenario", HEALTHY[1:-1], ids=lambda s: f"{s.tool} {s.arguments}")
 def test_the_table_comes_first_and_its_rows_match_its_header(monkeypatch, scenario):
     table = play(scenario, monkeypatch)[0].text.split("\n\n")[1]
     _, header, *lines = table.splitlines()
@@ -28,7 +28,7 @@ def test_unknown_usage_is_not_shown_as_zero():
     machine.memory_total = GIB
     assert " | ? of 2 | ? of 1.0 GiB | " in format_machine(machine)
     storage = Storage(storage="nas", type="nfs", nodes=["pve1"], total=GIB)
-    assert " | ? of 1.0 GiB | " in format_storage(storage)
+    assert ", ? of 1.0 GiB used" in format_storage(storage)
 
 
 def test_a_node_shows_zfs_cache_swap_and_io_wait_only_if_significant(monkeypatch):

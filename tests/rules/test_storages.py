@@ -89,7 +89,7 @@ def test_storages_on_one_zfs_pool_say_that_they_share_its_free_space(monkeypatch
     )
     assert storages["local"]["shares_free_space_with"] == ["vms"]
     assert storages["vms"]["shares_free_space_with"] == ["local"]
-    assert "shares its free space with vms on the same ZFS pool" in text
+    assert "free (shared with vms on the same ZFS pool)" in text
 
 
 def test_two_pools_with_equal_free_space_do_not_share_it(monkeypatch: Patch) -> None:
@@ -123,5 +123,5 @@ def test_a_filling_storage_without_a_forecast_states_its_trend(
     rrd = answer("/nodes/pve1/storage/usb/rrddata?timeframe=week", history)
     text, storages = list_storage(monkeypatch, local_storage("usb", "dir", 92, 8), rrd)
     assert storages["usb"]["usage_trend"] == trend
-    assert f"8.0 GiB | {phrase}" in text
+    assert f"8.0 GiB free, {phrase}" in text
     assert f"92% full, and its {phrase}" in text

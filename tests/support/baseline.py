@@ -29,7 +29,6 @@ SECTION_MARKERS = {  # by the first word of the title
     "History": ACTIVITY_MARKER,
     "Not": "? ",
 }
-TABLES = ("Machines", "Storages", "Disks")
 
 
 class BaselineDiffer:
@@ -70,14 +69,21 @@ def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]
     lines, rows = [], []
     for block in text.split("\n\n")[1:]:
         title, *body = block.replace("\n  ", " | ").splitlines()
-        if title in TABLES:
-            rows += [re.split(r" \| |; (?=[A-Z]|tags|pool|root|content)", row) for row in body[1:]]
-        elif title == "Nodes":
-            rows += [re.split(": |, ", line.removeprefix("- ")) for line in body]
+        if title == "Machines":
+            rows += [re.split(r" \| |; (?=[A-Z]|tags|pool|root)", row) for row in body[1:]]
+        elif title in ("Nodes", "Storages", "Disks"):
+            rows += [_split_item(line.removeprefix("- ")) for line in body]
         else:
             marker = SECTION_MARKERS.get(title.split()[0], "") if body else ""
             lines += [_mark(marker, line.removeprefix("- ")) for line in body or [title]]
     return [line for line in lines if line[1] != NO_PROBLEMS], rows
+
+
+def _split_item(line: str) -> list[str]:
+    """Split the line of a node, storage or disk into its name and its details."""
+    name, details = line.split(": ", 1)
+    details, separator, content = details.partition("; for ")
+    return [name, *details.split(", "), *([f"for {content}"] if separator else [])]
 
 
 def _mark(section_marker: str, line: str) -> tuple[str, str]:
