@@ -6,25 +6,32 @@ The "reboot" scenarios cover what rebooting a node would affect.
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, answer, disk_on, resource, response_for, row
-from tests.support.replay import Row, recording
-from tests.support.scenarios import NOW, Scenario, healthy_scenario, overview
-from tests.support.tasks import task
-from tests.support.transcripts import assert_golden, play
+from tests.support.overrides import (
+    Override,
+    response_for,
+    set_resource,
+    set_response,
+    set_row,
+    set_vm_disks,
+)
+from tests.support.replay import Row, load_recording
+from tests.support.scenarios import NOW, Scenario, healthy_scenario, infrastructure_scenario
+from tests.support.tasks import add_task
+from tests.support.transcripts import assert_golden, run_scenario
 
 
 def full_pool(recorded: Row) -> None:
     """Freeze one VM on a full thin pool, and another whose storage has free space again."""
     pool = {"type": "lvmthin", "active": 1, "used": 97, "total": 100}
-    row("/nodes/pve1/storage", "storage", "fast", **pool)(recorded)
+    set_row("/nodes/pve1/storage", "storage", "fast", **pool)(recorded)
     for vm_id, storage_name in ((100, "fast"), (112, "local")):
-        resource(f"qemu/{vm_id}", status="io-error")(recorded)
-        disk_on(f"qemu/{vm_id}", storage_name)(recorded)
+        set_resource(f"qemu/{vm_id}", status="io-error")(recorded)
+        set_vm_disks(f"qemu/{vm_id}", storage_name)(recorded)
 
 
 RECORDED_AT = 1795699800  # when the healthy cluster was recorded
 RESOURCES_BY_ID = ("/cluster/resources", "id")
-START_RESPONSES = recording("causes/start-fails")["answers"]
+START_RESPONSES = load_recording("causes/start-fails")["answers"]
 START_TASKS = [
     entry
     for response in START_RESPONSES
@@ -44,7 +51,9 @@ CONFLICTING_VM = {
 
 
 MOUNTS = {"rootfs": "local:vm-201-disk-0,size=8G", "mp0": "/srv/gone,mp=/data"}
-RESTORED_STORAGE = row("/nodes/pve1/storage", "storage", "nosuch", type="nfs", enabled=1, active=1)
+RESTORED_STORAGE = set_row(
+    "/nodes/pve1/storage", "storage", "nosuch", type="nfs", enabled=1, active=1
+)
 
 
 def slow_storages(recorded: Row) -> None:
@@ -54,8 +63,8 @@ def slow_storages(recorded: Row) -> None:
 def failed_at_boot(title: str, reason: str, *overrides: Override) -> Scenario:
     """Return a list_infrastructure scenario after root@pam failed to start VM 102."""
     failed = next(entry for entry in START_TASKS if reason in entry["status"])
-    start = task(failed | {"id": "102", "node": "pve1"}, [])
-    return overview(title, minute_after(failed), start, *overrides)
+    start = add_task(failed | {"id": "102", "node": "pve1"}, [])
+    return infrastructure_scenario(title, minute_after(failed), start, *overrides)
 
 
 def minute_after(failed: Row) -> Override:
@@ -82,8 +91,8 @@ def failed_start(
         title or reason,
         "list_machines",
         minute_after(failed),
-        task(failed | {"id": vm_id, "node": "pve1"}, log[0] if log else []),
-        answer(f"/nodes/pve1/{machine}/config", config or CONFIG),
+        add_task(failed | {"id": vm_id, "node": "pve1"}, log[0] if log else []),
+        set_response(f"/nodes/pve1/{machine}/config", config or CONFIG),
         *overrides,
         name=vm_id,
     )
@@ -96,7 +105,7 @@ WEB, DB, AGENT = "qemu/100", "qemu/300", "qemu/112"
 def pressure_stall(**pressure: float) -> Override:
     """Set VM 100's pressure stall percentages by resource. Example: io=40."""
     metrics = {f"pressure{what}some": percent for what, percent in pressure.items()}
-    return row("/nodes/pve1/qemu", "vmid", 100, **metrics)
+    return set_row("/nodes/pve1/qemu", "vmid", 100, **metrics)
 
 
 def disk_rates(**mib: int) -> Override:
@@ -117,7 +126,7 @@ def disk_rates(**mib: int) -> Override:
 
     def override(recorded: Row) -> None:
         for path in (METRICS, f"{METRICS}&node-list=pve1"):
-            answer(path, {"data": rows})(recorded)
+            set_response(path, {"data": rows})(recorded)
 
     return override
 
@@ -126,13 +135,13 @@ def shared_storage(storage: str) -> Override:
     def override(recorded: Row) -> None:
         for node in ("pve1", "pve2", "pve3"):
             fields = {"type": "storage", "storage": storage, "node": node, "shared": 1}
-            resource(f"storage/{node}/{storage}", status="available", **fields)(recorded)
+            set_resource(f"storage/{node}/{storage}", status="available", **fields)(recorded)
 
     return override
 
 
 def full_memory(recorded: Row) -> None:
-    row("/nodes", "node", "pve1", mem=22 << 30)(recorded)
+    set_row("/nodes", "node", "pve1", mem=22 << 30)(recorded)
     response_for(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
 
 
@@ -151,24 +160,24 @@ def restore(vm_id: int, storage: str) -> list[Override]:
         "progress 1% (read 171835392 bytes, duration 1 sec)",
     ]
     return [
-        row("/cluster/tasks", "upid", upid, **fields),
-        answer(f"/nodes/pve1/tasks/{upid}/log", [{"t": line} for line in log]),
-        answer(f"/nodes/pve1/qemu/{vm_id}/config", {"lock": "create"}),
-        row("/nodes/pve1/qemu", "vmid", vm_id, lock="create"),
+        set_row("/cluster/tasks", "upid", upid, **fields),
+        set_response(f"/nodes/pve1/tasks/{upid}/log", [{"t": line} for line in log]),
+        set_response(f"/nodes/pve1/qemu/{vm_id}/config", {"lock": "create"}),
+        set_row("/nodes/pve1/qemu", "vmid", vm_id, lock="create"),
     ]
 
 
 ON_NAS = (
     shared_storage("nas"),
-    disk_on(WEB, "nas"),
-    disk_on(DB, "nas", node="pve2"),
-    disk_on(AGENT, "fast"),
+    set_vm_disks(WEB, "nas"),
+    set_vm_disks(DB, "nas", node="pve2"),
+    set_vm_disks(AGENT, "fast"),
 )
 SNAPSHOT = {"type": "qmsnapshot", "node": "pve1", "starttime": NOW, "status": "RUNNING"}
 BACKUP = {"type": "vzdump", "node": "pve1", "id": "112", "starttime": RECORDED_AT - 600}
 CONFIGS = {
     (response["path"].split("/")[4], len(response["query"])): response["data"]
-    for response in recording("causes/config")["answers"]
+    for response in load_recording("causes/config")["answers"]
     if response["path"].endswith("/config")
 }
 
@@ -177,7 +186,7 @@ def config(machine: str, recorded: str, node: str = "pve1", is_on: bool = True) 
     """Give a machine the recorded configuration of the VMID `recorded`."""
     data = CONFIGS.get((recorded, 1)) or CONFIGS[recorded, 0]
     query = "?current=1" if is_on else ""
-    return answer(f"/nodes/{node}/{machine}/config{query}", data)
+    return set_response(f"/nodes/{node}/{machine}/config{query}", data)
 
 
 def reboot_scenario(
@@ -187,8 +196,8 @@ def reboot_scenario(
     return healthy_scenario(
         title,
         "list_machines",
-        answer("/cluster/options", {"ha": {"shutdown_policy": policy}}),
-        answer("/cluster/config/nodes", votes),
+        set_response("/cluster/options", {"ha": {"shutdown_policy": policy}}),
+        set_response("/cluster/config/nodes", votes),
         *overrides,
         node=node,
         status="running",
@@ -197,7 +206,7 @@ def reboot_scenario(
 
 def empty_pve3(recorded: Row) -> None:
     for path in ("/nodes/pve3/qemu", "/nodes/pve3/lxc"):
-        answer(path, [])(recorded)
+        set_response(path, [])(recorded)
     resources = response_for(recorded, "/cluster/resources")
     resources["data"] = [
         row for row in resources["data"] if row.get("node") != "pve3" or "vmid" not in row
@@ -205,7 +214,7 @@ def empty_pve3(recorded: Row) -> None:
 
 
 def hide_storages(recorded: Row) -> None:
-    answer("/access/permissions", {"/": {"Sys.Audit": 1, "VM.Audit": 1}})(recorded)
+    set_response("/access/permissions", {"/": {"Sys.Audit": 1, "VM.Audit": 1}})(recorded)
     resources = response_for(recorded, "/cluster/resources")
     resources["data"] = [entry for entry in resources["data"] if entry["type"] != "storage"]
 
@@ -246,9 +255,9 @@ def full_node_scenario(title: str, cache: int | None, *overrides: Override) -> S
         title,
         "list_machines",
         full_memory,
-        resource(WEB, memhost=9 << 30),
-        resource(DB, memhost=99 << 30),  # on another node
-        answer(
+        set_resource(WEB, memhost=9 << 30),
+        set_resource(DB, memhost=99 << 30),  # on another node
+        set_response(
             "/nodes/pve1/rrddata?timeframe=hour",
             [{"time": RECORDED_AT} | arc, {"time": RECORDED_AT + 60}],
         ),
@@ -272,7 +281,7 @@ RBD = USB | {"node": "pve2", "storage": "vms", "plugintype": "rbd", "status": "a
 SCENARIOS = {
     "memory": [
         full_node_scenario("the ZFS cache fills the memory", 10),
-        full_node_scenario("machines fill the memory", 1, resource(AGENT, memhost=11 << 30)),
+        full_node_scenario("machines fill the memory", 1, set_resource(AGENT, memhost=11 << 30)),
         full_node_scenario("Proxmox VE 8 does not report the ZFS cache size", None),
     ],
     "reboot": [
@@ -280,7 +289,7 @@ SCENARIOS = {
             "the node has no machines",
             "pve3",
             empty_pve3,
-            answer("/nodes/pve3/disks/list", [{"devpath": "/dev/sda", "health": "FAILED!"}]),
+            set_response("/nodes/pve3/disks/list", [{"devpath": "/dev/sda", "health": "FAILED!"}]),
         ),
         reboot_scenario(
             "some machines start at boot, and some depend on the node",
@@ -292,80 +301,82 @@ SCENARIOS = {
             config("qemu/101", "700", is_on=False),
             config("qemu/102", "705", is_on=False),
             config("qemu/104", "700", is_on=False),
-            row("/nodes/pve1/qemu", "vmid", 104, lock="backup"),
+            set_row("/nodes/pve1/qemu", "vmid", 104, lock="backup"),
             config("qemu/106", "700", is_on=False),
-            row("/nodes/pve1/qemu", "vmid", 106, lock="snapshot"),
+            set_row("/nodes/pve1/qemu", "vmid", 106, lock="snapshot"),
             config("qemu/107", "700", is_on=False),
-            row("/nodes/pve1/qemu", "vmid", 107, lock="snapshot"),
-            row("/cluster/tasks", "id", "107", **SNAPSHOT),
-            row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
-            resource("storage/pve1/usb", **USB),
-            answer("/nodes/pve1/qemu/105/config", {"onboot": 1, "scsi0": "usb:disk,size=8G"}),
-            answer("/nodes/pve1/qemu/108/config", {"onboot": 1, "ide2": "old:iso/x,media=cdrom"}),
-            row("/nodes/pve1/qemu", "vmid", 103, status="paused"),
-            task(FAILED_START, []),
+            set_row("/nodes/pve1/qemu", "vmid", 107, lock="snapshot"),
+            set_row("/cluster/tasks", "id", "107", **SNAPSHOT),
+            set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
+            set_resource("storage/pve1/usb", **USB),
+            set_response("/nodes/pve1/qemu/105/config", {"onboot": 1, "scsi0": "usb:disk,size=8G"}),
+            set_response(
+                "/nodes/pve1/qemu/108/config", {"onboot": 1, "ide2": "old:iso/x,media=cdrom"}
+            ),
+            set_row("/nodes/pve1/qemu", "vmid", 103, status="paused"),
+            add_task(FAILED_START, []),
         ),
         reboot_scenario(
             "Ceph is degraded",
             "pve2",
-            resource("storage/pve2/vms", **RBD),
-            answer("/cluster/ceph/status", {"health": CEPH_DEGRADED}),
+            set_resource("storage/pve2/vms", **RBD),
+            set_response("/cluster/ceph/status", {"health": CEPH_DEGRADED}),
         ),
         reboot_scenario(
             "the Ceph and ZFS requests time out",
             "pve2",
-            resource("storage/pve2/vms", **RBD),
-            answer("/cluster/ceph/status", None, 596, "Connection timed out"),
-            answer("/nodes/pve2/disks/zfs", None, 500, "got timeout"),
+            set_resource("storage/pve2/vms", **RBD),
+            set_response("/cluster/ceph/status", None, 596, "Connection timed out"),
+            set_response("/nodes/pve2/disks/zfs", None, 500, "got timeout"),
         ),
         reboot_scenario(
             "the other nodes are offline, and the token cannot see storages",
             "pve1",
-            *(row("/nodes", "node", node, status="offline") for node in ("pve2", "pve3")),
+            *(set_row("/nodes", "node", node, status="offline") for node in ("pve2", "pve3")),
             hide_storages,
         ),
         reboot_scenario(
             "the list of storages is unavailable",
             "pve1",
-            answer("/cluster/resources", None, 500, "got timeout"),
+            set_response("/cluster/resources", None, 500, "got timeout"),
         ),
         reboot_scenario(
             "HA can migrate only some of the machines",
             "pve3",
-            answer("/nodes/pve3/lxc/402/config?current=1", {"lxc": GPU}),
+            set_response("/nodes/pve3/lxc/402/config?current=1", {"lxc": GPU}),
             shared_storage("nas"),
-            answer(
+            set_response(
                 "/nodes/pve3/qemu/400/config?current=1",
                 {"ide2": "nas:iso/x.iso,media=cdrom", "scsi0": "nas:vm-400-disk-0,size=8G"},
             ),
             config("lxc/403", "714", "pve3"),
-            row("/nodes/pve3/lxc", "vmid", 403, status="running"),
-            resource("lxc/403", status="running", hastate="started"),
+            set_row("/nodes/pve3/lxc", "vmid", 403, status="running"),
+            set_resource("lxc/403", status="running", hastate="started"),
             policy="migrate",
         ),
         reboot_scenario(
             "HA has affinity rules, and the other nodes are in maintenance mode",
             "pve3",
-            answer("/cluster/ha/rules", HA_RULES),
-            resource("node/pve1", hastate="maintenance"),
-            resource("node/pve2", hastate="maintenance"),
+            set_response("/cluster/ha/rules", HA_RULES),
+            set_resource("node/pve1", hastate="maintenance"),
+            set_resource("node/pve2", hastate="maintenance"),
             policy="migrate",
         ),
         reboot_scenario(
             "one HA rule excludes a node, and the others are invalid or disabled",
             "pve3",
-            answer("/cluster/ha/rules", [AVOID_PVE1_RULE, BROKEN_RULE, DISABLED_RULE]),
+            set_response("/cluster/ha/rules", [AVOID_PVE1_RULE, BROKEN_RULE, DISABLED_RULE]),
             policy="migrate",
         ),
         reboot_scenario(
             "Proxmox VE 8 has groups, and a local disk is replicated",
             "pve3",
-            answer(
+            set_response(
                 "/cluster/ha/rules", None, 501, "Method 'GET /cluster/ha/rules' not implemented"
             ),
-            answer("/cluster/ha/groups", HA_GROUPS),
-            answer("/cluster/ha/resources", HA_RESOURCES),
-            answer(
+            set_response("/cluster/ha/groups", HA_GROUPS),
+            set_response("/cluster/ha/resources", HA_RESOURCES),
+            set_response(
                 "/cluster/replication",
                 [{"guest": 400, "target": "pve2"}, {"guest": 402, "target": "pve2", "disable": 1}],
             ),
@@ -374,14 +385,14 @@ SCENARIOS = {
         reboot_scenario(
             "the replication jobs are unavailable",
             "pve3",
-            answer("/cluster/replication", None, 500, "got timeout"),
+            set_response("/cluster/replication", None, 500, "got timeout"),
             policy="migrate",
         ),
         reboot_scenario(
             "a QDevice keeps the last node quorate",
             "pve2",
-            answer("/cluster/config/qdevice", LAST_MAN_STANDING),
-            row("/nodes", "node", "pve3", status="offline"),
+            set_response("/cluster/config/qdevice", LAST_MAN_STANDING),
+            set_row("/nodes", "node", "pve3", status="offline"),
         ),
     ],
     "slow": [
@@ -396,15 +407,15 @@ SCENARIOS = {
         ),
         slow_vm_scenario(
             "the storage is local, and only a backup is using it",
-            disk_on(WEB, "fast"),
-            disk_on(AGENT, "fast"),
+            set_vm_disks(WEB, "fast"),
+            set_vm_disks(AGENT, "fast"),
             disk_rates(vm100=0, vm112=0),
-            row("/cluster/tasks", "upid", "UPID:pve1:1", **BACKUP),
+            set_row("/cluster/tasks", "upid", "UPID:pve1:1", **BACKUP),
         ),
         slow_vm_scenario(
             "two restores are running, one of them to the same storage",
             shared_storage("nas"),
-            disk_on(WEB, "nas"),
+            set_vm_disks(WEB, "nas"),
             *restore(105, "nas"),
             *restore(106, "fast"),
             disk_rates(vm100=0),
@@ -412,57 +423,59 @@ SCENARIOS = {
         slow_vm_scenario(
             "another node has a storage of the same name",
             shared_storage("nas"),
-            disk_on(WEB, "nas", "fast"),
-            disk_on(DB, "fast", node="pve2"),
+            set_vm_disks(WEB, "nas", "fast"),
+            set_vm_disks(DB, "fast", node="pve2"),
             disk_rates(vm300=180),
         ),
         slow_vm_scenario(
             "the VM's configuration is unavailable",
-            answer("/nodes/pve1/qemu/100/config?current=1", None, 500, "got timeout"),
+            set_response("/nodes/pve1/qemu/100/config?current=1", None, 500, "got timeout"),
         ),
         slow_vm_scenario(
             "other VMs use the CPU, and the busiest is on another node",
             pressure_stall(cpu=60),
-            resource(AGENT, cpu=0.9, maxcpu=2),
-            resource(DB, cpu=0.9, maxcpu=64),
+            set_resource(AGENT, cpu=0.9, maxcpu=2),
+            set_resource(DB, cpu=0.9, maxcpu=64),
         ),
         slow_vm_scenario(
             "the VM has a CPU limit",
             pressure_stall(cpu=60),
-            answer("/nodes/pve1/qemu/100/config?current=1", {"cpulimit": "0.5"}),
+            set_response("/nodes/pve1/qemu/100/config?current=1", {"cpulimit": "0.5"}),
         ),
         slow_vm_scenario(
             "other VMs use the memory",
             pressure_stall(memory=60),
             full_memory,
-            resource(AGENT, memhost=9 << 30),
+            set_resource(AGENT, memhost=9 << 30),
         ),
     ],
     "frozen": [
-        overview("a thin pool is full, and another storage has free space again", full_pool),
+        infrastructure_scenario(
+            "a thin pool is full, and another storage has free space again", full_pool
+        ),
         healthy_scenario(
             "the same state in list_machines", "list_machines", full_pool, status="io-error"
         ),
         healthy_scenario(
             "a shared storage is inactive on one node",
             "list_machines",
-            resource(WEB, status="io-error"),
-            resource(DB, status="io-error"),
-            disk_on(WEB, "nas"),
-            disk_on(DB, "nas", node="pve2"),
-            row("/nodes/pve1/storage", "storage", "nas", type="nfs", active=0),
-            row("/nodes/pve2/storage", "storage", "nas", type="nfs", active=1, used=5, total=9),
+            set_resource(WEB, status="io-error"),
+            set_resource(DB, status="io-error"),
+            set_vm_disks(WEB, "nas"),
+            set_vm_disks(DB, "nas", node="pve2"),
+            set_row("/nodes/pve1/storage", "storage", "nas", type="nfs", active=0),
+            set_row("/nodes/pve2/storage", "storage", "nas", type="nfs", active=1, used=5, total=9),
             status="io-error",
         ),
     ],
     "starts": [
-        failed_start("VMID '704'", row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM)),
+        failed_start("VMID '704'", set_row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM)),
         failed_start("why-gone.iso"),
         failed_start("QEMU exited with code 1"),
         failed_start(
             "QEMU exited",
-            resource("node/pve1", mem=20 << 30),
-            row("/nodes/pve1/qemu", "vmid", 102, maxmem=8 << 30),
+            set_resource("node/pve1", mem=20 << 30),
+            set_row("/nodes/pve1/qemu", "vmid", 102, maxmem=8 << 30),
             title="the node is still low on memory",
         ),
         failed_start("startup for container", machine="lxc/201", config=MOUNTS),
@@ -473,11 +486,11 @@ SCENARIOS = {
             config={"scsi0": "nosuch:vm-102-disk-0,size=1G"},
             title="the node's storage list times out",
         ),
-        failed_start("bridge", resource("qemu/102", hastate="error")),
+        failed_start("bridge", set_resource("qemu/102", hastate="error")),
         failed_at_boot(
             "a failed start at boot",
             "VMID '704'",
-            row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM),
+            set_row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM),
         ),
     ],
 }
@@ -487,10 +500,10 @@ def test_a_long_list_names_the_top_resource_consumers(monkeypatch: Patch) -> Non
     scenario = healthy_scenario(
         "",
         "list_machines",
-        resource(WEB, cpu=0.5, maxcpu=4, memhost=8 << 30, diskread=0, diskwrite=1176 << 20),
-        resource(DB, cpu=0.9, maxcpu=1, diskread=0, diskwrite=4860 << 20),
+        set_resource(WEB, cpu=0.5, maxcpu=4, memhost=8 << 30, diskread=0, diskwrite=1176 << 20),
+        set_resource(DB, cpu=0.9, maxcpu=1, diskread=0, diskwrite=4860 << 20),
     )
-    result, _ = play(scenario, monkeypatch)
+    result, _ = run_scenario(scenario, monkeypatch)
     assert (
         "Top CPU users: VM 100 (web) on pve1 with 2.0 cores, VM 300 (db) on pve2 with 0.9 cores. "
         "Top memory users (as measured by the node): VM 100 (web) on pve1 with 8.0 GiB. "
@@ -504,12 +517,12 @@ def test_a_ballooned_vm_shows_its_reduced_memory(monkeypatch: Patch) -> None:
     scenario = healthy_scenario(
         "",
         "list_machines",
-        row("/nodes/pve1/qemu", "vmid", 100, maxmem=8 << 30, balloon_min=2 << 30),
-        resource(WEB, maxmem=8 << 30, mem=3 << 30, memhost=5 << 30),
-        answer("/nodes/pve1/qemu/100/status/current", status),
+        set_row("/nodes/pve1/qemu", "vmid", 100, maxmem=8 << 30, balloon_min=2 << 30),
+        set_resource(WEB, maxmem=8 << 30, mem=3 << 30, memhost=5 << 30),
+        set_response("/nodes/pve1/qemu/100/status/current", status),
         name="web",
     )
-    result, _ = play(scenario, monkeypatch)
+    result, _ = run_scenario(scenario, monkeypatch)
     assert "VM 100 (web) was ballooned down from 8.0 GiB of memory." in result.text
     assert "3.0 of 4.0 GiB" in result.text
 
@@ -520,8 +533,10 @@ def test_answers_explain_the_cause_of_a_problem(monkeypatch: Patch, name: str) -
 
 
 def test_unknown_machine_usage_is_not_reported_as_zero(monkeypatch: Patch) -> None:
-    no_resources = answer("/cluster/resources", None, 500, "got timeout")
-    result, _ = play(slow_vm_scenario("", pressure_stall(cpu=60), no_resources), monkeypatch)
+    no_resources = set_response("/cluster/resources", None, 500, "got timeout")
+    result, _ = run_scenario(
+        slow_vm_scenario("", pressure_stall(cpu=60), no_resources), monkeypatch
+    )
     assert "VM 100 (web) waited mainly for CPU" in result.text
     assert "Machines on pve1 use" not in result.text
     assert "Run top" not in result.text

@@ -16,12 +16,12 @@ from src.models import Machine
 from src.settings import Settings
 from src.transport.reader import ClusterReader
 from tests.support.cluster import Cluster
-from tests.support.replay import recording
+from tests.support.replay import load_recording
 
 MIB, GIB = 1024**2, 1024**3
 RECORDED_CONFIGS = [
     (response["path"].split("/")[4], response["query"], response["data"])
-    for response in recording("causes/config")["answers"]
+    for response in load_recording("causes/config")["answers"]
     if response["path"].endswith("/config")
 ]
 

@@ -6,13 +6,19 @@ import pytest
 
 from src.inventory.storages import forecast_days_left
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, answer, health, resource, row
+from tests.support.overrides import (
+    Override,
+    set_resource,
+    set_response,
+    set_row,
+    use_health_recording,
+)
 from tests.support.replay import Row
-from tests.support.scenarios import healthy_scenario, overview
-from tests.support.transcripts import assert_golden, play
+from tests.support.scenarios import healthy_scenario, infrastructure_scenario
+from tests.support.transcripts import assert_golden, run_scenario
 
 DAY, GIB = 86_400, 1 << 30
-WEEK = health("storage-history", "a week")
+WEEK = use_health_recording("storage-history", "a week")
 NAS = {"type": "nfs", "content": "images", "shared": 1, "enabled": 1}
 PBS = {"type": "pbs", "content": "backup", "active": 1, "total": 4 << 40, "used": 15 << 38}
 TANK = {"node": "pve1", "plugintype": "zfspool", "content": "images,rootdir,backup"}
@@ -26,10 +32,10 @@ def tank(percent: int) -> Override:
     def override(recorded: Row) -> None:
         cluster_row = {"type": "storage", "storage": "tank", "status": "available", "shared": 0}
         cluster_row |= TANK | {"maxdisk": total, "disk": used}
-        resource("storage/pve1/tank", **cluster_row)(recorded)
+        set_resource("storage/pve1/tank", **cluster_row)(recorded)
         node_row = {"type": "zfspool", "content": TANK["content"], "enabled": 1, "active": 1}
         node_row |= {"total": total, "used": used, "avail": total - used}
-        row("/nodes/pve1/storage", "storage", "tank", **node_row)(recorded)
+        set_row("/nodes/pve1/storage", "storage", "tank", **node_row)(recorded)
 
     return override
 
@@ -43,10 +49,10 @@ def disks(*sizes: str) -> Override:
     def override(recorded: Row) -> None:
         for vm_id, size in zip((100, 112), sizes, strict=True):
             config = {"scsi0": f"tank:vm-{vm_id}-disk-0,size={size}", "scsi1": "local:9/a,size=9T"}
-            answer(f"/nodes/pve1/qemu/{vm_id}/config?current=1", config)(recorded)
+            set_response(f"/nodes/pve1/qemu/{vm_id}/config?current=1", config)(recorded)
         old = {"virtio0": "tank:vm-101-disk-0,size=300G", "parent": "before-update"}
         old |= {"unused0": "tank:vm-101-disk-1"}
-        answer("/nodes/pve1/qemu/101/config", old)(recorded)
+        set_response("/nodes/pve1/qemu/101/config", old)(recorded)
 
     return override
 
@@ -61,28 +67,30 @@ def full_storages(recorded: Row) -> None:
             "total": 100 + n,
             "used": 99 + n,
         }
-        row("/nodes/pve1/storage", "storage", f"usb{n}", **node_row)(recorded)
+        set_row("/nodes/pve1/storage", "storage", f"usb{n}", **node_row)(recorded)
 
 
 SCENARIOS = [
     healthy_scenario("only one storage is filling up", "list_storage", WEEK, tank(60)),
-    overview("a storage is filling up", WEEK, tank(60)),
-    overview("a storage is nearly full", WEEK, tank(91), disks("500G", "2T")),
+    infrastructure_scenario("a storage is filling up", WEEK, tank(60)),
+    infrastructure_scenario("a storage is nearly full", WEEK, tank(91), disks("500G", "2T")),
     healthy_scenario(
         "the same state in list_storage", "list_storage", WEEK, tank(91), disks("500G", "2T")
     ),
-    overview("a storage is 99% full", WEEK, tank(99), disks("500G", "2T")),
-    overview(
+    infrastructure_scenario("a storage is 99% full", WEEK, tank(99), disks("500G", "2T")),
+    infrastructure_scenario(
         "the storage with the most free space is inactive on this node",
         *(WEEK, tank(99), disks("500G", "2T")),
-        row("/nodes/pve1/storage", "storage", "nas", **NAS, active=0),
-        row("/nodes/pve2/storage", "storage", "nas", **NAS, active=1, total=9 << 40, avail=8 << 40),
+        set_row("/nodes/pve1/storage", "storage", "nas", **NAS, active=0),
+        set_row(
+            "/nodes/pve2/storage", "storage", "nas", **NAS, active=1, total=9 << 40, avail=8 << 40
+        ),
     ),
     healthy_scenario("twelve storages are full", "list_storage", full_storages),
     healthy_scenario(
         "a Proxmox Backup Server is nearly full",
         "list_storage",
-        row("/nodes/pve1/storage", "storage", "pbs", **NAS | PBS),
+        set_row("/nodes/pve1/storage", "storage", "pbs", **NAS | PBS),
     ),
 ]
 
@@ -141,14 +149,14 @@ def test_a_gap_in_the_rrd_data_does_not_change_the_forecast() -> None:
 def full_disk(recorded: Row) -> None:
     """Fill pve1's root disk, which holds three storages."""
     usage = {"total": 1000 << 30, "used": 950 << 30}
-    row("/nodes", "node", "pve1", maxdisk=1000 << 30, disk=(950 << 30) + 4096)(recorded)
+    set_row("/nodes", "node", "pve1", maxdisk=1000 << 30, disk=(950 << 30) + 4096)(recorded)
     for name in ("local", "backup", "iso"):
         node_row = {"type": "dir", "enabled": 1, "active": 1, "content": "backup"} | usage
-        row("/nodes/pve1/storage", "storage", name, **node_row)(recorded)
+        set_row("/nodes/pve1/storage", "storage", name, **node_row)(recorded)
 
 
 def test_storages_on_one_full_file_system_are_reported_as_one_finding(monkeypatch: Patch) -> None:
-    result, _ = play(overview("", full_disk), monkeypatch)
+    result, _ = run_scenario(infrastructure_scenario("", full_disk), monkeypatch)
     text = 'Storage "backup" on pve1 is 95% full, and its usage trend is unknown. It shares its '
     text += 'file system with storage "iso", storage "local", the root disk.'
     advice = "It holds no guest disks, so look for old backups, ISO images and logs."

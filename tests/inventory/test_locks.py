@@ -6,13 +6,13 @@ from src.inventory.machines import fetch_running_tasks
 from src.models import Machine
 from src.tasks.history import TaskHistory
 from src.tasks.task import Task
-from tests.support.cluster import stub_view
+from tests.support.cluster import build_stub_reader
 
 
 @pytest.mark.parametrize("lock", ["backup", "snapshot", "fstrim", "mounted", "suspended"])
 def test_a_lock_is_stale_only_if_it_needs_a_task_and_none_is_running(lock: str) -> None:
     machine = Machine(vm_id=200, node="pve1", type="lxc", status="stopped", lock=lock)
-    reader = stub_view({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
+    reader = build_stub_reader({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
     task = Task("UPID:pve1:1", "qmstart", "OK", 1, 2, "pve1", "100", "root@pam")
     (result,) = fetch_running_tasks(reader, [machine], TaskHistory([task]))
     assert result.lock_without_task == (lock in ("backup", "snapshot"))

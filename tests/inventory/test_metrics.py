@@ -2,14 +2,14 @@
 
 import pytest
 
-from tests.support.overrides import answer, disk_on, resource, row
+from tests.support.overrides import set_resource, set_response, set_row, set_vm_disks
 from tests.support.scenarios import NOW, healthy_scenario
-from tests.support.transcripts import play
+from tests.support.transcripts import run_scenario
 
 ALL_NODES = "/cluster/metrics/export?history=1"
 ONE_NODE = f"{ALL_NODES}&node-list=pve1"
-SHARED = resource("storage/pve1/local", shared=1)
-BEFORE_9_0_8 = answer(ONE_NODE, None, 400, "Parameter verification failed.")
+SHARED = set_resource("storage/pve1/local", shared=1)
+BEFORE_9_0_8 = set_response(ONE_NODE, None, 400, "Parameter verification failed.")
 
 
 def write_rate(path, mib_per_second):
@@ -19,7 +19,7 @@ def write_rate(path, mib_per_second):
         counter | {"timestamp": NOW + seconds, "value": seconds * mib_per_second << 20}
         for seconds in (0, 10)
     ]
-    return answer(path, {"data": rows})
+    return set_response(path, {"data": rows})
 
 
 def standalone(recorded):
@@ -32,14 +32,14 @@ def list_waiting_vm(monkeypatch, *overrides):
     scenario = healthy_scenario(
         "",
         "list_machines",
-        row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=40),
-        disk_on("qemu/100", "local"),
+        set_row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=40),
+        set_vm_disks("qemu/100", "local"),
         write_rate(ONE_NODE, 111),
         write_rate(ALL_NODES, 333),
         *overrides,
         name="100",
     )
-    return play(scenario, monkeypatch)[0].text
+    return run_scenario(scenario, monkeypatch)[0].text
 
 
 def test_only_the_machines_node_is_queried_if_its_disks_are_local(monkeypatch):

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.replay import RECORDINGS, Row, recording
+from tests.support.replay import RECORDINGS, Row, load_recording
 from tests.support.scenarios import Scenario
 from tests.support.transcripts import assert_golden
 
@@ -33,5 +33,5 @@ def scenarios_for(state: Row) -> list[Scenario]:
 
 @pytest.mark.parametrize("name", STATE_NAMES)
 def test_the_lists_report_what_really_happened(monkeypatch: Patch, name: str) -> None:
-    state = recording(f"states/{name}")
+    state = load_recording(f"states/{name}")
     assert_golden(f"states/{name}", scenarios_for(state), monkeypatch, state["about"])

@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, answer, resource, row
-from tests.support.replay import Row, recording
-from tests.support.scenarios import Scenario, healthy_scenario, overview
-from tests.support.transcripts import assert_golden, play
+from tests.support.overrides import Override, set_resource, set_response, set_row
+from tests.support.replay import Row, load_recording
+from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
+from tests.support.transcripts import assert_golden, run_scenario
 
 ALL_TASKS = "tasks?source=all"
-TASK_RESPONSES = recording("causes/stopped")["answers"]
-RRD_RESPONSES = recording("causes/rrd-stopped")["answers"]
+TASK_RESPONSES = load_recording("causes/stopped")["answers"]
+RRD_RESPONSES = load_recording("causes/rrd-stopped")["answers"]
 
 
 def recorded_tasks(node: str, until: int) -> list[Row]:
@@ -37,7 +37,7 @@ def recorded_rrd(vm_id: int, until: int) -> Override:
 
     def override(recorded: Row) -> None:
         for frame in ("hour", "day"):
-            answer(f"{response['path']}?timeframe={frame}", rows)(recorded)
+            set_response(f"{response['path']}?timeframe={frame}", rows)(recorded)
 
     return override
 
@@ -57,17 +57,19 @@ def replace_cluster(
         tasks_by_node = {
             node: sorted(rows, key=lambda task: -task["endtime"]) for node, rows in tasks.items()
         }
-        answer("/cluster/tasks", [task for rows in tasks_by_node.values() for task in rows[:25]])(
-            recorded
-        )
+        set_response(
+            "/cluster/tasks", [task for rows in tasks_by_node.values() for task in rows[:25]]
+        )(recorded)
         for node in ("pve1", "pve2", "pve3"):
-            row("/nodes", "node", node, uptime=now - boot_times.get(node, 1_798_000_000))(recorded)
-            answer(f"/nodes/{node}/{ALL_TASKS}", tasks_by_node.get(node, []))(recorded)
+            set_row("/nodes", "node", node, uptime=now - boot_times.get(node, 1_798_000_000))(
+                recorded
+            )
+            set_response(f"/nodes/{node}/{ALL_TASKS}", tasks_by_node.get(node, []))(recorded)
             for kind in ("qemu", "lxc"):
                 rows = [
                     entry for entry in machines if (entry["node"], entry["type"]) == (node, kind)
                 ]
-                answer(f"/nodes/{node}/{kind}", rows)(recorded)
+                set_response(f"/nodes/{node}/{kind}", rows)(recorded)
 
     return override
 
@@ -135,7 +137,7 @@ def ran_for(vm_id: int, minutes: int, node: str = "pve1") -> Override:
         {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if time <= START + 60 * minutes else {})
         for time in range(START - 12 * HOUR, LATER, 60)
     ]
-    return answer(
+    return set_response(
         f"/nodes/{node}/{stopped_machine(vm_id)['type']}/{vm_id}/rrddata?timeframe=day", rows
     )
 
@@ -151,7 +153,7 @@ def memory_peak(minutes: int, percent: int, cache: int | None = 0) -> Override:
         for until in [START + 60 * minutes]
         for time in range(START, LATER, 60)
     ]
-    return answer("/nodes/pve1/rrddata?timeframe=day&cf=MAX", rows)
+    return set_response("/nodes/pve1/rrddata?timeframe=day&cf=MAX", rows)
 
 
 def stopped_after(names: dict[int, str], *tasks: Row, **boot_times: int) -> Override:
@@ -170,7 +172,7 @@ def stopped_by_backups(*vm_ids: int) -> Override:
     for vm_id in vm_ids:
         log.append({"t": f"INFO: Starting Backup of VM {vm_id} (qemu)"})
         log.append({"t": "INFO: stopping virtual guest"})
-    return answer(f"/nodes/pve1/tasks/{BACKUP_TASK['upid']}/log", log)
+    return set_response(f"/nodes/pve1/tasks/{BACKUP_TASK['upid']}/log", log)
 
 
 ADMIN: Row = {"user": "admin@pve"}
@@ -272,8 +274,10 @@ SYNTHETIC_SCENARIOS = [
     list_stopped(
         "HA moved the VM from an offline node, but could not start it",
         stopped_after({100: ""}, task("qmstart", 100, 240, "no space")),
-        row("/nodes", "node", "pve2", status="offline"),
-        row("/cluster/tasks", "upid", "1", **task("qmstart", 100, 0, node="pve2") | {"upid": "1"}),
+        set_row("/nodes", "node", "pve2", status="offline"),
+        set_row(
+            "/cluster/tasks", "upid", "1", **task("qmstart", 100, 0, node="pve2") | {"upid": "1"}
+        ),
         ran_for(100, 200),
     ),
     list_stopped(
@@ -363,26 +367,28 @@ SYNTHETIC_SCENARIOS = [
     list_stopped(
         "the token cannot see tasks",
         replace_cluster(LATER, {}, [stopped_machine(100)]),
-        *(row("/nodes", "node", node, uptime=None) for node in ("pve1", "pve2", "pve3")),
+        *(set_row("/nodes", "node", node, uptime=None) for node in ("pve1", "pve2", "pve3")),
     ),
 ]
 
 
 def onboot(vm_id: int) -> Override:
     """Set `onboot` for a VM on pve1."""
-    return answer(f"/nodes/pve1/qemu/{vm_id}/config", {"onboot": 1})
+    return set_response(f"/nodes/pve1/qemu/{vm_id}/config", {"onboot": 1})
 
 
 def running_task(kind: str, node: str, vm_id: int | str = "") -> Override:
     """Add a running task."""
     task = {"type": kind, "node": node, "id": str(vm_id), "user": "root@pam"}
-    return row("/cluster/tasks", "upid", f"{kind}:now", **task, starttime=LATER - 60)
+    return set_row("/cluster/tasks", "upid", f"{kind}:now", **task, starttime=LATER - 60)
 
 
 OVERVIEW_SCENARIOS = [
-    overview("two guests shut themselves down, and one was killed", *AT_NOON, onboot(703)),
-    overview("a node was rebooted", AFTER_REBOOT),
-    overview(
+    infrastructure_scenario(
+        "two guests shut themselves down, and one was killed", *AT_NOON, onboot(703)
+    ),
+    infrastructure_scenario("a node was rebooted", AFTER_REBOOT),
+    infrastructure_scenario(
         "no stop needs attention",
         stopped_after(
             {
@@ -400,19 +406,19 @@ OVERVIEW_SCENARIOS = [
             pve1=START - HOUR,
         ),
         *(ran_for(101, 62), ran_for(102, -2880), ran_for(103, 290), ran_for(104, 290)),
-        *(resource("qemu/103", hastate="started"), running_task("qmstart", "pve1", 104)),
+        *(set_resource("qemu/103", hastate="started"), running_task("qmstart", "pve1", 104)),
     ),
-    overview(
+    infrastructure_scenario(
         "the node's memory was full",
         stopped_after({100: "", 101: ""}, task("qmstart", 100, 0), task("qmstart", 101, 0)),
         *(ran_for(100, 33), ran_for(101, 33), memory_peak(33, 97), onboot(100), onboot(101)),
     ),
-    overview(
+    infrastructure_scenario(
         "the node is running a bulk start",
         stopped_after({100: "waits-for-its-turn"}, task("qmstart", 100, 0), pve1=LATER - 90),
         *(ran_for(100, 290), running_task("startall", "pve1")),
     ),
-    overview(
+    infrastructure_scenario(
         "the node has just booted and has not started any machine yet",
         stopped_after(
             {100: "waits-for-its-turn"},
@@ -420,12 +426,12 @@ OVERVIEW_SCENARIOS = [
             pve1=LATER - 60,
         ),
     ),
-    overview(
+    infrastructure_scenario(
         "the token cannot see tasks, and the node booted today",
         stopped_after({100: "went-down-with-its-node-or-before"}, pve1=START),
         ran_for(100, 0),
     ),
-    overview(
+    infrastructure_scenario(
         "the RRD request times out",
         stopped_after({100: "shut-down-from-inside"}, task("qmstart", 100, 0)),
         lambda recorded: recorded["before"].update(
@@ -452,7 +458,7 @@ def test_the_cause_and_time_of_each_stop_are_reported(
 def test_text_and_structured_content_give_the_minute_of_an_unexpected_stop(
     monkeypatch: Patch,
 ) -> None:
-    result, _ = play(RECORDED_SCENARIOS[0], monkeypatch)
+    result, _ = run_scenario(RECORDED_SCENARIOS[0], monkeypatch)
     machines = {machine["vm_id"]: machine for machine in result.data["machines"]}
     for vm_id, actual_time in ((702, 1_798_034_127), (703, 1_798_034_210), (710, 1_798_034_226)):
         machine = machines[vm_id]

@@ -64,7 +64,9 @@ def command(env_file: Path) -> list[str]:
     return [*words, "--network=host", *HARDENED, IMAGE]
 
 
-def test_a_real_client_works_through_docker_run(command: list[str], demo: Cluster) -> None:
+def test_a_real_client_works_through_docker_run(
+    command: list[str], sample_cluster: Cluster
+) -> None:
     program, *arguments = command
     server = StdioServerParameters(command=program, args=arguments, env=dict(os.environ))
     target = {"vm_id": 106, "node": "pve2"}
@@ -79,18 +81,22 @@ def test_a_real_client_works_through_docker_run(command: list[str], demo: Cluste
     assert states == ["running", "stopped"]
 
 
-def test_stdout_has_only_the_protocol_until_stdin_ends(command: list[str], demo: Cluster) -> None:
+def test_stdout_has_only_the_protocol_until_stdin_ends(
+    command: list[str], sample_cluster: Cluster
+) -> None:
     with Server(command) as server:
         assert len(server.result("list_machines")["structuredContent"]["machines"]) == 11
         server.close()
 
 
-def test_docker_stop_ends_a_busy_server_without_a_kill(command: list[str], demo: Cluster) -> None:
-    demo.delay["/cluster/resources"] = 3600
+def test_docker_stop_ends_a_busy_server_without_a_kill(
+    command: list[str], sample_cluster: Cluster
+) -> None:
+    sample_cluster.delay["/cluster/resources"] = 3600
     name = f"mcp-proxmox-{os.getpid()}"
     with Server([*command[:-1], "--name", name, IMAGE]) as server:
         server.call("start_machine", vm_id=106, node="pve2")
-        wait_for(lambda: demo.sent)
+        wait_for(lambda: sample_cluster.sent)
         docker("stop", name)
         server.wait()  # the status would be 137 after a kill
 

@@ -15,7 +15,7 @@ from dotenv import dotenv_values
 from src import server
 from src.client import ProxmoxClient
 from src.settings import Settings
-from tests.support.cluster import serving
+from tests.support.cluster import serve_cluster
 from tests.support.mcp_client import Patch
 from tests.support.process import ROOT
 from tests.tools import demo, install
@@ -51,7 +51,7 @@ def test_the_figures_of_the_demo_cluster_add_up():
         return client.get_overview(), client.get_all_machines(), client.get_all_storage()
 
     async def query_cluster():
-        async with serving(DemoCluster()) as environ:
+        async with serve_cluster(DemoCluster()) as environ:
             return await anyio.to_thread.run_sync(fetch_lists, environ)
 
     overview, machines, storages = anyio.run(query_cluster)

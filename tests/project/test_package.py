@@ -85,11 +85,11 @@ def test_the_version_changes_with_the_source_and_its_requirements(repository: Pa
 
 
 def test_uvx_runs_the_newest_version_in_the_folder_of_its_env_file(
-    repository: Path, demo: Cluster, fakepve_cafile: str, tmp_path: Path
+    repository: Path, sample_cluster: Cluster, fakepve_cafile: str, tmp_path: Path
 ) -> None:
     folder = tmp_path / "My Proxmox"
     folder.mkdir()
-    settings = demo.environ(fakepve_cafile)
+    settings = sample_cluster.environ(fakepve_cafile)
     settings["PROXMOX_URL"] += f", {settings['PROXMOX_URL']}"
     lines = "".join(f"{name}={value}\n" for name, value in settings.items())
     (folder / ".env").write_text(lines, "utf-8-sig")  # as Windows saves it, with a BOM
@@ -125,7 +125,10 @@ def unpacked(tmp_path: Path) -> Path:
 
 
 def test_the_bundle_runs_with_the_values_from_its_form(
-    unpacked: Path, configured: dict[str, str], demo: Cluster, monkeypatch: pytest.MonkeyPatch
+    unpacked: Path,
+    configured: dict[str, str],
+    sample_cluster: Cluster,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     manifest: Any = json.loads((unpacked / "manifest.json").read_text())
     fields = manifest["user_config"]

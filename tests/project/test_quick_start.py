@@ -13,7 +13,7 @@ from dotenv import dotenv_values
 
 from src.client import ProxmoxClient
 from src.settings import Settings
-from tests.support.certificates import Certificate, serving
+from tests.support.certificates import Certificate, serve_with_certificate
 from tests.support.golden import assert_golden_text
 from tests.support.process import ROOT
 
@@ -132,7 +132,7 @@ def test_the_settings_work_with_a_certificate_whose_ca_is_unknown(pve: Path) -> 
     certificate = Certificate(issuer=Certificate("CN=Example CA", is_ca=True))
     (pve / "nodes/pve1/pveproxy-ssl.pem").write_text(certificate.pem)
     printed = dotenv_values(stream=StringIO(paste(pve)))
-    with serving(certificate) as cluster:
+    with serve_with_certificate(certificate) as cluster:
         cluster.pve.apitokens["mcp@pve!mcp-token"] = SECRET
         assert printed["PROXMOX_URL"] == "https://127.0.0.1:8006"
         settings = Settings.parse(printed | {"PROXMOX_URL": cluster.pve.url})

@@ -12,23 +12,29 @@ from src import server
 from src.models import FileSystem, Machine, Machines, Usage
 from src.rendering.response import MAX_RESPONSE_CHARS, render
 from src.reports.digest import describe_details
-from tests.support.overrides import ETHERNET, answer, disk_on, guest, response_for
+from tests.support.overrides import (
+    ETHERNET,
+    response_for,
+    set_guest_agent_data,
+    set_response,
+    set_vm_disks,
+)
 from tests.support.rrd import serve_rrd_data
 from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.tasks import DAY
-from tests.support.transcripts import play
+from tests.support.transcripts import run_scenario
 
 GIB = 1024**3
 FULL_DISK = {"name": "sda1", "mountpoint": "/var", "used-bytes": 95 * GIB, "total-bytes": 100 * GIB}
 OVERRIDES = (
-    guest(112, [ETHERNET], [FULL_DISK]),
-    answer("/nodes/pve1/qemu/101/snapshot", [{"name": "old", "snaptime": NOW - 200 * DAY}]),
-    disk_on("qemu/300", "nas-vm", node="pve2"),
+    set_guest_agent_data(112, [ETHERNET], [FULL_DISK]),
+    set_response("/nodes/pve1/qemu/101/snapshot", [{"name": "old", "snaptime": NOW - 200 * DAY}]),
+    set_vm_disks("qemu/300", "nas-vm", node="pve2"),
 )
 
 
 def list_machines(patch, *overrides, **arguments):
-    return play(healthy_scenario("", "list_machines", *overrides, **arguments), patch)[0]
+    return run_scenario(healthy_scenario("", "list_machines", *overrides, **arguments), patch)[0]
 
 
 def test_the_hint_under_a_long_list_names_the_parameter(monkeypatch):
@@ -174,7 +180,7 @@ def test_the_digest_names_every_guest_that_is_nearly_full():
     assert fullest.count("VM ") == 10
 
 
-def test_only_calls_with_a_period_or_details_report_progress(demo, configured):
+def test_only_calls_with_a_period_or_details_report_progress(sample_cluster, configured):
     async def count_reports(tool, arguments):
         reports = []
 
@@ -186,7 +192,7 @@ def test_only_calls_with_a_period_or_details_report_progress(demo, configured):
         assert not result.is_error
         return len(reports)
 
-    serve_rrd_data(demo)
+    serve_rrd_data(sample_cluster)
     assert anyio.run(count_reports, "list_infrastructure", {"since": "10m"})
     assert anyio.run(count_reports, "list_machines", {"details": True})
     assert not anyio.run(count_reports, "list_machines", {})

@@ -116,7 +116,7 @@ def test_qemu_states_are_not_mistaken_for_synonyms():
         assert parse_status(state.upper()) == state
 
 
-def test_a_synonym_lists_the_same_machines_as_the_status(call, demo):
+def test_a_synonym_lists_the_same_machines_as_the_status(call, sample_cluster):
     stopped = call("list_machines", status="stopped").data["machines"]
     assert stopped
     vm_ids = [machine["vm_id"] for machine in stopped]
@@ -126,21 +126,23 @@ def test_a_synonym_lists_the_same_machines_as_the_status(call, demo):
     assert [machine.vm_id for machine in off] == vm_ids
 
 
-def test_an_unknown_status_lists_the_valid_ones_and_sends_nothing(call, demo):
+def test_an_unknown_status_lists_the_valid_ones_and_sends_nothing(call, sample_cluster):
     answer = call("list_machines", status="broken")
     assert answer.is_error
     assert '"broken" is not a valid status. Use running, stopped, unknown or' in answer.text
     with pytest.raises(ProxmoxError, match="paused, suspended"):
         ProxmoxClient(Settings.read()).get_all_machines(status="broken")
-    assert demo.sent == []
+    assert sample_cluster.sent == []
 
 
-def test_a_machine_label_from_an_answer_works_as_a_name_filter(call: Call, demo: Cluster) -> None:
+def test_a_machine_label_from_an_answer_works_as_a_name_filter(
+    call: Call, sample_cluster: Cluster
+) -> None:
     (machine,) = call("list_machines", name="VM 106 (build)").data["machines"]
     assert machine["vm_id"] == 106
 
 
-def test_power_tools_require_the_exact_node_name(call: Call, demo: Cluster) -> None:
+def test_power_tools_require_the_exact_node_name(call: Call, sample_cluster: Cluster) -> None:
     for node in ("PVE2", "pve2.example.com", "pve1"):
         assert call("start_machine", vm_id=106, node=node).is_error
-    assert demo.posts == []
+    assert sample_cluster.posts == []

@@ -11,14 +11,22 @@ from hypothesis import strategies as st
 
 from src.inventory.guest_agent import parse_addresses, parse_file_systems
 from src.inventory.guest_config import parse_ip
-from tests.support.cluster import Cluster, populate
+from tests.support.cluster import Cluster, populate_large_cluster
 from tests.support.mcp_client import Call, Patch
-from tests.support.overrides import ETHERNET, Override, answer, disk_on, guest, interface, row
+from tests.support.overrides import (
+    ETHERNET,
+    Override,
+    build_interface,
+    set_guest_agent_data,
+    set_response,
+    set_row,
+    set_vm_disks,
+)
 from tests.support.process import wait_for
 from tests.support.random_values import QUICK, TEXT
 from tests.support.replay import Row
 from tests.support.scenarios import NOW, Scenario, healthy_scenario
-from tests.support.tasks import task
+from tests.support.tasks import add_task
 from tests.support.transcripts import assert_golden
 
 GIB = 1 << 30
@@ -40,22 +48,22 @@ def list_machines(title: str, *overrides: Override, **arguments: str) -> Scenari
 
 
 OPENWRT = [
-    interface("br-lan", "192.168.1.1", "fd00::1"),
-    interface("br-0123456789ab", "172.18.0.1"),
-    interface("hassio", "172.30.32.1"),
+    build_interface("br-lan", "192.168.1.1", "fd00::1"),
+    build_interface("br-0123456789ab", "172.18.0.1"),
+    build_interface("hassio", "172.30.32.1"),
 ]
-TWELVE_VLANS = [interface(f"vlan{n}", f"10.1.{n}.1") for n in range(12)]
+TWELVE_VLANS = [build_interface(f"vlan{n}", f"10.1.{n}.1") for n in range(12)]
 KUBERNETES = [
-    interface("eth0", "10.1.0.5"),
-    interface("cilium_host", "10.0.0.12"),
-    interface("vxlan.calico", "10.244.1.0"),
-    interface("nodelocaldns", "169.254.20.10", "10.96.0.10"),
-    *(interface(f"lxc{n:012x}", f"fe80::{n + 1:x}") for n in range(50)),
+    build_interface("eth0", "10.1.0.5"),
+    build_interface("cilium_host", "10.0.0.12"),
+    build_interface("vxlan.calico", "10.244.1.0"),
+    build_interface("nodelocaldns", "169.254.20.10", "10.96.0.10"),
+    *(build_interface(f"lxc{n:012x}", f"fe80::{n + 1:x}") for n in range(50)),
 ]
 WINDOWS_WITH_WSL = [
-    interface("Ethernet", "fe80::5%12", "10.0.0.50"),
-    interface("vEthernet (External)", "10.0.0.51"),
-    interface("vEthernet (WSL (Hyper-V firewall))", "172.21.0.1"),
+    build_interface("Ethernet", "fe80::5%12", "10.0.0.50"),
+    build_interface("vEthernet (External)", "10.0.0.51"),
+    build_interface("vEthernet (WSL (Hyper-V firewall))", "172.21.0.1"),
 ]
 HOME_ASSISTANT_DISKS = [
     disk("/var/lib/docker", 40, name="sda8"),
@@ -78,42 +86,46 @@ RESIZE_TASK |= {"user": "ops@pve", "starttime": NOW - 600, "endtime": NOW - 600}
 SCENARIOS = [
     list_machines(
         "OpenWrt, Windows, a router, Kubernetes and a container",
-        guest(100, OPENWRT, HOME_ASSISTANT_DISKS),
-        guest(112, WINDOWS_WITH_WSL, WINDOWS_DISKS),
-        answer(INTERFACES_PATH.format("pve2", 300), {"result": TWELVE_VLANS}),
-        answer("/nodes/pve2/qemu/300/agent/get-fsinfo", {"result": UBUNTU_DISKS}),
-        answer(INTERFACES_PATH.format("pve3", 400), {"result": KUBERNETES}),
-        answer("/nodes/pve3/qemu/400/agent/get-fsinfo", {"result": [disk("/", 90)]}),
-        row("/nodes/pve1/lxc", "vmid", 200, disk=240 * GIB, maxdisk=252 * GIB),
+        set_guest_agent_data(100, OPENWRT, HOME_ASSISTANT_DISKS),
+        set_guest_agent_data(112, WINDOWS_WITH_WSL, WINDOWS_DISKS),
+        set_response(INTERFACES_PATH.format("pve2", 300), {"result": TWELVE_VLANS}),
+        set_response("/nodes/pve2/qemu/300/agent/get-fsinfo", {"result": UBUNTU_DISKS}),
+        set_response(INTERFACES_PATH.format("pve3", 400), {"result": KUBERNETES}),
+        set_response("/nodes/pve3/qemu/400/agent/get-fsinfo", {"result": [disk("/", 90)]}),
+        set_row("/nodes/pve1/lxc", "vmid", 200, disk=240 * GIB, maxdisk=252 * GIB),
         status="running",
     ),
     list_machines(
         "two have the address, a pod has it, and one is called so",
-        guest(100, [ETHERNET]),
-        guest(112, [ETHERNET]),
-        answer(INTERFACES_PATH.format("pve2", 300), {"result": KUBERNETES}),
-        row("/nodes/pve2/qemu", "vmid", 301, name="10.0.0.12"),
+        set_guest_agent_data(100, [ETHERNET]),
+        set_guest_agent_data(112, [ETHERNET]),
+        set_response(INTERFACES_PATH.format("pve2", 300), {"result": KUBERNETES}),
+        set_row("/nodes/pve2/qemu", "vmid", 301, name="10.0.0.12"),
         name="10.0.0.12",
     ),
     list_machines(
         "no guest tells the address, but it is in a configuration",
-        answer(INTERFACES_PATH.format("pve1", 100), None, 403, NO_VM_MONITOR),
-        answer("/nodes/pve1/lxc/201/config", {"net0": "name=eth0,ip=10.0.0.13/24,gw=10.0.0.1"}),
+        set_response(INTERFACES_PATH.format("pve1", 100), None, 403, NO_VM_MONITOR),
+        set_response(
+            "/nodes/pve1/lxc/201/config", {"net0": "name=eth0,ip=10.0.0.13/24,gw=10.0.0.1"}
+        ),
         name="10.0.0.13",
     ),
     list_machines(
         "a switch shows a MAC address",
-        answer("/nodes/pve1/qemu/106/config", {"net0": "virtio=BC:24:11:00:00:6A,bridge=vmbr0"}),
+        set_response(
+            "/nodes/pve1/qemu/106/config", {"net0": "virtio=BC:24:11:00:00:6A,bridge=vmbr0"}
+        ),
         name="bc24.1100.006a",
     ),
     list_machines("an address that nobody has", name="10.0.0.1"),
     list_machines(
         "full: a disk that was grown, inside too, and one that never was",
-        disk_on("qemu/100", "local"),
-        disk_on("qemu/112", "local"),
-        task(RESIZE_TASK, []),
-        guest(100, [ETHERNET], [disk("/", 95, total=29)]),
-        guest(112, [ETHERNET], [disk("/", 95, total=16)]),
+        set_vm_disks("qemu/100", "local"),
+        set_vm_disks("qemu/112", "local"),
+        add_task(RESIZE_TASK, []),
+        set_guest_agent_data(100, [ETHERNET], [disk("/", 95, total=29)]),
+        set_guest_agent_data(112, [ETHERNET], [disk("/", 95, total=16)]),
         name="100 112",
     ),
 ]
@@ -127,7 +139,7 @@ def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
     call: Call, cluster: Cluster, monkeypatch: Patch
 ) -> None:
     """On each node, two guests respond at once and the next two hang until the search ends."""
-    populate(cluster.pve, 3, 90)  # the third node is offline
+    populate_large_cluster(cluster.pve, 3, 90)  # the third node is offline
     requests, hanging = Counter[str](), Counter[str]()
     is_over = False
 
@@ -139,7 +151,7 @@ def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
             while not is_over:
                 await asyncio.sleep(0.01)
             hanging[node] -= 1
-        return web.json_response({"data": {"result": [interface("eth0", "10.0.0.12")]}})
+        return web.json_response({"data": {"result": [build_interface("eth0", "10.0.0.12")]}})
 
     for vm in cluster.pve.vms:
         cluster.raw[f"/nodes/{vm.node}/qemu/{vm.vmid}/agent/network-get-interfaces"] = respond

@@ -11,10 +11,10 @@ from src import calls
 from src.transport.endpoint import Endpoint
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Patch, call_tool
-from tests.support.overrides import Override, answer, disk_on, resource, row
+from tests.support.overrides import Override, set_resource, set_response, set_row, set_vm_disks
 from tests.support.replay import Replay, Row
 from tests.support.scenarios import Scenario, healthy_recording
-from tests.support.transcripts import play
+from tests.support.transcripts import run_scenario
 
 RECORDED_AT = 1795699800  # when the healthy cluster was recorded
 HANGS = {"status": 200, "hangs": True}
@@ -37,20 +37,20 @@ def task(kind: str, vm_id: int, status: str, ago: int) -> Row:
 FAILED_START = task("qmstart", 102, "start failed: QEMU exited with code 1", 600)
 TASKS = [FAILED_START, task("qmstart", 101, "OK", 7200)]
 PROBLEMS: tuple[Override, ...] = (  # every kind that triggers follow-up requests
-    resource("qemu/112", status="io-error"),
-    disk_on("qemu/112", "fast"),
-    disk_on("qemu/100", "fast"),
-    row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=40),
-    row("/nodes/pve1/qemu", "vmid", 104, lock="snapshot"),
-    row("/nodes/pve1/storage", "storage", "fast", type="lvmthin", active=1, used=97, total=100),
-    row("/nodes", "node", "pve1", mem=23 << 30),
-    answer("/nodes/pve1/tasks?source=all", TASKS),
-    answer("/nodes/pve1/tasks?vmid=102&source=all", TASKS[:1]),
-    answer("/cluster/tasks", TASKS),
-    answer("/nodes/pve1/disks/list", [{"devpath": "/dev/sda", "health": "FAILED!"}]),
-    row("/nodes/pve1/disks/zfs", "name", "tank", health="ONLINE"),
-    answer("/nodes/pve1/disks/zfs/tank", {"children": [{"name": "/dev/sda1", "leaf": 1}]}),
-    row("/storage", "storage", "fast", pool="tank"),
+    set_resource("qemu/112", status="io-error"),
+    set_vm_disks("qemu/112", "fast"),
+    set_vm_disks("qemu/100", "fast"),
+    set_row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=40),
+    set_row("/nodes/pve1/qemu", "vmid", 104, lock="snapshot"),
+    set_row("/nodes/pve1/storage", "storage", "fast", type="lvmthin", active=1, used=97, total=100),
+    set_row("/nodes", "node", "pve1", mem=23 << 30),
+    set_response("/nodes/pve1/tasks?source=all", TASKS),
+    set_response("/nodes/pve1/tasks?vmid=102&source=all", TASKS[:1]),
+    set_response("/cluster/tasks", TASKS),
+    set_response("/nodes/pve1/disks/list", [{"devpath": "/dev/sda", "health": "FAILED!"}]),
+    set_row("/nodes/pve1/disks/zfs", "name", "tank", health="ONLINE"),
+    set_response("/nodes/pve1/disks/zfs/tank", {"children": [{"name": "/dev/sda1", "leaf": 1}]}),
+    set_row("/storage", "storage", "fast", pool="tank"),
 )
 
 
@@ -108,8 +108,10 @@ def test_a_list_meets_its_deadline_whichever_endpoint_hangs(
 
 @pytest.mark.parametrize("call", ["get_overview", "get_all_storage"])
 def test_an_offline_node_is_not_queried_for_storage_growth(monkeypatch: Patch, call: str) -> None:
-    offline = row("/nodes", "node", "pve3", status="offline")
-    full = resource("storage/pve3/local", disk=60, maxdisk=100)  # last reported five minutes ago
+    offline = set_row("/nodes", "node", "pve3", status="offline")
+    full = set_resource(
+        "storage/pve3/local", disk=60, maxdisk=100
+    )  # last reported five minutes ago
     replay = Replay(healthy_recording(offline, full), 0)
     replay.before["/nodes/pve3/storage/local/rrddata?timeframe=week"] = HANGS
     replay.start(monkeypatch)
@@ -139,7 +141,7 @@ def test_list_infrastructure_reports_requests_that_timed_out(
 ) -> None:
     recorded = healthy_recording(*PROBLEMS)
     recorded["before"][f"/nodes/pve1/{path}"] = HANGS
-    result, _ = play(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
+    result, _ = run_scenario(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
     again = call_tool("list_infrastructure")  # while the first request still hangs
     for text in (result.text, again.text):
         assert f"{subject} on pve1: no response in time" in text

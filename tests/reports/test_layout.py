@@ -5,14 +5,14 @@ import pytest
 from src.models import Machine, Storage
 from src.rendering.rows import format_machine, format_storage
 from tests.support.cluster import GIB
-from tests.support.overrides import answer, resource, response_for
-from tests.support.scenarios import NOW, healthy_scenario, overview
-from tests.support.transcripts import HEALTHY, play
+from tests.support.overrides import response_for, set_resource, set_response
+from tests.support.scenarios import NOW, healthy_scenario, infrastructure_scenario
+from tests.support.transcripts import HEALTHY, run_scenario
 
 
 @pytest.mark.parametrize("scenario", HEALTHY[1:-1], ids=lambda s: f"{s.tool} {s.arguments}")
 def test_the_table_comes_first_and_its_rows_match_its_header(monkeypatch, scenario):
-    table = play(scenario, monkeypatch)[0].text.split("\n\n")[1]
+    table = run_scenario(scenario, monkeypatch)[0].text.split("\n\n")[1]
     _, header, *lines = table.splitlines()
     rows = [line for line in lines if not line.startswith("  ")]
     assert {row.count(" | ") for row in rows} == {header.count(" | ")}
@@ -37,13 +37,13 @@ def test_a_node_shows_zfs_cache_swap_and_io_wait_only_if_significant(monkeypatch
         status |= {"wait": 0.31, "swap": {"used": 4 * GIB, "total": 8 * GIB}}
         response_for(recorded, "/nodes/pve2/status")["data"]["wait"] = 0.01
 
-    scenario = overview(
+    scenario = infrastructure_scenario(
         "",
         under_pressure,
-        resource("storage/pve1/local", plugintype="zfspool"),
-        answer("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW, "arcsize": 3 * GIB}]),
+        set_resource("storage/pve1/local", plugintype="zfspool"),
+        set_response("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW, "arcsize": 3 * GIB}]),
     )
-    result = play(scenario, monkeypatch)[0]
+    result = run_scenario(scenario, monkeypatch)[0]
     busy, quiet = (line for line in result.text.splitlines() if line[:6] in ("- pve1", "- pve2"))
     for detail in ("IO wait 31%", "(3.0 GiB is ZFS cache)", "swap 4.0 of 8.0 GiB"):
         assert detail in busy
@@ -61,7 +61,7 @@ def without_machines(recorded):
 
 
 def test_an_empty_host_does_not_doubt_a_privilege_that_the_token_has(monkeypatch):
-    result = play(healthy_scenario("", "list_machines", without_machines), monkeypatch)[0]
+    result = run_scenario(healthy_scenario("", "list_machines", without_machines), monkeypatch)[0]
     assert result.text.startswith("0 machines on 3 nodes.")
     assert "VM.Audit" not in result.text
 
@@ -69,13 +69,16 @@ def test_an_empty_host_does_not_doubt_a_privilege_that_the_token_has(monkeypatch
 @pytest.mark.parametrize(
     ("permissions", "expected"),
     [
-        (answer("/access/permissions", {}), "cannot see machines: it lacks VM.Audit on /vms."),
-        (answer("/access/permissions", None, 500, "failed"), "If machines exist, the token"),
+        (
+            set_response("/access/permissions", {}),
+            "cannot see machines: it lacks VM.Audit on /vms.",
+        ),
+        (set_response("/access/permissions", None, 500, "failed"), "If machines exist, the token"),
     ],
 )
 def test_an_empty_list_names_a_privilege_that_may_be_missing(monkeypatch, permissions, expected):
     scenario = healthy_scenario("", "list_machines", without_machines, permissions)
-    assert expected in play(scenario, monkeypatch)[0].text
+    assert expected in run_scenario(scenario, monkeypatch)[0].text
 
 
 def test_a_pool_filter_doubts_the_token_only_if_it_lacks_pool_audit(monkeypatch):
@@ -84,7 +87,7 @@ def test_a_pool_filter_doubts_the_token_only_if_it_lacks_pool_audit(monkeypatch)
 
     def text(*overrides):
         scenario = healthy_scenario("", "list_machines", *overrides, pool="lab")
-        return play(scenario, monkeypatch)[0].text
+        return run_scenario(scenario, monkeypatch)[0].text
 
     assert "lacks Pool.Audit on /pool" in text()
     assert "Pool.Audit" not in text(with_pool_audit)

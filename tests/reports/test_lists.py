@@ -5,11 +5,11 @@ from src.settings import Settings
 from tests.support.cluster import GIB, Cluster
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Patch
-from tests.support.replay import recording
+from tests.support.replay import load_recording
 from tests.support.scenarios import Scenario
-from tests.support.transcripts import HEALTHY, describe, play
+from tests.support.transcripts import HEALTHY, format_transcript_header, run_scenario
 
-NODE_DIES = recording("9.2/node-dies")
+NODE_DIES = load_recording("9.2/node-dies")
 DEGRADED = [
     Scenario("pve3 lost its power a minute ago", NODE_DIES, tool, {}, 70)
     for tool in ("list_infrastructure", "list_machines", "list_storage")
@@ -19,12 +19,16 @@ DEGRADED = [
 def test_the_lists_of_a_healthy_and_a_degraded_cluster_are_complete(monkeypatch: Patch) -> None:
     texts = []
     for scenario in [*HEALTHY, *DEGRADED]:
-        answer, replay = play(scenario, monkeypatch)
-        texts.append("\n".join([*describe(scenario, answer, replay), answer.text, ""]))
+        answer, replay = run_scenario(scenario, monkeypatch)
+        texts.append(
+            "\n".join([*format_transcript_header(scenario, answer, replay), answer.text, ""])
+        )
     assert_golden_text("lists", "\n".join(texts))
 
 
-def test_the_client_can_query_a_single_node(configured: dict[str, str], demo: Cluster) -> None:
+def test_the_client_can_query_a_single_node(
+    configured: dict[str, str], sample_cluster: Cluster
+) -> None:
     client = ProxmoxClient(Settings.parse(configured))
     assert client.get_node_resources("pve1").memory_used == 25 * GIB
     storages = {storage.storage: storage.active for storage in client.get_storage_status("pve1")}

@@ -6,9 +6,9 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import pytest
 
 from src.text.times import DAY, HOUR, TimeFormatter
-from tests.support.overrides import NODES, answer
+from tests.support.overrides import NODES, set_response
 from tests.support.scenarios import NOW, healthy_scenario
-from tests.support.transcripts import play
+from tests.support.transcripts import run_scenario
 
 PARIS = ZoneInfo("Europe/Paris")
 LISTS = ("list_infrastructure", "list_machines", "list_storage")
@@ -16,7 +16,7 @@ LISTS = ("list_infrastructure", "list_machines", "list_storage")
 
 def zone(node, name, offset=HOUR):
     clock = {"timezone": name, "time": NOW, "localtime": NOW + offset}
-    return answer(f"/nodes/{node}/time", clock)
+    return set_response(f"/nodes/{node}/time", clock)
 
 
 def paris(text, fold=0):
@@ -24,7 +24,7 @@ def paris(text, fold=0):
 
 
 def call(monkeypatch, tool, *overrides, **arguments):
-    return play(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
+    return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
 
 
 IN_PARIS = [zone(node, "Europe/Paris") for node in NODES]
@@ -67,14 +67,16 @@ def test_without_a_zone_database_the_offset_of_the_node_is_used(monkeypatch):
 
 def test_without_permission_times_are_in_utc_and_the_list_says_why(monkeypatch):
     refusal = "Permission check failed (/nodes/pve1, Sys.Audit)"
-    refused = [answer(f"/nodes/{node}/time", None, 403, refusal) for node in NODES]
+    refused = [set_response(f"/nodes/{node}/time", None, 403, refusal) for node in NODES]
     assert call(monkeypatch, "list_storage", *refused).data["local_time"] == (
         "Thu 2026-12-17 19:03 UTC (the cluster's time zone is unknown: the token needs Sys.Audit)"
     )
 
 
 def test_one_node_is_enough_to_know_the_zone(monkeypatch):
-    failing = [answer(f"/nodes/{node}/time", None, 595, "No route to host") for node in NODES[:2]]
+    failing = [
+        set_response(f"/nodes/{node}/time", None, 595, "No route to host") for node in NODES[:2]
+    ]
     result = call(monkeypatch, "list_storage", *IN_PARIS, *failing)
     assert result.data["local_time"].endswith("CET (Europe/Paris)")
 

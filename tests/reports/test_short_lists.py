@@ -5,12 +5,12 @@ from urllib.parse import urlencode
 
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Call, Patch, call_tool
-from tests.support.overrides import Override, answer, resource, row
-from tests.support.replay import Row, key, recording
+from tests.support.overrides import Override, set_resource, set_response, set_row
+from tests.support.replay import Row, load_recording, normalize_path
 from tests.support.scenarios import NOW as HEALTHY_NOW
 from tests.support.scenarios import Scenario, healthy_scenario
-from tests.support.tasks import HOUR, backup, shutdown, task
-from tests.support.transcripts import assert_golden, play
+from tests.support.tasks import HOUR, add_backup_task, add_shutdown_task, add_task
+from tests.support.transcripts import assert_golden, run_scenario
 
 TOOL = "list_machines"
 NOW = 1_798_034_400
@@ -23,24 +23,26 @@ def recorded_machines(*vm_ids: int) -> Override:
     def override(recorded: Row) -> None:
         before = recorded["before"]
         recorded["now"] = NOW
-        backup(NOW - 2 * HOUR, *vm_ids)(recorded)
-        for response in recording("causes/config")["answers"]:
-            before.setdefault(key(f"{response['path']}?{urlencode(response['query'])}"), response)
+        add_backup_task(NOW - 2 * HOUR, *vm_ids)(recorded)
+        for response in load_recording("causes/config")["answers"]:
+            before.setdefault(
+                normalize_path(f"{response['path']}?{urlencode(response['query'])}"), response
+            )
         for kind in ("qemu", "lxc"):
             rows = [
                 {"vmid": vm_id, "name": f"why{vm_id}", "status": "stopped", "cpus": 1}
                 for vm_id in vm_ids
                 if (kind == "lxc") == (vm_id == 714)
             ]
-            answer(f"/nodes/pve1/{kind}", rows)(recorded)
+            set_response(f"/nodes/pve1/{kind}", rows)(recorded)
             for entry in rows:
-                shutdown(entry["vmid"], kind, "pve1", NOW - 3 * HOUR)(recorded)
+                add_shutdown_task(entry["vmid"], kind, "pve1", NOW - 3 * HOUR)(recorded)
 
     return override
 
 
 def vm(vm_id: int, **changes: Any) -> Override:
-    return row("/nodes/pve1/qemu", "vmid", vm_id, **changes)
+    return set_row("/nodes/pve1/qemu", "vmid", vm_id, **changes)
 
 
 def short_list(title: str, *overrides: Override, **arguments: str) -> Scenario:
@@ -58,7 +60,7 @@ def pve3_joined(*destroyed_ids: int) -> list[Override]:
     began = HEALTHY_NOW - HOUR
     kinds = {f"{vm_id}": "qmdestroy" for vm_id in destroyed_ids} | {"": "clusterjoin"}
     return [
-        task(
+        add_task(
             {"upid": f"UPID:pve3:{n}:{kind}:{id_}:", "node": "pve3", "type": kind, "id": id_}
             | {"user": "root@pam", "status": "OK", "starttime": began + n, "endtime": began + n},
             [],
@@ -73,7 +75,7 @@ def failed_task(kind: str, minutes: int, error: str) -> Override:
     row = {"upid": f"UPID:pve1:{began}:{kind}:100:", "node": "pve1", "type": kind, "id": "100"}
     times = {"starttime": began, "endtime": began + 5}
     log = [{"t": f"ERROR: {error}"}, {"t": "TASK ERROR: migration aborted"}]
-    return task(row | times | {"user": "root@pam", "status": "migration aborted"}, log)
+    return add_task(row | times | {"user": "root@pam", "status": "migration aborted"}, log)
 
 
 def ha_start(hours: int) -> Override:
@@ -81,7 +83,7 @@ def ha_start(hours: int) -> Override:
     began = HEALTHY_NOW - hours * HOUR
     row = {"upid": f"UPID:pve3:{began}", "node": "pve3", "type": "qmstart", "id": "400"}
     times = {"starttime": began, "endtime": began + 3}
-    return task(row | times | {"user": "root@pam", "status": "OK"}, [])
+    return add_task(row | times | {"user": "root@pam", "status": "OK"}, [])
 
 
 def destroy_vm_100(recorded: Row) -> None:
@@ -91,7 +93,7 @@ def destroy_vm_100(recorded: Row) -> None:
         response["data"] = [entry for entry in response["data"] if entry.get("vmid") != 100]
     fields = {"upid": "UPID:pve1:1", "node": "pve1", "type": "qmdestroy", "id": "100"}
     times = {"starttime": HEALTHY_NOW - HOUR, "endtime": HEALTHY_NOW - HOUR + 3}
-    task(fields | times | {"user": "ops@pve", "status": "OK"}, [])(recorded)
+    add_task(fields | times | {"user": "ops@pve", "status": "OK"}, [])(recorded)
 
 
 FROZEN = {"status": "running", "qmpstatus": "io-error"}
@@ -106,30 +108,30 @@ SCENARIOS = [
         recorded_machines(705, 706),
         vm(705, lock="backup"),
         vm(706, lock="snapshot"),
-        answer(TASKS, [running_task("")]),
+        set_response(TASKS, [running_task("")]),
     ),
     short_list(
         "another machine is cloned to it",
         recorded_machines(706),
         vm(706, lock="clone"),
-        answer(TASKS, [running_task("700", type="qmclone")]),
+        set_response(TASKS, [running_task("700", type="qmclone")]),
     ),
     short_list(
         "one of its snapshots is not complete",
         recorded_machines(706),
-        row("/nodes/pve1/qemu/706/snapshot", "name", "later", snapstate="prepare"),
+        set_row("/nodes/pve1/qemu/706/snapshot", "name", "later", snapstate="prepare"),
     ),
     short_list(
         "that snapshot is being made",
         recorded_machines(706),
         vm(706, lock="snapshot"),
-        answer(TASKS, [running_task("706", type="qmsnapshot")]),
-        row("/nodes/pve1/qemu/706/snapshot", "name", "later", snapstate="prepare"),
+        set_response(TASKS, [running_task("706", type="qmsnapshot")]),
+        set_row("/nodes/pve1/qemu/706/snapshot", "name", "later", snapstate="prepare"),
     ),
     short_list(
         "the backup of a container removes its snapshot",
-        row("/nodes/pve1/lxc", "vmid", 201, lock="snapshot-delete"),
-        answer(TASKS, [running_task("")]),
+        set_row("/nodes/pve1/lxc", "vmid", 201, lock="snapshot-delete"),
+        set_response(TASKS, [running_task("")]),
         name="201",
     ),
     short_list("a VM that hibernates is locked", recorded_machines(706), vm(706, lock="suspended")),
@@ -137,11 +139,11 @@ SCENARIOS = [
         "no right to see tasks",
         recorded_machines(706),
         vm(706, lock="backup"),
-        answer(TASKS, []),
+        set_response(TASKS, []),
     ),
     short_list(
         "it froze a moment ago, and the cluster does not know yet",
-        answer("/nodes/pve1/qemu/100/status/current", FROZEN),
+        set_response("/nodes/pve1/qemu/100/status/current", FROZEN),
         name="web",
     ),
     short_list("HA has started it twice", ha_start(5), ha_start(1), name="app"),
@@ -150,8 +152,8 @@ SCENARIOS = [
     short_list("a new node had another VM with its id", *pve3_joined(105), name="105"),
     short_list(
         "ZFS's cache takes memory that it needs",
-        resource("storage/pve1/local", plugintype="zfspool"),
-        row("/nodes", "node", "pve1", mem=23 << 30),
+        set_resource("storage/pve1/local", plugintype="zfspool"),
+        set_row("/nodes", "node", "pve1", mem=23 << 30),
         vm(105, maxmem=4 << 30),
         name="105",
     ),
@@ -171,7 +173,7 @@ def test_a_short_list_includes_machine_details(monkeypatch: Patch) -> None:
 def test_text_and_structured_content_give_the_age_of_the_oldest_snapshot(
     monkeypatch: Patch,
 ) -> None:
-    result, _ = play(SCENARIOS[0], monkeypatch)
+    result, _ = run_scenario(SCENARIOS[0], monkeypatch)
     (machine,) = (entry for entry in result.data["machines"] if entry["vm_id"] == 706)
     assert (machine["snapshots"], machine["oldest_snapshot"]) == (2, 1_798_034_178)
     assert f"Snapshots: 2, the oldest from {machine['oldest_snapshot_time']}" in result.text
@@ -179,8 +181,8 @@ def test_text_and_structured_content_give_the_age_of_the_oldest_snapshot(
 
 def test_a_changed_option_shows_in_the_next_list(monkeypatch: Patch) -> None:
     path = "/nodes/pve1/qemu/706/config"
-    scenario = short_list("", recorded_machines(706), answer(path, {"onboot": 0}))
-    result, replay = play(scenario, monkeypatch)
+    scenario = short_list("", recorded_machines(706), set_response(path, {"onboot": 0}))
+    result, replay = run_scenario(scenario, monkeypatch)
     assert "Start at boot: no" in result.text
     replay.before[path]["data"]["onboot"] = 1
     replay.clock.sleep(15)
@@ -188,14 +190,16 @@ def test_a_changed_option_shows_in_the_next_list(monkeypatch: Patch) -> None:
 
 
 def test_a_malformed_detail_does_not_hide_the_other_details(monkeypatch: Patch) -> None:
-    malformed = answer("/nodes/pve1/qemu/706/snapshot", [{"name": "current"}, {"snapstate": "?"}])
-    result, _ = play(short_list("", recorded_machines(706), malformed), monkeypatch)
+    malformed = set_response(
+        "/nodes/pve1/qemu/706/snapshot", [{"name": "current"}, {"snapstate": "?"}]
+    )
+    result, _ = run_scenario(short_list("", recorded_machines(706), malformed), monkeypatch)
     assert "VM 706 (why706) |" in result.text
     assert "Disks on: local" in result.text
     assert "some details: unexpected response from Proxmox" in result.text
 
 
-def test_only_node_boots_in_the_last_day_are_reported(call: Call, demo: Cluster) -> None:
+def test_only_node_boots_in_the_last_day_are_reported(call: Call, sample_cluster: Cluster) -> None:
     assert "booted" not in call(TOOL, name="web").text
-    demo.pve.nodes["pve1"]["usage"]["uptime"] = 7200
+    sample_cluster.pve.nodes["pve1"]["usage"]["uptime"] = 7200
     assert "pve1 booted." in call(TOOL, name="web").text

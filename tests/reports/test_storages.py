@@ -7,12 +7,12 @@ import pytest
 from src.explanations.storages import fetch_storage_problems
 from src.transport.endpoints import RESOURCES
 from src.transport.reader import ClusterReader
-from tests.support.cluster import Cluster, stub_view
+from tests.support.cluster import Cluster, build_stub_reader
 from tests.support.mcp_client import Call, Patch
-from tests.support.overrides import Override, answer, health, row
-from tests.support.replay import Row, recording
+from tests.support.overrides import Override, set_response, set_row, use_health_recording
+from tests.support.replay import Row, load_recording
 from tests.support.scenarios import healthy_scenario, recorded_scenarios
-from tests.support.transcripts import assert_golden, play
+from tests.support.transcripts import assert_golden, run_scenario
 
 TOOL = "list_storage"
 SCENARIOS = recorded_scenarios(TOOL, "daemon-hung", "9.2/lists-none", "9.2/node-dies")
@@ -38,28 +38,32 @@ def disks(changes: Iterable[Row]) -> Override:
     disk = {"type": "ssd", "size": 1 << 40, "health": "PASSED", "wearout": 98}
     names = [{"devpath": f"/dev/sd{letter}", "serial": f"SSD-{letter}"} for letter in "abcde"]
     rows = [disk | name | change for name, change in zip(names, changes, strict=True)]
-    return answer("/nodes/pve1/disks/list", rows)
+    return set_response("/nodes/pve1/disks/list", rows)
 
 
 HDD = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
 NFS = {"type": "nfs", "content": "images", "shared": 1}
 SCENARIOS["9.2/lists"] = [
-    healthy_scenario("the cluster's own list fails", TOOL, answer("/cluster/resources", None, 500)),
+    healthy_scenario(
+        "the cluster's own list fails", TOOL, set_response("/cluster/resources", None, 500)
+    ),
     healthy_scenario(
         "one is for other nodes, another is dead on pve1",
         TOOL,
-        row("/nodes/pve1/storage", "storage", "local", enabled=0, active=0),
-        row("/nodes/pve1/storage", "storage", "nfs", **NFS, active=0),
-        row("/nodes/pve2/storage", "storage", "nfs", **NFS, active=1, total=4 << 40),
+        set_row("/nodes/pve1/storage", "storage", "local", enabled=0, active=0),
+        set_row("/nodes/pve1/storage", "storage", "nfs", **NFS, active=0),
+        set_row("/nodes/pve2/storage", "storage", "nfs", **NFS, active=1, total=4 << 40),
     ),
-    healthy_scenario("its disks are well", TOOL, health("disks", "healthy (all real")),
+    healthy_scenario(
+        "its disks are well", TOOL, use_health_recording("disks", "healthy (all real")
+    ),
     healthy_scenario(
         "two of its disks fail, one is worn",
         TOOL,
-        health("disks", "played"),
-        health("lvmthin", "healthy, empty"),
-        row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE"),
-        answer(
+        use_health_recording("disks", "played"),
+        use_health_recording("lvmthin", "healthy, empty"),
+        set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE"),
+        set_response(
             "/nodes/pve1/disks/zfs/rpool",
             {"children": [{"name": HDD, "leaf": 1, "state": "ONLINE"}]},
         ),
@@ -82,22 +86,24 @@ def test_storages_and_disks_are_listed_with_their_state(monkeypatch: Patch, name
 
 def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
     full = {"type": "dir", "content": "images", "active": 1, "used": 8 << 30, "total": 10 << 30}
-    tank = row("/nodes/pve3/storage", "storage", "tank", **full)
-    result, _ = play(healthy_scenario("", TOOL, tank), monkeypatch)
+    tank = set_row("/nodes/pve3/storage", "storage", "tank", **full)
+    result, _ = run_scenario(healthy_scenario("", TOOL, tank), monkeypatch)
     assert result.data["storages"][0]["storage"] == "tank"
 
 
-def test_sleeping_disks_are_not_woken_by_each_list(call: Call, demo: Cluster) -> None:
+def test_sleeping_disks_are_not_woken_by_each_list(call: Call, sample_cluster: Cluster) -> None:
     call(TOOL)
     call(TOOL)
-    requests = [path for _, path in demo.sent if path.endswith("/disks/list")]
+    requests = [path for _, path in sample_cluster.sent if path.endswith("/disks/list")]
     assert len(requests) == len(set(requests)) == 2  # pve3 is offline
 
 
 def recorded_view(name: str) -> ClusterReader:
     """Return a view that serves the responses of a recorded two-node cluster."""
-    responses = {answer["path"].strip("/"): answer["data"] for answer in recording(name)["answers"]}
-    return stub_view({node: {"status": "online"} for node in ("pve1", "pve2")}, responses)
+    responses = {
+        answer["path"].strip("/"): answer["data"] for answer in load_recording(name)["answers"]
+    }
+    return build_stub_reader({node: {"status": "online"} for node in ("pve1", "pve2")}, responses)
 
 
 def test_a_storage_whose_server_is_down_is_inactive_on_each_node() -> None:

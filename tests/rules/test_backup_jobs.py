@@ -14,18 +14,18 @@ from tests.support.backup_nights import (
     PVE1_MACHINES,
     PVE2_BACKUP,
     STORAGE_DOWN,
+    add_failed_backup,
     backup_scenario,
-    failed_backup,
 )
 from tests.support.mcp_client import Patch
 from tests.support.overrides import Override
 from tests.support.replay import Replay
 from tests.support.scenarios import Scenario
-from tests.support.tasks import DAY, HOUR, backup, job
-from tests.support.transcripts import assert_golden, play
+from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
+from tests.support.transcripts import assert_golden, run_scenario
 
 OFFSITE_OPTIONS = "--all 1 --storage offsite"
-GOOD_BACKUPS = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
+GOOD_BACKUPS = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
 BEFORE_DST_END = 1792888200  # 2026-10-25 00:30 UTC, 30 minutes before European clocks go back
 
 
@@ -37,11 +37,15 @@ def morning_scenario(title: str, *overrides: Override) -> Scenario:
 
 
 def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
-    offsite = job(LAST_NIGHT + HOUR, id="offsite", schedule="22:00", storage="offsite", all=1)
+    offsite = add_backup_job(
+        LAST_NIGHT + HOUR, id="offsite", schedule="22:00", storage="offsite", all=1
+    )
     due = LAST_NIGHT - 17 * DAY
-    monthly = job(due, 30 * DAY, id="monthly", schedule="*-*-1 21:00", storage="archive", all=1)
-    first = job(LAST_NIGHT, vmid="100,101", id="dbs")
-    second = job(LAST_NIGHT + HOUR, vmid="101,200", id="web", schedule="22:00")
+    monthly = add_backup_job(
+        due, 30 * DAY, id="monthly", schedule="*-*-1 21:00", storage="archive", all=1
+    )
+    first = add_backup_job(LAST_NIGHT, vmid="100,101", id="dbs")
+    second = add_backup_job(LAST_NIGHT + HOUR, vmid="101,200", id="web", schedule="22:00")
     ids, others = "100 101 --storage nas", "101 200 --storage nas"
     scenarios = [
         morning_scenario(
@@ -49,23 +53,25 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
             *(
                 offsite,
                 *GOOD_BACKUPS,
-                backup(PREVIOUS_NIGHT + HOUR, *PVE1_MACHINES, options=OFFSITE_OPTIONS),
+                add_backup_task(PREVIOUS_NIGHT + HOUR, *PVE1_MACHINES, options=OFFSITE_OPTIONS),
             ),
-            backup(
+            add_backup_task(
                 LAST_NIGHT + HOUR,
                 *PVE1_MACHINES,
                 options=OFFSITE_OPTIONS,
                 _100="got timeout",
                 _101="got timeout",
             ),
-            backup(LAST_NIGHT + HOUR, 300, node="pve2", options=OFFSITE_OPTIONS),
-            backup(LAST_NIGHT + 9 * HOUR, 100, options="100 --storage nas --node pve1", id="100"),
+            add_backup_task(LAST_NIGHT + HOUR, 300, node="pve2", options=OFFSITE_OPTIONS),
+            add_backup_task(
+                LAST_NIGHT + 9 * HOUR, 100, options="100 --storage nas --node pve1", id="100"
+            ),
         ),
         morning_scenario(
             "one job's storage has been unreachable for a week",
             *(offsite, *GOOD_BACKUPS),
             *(
-                failed_backup(
+                add_failed_backup(
                     LAST_NIGHT + HOUR - n * DAY, STORAGE_DOWN.replace("nas", "offsite"), node=node
                 )
                 for n in range(8)
@@ -77,31 +83,31 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
             *(
                 monthly,
                 *GOOD_BACKUPS,
-                *(backup(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(20, 0, -1)),
+                *(add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(20, 0, -1)),
             ),
-            backup(
+            add_backup_task(
                 due + 5, *PVE1_MACHINES, options="--all 1 --storage archive", _101="got timeout"
             ),
-            backup(due + 5, 300, node="pve2", options="--all 1 --storage archive"),
+            add_backup_task(due + 5, 300, node="pve2", options="--all 1 --storage archive"),
         ),
         backup_scenario(
             "two jobs share a storage and a machine, and one job failed for that machine",
             MORNING,
             *(first, second),
-            backup(LAST_NIGHT, 100, 101, options=ids, _101="got timeout"),
-            backup(LAST_NIGHT + HOUR, 101, 200, options=others),
+            add_backup_task(LAST_NIGHT, 100, 101, options=ids, _101="got timeout"),
+            add_backup_task(LAST_NIGHT + HOUR, 101, 200, options=others),
         ),
         backup_scenario(
             "the job's storage was changed",
             MORNING,
-            job(LAST_NIGHT, all=1, storage="new"),
+            add_backup_job(LAST_NIGHT, all=1, storage="new"),
             *GOOD_BACKUPS,
         ),
         backup_scenario(
             "daylight saving time ended during the backup",
             BEFORE_DST_END + 8 * HOUR,
-            job(BEFORE_DST_END, vmid="100"),
-            failed_backup(
+            add_backup_job(BEFORE_DST_END, vmid="100"),
+            add_failed_backup(
                 BEFORE_DST_END,
                 "OK",
                 JOB_START_LINE,
@@ -116,8 +122,8 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
         backup_scenario(
             "daylight saving time began during the backup",
             BEFORE_DST_START + 8 * HOUR,
-            job(BEFORE_DST_START, vmid="100"),
-            failed_backup(
+            add_backup_job(BEFORE_DST_START, vmid="100"),
+            add_failed_backup(
                 BEFORE_DST_START,
                 "OK",
                 JOB_START_LINE,
@@ -132,9 +138,11 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
         backup_scenario(
             "a backup failed after an earlier one had failed before logging its storage",
             MORNING,
-            job(LAST_NIGHT, vmid="100"),
-            failed_backup(LAST_NIGHT - 2 * HOUR, "got timeout", id="100"),
-            backup(LAST_NIGHT, 100, options="100 --storage nas", id="100", _100="no space"),
+            add_backup_job(LAST_NIGHT, vmid="100"),
+            add_failed_backup(LAST_NIGHT - 2 * HOUR, "got timeout", id="100"),
+            add_backup_task(
+                LAST_NIGHT, 100, options="100 --storage nas", id="100", _100="no space"
+            ),
         ),
     ]
     assert_golden("backups/storages", scenarios, monkeypatch)
@@ -150,11 +158,15 @@ def test_the_number_of_backup_logs_fetched_is_bounded(monkeypatch: Patch) -> Non
         return get(self, path, url)
 
     monkeypatch.setattr(Api, "get", record_log_requests)
-    nights = (backup(LAST_NIGHT - n * DAY, *PVE1_MACHINES, _100="got timeout") for n in range(100))
-    hours = (
-        backup(LAST_NIGHT - n * HOUR - 600, 102, options="102 --storage local") for n in range(400)
+    nights = (
+        add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES, _100="got timeout")
+        for n in range(100)
     )
-    result, _ = play(morning_scenario("", *nights, *hours, PVE2_BACKUP), monkeypatch)
+    hours = (
+        add_backup_task(LAST_NIGHT - n * HOUR - 600, 102, options="102 --storage local")
+        for n in range(400)
+    )
+    result, _ = run_scenario(morning_scenario("", *nights, *hours, PVE2_BACKUP), monkeypatch)
     assert "VM 100 (db)" in result.text
     assert 0 < len(paths) <= 32
 
@@ -173,8 +185,12 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
 
     monkeypatch.setattr(Replay, "_get", list_runs)
     monkeypatch.setattr("tests.support.replay.IGNORED_PARAMS", ("limit", "since", "start-time"))
-    monthly, good = job(due, 30 * DAY, all=1, schedule="monthly"), backup(due, *PVE1_MACHINES)
-    result, _ = play(
-        backup_scenario("", MORNING, monthly, good, backup(due, 300, node="pve2")), monkeypatch
+    monthly, good = (
+        add_backup_job(due, 30 * DAY, all=1, schedule="monthly"),
+        add_backup_task(due, *PVE1_MACHINES),
+    )
+    result, _ = run_scenario(
+        backup_scenario("", MORNING, monthly, good, add_backup_task(due, 300, node="pve2")),
+        monkeypatch,
     )
     assert '7 of 7 machines were backed up to storage "nas" between 2026-11-30' in result.text

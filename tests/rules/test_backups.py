@@ -19,22 +19,38 @@ from tests.support.backup_nights import (
     PVE1_MACHINES,
     PVE2_BACKUP,
     STORAGE_DOWN,
-    backup_cluster,
+    add_failed_backup,
+    add_running_backup,
+    backup_log_path,
     backup_scenario,
-    failed_backup,
-    log_path,
-    raw_response,
-    running_backup,
+    build_backup_recording,
+    set_raw_response,
 )
 from tests.support.mcp_client import Patch, call_tool
-from tests.support.overrides import Override, answer, health, resource, response_for, row
+from tests.support.overrides import (
+    Override,
+    response_for,
+    set_resource,
+    set_response,
+    set_row,
+    use_health_recording,
+)
 from tests.support.random_values import QUICK, TEXT
-from tests.support.replay import Row, recording
+from tests.support.replay import Row, load_recording
 from tests.support.scenarios import Scenario
-from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, TASK_LIST_PATH, backup, job, storage, task
-from tests.support.transcripts import assert_golden, play
+from tests.support.tasks import (
+    DAY,
+    HOUR,
+    SCHEDULE_PATH,
+    TASK_LIST_PATH,
+    add_backup_job,
+    add_backup_storage,
+    add_backup_task,
+    add_task,
+)
+from tests.support.transcripts import assert_golden, run_scenario
 
-CASES = {row["case"]: row for row in recording("health/backups")["answers"]}
+CASES = {row["case"]: row for row in load_recording("health/backups")["answers"]}
 DISTINCT_CASES = (  # the recorded cases that lead to different answers
     "one-fails-among-good",
     "unknown-guest",
@@ -70,10 +86,10 @@ def recorded_case(name: str) -> Scenario:
     return backup_scenario(
         f"{name}: {case['about']}",
         ended + 60,
-        job(began, **options),
-        backup(began - DAY, 100, 101, 102, 200, 201, 202, options=before),
-        backup(began - DAY, 300, node="pve2", options=before),
-        task(row, case["log"]),
+        add_backup_job(began, **options),
+        add_backup_task(began - DAY, 100, 101, 102, 200, 201, 202, options=before),
+        add_backup_task(began - DAY, 300, node="pve2", options=before),
+        add_task(row, case["log"]),
     )
 
 
@@ -86,19 +102,21 @@ def recorded_state(
 ) -> Scenario:
     """Return a scenario for a recorded cluster, with each of its jobs due once a day."""
     recorded: Row = {"before": {}}
-    health("dead-job")(recorded)  # the same cluster a minute earlier, with its task logs
-    health(name)(recorded)
+    use_health_recording("dead-job")(
+        recorded
+    )  # the same cluster a minute earlier, with its task logs
+    use_health_recording(name)(recorded)
     resources = recorded["before"]["/cluster/resources"]["data"]
     nodes = [entry for entry in resources if entry["type"] == "node"]
-    answer("/nodes", nodes)(recorded)
+    set_response("/nodes", nodes)(recorded)
     for node in nodes:
-        answer(f"/nodes/{node['node']}/status", {"uptime": node["uptime"]})(recorded)
+        set_response(f"/nodes/{node['node']}/status", {"uptime": node["uptime"]})(recorded)
         for kind in ("qemu", "lxc"):
             rows = [entry for entry in resources if entry["type"] == kind]
-            answer(f"/nodes/{node['node']}/{kind}", rows)(recorded)
+            set_response(f"/nodes/{node['node']}/{kind}", rows)(recorded)
     for entry in recorded["before"]["/cluster/backup"]["data"]:
         runs = [{"timestamp": entry["next-run"] + n * DAY} for n in range(-15, 5)]
-        answer(SCHEDULE_PATH.format(entry["schedule"]), runs)(recorded)
+        set_response(SCHEDULE_PATH.format(entry["schedule"]), runs)(recorded)
     for override in overrides:
         override(recorded)
     return Scenario(title, recorded, "list_infrastructure", {}, machine_after_backup)
@@ -155,18 +173,18 @@ def nightly_outcomes() -> list[Scenario]:
         return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
     mail = "INFO: Backup job finished successfully", f"ERROR: {MAIL_ERROR}", "TASK OK"
-    good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
+    good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     return [
         morning(
             "the backups succeeded, but the notification mail failed",
             *PREVIOUS_BACKUPS,
-            backup(LAST_NIGHT, *PVE1_MACHINES, end=mail),
+            add_backup_task(LAST_NIGHT, *PVE1_MACHINES, end=mail),
             PVE2_BACKUP,
         ),
         morning(
             "two containers ran out of backup space, and a third has an unreadable file",
             *PREVIOUS_BACKUPS,
-            backup(
+            add_backup_task(
                 LAST_NIGHT, *PVE1_MACHINES, _200=NO_SPACE_LOG, _201=NO_SPACE_LOG, _202=TAR_ERROR_LOG
             ),
             PVE2_BACKUP,
@@ -174,7 +192,7 @@ def nightly_outcomes() -> list[Scenario]:
         morning(
             "a hook script failed after all machines were backed up",
             *PREVIOUS_BACKUPS,
-            backup(
+            add_backup_task(
                 LAST_NIGHT, *PVE1_MACHINES, end=(f"TASK ERROR: {HOOK_ERROR}",), status=HOOK_ERROR
             ),
             PVE2_BACKUP,
@@ -183,21 +201,25 @@ def nightly_outcomes() -> list[Scenario]:
             "pruning fails for db, and protecting the backup fails for files",
             *(
                 *PREVIOUS_BACKUPS,
-                backup(LAST_NIGHT, *PVE1_MACHINES, _100=PRUNE_ERROR_LOG, _101=PROTECT_ERROR_LOG),
+                add_backup_task(
+                    LAST_NIGHT, *PVE1_MACHINES, _100=PRUNE_ERROR_LOG, _101=PROTECT_ERROR_LOG
+                ),
                 PVE2_BACKUP,
             ),
         ),
         backup_scenario(
             "a hook script failed after the only backup of a job",
             MORNING,
-            job(LAST_NIGHT, vmid="100"),
-            backup(LAST_NIGHT, 100, options="100 --storage nas", id="100", _100=COPY_ERROR_LOG),
+            add_backup_job(LAST_NIGHT, vmid="100"),
+            add_backup_task(
+                LAST_NIGHT, 100, options="100 --storage nas", id="100", _100=COPY_ERROR_LOG
+            ),
         ),
         morning(
             "a hook failed without output, before db's backup and after files' backup",
             *(
                 *PREVIOUS_BACKUPS,
-                backup(
+                add_backup_task(
                     LAST_NIGHT,
                     *PVE1_MACHINES,
                     _100=SILENT_HOOK.format("start"),
@@ -209,52 +231,52 @@ def nightly_outcomes() -> list[Scenario]:
         morning(
             "the storage was unreachable",
             *PREVIOUS_BACKUPS,
-            failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
             PVE2_BACKUP,
         ),
         morning(
             "the storage was unreachable, and db has been cloned since",
             *(
                 *PREVIOUS_BACKUPS,
-                failed_backup(LAST_NIGHT, STORAGE_DOWN),
+                add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
                 PVE2_BACKUP,
                 vm_100_task("qmclone"),
             ),
-            row("/cluster/resources", "id", "qemu/103", **CLONE),
-            row("/nodes/pve1/qemu", "id", "qemu/103", **CLONE),
+            set_row("/cluster/resources", "id", "qemu/103", **CLONE),
+            set_row("/nodes/pve1/qemu", "id", "qemu/103", **CLONE),
         ),
         morning(
             "the storage is not enabled on pve1",
             *(
                 *PREVIOUS_BACKUPS,
-                failed_backup(LAST_NIGHT, "storage 'nas' is not available on node 'pve1'"),
+                add_failed_backup(LAST_NIGHT, "storage 'nas' is not available on node 'pve1'"),
                 PVE2_BACKUP,
             ),
-            answer("/nodes/pve2/storage", [NAS]),
+            set_response("/nodes/pve2/storage", [NAS]),
         ),
         morning(
             "the storage was unreachable, and is active again",
-            *(*PREVIOUS_BACKUPS, failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
-            *(answer(f"/nodes/{node}/storage", [NAS]) for node in ("pve1", "pve2")),
+            *(*PREVIOUS_BACKUPS, add_failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
+            *(set_response(f"/nodes/{node}/storage", [NAS]) for node in ("pve1", "pve2")),
         ),
         morning(
             "the storage is local to each node, and is inactive on pve1",
-            *(*PREVIOUS_BACKUPS, failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
-            answer("/nodes/pve1/storage", [NAS | {"shared": 0, "active": 0}]),
-            answer("/nodes/pve2/storage", [NAS | {"shared": 0}]),
+            *(*PREVIOUS_BACKUPS, add_failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
+            set_response("/nodes/pve1/storage", [NAS | {"shared": 0, "active": 0}]),
+            set_response("/nodes/pve2/storage", [NAS | {"shared": 0}]),
         ),
         backup_scenario(
             "the storage is unreachable, and the job was due a minute ago",
             LAST_NIGHT + 60,
             NIGHTLY_JOB,
             *PREVIOUS_BACKUPS,
-            failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
             PVE2_BACKUP,
         ),
         morning(
             "the job timed out waiting for another backup",
             *PREVIOUS_BACKUPS,
-            failed_backup(
+            add_failed_backup(
                 LAST_NIGHT, "unexpected status", *LOCK_TIMEOUT_LOG, endtime=LAST_NIGHT + 3 * HOUR
             ),
             PVE2_BACKUP,
@@ -262,7 +284,7 @@ def nightly_outcomes() -> list[Scenario]:
         morning(
             "the power failed during the job's first machine",
             *PREVIOUS_BACKUPS,
-            failed_backup(
+            add_failed_backup(
                 LAST_NIGHT,
                 "unexpected status",
                 JOB_START_LINE,
@@ -273,43 +295,43 @@ def nightly_outcomes() -> list[Scenario]:
         morning(
             "the job is still running on pve1",
             *PREVIOUS_BACKUPS,
-            running_backup(LAST_NIGHT, 100, 101),
+            add_running_backup(LAST_NIGHT, 100, 101),
             PVE2_BACKUP,
         ),
         morning(
             "the job has been running on pve1 for two nights",
-            running_backup(PREVIOUS_NIGHT, 100, 101),
+            add_running_backup(PREVIOUS_NIGHT, 100, 101),
             PVE2_BACKUP,
         ),
         morning(
             "pve2 was down when the job was due",
             *PREVIOUS_BACKUPS,
-            backup(LAST_NIGHT, *PVE1_MACHINES),
+            add_backup_task(LAST_NIGHT, *PVE1_MACHINES),
         ),
         morning(
             "the job waited three hours for another backup",
             *PREVIOUS_BACKUPS,
-            backup(LAST_NIGHT, *PVE1_MACHINES, waited=3 * HOUR),
+            add_backup_task(LAST_NIGHT, *PVE1_MACHINES, waited=3 * HOUR),
             PVE2_BACKUP,
         ),
         morning(
             "CT 202 was created after the last run",
-            backup(LAST_NIGHT, *PVE1_MACHINES[:-1]),
+            add_backup_task(LAST_NIGHT, *PVE1_MACHINES[:-1]),
             PVE2_BACKUP,
         ),
         morning("the job is new"),
         morning(
             "db was on pve2 during the backup",
             *PREVIOUS_BACKUPS,
-            backup(LAST_NIGHT, *PVE1_MACHINES[1:]),
-            backup(LAST_NIGHT, 300, 100, node="pve2"),
+            add_backup_task(LAST_NIGHT, *PVE1_MACHINES[1:]),
+            add_backup_task(LAST_NIGHT, 300, 100, node="pve2"),
         ),
         morning(
             "a manual backup fixed a failure, and a manual backup of db to a USB stick failed",
             *PREVIOUS_BACKUPS,
-            backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"),
-            backup(LAST_NIGHT + 2 * HOUR, 101, options="101 --storage nas", id="101"),
-            backup(
+            add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"),
+            add_backup_task(LAST_NIGHT + 2 * HOUR, 101, options="101 --storage nas", id="101"),
+            add_backup_task(
                 LAST_NIGHT + 3 * HOUR,
                 100,
                 options="100 --dumpdir /stick",
@@ -321,13 +343,15 @@ def nightly_outcomes() -> list[Scenario]:
         morning(
             "after a good job, two manual backups failed, one to an unreachable storage",
             *good,
-            failed_backup(MORNING - 2 * HOUR, STORAGE_DOWN.replace("nas", "usb")),
-            backup(MORNING - HOUR, 101, options="101 --storage nas", id="101", _101="no space"),
+            add_failed_backup(MORNING - 2 * HOUR, STORAGE_DOWN.replace("nas", "usb")),
+            add_backup_task(
+                MORNING - HOUR, 101, options="101 --storage nas", id="101", _101="no space"
+            ),
         ),
         backup_scenario(
             "the job's schedule was changed from 20:00 to 05:00",
             MORNING,
-            job(LAST_NIGHT + 9 * HOUR, all=1),
+            add_backup_job(LAST_NIGHT + 9 * HOUR, all=1),
             *good,
         ),
     ]
@@ -343,7 +367,7 @@ def hide_nas(recorded: Row) -> None:
 
 def incomplete_data() -> list[Scenario]:
     """Return scenarios with incomplete data, which must not be reported as healthy."""
-    good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
+    good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
 
     def morning(title: str, *overrides: Override) -> Scenario:
         return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
@@ -352,28 +376,29 @@ def incomplete_data() -> list[Scenario]:
         morning(
             "pve2 is offline, and HA has moved dns to pve1",
             *PREVIOUS_BACKUPS,
-            backup(LAST_NIGHT, *PVE1_MACHINES),
-            row("/nodes", "node", "pve2", status="offline", uptime=0),
-            resource("qemu/300", node="pve1"),
+            add_backup_task(LAST_NIGHT, *PVE1_MACHINES),
+            set_row("/nodes", "node", "pve2", status="offline", uptime=0),
+            set_resource("qemu/300", node="pve1"),
         ),
         morning(
-            "the token may not list tasks", answer("/access/permissions", {"/vms": {"VM.Audit": 1}})
+            "the token may not list tasks",
+            set_response("/access/permissions", {"/vms": {"VM.Audit": 1}}),
         ),
         morning("the token may not see the backup storage", *good, hide_nas),
         morning(
             "the request for a log times out",
             *good,
-            raw_response(log_path(LAST_NIGHT), 200, data=[], seconds=20),
+            set_raw_response(backup_log_path(LAST_NIGHT), 200, data=[], seconds=20),
         ),
         morning(
             "the request for the jobs fails",
             *good,
-            raw_response("/cluster/backup", 500, reason="got timeout"),
+            set_raw_response("/cluster/backup", 500, reason="got timeout"),
         ),
         morning(
             "the schedule is unknown, and a machine without a good backup failed",
-            *(backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"), PVE2_BACKUP),
-            raw_response(SCHEDULE_PATH.format("21:00"), 501, reason="Method not implemented"),
+            *(add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"), PVE2_BACKUP),
+            set_raw_response(SCHEDULE_PATH.format("21:00"), 501, reason="Method not implemented"),
         ),
     ]
 
@@ -392,22 +417,26 @@ def typical_jobs() -> Scenario:
     """Return a scenario with six recorded jobs, each of which has made its latest backups."""
     hours = {"21:00": 24, "mon..fri 06:30": 24, "sun 02:00": 168, "*/4:00": 4}
     hours |= {"22:00": 24, "23:00": 24}
-    usual = health("backup-jobs", "usual schedules")
-    recorded = backup_cluster(LAST_NIGHT - HOUR // 2, usual, storage("nas"))
+    usual = use_health_recording("backup-jobs", "usual schedules")
+    recorded = build_backup_recording(LAST_NIGHT - HOUR // 2, usual, add_backup_storage("nas"))
     for backup_job in recorded["before"]["/cluster/backup"]["data"]:
         every = hours.get(backup_job["schedule"], 24) * HOUR
         runs = [backup_job["next-run"] + n * every for n in range(-5, 2)]
-        answer(SCHEDULE_PATH.format(backup_job["schedule"]), [{"timestamp": run} for run in runs])(
-            recorded
-        )
+        set_response(
+            SCHEDULE_PATH.format(backup_job["schedule"]), [{"timestamp": run} for run in runs]
+        )(recorded)
     nightly = "--all 1 --exclude 101,102 --storage local"
     for override in (
-        backup(PREVIOUS_NIGHT, 100, 200, 201, 202, options=nightly),
-        backup(PREVIOUS_NIGHT, 300, node="pve2", options=nightly),
-        backup(PREVIOUS_NIGHT + int(9.5 * HOUR), 100, 200, options="--pool prod --storage local"),
-        backup(PREVIOUS_NIGHT - 4 * DAY + 5 * HOUR, 102, 202, options="102 202 --storage local"),
-        backup(LAST_NIGHT - HOUR, 201, options="201 --storage local", id="201"),
-        backup(PREVIOUS_NIGHT + 2 * HOUR, 200, options="200 --storage nas", id="200"),
+        add_backup_task(PREVIOUS_NIGHT, 100, 200, 201, 202, options=nightly),
+        add_backup_task(PREVIOUS_NIGHT, 300, node="pve2", options=nightly),
+        add_backup_task(
+            PREVIOUS_NIGHT + int(9.5 * HOUR), 100, 200, options="--pool prod --storage local"
+        ),
+        add_backup_task(
+            PREVIOUS_NIGHT - 4 * DAY + 5 * HOUR, 102, 202, options="102 202 --storage local"
+        ),
+        add_backup_task(LAST_NIGHT - HOUR, 201, options="201 --storage local", id="201"),
+        add_backup_task(PREVIOUS_NIGHT + 2 * HOUR, 200, options="200 --storage nas", id="200"),
     ):
         override(recorded)
     title = "every guest is in a job, but VM 101's job is disabled"
@@ -416,7 +445,7 @@ def typical_jobs() -> Scenario:
 
 def job_coverage() -> list[Scenario]:
     """Return scenarios in which the jobs leave out machines or disks."""
-    good = (*PREVIOUS_BACKUPS, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
+    good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     disks = [
         {"id": "101:scsi0", "included": 1, "name": "local:101/vm-101-disk-0.raw"},
         {"id": "101:scsi1", "included": 0, "name": "local:101/vm-101-disk-1.raw"},
@@ -430,26 +459,31 @@ def job_coverage() -> list[Scenario]:
     gone = {"id": 102, "type": "unknown", "leaf": 1}
     return [
         typical_jobs(),
-        backup_scenario("no jobs at all", MORNING, health("backup-jobs", "no jobs at all")),
+        backup_scenario(
+            "no jobs at all", MORNING, use_health_recording("backup-jobs", "no jobs at all")
+        ),
         backup_scenario(
             "a script backs up all machines except CT 202",
             MORNING,
             *(
-                backup(LAST_NIGHT, *PVE1_MACHINES[:-1]),
+                add_backup_task(LAST_NIGHT, *PVE1_MACHINES[:-1]),
                 PVE2_BACKUP,
-                health("backup-jobs", "no jobs"),
+                use_health_recording("backup-jobs", "no jobs"),
             ),
         ),
         backup_scenario(
             "lab was restored as VM 902, and the job still has its old ID",
             MORNING,
-            job(LAST_NIGHT, vmid="100,102", left_out=[gone]),
-            backup(PREVIOUS_NIGHT, 100, 102),
-            backup(LAST_NIGHT, 100, 102, _102="unable to find VM '102'"),
+            add_backup_job(LAST_NIGHT, vmid="100,102", left_out=[gone]),
+            add_backup_task(PREVIOUS_NIGHT, 100, 102),
+            add_backup_task(LAST_NIGHT, 100, 102, _102="unable to find VM '102'"),
             renumber,
         ),
         backup_scenario(
-            "disks are excluded", MORNING, job(LAST_NIGHT, left_out=left_out, all=1), *good
+            "disks are excluded",
+            MORNING,
+            add_backup_job(LAST_NIGHT, left_out=left_out, all=1),
+            *good,
         ),
     ]
 
@@ -471,60 +505,67 @@ def test_the_overview_reports_the_state_of_backups(
 def test_a_disk_added_to_a_job_is_no_longer_reported_as_excluded(monkeypatch: Patch) -> None:
     disk = {"id": "101:scsi1", "included": 0}
     left_out = [{"id": 101, "name": "files", "type": "qemu", "children": [disk]}]
-    first, replay = play(
-        backup_scenario("", MORNING, job(LAST_NIGHT, left_out=left_out, all=1)), monkeypatch
+    first, replay = run_scenario(
+        backup_scenario("", MORNING, add_backup_job(LAST_NIGHT, left_out=left_out, all=1)),
+        monkeypatch,
     )
     assert "Backups exclude scsi1 of VM 101 (files)" in first.text
     del replay.before["/cluster/backup/backup-nightly/included_volumes"]
     assert "Backups exclude" not in call_tool("list_infrastructure").text
 
 
-PVE2_OFFLINE = row("/nodes", "node", "pve2", status="offline", uptime=0)
+PVE2_OFFLINE = set_row("/nodes", "node", "pve2", status="offline", uptime=0)
 
 
 def vm_100_task(kind: str, node: str = "pve1") -> Override:
     """Add a task for VM 100, such as a restore or a migration, that ran two hours ago."""
     row = {"upid": f"UPID:{node}:{kind}:100:", "node": node, "type": kind, "id": "100"}
     times = {"starttime": MORNING - 2 * HOUR, "endtime": MORNING - 2 * HOUR + 60}
-    return task(row | times | {"user": "root@pam", "status": "OK"}, [])
+    return add_task(row | times | {"user": "root@pam", "status": "OK"}, [])
 
 
 def machine_after_backup(
     title: str, *overrides: Override, vm: str = "db", name: str = "db"
 ) -> Scenario:
     """Return a scenario that lists machine `vm` after a backup whose log calls it `name`."""
-    recorded = backup_cluster(
-        MORNING, backup(LAST_NIGHT, *PVE1_MACHINES, name=name), PVE2_BACKUP, *overrides
+    recorded = build_backup_recording(
+        MORNING, add_backup_task(LAST_NIGHT, *PVE1_MACHINES, name=name), PVE2_BACKUP, *overrides
     )
     return Scenario(title, recorded, "list_machines", {"name": vm}, 0)
 
 
 def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch) -> None:
-    failed = backup(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout", _201=NO_SPACE_LOG)
-    recorded = backup_cluster(MORNING, *PREVIOUS_BACKUPS, failed)
+    failed = add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout", _201=NO_SPACE_LOG)
+    recorded = build_backup_recording(MORNING, *PREVIOUS_BACKUPS, failed)
     evening = LAST_NIGHT + 23 * HOUR
-    hours = (backup(evening - n * HOUR + 60, 100, 200, options="100 200") for n in range(23, 0, -1))
-    hourly = backup_cluster(evening, backup(LAST_NIGHT, *PVE1_MACHINES), *hours)
-    manual = backup(PREVIOUS_NIGHT, 101, options="101", id="101")
-    others = (backup(LAST_NIGHT + n * HOUR, 100, options="100 102") for n in (1, 2))
-    older = backup_cluster(MORNING, manual, backup(LAST_NIGHT, *PVE1_MACHINES), *others)
+    hours = (
+        add_backup_task(evening - n * HOUR + 60, 100, 200, options="100 200")
+        for n in range(23, 0, -1)
+    )
+    hourly = build_backup_recording(evening, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), *hours)
+    manual = add_backup_task(PREVIOUS_NIGHT, 101, options="101", id="101")
+    others = (add_backup_task(LAST_NIGHT + n * HOUR, 100, options="100 102") for n in (1, 2))
+    older = build_backup_recording(
+        MORNING, manual, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), *others
+    )
     left_out = recorded_case("vm-running").recorded
-    slow = backup_cluster(
+    slow = build_backup_recording(
         MORNING,
         *PREVIOUS_BACKUPS,
-        raw_response(TASK_LIST_PATH.format("pve2"), 200, data=[], seconds=20),
+        set_raw_response(TASK_LIST_PATH.format("pve2"), 200, data=[], seconds=20),
     )
-    pruned = backup_cluster(
-        MORNING, backup(LAST_NIGHT, *PVE1_MACHINES, _100=f"{EFI_EXCLUDED}\n{PRUNE_ERROR_LOG}")
+    pruned = build_backup_recording(
+        MORNING,
+        add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _100=f"{EFI_EXCLUDED}\n{PRUNE_ERROR_LOG}"),
     )
     offsite = {"options": "--all 1 --storage usb", "_100": NO_SPACE_LOG}
-    second = backup_cluster(
+    second = build_backup_recording(
         MORNING,
         NIGHTLY_JOB,
-        job(LAST_NIGHT + HOUR, id="offsite", storage="usb", schedule="21:00", all=1),
-        backup(LAST_NIGHT, *PVE1_MACHINES),
-        *(backup(LAST_NIGHT + HOUR - n * DAY, 100, 101, **offsite) for n in range(9)),
-        backup(LAST_NIGHT + HOUR - 9 * DAY, 100, options="--all 1 --storage usb"),
+        add_backup_job(LAST_NIGHT + HOUR, id="offsite", storage="usb", schedule="21:00", all=1),
+        add_backup_task(LAST_NIGHT, *PVE1_MACHINES),
+        *(add_backup_task(LAST_NIGHT + HOUR - n * DAY, 100, 101, **offsite) for n in range(9)),
+        add_backup_task(LAST_NIGHT + HOUR - 9 * DAY, 100, options="--all 1 --storage usb"),
     )
     scenarios = [
         Scenario("", recorded, "list_machines", {}, 0),
@@ -560,12 +601,12 @@ def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch
         machine_after_backup(
             "the machine's node has been offline for a long time",
             PVE2_OFFLINE,
-            answer("/cluster/tasks", []),
+            set_response("/cluster/tasks", []),
             vm="dns",
         ),
         machine_after_backup(
             "the VM was migrated from a node that is now offline",
-            backup(LAST_NIGHT + HOUR, 100, node="pve2"),
+            add_backup_task(LAST_NIGHT + HOUR, 100, node="pve2"),
             vm_100_task("qmigrate", node="pve2"),
             PVE2_OFFLINE,
         ),
@@ -626,7 +667,7 @@ def test_any_backup_log_can_be_parsed(lines: list[str], row: Row) -> None:
 
 
 def test_an_early_failure_of_one_machine_is_superseded_by_the_next_job(monkeypatch: Patch) -> None:
-    manual = failed_backup(LAST_NIGHT - HOUR, "unable to find command 'lvcreate'", id="100")
-    overrides = NIGHTLY_JOB, manual, backup(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP
-    result, _ = play(backup_scenario("", MORNING, *overrides), monkeypatch)
+    manual = add_failed_backup(LAST_NIGHT - HOUR, "unable to find command 'lvcreate'", id="100")
+    overrides = NIGHTLY_JOB, manual, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP
+    result, _ = run_scenario(backup_scenario("", MORNING, *overrides), monkeypatch)
     assert not result.data["attention"]

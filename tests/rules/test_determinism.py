@@ -23,7 +23,7 @@ FORBIDDEN_PATHS = (
 
 
 @pytest.fixture
-def client(demo, configured):
+def client(sample_cluster, configured):
     """Provide a client for a cluster that refuses some requests, each after a random delay."""
     delays = random.Random(0)
 
@@ -31,7 +31,7 @@ def client(demo, configured):
         await asyncio.sleep(delays.uniform(0, MAX_DELAY))
         return web.Response(status=403, reason="Permission check failed (/, Sys.Audit)")
 
-    demo.raw.update(dict.fromkeys(FORBIDDEN_PATHS, refuse))
+    sample_cluster.raw.update(dict.fromkeys(FORBIDDEN_PATHS, refuse))
     return ProxmoxClient(Settings.parse(configured))
 
 

@@ -6,10 +6,16 @@ import pytest
 
 from src.transport.api import Api
 from tests.support.mcp_client import Patch, call_tool
-from tests.support.overrides import Override, answer, disk_on, health, row
+from tests.support.overrides import (
+    Override,
+    set_response,
+    set_row,
+    set_vm_disks,
+    use_health_recording,
+)
 from tests.support.replay import Row
-from tests.support.scenarios import Scenario, healthy_scenario, overview
-from tests.support.transcripts import assert_golden, diff_from_baseline, play
+from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
+from tests.support.transcripts import assert_golden, diff_from_baseline, run_scenario
 
 HOUR = 3600
 SAN_STATUS = "/cluster/san/status"
@@ -24,7 +30,7 @@ NODES_OK = {node: {"state": "ok", "time": 1} for node in ("pve1", "pve2", "pve3"
 
 def luns(*rows: Row, **nodes: Row) -> Override:
     """Set the SAN status: these LUNs, and per-node states that replace "ok"."""
-    return answer(SAN_STATUS, {"nodes": NODES_OK | nodes, "luns": list(rows)})
+    return set_response(SAN_STATUS, {"nodes": NODES_OK | nodes, "luns": list(rows)})
 
 
 def lun(**active: int) -> Row:
@@ -44,14 +50,14 @@ def disk(path: str, serial: str, **changes: Any) -> Row:
 
 
 def disks(*rows: Row, node: str = "pve1") -> Override:
-    return answer(f"/nodes/{node}/disks/list", list(rows))
+    return set_response(f"/nodes/{node}/disks/list", list(rows))
 
 
 def recorded_disks(state: str) -> Override:
     """Use pve1's recorded disk list, without the delay of the slow recorded host."""
 
     def override(recorded: Row) -> None:
-        health("disks", state)(recorded)
+        use_health_recording("disks", state)(recorded)
         recorded["before"][DISK_LIST]["seconds"] = 0
 
     return override
@@ -62,7 +68,7 @@ def hang_smartctl(recorded: Row) -> None:
     recorded["before"][DISK_LIST] = {"status": 200, "hangs": True}
 
 
-STORAGES = answer(
+STORAGES = set_response(
     "/storage",
     [
         {"storage": "fast", "type": "lvmthin", "vgname": "vmdata", "thinpool": "vmdata"},
@@ -75,38 +81,40 @@ HDD = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer nam
 PARTITION = {"name": HDD, "leaf": 1, "state": "ONLINE"}
 FAILING_DISKS = (
     recorded_disks("played"),
-    health("lvmthin", "healthy, empty"),
-    row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE"),
-    answer("/nodes/pve1/disks/zfs/rpool", {"children": [PARTITION]}),
+    use_health_recording("lvmthin", "healthy, empty"),
+    set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE"),
+    set_response("/nodes/pve1/disks/zfs/rpool", {"children": [PARTITION]}),
     STORAGES,
-    disk_on("qemu/100", "fast"),
-    disk_on("qemu/103", "local-zfs", "fast"),
-    disk_on("qemu/112", "local"),
+    set_vm_disks("qemu/100", "fast"),
+    set_vm_disks("qemu/103", "local-zfs", "fast"),
+    set_vm_disks("qemu/112", "local"),
 )
 SCENARIOS = {
     "multipath": [
-        overview("some paths are lost", luns(lun(pve1=3, pve2=2))),
-        overview("all paths are lost", luns(lun(pve1=0, pve2=0, pve3=0))),
-        overview("multipathd does not respond on a node", luns(UNKNOWN_LUN, pve2=MULTIPATHD_HUNG)),
-        overview("a LUN has no multipath map on a node", luns(MISSING_LUN)),
-        overview(
+        infrastructure_scenario("some paths are lost", luns(lun(pve1=3, pve2=2))),
+        infrastructure_scenario("all paths are lost", luns(lun(pve1=0, pve2=0, pve3=0))),
+        infrastructure_scenario(
+            "multipathd does not respond on a node", luns(UNKNOWN_LUN, pve2=MULTIPATHD_HUNG)
+        ),
+        infrastructure_scenario("a LUN has no multipath map on a node", luns(MISSING_LUN)),
+        infrastructure_scenario(
             "the token lacks Sys.Audit",
-            answer(SAN_STATUS, None, 403, "Permission check failed (/, Sys.Audit)"),
+            set_response(SAN_STATUS, None, 403, "Permission check failed (/, Sys.Audit)"),
         ),
     ],
     "disks": [
-        overview("two disks are failing, and one is worn out", *FAILING_DISKS),
+        infrastructure_scenario("two disks are failing, and one is worn out", *FAILING_DISKS),
         healthy_scenario(
             "the same disks in the list of pve1's machines",
             "list_machines",
             *FAILING_DISKS,
             node="pve1",
         ),
-        overview(
+        infrastructure_scenario(
             "a disk with two paths is beyond its rated life",
             disks(*(disk(f"/dev/sd{letter}", "SSD1", wearout=-4) for letter in "ab")),
         ),
-        overview(
+        infrastructure_scenario(
             "a disk hangs on pve1, and a disk is failing on pve2",
             hang_smartctl,
             disks(disk("/dev/sda", "SSD2", health="FAILED!", osdid=7), node="pve2"),
@@ -114,12 +122,15 @@ SCENARIOS = {
     ],
 }
 HEALTHY_SCENARIOS = [
-    overview("a LUN has all its paths", luns(lun())),
-    overview("a node without LUNs lacks multipath-tools", luns(lun(), pve2=NO_MULTIPATH)),
-    overview(
-        "an older Proxmox VE has no SAN endpoint", answer(SAN_STATUS, None, 501, "not implemented")
+    infrastructure_scenario("a LUN has all its paths", luns(lun())),
+    infrastructure_scenario(
+        "a node without LUNs lacks multipath-tools", luns(lun(), pve2=NO_MULTIPATH)
     ),
-    overview("healthy disks", recorded_disks("healthy (all real")),
+    infrastructure_scenario(
+        "an older Proxmox VE has no SAN endpoint",
+        set_response(SAN_STATUS, None, 501, "not implemented"),
+    ),
+    infrastructure_scenario("healthy disks", recorded_disks("healthy (all real")),
 ]
 
 
@@ -146,7 +157,7 @@ def test_list_infrastructure_wakes_disks_once_in_six_hours(
         return get(self, path, url)
 
     monkeypatch.setattr(Api, "get", record_disk_requests)
-    _, replay = play(overview("", *overrides), monkeypatch)
+    _, replay = run_scenario(infrastructure_scenario("", *overrides), monkeypatch)
     for half_hours in range(1, 12):
         replay.clock.now = half_hours * HOUR / 2
         tool = "list_storage" if half_hours % 4 == 0 else "list_infrastructure"

@@ -2,54 +2,67 @@
 
 import pytest
 
-from tests.support.faults import CUSTOM_CERT, DEFAULT_CERT, certificate
+from tests.support.faults import CUSTOM_CERT, DEFAULT_CERT, set_node_certificate
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, answer, health, row
-from tests.support.scenarios import NOW, Scenario, overview
+from tests.support.overrides import Override, set_response, set_row, use_health_recording
+from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
 from tests.support.tasks import DAY
 from tests.support.transcripts import assert_golden, assert_no_findings
 
 
 def token_expires(days: int) -> Override:
     tokens = [{"tokenid": "mcp-token", "expire": NOW + days * DAY, "privsep": 1}]
-    return row("/access/users?full=1", "userid", "mcp@pve", expire=0, tokens=tokens)
+    return set_row("/access/users?full=1", "userid", "mcp@pve", expire=0, tokens=tokens)
 
 
 IN_TEN_DAYS = NOW + 10 * DAY
 SCENARIOS = {
     "certificates": [
-        overview("a custom certificate has expired", health("certificates", "pveproxy-ssl.pem")),
-        overview("a custom certificate expires in ten days", certificate(CUSTOM_CERT, 10)),
-        overview("a one-week certificate was not renewed", certificate(CUSTOM_CERT, 1.5, life=7)),
-        overview("Proxmox did not renew its own certificate", certificate(DEFAULT_CERT, 10)),
-        overview("the CA expires", certificate("pve-root-ca.pem", 29)),
-        overview(
+        infrastructure_scenario(
+            "a custom certificate has expired",
+            use_health_recording("certificates", "pveproxy-ssl.pem"),
+        ),
+        infrastructure_scenario(
+            "a custom certificate expires in ten days", set_node_certificate(CUSTOM_CERT, 10)
+        ),
+        infrastructure_scenario(
+            "a one-week certificate was not renewed", set_node_certificate(CUSTOM_CERT, 1.5, life=7)
+        ),
+        infrastructure_scenario(
+            "Proxmox did not renew its own certificate", set_node_certificate(DEFAULT_CERT, 10)
+        ),
+        infrastructure_scenario("the CA expires", set_node_certificate("pve-root-ca.pem", 29)),
+        infrastructure_scenario(
             "the CA and a certificate that it signed expire",
-            certificate("pve-root-ca.pem", 9),
-            certificate(DEFAULT_CERT, 7),
+            set_node_certificate("pve-root-ca.pem", 9),
+            set_node_certificate(DEFAULT_CERT, 7),
         ),
     ],
     "expiry": [
-        overview(
+        infrastructure_scenario(
             "the user expires in ten days",
-            row("/access/users?full=1", "userid", "mcp@pve", expire=IN_TEN_DAYS),
+            set_row("/access/users?full=1", "userid", "mcp@pve", expire=IN_TEN_DAYS),
         ),
-        overview("the token expires in 13 days", token_expires(13)),
+        infrastructure_scenario("the token expires in 13 days", token_expires(13)),
     ],
 }
 HEALTHY_SCENARIOS = [
-    overview(
+    infrastructure_scenario(
         "certificates: a valid custom one replaces an expired default",
-        certificate(CUSTOM_CERT, 80),
-        certificate(DEFAULT_CERT, -1),
+        set_node_certificate(CUSTOM_CERT, 80),
+        set_node_certificate(DEFAULT_CERT, -1),
     ),
-    overview(
+    infrastructure_scenario(
         "certificates: a one-week certificate will be renewed",
-        certificate(CUSTOM_CERT, 2.2, life=7),
+        set_node_certificate(CUSTOM_CERT, 2.2, life=7),
     ),
-    overview("certificates: Proxmox will renew its own", certificate(DEFAULT_CERT, 13.5)),
-    overview("expiry: no permission to list users", answer("/access/users?full=1", [])),
-    overview("expiry: the token, in 15 days", token_expires(15)),
+    infrastructure_scenario(
+        "certificates: Proxmox will renew its own", set_node_certificate(DEFAULT_CERT, 13.5)
+    ),
+    infrastructure_scenario(
+        "expiry: no permission to list users", set_response("/access/users?full=1", [])
+    ),
+    infrastructure_scenario("expiry: the token, in 15 days", token_expires(15)),
 ]
 
 

@@ -3,27 +3,29 @@
 import pytest
 
 from tests.support.faults import PVE3_OFFLINE
-from tests.support.overrides import answer, health, resource, row
-from tests.support.scenarios import NOW, overview
+from tests.support.overrides import set_resource, set_response, set_row, use_health_recording
+from tests.support.scenarios import NOW, infrastructure_scenario
 from tests.support.tasks import DAY
-from tests.support.transcripts import play
+from tests.support.transcripts import run_scenario
 
 HA_STATUS = "/cluster/ha/status/current"
 JOB = {"id": "100-0", "guest": 100, "target": "pve2"}
-POOLS = health("zfs", "healthy, scrubbed")
+POOLS = use_health_recording("zfs", "healthy, scrubbed")
 
 
 def failing(path):
-    return answer(path, None, 500, "got timeout")
+    return set_response(path, None, 500, "got timeout")
 
 
 def replication(**changes):
     status = JOB | {"last_sync": NOW - 300, "next_sync": NOW + 600} | changes
-    return answer("/cluster/replication", [JOB]), answer("/nodes/pve1/replication", [status])
+    return set_response("/cluster/replication", [JOB]), set_response(
+        "/nodes/pve1/replication", [status]
+    )
 
 
 def good_news(monkeypatch, feature, *overrides):
-    lines = play(overview("", *overrides), monkeypatch)[0].data["good_news"]
+    lines = run_scenario(infrastructure_scenario("", *overrides), monkeypatch)[0].data["good_news"]
     return [line for line in lines if feature in line]
 
 
@@ -38,18 +40,20 @@ def test_each_healthy_feature_gets_one_line(monkeypatch):
 
 
 UNCONFIRMED = {
-    "HA is not in use": [answer(HA_STATUS, [{"type": "quorum", "quorate": 1}])],
+    "HA is not in use": [set_response(HA_STATUS, [{"type": "quorum", "quorate": 1}])],
     "HA status is missing": [failing(HA_STATUS)],
-    "HA is disarmed": [row(HA_STATUS, "id", "fencing", **{"armed-state": "disarmed"})],
-    "HA has a dead daemon": [row(HA_STATUS, "id", "lrm:pve2", status="old timestamp - dead?")],
-    "HA has a resource in error": [resource("qemu/400", hastate="error")],
+    "HA is disarmed": [set_row(HA_STATUS, "id", "fencing", **{"armed-state": "disarmed"})],
+    "HA has a dead daemon": [set_row(HA_STATUS, "id", "lrm:pve2", status="old timestamp - dead?")],
+    "HA has a resource in error": [set_resource("qemu/400", hastate="error")],
     "HA has lost a node": [PVE3_OFFLINE],
-    "Ceph is not installed": [answer("/cluster/ceph/status", None, 500, "binary not installed")],
-    "Ceph sends no health": [answer("/cluster/ceph/status", {})],
+    "Ceph is not installed": [
+        set_response("/cluster/ceph/status", None, 500, "binary not installed")
+    ],
+    "Ceph sends no health": [set_response("/cluster/ceph/status", {})],
     "ZFS is not in use": [],
     "ZFS pool details are missing": [POOLS, failing("/nodes/pve1/disks/zfs/tank")],
     "ZFS pools of one node are missing": [POOLS, failing("/nodes/pve2/disks/zfs")],
-    "ZFS has a degraded pool": [health("zfs", "one disk of the mirror is offline")],
+    "ZFS has a degraded pool": [use_health_recording("zfs", "one disk of the mirror is offline")],
     "replication is not in use": [],
     "replication status is missing": [*replication(), failing("/nodes/pve1/replication")],
     "replication has never run": replication(last_sync=0),

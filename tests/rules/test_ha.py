@@ -2,33 +2,33 @@
 
 import pytest
 
-from tests.support.faults import PVE3_OFFLINE, STANDALONE, finished_task
+from tests.support.faults import PVE3_OFFLINE, STANDALONE, add_finished_task
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     Override,
-    answer,
-    everywhere,
-    health,
-    resource,
+    apply_to_all_nodes,
     response_for,
-    row,
+    set_resource,
+    set_response,
+    set_row,
+    use_health_recording,
 )
 from tests.support.replay import Row
-from tests.support.scenarios import Scenario, healthy_scenario, overview
+from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
 from tests.support.tasks import DAY
-from tests.support.transcripts import assert_golden, assert_no_findings, play
+from tests.support.transcripts import assert_golden, assert_no_findings, run_scenario
 
 HA_STATUS = "/cluster/ha/status/current"
 
 
 def clock_offset(node: str, seconds: int) -> Override:
     """Set a node's clock `seconds` ahead of pve1's."""
-    return answer(f"/nodes/{node}/time", {"time": 1797534019 + seconds})
+    return set_response(f"/nodes/{node}/time", {"time": 1797534019 + seconds})
 
 
 def ha_timestamp(daemon: str, state: str) -> Override:
     """Set the state that HA reports with a daemon's timestamp."""
-    return row(HA_STATUS, "id", daemon, status=f"pve2 ({state}, Thu Dec 17 20:03:20 2026)")
+    return set_row(HA_STATUS, "id", daemon, status=f"pve2 ({state}, Thu Dec 17 20:03:20 2026)")
 
 
 def no_ha_resources(recorded: Row) -> None:
@@ -52,32 +52,36 @@ def stop_corosync(recorded: Row) -> None:
 
 LRM_DEAD = "old timestamp - dead?, watchdog standby"
 LRM_TIME_DRIFT = "detected time drift!, watchdog standby"
-SYNCED_CLOCKS = everywhere("time", health("time", "Europe"))  # pve1 reports 1797534019
-NO_QUORUM = row(HA_STATUS, "id", "quorum", quorate=0, status="No quorum on node 'pve1'!")
+SYNCED_CLOCKS = apply_to_all_nodes(
+    "time", use_health_recording("time", "Europe")
+)  # pve1 reports 1797534019
+NO_QUORUM = set_row(HA_STATUS, "id", "quorum", quorate=0, status="No quorum on node 'pve1'!")
 SCENARIOS = {
     "qdevice": [
-        overview("the QDevice host does not respond", health("qdevice", "the QNetd host")),
+        infrastructure_scenario(
+            "the QDevice host does not respond", use_health_recording("qdevice", "the QNetd host")
+        ),
     ],
     "ha-restarts": [
-        overview(
+        infrastructure_scenario(
             "HA restarted a VM",
-            *(finished_task("qmstart", 400, n, node="pve3") for n in (300, 30)),
+            *(add_finished_task("qmstart", 400, n, node="pve3") for n in (300, 30)),
         ),
     ],
     "ha-clocks": [
-        overview(
+        infrastructure_scenario(
             "the clocks agree, and an HA daemon is dead",
             ha_timestamp("lrm:pve2", LRM_DEAD),
             SYNCED_CLOCKS,
             clock_offset("pve2", 1),
         ),
-        overview(
+        infrastructure_scenario(
             "a clock is behind",
             ha_timestamp("lrm:pve2", LRM_DEAD),
             SYNCED_CLOCKS,
             clock_offset("pve2", -95),
         ),
-        overview(
+        infrastructure_scenario(
             "a clock is ahead",
             ha_timestamp("lrm:pve2", LRM_TIME_DRIFT),
             SYNCED_CLOCKS,
@@ -85,13 +89,13 @@ SCENARIOS = {
         ),
     ],
     "no-quorum": [
-        overview(
+        infrastructure_scenario(
             "pve1 has lost contact with the other nodes",
-            health("no-quorum"),
-            *(row("/nodes", "node", "pve1", uptime=30 * DAY), PVE3_OFFLINE, NO_QUORUM),
+            use_health_recording("no-quorum"),
+            *(set_row("/nodes", "node", "pve1", uptime=30 * DAY), PVE3_OFFLINE, NO_QUORUM),
             ha_timestamp("lrm:pve1", LRM_DEAD),
         ),
-        overview("corosync is not running on pve1", stop_corosync),
+        infrastructure_scenario("corosync is not running on pve1", stop_corosync),
         healthy_scenario(
             "corosync is not running, and a machine on another node is listed",
             "list_machines",
@@ -107,30 +111,34 @@ SCENARIOS = {
         ),
     ],
     "removed-node": [
-        overview(
+        infrastructure_scenario(
             "a removed node still has two machines",
-            resource("qemu/105", node="pve9"),
-            resource("lxc/204", node="pve9"),
+            set_resource("qemu/105", node="pve9"),
+            set_resource("lxc/204", node="pve9"),
         ),
     ],
 }
 HEALTHY_SCENARIOS = [
-    overview("qdevice: healthy", health("qdevice", "healthy")),
-    overview(
+    infrastructure_scenario("qdevice: healthy", use_health_recording("qdevice", "healthy")),
+    infrastructure_scenario(
         "ha: a node was removed",
-        row(HA_STATUS, "id", "lrm:pve9", type="lrm", node="pve9", status=LRM_DEAD),
+        set_row(HA_STATUS, "id", "lrm:pve9", type="lrm", node="pve9", status=LRM_DEAD),
     ),
-    overview("ha: no resources", no_ha_resources, ha_timestamp("lrm:pve2", LRM_DEAD)),
-    overview(
+    infrastructure_scenario(
+        "ha: no resources", no_ha_resources, ha_timestamp("lrm:pve2", LRM_DEAD)
+    ),
+    infrastructure_scenario(
         "ha: a live migration",
-        finished_task("qmstart", 400, 300),
-        finished_task("qmigrate", 400, 30),
-        finished_task("qmstart", 400, 30, node="pve3"),
+        add_finished_task("qmstart", 400, 300),
+        add_finished_task("qmigrate", 400, 30),
+        add_finished_task("qmstart", 400, 30, node="pve3"),
     ),
-    overview("ha: not in use", answer(HA_STATUS, [{"type": "quorum", "quorate": 1}])),
-    overview(
+    infrastructure_scenario(
+        "ha: not in use", set_response(HA_STATUS, [{"type": "quorum", "quorate": 1}])
+    ),
+    infrastructure_scenario(
         "ha: a resource is recovered from a removed node",
-        resource("qemu/100", node="pve9", hastate="started"),
+        set_resource("qemu/100", node="pve9", hastate="started"),
     ),
 ]
 
@@ -150,8 +158,8 @@ def test_without_a_clock_an_old_timestamp_may_be_a_late_clock(
     monkeypatch: Patch, node: str
 ) -> None:
     late = *(clock_offset(name, -95) for name in ("pve2", "pve3")), clock_offset("pve1", 0)
-    missing = answer(f"/nodes/{node}/time", None, 500, "got timeout")
-    scenario = overview("", ha_timestamp("lrm:pve2", LRM_DEAD), *late, missing)
-    (finding,) = play(scenario, monkeypatch)[0].data["attention"]
+    missing = set_response(f"/nodes/{node}/time", None, 500, "got timeout")
+    scenario = infrastructure_scenario("", ha_timestamp("lrm:pve2", LRM_DEAD), *late, missing)
+    (finding,) = run_scenario(scenario, monkeypatch)[0].data["attention"]
     assert "A late clock looks the same" in finding
     assert "chronyc tracking" in finding

@@ -2,16 +2,16 @@
 
 import pytest
 
-from tests.support.scenarios import NOW, overview
-from tests.support.tasks import DAY, task
-from tests.support.transcripts import play
+from tests.support.scenarios import NOW, infrastructure_scenario
+from tests.support.tasks import DAY, add_task
+from tests.support.transcripts import run_scenario
 
 
 def ha_task(kind, node, start, end=None):
     """Add a task of VM 400, which HA manages on pve3. Without `end`, the task is running."""
     fields = {"upid": f"UPID:{node}:{start}:{kind}:400:", "node": node, "type": kind, "id": "400"}
     fields |= {"user": "root@pam", "starttime": start}
-    return task(fields | ({"endtime": end, "status": "OK"} if end else {}), [])
+    return add_task(fields | ({"endtime": end, "status": "OK"} if end else {}), [])
 
 
 FIRST_START = ha_task("qmstart", "pve3", NOW - 3 * DAY, NOW - 3 * DAY + 2)
@@ -19,7 +19,9 @@ TARGET_START = ha_task("qmstart", "pve2", NOW - 57, NOW - 54)
 
 
 def fetch_attention(monkeypatch, *tasks):
-    return play(overview("", FIRST_START, *tasks), monkeypatch)[0].data["attention"]
+    return run_scenario(infrastructure_scenario("", FIRST_START, *tasks), monkeypatch)[0].data[
+        "attention"
+    ]
 
 
 @pytest.mark.parametrize("end", [None, NOW - 10], ids=["running", "finished"])

@@ -8,11 +8,16 @@ from src.rules.base import Finding, Rule, Severity, Topic
 from src.rules.context import RuleContext
 from src.rules.registry import ALL_RULES
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, answer, resource, row
+from tests.support.overrides import Override, set_resource, set_response, set_row
 from tests.support.replay import Row
-from tests.support.scenarios import NOW, healthy_scenario, overview, recorded_scenarios
+from tests.support.scenarios import (
+    NOW,
+    healthy_scenario,
+    infrastructure_scenario,
+    recorded_scenarios,
+)
 from tests.support.tasks import DAY
-from tests.support.transcripts import assert_golden, play
+from tests.support.transcripts import assert_golden, run_scenario
 
 TOOL = "list_infrastructure"
 SCENARIOS = recorded_scenarios(
@@ -38,7 +43,7 @@ def only_nodes(recorded: Row) -> None:
     resources = recorded["before"]["/cluster/resources"]
     resources["data"] = [entry for entry in resources["data"] if entry["type"] == "node"]
     permissions = {path: {"Sys.Audit": 1} for path in ("/", "/access", "/nodes")}
-    answer("/access/permissions", permissions)(recorded)
+    set_response("/access/permissions", permissions)(recorded)
 
 
 def no_pvestatd(recorded: Row) -> None:
@@ -65,36 +70,38 @@ FULL_NODE = {
 }
 add_scenario(
     "many problems at once",
-    row("/nodes", "node", "pve3", status="unknown"),
-    row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
-    row("/cluster/backup", "id", "backup-nightly", exclude="100"),
-    row(
+    set_row("/nodes", "node", "pve3", status="unknown"),
+    set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
+    set_row("/cluster/backup", "id", "backup-nightly", exclude="100"),
+    set_row(
         HA_STATUS, "id", "lrm:pve2", status="pve2 (old timestamp - dead?, Thu Nov 26 13:00:00 2026)"
     ),
-    answer("/cluster/ceph/status", {"health": CEPH_WARNING}),
-    answer("/nodes/pve1/status", FULL_NODE),
-    resource("qemu/103", status="paused"),  # paused by a running task
-    row("/cluster/tasks", "upid", "1", id="103", node="pve1", type="qmsuspend", starttime=NOW),
-    resource("qemu/104", lock="backup"),  # locked by a running task
-    row("/cluster/tasks", "upid", "2", id="104", node="pve1", type="vzdump", starttime=NOW),
-    row("/cluster/tasks", "upid", "3", id="105", node="pve1", **OLD_FAILED_TASK),
-    resource("qemu/100", status="io-error"),
-    resource("qemu/300", status="guest-panicked"),
-    resource("lxc/200", disk=95, maxdisk=100),
-    resource("node/pve2", hastate="maintenance"),
-    resource("storage/pve2/local", status="unknown"),
-    row("/nodes/pve2/storage", "storage", "local", active=0),
+    set_response("/cluster/ceph/status", {"health": CEPH_WARNING}),
+    set_response("/nodes/pve1/status", FULL_NODE),
+    set_resource("qemu/103", status="paused"),  # paused by a running task
+    set_row("/cluster/tasks", "upid", "1", id="103", node="pve1", type="qmsuspend", starttime=NOW),
+    set_resource("qemu/104", lock="backup"),  # locked by a running task
+    set_row("/cluster/tasks", "upid", "2", id="104", node="pve1", type="vzdump", starttime=NOW),
+    set_row("/cluster/tasks", "upid", "3", id="105", node="pve1", **OLD_FAILED_TASK),
+    set_resource("qemu/100", status="io-error"),
+    set_resource("qemu/300", status="guest-panicked"),
+    set_resource("lxc/200", disk=95, maxdisk=100),
+    set_resource("node/pve2", hastate="maintenance"),
+    set_resource("storage/pve2/local", status="unknown"),
+    set_row("/nodes/pve2/storage", "storage", "local", active=0),
 )
 add_scenario(
     "HA is disarmed, and pve2 has just died",
-    row(HA_STATUS, "id", "fencing", **{"armed-state": "disarmed"}),
-    answer("/nodes/pve2/status", None, 595, "No route to host"),
-    answer("/nodes/pve2/tasks?source=all", None, 595, "No route to host"),
+    set_row(HA_STATUS, "id", "fencing", **{"armed-state": "disarmed"}),
+    set_response("/nodes/pve2/status", None, 595, "No route to host"),
+    set_response("/nodes/pve2/tasks?source=all", None, 595, "No route to host"),
 )
 add_scenario("the token may not see machines and storages", only_nodes)
 add_scenario("pvestatd has stopped, so only the nodes' own metrics are available", no_pvestatd)
-add_scenario("the request for /cluster/resources fails", answer("/cluster/resources", None, 500))
-add_scenario("a malformed response", answer("/cluster/ceph/status", {"health": "?"}))
+add_scenario(
+    "the request for /cluster/resources fails", set_response("/cluster/resources", None, 500)
+)
+add_scenario("a malformed response", set_response("/cluster/ceph/status", {"health": "?"}))
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
@@ -111,7 +118,7 @@ def test_a_rule_that_raises_keeps_its_earlier_findings(monkeypatch: Patch) -> No
         "src.reports.infrastructure.ALL_RULES",
         [*ALL_RULES, Rule(Topic.NODES, "the rest", failing_rule)],
     )
-    result, _ = play(overview(""), monkeypatch)
+    result, _ = run_scenario(infrastructure_scenario(""), monkeypatch)
     lines = result.data["attention"]
     assert len(lines) == 20
     assert lines[-2:] == ["NOTICE: Trouble 18.", "And 11 more, none of them more severe."]

@@ -3,40 +3,44 @@
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, answer, resource
-from tests.support.scenarios import NOW, Scenario, overview
+from tests.support.overrides import Override, set_resource, set_response
+from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
 from tests.support.transcripts import assert_golden, assert_no_findings
 
 
 def running_task(kind: str, vm_id: int) -> Override:
     started = {"type": kind, "node": "pve1", "starttime": NOW - 60, "id": str(vm_id)}
-    return answer("/cluster/tasks", [started | {"upid": "UPID:pve1:1"}])
+    return set_response("/cluster/tasks", [started | {"upid": "UPID:pve1:1"}])
 
 
-SHUT_DOWN_IN_BACKUP = resource("qemu/100", status="shutdown", lock="backup")
+SHUT_DOWN_IN_BACKUP = set_resource("qemu/100", status="shutdown", lock="backup")
 SCENARIOS = {
     "locks": [
-        overview(
+        infrastructure_scenario(
             "a clone lock without a clone task",
-            resource("qemu/105", lock="clone"),
+            set_resource("qemu/105", lock="clone"),
             running_task("qmstart", 100),
         ),
-        overview(
+        infrastructure_scenario(
             "the request for tasks fails",
-            *(resource("qemu/105", lock="snapshot"), resource("qemu/112", status="paused")),
-            answer("/cluster/tasks", None, 500, "got timeout"),
+            *(set_resource("qemu/105", lock="snapshot"), set_resource("qemu/112", status="paused")),
+            set_response("/cluster/tasks", None, 500, "got timeout"),
         ),
     ],
     "states": [
-        overview("a VM is in HA state queued", resource("qemu/100", hastate="queued")),
-        overview("a start was interrupted", resource("qemu/100", status="prelaunch")),
+        infrastructure_scenario(
+            "a VM is in HA state queued", set_resource("qemu/100", hastate="queued")
+        ),
+        infrastructure_scenario(
+            "a start was interrupted", set_resource("qemu/100", status="prelaunch")
+        ),
     ],
     "guest-shutdown": [
-        overview(
+        infrastructure_scenario(
             "a guest has shut down, but its QEMU is still running",
-            resource("qemu/100", status="shutdown"),
+            set_resource("qemu/100", status="shutdown"),
         ),
-        overview(
+        infrastructure_scenario(
             "a guest has shut down during its backup",
             SHUT_DOWN_IN_BACKUP,
             running_task("vzdump", 100),
@@ -44,12 +48,14 @@ SCENARIOS = {
     ],
 }
 HEALTHY_SCENARIOS = [
-    overview(
+    infrastructure_scenario(
         "locks: a clone is in progress",
-        resource("qemu/105", lock="clone"),
+        set_resource("qemu/105", lock="clone"),
         running_task("qmclone", 100),
     ),
-    overview("locks: a container is mounted", resource("lxc/204", lock="mounted")),
+    infrastructure_scenario(
+        "locks: a container is mounted", set_resource("lxc/204", lock="mounted")
+    ),
 ]
 
 

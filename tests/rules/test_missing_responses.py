@@ -17,11 +17,11 @@ from src.rules.runner import run_rules
 from src.settings import Settings
 from src.transport.endpoints import RESOURCES
 from src.transport.failover import open_reader
-from tests.support.backup_nights import backup_cluster, failed_backup
-from tests.support.overrides import answer, disk_on, resource, row
-from tests.support.replay import ENVIRON, Replay, key
+from tests.support.backup_nights import add_failed_backup, build_backup_recording
+from tests.support.overrides import set_resource, set_response, set_row, set_vm_disks
+from tests.support.replay import ENVIRON, Replay, normalize_path
 from tests.support.scenarios import NOW
-from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, backup, job, task
+from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task, add_task
 
 GIB = 1 << 30
 HA_STATUS = "/cluster/ha/status/current"
@@ -55,7 +55,7 @@ def finished_task(kind, vm_id, age, status="OK", node="pve1"):
     """Add a task that ran `age` seconds ago."""
     fields = {"upid": f"UPID:{node}:{NOW - age}:{kind}:{vm_id}:", "node": node, "type": kind}
     fields |= {"id": str(vm_id), "user": "root@pam", "status": status}
-    return task(fields | {"starttime": NOW - age, "endtime": NOW - age + 2}, [])
+    return add_task(fields | {"starttime": NOW - age, "endtime": NOW - age + 2}, [])
 
 
 def node_status(node, **fields):
@@ -64,27 +64,27 @@ def node_status(node, **fields):
 
 def storage_status(name, **fields):
     defaults = {"type": "dir", "content": "images", "enabled": 1, "active": 1}
-    return row("/nodes/pve1/storage", "storage", name, **defaults | fields)
+    return set_row("/nodes/pve1/storage", "storage", name, **defaults | fields)
 
 
 def package(name, **fields):
     installed = {"CurrentState": "Installed", "Version": "1", "OldVersion": "1"}
-    return row("/nodes/pve1/apt/versions", "Package", name, **installed | fields)
+    return set_row("/nodes/pve1/apt/versions", "Package", name, **installed | fields)
 
 
 def ha_daemon(status):
-    return row(HA_STATUS, "id", "lrm:pve2", type="lrm", node="pve2", status=status)
+    return set_row(HA_STATUS, "id", "lrm:pve2", type="lrm", node="pve2", status=status)
 
 
-HA_SERVICE = row(HA_STATUS, "id", "service:vm:100", type="service")
-QUORATE = answer("/cluster/status", [{"type": "cluster", "name": "lab", "quorate": 1}])
+HA_SERVICE = set_row(HA_STATUS, "id", "service:vm:100", type="service")
+QUORATE = set_response("/cluster/status", [{"type": "cluster", "name": "lab", "quorate": 1}])
 FULL_MEMORY = (
     node_status("pve1", memory={"used": 95 * GIB, "total": 100 * GIB}),
-    answer("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW, "arcsize": GIB}]),
+    set_response("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW, "arcsize": GIB}]),
 )
 HIGH_LOAD = node_status("pve1", loadavg=["77", "77", "77"], cpuinfo={"cpus": 2})
 CRASH = (
-    row("/nodes", "node", "pve2", uptime=HOUR),
+    set_row("/nodes", "node", "pve2", uptime=HOUR),
     node_status("pve2", uptime=HOUR),
     finished_task("startall", "", 9 * DAY, node="pve2"),
     finished_task("startall", "", HOUR - 30, node="pve2"),
@@ -94,18 +94,20 @@ COROSYNC_OFF = {"service": "corosync", "unit-state": "disabled"}
 QDEVICE = {"State": "Connect failed", "QNetd host": "qnetd.lan:5403"}
 CEPH_HEALTH = {"status": "HEALTH_WARN", "checks": {"OSD": {"summary": {"message": "1 osds down"}}}}
 CEPH_ON_PVE2 = (
-    answer("/cluster/ceph/status", None, 500, "binary not installed: /usr/bin/ceph-mon"),
-    answer("/cluster/ceph/metadata?scope=versions", {"node": {"pve2": {}}}),
-    answer("/nodes/pve2/ceph/status", {"health": CEPH_HEALTH}),
+    set_response("/cluster/ceph/status", None, 500, "binary not installed: /usr/bin/ceph-mon"),
+    set_response("/cluster/ceph/metadata?scope=versions", {"node": {"pve2": {}}}),
+    set_response("/nodes/pve2/ceph/status", {"health": CEPH_HEALTH}),
 )
 DAMAGED_POOL = (
-    row("/nodes/pve1/disks/zfs", "name", "tank", health="ONLINE"),
-    answer("/nodes/pve1/disks/zfs/tank", {"errors": "3 data errors"}),
+    set_row("/nodes/pve1/disks/zfs", "name", "tank", health="ONLINE"),
+    set_response("/nodes/pve1/disks/zfs/tank", {"errors": "3 data errors"}),
 )
 THIN_POOL = {"vg": "pve", "lv": "thindata", "metadata_used": 9, "metadata_size": 10}
 LUN = {"name": "mpatha", "nodes": {"pve1": {"state": "degraded"}}}
 FAILING_DISK = {"devpath": "/dev/sdx", "health": "FAILED!"}
-BROKEN_ZONE = resource("network/evpn", type="network", network="evpn", node="pve1", status="error")
+BROKEN_ZONE = set_resource(
+    "network/evpn", type="network", network="evpn", node="pve1", status="error"
+)
 CERTIFICATE = {"filename": "pve-ssl.pem", "notbefore": NOW - 365 * DAY, "notafter": NOW + DAY}
 USER = {"userid": "mcp@pve", "tokens": [{"tokenid": "mcp-token", "expire": NOW + DAY}]}
 VERSIONS = (
@@ -119,23 +121,36 @@ def problem(severity, about, keywords, *overrides, subject=""):
 
 
 NODE_PROBLEMS = [
-    problem("WARNING", [], ["qnetd.lan"], answer("/cluster/config/qdevice", QDEVICE)),
+    problem("WARNING", [], ["qnetd.lan"], set_response("/cluster/config/qdevice", QDEVICE)),
     problem("WARNING", ["pve1"], ["95"], *FULL_MEMORY, subject="cache"),
     problem("WARNING", ["pve1"], ["77"], HIGH_LOAD),
     problem("WARNING", ["pve2"], ["journalctl -b"], *CRASH),
     problem(
-        "WARNING", ["pve1"], ["pvescheduler"], answer("/nodes/pve1/services", [FAILED_SERVICE])
+        "WARNING",
+        ["pve1"],
+        ["pvescheduler"],
+        set_response("/nodes/pve1/services", [FAILED_SERVICE]),
     ),
-    problem("WARNING", ["pve2"], ["corosync"], answer("/nodes/pve2/services", [COROSYNC_OFF])),
+    problem(
+        "WARNING", ["pve2"], ["corosync"], set_response("/nodes/pve2/services", [COROSYNC_OFF])
+    ),
     problem("CRITICAL", ["pve2"], ["pve-ha-lrm"], HA_SERVICE, ha_daemon("old timestamp - dead?")),
     problem("WARNING", [], ["Ceph"], *CEPH_ON_PVE2),
     problem("WARNING", ["pve1"], ["tank", "3 data errors"], *DAMAGED_POOL, subject="tank"),
-    problem("WARNING", ["pve1"], ["thindata"], answer("/nodes/pve1/disks/lvmthin", [THIN_POOL])),
-    problem("WARNING", ["pve1"], ["mpatha"], answer("/cluster/san/status", {"luns": [LUN]})),
-    problem("WARNING", ["pve1"], ["/dev/sdx"], answer("/nodes/pve1/disks/list", [FAILING_DISK])),
+    problem(
+        "WARNING", ["pve1"], ["thindata"], set_response("/nodes/pve1/disks/lvmthin", [THIN_POOL])
+    ),
+    problem("WARNING", ["pve1"], ["mpatha"], set_response("/cluster/san/status", {"luns": [LUN]})),
+    problem(
+        "WARNING", ["pve1"], ["/dev/sdx"], set_response("/nodes/pve1/disks/list", [FAILING_DISK])
+    ),
     problem("WARNING", ["pve1"], ["evpn"], BROKEN_ZONE),
-    problem("WARNING", ["pve1"], ["ACME"], answer("/nodes/pve1/certificates/info", [CERTIFICATE])),
-    problem("NOTICE", [], ["pveum user token modify"], answer("/access/users?full=1", [USER])),
+    problem(
+        "WARNING", ["pve1"], ["ACME"], set_response("/nodes/pve1/certificates/info", [CERTIFICATE])
+    ),
+    problem(
+        "NOTICE", [], ["pveum user token modify"], set_response("/access/users?full=1", [USER])
+    ),
     problem("NOTICE", ["pve1"], ["qemu-server"], *VERSIONS, package("qemu-server", Version="2")),
     problem("NOTICE", ["pve1"], ["6.17.9-1-pve"], package("proxmox-kernel-6.17.9-1-pve-signed")),
     problem(
@@ -152,63 +167,63 @@ RRD_DATA = [
     for time in range(NOW - 2 * HOUR, NOW, 600)
 ]
 STOPPED_ITSELF = (
-    resource("qemu/102", status="stopped"),
+    set_resource("qemu/102", status="stopped"),
     finished_task("qmstart", 102, 3 * DAY),
-    answer("/nodes/pve1/qemu/102/rrddata?timeframe=day", RRD_DATA),
+    set_response("/nodes/pve1/qemu/102/rrddata?timeframe=day", RRD_DATA),
 )
 RESTARTED_BY_HA = (
-    resource("qemu/300", hastate="started"),
+    set_resource("qemu/300", hastate="started"),
     finished_task("vzstart", 300, 3 * DAY, node="pve2"),
     finished_task("vzstart", 300, HOUR, node="pve2"),
 )
 GROWTH = [{"time": NOW - days * DAY, "used": (80 - 5 * days) * GIB} for days in range(7, -1, -1)]
 GROWING_STORAGE = (
     storage_status("archive", used=80 * GIB, total=100 * GIB),
-    answer("/nodes/pve1/storage/archive/rrddata?timeframe=week", GROWTH),
+    set_response("/nodes/pve1/storage/archive/rrddata?timeframe=week", GROWTH),
 )
 ORPHAN = {"vmid": 900, "type": "qemu", "node": "pve9", "status": "unknown"}
 LATE_CLOCK = (
     HA_SERVICE,
     ha_daemon("old timestamp - dead?"),
-    answer("/nodes/pve1/time", {"time": NOW}),
-    answer("/nodes/pve2/time", {"time": NOW - 95}),
+    set_response("/nodes/pve1/time", {"time": NOW}),
+    set_response("/nodes/pve2/time", {"time": NOW - 95}),
 )
-DISK_WAIT = row("/nodes/pve1/lxc", "vmid", 202, pressureiosome="61.00")
+DISK_WAIT = set_row("/nodes/pve1/lxc", "vmid", 202, pressureiosome="61.00")
 GUEST_PROBLEMS = [
     problem("INFO", [202], ["61%"], DISK_WAIT),
-    problem("CRITICAL", ["pve3"], [], row("/nodes", "node", "pve3", status="offline")),
-    problem("CRITICAL", [101], ["io-error"], resource("qemu/101", status="io-error")),
-    problem("WARNING", [200], ["96"], resource("qemu/200", disk=96, maxdisk=100)),
-    problem("WARNING", [900], ["900.conf"], resource("qemu/900", **ORPHAN)),
-    problem("NOTICE", [201], ["pct unlock 201"], resource("qemu/201", lock="rollback")),
+    problem("CRITICAL", ["pve3"], [], set_row("/nodes", "node", "pve3", status="offline")),
+    problem("CRITICAL", [101], ["io-error"], set_resource("qemu/101", status="io-error")),
+    problem("WARNING", [200], ["96"], set_resource("qemu/200", disk=96, maxdisk=100)),
+    problem("WARNING", [900], ["900.conf"], set_resource("qemu/900", **ORPHAN)),
+    problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
     problem("WARNING", [102], [], *STOPPED_ITSELF, subject="stop"),
     problem("WARNING", [300], [], *RESTARTED_BY_HA),
     problem("WARNING", ["pve2"], ["chronyc"], *LATE_CLOCK, subject="clock"),
     problem("WARNING", ["usbdisk"], [], storage_status("usbdisk", used=99, total=100)),
     problem("WARNING", ["archive"], [], *GROWING_STORAGE, subject="forecast"),
     problem("WARNING", ["filer"], ["pvesm status"], storage_status("filer", active=0)),
-    problem("CRITICAL", [100, "filer"], [], disk_on("qemu/100", "filer"), subject="storage"),
+    problem("CRITICAL", [100, "filer"], [], set_vm_disks("qemu/100", "filer"), subject="storage"),
     problem("WARNING", [202], ["no space"], finished_task("vzsnapshot", 202, HOUR, "no space")),
 ]
 
 EXCLUDED_DISK = {"id": 100, "name": "db", "children": [{"id": "100:scsi7", "included": 0}]}
 DUE = NOW - 6 * HOUR
 FAILED_BACKUP = (
-    job(DUE, vmid="100,101", left_out=[EXCLUDED_DISK]),
-    backup(DUE, 100, 101, _101="Input/output error"),
+    add_backup_job(DUE, vmid="100,101", left_out=[EXCLUDED_DISK]),
+    add_backup_task(DUE, 100, 101, _101="Input/output error"),
 )
 FAILED_JOB = (
-    job(DUE + HOUR, id="offsite", schedule="22:00", storage="usb", vmid="300"),
-    failed_backup(DUE + HOUR, "unable to find command 'lvcreate'", node="pve2"),
+    add_backup_job(DUE + HOUR, id="offsite", schedule="22:00", storage="usb", vmid="300"),
+    add_failed_backup(DUE + HOUR, "unable to find command 'lvcreate'", node="pve2"),
 )
 MISSED_BACKUP = (
-    job(DUE - HOUR, id="web", schedule="20:00", storage="pbs", vmid="200"),
-    backup(DUE - 3 * DAY, 200, options="200 --storage pbs"),
+    add_backup_job(DUE - HOUR, id="web", schedule="20:00", storage="pbs", vmid="200"),
+    add_backup_task(DUE - 3 * DAY, 200, options="200 --storage pbs"),
 )
 REPLICATION_JOB = {"id": "102-0", "guest": 102, "target": "pve2"}
 FAILED_REPLICATION = (
-    answer("/cluster/replication", [REPLICATION_JOB]),
-    answer("/nodes/pve1/replication", [REPLICATION_JOB | {"error": "dataset is busy"}]),
+    set_response("/cluster/replication", [REPLICATION_JOB]),
+    set_response("/nodes/pve1/replication", [REPLICATION_JOB | {"error": "dataset is busy"}]),
 )
 BACKUP_PROBLEMS = [
     problem("WARNING", [101], ["Input/output error"], *FAILED_BACKUP, subject="backup"),
@@ -225,13 +240,13 @@ class FaultyReplay(Replay):
 
     def __init__(self, problems):
         overrides = [override for problem in problems for override in problem.overrides]
-        super().__init__(backup_cluster(NOW, QUORATE, *overrides), at=0)
+        super().__init__(build_backup_recording(NOW, QUORATE, *overrides), at=0)
         self.requested = set()
         self.findings = []  # of the last overview
 
     def send(self, request, *, timeout):
         url = urlsplit(request.url)
-        self.requested.add(key(f"{url.path.removeprefix('/api2/json')}?{url.query}"))
+        self.requested.add(normalize_path(f"{url.path.removeprefix('/api2/json')}?{url.query}"))
         return super().send(request, timeout=timeout)
 
     def start(self, monkeypatch):
@@ -330,6 +345,9 @@ def test_a_failed_backup_job_is_reported_without_its_schedule(monkeypatch):
 
 
 def test_a_failed_backup_task_without_a_storage_is_superseded_by_a_later_one(monkeypatch):
-    tasks = failed_backup(DUE, "unable to find command 'lvcreate'"), backup(DUE + HOUR, 100)
-    Replay(backup_cluster(NOW, *tasks), at=0).start(monkeypatch)
+    tasks = (
+        add_failed_backup(DUE, "unable to find command 'lvcreate'"),
+        add_backup_task(DUE + HOUR, 100),
+    )
+    Replay(build_backup_recording(NOW, *tasks), at=0).start(monkeypatch)
     assert "lvcreate" not in " ".join(new_client().get_overview().attention)

@@ -2,25 +2,25 @@
 
 from tests.support.faults import PVE1_STATUS
 from tests.support.mcp_client import call_tool
-from tests.support.overrides import answer, row
+from tests.support.overrides import set_response, set_row
 from tests.support.replay import Replay
-from tests.support.scenarios import NOW, overview
-from tests.support.tasks import DAY, shutdown
-from tests.support.transcripts import play
+from tests.support.scenarios import NOW, infrastructure_scenario
+from tests.support.tasks import DAY, add_shutdown_task
+from tests.support.transcripts import run_scenario
 
 
 def stopped_vm(vm_id, age, onboot=1):
     """Add a VM on pve1 that ops@pve shut down `age` seconds ago."""
     fields = {"vmid": vm_id, "name": "app", "type": "qemu", "node": "pve1", "status": "stopped"}
     return (
-        row("/cluster/resources", "id", f"qemu/{vm_id}", **fields),
-        shutdown(vm_id, "qemu", "pve1", NOW - age),
-        answer(f"/nodes/pve1/qemu/{vm_id}/config", {"onboot": onboot}),
+        set_row("/cluster/resources", "id", f"qemu/{vm_id}", **fields),
+        add_shutdown_task(vm_id, "qemu", "pve1", NOW - age),
+        set_response(f"/nodes/pve1/qemu/{vm_id}/config", {"onboot": onboot}),
     )
 
 
 def fetch_overview(monkeypatch, *overrides):
-    return play(overview("", *overrides), monkeypatch)[0].data
+    return run_scenario(infrastructure_scenario("", *overrides), monkeypatch)[0].data
 
 
 def test_only_a_recent_shutdown_of_an_onboot_machine_is_mentioned(monkeypatch):
@@ -53,8 +53,8 @@ def test_onboot_lookups_are_limited_cached_and_the_rest_is_listed(monkeypatch):
 def test_only_heavy_waits_are_mentioned(monkeypatch):
     data = fetch_overview(
         monkeypatch,
-        row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=45.2, pressurecpusome=9),
-        row("/nodes/pve1/lxc", "vmid", 200, pressureiosome="80.00"),
+        set_row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=45.2, pressurecpusome=9),
+        set_row("/nodes/pve1/lxc", "vmid", 200, pressureiosome="80.00"),
     )
     assert [line for line in data["observations"] if "waited" in line] == [
         (
@@ -66,8 +66,8 @@ def test_only_heavy_waits_are_mentioned(monkeypatch):
 
 
 def test_a_wait_that_has_ended_is_not_repeated_from_the_cache(monkeypatch):
-    waiting = row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=45.2)
-    first, replay = play(overview("", waiting), monkeypatch)
+    waiting = set_row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=45.2)
+    first, replay = run_scenario(infrastructure_scenario("", waiting), monkeypatch)
     assert "waited for disk" in first.text
     for machine in replay.before["/nodes/pve1/qemu"]["data"]:
         machine["pressureiosome"] = 0
@@ -75,6 +75,8 @@ def test_a_wait_that_has_ended_is_not_repeated_from_the_cache(monkeypatch):
 
 
 def test_waits_are_listed_as_not_checked_on_proxmox_ve_8(monkeypatch):
-    data = fetch_overview(monkeypatch, answer(PVE1_STATUS, {"pveversion": "pve-manager/8.4.1/0"}))
+    data = fetch_overview(
+        monkeypatch, set_response(PVE1_STATUS, {"pveversion": "pve-manager/8.4.1/0"})
+    )
     gap = "wait times of machines on pve1: not available before Proxmox VE 9"
     assert any(gap in line for line in data["not_seen"])

@@ -3,10 +3,16 @@
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, answer, health, response_for, row
+from tests.support.overrides import (
+    Override,
+    response_for,
+    set_response,
+    set_row,
+    use_health_recording,
+)
 from tests.support.replay import Row
-from tests.support.scenarios import Scenario, healthy_scenario, overview
-from tests.support.transcripts import assert_golden, play
+from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
+from tests.support.transcripts import assert_golden, run_scenario
 
 THIN_POOLS = "/nodes/pve1/disks/lvmthin"
 TANK_DETAILS = "/nodes/pve1/disks/zfs/tank"
@@ -37,9 +43,9 @@ def damage_files(recorded: Row) -> None:
 
 def unplug_disk(recorded: Row) -> None:
     """Remove the only disk of the pool "backup" while machines write to it."""
-    row("/nodes/pve1/disks/zfs", "name", "backup", health="SUSPENDED")(recorded)
+    set_row("/nodes/pve1/disks/zfs", "name", "backup", health="SUSPENDED")(recorded)
     disk = {"name": "/dev/sde1", "leaf": 1, "state": "FAULTED", "write": 3}
-    answer(
+    set_response(
         "/nodes/pve1/disks/zfs/backup",
         {
             "name": "backup",
@@ -59,10 +65,13 @@ def add_spare(state: str) -> Override:
     return lambda recorded: response_for(recorded, TANK_DETAILS)["data"]["children"].append(group)
 
 
-SCRUBBED, FULL_THIN_POOL = health("zfs", "healthy, scrubbed"), health("lvmthin", "vmdata is full")
+SCRUBBED, FULL_THIN_POOL = (
+    use_health_recording("zfs", "healthy, scrubbed"),
+    use_health_recording("lvmthin", "vmdata is full"),
+)
 PROBLEM_SCENARIOS = [
     *(
-        overview(state.removesuffix(" ("), health("zfs", state))
+        infrastructure_scenario(state.removesuffix(" ("), use_health_recording("zfs", state))
         for state in (
             "one disk of the mirror is offline",
             "one disk of the mirror has lost data",
@@ -71,34 +80,43 @@ PROBLEM_SCENARIOS = [
             "after a reboot",
         )
     ),
-    overview("a pool has damaged files, but its disks look healthy", SCRUBBED, damage_files),
-    overview("the only disk of a pool is unplugged", SCRUBBED, unplug_disk),
-    overview("a hot spare is in use", SCRUBBED, add_spare("INUSE")),
+    infrastructure_scenario(
+        "a pool has damaged files, but its disks look healthy", SCRUBBED, damage_files
+    ),
+    infrastructure_scenario("the only disk of a pool is unplugged", SCRUBBED, unplug_disk),
+    infrastructure_scenario("a hot spare is in use", SCRUBBED, add_spare("INUSE")),
     healthy_scenario(
         "a listed storage is on a pool that has lost a disk",
         "list_storage",
-        health("zfs", "one disk of the mirror is offline"),
-        row("/nodes/pve1/storage", "storage", "tank", type="zfspool", active=1, content="images"),
+        use_health_recording("zfs", "one disk of the mirror is offline"),
+        set_row(
+            "/nodes/pve1/storage", "storage", "tank", type="zfspool", active=1, content="images"
+        ),
     ),
     healthy_scenario(
         "a pool has lost a disk, and the request for its details fails",
         "list_storage",
-        health("zfs", "one disk of the mirror is offline"),
-        answer(TANK_DETAILS, None, 500, "got timeout"),
-        row("/nodes/pve1/storage", "storage", "tank", type="zfspool", active=1, content="images"),
+        use_health_recording("zfs", "one disk of the mirror is offline"),
+        set_response(TANK_DETAILS, None, 500, "got timeout"),
+        set_row(
+            "/nodes/pve1/storage", "storage", "tank", type="zfspool", active=1, content="images"
+        ),
     ),
-    overview("the metadata of a thin pool is full", FULL_THIN_POOL, full_metadata),
-    overview(
+    infrastructure_scenario("the metadata of a thin pool is full", FULL_THIN_POOL, full_metadata),
+    infrastructure_scenario(
         "the full thin pool is also a storage", FULL_THIN_POOL, full_metadata, thin_pool_storage
     ),
 ]
 HEALTHY_SCENARIOS = [
     *(
-        overview("", SCRUBBED, health("zfs", state))
+        infrastructure_scenario("", SCRUBBED, use_health_recording("zfs", state))
         for state in ("healthy, never", "the disk is back", "replaced", "a scrub runs")
     ),
-    overview("", SCRUBBED, add_spare("AVAIL")),
-    *(overview("", health("lvmthin", state)) for state in ("healthy", "vmdata is not active")),
+    infrastructure_scenario("", SCRUBBED, add_spare("AVAIL")),
+    *(
+        infrastructure_scenario("", use_health_recording("lvmthin", state))
+        for state in ("healthy", "vmdata is not active")
+    ),
 ]
 
 
@@ -108,4 +126,4 @@ def test_pool_problems_are_reported(monkeypatch: Patch) -> None:
 
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS)
 def test_a_healthy_pool_is_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
-    assert not play(scenario, monkeypatch)[0].data["attention"]
+    assert not run_scenario(scenario, monkeypatch)[0].data["attention"]

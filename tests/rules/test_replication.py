@@ -4,28 +4,36 @@ import pytest
 
 from tests.support.faults import REPLICATION_JOBS
 from tests.support.mcp_client import Patch
-from tests.support.overrides import answer, health
-from tests.support.scenarios import Scenario, overview
+from tests.support.overrides import set_response, use_health_recording
+from tests.support.scenarios import Scenario, infrastructure_scenario
 from tests.support.transcripts import assert_golden, assert_no_findings
 
 NO_VM_AUDIT = "Permission check failed (/vms/104, VM.Audit)"
 SCENARIOS = [
-    overview("all jobs fail", REPLICATION_JOBS, health("replication", "failing")),
-    overview("one job has recovered", REPLICATION_JOBS, health("replication", "105-0")),
-    overview("one job fails", REPLICATION_JOBS, health("replication", "100-0")),
-    overview(
+    infrastructure_scenario(
+        "all jobs fail", REPLICATION_JOBS, use_health_recording("replication", "failing")
+    ),
+    infrastructure_scenario(
+        "one job has recovered", REPLICATION_JOBS, use_health_recording("replication", "105-0")
+    ),
+    infrastructure_scenario(
+        "one job fails", REPLICATION_JOBS, use_health_recording("replication", "100-0")
+    ),
+    infrastructure_scenario(
         "one job fails because its target is offline",
         REPLICATION_JOBS,
-        health("replication", "quorate"),
+        use_health_recording("replication", "quorate"),
     ),
-    overview(
+    infrastructure_scenario(
         "the token may not see a replicated machine",
         REPLICATION_JOBS,
-        answer("/nodes/pve1/replication", None, 403, NO_VM_AUDIT),
+        set_response("/nodes/pve1/replication", None, 403, NO_VM_AUDIT),
     ),
 ]
 HEALTHY_SCENARIOS = [
-    overview("replication: new jobs", REPLICATION_JOBS, health("replication", "new")),
+    infrastructure_scenario(
+        "replication: new jobs", REPLICATION_JOBS, use_health_recording("replication", "new")
+    ),
 ]
 
 

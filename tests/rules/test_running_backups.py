@@ -7,19 +7,21 @@ from tests.support.backup_nights import (
     PVE2_BACKUP,
     backup_scenario,
 )
-from tests.support.overrides import answer
-from tests.support.tasks import DAY, HOUR, backup, local_time
-from tests.support.transcripts import play
+from tests.support.overrides import set_response
+from tests.support.tasks import DAY, HOUR, add_backup_task, format_log_time
+from tests.support.transcripts import run_scenario
 
 
 def running_at(vm_id, *lines, waited=0):
     """Add the nightly task. It has finished VM 100, and then started on another machine."""
     section = (
         f"INFO: Starting Backup of VM {vm_id} (qemu)",
-        f"INFO: Backup started at {local_time(LAST_NIGHT + waited + 60)}",
+        f"INFO: Backup started at {format_log_time(LAST_NIGHT + waited + 60)}",
         *lines,
     )
-    return backup(LAST_NIGHT, 100, status="RUNNING", endtime=None, end=section, waited=waited)
+    return add_backup_task(
+        LAST_NIGHT, 100, status="RUNNING", endtime=None, end=section, waited=waited
+    )
 
 
 def progress(percent, elapsed):
@@ -28,7 +30,7 @@ def progress(percent, elapsed):
 
 def overview_after(monkeypatch, seconds, *overrides):
     scenario = backup_scenario("", LAST_NIGHT + seconds, NIGHTLY_JOB, PVE2_BACKUP, *overrides)
-    return play(scenario, monkeypatch)[0].data
+    return run_scenario(scenario, monkeypatch)[0].data
 
 
 def test_a_stuck_backup_names_its_machine_and_those_that_wait(monkeypatch):
@@ -47,7 +49,7 @@ def test_a_list_of_machines_warns_only_about_their_own_stuck_backup(monkeypatch)
     scenario = backup_scenario("", LAST_NIGHT + 5 * HOUR, *overrides)
     for name, is_stuck in (("200", True), ("100", False)):
         listing = scenario._replace(tool="list_machines", arguments={"name": name})
-        assert ("It may be stuck" in play(listing, monkeypatch)[0].text) is is_stuck
+        assert ("It may be stuck" in run_scenario(listing, monkeypatch)[0].text) is is_stuck
 
 
 def test_a_backup_whose_progress_ended_hours_ago_is_stuck(monkeypatch):
@@ -78,7 +80,7 @@ def test_a_large_first_backup_that_progresses_is_no_problem(monkeypatch):
 
 def test_the_wait_for_another_backup_does_not_count_towards_a_machine(monkeypatch):
     def attention(seconds):
-        clock = answer("/nodes/pve1/time", {"localtime": LAST_NIGHT + seconds + HOUR})
+        clock = set_response("/nodes/pve1/time", {"localtime": LAST_NIGHT + seconds + HOUR})
         delayed = running_at(101, waited=2 * HOUR)
         return overview_after(monkeypatch, seconds, *PREVIOUS_BACKUPS, delayed, clock)["attention"]
 

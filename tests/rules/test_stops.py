@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.overrides import answer, row
+from tests.support.overrides import set_response, set_row
 from tests.support.scenarios import healthy_scenario
-from tests.support.transcripts import play
+from tests.support.transcripts import run_scenario
 
 CLONE = {"name": "clone", "type": "qemu", "node": "pve1", "status": "stopped"}
 
@@ -18,11 +18,11 @@ def test_only_a_missing_rrd_file_shows_that_a_clone_has_never_run(
     scenario = healthy_scenario(
         "",
         "list_machines",
-        row("/cluster/resources", "id", "qemu/500", vmid=500, **CLONE),
-        row("/nodes/pve1/qemu", "vmid", 500, **CLONE),
-        answer("/nodes/pve1/qemu/500/rrddata?timeframe=hour", None, 500, error),
+        set_row("/cluster/resources", "id", "qemu/500", vmid=500, **CLONE),
+        set_row("/nodes/pve1/qemu", "vmid", 500, **CLONE),
+        set_response("/nodes/pve1/qemu/500/rrddata?timeframe=hour", None, 500, error),
         name="clone",
     )
-    text = play(scenario, monkeypatch)[0].text
+    text = run_scenario(scenario, monkeypatch)[0].text
     assert ("never run" in text) is has_never_run
     assert (error in text) is not has_never_run

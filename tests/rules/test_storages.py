@@ -3,23 +3,32 @@
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, answer, disk_on, resource, response_for, row
+from tests.support.overrides import (
+    Override,
+    response_for,
+    set_resource,
+    set_response,
+    set_row,
+    set_vm_disks,
+)
 from tests.support.replay import Row
-from tests.support.scenarios import NOW, Scenario, healthy_scenario, overview
+from tests.support.scenarios import NOW, Scenario, healthy_scenario, infrastructure_scenario
 from tests.support.tasks import DAY
-from tests.support.transcripts import assert_golden, assert_no_findings, play
+from tests.support.transcripts import assert_golden, assert_no_findings, run_scenario
 
 
 def dead_storage(recorded: Row) -> None:
     """Make a storage fail on all nodes, freezing the forty VMs that use it."""
     for node in ("pve1", "pve2", "pve3"):
         fields = {"type": "storage", "storage": "nas", "node": node, "shared": 1}
-        resource(f"storage/{node}/nas", status="unknown", **fields)(recorded)
-        row(f"/nodes/{node}/storage", "storage", "nas", type="nfs", shared=1, active=0)(recorded)
+        set_resource(f"storage/{node}/nas", status="unknown", **fields)(recorded)
+        set_row(f"/nodes/{node}/storage", "storage", "nas", type="nfs", shared=1, active=0)(
+            recorded
+        )
     for vm_id in range(500, 540):
         frozen = {"vmid": vm_id, "name": f"app{vm_id}", "type": "qemu", "node": "pve2"}
-        row("/cluster/resources", "id", f"qemu/{vm_id}", status="io-error", **frozen)(recorded)
-        disk_on(f"qemu/{vm_id}", "nas", node="pve2")(recorded)
+        set_row("/cluster/resources", "id", f"qemu/{vm_id}", status="io-error", **frozen)(recorded)
+        set_vm_disks(f"qemu/{vm_id}", "nas", node="pve2")(recorded)
 
 
 def nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
@@ -29,10 +38,10 @@ def nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
         for node in ("pve1", "pve2", "pve3"):
             size = {"maxdisk": 4 << 40, "disk": 1 << 40} if status == "available" else {}
             fields = {"type": "storage", "storage": "nas", "node": node, "plugintype": "nfs"}
-            resource(f"storage/{node}/nas", status=status, shared=1, **fields, **size)(recorded)
+            set_resource(f"storage/{node}/nas", status=status, shared=1, **fields, **size)(recorded)
             node_row = {"type": "nfs", "shared": 1, "enabled": 1, "active": active}
             node_row |= {"total": 4 << 40, "used": 1 << 40} if active else {}
-            row(f"/nodes/{node}/storage", "storage", "nas", **node_row)(recorded)
+            set_row(f"/nodes/{node}/storage", "storage", "nas", **node_row)(recorded)
             response_for(recorded, f"/nodes/{node}/storage")["seconds"] = seconds
 
     return override
@@ -40,16 +49,22 @@ def nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
 
 SCENARIOS = {
     "storages": [
-        overview("the NFS server was switched off a minute ago", nfs_storage("available", 0, 6.3)),
-        overview("the NFS server drops all packets", nfs_storage("available", 0, 12)),
-        overview("the NFS server has been off for weeks", nfs_storage("unknown", 0, 12)),
+        infrastructure_scenario(
+            "the NFS server was switched off a minute ago", nfs_storage("available", 0, 6.3)
+        ),
+        infrastructure_scenario(
+            "the NFS server drops all packets", nfs_storage("available", 0, 12)
+        ),
+        infrastructure_scenario(
+            "the NFS server has been off for weeks", nfs_storage("unknown", 0, 12)
+        ),
     ],
     "failed-storage": [
-        overview("a failed storage freezes forty machines", dead_storage),
+        infrastructure_scenario("a failed storage freezes forty machines", dead_storage),
     ],
 }
 HEALTHY_SCENARIOS = [
-    overview("storages: newly added", nfs_storage("unknown", 1)),
+    infrastructure_scenario("storages: newly added", nfs_storage("unknown", 1)),
 ]
 
 
@@ -66,16 +81,18 @@ def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scen
 def local_storage(name: str, type_: str, used: int, free: int) -> Override:
     """Add an active storage to pve1. Sizes are in GiB."""
     sizes = {"used": used << 30, "avail": free << 30, "total": (used + free) << 30}
-    return row("/nodes/pve1/storage", "storage", name, type=type_, enabled=1, active=1, **sizes)
+    return set_row("/nodes/pve1/storage", "storage", name, type=type_, enabled=1, active=1, **sizes)
 
 
 def zfs_config(**datasets: str) -> Override:
-    return answer("/storage", [{"storage": name, "pool": pool} for name, pool in datasets.items()])
+    return set_response(
+        "/storage", [{"storage": name, "pool": pool} for name, pool in datasets.items()]
+    )
 
 
 def list_storage(monkeypatch: Patch, *overrides: Override) -> tuple[str, dict[str, Row]]:
     """Return the text of list_storage, and pve1's storages by name."""
-    result, _ = play(healthy_scenario("", "list_storage", *overrides), monkeypatch)
+    result, _ = run_scenario(healthy_scenario("", "list_storage", *overrides), monkeypatch)
     storages = [entry for entry in result.data["storages"] if entry["nodes"] == ["pve1"]]
     return result.text, {entry["storage"]: entry for entry in storages}
 
@@ -120,7 +137,7 @@ def test_a_filling_storage_without_a_forecast_states_its_trend(
         {"time": NOW - (len(daily_usage) - day) * DAY, "used": used << 30}
         for day, used in enumerate(daily_usage)
     ]
-    rrd = answer("/nodes/pve1/storage/usb/rrddata?timeframe=week", history)
+    rrd = set_response("/nodes/pve1/storage/usb/rrddata?timeframe=week", history)
     text, storages = list_storage(monkeypatch, local_storage("usb", "dir", 92, 8), rrd)
     assert storages["usb"]["usage_trend"] == trend
     assert f"8.0 GiB free, {phrase}" in text

@@ -1,47 +1,49 @@
 """Test that pending updates and failed package index updates are reported."""
 
-from tests.support.faults import PVE1_STATUS, finished_task
+from tests.support.faults import PVE1_STATUS, add_finished_task
 from tests.support.mcp_client import Patch, call_tool
-from tests.support.overrides import answer, health
-from tests.support.replay import Row, recording
-from tests.support.scenarios import NOW, overview
-from tests.support.tasks import DAY, task
-from tests.support.transcripts import assert_golden, play
+from tests.support.overrides import set_response, use_health_recording
+from tests.support.replay import Row, load_recording
+from tests.support.scenarios import NOW, infrastructure_scenario
+from tests.support.tasks import DAY, add_task
+from tests.support.transcripts import assert_golden, run_scenario
 
 
 def apt_update_failed(recorded: Row) -> None:
     """Add a recorded aptupdate task that failed on pve1 an hour ago."""
     responses = {
         response["path"]: response["data"]
-        for response in recording("health/aptupdate-failed")["answers"]
+        for response in load_recording("health/aptupdate-failed")["answers"]
     }
     apt_update = next(task for task in responses["/cluster/tasks"] if task["type"] == "aptupdate")
     log = responses[f"/nodes/pve1/tasks/{apt_update['upid']}/log"]
-    task(apt_update | {"starttime": NOW - 3600, "endtime": NOW - 3600}, log)(recorded)
+    add_task(apt_update | {"starttime": NOW - 3600, "endtime": NOW - 3600}, log)(recorded)
 
 
 UPDATED_VERSIONS = {"pveversion": "pve-manager/9.2.12/0", "kversion": "Linux 6.17.9-1-pve #1 SMP"}
 SCENARIOS = [
-    overview("updates and a reboot are pending", health("updates", "updates wait")),
-    overview(
-        "pve-manager was upgraded, but the old daemons are still running",
-        health("updates", "pve-manager was"),
+    infrastructure_scenario(
+        "updates and a reboot are pending", use_health_recording("updates", "updates wait")
     ),
-    overview("the enterprise repository needs a subscription", apt_update_failed),
-    overview(
+    infrastructure_scenario(
+        "pve-manager was upgraded, but the old daemons are still running",
+        use_health_recording("updates", "pve-manager was"),
+    ),
+    infrastructure_scenario("the enterprise repository needs a subscription", apt_update_failed),
+    infrastructure_scenario(
         "the enterprise repository has been disabled since",
         apt_update_failed,
-        finished_task("aptupdate", "", 5),
+        add_finished_task("aptupdate", "", 5),
     ),
-    overview(
+    infrastructure_scenario(
         "the last apt-get update is no longer in /cluster/tasks",
         apt_update_failed,
-        answer("/cluster/tasks", []),
+        set_response("/cluster/tasks", []),
     ),
-    overview(
+    infrastructure_scenario(
         "the node was upgraded after its package list was read",
-        health("updates", "updates wait"),
-        answer(PVE1_STATUS, UPDATED_VERSIONS),
+        use_health_recording("updates", "updates wait"),
+        set_response(PVE1_STATUS, UPDATED_VERSIONS),
     ),
 ]
 
@@ -54,8 +56,9 @@ def test_a_newer_successful_apt_update_clears_the_warning_at_once(monkeypatch: P
     """The node's own task list is cached, so the newer task comes from /cluster/tasks."""
     apt_update = {"type": "aptupdate", "node": "pve1", "endtime": NOW - DAY}
     failed = apt_update | {"upid": "UPID:pve1:1", "status": "command 'apt-get update' failed"}
-    first, replay = play(
-        overview("", answer("/nodes/pve1/tasks?source=all", [failed])), monkeypatch
+    first, replay = run_scenario(
+        infrastructure_scenario("", set_response("/nodes/pve1/tasks?source=all", [failed])),
+        monkeypatch,
     )
     assert "apt-get update" in first.text
     newer = apt_update | {"upid": "UPID:pve1:2", "status": "OK", "endtime": NOW - 60}

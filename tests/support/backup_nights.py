@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from tests.support.overrides import Override, answer
+from tests.support.overrides import Override, set_response
 from tests.support.replay import Row
 from tests.support.scenarios import Scenario
-from tests.support.tasks import DAY, HOUR, TASK_LIST_PATH, backup, job, task
+from tests.support.tasks import DAY, HOUR, TASK_LIST_PATH, add_backup_job, add_backup_task, add_task
 
 MACHINE_NAMES = {
     100: "db",
@@ -22,7 +22,7 @@ JOB_START_LINE = "INFO: starting new backup job: vzdump --all 1 --storage nas --
 STORAGE_DOWN = "could not activate storage 'nas': mount error: Host is down"
 
 
-def backup_cluster(now: int, *overrides: Override) -> Row:
+def build_backup_recording(now: int, *overrides: Override) -> Row:
     """Return the cluster of tests/recordings/health at time `now`, without any backups."""
     recorded: Row = {"before": {}, "now": now}
     resources = [
@@ -40,15 +40,15 @@ def backup_cluster(now: int, *overrides: Override) -> Row:
     for node in ("pve1", "pve2"):
         for kind in ("qemu", "lxc"):
             rows = [entry for entry in resources if (entry["node"], entry["type"]) == (node, kind)]
-            answer(f"/nodes/{node}/{kind}", rows)(recorded)
-    answer("/cluster/status", [])(recorded)
+            set_response(f"/nodes/{node}/{kind}", rows)(recorded)
+    set_response("/cluster/status", [])(recorded)
     storage = {"type": "storage", "node": "pve1", "storage": "local", "status": "available"}
-    answer("/cluster/resources", [*resources, storage])(recorded)
+    set_response("/cluster/resources", [*resources, storage])(recorded)
     online = {"status": "online", "uptime": 90 * DAY}
-    answer("/nodes", [online | {"node": node} for node in ("pve1", "pve2")])(recorded)
+    set_response("/nodes", [online | {"node": node} for node in ("pve1", "pve2")])(recorded)
     for node in ("pve1", "pve2"):
-        answer(f"/nodes/{node}/status", {"uptime": 90 * DAY})(recorded)
-        answer(TASK_LIST_PATH.format(node), [])(recorded)
+        set_response(f"/nodes/{node}/status", {"uptime": 90 * DAY})(recorded)
+        set_response(TASK_LIST_PATH.format(node), [])(recorded)
     for override in overrides:
         override(recorded)
     return recorded
@@ -56,29 +56,29 @@ def backup_cluster(now: int, *overrides: Override) -> Row:
 
 def backup_scenario(title: str, now: int, *overrides: Override) -> Scenario:
     """Return a scenario that calls list_infrastructure on the backup cluster at time `now`."""
-    return Scenario(title, backup_cluster(now, *overrides), "list_infrastructure", {}, 0)
+    return Scenario(title, build_backup_recording(now, *overrides), "list_infrastructure", {}, 0)
 
 
-def failed_backup(
+def add_failed_backup(
     began: int, status: str, *lines: str, node: str = "pve1", **options: Any
 ) -> Override:
     """Add a backup task that failed as a whole. Its log is `lines`, or just the error status."""
     row = {"upid": f"UPID:{node}:{began}:vzdump::root@pam:", "node": node, "type": "vzdump"}
     row |= {"id": "", "user": "root@pam", "starttime": began, "endtime": began + 60}
     log_path = lines or (f"TASK ERROR: {status}",)
-    return task(row | {"status": status} | options, [{"t": line} for line in log_path])
+    return add_task(row | {"status": status} | options, [{"t": line} for line in log_path])
 
 
-def running_backup(began: int, *vm_ids: int) -> Override:
+def add_running_backup(began: int, *vm_ids: int) -> Override:
     """Add a running backup task that has already backed up these machines."""
-    return backup(began, *vm_ids, status="RUNNING", endtime=None, end=("INFO: and so on",))
+    return add_backup_task(began, *vm_ids, status="RUNNING", endtime=None, end=("INFO: and so on",))
 
 
-def log_path(began: int) -> str:
+def backup_log_path(began: int) -> str:
     return f"/nodes/pve1/tasks/UPID:pve1:{began}:vzdump::root@pam:/log"
 
 
-def raw_response(path: str, status: int, **options: Any) -> Override:
+def set_raw_response(path: str, status: int, **options: Any) -> Override:
     return lambda recorded: recorded["before"].update({path: {"status": status} | options})
 
 
@@ -86,8 +86,8 @@ PREVIOUS_NIGHT = LAST_NIGHT - DAY
 MORNING = LAST_NIGHT + 12 * HOUR
 PVE1_MACHINES = (100, 101, 102, 200, 201, 202)
 PREVIOUS_BACKUPS = (
-    backup(PREVIOUS_NIGHT, *PVE1_MACHINES),
-    backup(PREVIOUS_NIGHT, 300, node="pve2"),
+    add_backup_task(PREVIOUS_NIGHT, *PVE1_MACHINES),
+    add_backup_task(PREVIOUS_NIGHT, 300, node="pve2"),
 )
-PVE2_BACKUP = backup(LAST_NIGHT, 300, node="pve2")
-NIGHTLY_JOB = job(LAST_NIGHT, all=1)
+PVE2_BACKUP = add_backup_task(LAST_NIGHT, 300, node="pve2")
+NIGHTLY_JOB = add_backup_job(LAST_NIGHT, all=1)

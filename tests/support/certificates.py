@@ -55,19 +55,19 @@ class Certificate:
 
 
 @contextmanager
-def serving(certificate: Certificate, *chain: Certificate) -> Iterator[Cluster]:
+def serve_with_certificate(certificate: Certificate, *chain: Certificate) -> Iterator[Cluster]:
     """Provide a fake cluster with its own address and certificate."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "node.pem")
         path.write_text(
             "".join(member.pem for member in (certificate, *chain)) + certificate.private_key
         )
-        with serving_files(str(path), str(path)) as cluster:
+        with serve_with_certificate_files(str(path), str(path)) as cluster:
             yield cluster
 
 
 @contextmanager
-def serving_files(certificate: str, key: str) -> Iterator[Cluster]:
+def serve_with_certificate_files(certificate: str, key: str) -> Iterator[Cluster]:
     server = _serve({"user": "root@pam", "password": "", "time_scale": 0}, (certificate, key))
     yield Cluster(server.pve)
     server.stop()

@@ -7,7 +7,7 @@ import requests
 
 from src.client import ProxmoxClient
 from src.settings import Settings
-from tests.support.replay import ENVIRON, Replay, Row, key
+from tests.support.replay import ENVIRON, Replay, Row, normalize_path
 
 
 class Exchange(NamedTuple):
@@ -27,7 +27,9 @@ class ChangingCluster(Replay):
 
     def change_to(self, recorded: Row) -> None:
         """Respond as in another recorded state from now on."""
-        self.before = {key(path): response for path, response in recorded["before"].items()}
+        self.before = {
+            normalize_path(path): response for path, response in recorded["before"].items()
+        }
 
     def send(self, request: Any, *, timeout: Any) -> requests.Response:
         path, sent = urlsplit(request.url).path.removeprefix("/api2/json"), self.clock.now

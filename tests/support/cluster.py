@@ -33,14 +33,14 @@ NO_COROSYNC: dict[str, list[Row]] = {
 }
 
 
-def variables(*values: str) -> dict[str, str]:
+def build_environ(*values: str) -> dict[str, str]:
     """Map the values to PROXMOX_URL, _USER, _TOKEN_ID, _TOKEN_SECRET and _VERIFY_SSL, in order."""
     return {
         f"PROXMOX_{name}": value for name, value in zip(VARIABLE_SUFFIXES, values, strict=False)
     }
 
 
-def stub_view(nodes: dict[str, Row], responses: dict[str, Any]) -> ClusterReader:
+def build_stub_reader(nodes: dict[str, Row], responses: dict[str, Any]) -> ClusterReader:
     """Return a view that serves these responses, keyed by API path, without any request."""
     reader = ClusterReader(ProxmoxClient(SETTINGS).api)
     reader.nodes = nodes
@@ -75,7 +75,7 @@ class Cluster:
         return [path.removeprefix("/api2/json/nodes") for path in paths]
 
     def environ(self, cafile: str) -> dict[str, str]:
-        return variables(self.pve.url, *TOKEN.split("!"), SECRET, cafile)
+        return build_environ(self.pve.url, *TOKEN.split("!"), SECRET, cafile)
 
     async def _answer(self, request: Any, handler: Any, generic: Any, node: Any) -> web.Response:
         self.sent.append((request.method, request.path_qs))
@@ -101,7 +101,7 @@ class Cluster:
         """Add the fields that fakepve omits, and correct those that differ from pve-manager's."""
         _, top, *rest = path.split("/")
         if top == "nodes" and rest[1:] == ["status"]:
-            return node_status(self.node_usage(rest[0]))
+            return build_node_status(self.node_usage(rest[0]))
         if path == "/nodes":
             for row in data:
                 row |= self.node_usage(row["node"]) if row["status"] == "online" else {}
@@ -149,7 +149,7 @@ async def drop_connection(request: web.Request) -> web.Response:
     return web.Response()
 
 
-def node_status(usage: Row) -> Row:
+def build_node_status(usage: Row) -> Row:
     """Return the fields of GET /nodes/{node}/status that the tools use, as PVE 9 sends them."""
     cpus, memory, disk = (usage[key] for key in ("maxcpu", "maxmem", "maxdisk"))
 
@@ -168,7 +168,7 @@ def node_status(usage: Row) -> Row:
     }
 
 
-def build_demo_cluster(pve: FakePve) -> None:
+def populate_sample_cluster(pve: FakePve) -> None:
     """Add three nodes, one offline, with an example of everything that the tools report."""
     pve.cluster_name = "demo"
     for name in ("pve2", "pve3"):
@@ -217,7 +217,7 @@ def build_demo_cluster(pve: FakePve) -> None:
     pve.storages["old-nas"] |= {"server": "old", "share": "s", "files": set()}
 
 
-def add_health(cluster: Cluster) -> None:
+def add_disks_and_backups(cluster: Cluster) -> None:
     """Add disks, one of them failing, and a nightly backup job to the demo cluster.
 
     Last night's backup of VM 101 failed.
@@ -258,19 +258,19 @@ def add_health(cluster: Cluster) -> None:
             cluster.rows[f"/nodes/{node}/tasks/{upid}/log"] = [{"t": line} for line in log]
 
 
-def add_stops(cluster: Cluster) -> None:
+def add_stop_history(cluster: Cluster) -> None:
     """Add stop history to the demo cluster: an admin stopped VM 106, and CT 201 stopped itself."""
     now = int(time.time())
-    add_task(cluster, "pve2", "qmstart:106", now - 900_000)
-    add_task(cluster, "pve2", "qmshutdown:106", now - 90_000)
-    add_task(cluster, "pve2", "vzstart:201", now - 9000)
+    add_fakepve_task(cluster, "pve2", "qmstart:106", now - 900_000)
+    add_fakepve_task(cluster, "pve2", "qmshutdown:106", now - 90_000)
+    add_fakepve_task(cluster, "pve2", "vzstart:201", now - 9000)
     rrd_rows = [{"time": now // 60 * 60 - 60 * n, "maxcpu": 1} for n in range(600, 0, -1)]
     for row in rrd_rows[:-120]:
         row["cpu"] = 0  # it ran until two hours ago
     cluster.rows["/nodes/pve2/lxc/201/rrddata"] = rrd_rows
 
 
-def add_task(
+def add_fakepve_task(
     cluster: Cluster,
     node: str,
     type_and_id: str,
@@ -287,7 +287,7 @@ def add_task(
     cluster.pve.tasklog.append(task | times | {"status": "stopped", "exitstatus": status})
 
 
-def populate(pve: FakePve, nodes: int, machines: int) -> None:
+def populate_large_cluster(pve: FakePve, nodes: int, machines: int) -> None:
     """Add nodes, the last one offline, and spread machines over them."""
     for n in range(1, nodes + 1):
         pve.add_node(f"pve{n:02}", online=n < nodes)
@@ -304,7 +304,7 @@ def populate(pve: FakePve, nodes: int, machines: int) -> None:
 
 
 @asynccontextmanager
-async def serving(
+async def serve_cluster(
     cluster: Cluster, name: str = "127.0.0.1", listen: str = "127.0.0.1"
 ) -> AsyncIterator[dict[str, str]]:
     """Serve a cluster, and yield the five environment variables that reach it at host `name`."""

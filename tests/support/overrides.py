@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from tests.support import healthy
-from tests.support.replay import Row, key, recording
+from tests.support.replay import Row, load_recording, normalize_path
 
 Override = Callable[[Row], None]
 NODES = ("pve1", "pve2", "pve3")
@@ -21,7 +21,7 @@ def response_for(recorded: Row, path: str) -> Row:
     return response
 
 
-def row(path: str, key: str, value: Any, **changes: Any) -> Override:
+def set_row(path: str, key: str, value: Any, **changes: Any) -> Override:
     """Update the rows of a list response in which `key` equals `value`, or add such a row."""
 
     def override(recorded: Row) -> None:
@@ -35,7 +35,7 @@ def row(path: str, key: str, value: Any, **changes: Any) -> Override:
     return override
 
 
-def answer(path: str, data: Any = None, status: int = 200, reason: str = "") -> Override:
+def set_response(path: str, data: Any = None, status: int = 200, reason: str = "") -> Override:
     """Replace the response for a path."""
 
     def override(recorded: Row) -> None:
@@ -45,12 +45,12 @@ def answer(path: str, data: Any = None, status: int = 200, reason: str = "") -> 
     return override
 
 
-def resource(name: str, **changes: Any) -> Override:
+def set_resource(name: str, **changes: Any) -> Override:
     """Update or add the /cluster/resources row with this ID. Example: "qemu/100"."""
-    return row("/cluster/resources", "id", name, **changes)
+    return set_row("/cluster/resources", "id", name, **changes)
 
 
-def health(name: str, state: str = "") -> Override:
+def use_health_recording(name: str, state: str = "") -> Override:
     """Use the responses recorded for one state in tests/recordings/health/NAME.json.
 
     `state` is a prefix of the state's description. Only responses to the token with the PVEAuditor
@@ -60,17 +60,19 @@ def health(name: str, state: str = "") -> Override:
     def override(recorded: Row) -> None:
         responses = [
             entry
-            for entry in recording(f"health/{name}")["answers"]
+            for entry in load_recording(f"health/{name}")["answers"]
             if entry["as"] == "audit" and entry.get("state", "").startswith(state)
         ]
         assert responses, f"{name}.json has no state that begins with {state!r}"
         for entry in responses:
-            recorded["before"][key(f"{entry['path']}?{urlencode(entry['query'])}")] = entry
+            recorded["before"][normalize_path(f"{entry['path']}?{urlencode(entry['query'])}")] = (
+                entry
+            )
 
     return override
 
 
-def everywhere(path: str, override: Override) -> Override:
+def apply_to_all_nodes(path: str, override: Override) -> Override:
     """Apply an override, then copy pve1's response for `path` to the other nodes."""
 
     def override_all(recorded: Row) -> None:
@@ -82,25 +84,25 @@ def everywhere(path: str, override: Override) -> Override:
     return override_all
 
 
-def guest(vm_id: int, interfaces: Any, disks: Any = ()) -> Override:
+def set_guest_agent_data(vm_id: int, interfaces: Any, disks: Any = ()) -> Override:
     """Set the interfaces and file systems that the guest agent of a VM on pve1 reports."""
 
     def override(recorded: Row) -> None:
         agent = f"/nodes/pve1/qemu/{vm_id}/agent"
-        answer(f"{agent}/network-get-interfaces", {"result": interfaces})(recorded)
-        answer(f"{agent}/get-fsinfo", {"result": disks})(recorded)
+        set_response(f"{agent}/network-get-interfaces", {"result": interfaces})(recorded)
+        set_response(f"{agent}/get-fsinfo", {"result": disks})(recorded)
 
     return override
 
 
-def interface(name: str, *addresses: str) -> Row:
+def build_interface(name: str, *addresses: str) -> Row:
     return {"name": name, "ip-addresses": [{"ip-address": entry} for entry in addresses]}
 
 
-def disk_on(machine: str, *storages: str, node: str = "pve1") -> Override:
+def set_vm_disks(machine: str, *storages: str, node: str = "pve1") -> Override:
     """Give a running VM, such as "qemu/100", one disk on each of these storages."""
     disks = {f"scsi{n}": f"{name}:vm-disk-{n},size=32G" for n, name in enumerate(storages)}
-    return answer(f"/nodes/{node}/{machine}/config?current=1", disks)
+    return set_response(f"/nodes/{node}/{machine}/config?current=1", disks)
 
 
-ETHERNET = interface("ens18", "fe80::1", "2001:db8::12", "10.0.0.12")
+ETHERNET = build_interface("ens18", "fe80::1", "2001:db8::12", "10.0.0.12")

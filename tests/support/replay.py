@@ -18,17 +18,17 @@ from proxmoxer.backends.https import ProxmoxHttpSession
 from requests.adapters import HTTPAdapter
 
 from tests.support import healthy
-from tests.support.cluster import SECRET, variables
+from tests.support.cluster import SECRET, build_environ
 
 RECORDINGS = Path(__file__).parents[1] / "recordings"
-ENVIRON = variables("https://pve1.example.com:8006", "mcp@pve", "mcp-token", SECRET, "true")
+ENVIRON = build_environ("https://pve1.example.com:8006", "mcp@pve", "mcp-token", SECRET, "true")
 ROUND_TRIP = 0.01  # seconds
 IGNORED_PARAMS = ("limit", "start", "since", "starttime", "start-time")
 
 Row = dict[str, Any]
 
 
-def recording(name: str) -> Row:
+def load_recording(name: str) -> Row:
     """Load tests/recordings/NAME.json."""
     return json.loads((RECORDINGS / f"{name}.json").read_text())
 
@@ -96,10 +96,10 @@ class Replay:
         self.zero: float | None = None  # the clock's time at second 0 of the recording
         self.posts: list[tuple[str, Row]] = []
         self.unknown: set[str] = set()  # requested paths for which there is no response
-        self.before = {key(path): entry for path, entry in recorded["before"].items()}
+        self.before = {normalize_path(path): entry for path, entry in recorded["before"].items()}
         self.after: dict[str, list[Row]] = {}
         for entry in recorded.get("after", []):
-            self.after.setdefault(key(entry["path"]), []).append(entry)
+            self.after.setdefault(normalize_path(entry["path"]), []).append(entry)
         post = recorded.get("post") or {}
         self.recorded_posts = [*([post] if post else []), *recorded.get("earlier", [])]
         self.clock = Clock((recorded.get("now") or _newest_time(recorded)) + (at or 0))
@@ -138,7 +138,7 @@ class Replay:
         if request.method == "POST":
             entry, age = self._post(path, request.body), 0.0
         else:
-            entry, age = self._get(key(f"{path}?{url.query}"))
+            entry, age = self._get(normalize_path(f"{path}?{url.query}"))
         if entry["status"] == 0:  # a connection error, which has no HTTP status
             self.clock.sleep(min(entry.get("seconds", 0), connect_timeout))
             raise requests.ConnectTimeout if "113" in entry["error"] else requests.ConnectionError
@@ -256,7 +256,7 @@ def _advance_uptime(row: Any, seconds: int, stale_nodes: set[str]) -> Any:
     return row | {"uptime": row["uptime"] + seconds}
 
 
-def key(path: str) -> str:
+def normalize_path(path: str) -> str:
     """Return the key of a path in a recording: with its query sorted, without limits and times."""
     path, _, query = path.partition("?")
     params = sorted(pair for pair in parse_qsl(query) if pair[0] not in IGNORED_PARAMS)

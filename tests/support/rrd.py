@@ -34,7 +34,7 @@ class Episode(NamedTuple):
     values: Row | None
 
 
-def stopped(start: float, end: float = math.inf) -> Episode:
+def stopped_episode(start: float, end: float = math.inf) -> Episode:
     """Return an episode in which a guest is stopped."""
     return Episode(start, end, {"cpu": None})
 
@@ -90,7 +90,9 @@ def _source(fixed: Row, load: Row, episodes: Sequence[Episode], swing: float) ->
     return values_at
 
 
-def rrd_rows(source: Source, query: Mapping[str, str], now: float, version: int = 9) -> list[Row]:
+def build_rrd_rows(
+    source: Source, query: Mapping[str, str], now: float, version: int = 9
+) -> list[Row]:
     """Return the response to a query with `timeframe` and, optionally, `cf`."""
     step, count = TIMEFRAMES[version][query["timeframe"]]
     last = int(now) // step * step
@@ -136,7 +138,7 @@ def serve_rrd_data(
             memory = int(guest.config.get("memory", 512)) * MIB
             usage = {"cpu": 0.02, "mem": memory // 2} | guest.stats
             usage |= {"maxcpu": int(guest.config.get("cores", 1)), "maxmem": memory}
-            default = [] if guest.status == "running" else [stopped(0)]
+            default = [] if guest.status == "running" else [stopped_episode(0)]
             source = guest_source(usage, episodes.get(guest.vmid, default))
             sources[f"/nodes/{guest.node}/{kind}/{guest.vmid}"] = source
     for path, source in sources.items():
@@ -145,4 +147,4 @@ def serve_rrd_data(
 
 
 async def _respond(source: Source, request: web.Request) -> web.Response:
-    return web.json_response({"data": rrd_rows(source, request.query, time.time())})
+    return web.json_response({"data": build_rrd_rows(source, request.query, time.time())})

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, NamedTuple
 
-from tests.support.overrides import NODES, Override, resource, response_for, row
-from tests.support.replay import Row, recording
-from tests.support.tasks import DAY, HOUR, backup, job, shutdown
+from tests.support.overrides import NODES, Override, response_for, set_resource, set_row
+from tests.support.replay import Row, load_recording
+from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_shutdown_task
 
 NOW = 1797534200  # when tests/recordings/health was recorded
 CALL_TIMES: dict[str, tuple[int, ...]] = {  # seconds into a recording at which to call
@@ -43,7 +43,7 @@ def recorded_scenarios(tool: str, *names: str) -> dict[str, list[Scenario]]:
     """Return scenarios that call `tool` against each named recording, keyed by its name."""
     return {
         name: [
-            Scenario(f"after {at} s" if at else "", partial(recording, name), tool, {}, at)
+            Scenario(f"after {at} s" if at else "", partial(load_recording, name), tool, {}, at)
             for at in CALL_TIMES.get(name, (0,))
         ]
         for name in names
@@ -66,7 +66,7 @@ def healthy_recording(*overrides: Override) -> Row:
     return recorded
 
 
-def overview(title: str, *overrides: Override) -> Scenario:
+def infrastructure_scenario(title: str, *overrides: Override) -> Scenario:
     """Return a scenario that calls list_infrastructure on the healthy cluster with overrides."""
     return healthy_scenario(title, "list_infrastructure", *overrides)
 
@@ -78,7 +78,7 @@ def _healthy_json() -> str:
     It is the "9.2/lists" recording with its problems removed, and with the backup and shutdown
     tasks that Proxmox no longer listed added.
     """
-    recorded = recording("9.2/lists")
+    recorded = load_recording("9.2/lists")
     recorded["now"] = NOW
     before = recorded["before"]
     del before["/cluster/tasks"]
@@ -86,19 +86,19 @@ def _healthy_json() -> str:
         is_machine_status = path.endswith("/status/current") and "/ha/" not in path
         if is_machine_status or "?type=" in path:
             del before[path]  # the replay derives these from the list responses
-    job(NOW - 2 * HOUR, all=1)(recorded)
-    resource("qemu/103", status="running")(recorded)
+    add_backup_job(NOW - 2 * HOUR, all=1)(recorded)
+    set_resource("qemu/103", status="running")(recorded)
     for kind, vm_id in (("qemu", 104), ("qemu", 108), ("lxc", 204)):
-        resource(f"{kind}/{vm_id}", lock=None)(recorded)
-        row(f"/nodes/pve1/{kind}", "vmid", vm_id, lock=None)(recorded)
+        set_resource(f"{kind}/{vm_id}", lock=None)(recorded)
+        set_row(f"/nodes/pve1/{kind}", "vmid", vm_id, lock=None)(recorded)
     for node in NODES:
-        row("/nodes", "node", node, uptime=30 * DAY)(recorded)
+        set_row("/nodes", "node", node, uptime=30 * DAY)(recorded)
         before[f"/nodes/{node}/status"]["data"]["loadavg"] = ["0.52", "0.40", "0.31"]
         machines = []
         for kind in ("qemu", "lxc"):
             for machine in before[f"/nodes/{node}/{kind}"]["data"]:
                 machines.append(machine["vmid"])
                 if machine["status"] == "stopped":
-                    shutdown(machine["vmid"], kind, node, NOW - 3 * DAY)(recorded)
-        backup(NOW - 2 * HOUR, *machines, node=node)(recorded)
+                    add_shutdown_task(machine["vmid"], kind, node, NOW - 3 * DAY)(recorded)
+        add_backup_task(NOW - 2 * HOUR, *machines, node=node)(recorded)
     return json.dumps(recorded)

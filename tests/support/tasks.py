@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 from typing import Any
 
-from tests.support.overrides import Override, answer, resource, response_for
+from tests.support.overrides import Override, response_for, set_resource, set_response
 from tests.support.replay import Row
 
 HOUR, DAY = 3600, 86_400
@@ -13,29 +13,29 @@ SCHEDULE_PATH = "/cluster/jobs/schedule-analyze?iterations=100&schedule={}"
 DEFAULT_JOB = {"id": "backup-nightly", "schedule": "21:00", "storage": "nas", "enabled": 1}
 
 
-def job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Override:
+def add_backup_job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Override:
     """Add a backup job and its storage. It was last due at `due` and repeats `every` seconds."""
     row = DEFAULT_JOB | {"next-run": due + every} | options
 
     def override(recorded: Row) -> None:
         response_for(recorded, "/cluster/backup")["data"].append(row)
         runs = [{"timestamp": due + n * every} for n in range(-15, 2)]
-        answer(SCHEDULE_PATH.format(row["schedule"]), runs)(recorded)
+        set_response(SCHEDULE_PATH.format(row["schedule"]), runs)(recorded)
         volumes = f"/cluster/backup/{row['id']}/included_volumes"
-        answer(volumes, {"children": list(left_out)})(recorded)
-        storage(row["storage"])(recorded)
+        set_response(volumes, {"children": list(left_out)})(recorded)
+        add_backup_storage(row["storage"])(recorded)
 
     return override
 
 
-def storage(name: str) -> Override:
+def add_backup_storage(name: str) -> Override:
     """Add a backup storage on pve1 to /cluster/resources."""
     fields = {"storage": name, "node": "pve1", "type": "storage", "status": "available"}
     fields |= {"plugintype": "nfs", "content": "backup"}
-    return resource(f"storage/pve1/{name}", **fields)
+    return set_resource(f"storage/pve1/{name}", **fields)
 
 
-def task(row: Row, log: list[Row]) -> Override:
+def add_task(row: Row, log: list[Row]) -> Override:
     """Add a task and its log to the task lists of its node and of the cluster."""
 
     def override(recorded: Row) -> None:
@@ -43,12 +43,12 @@ def task(row: Row, log: list[Row]) -> Override:
         tasks.append(row)
         tasks.sort(key=lambda task: -(task.get("endtime") or RUNNING_SORT_TIME))  # Proxmox's order
         response_for(recorded, "/cluster/tasks")["data"].append(row)
-        answer(f"/nodes/{row['node']}/tasks/{row['upid']}/log", log)(recorded)
+        set_response(f"/nodes/{row['node']}/tasks/{row['upid']}/log", log)(recorded)
 
     return override
 
 
-def backup(
+def add_backup_task(
     began: int,
     *vm_ids: int,
     node: str = "pve1",
@@ -72,31 +72,31 @@ def backup(
         lines += ["INFO: trying to get global lock - waiting...", "INFO: got global lock"]
     for vm_id in vm_ids:
         lines.append(f"INFO: Starting Backup of VM {vm_id} ({'lxc' if vm_id >= 200 else 'qemu'})")
-        lines.append(f"INFO: Backup started at {local_time(time)}")
+        lines.append(f"INFO: Backup started at {format_log_time(time)}")
         lines += [f"INFO: VM Name: {name}"] if name else []
         time += 60
         if error := changes.pop(f"_{vm_id}", None):
             *before, error = error.split("\n")
             lines += [*before, f"ERROR: Backup of VM {vm_id} failed - {error}"]
-            lines.append(f"INFO: Failed at {local_time(time)}")
+            lines.append(f"INFO: Failed at {format_log_time(time)}")
         else:
             lines.append(f"INFO: Finished Backup of VM {vm_id} (00:01:00)")
-            lines.append(f"INFO: Backup finished at {local_time(time)}")
+            lines.append(f"INFO: Backup finished at {format_log_time(time)}")
     status = "job errors" if "Failed at" in str(lines) else "OK"
     lines += end or [f"TASK {'OK' if status == 'OK' else f'ERROR: {status}'}"]
     row = {"upid": f"UPID:{node}:{began}:vzdump::root@pam:", "node": node, "type": "vzdump"}
     row |= {"status": status, "id": "", "user": "root@pam", "starttime": began, "endtime": time + 2}
-    return task(row | changes, [{"n": n, "t": line} for n, line in enumerate(lines, 1)])
+    return add_task(row | changes, [{"n": n, "t": line} for n, line in enumerate(lines, 1)])
 
 
-def shutdown(vm_id: int, kind: str, node: str, began: int) -> Override:
+def add_shutdown_task(vm_id: int, kind: str, node: str, began: int) -> Override:
     """Add a successful shutdown task by ops@pve."""
     task_type = f"{'vz' if kind == 'lxc' else 'qm'}shutdown"
     row = {"upid": f"UPID:{node}:{began}:{task_type}:{vm_id}:", "node": node, "type": task_type}
     row |= {"id": str(vm_id), "user": "ops@pve", "status": "OK"}
-    return task(row | {"starttime": began, "endtime": began + 9}, [])
+    return add_task(row | {"starttime": began, "endtime": began + 9}, [])
 
 
-def local_time(time: int) -> str:
+def format_log_time(time: int) -> str:
     """Format a time as a task log does, in the node's time zone."""
     return f"{datetime.fromtimestamp(time + HOUR, UTC):%Y-%m-%d %H:%M:%S}"

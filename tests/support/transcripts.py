@@ -28,7 +28,7 @@ HEALTHY = [
 POWER_RESULT_FIELDS = ("status", "changed", "finished")  # in structured content
 
 
-def play(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
+def run_scenario(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
     """Run a scenario with a new client. Return the answer and the replay that served it."""
     replay = Replay(scenario.recorded, scenario.at)
     replay.start(patch)
@@ -42,7 +42,7 @@ def play(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
 
 def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
     """Run a scenario, and return the lines that differ from the healthy cluster's answers."""
-    return _baseline_differ().diff(play(scenario, patch)[0])
+    return _baseline_differ().diff(run_scenario(scenario, patch)[0])
 
 
 def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
@@ -58,13 +58,13 @@ def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str
     """
     texts = []
     for scenario in scenarios:
-        answer, replay = play(scenario, patch)
+        answer, replay = run_scenario(scenario, patch)
         new = [line for line in _baseline_differ().diff(answer) if about in line]
-        texts.append("\n".join([*describe(scenario, answer, replay), *new, ""]))
+        texts.append("\n".join([*format_transcript_header(scenario, answer, replay), *new, ""]))
     assert_golden_text(name, "\n".join(texts))
 
 
-def describe(scenario: Scenario, answer: Answer, replay: Replay) -> list[str]:
+def format_transcript_header(scenario: Scenario, answer: Answer, replay: Replay) -> list[str]:
     """Return a transcript's header: the title, the call, its POSTs, duration and outcome."""
     arguments = ", ".join(f"{k}={json.dumps(v)}" for k, v in scenario.arguments.items())
     lines = [f"# {scenario.title}"] if scenario.title else []
@@ -83,4 +83,4 @@ def describe(scenario: Scenario, answer: Answer, replay: Replay) -> list[str]:
 @cache
 def _baseline_differ() -> BaselineDiffer:
     with pytest.MonkeyPatch.context() as patch:
-        return BaselineDiffer(*(play(scenario, patch)[0] for scenario in HEALTHY))
+        return BaselineDiffer(*(run_scenario(scenario, patch)[0] for scenario in HEALTHY))

@@ -11,7 +11,7 @@ from src.tasks.history import (
     parse_task_index,
     parse_tasks,
 )
-from tests.support.cluster import stub_view
+from tests.support.cluster import build_stub_reader
 
 VM = Machine(vm_id=100, name="web", node="pve1", type="qemu", status="stopped")
 
@@ -60,7 +60,7 @@ def test_the_creation_time_that_proxmox_reports_is_used():
             [task_row("qmstart", 100, 30), task_row("qmstop", 100, 20)]
         )
     }
-    cluster = stub_view({"pve1": {}}, {"cluster/resources": resources} | lists)
+    cluster = build_stub_reader({"pve1": {}}, {"cluster/resources": resources} | lists)
     assert task_types(fetch_history(cluster, ["pve1"])) == ["qmstart"]
 
 
@@ -109,7 +109,7 @@ def test_tasks_of_an_offline_node_come_from_the_cluster_task_list():
         task_row("qmstop", 100, 30, 31, "pve2"),
     ]
     nodes = {"pve1": {"status": "online"}, "pve2": {"status": "offline"}}
-    history = fetch_history(stub_view(nodes, {"cluster/tasks": parse_tasks(recent)}))
+    history = fetch_history(build_stub_reader(nodes, {"cluster/tasks": parse_tasks(recent)}))
     assert task_types(history) == ["qmstop"]
     assert not history.running
 

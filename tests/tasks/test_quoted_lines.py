@@ -6,11 +6,11 @@ The logs are synthetic. They follow the formats of LXC, Proxmox and apt in publi
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, answer
-from tests.support.replay import Row, recording
-from tests.support.scenarios import NOW, Scenario, healthy_scenario, overview
-from tests.support.tasks import task
-from tests.support.transcripts import play
+from tests.support.overrides import Override, set_response
+from tests.support.replay import Row, load_recording
+from tests.support.scenarios import NOW, Scenario, healthy_scenario, infrastructure_scenario
+from tests.support.tasks import add_task
+from tests.support.transcripts import run_scenario
 
 LXC_CALLERS = [
     'do_start: 1273 Failed to setup container "{id}"',
@@ -65,7 +65,7 @@ def failed_task(task_type: str, vm_id: int | str, status: str, log: list[str]) -
     row = {"upid": f"UPID:pve1:{task_type}:{vm_id}:", "node": "pve1", "type": task_type}
     row |= {"id": str(vm_id), "user": "ops@pve", "status": status.format(id=vm_id)}
     row |= {"starttime": NOW - 62, "endtime": NOW - 60}
-    return task(row, log_rows([*log, f"TASK ERROR: {status}"], vm_id))
+    return add_task(row, log_rows([*log, f"TASK ERROR: {status}"], vm_id))
 
 
 def power_action(name: str, tool: str, log: list[str], status: str = "") -> Scenario:
@@ -73,7 +73,7 @@ def power_action(name: str, tool: str, log: list[str], status: str = "") -> Scen
 
     If `status` is given, the task fails with it after a second.
     """
-    recorded = recording(name)
+    recorded = load_recording(name)
     vm_id, node = recorded["action"]["vm_id"], recorded["action"]["node"]
     path = f"/nodes/{node}/tasks/{recorded['post']['data']}"
     responses = {f"{path}/log": log_rows([*log, f"TASK ERROR: {status}"] if status else log, vm_id)}
@@ -89,14 +89,14 @@ def test_every_tool_quotes_the_cause_of_a_failed_start(monkeypatch: Patch, case:
     task_type, status, log, expected = FAILED_STARTS[case]
     name = "ct-start-fails" if task_type == "vzstart" else "vm-start-fails"
     start = power_action(name, "start_machine", log, status)
-    assert quoted(expected, start.arguments["vm_id"]) in play(start, monkeypatch)[0].text
+    assert quoted(expected, start.arguments["vm_id"]) in run_scenario(start, monkeypatch)[0].text
     vm_id = STOPPED_IDS[task_type][0]
     failure = failed_task(task_type, vm_id, status, log)
     for scenario in (
         healthy_scenario("", "list_machines", failure, name=str(vm_id)),
-        overview("", failure),
+        infrastructure_scenario("", failure),
     ):
-        assert quoted(expected, vm_id) in play(scenario, monkeypatch)[0].text
+        assert quoted(expected, vm_id) in run_scenario(scenario, monkeypatch)[0].text
 
 
 @pytest.mark.parametrize("case", FAILED_STARTS)
@@ -105,7 +105,7 @@ def test_starts_that_fail_in_the_same_way_are_one_finding(monkeypatch: Patch, ca
     task_type, status, log, _ = FAILED_STARTS[case]
     vm_ids = STOPPED_IDS[task_type]
     failures = [failed_task(task_type, vm_id, status, log) for vm_id in vm_ids]
-    result, _ = play(overview("", *failures), monkeypatch)
+    result, _ = run_scenario(infrastructure_scenario("", *failures), monkeypatch)
     (finding,) = result.data["attention"]
     assert all(f" {vm_id} (" in finding for vm_id in vm_ids)
 
@@ -113,7 +113,7 @@ def test_starts_that_fail_in_the_same_way_are_one_finding(monkeypatch: Patch, ca
 def test_starts_that_fail_in_different_hooks_are_separate_findings(monkeypatch: Patch) -> None:
     autodev = failed_task("vzstart", 201, CT_START_FAILED, AUTODEV_HOOK + LXC_CALLERS)
     mount = failed_task("vzstart", 204, CT_START_FAILED, MOUNT_HOOK + LXC_CALLERS)
-    result, _ = play(overview("", autodev, mount), monkeypatch)
+    result, _ = run_scenario(infrastructure_scenario("", autodev, mount), monkeypatch)
     assert len(result.data["attention"]) == 2
 
 
@@ -122,41 +122,47 @@ def test_optional_devices_are_not_blamed_for_a_failed_start(monkeypatch: Patch) 
         ["lxc.mount.entry", "/dev/ttyUSB0  dev/ttyUSB0  none bind,optional,create=file"],
         ["lxc.mount.entry", "/mnt/optional optional none bind,create=dir 0 0"],
     ]
-    config = answer("/nodes/pve1/lxc/204/config", {"lxc": mount_entries})
+    config = set_response("/nodes/pve1/lxc/204/config", {"lxc": mount_entries})
     log = AUTODEV_HOOK + LXC_CALLERS
     start = power_action("ct-start-fails", "start_machine", log, CT_START_FAILED)
-    answer("/nodes/pve1/lxc/203/config", {"lxc": mount_entries})(start.recorded)
+    set_response("/nodes/pve1/lxc/203/config", {"lxc": mount_entries})(start.recorded)
     failure = failed_task("vzstart", 204, CT_START_FAILED, log)
     for scenario in (
         start,
         healthy_scenario("", "list_machines", failure, config, name="204"),
-        overview("", failure, config),
+        infrastructure_scenario("", failure, config),
     ):
-        result, _ = play(scenario, monkeypatch)
+        result, _ = run_scenario(scenario, monkeypatch)
         assert "The container requires directory /mnt/optional." in result.text
         assert "ttyUSB0" not in result.text
 
 
 def test_only_the_end_of_a_long_hook_script_output_is_quoted(monkeypatch: Patch) -> None:
     output = [f"step {number}" for number in range(50)]
-    result, _ = play(overview("", failed_task("qmstart", 102, HOOK_FAILED, output)), monkeypatch)
+    result, _ = run_scenario(
+        infrastructure_scenario("", failed_task("qmstart", 102, HOOK_FAILED, output)), monkeypatch
+    )
     assert quoted([*output[-3:], HOOK_FAILED], 102) in result.text
 
 
 def test_a_failed_shutdown_quotes_that_the_guest_agent_is_not_running(monkeypatch: Patch) -> None:
     stop = power_action("vm-shutdown-ignored", "stop_machine", [NO_AGENT], SHUTDOWN_FAILED)
-    result, _ = play(stop, monkeypatch)
+    result, _ = run_scenario(stop, monkeypatch)
     assert quoted([NO_AGENT, SHUTDOWN_FAILED], 101) in result.text
     failure = failed_task("qmshutdown", 100, SHUTDOWN_FAILED, [NO_AGENT])
     for scenario in (
         healthy_scenario("", "list_machines", failure, name="100"),
-        overview("", failure),
+        infrastructure_scenario("", failure),
     ):
-        assert quoted([NO_AGENT, SHUTDOWN_FAILED], 100) in play(scenario, monkeypatch)[0].text
+        assert (
+            quoted([NO_AGENT, SHUTDOWN_FAILED], 100) in run_scenario(scenario, monkeypatch)[0].text
+        )
 
 
 def test_a_pending_shutdown_quotes_that_the_guest_agent_is_not_running(monkeypatch: Patch) -> None:
-    result, _ = play(power_action("vm-shutdown-ignored", "stop_machine", [NO_AGENT]), monkeypatch)
+    result, _ = run_scenario(
+        power_action("vm-shutdown-ignored", "stop_machine", [NO_AGENT]), monkeypatch
+    )
     assert not result.data["finished"]
     assert quoted([NO_AGENT], 101) in result.data["message"]
 
@@ -194,5 +200,5 @@ CEPH_FAILED = PVE_FAILED.replace("/pve/", "/ceph-quincy/")
 def test_a_failed_apt_update_quotes_the_401(monkeypatch: Patch, summary, expected) -> None:
     status = "command 'apt-get update' failed: exit code 100"
     failure = failed_task("aptupdate", "", status, APT_DOWNLOADS + summary)
-    result, _ = play(overview("", failure), monkeypatch)
+    result, _ = run_scenario(infrastructure_scenario("", failure), monkeypatch)
     assert quoted(expected) in result.text

@@ -9,11 +9,11 @@ import pytest
 
 from src.tasks.task_types import TASK_TYPES
 from src.timeline.folding import BULK_TYPES
-from tests.support.overrides import answer, resource, row
+from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.replay import Replay
 from tests.support.scenarios import NOW, healthy_scenario
-from tests.support.tasks import DAY, HOUR, backup, task
-from tests.support.transcripts import play
+from tests.support.tasks import DAY, HOUR, add_backup_task, add_task
+from tests.support.transcripts import run_scenario
 
 START = NOW // HOUR * HOUR - HOUR
 ROOT, ALICE = "root@pam", "alice@pve"
@@ -31,11 +31,11 @@ def ran(
     fields["starttime"] = start
     if status:
         fields |= {"endtime": start + seconds, "status": status}
-    return task(fields, [{"t": line} for line in log or ["no content"]])
+    return add_task(fields, [{"t": line} for line in log or ["no content"]])
 
 
 def booted(at, node="pve1"):
-    return row("/nodes", "node", node, uptime=NOW - START - at)
+    return set_row("/nodes", "node", node, uptime=NOW - START - at)
 
 
 def record_requests(monkeypatch):
@@ -53,7 +53,7 @@ def record_requests(monkeypatch):
 @pytest.fixture
 def call(monkeypatch):
     def call_tool(*overrides, tool="list_infrastructure", **arguments):
-        return play(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
+        return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
 
     return call_tool
 
@@ -64,7 +64,7 @@ def lines(call):
 
     def timeline_lines(*overrides, **arguments):
         guests = ("qemu/100", "qemu/300", "qemu/400", "lxc/402")
-        uptimes = [resource(guest, uptime=30 * DAY) for guest in guests]
+        uptimes = [set_resource(guest, uptime=30 * DAY) for guest in guests]
         events = call(*uptimes, *overrides, **arguments).data["timeline"]
         return [event["text"] for event in events if event["time"] >= START]
 
@@ -176,7 +176,7 @@ def test_an_ha_request_has_the_outcome_of_the_task_that_carried_it_out(lines):
 
 
 def test_a_shutdown_during_a_backup_is_folded_only_if_the_log_confirms_it(lines):
-    assert lines(backup(START, 100, 101, by="hand"), ran(30, "qmshutdown", 105, ROOT)) == [
+    assert lines(add_backup_task(START, 100, 101, by="hand"), ran(30, "qmshutdown", 105, ROOT)) == [
         '18:00 root@pam backed up VM 100 (web), VM 101 (ignorer) to storage "nas".',
         "18:00 root@pam shut down VM 105 (noos).",
     ]
@@ -216,7 +216,7 @@ def test_free_text_options_are_not_shown(call):
     pending = [{"key": "description", "pending": "hunter2"}, {"key": "net1", "delete": 1}]
     result = call(
         ran(0, "qmconfig", 100, log=["update VM 100: -cores 2 -description hunter2"]),
-        answer("/nodes/pve1/qemu/100/pending", pending),
+        set_response("/nodes/pve1/qemu/100/pending", pending),
         tool="list_machines",
         name="web",
     )
@@ -317,7 +317,7 @@ def test_one_machines_error_is_not_attributed_to_another(lines):
 
 def test_a_backup_is_complete_even_if_pruning_fails(lines):
     pruning = "INFO: prune older backups with retention: keep-last=3\npermission denied"
-    assert lines(backup(START, 100, by="hand", _100=pruning)) == [
+    assert lines(add_backup_task(START, 100, by="hand", _100=pruning)) == [
         (
             '18:00 root@pam backed up VM 100 (web) to storage "nas"; a step after the backup '
             'failed: "permission denied".'
@@ -326,13 +326,15 @@ def test_a_backup_is_complete_even_if_pruning_fails(lines):
 
 
 def test_a_stop_for_a_failed_backup_is_not_called_temporary(lines):
-    (line,) = lines(backup(START, 100, _100="INFO: stopping virtual guest\nno space"))
+    (line,) = lines(add_backup_task(START, 100, _100="INFO: stopping virtual guest\nno space"))
     assert line.endswith('"no space"; it was stopped for the backup (stop mode).')
 
 
 def test_a_history_has_old_manual_backups_but_no_jobs_of_other_machines(call):
-    manual = backup(START - 3 * DAY, 100, 101, by="hand", user=ALICE)
-    hourly = [backup(START - n * HOUR, 101, options="101 --storage nas") for n in range(22)]
+    manual = add_backup_task(START - 3 * DAY, 100, 101, by="hand", user=ALICE)
+    hourly = [
+        add_backup_task(START - n * HOUR, 101, options="101 --storage nas") for n in range(22)
+    ]
     result = call(manual, *hourly, tool="list_machines", name="web")
     backups = [event["text"] for event in result.data["timeline"] if "back" in event["text"]]
     assert backups == ['Mon 18:00 alice@pve backed up VM 100 (web) to storage "nas".']
@@ -355,7 +357,9 @@ def test_the_search_for_a_destroyed_machine_keeps_to_the_log_budget(call, monkey
     overrides = [ran(-n * 200, "qmconfig", 500, f"user{n}@pve") for n in range(1, 14)]
     for n in range(25):
         name = "" if n else "gone"
-        overrides.append(backup(START - DAY - n * HOUR, 500 + n, name=name, id=str(500 + n)))
+        overrides.append(
+            add_backup_task(START - DAY - n * HOUR, 500 + n, name=name, id=str(500 + n))
+        )
         overrides.append(ran(100 - n, "qmdestroy", 500 + n))
     urls = record_requests(monkeypatch)
     result = call(*overrides, tool="list_machines", name="gone")

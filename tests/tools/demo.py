@@ -16,7 +16,7 @@ from typing import Any
 from mcp import Client
 from mcp.client.stdio import StdioServerParameters, stdio_client
 
-from tests.support.cluster import serving
+from tests.support.cluster import serve_cluster
 from tests.support.process import ROOT
 from tests.tools.demo_cluster import DemoCluster
 
@@ -74,7 +74,7 @@ def print_settings(entry: dict[str, Any]) -> None:
 
 
 async def run(serve: bool) -> None:
-    async with serving(DemoCluster()) as environ:
+    async with serve_cluster(DemoCluster()) as environ:
         entry = make_entry(environ)
         if not serve:
             await run_calls(StdioServerParameters(**entry))

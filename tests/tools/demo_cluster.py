@@ -15,7 +15,7 @@ from fakepve import FakePve
 
 from src.text.times import DAY, HOUR, MINUTE
 from tests.support.cluster import GIB, Cluster, Row
-from tests.support.rrd import MIB, Episode, serve_rrd_data, stopped
+from tests.support.rrd import MIB, Episode, serve_rrd_data, stopped_episode
 
 
 class Guest(NamedTuple):
@@ -223,8 +223,8 @@ class DemoCluster(Cluster):
         self.pve.guest(108).stats["cpu"] = 0
         episodes = {
             "pve3": [Episode(self.now - 2 * DAY, math.inf, None)],
-            106: [stopped(0, build_start), stopped(build_stop)],
-            201: [stopped(self.now - 2 * HOUR)],
+            106: [stopped_episode(0, build_start), stopped_episode(build_stop)],
+            201: [stopped_episode(self.now - 2 * HOUR)],
         }
         serve_rrd_data(self, episodes | self._add_night_peak())
 

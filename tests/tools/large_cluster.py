@@ -15,8 +15,8 @@ from aiohttp import web
 from fakepve import FakePve
 
 from tests.support import healthy
-from tests.support.cluster import Cluster, populate, serving
-from tests.support.rrd import HOUR, Episode, guest_source, node_source, rrd_rows
+from tests.support.cluster import Cluster, populate_large_cluster, serve_cluster
+from tests.support.rrd import HOUR, Episode, build_rrd_rows, guest_source, node_source
 
 TASKS_PER_NODE = 1_200
 RECENT_TASKS_PER_NODE = 25  # also listed by cluster/tasks
@@ -78,7 +78,7 @@ def rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation: str)
     """
     episodes = [PEAK] if has_peak else []
     source = (guest_source if is_guest else node_source)(USAGE, episodes)
-    rows = rrd_rows(source, {"timeframe": timeframe, "cf": consolidation}, NOW)
+    rows = build_rrd_rows(source, {"timeframe": timeframe, "cf": consolidation}, NOW)
     # Like Perl, write 15 significant digits and no spaces.
     rows = json.loads(json.dumps(rows), parse_float=lambda text: float(f"{float(text):.15g}"))
     return gzip.compress(json.dumps({"data": rows}, separators=(",", ":")).encode())
@@ -92,7 +92,7 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
     pve = FakePve()
     cluster = Cluster(pve)
     fakepve_respond = cluster.original
-    populate(pve, nodes, machines)
+    populate_large_cluster(pve, nodes, machines)
     if with_rrd:
         for guest in (*pve.vms, *pve.cts):
             guest.status = guest.qmpstatus = "running"
@@ -153,7 +153,7 @@ def serve_in_subprocess(
 
 
 async def main(nodes: int, machines: int, latency: float, with_rrd: bool) -> None:
-    async with serving(build_cluster(nodes, machines, latency, with_rrd)) as environ:
+    async with serve_cluster(build_cluster(nodes, machines, latency, with_rrd)) as environ:
         print(json.dumps(environ), flush=True)
         await asyncio.Event().wait()
 

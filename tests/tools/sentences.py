@@ -12,8 +12,15 @@ from contextlib import suppress
 from fakepve import FakePve
 
 from src.text.times import DAY, HOUR, MINUTE
-from tests.support.cluster import GIB, Cluster, add_health, add_stops, add_task, serving
-from tests.support.rrd import Episode, serve_rrd_data, stopped
+from tests.support.cluster import (
+    GIB,
+    Cluster,
+    add_disks_and_backups,
+    add_fakepve_task,
+    add_stop_history,
+    serve_cluster,
+)
+from tests.support.rrd import Episode, serve_rrd_data, stopped_episode
 from tests.tools.demo import make_entry, print_settings
 
 MACHINES = {  # by node and VMID: name and GiB of memory used; 0 means stopped
@@ -91,20 +98,20 @@ def build_example_cluster(cluster: Cluster) -> None:
         {"time": now - n * HOUR, "used": (76 << 37) - n * (1 << 32)} for n in range(150)
     ]
     cluster.rows["/nodes/pve1/storage/nfs1/rrddata"] = usage_history[::-1]
-    add_health(cluster)
-    add_stops(cluster)
+    add_disks_and_backups(cluster)
+    add_stop_history(cluster)
     for job, kind, began in (("stopall", "shutdown", booted - 180), ("startall", "start", booted)):
-        add_task(cluster, "pve2", f"{job}:", began + 20, "root@pam")
+        add_fakepve_task(cluster, "pve2", f"{job}:", began + 20, "root@pam")
         for vm_id in (101, 104):
-            add_task(cluster, "pve2", f"qm{kind}:{vm_id}", began + 21, "root@pam")
+            add_fakepve_task(cluster, "pve2", f"qm{kind}:{vm_id}", began + 21, "root@pam")
     for n in range(1, 30):
-        add_task(cluster, "pve1", "qmreboot:100", now - n * HOUR, "cron@pve!shop")
-        add_task(cluster, "pve1", "qmstart:100", now - n * HOUR + 3, "root@pam")
+        add_fakepve_task(cluster, "pve1", "qmreboot:100", now - n * HOUR, "cron@pve!shop")
+        add_fakepve_task(cluster, "pve1", "qmstart:100", now - n * HOUR + 3, "root@pam")
     pve.guest(100).started_at = now - HOUR + 3
     pve.guest(105).acpi = False
     for ago in (5 * HOUR, HOUR // 2):
         ignored = "VM quit/powerdown failed - got timeout"
-        add_task(cluster, "pve1", "qmshutdown:105", now - ago, "ana@pve", ignored)
+        add_fakepve_task(cluster, "pve1", "qmshutdown:105", now - ago, "ana@pve", ignored)
     pve.snapshot_lock(104, "snapshot-delete")
     in_use = "lvremove 'pve/snap_vm-104-disk-0_old' error: Logical volume in use."
     for ago, error in (
@@ -112,7 +119,7 @@ def build_example_cluster(cluster: Cluster) -> None:
         (4, "VM is locked (snapshot-delete)"),
         (3, "VM is locked (snapshot-delete)"),
     ):
-        add_task(cluster, "pve2", "qmdelsnapshot:104", now - ago * HOUR, "ana@pve", error)
+        add_fakepve_task(cluster, "pve2", "qmdelsnapshot:104", now - ago * HOUR, "ana@pve", error)
     add_night_peak(cluster, now)
 
 
@@ -120,12 +127,12 @@ def add_night_peak(cluster: Cluster, now: int) -> None:
     """Add RRD data in which pve2 was overloaded from 02:10 to 02:50 UTC, during a disk move."""
     start = (now - 4 * HOUR) // DAY * DAY + 2 * HOUR + 10 * MINUTE
     end = start + 40 * MINUTE
-    add_task(cluster, "pve2", "qmmove:104", start, "ana@pve", seconds=end - start)
+    add_fakepve_task(cluster, "pve2", "qmmove:104", start, "ana@pve", seconds=end - start)
     episodes = {
         "pve2": [Episode(start, end, {"cpu": 0.97, "iowait": 0.31})],
         101: [Episode(start, end, {"cpu": 1.0})],
-        106: [stopped(now - 25 * HOUR)],
-        201: [stopped(0, now - 9000), stopped(now - 2 * HOUR)],
+        106: [stopped_episode(now - 25 * HOUR)],
+        201: [stopped_episode(0, now - 9000), stopped_episode(now - 2 * HOUR)],
     }
     del cluster.rows["/nodes/pve2/lxc/201/rrddata"]  # the episodes above replace it
     serve_rrd_data(cluster, episodes)
@@ -135,7 +142,7 @@ async def run() -> None:
     cluster = Cluster(FakePve())
     build_example_cluster(cluster)
     cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
-    async with serving(cluster) as environ:
+    async with serve_cluster(cluster) as environ:
         print_settings(make_entry(environ))
         print("\nAsk the client these, and press Ctrl+C at the end:\n")
         print(

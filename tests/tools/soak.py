@@ -16,7 +16,7 @@ import psutil
 from aiohttp import web
 from fakepve import FakePve
 
-from tests.support.cluster import serving
+from tests.support.cluster import serve_cluster
 from tests.support.process import COMMAND, Server, wait_for
 from tests.tools.large_cluster import build_cluster
 
@@ -142,7 +142,7 @@ def run_rounds(environ: dict[str, str], node: HangingNode) -> list[Usage]:
 async def serve_and_run_rounds() -> list[Usage]:
     cluster = build_cluster(NODES, MACHINES, latency=0)
     node = HangingNode(cluster.pve)
-    async with serving(cluster) as environ:
+    async with serve_cluster(cluster) as environ:
         return await asyncio.to_thread(run_rounds, environ, node)
 
 

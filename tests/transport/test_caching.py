@@ -15,12 +15,17 @@ from src.transport.endpoint import Endpoint
 from src.transport.endpoints import NODES
 from src.transport.reader import ClusterReader
 from tests.support.cluster import Cluster
-from tests.support.faults import DEFAULT_CERT, REPLICATION_JOBS, certificate, slow_down
+from tests.support.faults import (
+    DEFAULT_CERT,
+    REPLICATION_JOBS,
+    delay_response,
+    set_node_certificate,
+)
 from tests.support.mcp_client import Call, Patch, call_tool
-from tests.support.overrides import health, row
+from tests.support.overrides import set_row, use_health_recording
 from tests.support.process import HANG_TIMEOUT
-from tests.support.scenarios import overview
-from tests.support.transcripts import play
+from tests.support.scenarios import infrastructure_scenario
+from tests.support.transcripts import run_scenario
 
 VERSION = Endpoint("version", cache_ttl=HANG_TIMEOUT)
 
@@ -43,8 +48,10 @@ def nodes_released(cluster: Cluster, monkeypatch: Patch) -> Event:
 def test_a_slow_response_is_used_by_the_next_call(monkeypatch: Patch) -> None:
     path, versions = "/nodes/pve2/apt/versions", {"Version": "9.2.12", "OldVersion": "9.2.11"}
     package = {"CurrentState": "Installed", "ManagerVersion": "9.2.11/1"} | versions
-    slowed = overview("", row(path, "Package", "pve-manager", **package), slow_down(path, 5))
-    first, _ = play(slowed, monkeypatch)
+    slowed = infrastructure_scenario(
+        "", set_row(path, "Package", "pve-manager", **package), delay_response(path, 5)
+    )
+    first, _ = run_scenario(slowed, monkeypatch)
     assert "updates on pve2: no response in time" in first.text
     second = call_tool("list_infrastructure")
     assert "Updates are available on pve2: pve-manager" in second.text
@@ -54,11 +61,11 @@ def test_a_slow_response_is_used_by_the_next_call(monkeypatch: Patch) -> None:
 def test_a_fixed_problem_is_not_reported_by_the_next_call(monkeypatch: Patch) -> None:
     broken = [
         REPLICATION_JOBS,
-        health("replication", "failing"),
-        health("services", "pvestatd fails"),
-        certificate(DEFAULT_CERT, 3),
+        use_health_recording("replication", "failing"),
+        use_health_recording("services", "pvestatd fails"),
+        set_node_certificate(DEFAULT_CERT, 3),
     ]
-    first, replay = play(overview("", *broken), monkeypatch)
+    first, replay = run_scenario(infrastructure_scenario("", *broken), monkeypatch)
     assert first.text.count("WARNING") == 4
     for path in [path for path in replay.before if path.startswith("/nodes/pve1/")]:
         del replay.before[path]

@@ -20,7 +20,7 @@ from urllib3.util.connection import create_connection
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
-from tests.support.certificates import serving_files
+from tests.support.certificates import serve_with_certificate_files
 from tests.support.cluster import NO_COROSYNC, REFUSING_URL, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
@@ -95,7 +95,7 @@ async def hang(_: web.Request) -> web.Response:
 @pytest.fixture
 def other_node(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
     """Provide another node of the same cluster."""
-    with serving_files(*_fakepve_pki) as cluster:
+    with serve_with_certificate_files(*_fakepve_pki) as cluster:
         yield cluster
 
 

@@ -7,12 +7,18 @@ from random import Random
 
 import pytest
 
-from tests.support.backup_nights import running_backup
+from tests.support.backup_nights import add_running_backup
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.overrides import answer, health, resource, response_for, row
-from tests.support.replay import recording
+from tests.support.overrides import (
+    response_for,
+    set_resource,
+    set_response,
+    set_row,
+    use_health_recording,
+)
+from tests.support.replay import load_recording
 from tests.support.scenarios import NOW, healthy_recording
-from tests.support.tasks import HOUR, backup
+from tests.support.tasks import HOUR, add_backup_task
 
 MINUTE = 60
 # The longest cache lifetimes, plus a margin. Only immutable responses are cached for longer.
@@ -76,7 +82,7 @@ def pve3_dies(seconds_ago):
     """Respond as a real cluster did this long after pve3 lost power."""
 
     def override(recorded):
-        for response in recording("9.2/node-dies")["after"]:
+        for response in load_recording("9.2/node-dies")["after"]:
             if response["t"] <= seconds_ago:
                 recorded["before"][response["path"]] = response
 
@@ -89,22 +95,24 @@ def pve2_hangs(recorded):
 
 
 def replication_fails(recorded):
-    health("replication", "the same")(recorded)
-    health("replication", "failing")(recorded)
+    use_health_recording("replication", "the same")(recorded)
+    use_health_recording("replication", "failing")(recorded)
 
 
 PROBLEMS = {
     "failing disk": disk("FAILED!"),
-    "degraded pool": health("zfs", "one disk of the mirror is offline"),
-    "full thin pool": row("/nodes/pve1/disks/lvmthin", "lv", "data", **FULL_METADATA),
-    "failed service": health("services", "pvestatd fails"),
+    "degraded pool": use_health_recording("zfs", "one disk of the mirror is offline"),
+    "full thin pool": set_row("/nodes/pve1/disks/lvmthin", "lv", "data", **FULL_METADATA),
+    "failed service": use_health_recording("services", "pvestatd fails"),
     "failed replication": replication_fails,
-    "expired certificate": health("certificates", "pveproxy-ssl.pem"),
-    "expiring user": row("/access/users?full=1", "userid", "mcp@pve", expire=NOW + 200 * HOUR),
-    "Ceph down": answer("/cluster/ceph/status", None, 500, "got timeout"),
-    "frozen VM": resource("qemu/100", status="io-error"),
+    "expired certificate": use_health_recording("certificates", "pveproxy-ssl.pem"),
+    "expiring user": set_row("/access/users?full=1", "userid", "mcp@pve", expire=NOW + 200 * HOUR),
+    "Ceph down": set_response("/cluster/ceph/status", None, 500, "got timeout"),
+    "frozen VM": set_resource("qemu/100", status="io-error"),
 }
-PENDING_UPDATES = health("updates", "updates wait")  # cached as long as a healthy state
+PENDING_UPDATES = use_health_recording(
+    "updates", "updates wait"
+)  # cached as long as a healthy state
 OUTAGES = {
     "node just died": pve3_dies(seconds_ago=5),
     "node offline": pve3_dies(seconds_ago=320),
@@ -115,10 +123,10 @@ OUTAGES = {
 @pytest.mark.parametrize("error", [NO_SPACE, None], ids=["fails", "succeeds"])
 def test_a_backup_seen_while_running_is_reported_as_it_ended(monkeypatch, error):
     began = NOW - 110
-    server = LongRunningServer(monkeypatch, running_backup(began, 100))
+    server = LongRunningServer(monkeypatch, add_running_backup(began, 100))
     server.call_all_lists()
 
-    server.change_to(backup(began, 100, 101, _101=error))
+    server.change_to(add_backup_task(began, 100, 101, _101=error))
     server.clock.sleep(TASK_LIFETIME)
 
     assert server.mentions(NO_SPACE) == bool(error)
@@ -196,8 +204,10 @@ def test_no_sequence_of_states_leaves_stale_answers(monkeypatch, seed):
 
     for _ in range(3):
         began = int(server.clock.time()) - 2 * MINUTE
-        call_some_lists(*random.sample(faults, 3), running_backup(began, 100))
-        finished_backups.append(backup(began, 100, 101, _101=random.choice([NO_SPACE, None])))
+        call_some_lists(*random.sample(faults, 3), add_running_backup(began, 100))
+        finished_backups.append(
+            add_backup_task(began, 100, 101, _101=random.choice([NO_SPACE, None]))
+        )
         call_some_lists(*random.sample(faults, 3))
 
     # Calls in between must not extend the lifetime of what they read from the cache.

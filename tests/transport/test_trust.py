@@ -14,8 +14,8 @@ from src.models import ProxmoxError
 from src.settings import Settings
 from src.tls import CA_BUNDLES
 from src.transport.errors import error_from_exception
-from tests.support.certificates import PROXMOX_CA_SUBJECT, Certificate, serving
-from tests.support.cluster import SECRET, SETTINGS, variables
+from tests.support.certificates import PROXMOX_CA_SUBJECT, Certificate, serve_with_certificate
+from tests.support.cluster import SECRET, SETTINGS, build_environ
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Patch
 
@@ -56,7 +56,7 @@ MISTAKES = {
 
 def tls_error(url: str, trusted: str) -> str:
     """Return the error from connecting to `url`, or "" if the connection works."""
-    client = ProxmoxClient(Settings.parse(variables(url, "mcp@pve", "t", SECRET, trusted)))
+    client = ProxmoxClient(Settings.parse(build_environ(url, "mcp@pve", "t", SECRET, trusted)))
     try:
         client.get_version()
     except ProxmoxError as error:
@@ -76,7 +76,7 @@ def pve(monkeypatch: Patch, tmp_path: Path) -> Path:
 @pytest.mark.parametrize("title", MISTAKES)
 def test_following_the_advice_makes_the_certificate_trusted(title: str, pve: Path) -> None:
     (leaf, chain), trusted = MISTAKES[title]
-    with serving(leaf, *chain) as node:
+    with serve_with_certificate(leaf, *chain) as node:
         advice = tls_error(node.pve.url, trusted)
         (command,) = re.findall(r"run (echo .+\)) on a node and copy", advice)
         if leaf is not DEFAULT_NODE.certificate:
@@ -97,7 +97,7 @@ def test_each_certificate_error_says_how_to_fix_it(pve: Path) -> None:
     texts = []
 
     def add(title: str, trusted: str, leaf: Certificate, *chain: Certificate) -> None:
-        with serving(leaf, *chain) as node:
+        with serve_with_certificate(leaf, *chain) as node:
             url = node.pve.url.replace("127.0.0.1", "127.1" if "name" in title else "127.0.0.1")
             text = tls_error(url, trusted).replace(url, "https://pve1.lan:8006")
             texts.append(f"# {title}\n{text}\n")
@@ -142,7 +142,7 @@ def test_the_proxmox_ca_is_trusted_despite_the_strict_checks_of_python_3_13(
         return context
 
     monkeypatch.setattr(ssl, "create_default_context", strict)
-    with serving(DEFAULT_NODE.certificate) as node:
+    with serve_with_certificate(DEFAULT_NODE.certificate) as node:
         assert not tls_error(node.pve.url, PROXMOX_CA.pem)
 
 
@@ -151,7 +151,7 @@ def test_a_ca_bundle_from_the_environment_replaces_the_public_cas(
     monkeypatch: Patch, tmp_path: Path, variable: str
 ) -> None:
     (tmp_path / "ca.pem").write_text(COMPANY_CA.pem)
-    with serving(COMPANY_NODE.certificate, INTERMEDIATE_CA) as node:
+    with serve_with_certificate(COMPANY_NODE.certificate, INTERMEDIATE_CA) as node:
         check_call(["openssl", "rehash", tmp_path])
         for path in (tmp_path / "ca.pem", tmp_path):
             monkeypatch.setenv(variable, str(path))

@@ -6,12 +6,19 @@ from urllib.parse import parse_qsl
 import pytest
 
 from tests.support.golden import assert_golden_text
-from tests.support.overrides import answer, resource, response_for, row
-from tests.support.replay import Replay, key, recording
-from tests.support.rrd import MIB, Episode, guest_source, node_source, rrd_rows, stopped
+from tests.support.overrides import response_for, set_resource, set_response, set_row
+from tests.support.replay import Replay, load_recording, normalize_path
+from tests.support.rrd import (
+    MIB,
+    Episode,
+    build_rrd_rows,
+    guest_source,
+    node_source,
+    stopped_episode,
+)
 from tests.support.scenarios import NOW, healthy_scenario
-from tests.support.tasks import DAY, HOUR, task
-from tests.support.transcripts import play
+from tests.support.tasks import DAY, HOUR, add_task
+from tests.support.transcripts import run_scenario
 
 GIB = 1024**3
 MINUTE = 60
@@ -23,8 +30,8 @@ PEAK = (LAST_HOUR - 50 * MINUTE, LAST_HOUR - 10 * MINUTE)
 
 def rrd(path, source, query="timeframe=hour", version=9):
     def override(recorded):
-        rows = rrd_rows(source, dict(parse_qsl(query)), NOW, version)
-        answer(key(f"/nodes/{path}/rrddata?{query}"), rows)(recorded)
+        rows = build_rrd_rows(source, dict(parse_qsl(query)), NOW, version)
+        set_response(normalize_path(f"/nodes/{path}/rrddata?{query}"), rows)(recorded)
 
     return override
 
@@ -40,7 +47,7 @@ def guest_rrd(path, *episodes, cpu=0.1, **options):
 def ran(task_type, vm_id, node, start, end, user="anna@pve"):
     upid = f"UPID:{node}:{start}:{task_type}:{vm_id}:{user}:"
     fields = {"upid": upid, "node": node, "type": task_type, "id": str(vm_id), "user": user}
-    return task(fields | {"status": "OK", "starttime": start, "endtime": end}, [])
+    return add_task(fields | {"status": "OK", "starttime": start, "endtime": end}, [])
 
 
 def migration(vm_id, source, target, time):
@@ -56,7 +63,7 @@ def ask(monkeypatch):
     """Call a tool on the healthy cluster. `ask.paths` collects the requested paths."""
 
     def call(tool, *overrides, **arguments):
-        return play(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
+        return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
 
     def send(replay, request, **options):
         call.paths.append(request.url.partition("/api2/json")[2])
@@ -78,8 +85,10 @@ BUSY_HOUR = (
     node_rrd("pve3", Episode(*PEAK, None)),
     guest_rrd("pve1/qemu/100", Episode(*PEAK, {"cpu": 1.0})),
     guest_rrd("pve1/qemu/103", cpu=0.01),
-    guest_rrd("pve1/qemu/105", stopped(0)),
-    guest_rrd("pve1/qemu/112", Episode(*PEAK, {"diskwrite": 80 * MIB}), stopped(0, PEAK[0])),
+    guest_rrd("pve1/qemu/105", stopped_episode(0)),
+    guest_rrd(
+        "pve1/qemu/112", Episode(*PEAK, {"diskwrite": 80 * MIB}), stopped_episode(0, PEAK[0])
+    ),
     ran("qmmove", 112, "pve1", PEAK[0] - 2 * HOUR, PEAK[1]),
     ran("qmsnapshot", 300, "pve2", PEAK[0], PEAK[0] + 30),
 )
@@ -163,7 +172,7 @@ def test_the_finest_timeframe_is_used_and_a_short_peak_survives_a_coarse_one(
     spike = Episode(start, start + 6 * MINUTE, {"cpu": 0.9})
     queries = [f"timeframe={timeframe}", f"timeframe={timeframe}&cf=MAX"]
     responses = [guest_rrd("pve1/qemu/100", spike, query=q, version=version) for q in queries]
-    version_response = answer("/version", {"version": f"{version}.4.1"})
+    version_response = set_response("/version", {"version": f"{version}.4.1"})
     result = ask("list_machines", *responses, version_response, name="web", since=since)
     assert result.data["period"]["resolution"] == resolution
     assert usage_of(result, 100)["cpu_peak"] == 0.9
@@ -173,7 +182,9 @@ def test_the_finest_timeframe_is_used_and_a_short_peak_survives_a_coarse_one(
 
 def test_peaks_are_unknown_if_the_maxima_of_coarse_rows_cannot_be_fetched(ask):
     averages = guest_rrd("pve1/qemu/100", cpu=0.01, query="timeframe=week")
-    failure = answer("/nodes/pve1/qemu/100/rrddata?cf=MAX&timeframe=week", None, 500, "failed")
+    failure = set_response(
+        "/nodes/pve1/qemu/100/rrddata?cf=MAX&timeframe=week", None, 500, "failed"
+    )
     result = ask("list_machines", averages, failure, name="web", since="7d")
     assert (usage_of(result, 100)["cpu_average"], usage_of(result, 100)["cpu_peak"]) == (0.01, None)
     assert "usage peaks on pve1" in result.text
@@ -190,7 +201,7 @@ def test_a_machine_with_large_gaps_is_not_called_idle(ask):
 
 
 def test_a_machine_that_was_mostly_stopped_is_not_called_idle(ask):
-    history = guest_rrd("pve1/qemu/100", stopped(0, PEAK[1]), cpu=0.01)
+    history = guest_rrd("pve1/qemu/100", stopped_episode(0, PEAK[1]), cpu=0.01)
     result = ask("list_machines", history, node_rrd("pve1"), name="web", since="1h")
     assert usage_of(result, 100)["running_share"] == pytest.approx(13 / 60, abs=0.01)
     assert "Idle throughout: none." in result.text
@@ -198,11 +209,11 @@ def test_a_machine_that_was_mostly_stopped_is_not_called_idle(ask):
 
 
 def test_the_usage_of_a_real_vm_that_stopped_matches_its_rows(ask):
-    responses = recording("causes/rrd-stopped")["answers"]
+    responses = load_recording("causes/rrd-stopped")["answers"]
     rows = next(r["data"] for r in responses if r["path"] == "/nodes/pve1/qemu/702/rrddata")
     shift = LAST_HOUR - rows[-1]["time"]
     rows = [recorded | {"time": recorded["time"] + shift} for recorded in rows]
-    history = answer("/nodes/pve1/qemu/100/rrddata?timeframe=hour", rows)
+    history = set_response("/nodes/pve1/qemu/100/rrddata?timeframe=hour", rows)
     usage = usage_of(ask("list_machines", history, name="web", since="1h"), 100)
     running = [recorded for recorded in rows if "cpu" in recorded]
     measured = [recorded for recorded in rows if "maxcpu" in recorded]
@@ -231,14 +242,14 @@ def test_a_response_that_misses_the_deadline_is_listed_as_not_checked(ask):
 
 
 def test_a_machine_that_never_had_metrics_has_no_data_and_is_no_gap(ask):
-    error = answer("/nodes/pve1/qemu/106/rrddata?timeframe=hour", None, 500, "No such file")
+    error = set_response("/nodes/pve1/qemu/106/rrddata?timeframe=hour", None, 500, "No such file")
     result = ask("list_machines", error, name="spare", since="1h")
     assert usage_of(result, 106) == {"cpu_average": None, "cpu_peak": None, "coverage": 0}
     assert "past usage" not in result.text
 
 
 def test_an_offline_node_has_the_usage_from_before_it_went_down(ask):
-    offline = row("/nodes", "node", "pve1", status="offline")
+    offline = set_row("/nodes", "node", "pve1", status="offline")
     result = ask("list_infrastructure", *BUSY_HOUR, offline, since="1h")
     assert result.data["nodes"][0]["usage"]["cpu_peak"] == 0.97
     assert "The task history of pve1 is incomplete" in result.data["peaks"][0]
@@ -283,8 +294,8 @@ def test_a_machine_that_ha_may_have_recovered_since_a_peak_is_not_attributed(ask
 @pytest.mark.parametrize(
     ("episode", "is_named"),
     [
-        (stopped(0, NOW - 120), False),
-        (stopped(0, PEAK[1] - 300), True),
+        (stopped_episode(0, NOW - 120), False),
+        (stopped_episode(0, PEAK[1] - 300), True),
         (Episode(*PEAK, None), True),
     ],
 )
@@ -303,7 +314,7 @@ def test_at_most_three_peaks_are_explained_with_a_limited_number_of_requests(ask
     starts = range(PEAK[0], PEAK[1], 8 * MINUTE)
     peaks = [Episode(start, start + 4 * MINUTE, {"cpu": 0.9}) for start in starts]
     fields = {"type": "qemu", "node": "pve1", "status": "running", "maxcpu": 2, "uptime": DAY}
-    machines = [resource(f"qemu/{n}", vmid=n, **fields) for n in range(1000, 1070)]
+    machines = [set_resource(f"qemu/{n}", vmid=n, **fields) for n in range(1000, 1070)]
     result = ask("list_infrastructure", node_rrd("pve1", *peaks), *machines, since="1h")
     *explained, rest = result.data["peaks"]
     assert len(explained) == 3
@@ -314,7 +325,7 @@ def test_at_most_three_peaks_are_explained_with_a_limited_number_of_requests(ask
 
 def test_above_100_machines_a_filter_is_required_for_usage_and_details(ask):
     fields = {"type": "qemu", "node": "pve2", "status": "running"}
-    machines = [resource(f"qemu/{n}", vmid=n, **fields) for n in range(1000, 1090)]
+    machines = [set_resource(f"qemu/{n}", vmid=n, **fields) for n in range(1000, 1090)]
     for arguments in ({"since": "1h"}, {"details": True}):
         assert "Add a filter" in ask("list_machines", *machines, **arguments).text
     assert not [path for path in ask.paths if "/qemu/10" in path]

@@ -5,12 +5,12 @@ import pytest
 from src.text.period import Span
 from src.usage.peaks import detect_peaks, rank_peaks
 from src.usage.samples import Metric, parse_samples, summarize
-from tests.support.replay import recording
+from tests.support.replay import load_recording
 
 ALWAYS = Span(0, 2**31)
 RECORDED = [
-    *recording("causes/rrd-stopped")["answers"],
-    *recording("causes/node-memory")["answers"],
+    *load_recording("causes/rrd-stopped")["answers"],
+    *load_recording("causes/node-memory")["answers"],
 ]
 
 

@@ -23,7 +23,7 @@ from aiohttp.test_utils import TestServer
 from fakepve import FakePve
 from mcp import Client, StdioServerParameters, stdio_client
 
-from tests.support.cluster import Cluster, build_demo_cluster, serving
+from tests.support.cluster import Cluster, populate_sample_cluster, serve_cluster
 
 HERE = Path(__file__).parent
 SERVER = [sys.executable, str(HERE.parents[2] / "src/server.py")]
@@ -147,9 +147,9 @@ CLIENTS: dict[str, Callable[[], Awaitable[Answers]]] = {
 async def check_client(client: Callable[[], Awaitable[Answers]]) -> str:
     """Run one client against a new fake cluster. Return "right", or a description of the error."""
     cluster = Cluster(FakePve())
-    build_demo_cluster(cluster.pve)
+    populate_sample_cluster(cluster.pve)
     cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
-    async with serving(cluster) as environ:
+    async with serve_cluster(cluster) as environ:
         Path(".env").write_text("".join(f"{name}={value}\n" for name, value in environ.items()))
         try:
             tools, answers = await client()
