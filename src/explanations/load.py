@@ -8,7 +8,7 @@ from ..inventory.load import (
     Resource,
     fetch_current_usage,
     fetch_disk_rates,
-    fetch_storage_neighbours,
+    fetch_machines_sharing_storage,
 )
 from ..inventory.storages import fetch_shared_storage_names
 from ..models import Machine, Node
@@ -17,13 +17,13 @@ from ..text.sanitize import quote
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_number
 
-MAX_TOP_USERS = 3
+MAX_TOP_CONSUMERS = 3
 MIN_REPORTED_USAGE = {
     Resource.CPU: 0.1,  # cores
     Resource.MEMORY: 1 << 30,  # bytes
     Resource.DISK: 1 << 20,  # bytes per second
 }
-TOP_USER_LABELS = {
+TOP_CONSUMER_LABELS = {
     Resource.CPU: "Top CPU users",
     # The node's value includes QEMU's overhead, whereas a VM's row shows the guest's value.
     Resource.MEMORY: "Top memory users (as measured by the node)",
@@ -31,17 +31,17 @@ TOP_USER_LABELS = {
 }
 
 
-def explain_busiest(reader: ClusterReader, machines: Iterable[Machine]) -> list[str]:
+def explain_busiest_machines(reader: ClusterReader, machines: Iterable[Machine]) -> list[str]:
     """Name the machines that use the most CPU, memory and disk I/O, in at most one line."""
     running = [machine for machine in machines if machine.runs]
     parts = []
     for resource, usage in fetch_current_usage(reader).items():
-        if top_users := _format_top_users(running, resource, usage, with_node=True):
-            parts.append(f"{TOP_USER_LABELS[resource]}: {top_users}.")
+        if top_consumers := _format_top_consumers(running, resource, usage, with_node=True):
+            parts.append(f"{TOP_CONSUMER_LABELS[resource]}: {top_consumers}.")
     return [" ".join(parts)] if parts else []
 
 
-def _format_top_users(
+def _format_top_consumers(
     machines: Iterable[Machine],
     resource: Resource,
     usage: Mapping[int, float],
@@ -51,7 +51,7 @@ def _format_top_users(
     users = [m for m in machines if usage.get(m.vm_id, 0) > MIN_REPORTED_USAGE[resource]]
     users.sort(key=lambda machine: -usage[machine.vm_id])
     entries = []
-    for machine in users[:MAX_TOP_USERS]:
+    for machine in users[:MAX_TOP_CONSUMERS]:
         name = machine.label if with_node else machine.short
         entries.append(f"{name} with {_format_usage(resource, usage[machine.vm_id])}")
     return ", ".join(entries)
@@ -120,8 +120,8 @@ def _describe_machine_usage(
     """State how much of a resource the machines of one node use in total, and which use most."""
     total = _format_usage(resource, sum(usage.get(machine.vm_id, 0) for machine in machines))
     text = f"Machines on {machines[0].node} use {total}"
-    top_users = _format_top_users(machines, resource, usage)
-    return f"{text}, led by {top_users}." if top_users else f"{text}."
+    top_consumers = _format_top_consumers(machines, resource, usage)
+    return f"{text}, led by {top_consumers}." if top_consumers else f"{text}."
 
 
 def _explain_disk_load(
@@ -130,13 +130,13 @@ def _explain_disk_load(
     """Name the storages of a machine's disks, and the machines with the most I/O on them."""
     only_node = waiting.node if _probe_only_local_disks(reader, waiting) else None
     rates = fetch_disk_rates(reader, only_node)
-    storages, neighbours = fetch_storage_neighbours(reader, machines, waiting, rates)
+    storages, neighbours = fetch_machines_sharing_storage(reader, machines, waiting, rates)
     if not storages:
         return ["The storage of the disks is unknown."]
     noun = "storage" if len(storages) == 1 else "storages"
     sentences = [f"The disks are on {noun} {join_truncated(map(quote, storages))}."]
-    if top_users := _format_top_users(neighbours, Resource.DISK, rates):
-        sentences.append(f"Busiest machines on the same {noun}: {top_users}.")
+    if top_consumers := _format_top_consumers(neighbours, Resource.DISK, rates):
+        sentences.append(f"Busiest machines on the same {noun}: {top_consumers}.")
     # The I/O of a backup or a clone does not appear in any machine's metrics.
     tasks = [f"{machine.task.type} of {machine.short}" for machine in neighbours if machine.task]
     if tasks:
@@ -150,7 +150,7 @@ def _probe_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
     return not config or fetch_shared_storage_names(reader).isdisjoint(config.storages)
 
 
-def explain_memory(
+def explain_node_memory(
     reader: ClusterReader, machines: list[Machine], node: Node, arc_size: int | None
 ) -> str:
     """Break down a node's memory usage into the ZFS ARC and its machines, in whole sentences."""

@@ -20,12 +20,12 @@ class Problem(NamedTuple):
         return f"{self.cause} {self.advice}"
 
 
-def format_state(status: str) -> str:
+def format_qemu_state(status: str) -> str:
     """Format a QEMU state to follow "is". Examples: paused, in state io-error."""
     return status if status in PAUSED_STATES else f"in state {status}"
 
 
-def unlock_advice(*machines: Machine) -> str:
+def format_unlock_advice(*machines: Machine) -> str:
     """Return the advice for stale locks. Pass either only creation locks or only other locks."""
     if machines[0].lock in CREATION_LOCKS:
         return "An interrupted clone or restore leaves an incomplete machine. Remove or restore it."
@@ -33,7 +33,7 @@ def unlock_advice(*machines: Machine) -> str:
     return f"Check what the last task left unfinished, then run on the node: {', '.join(commands)}."
 
 
-def describe_lost_cluster(nodes: Iterable[str]) -> Problem:
+def describe_isolated_node(nodes: Iterable[str]) -> Problem:
     """Describe a node that is cut off from its cluster, and therefore lists only itself."""
     name = join_truncated(nodes)
     return Problem(

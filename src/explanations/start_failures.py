@@ -22,10 +22,10 @@ STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
 LXC_FAILURE_PATTERN = re.compile(f"lxc|startup for container|another process|^{LXC_ERROR.pattern}")
 ASK_BEFORE_STOPPING = "Ask the user before stopping another machine."
 # The request is slow if any storage is inactive, so it gets a short timeout.
-QUICK_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)
+SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)
 
 
-def explain_last_start(reader: ClusterReader, machine: Machine) -> str:
+def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
     """Explain when and why a machine's last start failed. Return "" if no failure is on record."""
     task = last_failed_start(fetch_machine_tasks(reader, machine))
     if not task:
@@ -45,7 +45,7 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
     if holder := DEVICE_HOLDER_PATTERN.search(reason):
         return _describe_device_holder(int(holder[1]), reader.fetch_list(RESOURCES))
     if "Cannot allocate memory" in reason:
-        is_short, text = _compare_memory(machine, reader.fetch_list(RESOURCES))
+        is_short, text = _compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
         return f"{text} {ASK_BEFORE_STOPPING}" if is_short else text
     config = fetch_configs(reader, [machine]).get(machine.vm_id)
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
@@ -54,7 +54,7 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
         needs = f"The container requires {required}. " if required else ""
         return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} for details."
     volumes = _describe_mentioned_volumes(config, reason) if config else ""
-    return f"{volumes} {explain_storage_state(reader, machine.node, reason)}".strip()
+    return f"{volumes} {explain_recovered_storage(reader, machine.node, reason)}".strip()
 
 
 def _describe_device_holder(vm_id: int, resources: list[ResourceRow]) -> str:
@@ -85,25 +85,25 @@ def _describe_mentioned_volumes(config: GuestConfig, reason: str) -> str:
     return text
 
 
-def explain_storage_state(reader: ClusterReader, node: str, reason: str) -> str:
+def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> str:
     """Report that the storage named in an error is active now. Otherwise return ""."""
     match = STORAGE_NAME_PATTERN.search(reason)
     if not match:
         return ""
     storage = match[1]
-    rows = reader.fetch_list(QUICK_NODE_STORAGE, node)
+    rows = reader.fetch_list(SHORT_TIMEOUT_NODE_STORAGE, node)
     is_active = any(row["storage"] == storage and parse_bool(row.get("active")) for row in rows)
     return f"Storage {quote(storage)} is now active on {node}." if is_active else ""
 
 
-def describe_shortages(
+def describe_resource_shortages(
     machine: Machine, storages: Iterable[str], resources: list[ResourceRow]
 ) -> list[str]:
     """Warn if the node has too little free memory for a machine, or a storage is nearly full.
 
     `storages` are the storages of the machine's disks.
     """
-    is_short, text = _compare_memory(machine, resources)
+    is_short, text = _compare_with_free_memory(machine, resources)
     shortages = [text] if is_short else []
     for row in resources:
         if row["type"] == "storage" and row["node"] == machine.node:
@@ -117,7 +117,7 @@ def describe_shortages(
     return shortages
 
 
-def _compare_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
+def _compare_with_free_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
     """Compare a machine's maximum memory with its node's free memory.
 
     Return whether too little is free, and a sentence that is empty if either amount is unknown.

@@ -64,7 +64,7 @@ class BackupJob:
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
     """Return the backup jobs, each with those of `machines` that it includes."""
     rows = reader.fetch_list(BACKUP_JOBS)
-    paths = {path for row in rows for path in _schedule_paths(row)}
+    paths = {path for row in rows for path in _build_schedule_paths(row)}
     endpoints = {
         path: Endpoint(path, "", DETAIL_TIMEOUT, Ttl.IMMUTABLE, parse=_parse_run_times)
         for path in paths
@@ -78,16 +78,16 @@ def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[Ba
     return [_parse_job(row, machines, run_times, reader.now) for row in rows]
 
 
-def fetch_job_name(reader: ClusterReader, log: BackupLog) -> str:
+def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
     """Return the comment or the ID of the job that wrote a log, or "" if that is unclear.
 
     A log does not name its job, so the job is recognised by its options.
     """
-    rows = [row for row in reader.fetch_list(BACKUP_JOBS) if _may_have_written(row, log)]
+    rows = [row for row in reader.fetch_list(BACKUP_JOBS) if _job_matches_log(row, log)]
     return sanitize(rows[0].get("comment") or rows[0].get("id"), 60) if len(rows) == 1 else ""
 
 
-def _may_have_written(job: BackupJobRow, log: BackupLog) -> bool:
+def _job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
     if job.get("node") not in (None, "", log.task.node):
         return False
     if str(job.get("storage") or "local") != log.storage:
@@ -100,7 +100,7 @@ def _may_have_written(job: BackupJobRow, log: BackupLog) -> bool:
     return "--all 1" in log.command
 
 
-def _schedule_paths(row: BackupJobRow) -> list[str]:
+def _build_schedule_paths(row: BackupJobRow) -> list[str]:
     """Return the API paths that list a job's past run times. A disabled job has none."""
     next_run = parse_int(row.get("next-run"))
     if not next_run or not parse_bool(row.get("enabled", 1)):
@@ -120,7 +120,7 @@ def _parse_job(
     job_id = sanitize(row.get("id"), 60)
     comment = sanitize(row.get("comment") or "", 60)
     next_run = parse_int(row.get("next-run")) or 0
-    times = [time for path in _schedule_paths(row) for time in run_times.get(path, ())]
+    times = [time for path in _build_schedule_paths(row) for time in run_times.get(path, ())]
     last_due = max((time for time in times if time < next_run), default=0)
     interval = next_run - last_due
     return BackupJob(
@@ -128,7 +128,7 @@ def _parse_job(
         name=f"{job_id} ({quote(comment)})" if comment else job_id,
         enabled=parse_bool(row.get("enabled", 1)),
         storage=str(row.get("storage") or "local"),
-        machines=[machine for machine in machines if _is_included(row, machine)],
+        machines=[machine for machine in machines if _job_includes_machine(row, machine)],
         last_due=last_due,
         # The job may have just started, or its schedule may be new. A backup therefore counts as
         # current for one full interval.
@@ -136,7 +136,7 @@ def _parse_job(
     )
 
 
-def _is_included(job: BackupJobRow, machine: Machine) -> bool:
+def _job_includes_machine(job: BackupJobRow, machine: Machine) -> bool:
     """Return True if a job backs up a machine. A job for a pool excludes nested pools."""
     if job.get("node") not in (None, "", machine.node):
         return False
@@ -169,27 +169,29 @@ def fetch_backup_logs(
     latest_tasks = {
         (task.node, task.id): task for tasks in tasks_by_vm_id.values() for task in reversed(tasks)
     }
-    logs = fetch_task_logs(reader, latest_tasks.values())
+    logs = fetch_vzdump_logs(reader, latest_tasks.values())
     required = due or [(vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id]
     pending = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
     for size in LOG_BATCH_SIZES:
         batch = {task for tasks in pending.values() for task in tasks[:size]}
-        logs |= fetch_task_logs(reader, batch - logs.keys())
+        logs |= fetch_vzdump_logs(reader, batch - logs.keys())
         slow_nodes = {
             task.node for task, log in logs.items() if log.fetch_error and log.fetch_error.lost
         }
         for (vm_id, storage), tasks in list(pending.items()):
-            results = backup_results([logs[task] for task in tasks[:size]], vm_id, storage)
-            if last_good_backup(results) == NO_BACKUP:
+            results = get_backup_results([logs[task] for task in tasks[:size]], vm_id, storage)
+            if find_last_good_backup(results) == NO_BACKUP:
                 pending[vm_id, storage] = [t for t in tasks[size:] if t.node not in slow_nodes]
             else:
                 del pending[vm_id, storage]
     machines_by_id = {machine.vm_id: machine for machine in machines}
-    filtered_logs = [_without_other_machines(log, machines_by_id, history) for log in logs.values()]
+    filtered_logs = [
+        _keep_results_of_machines(log, machines_by_id, history) for log in logs.values()
+    ]
     return sorted(filtered_logs, key=lambda log: -log.task.start_time)
 
 
-def _without_other_machines(
+def _keep_results_of_machines(
     log: BackupLog, machines: dict[int, Machine], history: TaskHistory
 ) -> BackupLog:
     """Drop the results of other machines from a log, including earlier ones with the same ID."""
@@ -201,7 +203,7 @@ def _without_other_machines(
     return log._replace(results=results)
 
 
-def fetch_task_logs(
+def fetch_vzdump_logs(
     reader: ClusterReader, tasks: Iterable[Task], gap_label: str = "backups"
 ) -> dict[Task, BackupLog]:
     """Fetch and parse the log of each backup task. The logs of finished tasks are cached."""
@@ -225,7 +227,7 @@ def fetch_task_logs(
     return logs
 
 
-def backup_results(
+def get_backup_results(
     logs: Iterable[BackupLog], vm_id: int, storage: str = ANY_STORAGE
 ) -> list[BackupResult]:
     """Return the results of a machine's backups to a storage, in the order of the logs."""
@@ -236,6 +238,6 @@ def backup_results(
     ]
 
 
-def last_good_backup(results: Iterable[BackupResult]) -> BackupResult:
+def find_last_good_backup(results: Iterable[BackupResult]) -> BackupResult:
     """Return the newest successful backup, or NO_BACKUP. `results` must be newest first."""
     return next((result for result in results if result.is_good), NO_BACKUP)

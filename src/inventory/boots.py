@@ -11,10 +11,10 @@ from ..tasks.history import TaskHistory
 from ..tasks.task import ROOT_USER, Task
 from ..text.times import MINUTE
 from ..transport.reader import ClusterReader
-from .nodes import BULK_START_TYPE, fetch_startall_task, final_shutdown
+from .nodes import BULK_START_TYPE, fetch_startall_task, find_node_shutdown_task
 
 SAME_BOOT_TOLERANCE = 30  # seconds between two estimates of one boot time
-MAX_STARTALL_UPTIME = 15 * MINUTE  # allows for slow hardware and the node's start delay option
+MAX_UPTIME_AT_STARTALL = 15 * MINUTE  # allows for slow hardware and the node's start delay option
 
 
 class Boot(NamedTuple):
@@ -36,13 +36,13 @@ def fetch_boots(
         if node not in reader.offline and 0 < reader.fetch_boot_time(node) <= since:
             continue
         node_tasks = history.node_level_tasks.get(node, [])
-        for time, startup in _fetch_startups(reader, history, node):
+        for time, startup in _fetch_boot_times_and_tasks(reader, history, node):
             if time > since:
                 boots.append(_classify_boot(node, time, startup, node_tasks))
     return boots
 
 
-def _fetch_startups(
+def _fetch_boot_times_and_tasks(
     reader: ClusterReader, history: TaskHistory, node: str
 ) -> list[tuple[float, Task | None]]:
     """Return the time and the startall task of each boot of a node, oldest first."""
@@ -53,7 +53,7 @@ def _fetch_startups(
     for task in sorted(bulk_starts, key=lambda task: task.start_time):
         boot_time = task.start_time - task.node_uptime
         # A second startall since the same boot is a bulk start by root.
-        if task.node_uptime < MAX_STARTALL_UPTIME and boot_time > previous_start:
+        if task.node_uptime < MAX_UPTIME_AT_STARTALL and boot_time > previous_start:
             startups.append((boot_time, task))
         previous_start = task.start_time
 
@@ -68,7 +68,7 @@ def _fetch_startups(
 def _classify_boot(node: str, time: float, startup: Task | None, node_tasks: list[Task]) -> Boot:
     up_since = startup.start_time if startup else time
     earlier_tasks = [task for task in node_tasks if task.start_time < up_since]
-    shutdown = final_shutdown(earlier_tasks)
+    shutdown = find_node_shutdown_task(earlier_tasks)
     # A newly installed node has no shutdown task either.
     ran_before = any(task.start_time < time - MINUTE for task in earlier_tasks)
     return Boot(node, time, ran_before and not shutdown, shutdown, startup)

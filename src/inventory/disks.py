@@ -88,7 +88,7 @@ NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint(
 CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
     "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
 )
-CEPH_NOT_INSTALLED = re.compile("not installed|not initialized")
+CEPH_NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
 
 
 def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
@@ -151,7 +151,7 @@ class ZfsPool(NamedTuple):
 
     @property
     def disks(self) -> list[DeviceTree]:
-        return list(leaf_devices(self.details)) if isinstance(self.details, dict) else []
+        return list(iter_leaf_devices(self.details)) if isinstance(self.details, dict) else []
 
 
 def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
@@ -173,12 +173,12 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
     ]
 
 
-def leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
+def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
     """Yield the disks in the nested device tree of a ZFS pool or a volume group."""
     if parse_bool(group.get("leaf")):
         yield group
     for child in parse_rows(group.get("children")):
-        yield from leaf_devices(child)
+        yield from iter_leaf_devices(child)
 
 
 class DiskGroupKind(Enum):
@@ -206,7 +206,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGro
         members[DiskGroup(DiskGroupKind.ZFS_POOL, pool.name)] = pool.disks
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
         group = DiskGroup(DiskGroupKind.VOLUME_GROUP, sanitize(row.get("name")))
-        members[group] = list(leaf_devices(row))
+        members[group] = list(iter_leaf_devices(row))
     ids = {str(disk.get(key, "unknown")) for key in ("serial", "wwn")} - {"unknown"}
     disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
     for group, devices in members.items():
@@ -220,7 +220,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGro
 def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None:
     """Return Ceph's status, the error from requesting it, or None if no node has Ceph."""
     status = reader.fetch(CEPH_STATUS)
-    if isinstance(status, ProxmoxError) and CEPH_NOT_INSTALLED.search(status.detail):
+    if isinstance(status, ProxmoxError) and CEPH_NOT_INSTALLED_PATTERN.search(status.detail):
         hosts = reader.fetch_dict(CEPH_HOSTS).get("node") or {}
         host = next((node for node in reader.online if node in hosts), None)
         return reader.fetch(NODE_CEPH_STATUS, host) if host else None

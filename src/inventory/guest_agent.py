@@ -10,10 +10,10 @@ from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_int, parse_rows
 from .guest_config import fetch_configs, parse_ip, parse_mac
 
-SEARCH_TIMEOUT = 8.0
+ADDRESS_SEARCH_TIMEOUT = 8.0
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
 # Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
-INTERNAL_INTERFACES = re.compile(
+INTERNAL_INTERFACE_PATTERN = re.compile(
     r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus"
     r"|cilium|cni|flannel|kube|nodelocaldns|tunl|vxlan\.calico|vEthernet \((WSL|Default Switch)"
 )
@@ -32,11 +32,11 @@ def fetch_addresses(
     """Fetch IP addresses from each VM's guest agent and from each container's node."""
     containers_first = sorted(machines, key=lambda machine: machine.type)  # they respond at once
     return reader.fetch_many(
-        {m.vm_id: addresses_endpoint(m, timeout, throttle) for m in containers_first}
+        {m.vm_id: build_addresses_endpoint(m, timeout, throttle) for m in containers_first}
     )
 
 
-def addresses_endpoint(
+def build_addresses_endpoint(
     machine: Machine, timeout: float = DETAIL_TIMEOUT, throttle: bool = False
 ) -> Endpoint[tuple[str, ...]]:
     """Return the endpoint for a guest's IP addresses."""
@@ -45,7 +45,7 @@ def addresses_endpoint(
     return Endpoint(path, timeout=timeout, throttle_per_node=throttle, parse=parse_addresses)
 
 
-def fetch_address_owners(
+def fetch_machines_with_address(
     reader: ClusterReader, machines: list[Machine], text: str | None
 ) -> tuple[list[Machine], AddressResponses]:
     """Return the machines that have an IP or MAC address, and the guests' responses.
@@ -57,7 +57,9 @@ def fetch_address_owners(
     if not address:
         return [], {}
     running = [machine for machine in machines if machine.live and machine.status == "running"]
-    responses = fetch_addresses(reader, running, SEARCH_TIMEOUT, throttle=True) if ip else {}
+    responses = (
+        fetch_addresses(reader, running, ADDRESS_SEARCH_TIMEOUT, throttle=True) if ip else {}
+    )
     reported = {vm_id: ips for vm_id, ips in responses.items() if isinstance(ips, tuple)}
     owners = [machine for machine in running if address in reported.get(machine.vm_id, ())]
     if not owners:
@@ -92,7 +94,7 @@ def parse_addresses(interfaces: object) -> tuple[str, ...]:
     """
     addresses: list[str | None] = []
     for interface in _parse_agent_rows(interfaces):
-        if INTERNAL_INTERFACES.match(str(interface.get("name"))):
+        if INTERNAL_INTERFACE_PATTERN.match(str(interface.get("name"))):
             continue
         values = [row.get("ip-address") for row in _parse_agent_rows(interface.get("ip-addresses"))]
         addresses += map(parse_ip, values or (interface.get("inet"), interface.get("inet6")))

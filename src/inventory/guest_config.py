@@ -53,7 +53,7 @@ DEVICE_KINDS = {
     "dev": DeviceKind.DEVICE_FILE,
 }
 # Values that do not tie a guest to its node: no device, a virtual one, or one that all nodes have.
-PORTABLE_DEVICES = (
+NODE_INDEPENDENT_DEVICES = (
     "none",
     "socket",
     "spice",
@@ -63,7 +63,7 @@ PORTABLE_DEVICES = (
     "/lib/modules",
 )
 # The keys under which an option's main value may appear. Usually it has no key.
-VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
+MAIN_VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
 
 
 class Volume(NamedTuple):
@@ -127,7 +127,7 @@ def fetch_configs(
     Failed requests are omitted. If `subject` is given, they are listed as not checked under it.
     """
     responses = reader.fetch_many(
-        {machine.vm_id: config_endpoint(machine, subject) for machine in machines}
+        {machine.vm_id: build_config_endpoint(machine, subject) for machine in machines}
     )
     return {
         vm_id: parse_config(response)
@@ -136,7 +136,7 @@ def fetch_configs(
     }
 
 
-def config_endpoint(machine: Machine, subject: str = "") -> Endpoint[Row]:
+def build_config_endpoint(machine: Machine, subject: str = "") -> Endpoint[Row]:
     # Without `current`, Proxmox includes pending changes, which apply at the next start.
     query = "?current=1" if machine.runs else ""
     path = f"{machine.path}/config{query}"
@@ -153,9 +153,9 @@ def parse_config(config: Row) -> GuestConfig:
         if prefix not in VOLUME_KINDS and prefix not in DEVICE_KINDS:
             continue
         properties = dict(map(_parse_property, str(value).split(",")))
-        key = next((key for key in VALUE_KEYS if key in properties), "")
+        key = next((key for key in MAIN_VALUE_KEYS if key in properties), "")
         name = sanitize(properties.get(key, ""))
-        if name in PORTABLE_DEVICES:
+        if name in NODE_INDEPENDENT_DEVICES:
             continue
         if prefix in DEVICE_KINDS:
             is_mapped = prefix == "virtiofs" or key == "mapping"
@@ -184,7 +184,11 @@ def _parse_lxc_mounts(config: Row) -> list[Device]:
     devices = []
     for key, value in config.get("lxc") or ():
         path = sanitize(str(value).partition(" ")[0])
-        if key == "lxc.mount.entry" and path.startswith("/") and path not in PORTABLE_DEVICES:
+        if (
+            key == "lxc.mount.entry"
+            and path.startswith("/")
+            and path not in NODE_INDEPENDENT_DEVICES
+        ):
             kind = DeviceKind.DEVICE_FILE if path.startswith("/dev/") else DeviceKind.DIRECTORY
             # The fields are those of fstab: source, target, type and options.
             is_optional = "optional" in re.split(r"[\s,]+", str(value))[3:]

@@ -42,7 +42,7 @@ NODE_RRD_HOUR: Endpoint[list[RrdRow]] = Endpoint(
 METRICS_PATH = "cluster/metrics/export?history=1&start-time={since}"
 METRICS_WINDOW = 30  # seconds; Proxmox takes a sample every 10 s
 MAX_BUSY_MACHINES = 20  # whose configurations are fetched to find their storages
-RESTORED_VOLUME = re.compile("new volume ID is '([^:]+):")  # a line in a restore log
+RESTORED_VOLUME_PATTERN = re.compile("new volume ID is '([^:]+):")  # a line in a restore log
 
 
 class Resource(StrEnum):
@@ -109,7 +109,7 @@ def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample
     return parse_rows(reader.fetch_dict(endpoint).get("data"))
 
 
-def fetch_storage_neighbours(
+def fetch_machines_sharing_storage(
     reader: ClusterReader, machines: list[Machine], waiting: Machine, rates: dict[int, float]
 ) -> tuple[list[str], list[Machine]]:
     """Return the storages of the `waiting` machine, and the busy machines that share them.
@@ -143,7 +143,7 @@ def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
     The machine's configuration lists no disks until the restore ends.
     """
     log = Endpoint(f"{restore.path}/log?limit=0", timeout=DETAIL_TIMEOUT, parse=parse_log_lines)
-    matches = map(RESTORED_VOLUME.match, reader.fetch_list(log))
+    matches = map(RESTORED_VOLUME_PATTERN.match, reader.fetch_list(log))
     return [match[1] for match in matches if match]
 
 

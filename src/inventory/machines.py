@@ -24,7 +24,7 @@ MACHINE_LISTS: dict[str, Endpoint[list[GuestStatus]]] = {
     for kind in KINDS
 }
 SNAPSHOT_LOCKS = ("snapshot", "snapshot-delete")
-TASKLESS_LOCKS = ("fstrim", "mounted", "suspended")  # pct fstrim, pct mount, hibernation
+LOCKS_HELD_WITHOUT_TASK = ("fstrim", "mounted", "suspended")  # pct fstrim, pct mount, hibernation
 CREATION_LOCKS = ("clone", "create")  # a restore also uses "create"
 
 
@@ -48,7 +48,7 @@ def fetch_machines(reader: ClusterReader, live_on: Collection[str] = ()) -> list
     return machines
 
 
-def fetch_running_tasks(
+def fetch_machines_with_tasks(
     reader: ClusterReader, machines: Iterable[Machine], history: TaskHistory
 ) -> list[Machine]:
     """Return the machines with `task` and `lock_without_task` filled in.
@@ -64,7 +64,7 @@ def fetch_running_tasks(
         if machine.lock == "backup" or (machine.type == "lxc" and machine.lock in SNAPSHOT_LOCKS):
             task = task or backup_jobs.get(machine.node)
         if task:
-            result.append(replace(machine, task=_to_running_task(task, reader.times)))
+            result.append(replace(machine, task=_convert_to_running_task(task, reader.times)))
         elif _probe_stale_lock(reader, machine, history):
             result.append(replace(machine, lock_without_task=True))
         else:
@@ -72,13 +72,13 @@ def fetch_running_tasks(
     return result
 
 
-def _to_running_task(task: Task, times: TimeFormatter) -> RunningTask:
+def _convert_to_running_task(task: Task, times: TimeFormatter) -> RunningTask:
     return RunningTask(task.label, task.start_time, task.user, times.format(task.start_time))
 
 
 def _probe_stale_lock(reader: ClusterReader, machine: Machine, history: TaskHistory) -> bool:
     """Return True if a machine is locked but no running task holds the lock."""
-    if not machine.lock or machine.lock in TASKLESS_LOCKS:
+    if not machine.lock or machine.lock in LOCKS_HELD_WITHOUT_TASK:
         return False
     if machine.status == "unknown" or history.is_empty:  # a token without Sys.Audit sees no tasks
         return False
@@ -89,7 +89,7 @@ def _probe_stale_lock(reader: ClusterReader, machine: Machine, history: TaskHist
     return machine.lock not in CREATION_LOCKS or machine.node not in cloning_nodes
 
 
-def live_status_endpoint(machine: Machine) -> Endpoint[GuestStatus]:
+def build_live_status_endpoint(machine: Machine) -> Endpoint[GuestStatus]:
     """Return the endpoint for a machine's live status."""
     return Endpoint(f"{machine.path}/status/current", timeout=5.0)
 

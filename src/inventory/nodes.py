@@ -16,7 +16,9 @@ from .parsing import parse_node
 # A node runs these tasks as root when it boots and when it shuts down.
 BULK_START_TYPE = "startall"
 BULK_STOP_TYPE = "stopall"
-BOOT_TOLERANCE = 5 * MINUTE  # the cluster's data on a node may be this old, or a clock may be off
+BOOT_TIME_TOLERANCE = (
+    5 * MINUTE
+)  # the cluster's data on a node may be this old, or a clock may be off
 
 
 def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
@@ -59,7 +61,7 @@ def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
     return probe_unreachable(reader, node) or bool(error and error.lost)
 
 
-def final_shutdown(node_tasks: Iterable[Task]) -> Task | None:
+def find_node_shutdown_task(node_tasks: Iterable[Task]) -> Task | None:
     """Return the most recent node-level task if it is part of a node shutdown."""
     last = max(node_tasks, key=lambda task: task.start_time, default=None)
     return last if last and last.type == BULK_STOP_TYPE and last.user == ROOT_USER else None
@@ -69,7 +71,7 @@ def fetch_startall_task(reader: ClusterReader, history: TaskHistory, node: str) 
     """Return the task that started a node's machines after its last boot."""
     boot_time = reader.fetch_boot_time(node)
     node_tasks = history.node_level_tasks.get(node, ())
-    nearby = [task for task in node_tasks if abs(task.start_time - boot_time) < BOOT_TOLERANCE]
+    nearby = [task for task in node_tasks if abs(task.start_time - boot_time) < BOOT_TIME_TOLERANCE]
     nearby.sort(key=lambda task: task.start_time)
     start_task = None
     for task in nearby:

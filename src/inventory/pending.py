@@ -9,7 +9,7 @@ from ..transport.values import parse_rows
 MAX_VALUE_CHARS = 80
 
 
-def pending_endpoint(machine: Machine) -> Endpoint[list[str]]:
+def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[str]]:
     return Endpoint(f"{machine.path}/pending", timeout=DETAIL_TIMEOUT, parse=parse_pending_changes)
 
 

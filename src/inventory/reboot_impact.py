@@ -102,7 +102,7 @@ class NodeDependencies(NamedTuple):
         return ", ".join(devices + [f"ISO on {storage}" for storage in self.iso_storages])
 
 
-def fetch_reboot_outcomes(
+def fetch_predicted_reboot_outcomes(
     reader: ClusterReader,
     node: str,
     machines: list[Machine],
@@ -168,7 +168,7 @@ def fetch_node_dependencies(
     return groups
 
 
-def fetch_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
+def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
     """Return the quorum votes that remain without a node, the node's votes, and the total."""
     votes = {
         row["node"]: parse_int(row.get("quorum_votes", 1)) or 0
@@ -190,7 +190,7 @@ def fetch_nodes_in_maintenance(reader: ClusterReader) -> list[str]:
     return sorted(row["node"] for row in rows if row.get("hastate") == "maintenance")
 
 
-def fetch_unreplicated(
+def fetch_unreplicated_machines(
     reader: ClusterReader, machines: Collection[Machine], configs: GuestConfigs
 ) -> list[Machine]:
     """Return the machines that have a local disk and no enabled replication job."""

@@ -20,11 +20,11 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_rows
-from .backups import fetch_task_logs
+from .backups import fetch_vzdump_logs
 from .rrd import RrdRow
 
 # These tasks stop a machine without a separate stop task, and may fail to start it again.
-RESTARTING_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
+STOP_AND_START_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
 RRD_TIMEFRAMES = ("hour", "day", "week", "month", "year")  # finest first
 NODE_RRD_DAY_MAX: Endpoint[list[RrdRow]] = Endpoint(
     "nodes/{node}/rrddata?timeframe=day&cf=MAX", timeout=DETAIL_TIMEOUT
@@ -129,7 +129,7 @@ def fetch_stops(
     reader: ClusterReader, runs: list[LastRun], timeframes: Collection[str]
 ) -> dict[int, StopInfo]:
     """Return what stopped each machine, by vm_id. `timeframes` limits the RRD data to fetch."""
-    stops = {run.machine.vm_id: _fetch_stop_from_tasks(reader, run) for run in runs}
+    stops = {run.machine.vm_id: _fetch_stop_info_from_tasks(reader, run) for run in runs}
     uncertain_runs = [run for run in runs if not stops[run.machine.vm_id].is_certain]
     windows = fetch_stop_windows(reader, uncertain_runs, timeframes)
     for run in uncertain_runs:
@@ -137,25 +137,25 @@ def fetch_stops(
         window = windows.get(vm_id)
         task_time = stops[vm_id].time
         if not task_time or (window and window.latest + 2 * MINUTE < task_time):
-            stop = _fetch_stop_without_task(reader, run, window)
+            stop = _fetch_stop_info_without_task(reader, run, window)
             # Only the absence of RRD data shows that a machine has never run.
             is_unproven = stop.cause is StopCause.NEVER_RAN and vm_id in windows
             stops[vm_id] = StopInfo() if is_unproven else stop
     return stops
 
 
-def _fetch_stop_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo:
+def _fetch_stop_info_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo:
     """Return the first successful stop after the last start. Later ones may have been no-ops."""
     if run.start_task and run.start_task.operation in IDENTITY_RESETS:
         is_restore = run.start_task.operation is Operation.RESTORE
         return StopInfo(StopCause.RESTORED if is_restore else StopCause.NEVER_RAN)
-    for stop in _candidate_stop_tasks(run):
+    for stop in _rank_stop_tasks(run):
         concurrent_tasks = [
             task
             for task in run.later_tasks
             if task.start_time <= stop.start_time <= (task.end_time or math.inf)
         ]
-        if stop.type == "qmshutdown" and _fetch_stopping_backup(
+        if stop.type == "qmshutdown" and _fetch_backup_that_stopped(
             reader, concurrent_tasks, run.machine
         ):
             continue  # the backup started the VM again, without a task
@@ -170,7 +170,7 @@ def _fetch_stop_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo:
     return StopInfo(is_certain=False)
 
 
-def _candidate_stop_tasks(run: LastRun) -> list[Task]:
+def _rank_stop_tasks(run: LastRun) -> list[Task]:
     """Return the tasks that may have ended a run, the most likely one first.
 
     A rollback may resume the machine from saved memory, so the stops after it take precedence.
@@ -182,12 +182,14 @@ def _candidate_stop_tasks(run: LastRun) -> list[Task]:
     return stops[split:] + rollbacks_last
 
 
-def _fetch_stop_without_task(
+def _fetch_stop_info_without_task(
     reader: ClusterReader, run: LastRun, window: StopWindow | None
 ) -> StopInfo:
     """Work out why a machine is stopped when no successful stop task explains it."""
     time = window.time if window else 0
-    next_boot = math.inf if run.node_boot_time == math.inf else _boot_after_stop(run, window)
+    next_boot = (
+        math.inf if run.node_boot_time == math.inf else _find_node_boot_after_stop(run, window)
+    )
     if next_boot:
         return StopInfo(StopCause.WITH_NODE, int(min(time, next_boot)), node_boot_time=next_boot)
     if run.machine.task:
@@ -204,9 +206,9 @@ def _fetch_stop_without_task(
             if task.start_time <= window.latest and task.end_time >= window.earliest
         ]
         for task in concurrent_tasks:
-            if task.failed and task.type in RESTARTING_TASK_TYPES:
+            if task.failed and task.type in STOP_AND_START_TASK_TYPES:
                 return StopInfo(StopCause.BY_TASK, time, task)
-        if backup := _fetch_stopping_backup(reader, concurrent_tasks, run.machine):
+        if backup := _fetch_backup_that_stopped(reader, concurrent_tasks, run.machine):
             return StopInfo(StopCause.NO_STOP_TASK, time, backup)
     failed_shutdowns = [
         task
@@ -219,11 +221,11 @@ def _fetch_stop_without_task(
         time,
         task=failed_shutdowns[-1] if failed_shutdowns else None,
         node_boot_time=run.node_boot_time if ran_before_boot and not window else 0,
-        node_memory_ratio=_fetch_memory_ratio(reader, run.node, time) if window else 0,
+        node_memory_ratio=_fetch_node_memory_ratio(reader, run.node, time) if window else 0,
     )
 
 
-def _fetch_memory_ratio(reader: ClusterReader, node: str, time: int) -> float:
+def _fetch_node_memory_ratio(reader: ClusterReader, node: str, time: int) -> float:
     """Return the fraction of a node's memory in use around a time, excluding the ZFS ARC.
 
     Returns 0 if that is unknown. Proxmox VE 8 does not record the size of the ARC.
@@ -236,15 +238,15 @@ def _fetch_memory_ratio(reader: ClusterReader, node: str, time: int) -> float:
     return max(ratios, default=0)
 
 
-def _fetch_stopping_backup(
+def _fetch_backup_that_stopped(
     reader: ClusterReader, tasks: Iterable[Task], machine: Machine
 ) -> Task | None:
     """Return the backup among `tasks` that shut the machine down, if any."""
-    logs = fetch_task_logs(reader, [task for task in tasks if task.type == "vzdump"])
+    logs = fetch_vzdump_logs(reader, [task for task in tasks if task.type == "vzdump"])
     return next((task for task, log in logs.items() if machine.vm_id in log.stopped_ids), None)
 
 
-def _boot_after_stop(run: LastRun, window: StopWindow | None) -> float:
+def _find_node_boot_after_stop(run: LastRun, window: StopWindow | None) -> float:
     """Return the time of a node boot that directly followed the end of a run, or 0.
 
     The node may have booted again since. Each earlier boot left a "startall" task.
@@ -327,7 +329,9 @@ def _parse_stop_window(run: LastRun, now: float, data: object) -> StopWindow | N
     return StopWindow(last_running, last_running - half_step, latest)
 
 
-def fetch_ha_restarts(reader: ClusterReader, history: TaskHistory, machine: Machine) -> list[int]:
+def fetch_ha_restart_times(
+    reader: ClusterReader, history: TaskHistory, machine: Machine
+) -> list[int]:
     """Return the times at which HA restarted a machine in the last 24 hours.
 
     A start counts as a restart if no stop task or node boot came after the previous start.

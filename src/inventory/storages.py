@@ -27,8 +27,8 @@ STORAGE_RRD_PATH = "nodes/{node}/storage/{storage}/rrddata?timeframe=week"
 TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
 FORECAST_HORIZON_DAYS = 365
 # Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
-FORECAST_MAX_USAGE = 0.98
-FILLING_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
+FORECAST_MAX_USAGE_RATIO = 0.98
+TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 
 
@@ -86,7 +86,7 @@ def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list
     return merged
 
 
-def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
+def fetch_storages_with_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
     """Return the storages with `full_in_days` and `usage_trend`, from a week of RRD data."""
     endpoints: dict[int, Endpoint[list[RrdRow]]] = {
         index: Endpoint(
@@ -96,7 +96,7 @@ def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Stor
             cache_ttl=Ttl.STORAGE_GROWTH,
         )
         for index, storage in enumerate(storages)
-        if storage.active and storage.used and storage.fullness < FORECAST_MAX_USAGE
+        if storage.active and storage.used and storage.fullness < FORECAST_MAX_USAGE_RATIO
     }
     result = list(storages)
     for index, response in reader.fetch_many(endpoints).items():
@@ -107,13 +107,13 @@ def fetch_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Stor
         trend = None
         if days_left is not None:
             trend = "growing"
-        elif storage.fullness >= FILLING_RATIO:
-            trend = _trend_without_forecast(history, storage.total or 0)
+        elif storage.fullness >= TREND_MIN_USAGE_RATIO:
+            trend = _classify_usage_trend(history, storage.total or 0)
         result[index] = replace(storage, full_in_days=days_left, usage_trend=trend)
     return result
 
 
-def _trend_without_forecast(history: list[RrdRow], total: int) -> str:
+def _classify_usage_trend(history: list[RrdRow], total: int) -> str:
     """Classify the net change in usage as steady, falling or irregular, or return "unknown"."""
     samples = _parse_usage_samples(history)
     if not samples or samples[-1][0] - samples[0][0] < DAY:
@@ -141,11 +141,11 @@ def forecast_days_left(history: list[RrdRow], free: float) -> int | None:
     Returns None if the growth was not steady, or if the space lasts for more than a year.
     """
     samples = _parse_usage_samples(history)
-    rate = max(_steady_growth_rate(samples, days) for days in TREND_DAYS)
+    rate = max(_calculate_steady_growth_rate(samples, days) for days in TREND_DAYS)
     return int(free / rate) if rate * FORECAST_HORIZON_DAYS > free else None
 
 
-def _steady_growth_rate(samples: list[tuple[float, float]], days: int) -> float:
+def _calculate_steady_growth_rate(samples: list[tuple[float, float]], days: int) -> float:
     """Return the growth in bytes per day over the last `days`, or 0 if it was not steady.
 
     Growth is steady if 20% to 80% of it had happened by the midpoint. That excludes one-off jumps

@@ -37,22 +37,22 @@ def fetch_shared_free_space(reader: ClusterReader, storages: list[Storage]) -> l
         return storages
     datasets = {row.get("storage"): row.get("pool") for row in reader.fetch_list(STORAGE_CONFIGS)}
 
-    def pool_of(storage: Storage) -> str | None:
+    def find_pool(storage: Storage) -> str | None:
         if storage.type == "zfspool":
             dataset = datasets.get(storage.storage)
             return str(dataset).partition("/")[0] if dataset else f"pool of {storage.storage}"
-        pools = {pool_of(other) for other in zfs_storages if _has_same_free_space(storage, other)}
+        pools = {find_pool(other) for other in zfs_storages if _has_same_free_space(storage, other)}
         return pools.pop() if len(pools) == 1 else None
 
     result = []
     for storage in storages:
-        if storage in candidates and (pool := pool_of(storage)):
+        if storage in candidates and (pool := find_pool(storage)):
             names = tuple(
                 other.storage
                 for other in candidates
                 if other is not storage
                 and _has_same_free_space(storage, other)
-                and pool_of(other) == pool
+                and find_pool(other) == pool
             )
             result.append(replace(storage, shares_free_space_with=names))
         else:

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TypedDict
 
-from ..explanations.start_failures import describe_shortages
+from ..explanations.start_failures import describe_resource_shortages
 from ..inventory.guest_config import parse_config
-from ..inventory.machines import fetch_running_tasks
+from ..inventory.machines import fetch_machines_with_tasks
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..tasks.history import fetch_history
 from ..tasks.task import Task
@@ -106,7 +106,7 @@ def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRe
             return request
         if machine.lock:
             reader = ClusterReader(api)
-            (request.before,) = fetch_running_tasks(reader, [machine], fetch_history(reader))
+            (request.before,) = fetch_machines_with_tasks(reader, [machine], fetch_history(reader))
         refuse_if_impossible(request, _describe_disk_idle_time(api, live_status))
         if action == "reboot" and not connect_to_quorate_node(api):
             raise ProxmoxError(
@@ -146,7 +146,7 @@ def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
         notes.append(f"Pending changes take effect when the machine starts: {names}.")
     if request.action == "start":
         config = {row["key"]: row.get("pending", row.get("value")) for row in options}
-        notes += describe_shortages(machine, parse_config(config).storages, resources)
+        notes += describe_resource_shortages(machine, parse_config(config).storages, resources)
     return notes
 
 

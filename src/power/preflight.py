@@ -1,6 +1,6 @@
 """Refuse power actions that cannot work, before anything is sent."""
 
-from ..explanations.machines import format_state, unlock_advice
+from ..explanations.machines import format_qemu_state, format_unlock_advice
 from ..models import BROKEN, Action, ProxmoxError
 from ..text.sanitize import quote
 from .advice import HA_ERROR_ADVICE, check_later_advice, force_stop_advice
@@ -72,7 +72,7 @@ def _lock_error(request: PowerRequest) -> ProxmoxError:
         return ProxmoxError(f"{machine.label} is locked by {holder}. {refusal}")
     locked = f"{machine.label} has the lock {quote(str(machine.lock))}"
     if machine.lock_without_task:
-        return ProxmoxError(f"{locked}, but no task is running", unlock_advice(machine))
+        return ProxmoxError(f"{locked}, but no task is running", format_unlock_advice(machine))
     return ProxmoxError(f"{locked}. {refusal}", check_later_advice(machine.vm_id))
 
 
@@ -88,6 +88,6 @@ def _halted_guest_error(request: PowerRequest, disk_idle_note: str) -> ProxmoxEr
             f"Run qm resume {machine.vm_id} on {machine.node} first. If resuming does not help, "
             f"{force_stop_advice(request)}"
         )
-    state = f"{machine.label} is {format_state(machine.status)}"
+    state = f"{machine.label} is {format_qemu_state(machine.status)}"
     state += f", so a {request.action} would not work."
     return ProxmoxError(f"{state} {machine.trouble} {disk_idle_note}".rstrip(), advice)

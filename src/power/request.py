@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from ..explanations.machines import describe_lost_cluster, describe_orphaned_machines
+from ..explanations.machines import describe_isolated_node, describe_orphaned_machines
 from ..inventory.machines import parse_live_status
 from ..inventory.parsing import parse_machine
 from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
@@ -122,7 +122,7 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
     machine = parse_machine(None, matches[0]) if matches else None
     if machine and machine.node not in node_statuses:
         if not connect_to_quorate_node(api):
-            raise ProxmoxError(*describe_lost_cluster(node_statuses))
+            raise ProxmoxError(*describe_isolated_node(node_statuses))
         raise ProxmoxError(*describe_orphaned_machines(machine.node, [machine]))
     if node and node not in node_statuses:
         raise unknown_node_error(node, node_statuses)

@@ -4,9 +4,9 @@ import time
 from dataclasses import replace
 from typing import TypedDict
 
-from ..explanations.start_failures import explain_last_start, explain_start_error
+from ..explanations.start_failures import explain_last_start_failure, explain_start_error
 from ..inventory.guest_agent import fetch_addresses
-from ..inventory.machines import live_status_endpoint, parse_live_status
+from ..inventory.machines import build_live_status_endpoint, parse_live_status
 from ..models import Machine, PowerResult, ProxmoxError
 from ..tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
 from ..tasks.task import is_success, task_path
@@ -72,7 +72,7 @@ def _fetch_progress(
     """Return the machine's live state and the task's exit status, which is "" until it ends."""
     reader = ClusterReader(api)
     task_endpoint: Endpoint[TaskStatus] = Endpoint(f"{task_path(request.task)}/status", timeout=5.0)
-    machine_endpoint = live_status_endpoint(machine)
+    machine_endpoint = build_live_status_endpoint(machine)
     reader.prefetch(task_endpoint, machine_endpoint)
     task = reader.fetch_dict(task_endpoint)
     live_status = reader.fetch_dict(machine_endpoint)
@@ -142,7 +142,7 @@ def _explain_failure(
     reason = fetch_failure_reason(reader, task_path(upid), exit_status)
     explanation = ""
     if ":hastart:" in upid:  # the HA task does not log why the start failed
-        explanation = explain_last_start(reader, after)
+        explanation = explain_last_start_failure(reader, after)
     elif request.goal == "running":
         explanation = explain_start_error(reader, after, reason)
     sentences = [f"The {request} failed. {quote_proxmox(reason)}.", explanation, *request.notes]

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from ..models import Usage
 from ..rules.context import RuleContext
-from ..rules.runner import record_failure
+from ..rules.runner import record_errors_as_unchecked
 from ..text.period import Span
 from ..usage.analysis import fetch_cluster_analysis, fetch_machine_analysis
 from ..usage.figures import to_usage
@@ -24,7 +24,7 @@ class ClusterUsage(NamedTuple):
 def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
     """Fetch the usage of all nodes, and explain their peaks."""
     reader = context.reader
-    with record_failure(reader, "past usage"):
+    with record_errors_as_unchecked(reader, "past usage"):
         analysis = fetch_cluster_analysis(reader, period, context.history, context.machines)
         nodes = {
             node: to_usage(summary, period, reader.times, is_machine=False)

@@ -13,7 +13,7 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS
 from ..transport.permissions import missing_privileges
 from ..transport.values import Flag, parse_bool, parse_int, parse_rows
-from .base import Finding, Severity, machine_finding
+from .base import Finding, Severity, build_machine_finding
 from .context import RuleContext
 from .wording import inflect
 
@@ -38,7 +38,7 @@ def check_backup_jobs(
         text = f"Backup {noun} {join_truncated(disabled)} {verb} disabled."
         yield Finding(Severity.NOTICE, text)
     if (jobs or context.is_cluster_wide) and not context.reader.fetch_error(BACKUP_JOBS):
-        yield from _check_coverage(enabled_jobs, machines)
+        yield from _check_machines_without_job(enabled_jobs, machines)
     yield from _check_included_volumes(context, enabled_jobs)
 
 
@@ -57,23 +57,25 @@ def _check_job_storages(context: RuleContext, jobs: list[BackupJob]) -> Iterator
                 f"Backup job {job.name} cannot run: storage {quote(job.storage)} does not exist or "
                 "is disabled. Choose another storage in Datacenter > Backup."
             )
-            yield machine_finding(Severity.WARNING, text, job.machines, [job.storage])
+            yield build_machine_finding(Severity.WARNING, text, job.machines, [job.storage])
 
 
-def _check_coverage(jobs: list[BackupJob], machines: list[Machine]) -> Iterator[Finding]:
+def _check_machines_without_job(
+    jobs: list[BackupJob], machines: list[Machine]
+) -> Iterator[Finding]:
     """Report the machines that none of the jobs backs up."""
     covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
     if uncovered := [machine for machine in machines if machine.vm_id not in covered_ids]:
         names = join_truncated(machine.short for machine in uncovered)
         count = pluralize(len(uncovered), "machine")
         text = f"{count} {inflect(uncovered, 'is', 'are')} not in any enabled backup job: {names}."
-        yield machine_finding(Severity.NOTICE, text, uncovered)
+        yield build_machine_finding(Severity.NOTICE, text, uncovered)
 
 
 def _check_included_volumes(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
     """Report the excluded disks and mount points, and jobs for a deleted pool or machine."""
     reader = context.reader
-    endpoints = {job.name: _included_volumes_endpoint(job) for job in jobs}
+    endpoints = {job.name: _build_included_volumes_endpoint(job) for job in jobs}
     excluded: dict[str, int] = {}  # a dict, because several jobs may exclude the same volume
     for job_name, tree in reader.fetch_many(endpoints).items():
         if isinstance(tree, ProxmoxError):
@@ -97,7 +99,7 @@ def _check_included_volumes(context: RuleContext, jobs: list[BackupJob]) -> Iter
                 )
                 yield Finding(Severity.NOTICE, text, [vm_id])
                 reader.invalidate(endpoints[job_name])
-            for volume in _excluded_volumes(guest):
+            for volume in _parse_excluded_volumes(guest):
                 excluded[f"{volume} of {_format_guest(guest)}"] = vm_id
                 reader.invalidate(endpoints[job_name])
     if excluded:
@@ -105,7 +107,7 @@ def _check_included_volumes(context: RuleContext, jobs: list[BackupJob]) -> Iter
         yield Finding(Severity.NOTICE, text, sorted(set(excluded.values())))
 
 
-def _included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:
+def _build_included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:
     path = f"cluster/backup/{job.id}/included_volumes"
     return Endpoint(path, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.BACKUP_VOLUMES)
 
@@ -116,7 +118,7 @@ def _format_guest(guest: VolumeTree) -> str:
     return f"{noun} {sanitize(guest.get('id'), 20)} ({sanitize(guest.get('name'), 40)})"
 
 
-def _excluded_volumes(guest: VolumeTree) -> Iterator[str]:
+def _parse_excluded_volumes(guest: VolumeTree) -> Iterator[str]:
     """Yield the options of the volumes that a backup skips. Examples: scsi1, mp0."""
     for volume in parse_rows(guest.get("children")):
         option = sanitize(volume.get("id")).partition(":")[2]

@@ -7,7 +7,7 @@ job or a person started it.
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ..inventory.backups import NO_BACKUP, BackupJob, backup_results, last_good_backup
+from ..inventory.backups import NO_BACKUP, BackupJob, find_last_good_backup, get_backup_results
 from ..models import Machine
 from ..tasks.log_details import CLONE_TYPES
 from ..tasks.vzdump_log import BackupLog, BackupResult
@@ -33,7 +33,7 @@ class BackupOutcome(NamedTuple):
         return self.was_missed or bool(self.last.error)
 
 
-def due_backups(jobs: list[BackupJob]) -> DueBackups:
+def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
     """Map each machine and storage to the enabled job that was due most recently."""
     return {
         (machine.vm_id, job.storage): (job, machine)
@@ -43,20 +43,20 @@ def due_backups(jobs: list[BackupJob]) -> DueBackups:
     }
 
 
-def fetch_job_outcome(
+def fetch_backup_outcome(
     context: RuleContext, job: BackupJob, machine: Machine, logs: list[BackupLog]
 ) -> BackupOutcome | None:
     """Return a machine's last backup by a job, or None if a newer one may exist unseen."""
-    results = backup_results(logs, machine.vm_id, job.storage)
+    results = get_backup_results(logs, machine.vm_id, job.storage)
     last = results[0] if results else NO_BACKUP
-    last_good_time = last_good_backup(results).end_time
-    run = _unfinished_run(context, job, machine, logs, last)
+    last_good_time = find_last_good_backup(results).end_time
+    run = _find_unfinished_run(context, job, machine, logs, last)
     if run and run.error:
         last = BackupResult(run.task.start_time, run.error)
     elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
             context.reader.gaps.add("backup results", "a backup is still running", machine.node)
-        if run or not _sees_all_tasks(context):
+        if run or not _can_see_tasks_of_all_nodes(context):
             return None
         if last != NO_BACKUP and not context.history.was_destroyed_at(machine, job.last_due):
             missed = BackupResult(job.last_due, "")
@@ -66,12 +66,12 @@ def fetch_job_outcome(
     return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
 
 
-def _sees_all_tasks(context: RuleContext) -> bool:
+def _can_see_tasks_of_all_nodes(context: RuleContext) -> bool:
     """Return True if every node's tasks are known: a machine's former node may have its backup."""
     return context.can_see_tasks and context.reader.nodes.keys() <= context.history.indexes.keys()
 
 
-def _unfinished_run(
+def _find_unfinished_run(
     context: RuleContext,
     job: BackupJob,
     machine: Machine,
@@ -86,7 +86,7 @@ def _unfinished_run(
         return None
     if not context.history.owns_backup(machine, "", run.task.end_time or context.reader.now):
         return None  # the machine was created after the run
-    if last == NO_BACKUP and _may_be_cloned(context, machine, run.task.start_time):
+    if last == NO_BACKUP and _may_be_new_clone(context, machine, run.task.start_time):
         return None
     return run
 
@@ -104,7 +104,7 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
     )
 
 
-def _may_be_cloned(context: RuleContext, machine: Machine, since: float) -> bool:
+def _may_be_new_clone(context: RuleContext, machine: Machine, since: float) -> bool:
     """Return True if the machine may be a clone that was created after `since`.
 
     This cannot be known for certain, because a clone task has the ID of the source machine.
@@ -114,23 +114,23 @@ def _may_be_cloned(context: RuleContext, machine: Machine, since: float) -> bool
     return bool(context.history.active_since(since, CLONE_TYPES))
 
 
-def failed_outcomes(
+def find_failed_outcomes(
     machines: list[Machine], logs: list[BackupLog], since: float
 ) -> Iterator[BackupOutcome]:
     """Yield each machine's last backups that failed after `since`, including manual backups."""
     for machine in machines:
         machine_logs = [log for log in logs if machine.vm_id in log.results]
         for storage in sorted({log.storage for log in machine_logs}):
-            results = backup_results(machine_logs, machine.vm_id, storage)
+            results = get_backup_results(machine_logs, machine.vm_id, storage)
             # A backup that failed before it logged its storage is superseded by any later one.
             is_current = storage or not machine_logs[0].storage
             if is_current and results[0].error and results[0].end_time > since:
                 yield BackupOutcome(
-                    machine, storage, results[0], last_good_backup(results).end_time
+                    machine, storage, results[0], find_last_good_backup(results).end_time
                 )
 
 
-def failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:
+def find_failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:
     """Yield the last task for each node and storage if the task itself failed after `since`.
 
     For example, a hook script failed after good backups, or the storage was unreachable.
@@ -138,8 +138,8 @@ def failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]
     last_by_storage = {(log.task.node, log.storage, log.task.id): log for log in reversed(logs)}
     last_jobs = {log.task.node: log for log in reversed(logs) if not log.task.id}
     for log in last_by_storage.values():
-        # A job that failed before it logged its storage is superseded by any later job. If the
-        # task was for one machine, `failed_outcomes` compares it with that machine's later backups.
+        # A job that failed before it logged its storage is superseded by any later job. A task
+        # for a single machine is left to `find_failed_outcomes`.
         is_current = log.storage or log is last_jobs.get(log.task.node)
         if log.error and is_current and log.task.end_time > since:
             yield log

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from ..inventory.backups import (
     BACKUP_JOBS,
     NO_BACKUP,
-    backup_results,
     fetch_backup_jobs,
     fetch_backup_logs,
-    last_good_backup,
+    find_last_good_backup,
+    get_backup_results,
 )
 from ..inventory.storages import NODE_STORAGE
 from ..models import Machine
@@ -24,12 +24,12 @@ from .backup_jobs import check_backup_jobs
 from .backup_outcomes import (
     BackupOutcome,
     DueBackups,
-    due_backups,
-    failed_outcomes,
-    failed_task_logs,
-    fetch_job_outcome,
+    fetch_backup_outcome,
+    find_due_backups,
+    find_failed_outcomes,
+    find_failed_task_logs,
 )
-from .base import Finding, Rule, Severity, Topic, machine_finding
+from .base import Finding, Rule, Severity, Topic, build_machine_finding
 from .context import RuleContext
 from .running_backups import check_running_backups
 from .wording import inflect
@@ -39,7 +39,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     machines = [machine for machine in context.machines if not machine.template]
     jobs = fetch_backup_jobs(context.reader, machines)
     jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
-    due = due_backups(jobs)
+    due = find_due_backups(jobs)
     logs = fetch_backup_logs(context.reader, context.history, context.machines, due)
     for finding in check_running_backups(context, jobs, logs):
         # A list of a few machines mentions a running backup only if one of them holds it up.
@@ -59,19 +59,19 @@ def _check_last_backups(
     outcomes = [
         outcome
         for job, machine in due.values()
-        if (outcome := fetch_job_outcome(context, job, machine, logs))
+        if (outcome := fetch_backup_outcome(context, job, machine, logs))
     ]
     # A list of a few machines shows their failed backups however old they are.
     since = times.now - DAY if context.is_cluster_wide else 0
     problems = [outcome for outcome in outcomes if outcome.is_problem]
-    problems += failed_outcomes(context.machines, logs, since)
+    problems += find_failed_outcomes(context.machines, logs, since)
     for group in _group_by_cause(problems):
-        text = _describe_problem(group, times)
-        yield _outcome_finding(Severity.WARNING, text, group)
+        text = _describe_backup_problem(group, times)
+        yield _build_outcome_finding(Severity.WARNING, text, group)
     reported_errors = {outcome.last.error for outcome in problems}
-    for log in failed_task_logs(logs, times.now - DAY):
+    for log in find_failed_task_logs(logs, times.now - DAY):
         if log.error not in reported_errors:
-            yield _failed_task_finding(log, times)
+            yield _build_failed_task_finding(log, times)
     yield from _summarize_outcomes(context, outcomes, due)
 
 
@@ -86,10 +86,10 @@ def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
     return [list(group.values()) for group in groups.values()]
 
 
-def _describe_problem(group: list[BackupOutcome], times: TimeFormatter) -> str:
+def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -> str:
     first = group[0]
     names = join_truncated(outcome.machine.short for outcome in group)
-    target = _format_target(first.storage)
+    target = _format_target_storage(first.storage)
     when = times.when(*(outcome.last.end_time for outcome in group))
     error = quote(first.last.error)
     if first.last.is_good:
@@ -107,12 +107,12 @@ def _describe_problem(group: list[BackupOutcome], times: TimeFormatter) -> str:
     return f"Backup of {names}{target} failed {when}: {error}. {last_good}"
 
 
-def _format_target(storage: str) -> str:
+def _format_target_storage(storage: str) -> str:
     return f" to storage {quote(storage)}" if storage else ""
 
 
-def _failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
-    target = _format_target(log.storage)
+def _build_failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
+    target = _format_target_storage(log.storage)
     when = times.when(log.task.end_time)
     text = f"A backup task{target} failed on {log.task.node} {when}: {quote(log.error)}."
     storages = [log.storage] if log.storage else []
@@ -133,19 +133,20 @@ def _summarize_outcomes(
     due_counts = Counter(storage for _, storage in due)
     for storage, group in good.items():
         count = f"{len(group)} of {pluralize(due_counts[storage], 'machine')}"
+        verb = inflect(group, "was", "were")
         when = context.reader.times.when(*(outcome.last_good_time for outcome in group))
-        text = f"{count} {inflect(group, 'was', 'were')} backed up{_format_target(storage)} {when}"
-        rest = _describe_rest(context, storage, outcomes, due)
-        text += f". Others: {rest}." if rest else "."
-        yield _outcome_finding(Severity.OK, text, group)
+        text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
+        others = _describe_outdated_counts(context, storage, outcomes, due)
+        text += f". Others: {others}." if others else "."
+        yield _build_outcome_finding(Severity.OK, text, group)
     for storage, group in never.items():
         names = join_truncated(outcome.machine.short for outcome in group)
         verb = inflect(group, "has", "have")
         text = f"{names} {verb} no known backup on storage {quote(storage)} yet."
-        yield _outcome_finding(Severity.OK, text, group)
+        yield _build_outcome_finding(Severity.OK, text, group)
 
 
-def _describe_rest(
+def _describe_outdated_counts(
     context: RuleContext, storage: str, outcomes: list[BackupOutcome], due: DueBackups
 ) -> str:
     """Count the machines that lack a current backup on a storage. Example: 1 failed, 2 missed."""
@@ -166,9 +167,9 @@ def _describe_rest(
     return ", ".join(f"{count} {state}" for state, count in counts.items())
 
 
-def _outcome_finding(severity: Severity, text: str, group: list[BackupOutcome]) -> Finding:
+def _build_outcome_finding(severity: Severity, text: str, group: list[BackupOutcome]) -> Finding:
     storages = [group[0].storage] if group[0].storage else []
-    return machine_finding(severity, text, [outcome.machine for outcome in group], storages)
+    return build_machine_finding(severity, text, [outcome.machine for outcome in group], storages)
 
 
 def _check_unscheduled_backups(
@@ -177,7 +178,7 @@ def _check_unscheduled_backups(
     """Count the last week's backups where no job exists, as when a script runs vzdump."""
     end_times, without_backup = [], []
     for machine in machines:
-        end_time = last_good_backup(backup_results(logs, machine.vm_id)).end_time
+        end_time = find_last_good_backup(get_backup_results(logs, machine.vm_id)).end_time
         if end_time and end_time > times.now - 7 * DAY:
             end_times.append(end_time)
         else:
@@ -188,7 +189,7 @@ def _check_unscheduled_backups(
         text = f"{count} {verb} backed up in the last week, {times.when(*end_times)}."
         if without_backup:
             text += f" No recent backup is known for {join_truncated(without_backup)}."
-        yield machine_finding(Severity.OK, text, machines)
+        yield build_machine_finding(Severity.OK, text, machines)
 
 
 BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, NODE_STORAGE, CLUSTER_TASKS, NODE_TASKS)

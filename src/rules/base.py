@@ -47,7 +47,7 @@ class Finding(NamedTuple):
     topic: Topic | None = None  # the runner copies it from the rule
 
 
-def machine_finding(
+def build_machine_finding(
     severity: Severity, text: str, machines: Collection[Machine], storages: Sequence[str] = ()
 ) -> Finding:
     """Return a finding about these machines and the nodes that they are on."""

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from threading import RLock
 
-from ..inventory.machines import fetch_machines, fetch_running_tasks
+from ..inventory.machines import fetch_machines, fetch_machines_with_tasks
 from ..inventory.nodes import fetch_nodes
 from ..models import Machine, Node
 from ..tasks.history import TaskHistory, fetch_history
@@ -65,7 +65,7 @@ class RuleContext:
         with self._lock:
             if self._machines is None:
                 machines = fetch_machines(self.reader)
-                self._machines = fetch_running_tasks(self.reader, machines, self.history)
+                self._machines = fetch_machines_with_tasks(self.reader, machines, self.history)
             return self._machines
 
     @property

@@ -29,14 +29,14 @@ from ..transport.endpoint import Endpoint
 from ..transport.values import Number, parse_bool, parse_int, parse_number, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
-from .wording import inflect, run_on
+from .wording import format_run_advice, inflect
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
-NO_ZFS_ERRORS = "No known data errors"
+NO_ZFS_ERRORS_MESSAGE = "No known data errors"
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
 FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL")  # the pool has lost too many disks
 METADATA_WARNING_RATIO = 0.8  # a thin pool with full metadata accepts no more writes
-PATHLESS_LUN_STATES = ("failed", "missing")
+ALL_PATHS_LOST_STATES = ("failed", "missing")
 
 
 class ThinPoolRow(TypedDict, total=False):
@@ -46,8 +46,8 @@ class ThinPoolRow(TypedDict, total=False):
     metadata_size: Number
 
 
-Lun = TypedDict(
-    "Lun",
+LunRow = TypedDict(
+    "LunRow",
     {"name": str, "wwid": str, "used-by-storage": str, "nodes": dict[str, dict[str, str]]},
     total=False,
 )
@@ -56,7 +56,7 @@ THIN_POOLS: Endpoint[list[ThinPoolRow]] = Endpoint(
     "nodes/{node}/disks/lvmthin", "thin pools", timeout=5.0, cache_ttl=Ttl.THIN_POOLS
 )
 # Available since Proxmox VE 9.3.
-SAN_STATUS: Endpoint[dict[str, list[Lun]]] = Endpoint(
+SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
     "cluster/san/status", timeout=5.0, cache_ttl=Ttl.MULTIPATH_STATUS
 )
 
@@ -71,7 +71,7 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
     for disk, row in disks[:MAX_DISK_FINDINGS]:
         advice = "It is unused. Replace it."
-        if usage := _explain_disk_usage(context, disk.node, row):
+        if usage := _explain_disk_contents(context, disk.node, row):
             advice = f"It is used for {usage}. Back up its data, then replace it."
         text = f"Disk {_describe_disk_problem(disk)}. {advice}"
         yield Finding(Severity.WARNING, text, nodes=[disk.node])
@@ -88,7 +88,7 @@ def _describe_disk_problem(disk: Disk) -> str:
     return f"{name} has SMART status {quote(disk.health)}"
 
 
-def _explain_disk_usage(context: RuleContext, node: str, disk: DiskRow) -> str:
+def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> str:
     """Name the pool, storages and machines on a disk, or return "" if it is unused.
 
     Example: ZFS pool "tank", which holds storage "fast" with VM 100 (db), CT 201 (web)
@@ -140,8 +140,8 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
 def _describe_pool_problem(pool: ZfsPool) -> str:
     """Describe what is wrong with a pool and quote ZFS's advice. Returns "" for a healthy pool."""
     details = pool.details if isinstance(pool.details, dict) else {}
-    errors = sanitize(details.get("errors") or NO_ZFS_ERRORS)
-    problems = [quote(errors)] if errors != NO_ZFS_ERRORS else []
+    errors = sanitize(details.get("errors") or NO_ZFS_ERRORS_MESSAGE)
+    problems = [quote(errors)] if errors != NO_ZFS_ERRORS_MESSAGE else []
     problems += filter(None, map(_describe_device_problem, pool.disks))
     if pool.health == "ONLINE" and not problems:
         return ""
@@ -193,21 +193,21 @@ def check_multipath(context: RuleContext) -> Iterator[Finding]:
         bad_states = {
             node: states[node]
             for node in sorted(context.node_names)
-            if states.get(node) in ("degraded", *PATHLESS_LUN_STATES)
+            if states.get(node) in ("degraded", *ALL_PATHS_LOST_STATES)
         }
         if bad_states:
-            yield _lost_paths_finding(lun, bad_states)
+            yield _build_lost_paths_finding(lun, bad_states)
 
 
-def _lost_paths_finding(lun: Lun, states_by_node: dict[str, str]) -> Finding:
+def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Finding:
     name = sanitize(lun.get("name") or lun.get("wwid"), 80)
     storage = sanitize(lun.get("used-by-storage") or "", 80)
     if storage:
         name += f" of storage {quote(storage)}"
     states = join_truncated(f"{node} ({state})" for node, state in states_by_node.items())
-    advice = run_on(list(states_by_node), "multipath -ll")
+    advice = format_run_advice(list(states_by_node), "multipath -ll")
     text = f"Multipath LUN {name} has lost paths on {states}. {advice}"
-    is_down = storage and any(state in PATHLESS_LUN_STATES for state in states_by_node.values())
+    is_down = storage and any(state in ALL_PATHS_LOST_STATES for state in states_by_node.values())
     severity = Severity.CRITICAL if is_down else Severity.WARNING
     return Finding(
         severity, text, nodes=list(states_by_node), storages=[storage] if storage else []

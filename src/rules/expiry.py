@@ -62,7 +62,7 @@ def check_certificates(context: RuleContext) -> Iterator[Finding]:
             CA_FILE,
             CUSTOM_CERTIFICATE_FILE if has_custom else DEFAULT_CERTIFICATE_FILE,
         ):
-            if expiry := _imminent_expiry(rows.get(filename, {}), reader.now):
+            if expiry := _parse_imminent_expiry(rows.get(filename, {}), reader.now):
                 reader.invalidate(CERTIFICATES, node)
                 nodes_by_expiry[filename, _describe_expiry(expiry, reader.times)].append(node)
     for (filename, expires), nodes in nodes_by_expiry.items():
@@ -80,7 +80,7 @@ def check_certificates(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
-def _imminent_expiry(certificate: CertificateRow, now: float) -> float | None:
+def _parse_imminent_expiry(certificate: CertificateRow, now: float) -> float | None:
     """Return when a certificate expires if that is near enough to report, otherwise None."""
     start = parse_number(certificate.get("notbefore")) or 0
     end = parse_number(certificate.get("notafter")) or 0

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
-from ..explanations.start_failures import explain_start_error, explain_storage_state
+from ..explanations.start_failures import explain_recovered_storage, explain_start_error
 from ..inventory.guest_config import fetch_configs
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
@@ -27,7 +27,8 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
         for id_ in sorted(context.history.failed_ids)
         for task in unresolved_failures(context.history.since_creation(id_), machines.get(id_))
-        if task.end_time > reader.now - DAY and _should_report(context, task, machines.get(id_))
+        if task.end_time > reader.now - DAY
+        and _should_report_failure(context, task, machines.get(id_))
     }
     tasks_by_cause: dict[tuple[Operation | str, str], list[Task]] = defaultdict(list)
     for task, reason in reasons.items():
@@ -39,7 +40,7 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, text, vm_ids, sorted({task.node for task in tasks}))
 
 
-def _should_report(context: RuleContext, task: Task, machine: Machine | None) -> bool:
+def _should_report_failure(context: RuleContext, task: Task, machine: Machine | None) -> bool:
     """Return True if this rule reports a failed task.
 
     The backup rule reports vzdump failures on nodes whose task list is available. For a machine
@@ -63,7 +64,7 @@ def _explain_failure(
     """
     subject = tasks[0].label.capitalize()
     ids = [task.id for task in tasks if task.id]
-    if names := join_truncated(_format_id(id_, machines) for id_ in ids):
+    if names := join_truncated(_format_task_target(id_, machines) for id_ in ids):
         subject += f" of {names}"
     nodes = join_truncated(sorted({task.node for task in tasks}))
     when = reader.times.when(*(task.end_time for task in tasks))
@@ -75,11 +76,11 @@ def _explain_failure(
         if len(tasks) == 1:
             sentences.append(explain_start_error(reader, machines[last.id], reason))
         else:  # only the storage's state applies to all of the machines
-            sentences.append(explain_storage_state(reader, last.node, reason))
+            sentences.append(explain_recovered_storage(reader, last.node, reason))
     return " ".join(filter(None, sentences))
 
 
-def _format_id(id_: str, machines: Mapping[str, Machine]) -> str:
+def _format_task_target(id_: str, machines: Mapping[str, Machine]) -> str:
     """Name what a task ran on: a machine, a machine that does not exist, or a storage."""
     if id_ in machines:
         return machines[id_].short

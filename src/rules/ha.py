@@ -12,12 +12,12 @@ from ..transport.time_zone import NODE_TIME
 from ..transport.values import parse_bool, parse_int
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
-from .wording import run_on
+from .wording import format_run_advice
 
 # HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.
-OLD_TIMESTAMP = "old timestamp"  # in a daemon's status if the timestamp is over 30 s old
-TIME_DRIFT = "time drift"  # in a daemon's status from a difference of 2 s
-MISLEADING_CLOCK_LAG = 20  # seconds by which a clock must be late to look like a dead daemon
+OLD_TIMESTAMP_MARKER = "old timestamp"  # in a daemon's status if the timestamp is over 30 s old
+TIME_DRIFT_MARKER = "time drift"  # in a daemon's status from a difference of 2 s
+SIGNIFICANT_CLOCK_LAG = 20  # seconds by which a clock must be late to look like a dead daemon
 
 
 def check_ha(context: RuleContext) -> Iterator[Finding]:
@@ -36,19 +36,21 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
         )
         yield Finding(Severity.CRITICAL, text)
     # HA keeps the rows of nodes that were removed from the cluster.
-    suspects = [row for row in rows if row.get("node") in reader.nodes and _has_bad_timestamp(row)]
-    if suspects:
-        yield from _check_timestamps(context, suspects)
+    suspect_rows = [
+        row for row in rows if row.get("node") in reader.nodes and _has_bad_timestamp(row)
+    ]
+    if suspect_rows:
+        yield from _check_timestamps(context, suspect_rows)
     elif not is_disarmed:
-        yield from _confirm_health(context, rows, services)
+        yield from _report_if_healthy(context, rows, services)
 
 
 def _has_bad_timestamp(row: HaStatusRow) -> bool:
     status = str(row.get("status"))
-    return OLD_TIMESTAMP in status or TIME_DRIFT in status
+    return OLD_TIMESTAMP_MARKER in status or TIME_DRIFT_MARKER in status
 
 
-def _confirm_health(
+def _report_if_healthy(
     context: RuleContext, rows: list[HaStatusRow], services: list[HaStatusRow]
 ) -> Iterator[Finding]:
     """Report good news if the manager is active, all nodes respond, and no resource is stuck."""
@@ -65,27 +67,28 @@ def _confirm_health(
         yield Finding(Severity.OK, f"HA is active and manages {count} without errors.")
 
 
-def _check_timestamps(context: RuleContext, suspects: list[HaStatusRow]) -> Iterator[Finding]:
+def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> Iterator[Finding]:
     """Attribute each bad timestamp to a late clock or a dead daemon, if the clocks are known."""
     reader = context.reader
     nodes = [node for node in context.online if not probe_booting(reader, context.history, node)]
-    daemons = [row for row in suspects if row["node"] in nodes]
+    daemons = [row for row in suspect_rows if row["node"] in nodes]
     if not daemons:
         return
     lags = _fetch_clock_lags(reader, nodes)
     stale = [
         row
         for row in daemons
-        if OLD_TIMESTAMP in row["status"] and lags.get(row["node"], 0) < MISLEADING_CLOCK_LAG
+        if OLD_TIMESTAMP_MARKER in row["status"]
+        and lags.get(row["node"], 0) < SIGNIFICANT_CLOCK_LAG
     ]
     if len(stale) < len(daemons):
-        yield _clock_finding(lags)
+        yield _build_clock_lag_finding(lags)
     if stale:
         # The node that answers compares each timestamp with its own clock.
         rows = reader.fetch_list(HA_STATUS)
-        judges = {row.get("node") for row in rows if row.get("type") == "quorum"} - {None}
-        are_clocks_known = judges | {row["node"] for row in stale} <= lags.keys()
-        yield _stale_daemon_finding(stale, are_clocks_known)
+        responding_nodes = {row.get("node") for row in rows if row.get("type") == "quorum"} - {None}
+        are_clocks_known = responding_nodes | {row["node"] for row in stale} <= lags.keys()
+        yield _build_stale_daemon_finding(stale, are_clocks_known)
 
 
 def _fetch_clock_lags(reader: ClusterReader, nodes: list[str]) -> dict[str, int]:
@@ -99,7 +102,7 @@ def _fetch_clock_lags(reader: ClusterReader, nodes: list[str]) -> dict[str, int]
     return {node: fastest - clock for node, clock in clocks.items()}
 
 
-def _clock_finding(lags: dict[str, int]) -> Finding:
+def _build_clock_lag_finding(lags: dict[str, int]) -> Finding:
     late = {node: lag for node, lag in lags.items() if lag > 1}
     text = "The nodes' clocks differ, but HA needs them in sync."
     if late:
@@ -108,7 +111,7 @@ def _clock_finding(lags: dict[str, int]) -> Finding:
     return Finding(Severity.WARNING, f"{text} Run chronyc tracking on each node.", nodes=[*late])
 
 
-def _stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bool) -> Finding:
+def _build_stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bool) -> Finding:
     statuses = [
         f"{sanitize(row['id'], 80)} reports {quote(sanitize(row['status']))}" for row in daemons
     ]
@@ -118,7 +121,7 @@ def _stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bool) ->
         text += " A late clock looks the same, and the nodes' clocks could not be compared."
         commands += " and chronyc tracking"
     nodes = sorted({row["node"] for row in daemons})
-    return Finding(Severity.CRITICAL, f"{text} {run_on(nodes, commands)}", nodes=nodes)
+    return Finding(Severity.CRITICAL, f"{text} {format_run_advice(nodes, commands)}", nodes=nodes)
 
 
 RULES = (Rule(Topic.HA, "HA", check_ha, (HA_STATUS,)),)

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 from ..explanations.machines import (
     PAUSED_STATES,
-    describe_lost_cluster,
+    describe_isolated_node,
     describe_orphaned_machines,
-    format_state,
-    unlock_advice,
+    format_qemu_state,
+    format_unlock_advice,
 )
 from ..explanations.storages import explain_disk_storages
 from ..inventory.guest_config import fetch_configs
@@ -18,9 +18,9 @@ from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_percent
 from ..text.sanitize import quote
 from ..transport.endpoints import PERMISSIONS, RESOURCES
-from .base import Finding, Rule, Severity, Topic, machine_finding
+from .base import Finding, Rule, Severity, Topic, build_machine_finding
 from .context import RuleContext
-from .wording import inflect, itemize, join_labels
+from .wording import describe_with_details, inflect, join_machine_labels
 
 
 def check_machine_states(context: RuleContext) -> Iterator[Finding]:
@@ -35,10 +35,10 @@ def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
         if machine.ha in HA_STATES:
             machines_by_state[machine.ha].append(machine)
     for state, group in machines_by_state.items():
-        labels, verb = join_labels(group), inflect(group, "is", "are")
+        labels, verb = join_machine_labels(group), inflect(group, "is", "are")
         text = f"{labels} {verb} in HA state {state}. {HA_STATES[state]} See Datacenter > HA."
         severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
-        yield machine_finding(severity, text, group)
+        yield build_machine_finding(severity, text, group)
 
 
 def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
@@ -48,17 +48,19 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
     groups: dict[tuple[str, str], list[Machine]] = defaultdict(list)
     for machine in context.machines:
         # A task can cause an abnormal state. For example, a backup starts the QEMU of a stopped VM.
-        if machine.trouble and (machine.status in BROKEN or _probe_idle(context, machine)):
+        if machine.trouble and (
+            machine.status in BROKEN or _probe_no_task_running(context, machine)
+        ):
             groups[machine.status, storages_by_id.get(machine.vm_id, "")].append(machine)
     for (status, storages), group in groups.items():
         disks = f", with disks on {storages}" if storages else ""
-        labels, verb = join_labels(group), inflect(group, "is", "are")
-        text = f"{labels} {verb} {format_state(status)}{disks}. {group[0].trouble}"
+        labels, verb = join_machine_labels(group), inflect(group, "is", "are")
+        text = f"{labels} {verb} {format_qemu_state(status)}{disks}. {group[0].trouble}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
-        yield machine_finding(severity, text, group)
+        yield build_machine_finding(severity, text, group)
 
 
-def _probe_idle(context: RuleContext, machine: Machine) -> bool:
+def _probe_no_task_running(context: RuleContext, machine: Machine) -> bool:
     """Return True if it is certain that no task is running on a machine."""
     sees_tasks = context.can_see_tasks and not context.reader.fetch_error(CLUSTER_TASKS)
     return sees_tasks and machine.task is None and machine.node not in context.reader.offline
@@ -68,16 +70,18 @@ def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
     """Report nearly full root disks. list_machines skips this, because its rows show the usage."""
     if not context.is_cluster_wide:
         return
-    if full := [machine for machine in context.machines if _disk_usage(machine) >= FULL]:
-        usages = [format_percent(_disk_usage(machine)) for machine in full]
+    if full := [machine for machine in context.machines if _get_disk_usage_ratio(machine) >= FULL]:
+        usages = [format_percent(_get_disk_usage_ratio(machine)) for machine in full]
         if len(full) == 1:
             text = f"The root disk of {full[0].label} is {usages[0]} full."
         else:
-            text = itemize(full, "have a nearly full root disk", (f"at {u}" for u in usages))
-        yield machine_finding(Severity.WARNING, text, full)
+            text = describe_with_details(
+                full, "have a nearly full root disk", (f"at {u}" for u in usages)
+            )
+        yield build_machine_finding(Severity.WARNING, text, full)
 
 
-def _disk_usage(machine: Machine) -> float:
+def _get_disk_usage_ratio(machine: Machine) -> float:
     return share(machine.disk_used, machine.disk_total)
 
 
@@ -91,11 +95,12 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
         locks = [f"for {quote(str(machine.lock))}" for machine in group]
         if len(set(locks)) == 1:
             verb, noun = inflect(group, "is", "are"), inflect(group, "lock", "locks")
-            text = f"{join_labels(group)} {verb} locked {locks[0]}, but no task holds the {noun}."
+            labels = join_machine_labels(group)
+            text = f"{labels} {verb} locked {locks[0]}, but no task holds the {noun}."
         else:
-            text = itemize(group, "are locked, but no task holds the locks", locks)
-        text += f" {unlock_advice(*group)}"
-        yield machine_finding(Severity.NOTICE, text, group)
+            text = describe_with_details(group, "are locked, but no task holds the locks", locks)
+        text += f" {format_unlock_advice(*group)}"
+        yield build_machine_finding(Severity.NOTICE, text, group)
 
 
 def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
@@ -103,14 +108,14 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
     orphans = [machine for machine in context.machines if machine.node not in context.reader.nodes]
     if orphans and context.quorum[1] is False:  # the node that answers cannot see the others
         if not context.is_cluster_wide:
-            text = str(describe_lost_cluster(context.reader.nodes))
-            yield machine_finding(Severity.CRITICAL, text, orphans)
+            text = str(describe_isolated_node(context.reader.nodes))
+            yield build_machine_finding(Severity.CRITICAL, text, orphans)
         return
     for node in dict.fromkeys(machine.node for machine in orphans):
         group = [machine for machine in orphans if machine.node == node]
         if any(not machine.managed for machine in group):
             text = str(describe_orphaned_machines(node, group))
-            yield machine_finding(Severity.WARNING, text, group)
+            yield build_machine_finding(Severity.WARNING, text, group)
 
 
 RULES = (

@@ -4,13 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple, TypedDict
 
-from ..explanations.load import explain_busiest, explain_memory
+from ..explanations.load import explain_busiest_machines, explain_node_memory
 from ..inventory.boots import Boot, fetch_boots
 from ..inventory.disks import ZFS_POOLS
 from ..inventory.load import fetch_arc_sizes
 from ..inventory.nodes import (
     fetch_cluster_members,
-    final_shutdown,
+    find_node_shutdown_task,
     probe_booting,
     probe_unresponsive,
 )
@@ -26,7 +26,7 @@ from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
-from .wording import inflect, run_on
+from .wording import format_run_advice, inflect
 
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
@@ -70,16 +70,18 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
         if machines:
             text += f" Affected machines: {join_truncated(machine.short for machine in machines)}."
         if outage.is_member:
-            text += _explain_forwarding(context.reader, nodes)
+            text += _explain_forwarding_addresses(context.reader, nodes)
         vm_ids = [machine.vm_id for machine in machines]
-        advice = run_on(nodes, outage.command) if outage.command else outage.advice
+        advice = format_run_advice(nodes, outage.command) if outage.command else outage.advice
         yield Finding(outage.severity, f"{text} {advice}", vm_ids, nodes)
 
 
 def _fetch_outage(reader: ClusterReader, node: Node) -> Outage | None:
     # The history omits an offline node's tasks that still appear to be running.
     tasks = reader.fetch_list(CLUSTER_TASKS)
-    shutdown = final_shutdown(task for task in tasks if task.node == node.node and not task.id)
+    shutdown = find_node_shutdown_task(
+        task for task in tasks if task.node == node.node and not task.id
+    )
     is_down = node.status == "offline" or probe_unresponsive(reader, node.node)
     if is_down and shutdown and shutdown.start_time > reader.now - MAX_REBOOT_DURATION:
         advice = "Check again in a few minutes."
@@ -106,7 +108,7 @@ def _fetch_outage(reader: ClusterReader, node: Node) -> Outage | None:
     return None
 
 
-def _explain_forwarding(reader: ClusterReader, nodes: list[str]) -> str:
+def _explain_forwarding_addresses(reader: ClusterReader, nodes: list[str]) -> str:
     """Name the addresses to which Proxmox forwards the requests for these nodes."""
     members = fetch_cluster_members(reader)
     addresses = join_truncated(
@@ -132,12 +134,12 @@ def check_node_load(context: RuleContext) -> Iterator[Finding]:
     }
     if loads:
         machines = [machine for machine in context.machines if machine.node in loads]
-        busiest = explain_busiest(context.reader, machines)
-        cause = busiest[0] if busiest else run_on(list(loads), "top")
-        yield Finding(Severity.WARNING, f"{_describe_loads(loads)} {cause}", nodes=list(loads))
+        busiest = explain_busiest_machines(context.reader, machines)
+        cause = busiest[0] if busiest else format_run_advice(list(loads), "top")
+        yield Finding(Severity.WARNING, f"{_describe_high_loads(loads)} {cause}", nodes=list(loads))
 
 
-def _describe_loads(loads_by_node: dict[str, str]) -> str:
+def _describe_high_loads(loads_by_node: dict[str, str]) -> str:
     effect = "so processes are waiting for CPU or disk"
     if len(loads_by_node) == 1:
         ((node, load),) = loads_by_node.items()
@@ -160,7 +162,7 @@ def check_node_memory(context: RuleContext) -> Iterator[Finding]:
         if is_full or not context.is_cluster_wide:
             # Before Proxmox VE 9 the ARC size is unknown, and may account for most of the usage.
             severity = Severity.WARNING if is_full and arc_size is not None else Severity.NOTICE
-            text = explain_memory(context.reader, context.machines, node, arc_size)
+            text = explain_node_memory(context.reader, context.machines, node, arc_size)
             yield Finding(severity, text, nodes=[node.node])
 
 
@@ -168,7 +170,7 @@ def check_shutdowns_and_crashes(context: RuleContext) -> Iterator[Finding]:
     """Report running bulk shutdowns, and nodes that booted without a prior shutdown."""
     reader, history = context.reader, context.history
     for task in history.running:
-        if final_shutdown([task]):
+        if find_node_shutdown_task([task]):
             since = reader.times.format_with_age(task.start_time)
             text = (
                 f"A bulk shutdown has been running on {task.node} since {since}. The node may "
@@ -184,7 +186,7 @@ def check_shutdowns_and_crashes(context: RuleContext) -> Iterator[Finding]:
         last_boots = {boot.node: boot for boot in boots}
         has_rebooted = any(last_boots[boot.node] != boot for boot in crashes)
         command = "journalctl --list-boots" if has_rebooted else "journalctl -b -1 -e"
-        text += f" {run_on(nodes, command)}"
+        text += f" {format_run_advice(nodes, command)}"
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
@@ -213,7 +215,7 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
         services_by_nodes[tuple(affected_nodes)].append(name)
     for nodes, names in services_by_nodes.items():
         noun, verb = inflect(names, "Service", "Services"), inflect(names, "is", "are")
-        advice = run_on(nodes, f"systemctl status {' '.join(names)}")
+        advice = format_run_advice(nodes, f"systemctl status {' '.join(names)}")
         text = (
             f"{noun} {join_truncated(names)} {verb} enabled but not running on "
             f"{join_truncated(nodes)}. {advice}"
@@ -235,9 +237,10 @@ def check_corosync(context: RuleContext) -> Iterator[Finding]:
     if nodes and context.quorum[1] is not None:
         for node in nodes:
             reader.invalidate(SERVICES, node)
+        advice = format_run_advice(nodes, "systemctl enable --now corosync")
         text = (
             f"Service corosync is disabled on {join_truncated(nodes)}. Without it, a node does not "
-            f"join the cluster at boot. {run_on(nodes, 'systemctl enable --now corosync')}"
+            f"join the cluster at boot. {advice}"
         )
         yield Finding(Severity.WARNING, text, nodes=nodes)
 

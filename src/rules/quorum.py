@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ..explanations.machines import describe_lost_cluster
+from ..explanations.machines import describe_isolated_node
 from ..text.sanitize import quote, sanitize
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, QDEVICE
 from .base import Finding, Rule, Severity, Topic
@@ -15,7 +15,7 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
         text = "The cluster has NO QUORUM, so no machine can start. Run pvecm status on a node."
         yield Finding(Severity.CRITICAL, text)
     elif quorate is False:
-        text = str(describe_lost_cluster(context.reader.nodes))
+        text = str(describe_isolated_node(context.reader.nodes))
         yield Finding(Severity.CRITICAL, text, nodes=sorted(context.reader.nodes))
     # Proxmox returns {} if there is no QDevice, and also if the queried node does not run it.
     qdevice = context.reader.fetch_dict(QDEVICE)

@@ -17,7 +17,7 @@ from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 from .wording import inflect
 
-MAX_DELAY = HOUR  # a job that has been due for longer is not reported as healthy
+MAX_SYNC_DELAY = HOUR  # a job that has been due for longer is not reported as healthy
 # To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.
 # Proxmox retries a failed job after 5, 10 and 15 minutes, then every 30 minutes.
 REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
@@ -42,7 +42,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     jobs = [
         job for job in reader.fetch_list(REPLICATION_JOBS) if not parse_bool(job.get("disable"))
     ]
-    vm_ids = {_vm_id(job) for job in jobs}
+    vm_ids = {_parse_vm_id(job) for job in jobs}
     nodes = sorted({machines[vm_id].node for vm_id in vm_ids & machines.keys()} - reader.offline)
     if nodes and context.quorum[1] is False:
         reader.gaps.add("replication", "the cluster has no quorum")
@@ -56,11 +56,11 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
             failure = FailingJob(job, node, reason)
             failures_by_reason[normalize_error(reason, job.get("guest"))].append(failure)
     for failures in failures_by_reason.values():
-        yield _failure_finding(failures, machines, reader.times)
-    yield from _confirm_health(jobs, [job for _, job in statuses], reader.times)
+        yield _build_failure_finding(failures, machines, reader.times)
+    yield from _report_if_healthy(jobs, [job for _, job in statuses], reader.times)
 
 
-def _confirm_health(
+def _report_if_healthy(
     enabled_jobs: list[ReplicationJob], statuses: list[ReplicationJob], times: TimeFormatter
 ) -> Iterator[Finding]:
     """Report good news if every enabled job has synced, and none is failing or overdue.
@@ -70,7 +70,8 @@ def _confirm_health(
     sync_times = {
         job.get("id"): parse_int(job.get("last_sync")) or 0
         for job in statuses
-        if not job.get("error") and (parse_int(job.get("next_sync")) or 0) > times.now - MAX_DELAY
+        if not job.get("error")
+        and (parse_int(job.get("next_sync")) or 0) > times.now - MAX_SYNC_DELAY
     }
     last_syncs = [sync_times.get(job.get("id"), 0) for job in enabled_jobs]
     if last_syncs and all(last_syncs):
@@ -80,10 +81,10 @@ def _confirm_health(
             f"All {len(last_syncs)} enabled replication jobs",
         )
         text = f"{subject} synced successfully {times.when(*last_syncs)}."
-        yield Finding(Severity.OK, text, sorted(set(map(_vm_id, enabled_jobs))))
+        yield Finding(Severity.OK, text, sorted(set(map(_parse_vm_id, enabled_jobs))))
 
 
-def _vm_id(job: ReplicationJob) -> int:
+def _parse_vm_id(job: ReplicationJob) -> int:
     return parse_int(job.get("guest")) or 0
 
 
@@ -91,26 +92,26 @@ def _is_failing(job: ReplicationJob) -> bool:
     return bool(job.get("error")) and not parse_bool(job.get("disable"))
 
 
-def _failure_finding(
+def _build_failure_finding(
     failures: list[FailingJob], machines: Mapping[int, Machine], times: TimeFormatter
 ) -> Finding:
-    jobs = [_describe_job(failure, machines, times) for failure in failures]
+    jobs = [_describe_failing_job(failure, machines, times) for failure in failures]
     reason = quote(failures[0].reason)
     subject = inflect(jobs, "A replication job is", f"{len(jobs)} replication jobs are")
     text = (
         f"{subject} failing: {reason}. Affected: {join_truncated(jobs, '; ')}. "
         "See the node's Replication page."
     )
-    vm_ids = sorted({_vm_id(failure.job) for failure in failures})
+    vm_ids = sorted({_parse_vm_id(failure.job) for failure in failures})
     return Finding(Severity.WARNING, text, vm_ids, sorted({failure.node for failure in failures}))
 
 
-def _describe_job(
+def _describe_failing_job(
     failure: FailingJob, machines: Mapping[int, Machine], times: TimeFormatter
 ) -> str:
     job = failure.job
-    machine = machines.get(_vm_id(job))
-    name = machine.short if machine else f"machine {_vm_id(job)}"
+    machine = machines.get(_parse_vm_id(job))
+    name = machine.short if machine else f"machine {_parse_vm_id(job)}"
     last_sync = parse_int(job.get("last_sync"))
     sync = f"last synced {times.when(last_sync)}" if last_sync else "never synced"
     return f"{name} from {failure.node} to {sanitize(job.get('target'), 63)}, {sync}"

@@ -14,14 +14,14 @@ from .context import RuleContext
 log = logging.getLogger("mcp-proxmox")
 
 
-def endpoints_of(rules: Iterable[Rule]) -> list[Endpoint[Any]]:
+def collect_endpoints(rules: Iterable[Rule]) -> list[Endpoint[Any]]:
     return [endpoint for rule in rules for endpoint in rule.endpoints]
 
 
 def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
     """Run each rule in its own thread. Return the findings by severity, then in rule order."""
     rules = list(rules)
-    context.reader.prefetch(*endpoints_of(rules), nodes=context.online)
+    context.reader.prefetch(*collect_endpoints(rules), nodes=context.online)
     workers = [context.reader.api.submit(_run_rule, rule, context) for rule in rules]
     findings = [finding for worker in workers for finding in worker.result()]
     return sorted(findings, key=lambda finding: finding.severity)
@@ -30,13 +30,13 @@ def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
 def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
     """Return a rule's findings. If it fails midway, the earlier ones are kept."""
     findings: list[Finding] = []
-    with record_failure(context.reader, rule.subject):
+    with record_errors_as_unchecked(context.reader, rule.subject):
         findings.extend(rule.check(context))
     return [finding._replace(topic=rule.topic) for finding in findings]
 
 
 @contextmanager
-def record_failure(reader: ClusterReader, subject: str) -> Iterator[None]:
+def record_errors_as_unchecked(reader: ClusterReader, subject: str) -> Iterator[None]:
     """Turn an exception into a gap, so that one odd response does not cost the whole list."""
     try:
         yield

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ..inventory.backups import BackupJob, backup_results, last_good_backup
+from ..inventory.backups import BackupJob, find_last_good_backup, get_backup_results
 from ..models import Machine
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
@@ -13,7 +13,7 @@ from ..transport.reader import ClusterReader
 from ..transport.time_zone import NODE_TIME
 from ..transport.values import parse_int
 from .backup_outcomes import JOB_START_TOLERANCE
-from .base import Finding, Severity, machine_finding
+from .base import Finding, Severity, build_machine_finding
 from .context import RuleContext
 from .wording import inflect
 
@@ -36,12 +36,16 @@ def check_running_backups(
         log = logs_by_upid.get(task.upid)
         if log and log.current and log.current.vm_id in machines:
             machine = machines[log.current.vm_id]
-            yield _check_current_machine(context.reader, log, log.current, machine, jobs, logs)
+            yield _check_machine_backup_duration(
+                context.reader, log, log.current, machine, jobs, logs
+            )
         else:
-            yield _check_task_age(context.reader, task, is_waiting=bool(log and log.is_waiting))
+            yield _check_backup_task_age(
+                context.reader, task, is_waiting=bool(log and log.is_waiting)
+            )
 
 
-def _check_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Finding:
+def _check_backup_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Finding:
     """Judge a backup by its age alone, because its log names no machine."""
     activity = "waiting for another backup" if is_waiting else "running"
     since = reader.times.format_with_age(task.start_time)
@@ -51,7 +55,7 @@ def _check_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Find
     return Finding(Severity.OK, text, nodes=[task.node])
 
 
-def _check_current_machine(
+def _check_machine_backup_duration(
     reader: ClusterReader,
     log: BackupLog,
     current: CurrentBackup,
@@ -60,8 +64,10 @@ def _check_current_machine(
     logs: list[BackupLog],
 ) -> Finding:
     """Compare the time spent on the current machine with that machine's last backup."""
-    elapsed = _fetch_elapsed_time(reader, log.task.node, current)
-    last_duration = last_good_backup(backup_results(logs, machine.vm_id, log.storage)).duration
+    elapsed = _fetch_elapsed_seconds(reader, log.task.node, current)
+    last_duration = find_last_good_backup(
+        get_backup_results(logs, machine.vm_id, log.storage)
+    ).duration
     is_progressing = _is_progressing(current, elapsed)
     position = machine.short
     if current.percent is not None:
@@ -82,15 +88,15 @@ def _check_current_machine(
             f"It is progressing: {current.percent}% done." if is_progressing else STUCK_ADVICE,
             _describe_waiting_machines(log, machine, jobs),
         ]
-        return machine_finding(severity, " ".join(filter(None, sentences)), [machine])
+        return build_machine_finding(severity, " ".join(filter(None, sentences)), [machine])
     since = reader.times.format_with_age(log.task.start_time)
     text = f"A backup on {log.task.node} has been running since {since} and is now at {position}."
     if log.task.start_time < reader.now - DAY and not is_progressing:
-        return machine_finding(Severity.WARNING, f"{text} {STUCK_ADVICE}", [machine])
-    return machine_finding(Severity.OK, text, [machine])
+        return build_machine_finding(Severity.WARNING, f"{text} {STUCK_ADVICE}", [machine])
+    return build_machine_finding(Severity.OK, text, [machine])
 
 
-def _fetch_elapsed_time(reader: ClusterReader, node: str, current: CurrentBackup) -> int | None:
+def _fetch_elapsed_seconds(reader: ClusterReader, node: str, current: CurrentBackup) -> int | None:
     """Return the seconds spent on the current machine, or None if that is unknown."""
     if current.local_start_time is None:
         return None

@@ -10,7 +10,7 @@ from ..inventory.stops import (
     LastRun,
     StopCause,
     StopInfo,
-    fetch_ha_restarts,
+    fetch_ha_restart_times,
     fetch_last_runs,
     fetch_stops,
 )
@@ -24,12 +24,12 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool
-from .base import Finding, Rule, Severity, Topic, machine_finding
+from .base import Finding, Rule, Severity, Topic, build_machine_finding
 from .context import RuleContext
-from .wording import inflect, itemize, join_labels
+from .wording import describe_with_details, inflect, join_machine_labels
 
 MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
-ONBOOT_SUBJECT = "start at boot of stopped machines"
+ONBOOT_CHECK_LABEL = "start at boot of stopped machines"
 
 
 def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
@@ -41,13 +41,15 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
         run for run in runs if run.start_task or (run.later_tasks and run.node_boot_time > since)
     ]
     stops = fetch_stops(reader, traceable, ["day"])
-    unexpected = {id_ for id_, stop in stops.items() if stop.time > since and not stop.was_intended}
+    unexpected_ids = {
+        id_ for id_, stop in stops.items() if stop.time > since and not stop.was_intended
+    }
     yield from _check_unexpected_stops(
-        reader, [run for run in runs if run.machine.vm_id in unexpected], stops
+        reader, [run for run in runs if run.machine.vm_id in unexpected_ids], stops
     )
     stops |= fetch_stops(reader, [run for run in runs if run.machine.vm_id not in stops], [])
     yield from _check_requested_stops(
-        reader, [run for run in runs if run.machine.vm_id not in unexpected], stops
+        reader, [run for run in runs if run.machine.vm_id not in unexpected_ids], stops
     )
 
 
@@ -55,7 +57,7 @@ def _check_unexpected_stops(
     reader: ClusterReader, runs: list[LastRun], stops: dict[int, StopInfo]
 ) -> Iterator[Finding]:
     """Report the last day's unexpected stops. It is a warning if the machine has `onboot` set."""
-    configs = fetch_configs(reader, [run.machine for run in runs], ONBOOT_SUBJECT)
+    configs = fetch_configs(reader, [run.machine for run in runs], ONBOOT_CHECK_LABEL)
     groups: dict[tuple[bool, str], list[Machine]] = defaultdict(list)
     for run in runs:
         vm_id = run.machine.vm_id
@@ -64,15 +66,15 @@ def _check_unexpected_stops(
     for (starts_at_boot, cause), machines in groups.items():
         stop_times = [_format_stop_time(stops[machine.vm_id], reader.times) for machine in machines]
         if len(set(stop_times)) == 1:
-            text = f"{join_labels(machines)} stopped {stop_times[0]}: {cause}."
+            text = f"{join_machine_labels(machines)} stopped {stop_times[0]}: {cause}."
         else:
-            text = f"{itemize(machines, 'stopped', stop_times)} Cause: {cause}."
+            text = f"{describe_with_details(machines, 'stopped', stop_times)} Cause: {cause}."
         if starts_at_boot:
             text += f" {inflect(machines, 'It is', 'They are')} set to start at boot."
-            yield machine_finding(Severity.WARNING, text, machines)
+            yield build_machine_finding(Severity.WARNING, text, machines)
         else:
             text += f" Ask the user whether {inflect(machines, 'it', 'they')} should be running."
-            yield machine_finding(Severity.NOTICE, text, machines)
+            yield build_machine_finding(Severity.NOTICE, text, machines)
 
 
 def _format_stop_time(stop: StopInfo, times: TimeFormatter) -> str:
@@ -83,13 +85,17 @@ def _check_requested_stops(
     reader: ClusterReader, runs: list[LastRun], stops: dict[int, StopInfo]
 ) -> Iterator[Finding]:
     """Mention the machines with `onboot` that somebody shut down in the last week."""
-    runs = [run for run in runs if _was_requested_recently(stops[run.machine.vm_id], reader.now)]
+    runs = [
+        run for run in runs if _was_requested_in_last_week(stops[run.machine.vm_id], reader.now)
+    ]
     runs.sort(key=lambda run: -stops[run.machine.vm_id].time)
     if len(runs) > MAX_ONBOOT_LOOKUPS:
         reason = f"only the last {MAX_ONBOOT_LOOKUPS} of this week's {len(runs)} are checked"
-        reader.gaps.add(ONBOOT_SUBJECT, reason)
+        reader.gaps.add(ONBOOT_CHECK_LABEL, reason)
         runs = runs[:MAX_ONBOOT_LOOKUPS]
-    onboot = reader.fetch_many({run.machine.vm_id: _onboot_endpoint(run.machine) for run in runs})
+    onboot = reader.fetch_many(
+        {run.machine.vm_id: _build_onboot_endpoint(run.machine) for run in runs}
+    )
     machines_by_cause: dict[str, list[Machine]] = defaultdict(list)
     for run in runs:
         if onboot[run.machine.vm_id] is True:
@@ -100,10 +106,10 @@ def _check_requested_stops(
         when = reader.times.when(*(stops[machine.vm_id].time for machine in machines))
         verb = inflect(machines, "is", "are")
         text = f"{names} {verb} set to start at boot, but stopped {when}: {cause}."
-        yield machine_finding(Severity.INFO, text, machines)
+        yield build_machine_finding(Severity.INFO, text, machines)
 
 
-def _was_requested_recently(stop: StopInfo, now: float) -> bool:
+def _was_requested_in_last_week(stop: StopInfo, now: float) -> bool:
     return (
         stop.cause in (StopCause.BY_TASK, StopCause.IN_BULK)
         and stop.task is not None
@@ -112,10 +118,10 @@ def _was_requested_recently(stop: StopInfo, now: float) -> bool:
     )
 
 
-def _onboot_endpoint(machine: Machine) -> Endpoint[bool]:
+def _build_onboot_endpoint(machine: Machine) -> Endpoint[bool]:
     return Endpoint(
         f"{machine.path}/config",
-        ONBOOT_SUBJECT,
+        ONBOOT_CHECK_LABEL,
         timeout=DETAIL_TIMEOUT,
         cache_ttl=Ttl.START_AT_BOOT,
         throttle_per_node=True,
@@ -148,7 +154,7 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     for machine in context.machines:
         if not (machine.runs and machine.managed):
             continue
-        restarts = fetch_ha_restarts(reader, context.history, machine)
+        restarts = fetch_ha_restart_times(reader, context.history, machine)
         for task, lost_node in recoveries(context.history, machine.vm_id).items():
             if task.start_time in restarts:
                 restarts.remove(task.start_time)
@@ -161,13 +167,13 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
         names = join_truncated(descriptions)
         pronoun = inflect(restarted, "it", "they")
         text = f"HA restarted {names} because {pronoun} had stopped without a stop task."
-        yield machine_finding(Severity.WARNING, text, restarted)
+        yield build_machine_finding(Severity.WARNING, text, restarted)
     for lost_node, starts in recovered.items():
         machines = list({machine.vm_id: machine for machine, _ in starts}.values())
         names = join_truncated(machine.short for machine in machines)
         when = reader.times.when(*(time for _, time in starts))
         text = f"HA recovered {names} {when} after losing node {lost_node}."
-        yield machine_finding(Severity.WARNING, text, machines)
+        yield build_machine_finding(Severity.WARNING, text, machines)
 
 
 RULES = (

@@ -9,11 +9,11 @@ from ..inventory.nodes import probe_unresponsive
 from ..inventory.parsing import parse_node
 from ..inventory.storages import (
     CLUSTER_STORAGE,
-    FILLING_RATIO,
     NODE_STORAGE,
-    fetch_forecasts,
+    TREND_MIN_USAGE_RATIO,
     fetch_merged_storages,
     fetch_node_storages,
+    fetch_storages_with_forecasts,
     group_by_file_system,
 )
 from ..models import Machine, Storage
@@ -21,14 +21,14 @@ from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, Severity, Topic, machine_finding
+from .base import Finding, Rule, Severity, Topic, build_machine_finding
 from .context import RuleContext
-from .wording import inflect, run_on
+from .wording import format_run_advice, inflect
 
-GUEST_DISK_CONTENT = {"images", "rootdir"}
+GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
 FORECAST_WARNING_DAYS = 7
 FORECAST_NOTICE_DAYS = 30
-MAX_LARGEST_DISKS = 3
+MAX_DISKS_LISTED = 3
 
 
 def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
@@ -37,10 +37,10 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     storages = [
         storage
         for storage in fetch_merged_storages(context.reader, online)
-        if storage.fullness >= FILLING_RATIO and not set(storage.nodes).isdisjoint(online)
+        if storage.fullness >= TREND_MIN_USAGE_RATIO and not set(storage.nodes).isdisjoint(online)
     ]
-    storages = fetch_forecasts(context.reader, storages)
-    for group in group_by_file_system([*storages, *_full_root_disks(context)]):
+    storages = fetch_storages_with_forecasts(context.reader, storages)
+    for group in group_by_file_system([*storages, *_find_full_root_disks(context)]):
         days_left = group[0].full_in_days
         text = _describe_usage(group)
         if group[0].is_full:
@@ -54,7 +54,7 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
         yield Finding(severity, text, nodes=group[0].nodes, storages=names)
 
 
-def _full_root_disks(context: RuleContext) -> Iterator[Storage]:
+def _find_full_root_disks(context: RuleContext) -> Iterator[Storage]:
     """Yield the nodes' nearly full root file systems, as storages without a type."""
     for name in context.online:
         node = parse_node(context.reader.nodes[name])
@@ -100,7 +100,7 @@ def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str
 
 
 def _holds_guest_disks(storage: Storage) -> bool:
-    return not GUEST_DISK_CONTENT.isdisjoint(storage.content)
+    return not GUEST_DISK_CONTENT_TYPES.isdisjoint(storage.content)
 
 
 def _explain_largest_disks(
@@ -125,9 +125,9 @@ def _explain_largest_disks(
     if unused:
         sentences.append(f"Unused disks of unknown size: {join_truncated(unused)}.")
     if disks:
-        sentences.append(f"Largest disks by configured size: {_format_largest(disks)}.")
+        sentences.append(f"Largest disks by configured size: {_format_largest_disks(disks)}.")
     if stopped := [(size, machine) for size, machine in disks if machine.status == "stopped"]:
-        sentences.append(f"Largest disks of stopped machines: {_format_largest(stopped)}.")
+        sentences.append(f"Largest disks of stopped machines: {_format_largest_disks(stopped)}.")
     with_snapshots = [machine.short for _, machine in disks if configs[machine.vm_id].has_snapshots]
     if with_snapshots:
         sentences.append(
@@ -138,8 +138,8 @@ def _explain_largest_disks(
     return sentences
 
 
-def _format_largest(disks: list[tuple[int, Machine]]) -> str:
-    largest = disks[:MAX_LARGEST_DISKS]
+def _format_largest_disks(disks: list[tuple[int, Machine]]) -> str:
+    largest = disks[:MAX_DISKS_LISTED]
     return ", ".join(f"{machine.short} {format_bytes(size)}" for size, machine in largest)
 
 
@@ -156,19 +156,19 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         storages_by_name[storage.storage].append(storage)
     for name, group in sorted(storages_by_name.items()):
         nodes = sorted(storage.nodes[0] for storage in group)
-        reason = _explain_inactive(reader, name, nodes)
+        reason = _explain_inactive_storage(reader, name, nodes)
         subject = f"Storage {quote(name)} ({group[0].type})"
         text = f"{subject} is inactive on {join_truncated(nodes)}. {reason}"
         yield Finding(Severity.WARNING, text, nodes=nodes, storages=[name])
     if inactive:
-        yield from _check_dependent_machines(context, inactive)
-    elif nodes := [node for node in online if _probe_storage_hangs(reader, node)]:
+        yield from _check_machines_on_inactive_storages(context, inactive)
+    elif nodes := [node for node in online if _probe_storage_list_timed_out(reader, node)]:
         text = f"The storage list timed out on {join_truncated(nodes)}, so a storage may be"
-        text += f" hanging. {run_on(nodes, 'pvesm status')}"
+        text += f" hanging. {format_run_advice(nodes, 'pvesm status')}"
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
-def _explain_inactive(reader: ClusterReader, storage: str, nodes: list[str]) -> str:
+def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[str]) -> str:
     """Quote the last task that failed because of a storage, or say how to find the cause."""
     errors = f"activate storage '{storage}'", f"storage '{storage}' is not online"
     failures = [
@@ -177,19 +177,21 @@ def _explain_inactive(reader: ClusterReader, storage: str, nodes: list[str]) -> 
         if task.node in nodes and any(error in str(task.status) for error in errors)
     ]
     if not failures:
-        return run_on(nodes, "pvesm status")
+        return format_run_advice(nodes, "pvesm status")
     last = max(failures, key=lambda task: task.end_time)
     when = reader.times.when(last.end_time)
     return f"A task on {last.node} failed {when}: {quote(str(last.status))}."
 
 
-def _probe_storage_hangs(reader: ClusterReader, node: str) -> bool:
+def _probe_storage_list_timed_out(reader: ClusterReader, node: str) -> bool:
     """Return True if a node's storage list timed out although the node responds otherwise."""
     error = reader.fetch_error(NODE_STORAGE, node)
     return bool(error and error.lost) and not probe_unresponsive(reader, node)
 
 
-def _check_dependent_machines(context: RuleContext, inactive: list[Storage]) -> Iterator[Finding]:
+def _check_machines_on_inactive_storages(
+    context: RuleContext, inactive: list[Storage]
+) -> Iterator[Finding]:
     """Report the running machines with a disk on a storage that their node cannot use."""
     storages_by_node: dict[str, set[str]] = defaultdict(set)
     for storage in filter(_holds_guest_disks, inactive):
@@ -214,7 +216,7 @@ def _check_dependent_machines(context: RuleContext, inactive: list[Storage]) -> 
         verb, noun = inflect(affected, "is", "are"), inflect(storages, "storage", "storages")
         storage_names = join_truncated(map(quote, sorted(storages)))
         text = f"{names} {verb} running with disks on inactive {noun} {storage_names}."
-        yield machine_finding(Severity.CRITICAL, text, affected, sorted(storages))
+        yield build_machine_finding(Severity.CRITICAL, text, affected, sorted(storages))
 
 
 RULES = (

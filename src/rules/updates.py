@@ -16,8 +16,8 @@ from ..transport.reader import ClusterReader
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
-KERNEL_PACKAGE = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
-RUNNING_KERNEL = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...
+KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
+RUNNING_KERNEL_PATTERN = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...
 
 
 class PackageRow(TypedDict, total=False):
@@ -28,7 +28,7 @@ class PackageRow(TypedDict, total=False):
     ManagerVersion: str  # only for pve-manager: 9.1.2/9d436f37a0ac4172
 
 
-Packages = dict[str, PackageRow]  # by name
+PackagesByName = dict[str, PackageRow]  # by name
 
 # To respond, a node opens its package cache, which takes about a second.
 PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
@@ -45,7 +45,7 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     yield from _check_apt_update_failures(context)
 
 
-def _fetch_installed_packages(reader: ClusterReader, node: Node) -> Packages:
+def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByName:
     """Return a node's packages, or none if the node was upgraded after the response was cached."""
     packages = {
         sanitize(row.get("Package"), 60): row
@@ -59,7 +59,7 @@ def _fetch_installed_packages(reader: ClusterReader, node: Node) -> Packages:
     return {}
 
 
-def _check_pending_updates(packages_by_node: dict[str, Packages]) -> Iterator[Finding]:
+def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Iterator[Finding]:
     pending = [
         (node, name)
         for node, packages in packages_by_node.items()
@@ -77,14 +77,18 @@ def _check_pending_updates(packages_by_node: dict[str, Packages]) -> Iterator[Fi
 
 
 def _check_running_kernels(
-    reader: ClusterReader, packages_by_node: dict[str, Packages]
+    reader: ClusterReader, packages_by_node: dict[str, PackagesByName]
 ) -> Iterator[Finding]:
     """Report the nodes that have a newer kernel installed than the one that they run."""
     nodes_by_kernels: dict[tuple[str, str], list[str]] = defaultdict(list)
     for node, packages in packages_by_node.items():
-        installed = [match[1] for name in packages if (match := KERNEL_PACKAGE.fullmatch(name))]
+        installed = [
+            match[1] for name in packages if (match := KERNEL_PACKAGE_PATTERN.fullmatch(name))
+        ]
         newest = max(installed, key=_parse_version, default="")
-        match = RUNNING_KERNEL.match(str(reader.fetch_dict(NODE_STATUS, node).get("kversion")))
+        match = RUNNING_KERNEL_PATTERN.match(
+            str(reader.fetch_dict(NODE_STATUS, node).get("kversion"))
+        )
         if match and _parse_version(newest) > _parse_version(match[1]):
             nodes_by_kernels[match[1], newest].append(node)
     for (running, newest), nodes in nodes_by_kernels.items():

@@ -10,14 +10,14 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.endpoints import NODE_STATUS
 from ..transport.values import parse_rows
-from .base import Finding, Rule, Severity, Topic, machine_finding
+from .base import Finding, Rule, Severity, Topic, build_machine_finding
 from .context import RuleContext
-from .wording import join_labels
+from .wording import join_machine_labels
 
-SUBJECT = "wait times of machines"
+WAITS_CHECK_LABEL = "wait times of machines"
 
 
-def _parse_guest_list(data: object) -> list[tuple[int, str, float]]:
+def _parse_guest_waits(data: object) -> list[tuple[int, str, float]]:
     """Return (vm_id, resource, share of the time) for each significant wait."""
     return [
         (int(row["vmid"]), resource, share)
@@ -27,30 +27,30 @@ def _parse_guest_list(data: object) -> list[tuple[int, str, float]]:
 
 
 # Only a node's own guest lists have pressure values; /cluster/resources does not.
-GUEST_WAITS = tuple(
+GUEST_WAIT_ENDPOINTS = tuple(
     Endpoint(
         f"nodes/{{node}}/{kind}",
-        SUBJECT,
+        WAITS_CHECK_LABEL,
         timeout=DETAIL_TIMEOUT,
         cache_ttl=Ttl.GUEST_PRESSURE,
         cost=Cost.SLOW,
         retry_on_500=True,
-        parse=_parse_guest_list,
+        parse=_parse_guest_waits,
     )
     for kind in KINDS
 )
 
 
-def check_waits(context: RuleContext) -> Iterator[Finding]:
+def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     running = {machine.vm_id: machine for machine in context.machines if machine.runs}
     nodes = sorted({machine.node for machine in running.values()}.intersection(context.online))
     for node in nodes:
         version = str(reader.fetch_dict(NODE_STATUS, node).get("pveversion"))
         if version.startswith(("pve-manager/7.", "pve-manager/8.")):
-            reader.gaps.add(SUBJECT, "not available before Proxmox VE 9", node)
+            reader.gaps.add(WAITS_CHECK_LABEL, "not available before Proxmox VE 9", node)
     waits_by_resource: dict[str, list[tuple[float, Machine]]] = defaultdict(list)
-    for endpoint in GUEST_WAITS:
+    for endpoint in GUEST_WAIT_ENDPOINTS:
         for node, (vm_id, resource, share) in reader.fetch_node_rows(endpoint, nodes):
             if vm_id in running:
                 waits_by_resource[resource].append((share, running[vm_id]))
@@ -60,10 +60,17 @@ def check_waits(context: RuleContext) -> Iterator[Finding]:
         machines = [machine for _, machine in waits]
         shares = " to ".join(dict.fromkeys(map(format_percent, (waits[-1][0], waits[0][0]))))
         text = (
-            f"{join_labels(machines)} waited for {resource} {shares} of the time in the last "
-            "10 s. Use list_machines for details."
+            f"{join_machine_labels(machines)} waited for {resource} {shares} of the time in the "
+            "last 10 s. Use list_machines for details."
         )
-        yield machine_finding(Severity.INFO, text, machines)
+        yield build_machine_finding(Severity.INFO, text, machines)
 
 
-RULES = (Rule(Topic.MACHINES, SUBJECT, check_waits, (NODE_STATUS, *GUEST_WAITS)),)
+RULES = (
+    Rule(
+        Topic.MACHINES,
+        WAITS_CHECK_LABEL,
+        check_resource_waits,
+        (NODE_STATUS, *GUEST_WAIT_ENDPOINTS),
+    ),
+)

@@ -12,12 +12,12 @@ def inflect(items: Sized, singular: str, plural: str) -> str:
     return singular if len(items) == 1 else plural
 
 
-def run_on(nodes: Sequence[str], command: str) -> str:
+def format_run_advice(nodes: Sequence[str], command: str) -> str:
     """Advise running a command. Example: Run pvesm status on pve1."""
     return f"Run {command} on {inflect(nodes, nodes[0], 'each affected node')}."
 
 
-def join_labels(machines: Sequence[Machine]) -> str:
+def join_machine_labels(machines: Sequence[Machine]) -> str:
     """Name machines, and each of their nodes once. Example: VM 100 (db), CT 200 (web) on pve1."""
     if len({machine.node for machine in machines}) == 1:
         return f"{join_truncated(machine.short for machine in machines)} on {machines[0].node}"
@@ -30,7 +30,7 @@ def join_labels(machines: Sequence[Machine]) -> str:
     return " and ".join(groups)
 
 
-def itemize(machines: Sequence[Machine], problem: str, details: Iterable[str]) -> str:
+def describe_with_details(machines: Sequence[Machine], problem: str, details: Iterable[str]) -> str:
     """State a problem of several machines, then list them with one detail each.
 
     Example: 2 machines on pve1 stopped: VM 100 (db) at 13:55, CT 200 (web) at 13:57.

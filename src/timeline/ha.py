@@ -6,7 +6,7 @@ HA runs its tasks as root@pam, so the user is no evidence. The sequence of a mac
 from collections import defaultdict
 from collections.abc import Iterable
 
-from ..inventory.stops import fetch_ha_restarts
+from ..inventory.stops import fetch_ha_restart_times
 from ..tasks.history import IDENTITY_RESETS, STOP_TYPES, TaskHistory
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
@@ -28,7 +28,7 @@ def mark_recoveries(scope: Scope, entries: Iterable[Entry]) -> None:
 def mark_restarts(scope: Scope, entries: Iterable[Entry]) -> None:
     """Mark the starts of HA-managed machines that no task had stopped. Call this after folding."""
     for vm_id, starts in _root_starts(entries).items():
-        times = fetch_ha_restarts(scope.reader, scope.history, scope.machines[vm_id])
+        times = fetch_ha_restart_times(scope.reader, scope.history, scope.machines[vm_id])
         for entry in starts:
             if entry.time in times:
                 entry.type, entry.user, entry.by_ha = Kind.HA_RESTART, None, True

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from itertools import zip_longest
 
-from ..inventory.backups import fetch_job_name, fetch_task_logs
+from ..inventory.backups import fetch_backup_job_name, fetch_vzdump_logs
 from ..tasks.failure_reasons import needs_log, parse_failure_reason
 from ..tasks.log_details import CLONE_TYPES, TYPES_WITH_DETAILS, parse_log_details
 from ..tasks.task import ROOT_USER, Task, parse_log_lines
@@ -94,7 +94,7 @@ class LogReader:
 
     def fetch_backup_logs(self, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
         """Return the logs of reserved backup tasks, without those that cannot be fetched."""
-        logs = fetch_task_logs(self._reader, self._reachable(tasks), gap_label="")
+        logs = fetch_vzdump_logs(self._reader, self._reachable(tasks), gap_label="")
         return {task: log for task, log in logs.items() if not log.fetch_error}
 
     def _reachable(self, tasks: Iterable[Task]) -> list[Task]:
@@ -117,7 +117,7 @@ class LogReader:
         if log.command:
             is_scheduled = log.task.user == ROOT_USER and "--quiet 1" in log.command
             entry.user = None if is_scheduled else log.task.user
-            entry.job = fetch_job_name(self._reader, log) if is_scheduled else ""
+            entry.job = fetch_backup_job_name(self._reader, log) if is_scheduled else ""
         if self._scope.vm_ids is not None:
             times = self._scope.creation_times
             ids = {vm_id for vm_id, time in times.items() if time <= entry.end_time}

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from ..inventory.boots import fetch_boots
-from ..inventory.nodes import final_shutdown, probe_booting, probe_unreachable
+from ..inventory.nodes import find_node_shutdown_task, probe_booting, probe_unreachable
 from ..inventory.stops import RRD_TIMEFRAMES, StopCause, fetch_last_runs, fetch_stops
 from ..models import Machine
 from ..tasks.history import START_TYPES
@@ -62,7 +62,7 @@ def fetch_node_entries(scope: Scope) -> list[Entry]:
         entries.append(Entry(Kind.NODE_BOOT, time, end_time, boot.node, boot=boot))
     for node in scope.nodes:
         if node in reader.offline or probe_unreachable(reader, node):
-            shutdown = final_shutdown(history.node_level_tasks.get(node, ()))
+            shutdown = find_node_shutdown_task(history.node_level_tasks.get(node, ()))
             if shutdown:
                 end_time = _end_time(shutdown, now)
                 entries.append(Entry(Kind.NODE_SHUTDOWN, shutdown.start_time, end_time, node))

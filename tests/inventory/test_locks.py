@@ -2,7 +2,7 @@
 
 import pytest
 
-from src.inventory.machines import fetch_running_tasks
+from src.inventory.machines import fetch_machines_with_tasks
 from src.models import Machine
 from src.tasks.history import TaskHistory
 from src.tasks.task import Task
@@ -14,9 +14,9 @@ def test_a_lock_is_stale_only_if_it_needs_a_task_and_none_is_running(lock: str) 
     machine = Machine(vm_id=200, node="pve1", type="lxc", status="stopped", lock=lock)
     reader = build_stub_reader({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
     task = Task("UPID:pve1:1", "qmstart", "OK", 1, 2, "pve1", "100", "root@pam")
-    (result,) = fetch_running_tasks(reader, [machine], TaskHistory([task]))
+    (result,) = fetch_machines_with_tasks(reader, [machine], TaskHistory([task]))
     assert result.lock_without_task == (lock in ("backup", "snapshot"))
-    fetch_running_tasks(
+    fetch_machines_with_tasks(
         reader, [machine], TaskHistory([])
     )  # the token may lack permission to see tasks
     assert not machine.lock_without_task

@@ -2,7 +2,7 @@
 
 import pytest
 
-from src.explanations.start_failures import describe_shortages
+from src.explanations.start_failures import describe_resource_shortages
 from src.models import Machine
 from src.transport.values import Row
 
@@ -31,4 +31,4 @@ STORAGE = {"type": "storage", "node": "pve1", "storage": "local", "status": "ava
 )
 def test_a_start_with_enough_resources_reports_no_shortage(row: Row) -> None:
     machine = Machine(vm_id=1, node="pve1", type="qemu", status="stopped", memory_total=4 << 30)
-    assert describe_shortages(machine, ["local"], [row]) == []
+    assert describe_resource_shortages(machine, ["local"], [row]) == []

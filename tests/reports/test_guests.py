@@ -155,7 +155,7 @@ def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
 
     for vm in cluster.pve.vms:
         cluster.raw[f"/nodes/{vm.node}/qemu/{vm.vmid}/agent/network-get-interfaces"] = respond
-    monkeypatch.setattr("src.inventory.guest_agent.SEARCH_TIMEOUT", 2.0)
+    monkeypatch.setattr("src.inventory.guest_agent.ADDRESS_SEARCH_TIMEOUT", 2.0)
     result = call("list_machines", name="10.0.0.12")
     assert hanging == {"pve01": 2, "pve02": 2}
     assert result.data["total"] == 4
