@@ -63,7 +63,7 @@ async def run_power_tool(ctx: Context, vm_id: int, node: str, action: Action) ->
 
     def set_state(proxmox: ProxmoxClient) -> PowerResult:
         return proxmox.set_machine_state(
-            node, vm_id, action, progress_reporter(ctx), cancelled.is_set
+            node, vm_id, action, create_progress_callback(ctx), cancelled.is_set
         )
 
     try:
@@ -78,7 +78,7 @@ def _call_and_render(call: Callable[[ProxmoxClient], Result]) -> Rendered:
     return render(call(current_client()))
 
 
-def progress_reporter(ctx: Context) -> Progress:
+def create_progress_callback(ctx: Context) -> Progress:
     """Return a callback for the thread of `run_tool`. Some clients give up without progress."""
 
     def report_progress(elapsed: float, timeout: float, message: str) -> None:

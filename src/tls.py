@@ -91,7 +91,7 @@ def _normalize_pem(text: str) -> str:
     return "".join(map(ssl.DER_cert_to_PEM_cert, decoded))
 
 
-def tls_context(ca: str, verify: bool, public_bundle: str) -> ssl.SSLContext:
+def create_tls_context(ca: str, verify: bool, public_bundle: str) -> ssl.SSLContext:
     """Create an SSL context that trusts the certificates in `ca`, or by default the public CAs."""
     bundles = [os.environ.get(name, "") for name in CA_BUNDLES]
     default_bundle = next(filter(os.path.exists, bundles), public_bundle)

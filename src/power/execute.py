@@ -23,17 +23,17 @@ from ..transport.endpoints import RESOURCES
 from ..transport.failover import connect_to_quorate_node
 from ..transport.reader import ClusterReader
 from ..transport.values import Row
-from .advice import check_later_advice
+from .advice import advise_checking_later
 from .audit import Audit
 from .preflight import refuse_if_busy, refuse_if_impossible
 from .request import (
     ACTION_BY_TASK_TYPE,
     GOAL_BY_ACTION,
     PowerRequest,
-    action_label,
     fetch_live_state,
     fetch_machine,
     fetch_power_tasks,
+    format_action,
 )
 from .wait import wait_for_outcome
 
@@ -68,10 +68,10 @@ def execute_power_action(
         if request.was_in_progress:
             audit.write("in progress", request.task)
             result = wait_for_outcome(api, request, start_time)
-            note = f"A {action_label(action)} was already in progress, so nothing was sent."
+            note = f"A {format_action(action)} was already in progress, so nothing was sent."
             result.message = f"{note} {result.message}"
         elif request.is_no_op:
-            result = request.result(request.before, _describe_no_op(request.before))
+            result = request.result(request.before, _describe_nothing_to_do(request.before))
         else:
             if cancelled():
                 raise ProxmoxError(f"The {request} was cancelled. Nothing was sent")
@@ -118,7 +118,9 @@ def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRe
         return request
     except ProxmoxError as error:
         cause = f"{error.cause} Nothing was sent"
-        raise ProxmoxError(cause, error.advice or check_later_advice(vm_id), error.status) from None
+        raise ProxmoxError(
+            cause, error.advice or advise_checking_later(vm_id), error.status
+        ) from None
 
 
 def _describe_disk_idle_time(api: Api, live_status: Row) -> str:
@@ -165,7 +167,7 @@ def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
     return latest if is_recent and machine.status != goal else None
 
 
-def _describe_no_op(machine: Machine) -> str:
+def _describe_nothing_to_do(machine: Machine) -> str:
     message = f"{machine.label} is already {machine.status}. Nothing was sent."
     if machine.status == "stopped" and machine.ha in ("started", "migrate", "relocate"):
         message += " HA may start the machine again: Datacenter > HA says that it should run."
@@ -185,7 +187,7 @@ def _post_action(api: Api, request: PowerRequest) -> str:
     except ProxmoxError as error:
         if not error.lost:
             cause = f"Proxmox did not carry out the {request}. {error.cause}"
-            advice = error.advice or check_later_advice(machine.vm_id)
+            advice = error.advice or advise_checking_later(machine.vm_id)
             raise ProxmoxError(cause, advice, error.status) from None
         raise ProxmoxError(
             f"The response to the {request} was lost, so the outcome is unknown: Proxmox may "

@@ -13,7 +13,7 @@ from ..transport.endpoint import DETAIL_TIMEOUT
 from ..transport.endpoints import PERMISSIONS, ResourceRow
 from ..transport.failover import connect_to_quorate_node, fail_over
 from ..transport.permissions import has_privilege
-from ..transport.reader import ClusterReader, unknown_node_error
+from ..transport.reader import ClusterReader, build_unknown_node_error
 from ..transport.values import Row, parse_int
 
 GOAL_BY_ACTION: dict[Action, Goal] = {
@@ -87,10 +87,10 @@ class PowerRequest:
 
     def __str__(self) -> str:
         """Return a noun phrase. Example: forced stop of VM 100 (web) on pve1."""
-        return f"{action_label(self.action)} of {self.before.label}"
+        return f"{format_action(self.action)} of {self.before.label}"
 
 
-def action_label(action: Action) -> str:
+def format_action(action: Action) -> str:
     return "forced stop" if action == "stop" else action
 
 
@@ -125,7 +125,7 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
             raise ProxmoxError(*describe_isolated_node(node_statuses))
         raise ProxmoxError(*describe_orphaned_machines(machine.node, [machine]))
     if node and node not in node_statuses:
-        raise unknown_node_error(node, node_statuses)
+        raise build_unknown_node_error(node, node_statuses)
     if not machine:
         raise _explain_missing_machine(api, vm_id)
     if node and machine.node != node:

@@ -15,7 +15,7 @@ from ..text.sanitize import quote_proxmox, sanitize
 from ..transport.api import Api, wait_for_result
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
-from .advice import describe_pending_outcome, describe_status, failure_advice
+from .advice import advise_after_failure, describe_pending_outcome, describe_status
 from .request import GRACEFUL_ACTIONS, PowerRequest, fetch_later_tasks, fetch_machine
 
 POWER_TIMEOUT = 45.0  # seconds; MCP clients commonly give up after 60
@@ -146,5 +146,5 @@ def _explain_failure(
     elif request.goal == "running":
         explanation = explain_start_error(reader, after, reason)
     sentences = [f"The {request} failed. {quote_proxmox(reason)}.", explanation, *request.notes]
-    advice = f"{describe_status(after)} {failure_advice(request, after, exit_status)}"
+    advice = f"{describe_status(after)} {advise_after_failure(request, after, exit_status)}"
     return ProxmoxError(" ".join(filter(None, sentences)), advice)

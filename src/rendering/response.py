@@ -46,7 +46,7 @@ class Row(NamedTuple):
     data: dict[str, Any]
 
 
-def _machine_priority(machine: Machine) -> tuple[bool, bool, float]:
+def _rank_machine(machine: Machine) -> tuple[bool, bool, float]:
     """Rank unusual machines above the others, then running above stopped, then by busy cores."""
     disk = machine.fullest_disk
     fullness = disk.fullness if disk else share(machine.disk_used, machine.disk_total)
@@ -59,7 +59,7 @@ def _machine_priority(machine: Machine) -> tuple[bool, bool, float]:
 
 NODES = Table("nodes", "Nodes", rows.format_node)
 MACHINES = Table("machines", f"Machines\n{rows.MACHINE_HEADER}", rows.format_machine)
-RANKED_MACHINES = MACHINES._replace(priority=_machine_priority)
+RANKED_MACHINES = MACHINES._replace(priority=_rank_machine)
 STORAGES = Table("storages", "Storages", rows.format_storage, rows.merge_identical_storages)
 DISKS = Table("disks", "Disks", rows.format_disk)
 

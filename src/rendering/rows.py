@@ -27,7 +27,9 @@ SIGNIFICANT_IO_WAIT = 0.05
 def format_node(node: Node) -> str:
     """Format a node as one line."""
     cpu = node.cpus and f"CPU {_format_cpu_usage(node.cpu)} of {pluralize(node.cpus, 'core')}"
-    memory = node.memory_total and f"memory {_format_fill(node.memory_total, node.memory_used)}"
+    memory = (
+        node.memory_total and f"memory {_format_used_of_total(node.memory_total, node.memory_used)}"
+    )
     if node.zfs_cache and share(node.zfs_cache, node.memory_total) >= SIGNIFICANT_ZFS_CACHE:
         memory = f"{memory} ({format_bytes(node.zfs_cache)} is ZFS cache)"
     swap = None
@@ -43,7 +45,7 @@ def format_node(node: Node) -> str:
         node.load and f"load {node.load[-1]:.1f}",
         memory,
         swap,
-        node.disk_total and f"root disk {_format_fill(node.disk_total, node.disk_used)}",
+        node.disk_total and f"root disk {_format_used_of_total(node.disk_total, node.disk_used)}",
         node.uptime and f"up {format_duration(node.uptime)}",
         node.version and f"version {node.version}",
     )
@@ -55,23 +57,25 @@ def format_machine(machine: Machine) -> str:
     memory = machine.memory_total and format_bytes(machine.memory_total)
     if machine.status != "stopped":
         cpu = cpu and f"{_format_cpu_usage(machine.cpu)} of {cpu}"
-        memory = machine.memory_total and _format_fill(machine.memory_total, machine.memory_used)
+        memory = machine.memory_total and _format_used_of_total(
+            machine.memory_total, machine.memory_used
+        )
     row = _format_row(
         machine.short,
         machine.node,
         _format_status(machine),
         cpu,
         memory,
-        _format_flags(machine),
+        _format_details_column(machine),
     )
     return join_present(
         row,
-        _format_stop(machine),
+        _format_stop_time_and_cause(machine),
         _format_failed_start(machine),
         _format_addresses(machine),
-        _format_setup(machine),
+        _format_disks_and_boot_details(machine),
         _format_pending_changes(machine),
-        _format_data_protection(machine),
+        _format_backup_and_snapshots(machine),
         machine.usage and f"Usage: {format_usage(machine.usage)}",
         separator="\n  ",
     )
@@ -85,7 +89,7 @@ def _format_status(machine: Machine) -> str:
     )
 
 
-def _format_flags(machine: Machine) -> str:
+def _format_details_column(machine: Machine) -> str:
     """Format the last column: whatever is known of a machine without further requests."""
     lock = machine.lock and f"locked ({machine.lock})"
     if machine.status == "stopped" and machine.lock == "suspended":
@@ -119,7 +123,7 @@ def _format_fullest_disk(machine: Machine) -> str:
     return f"fullest disk {quote(disk.mountpoint)} {format_bytes(disk.total, disk.used)}"
 
 
-def _format_stop(machine: Machine) -> str:
+def _format_stop_time_and_cause(machine: Machine) -> str:
     if machine.off_since_time:
         return join_present(
             f"Stopped since {machine.off_since_time}", machine.stopped_by, separator=": "
@@ -138,7 +142,7 @@ def _format_addresses(machine: Machine) -> str:
     return f"IP: {', '.join(machine.addresses)}{more}" if machine.addresses else ""
 
 
-def _format_setup(machine: Machine) -> str:
+def _format_disks_and_boot_details(machine: Machine) -> str:
     free = machine.node_memory_free
     at_boot = "yes" if machine.starts_at_boot else "no"
     return join_present(
@@ -154,7 +158,7 @@ def _format_pending_changes(machine: Machine) -> str:
     return changes and f"Pending until the next start: {changes}"
 
 
-def _format_data_protection(machine: Machine) -> str:
+def _format_backup_and_snapshots(machine: Machine) -> str:
     backup = machine.last_backup_time and f"Last backup: {machine.last_backup_time}"
     if backup and machine.backup_leaves_out:
         backup += f", without {', '.join(machine.backup_leaves_out)}"
@@ -221,6 +225,6 @@ def _format_cpu_usage(usage: float | None) -> str:
     return "?" if usage is None else format_percent(usage)
 
 
-def _format_fill(total: int, used: int | None) -> str:
+def _format_used_of_total(total: int, used: int | None) -> str:
     """Format used and total bytes, with a question mark if the usage is unknown."""
     return f"? of {format_bytes(total)}" if used is None else format_bytes(total, used)

@@ -6,7 +6,9 @@ from typing import Any
 from ..models import Machine, Usage
 from ..usage.figures import FULL_COVERAGE
 
-FULL_ROW_LIMIT = 50  # in a longer list, a machine omits default values and repeated information
+MAX_MACHINES_WITH_ALL_FIELDS = (
+    50  # in a longer list, a machine omits default values and repeated information
+)
 REQUIRED_ROW_FIELDS = (  # programs expect these in every machine of a shorter list
     "name",
     "cpu",
@@ -22,13 +24,15 @@ REQUIRED_ROW_FIELDS = (  # programs expect these in every machine of a shorter l
 MACHINE_DEFAULTS = {field.name: field.default for field in fields(Machine)}
 REQUIRED_USAGE_FIELDS = ("cpu_average", "cpu_peak")
 # With these limits, the rows of a list with a period fit into one answer.
-FULL_USAGE_LIMIT = 35  # a longer list has the time of the CPU peak only, and only as text
-ALL_PEAKS_LIMIT = 70  # a longer list has the CPU peak only, without its time
+MAX_MACHINES_WITH_ALL_PEAK_TIMES = (
+    35  # a longer list has the time of the CPU peak only, and only as text
+)
+MAX_MACHINES_WITH_ALL_PEAKS = 70  # a longer list has the CPU peak only, without its time
 
 
 def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
     """Convert a machine to a dict without most fields that have their default value."""
-    is_long = list_length > FULL_ROW_LIMIT
+    is_long = list_length > MAX_MACHINES_WITH_ALL_FIELDS
     required = () if is_long else REQUIRED_ROW_FIELDS
     row = {
         key: value
@@ -36,14 +40,14 @@ def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
         if key in required or value != MACHINE_DEFAULTS[key]
     }
     if is_long:
-        for key in _redundant_fields(machine):
+        for key in _find_redundant_fields(machine):
             row.pop(key, None)
     if machine.usage:
         row["usage"] = _to_usage_row(machine.usage, list_length)
     return row
 
 
-def _redundant_fields(machine: Machine) -> list[str]:
+def _find_redundant_fields(machine: Machine) -> list[str]:
     """Return the details that only repeat other fields of a machine."""
     keys = ["last_backup_time", "oldest_snapshot_time"]
     if machine.disks_on == " and ".join(machine.storages):  # none of them has a problem
@@ -61,7 +65,7 @@ def _to_usage_row(usage: Usage, list_length: int) -> dict[str, Any]:
         for key, value in vars(usage).items()
         if value is not None or key in REQUIRED_USAGE_FIELDS
     }
-    if list_length <= FULL_USAGE_LIMIT:
+    if list_length <= MAX_MACHINES_WITH_ALL_PEAK_TIMES:
         return row
     if usage.coverage >= FULL_COVERAGE:
         del row["coverage"]
@@ -69,7 +73,7 @@ def _to_usage_row(usage: Usage, list_length: int) -> dict[str, Any]:
         del row["running_share"]
     omitted_suffixes: tuple[str, ...] = ("_peak_at", "_peak_time")
     kept = "cpu_peak_time"
-    if list_length > ALL_PEAKS_LIMIT:
+    if list_length > MAX_MACHINES_WITH_ALL_PEAKS:
         omitted_suffixes += ("_peak",)
         kept = "cpu_peak"
     return {key: row[key] for key in row if key == kept or not key.endswith(omitted_suffixes)}

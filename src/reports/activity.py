@@ -13,7 +13,7 @@ CONFIG_NOTE = "Most configuration changes leave no task."
 FULL_HISTORY_NOTE = f"{CONFIG_NOTE} Older backup jobs are not listed."
 
 
-def activity_title(selection: Selection) -> str:
+def format_timeline_title(selection: Selection) -> str:
     if selection.period:
         return PERIOD_ACTIVITY
     is_full_history = len(selection.shown) <= MAX_FULL_HISTORIES
@@ -32,8 +32,8 @@ def fetch_destroyed_machines(selection: Selection) -> Details:
         return Details()
     existing_ids = {machine.vm_id for machine in selection.all_machines}
     ids = [int(word) for word in filters.name.split() if word.isdecimal() and history.for_id(word)]
-    if not ids and not any(map(filters.has_name, (m.name for m in selection.all_machines))):
-        ids = fetch_destroyed_ids(reader, history, filters.has_name)
+    if not ids and not any(map(filters.matches_name, (m.name for m in selection.all_machines))):
+        ids = fetch_destroyed_ids(reader, history, filters.matches_name)
     missing_ids = [vm_id for vm_id in dict.fromkeys(ids) if vm_id not in existing_ids]
     if not missing_ids:
         return Details()

@@ -7,7 +7,7 @@ from ..text.formatting import format_percent, join_truncated, pluralize
 from ..text.sanitize import quote
 from ..usage.rankings import format_all_machines
 
-MIN_FULLEST = 5  # and all others that are nearly full
+MIN_LISTED_FILE_SYSTEMS = 5  # and all others that are nearly full
 
 
 def describe_details(machines: list[Machine]) -> list[str]:
@@ -21,9 +21,9 @@ def describe_details(machines: list[Machine]) -> list[str]:
 
 def _describe_file_systems(machines: list[Machine]) -> list[str]:
     running = [machine for machine in machines if machine.runs]
-    known = [(machine, disk) for machine in running if (disk := _fullest_disk(machine))]
+    known = [(machine, disk) for machine in running if (disk := _find_fullest_file_system(machine))]
     known.sort(key=lambda item: -item[1].fullness)
-    count = max(MIN_FULLEST, sum(disk.fullness >= FULL for _, disk in known))
+    count = max(MIN_LISTED_FILE_SYSTEMS, sum(disk.fullness >= FULL for _, disk in known))
     fullest = ", ".join(
         f"{machine.short} {quote(disk.mountpoint)} {format_percent(disk.fullness)}"
         for machine, disk in known[:count]
@@ -32,7 +32,7 @@ def _describe_file_systems(machines: list[Machine]) -> list[str]:
     return lines + _describe_unknown("File system usage is", len(running) - len(known), "running ")
 
 
-def _fullest_disk(machine: Machine) -> FileSystem | None:
+def _find_fullest_file_system(machine: Machine) -> FileSystem | None:
     if machine.fullest_disk or not (machine.disk_used and machine.disk_total):
         return machine.fullest_disk
     return FileSystem("/", machine.disk_used, machine.disk_total)

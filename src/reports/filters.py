@@ -51,7 +51,7 @@ class Filters:
     pool: str | None = None  # includes nested pools: lab also matches lab/web
 
     @property
-    def reboot_candidate(self) -> str | None:
+    def node_to_reboot(self) -> str | None:
         """The node, if the filters select everything that runs on it, as before a reboot."""
         wants_running = self.status in (None, "running")
         return self.node if wants_running and not (self.name or self.tag or self.pool) else None
@@ -68,35 +68,37 @@ class Filters:
         """Return True if a machine passes all filters. The node filter is not applied here."""
         return (
             self.status in (None, machine.status)
-            and self._matches_name(machine)
-            and self._matches_tag(machine)
-            and self._matches_pool(machine)
+            and self._passes_name_filter(machine)
+            and self._passes_tag_filter(machine)
+            and self._passes_pool_filter(machine)
         )
 
-    def has_id(self, machine: Machine) -> bool:
+    def matches_id(self, machine: Machine) -> bool:
         """Return True if the name filter contains the machine's ID as a word."""
         return str(machine.vm_id) in (self.name or "").split()
 
-    def _matches_name(self, machine: Machine) -> bool:
-        if not self.name or self.has_id(machine):
+    def _passes_name_filter(self, machine: Machine) -> bool:
+        if not self.name or self.matches_id(machine):
             return True
         # Scripts tag machines with their IP addresses, which helps where there is no guest agent.
-        if IPV4_ADDRESS.fullmatch(self.name) and _numbers(self.name) in map(_numbers, machine.tags):
+        if IPV4_ADDRESS.fullmatch(self.name) and _extract_numbers(self.name) in map(
+            _extract_numbers, machine.tags
+        ):
             return True
-        return self.has_name(machine.name)
+        return self.matches_name(machine.name)
 
-    def has_name(self, machine_name: str | None) -> bool:
+    def matches_name(self, machine_name: str | None) -> bool:
         """Return True if the name filter matches a machine's name."""
         wanted, name = self.name or "", normalize_name(machine_name)
         host = wanted.partition(".")[0]  # web1.example.com finds the machine web1
         return normalize_name(wanted) in name or normalize_name(host) == name
 
-    def _matches_tag(self, machine: Machine) -> bool:
+    def _passes_tag_filter(self, machine: Machine) -> bool:
         if not self.tag or not normalize_name(self.tag):
             return True
         return any(_is_same_tag(self.tag, tag) for tag in machine.tags)
 
-    def _matches_pool(self, machine: Machine) -> bool:
+    def _passes_pool_filter(self, machine: Machine) -> bool:
         wanted, pool = normalize_name(self.pool), normalize_name(machine.pool)
         return wanted in ("", pool) or pool.startswith(f"{wanted}/")
 
@@ -129,7 +131,7 @@ def normalize_name(name: str | None) -> str:
     return (name or "").lower().translate(DROP_PUNCTUATION)
 
 
-def _numbers(text: str) -> list[str]:
+def _extract_numbers(text: str) -> list[str]:
     return re.findall(r"\d+", text)
 
 
@@ -137,7 +139,7 @@ def _is_same_tag(first: str, second: str) -> bool:
     """Compare tags without punctuation, but keep 10.0.1.12 distinct from 10.0.11.2."""
     if normalize_name(first) != normalize_name(second):
         return False
-    first_numbers, second_numbers = _numbers(first), _numbers(second)
+    first_numbers, second_numbers = _extract_numbers(first), _extract_numbers(second)
     # The counts differ if the punctuation was left out, as in ubuntu2204 for ubuntu-22.04.
     return first_numbers == second_numbers or len(first_numbers) != len(second_numbers)
 
@@ -159,14 +161,14 @@ def suggest_alternatives(filters: Filters, machines: list[Machine]) -> list[str]
         quoted = quote(sanitize(wanted))
         if matches:
             notes.append(f"On its own, the {key} {quoted} matches {join_truncated(matches)}.")
-        elif similar := _similar_names(wanted, values):
+        elif similar := _find_similar_names(wanted, values):
             notes.append(f"Similar {key}s: {', '.join(similar)}.")
         else:
             notes.append(f"No {key} is similar to {quoted}. Try without the {key} filter.")
     return notes
 
 
-def _similar_names(wanted: str, names: Iterable[str | None]) -> list[str]:
+def _find_similar_names(wanted: str, names: Iterable[str | None]) -> list[str]:
     """Return the names that contain or resemble a word of `wanted`, ignoring their domains."""
     names_by_key = {normalize_name(name.partition(".")[0]): name for name in names if name}
     keys: list[str] = []
@@ -176,7 +178,7 @@ def _similar_names(wanted: str, names: Iterable[str | None]) -> list[str]:
     return [names_by_key[key] for key in dict.fromkeys(keys)][:MAX_SUGGESTIONS]
 
 
-def filter_caveats(filters: Filters, machines: list[Machine]) -> list[str]:
+def describe_filter_caveats(filters: Filters, machines: list[Machine]) -> list[str]:
     """Return notes about relevant machines that the filters hide or may have missed."""
     candidates = [machine for machine in machines if filters.node in (None, machine.node)]
     notes = []
@@ -190,13 +192,14 @@ def filter_caveats(filters: Filters, machines: list[Machine]) -> list[str]:
         if frozen:
             notes.append(f"Not running, but still using memory: {join_truncated(frozen)}.")
     unnamed = [str(machine.vm_id) for machine in candidates if machine.name is None]
-    matched_by_id = any(map(filters.has_id, candidates))  # IDs are unique, so nothing was missed
+    # IDs are unique, so a match by ID means that no machine was missed.
+    matched_by_id = any(map(filters.matches_id, candidates))
     if unnamed and not matched_by_id and (filters.name or filters.tag or filters.pool):
-        notes.append(_describe_unnamed(unnamed))
+        notes.append(_describe_machines_without_name(unnamed))
     return notes
 
 
-def _describe_unnamed(vm_ids: list[str]) -> str:
+def _describe_machines_without_name(vm_ids: list[str]) -> str:
     if len(vm_ids) == 1:
         return f"Machine {vm_ids[0]} might also match: its name, tags and pool are unavailable."
     ids = join_truncated(vm_ids)

@@ -40,11 +40,11 @@ def fetch_guest_details(selection: Selection) -> Details:
             if file_system.mountpoint in ROOT_MOUNTPOINTS:
                 details.update(vm, disk_used=file_system.used, disk_total=file_system.total)
         if fullest and fullest.fullness >= FULL:
-            details.problems += _explain_unused_growth(selection, vm, fullest, mounted)
+            details.problems += _explain_unused_disk_space(selection, vm, fullest, mounted)
     return details
 
 
-def _explain_unused_growth(
+def _explain_unused_disk_space(
     selection: Selection, vm: Machine, fullest: FileSystem, mounted: list[FileSystem]
 ) -> list[str]:
     """Say if a VM's virtual disk was resized but the guest's file system was not."""
@@ -69,7 +69,9 @@ def describe_missing_addresses(
     """Say which guests have no known IP address, with one line per reason."""
     names_by_reason: dict[str, list[str]] = defaultdict(list)
     for machine in machines:
-        names_by_reason[_describe_reason(responses.get(machine.vm_id))].append(machine.short)
+        names_by_reason[_describe_why_address_is_unknown(responses.get(machine.vm_id))].append(
+            machine.short
+        )
     lines = []
     for reason, names in names_by_reason.items():
         guests = (
@@ -79,7 +81,7 @@ def describe_missing_addresses(
     return lines
 
 
-def _describe_reason(response: tuple[str, ...] | ProxmoxError | None) -> str:
+def _describe_why_address_is_unknown(response: tuple[str, ...] | ProxmoxError | None) -> str:
     if response is None:
         return "not running"
     if not isinstance(response, ProxmoxError):

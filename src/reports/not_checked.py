@@ -19,7 +19,7 @@ HIDDEN_WITHOUT_PRIVILEGE = {
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 
 
-def format_gaps(reader: ClusterReader) -> list[str]:
+def format_not_checked(reader: ClusterReader) -> list[str]:
     """Format the call's gaps, with one line for all that share their reason and their nodes."""
     nodes_by_gap: dict[tuple[str, str], set[str]] = defaultdict(set)
     for gap in reader.gaps:
@@ -35,7 +35,7 @@ def format_gaps(reader: ClusterReader) -> list[str]:
     ]
 
 
-def format_gap_advice(reader: ClusterReader) -> list[str]:
+def format_not_checked_advice(reader: ClusterReader) -> list[str]:
     """Return each distinct piece of advice about the call's gaps."""
     advice = [gap.advice for gap in reader.gaps if gap.advice]
     if any(gap.timed_out for gap in reader.gaps):
@@ -43,11 +43,11 @@ def format_gap_advice(reader: ClusterReader) -> list[str]:
     return list(dict.fromkeys(advice))
 
 
-def format_gap_notes(reader: ClusterReader) -> list[str]:
+def format_not_checked_note(reader: ClusterReader) -> list[str]:
     """Return the gaps and the advice as one note, for lists that have no `not_seen` field."""
-    if not (gaps := format_gaps(reader)):
+    if not (gaps := format_not_checked(reader)):
         return []
-    return [" ".join([f"Not checked: {'; '.join(gaps)}.", *format_gap_advice(reader)])]
+    return [" ".join([f"Not checked: {'; '.join(gaps)}.", *format_not_checked_advice(reader)])]
 
 
 def record_optional_timeouts(reader: ClusterReader) -> None:
@@ -57,7 +57,7 @@ def record_optional_timeouts(reader: ClusterReader) -> None:
         reader.gaps.add("some details", reader.timeouts[node], node)
 
 
-def check_visibility(reader: ClusterReader, *paths: str) -> None:
+def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
     """Record a gap for each of these ACL paths on which the token lacks its audit privilege."""
     required = {path: HIDDEN_WITHOUT_PRIVILEGE[path][0] for path in paths}
     for path, privilege in missing_privileges(reader.fetch(PERMISSIONS), required).items():

@@ -64,7 +64,7 @@ def to_period(span: Span, resolution: int | None, times: TimeFormatter) -> Perio
     )
 
 
-def period_section(period: Period, times: TimeFormatter) -> Section:
+def build_period_section(period: Period, times: TimeFormatter) -> Section:
     """State the period that was used, and how precise its usage figures are."""
     span = times.format_span(period.since, period.until)
     duration = format_duration(period.until - period.since)

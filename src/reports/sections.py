@@ -38,6 +38,6 @@ def format_problems(findings: Iterable[Finding]) -> list[str]:
     ]
 
 
-def flatten(sections: Iterable[Section]) -> list[str]:
+def flatten_sections(sections: Iterable[Section]) -> list[str]:
     """Return the lines of all sections, as the `notes` of the structured content."""
     return [line for section in sections for line in section.lines]

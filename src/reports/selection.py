@@ -73,14 +73,14 @@ class Selection:
         return len(self.shown) > MAX_DETAILED_MACHINES
 
     @property
-    def is_too_long(self) -> bool:
+    def is_too_long_for_details(self) -> bool:
         """Whether the list has too many machines for any request per machine."""
         return len(self.shown) > MAX_BULK_MACHINES
 
     @property
     def is_detailed(self) -> bool:
         """Whether the list has the details that need requests per machine."""
-        return not self.is_long or (self.wants_details and not self.is_too_long)
+        return not self.is_long or (self.wants_details and not self.is_too_long_for_details)
 
     def with_details(self, details: Details) -> "Selection":
         """Return a copy whose machines have these details."""

@@ -70,7 +70,7 @@ def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
     else:
         start = _parse_argument("since", since, now, zone)
     if since == until and DATE.fullmatch(since):
-        end = min(now, _start_of_day(date.fromisoformat(since) + timedelta(days=1), zone))
+        end = min(now, _find_start_of_day(date.fromisoformat(since) + timedelta(days=1), zone))
     if start >= end:
         times = TimeFormatter(now, zone)
         raise _InvalidTimeError(
@@ -111,21 +111,21 @@ def _parse_time(text: str, now: float, zone: tzinfo) -> float:
         return now - sum(float(count) * UNIT_SECONDS[unit[0].lower()] for count, unit in parts)
     if match := CLOCK_TIME.fullmatch(text):
         hour, minute, second = map(int, match.groups("0"))
-        return _most_recent(time(hour, minute, second), now, zone)
+        return _find_last_occurrence(time(hour, minute, second), now, zone)
     if DATE.fullmatch(text):
-        return _start_of_day(date.fromisoformat(text), zone)
+        return _find_start_of_day(date.fromisoformat(text), zone)
     if match := DATE_TIME.fullmatch(text):
         parsed = datetime.fromisoformat(f"{match[1]}T{match[2].zfill(2)}{match[3]}")
         return parsed.timestamp() if parsed.tzinfo else _to_timestamp(parsed.replace(tzinfo=zone))
     raise _InvalidTimeError("is not in an accepted form")
 
 
-def _start_of_day(day: date, zone: tzinfo) -> float:
+def _find_start_of_day(day: date, zone: tzinfo) -> float:
     """Return the first moment of a day, even if daylight saving time skips or repeats midnight."""
     return datetime.combine(day, time(), zone).timestamp()
 
 
-def _most_recent(clock_time: time, now: float, zone: tzinfo) -> float:
+def _find_last_occurrence(clock_time: time, now: float, zone: tzinfo) -> float:
     """Return the last time at which the local clock showed `clock_time`."""
     local = datetime.combine(datetime.fromtimestamp(now, zone).date(), clock_time, zone)
     if local.timestamp() > now:

@@ -15,7 +15,7 @@ from ..settings import Settings
 from .cache import Request, ResponseCache
 from .connection import Connection, parse_node_from_path
 from .endpoint import Endpoint
-from .errors import error_from_exception, error_from_response, not_proxmox_error
+from .errors import build_not_proxmox_error, error_from_exception, error_from_response
 from .scheduler import Scheduler
 from .workers import WorkerPool
 
@@ -97,11 +97,11 @@ class Api:
         except ResourceException as error:
             raise error_from_response(error, url, node, self.settings) from None
         except (requests.TooManyRedirects, KeyError, TypeError, AttributeError):
-            raise not_proxmox_error(url) from None  # a redirect, or another service's JSON
+            raise build_not_proxmox_error(url) from None  # a redirect, or another service's JSON
         except requests.RequestException as error:
             raise error_from_exception(error, url, node, self.settings) from None
         if isinstance(data, dict) and isinstance(data.get("errors"), bytes):  # a non-JSON body
-            raise not_proxmox_error(url)
+            raise build_not_proxmox_error(url)
         return data
 
 

@@ -82,7 +82,7 @@ class _Entry:
         return response if self.endpoint.shows_problem(response) else None
 
     @property
-    def ttl(self) -> float:
+    def reusable_age(self) -> float:
         """The age in seconds up to which the entry may be reused. 0 means not at all."""
         response = self.request.response
         wakes_disks = self.endpoint.cost is Cost.WAKES_DISKS
@@ -117,7 +117,7 @@ class ResponseCache:
         max_age = endpoint.cache_ttl if endpoint.max_age is None else endpoint.max_age
         with self._lock:
             cached = self._entries.get(endpoint.key)
-            if cached and cached.age < min(cached.ttl, max_age):
+            if cached and cached.age < min(cached.reusable_age, max_age):
                 return cached.request
             request = Request(start(), cached.problem if cached else None)
             entry = _Entry(endpoint, request, time.monotonic(), time.time())

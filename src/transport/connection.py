@@ -15,7 +15,7 @@ from urllib3.exceptions import ProtocolError
 
 from ..models import ProxmoxError
 from ..settings import Settings
-from ..tls import tls_context
+from ..tls import create_tls_context
 
 CONNECT_TIMEOUT = 5.0
 READ_TIMEOUT = 31.0  # just above the 30 s after which Proxmox reports that a node timed out
@@ -34,7 +34,9 @@ class Connection(HTTPAdapter):
         self.date = ""  # the Date header of the latest response
         self._last_used = 0.0  # when something was last sent or received
         self._idle_lock = Lock()
-        self._tls_context = tls_context(settings.ca, settings.verify_ssl, DEFAULT_CA_BUNDLE_PATH)
+        self._tls_context = create_tls_context(
+            settings.ca, settings.verify_ssl, DEFAULT_CA_BUNDLE_PATH
+        )
         super().__init__(pool_maxsize=MAX_CONNECTIONS)
 
     @property

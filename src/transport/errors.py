@@ -14,7 +14,7 @@ from ..models import ProxmoxError
 from ..settings import Settings
 from ..text.sanitize import quote_proxmox, sanitize
 from ..tls import EXPORT_CA_STEPS, RENEW_CA_STEPS
-from .permissions import POWER_PRIVILEGE, missing_privilege_error
+from .permissions import POWER_PRIVILEGE, build_missing_privilege_error
 
 # requests raises this for a socks5:// proxy, because its optional SOCKS package is not installed.
 SOCKS_ERROR = requests.exceptions.InvalidSchema
@@ -99,7 +99,7 @@ TRUST_CA_ADVICE = (
 
 def error_from_exception(error: Exception, url: str, node: str, settings: Settings) -> ProxmoxError:
     """Build the error for a request that got no response. It is `lost` if it may have arrived."""
-    causes = list(_exception_chain(error))
+    causes = list(_walk_exception_chain(error))
     lost = not any(isinstance(cause, ERRORS_BEFORE_SENDING) for cause in causes)
     target = f"node {node} through {url}" if node and lost else url
     for cause in causes:
@@ -130,14 +130,14 @@ def _describe_certificate_error(
     return error.verify_message, TRUST_CA_ADVICE
 
 
-def _exception_chain(error: Any) -> Iterator[BaseException]:
+def _walk_exception_chain(error: Any) -> Iterator[BaseException]:
     """Yield an exception and all the exceptions that requests and urllib3 wrapped in it."""
     while isinstance(error, BaseException):
         yield error
         error = error.__cause__ or next(iter(error.args), None)
 
 
-def not_proxmox_error(url: str, status: int = 0) -> ProxmoxError:
+def build_not_proxmox_error(url: str, status: int = 0) -> ProxmoxError:
     """Build the error for a response that does not come from the Proxmox VE API."""
     return ProxmoxError(
         f"The response from {url} is not from the Proxmox VE API. It may come from a login page, "
@@ -159,12 +159,12 @@ def error_from_response(
             if isinstance(reason, str):  # for an empty body, proxmoxer puts bytes here
                 detail += f" {parameter}: {reason}"
     detail = sanitize(detail.replace(settings.token_secret, "***"), 300)
-    result = _error_for_status(status, detail, url, node, settings)
+    result = _build_error_for_status(status, detail, url, node, settings)
     result.detail = detail
     return result
 
 
-def _error_for_status(
+def _build_error_for_status(
     status: int, detail: str, url: str, node: str, settings: Settings
 ) -> ProxmoxError:
     quotation = quote_proxmox(detail) if detail else "Proxmox gave no reason"
@@ -183,10 +183,10 @@ def _error_for_status(
         )
     if status == 403:
         if missing := re.search(rf"\((/\S*), ([\w.]+\.Audit|{POWER_PRIVILEGE})", detail):
-            return missing_privilege_error(missing[1], missing[2], settings)
+            return build_missing_privilege_error(missing[1], missing[2], settings)
         # Proxmox names no privilege if any of several would do. Sys.Audit on / is one of them.
         if detail == "Permission check failed":
-            return missing_privilege_error("/", "Sys.Audit", settings)
+            return build_missing_privilege_error("/", "Sys.Audit", settings)
         advice = "Check the token's privileges, and whether a proxy or firewall blocks the request."
         return ProxmoxError(f"{url} denied the request. {quotation}", advice, status)
     if status in (400, 501):  # 501: this version lacks the endpoint
@@ -213,4 +213,4 @@ def _error_for_status(
             status,
             lost=status > 595,
         )
-    return not_proxmox_error(url, status)
+    return build_not_proxmox_error(url, status)

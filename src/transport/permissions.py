@@ -40,7 +40,7 @@ def has_privilege(permissions: Permissions, path: str, privilege: str) -> bool:
     return bool(propagates) if re.fullmatch(r"/\w+", path) else propagates is not None
 
 
-def audit_grant_commands(permissions: Permissions, settings: Settings) -> list[str]:
+def format_audit_grant_commands(permissions: Permissions, settings: Settings) -> list[str]:
     """Return the commands that grant the missing read-only privileges.
 
     They grant PVEAuditor on /. If the token already has the privilege on /, a role on a lower path
@@ -49,7 +49,7 @@ def audit_grant_commands(permissions: Permissions, settings: Settings) -> list[s
     grants: dict[str, str] = {}
     for path, privilege in missing_privileges(permissions, AUDIT_PRIVILEGES).items():
         grants.setdefault(path if permissions.get("/", {}).get(privilege) else "/", privilege)
-    return grant_commands(grants, settings)
+    return format_grant_commands(grants, settings)
 
 
 def format_privileges(privileges: dict[str, str]) -> str:
@@ -57,10 +57,12 @@ def format_privileges(privileges: dict[str, str]) -> str:
     return ", ".join(f"{privilege} on {path}" for path, privilege in privileges.items())
 
 
-def missing_privilege_error(path: str, privilege: str, settings: Settings) -> ProxmoxError:
+def build_missing_privilege_error(path: str, privilege: str, settings: Settings) -> ProxmoxError:
     """Build the error for a missing privilege, with instructions for granting it."""
     base = "/vms" if privilege.startswith("VM.") else "/"
-    commands = grant_commands({path if privilege == POWER_PRIVILEGE else base: privilege}, settings)
+    commands = format_grant_commands(
+        {path if privilege == POWER_PRIVILEGE else base: privilege}, settings
+    )
     advice = f"To grant it, run as root on a node: {'; '.join(commands)}"
     if privilege == "VM.GuestAgent.Audit":  # the token may see the machine only through a pool
         advice = (
@@ -71,7 +73,7 @@ def missing_privilege_error(path: str, privilege: str, settings: Settings) -> Pr
     return ProxmoxError(message, advice, 403, privilege=privilege)
 
 
-def grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
+def format_grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
     """Return the commands that grant each path's privilege to the token and to its user.
 
     A role on a path replaces inherited roles, so McpPower is always granted with PVEAuditor. A

@@ -94,7 +94,7 @@ class ClusterReader:
         for node in self.nodes:
             if matches_node_name(node, name):
                 return node
-        raise unknown_node_error(name, self.nodes)
+        raise build_unknown_node_error(name, self.nodes)
 
     def prefetch(self, *endpoints: Endpoint[Any], nodes: Collection[str] = ()) -> None:
         """Start requests in the background. A path with {node} is requested from each node."""
@@ -195,5 +195,5 @@ def matches_node_name(node: str, name: str) -> bool:
     return node.lower() == name.partition(".")[0].lower()
 
 
-def unknown_node_error(node: str, nodes: Iterable[str]) -> ProxmoxError:
+def build_unknown_node_error(node: str, nodes: Iterable[str]) -> ProxmoxError:
     return ProxmoxError(f"Node {node} does not exist", f"Known nodes: {', '.join(sorted(nodes))}.")

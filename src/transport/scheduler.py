@@ -26,7 +26,7 @@ HEAD_START = 0.1  # seconds for a slow request to reach its worker before the ne
 
 
 @dataclass(eq=False)
-class _Request:
+class _ScheduledRequest:
     node: str  # "" for a cluster-wide path, which the node that we connect to serves
     cost: Cost
     future: Future[Any] | None = None
@@ -37,7 +37,7 @@ class _Request:
         """Seconds since the request was sent, or 0 if it has not been sent yet."""
         return 0 if self.sent is None else time.monotonic() - self.sent
 
-    def shares_node_with(self, other: "_Request") -> bool:
+    def shares_node_with(self, other: "_ScheduledRequest") -> bool:
         return self.node == other.node or not self.node or not other.node
 
 
@@ -45,12 +45,12 @@ class Scheduler:
     """Start requests in the background, on each node in the order of their cost."""
 
     def __init__(self) -> None:
-        self._requests: dict[Cost, list[_Request]] = {cost: [] for cost in Cost}
+        self._requests: dict[Cost, list[_ScheduledRequest]] = {cost: [] for cost in Cost}
         self._lock = Lock()
 
     def submit(self, pool: WorkerPool, endpoint: Endpoint[Any], send: Callable[[], T]) -> Future[T]:
         """Call `send` in a thread of the pool when it is the request's turn."""
-        request = _Request(parse_node_from_path(endpoint.path), endpoint.cost)
+        request = _ScheduledRequest(parse_node_from_path(endpoint.path), endpoint.cost)
         request.future = future = pool.submit(self._send_in_turn, request, send)
         with self._lock:
             self._requests[request.cost].append(request)
@@ -62,31 +62,35 @@ class Scheduler:
             for requests in self._requests.values():
                 requests[:] = [r for r in requests if r.future and not r.future.done()]
 
-    def _send_in_turn(self, request: _Request, send: Callable[[], T]) -> T:
+    def _send_in_turn(self, request: _ScheduledRequest, send: Callable[[], T]) -> T:
         if request.cost is not Cost.CHEAP:
-            self._wait_for_cheaper(request)
-        self._give_head_start(request)
+            self._wait_for_cheaper_requests(request)
+        self._wait_for_slow_head_start(request)
         request.sent = time.monotonic()
         return send()
 
-    def _wait_for_cheaper(self, request: _Request) -> None:
+    def _wait_for_cheaper_requests(self, request: _ScheduledRequest) -> None:
         """Wait until every cheaper request has been answered, or at least accepted."""
         deadline = time.monotonic() + MAX_DELAY
         cheaper = [cost for cost in Cost if cost < request.cost]
         while (remaining := deadline - time.monotonic()) > 0:
-            pending = self._pending(request, cheaper)
+            pending = self._find_competing_requests(request, cheaper)
             recent = [future for other, future in pending.items() if other.age < ACCEPT_TIME]
             if not recent:
                 return
             wait(recent, min(remaining, POLL_INTERVAL))
 
-    def _give_head_start(self, request: _Request) -> None:
+    def _wait_for_slow_head_start(self, request: _ScheduledRequest) -> None:
         """Wait if a slow request has only just been sent."""
-        for other, future in self._pending(request, [Cost.SLOW, Cost.WAKES_DISKS]).items():
+        for other, future in self._find_competing_requests(
+            request, [Cost.SLOW, Cost.WAKES_DISKS]
+        ).items():
             if other.sent is not None and 0 <= other.age < HEAD_START:
                 wait([future], HEAD_START - other.age)
 
-    def _pending(self, request: _Request, costs: list[Cost]) -> dict[_Request, Future[Any]]:
+    def _find_competing_requests(
+        self, request: _ScheduledRequest, costs: list[Cost]
+    ) -> dict[_ScheduledRequest, Future[Any]]:
         """Return the unfinished requests of these costs that compete for the same workers."""
         with self._lock:
             others = [other for cost in costs for other in self._requests[cost]]

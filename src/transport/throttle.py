@@ -23,28 +23,30 @@ class Throttle:
 
     Attributes:
         shares_rrd_queue: Send all requests for the RRD data of nodes and guests through one queue.
-        queues_all_guest_requests: Throttle every request about a guest, per node.
+        throttles_all_guest_requests: Throttle every request about a guest, per node.
     """
 
     def __init__(self) -> None:
         self.shares_rrd_queue = False
-        self.queues_all_guest_requests = False
+        self.throttles_all_guest_requests = False
         self._pools: dict[str, WorkerPool] = {}
 
     def route(self, endpoint: Endpoint[Any]) -> tuple[WorkerPool | None, float]:
         """Return the pool for a request, or None if it is not throttled, and its timeout."""
         path, timeout = endpoint.path, endpoint.timeout
         if self.shares_rrd_queue and LOCAL_RRD_PATH.match(path):
-            return self._pool(RRD_QUEUE), max(timeout, RRD_QUEUE_TIMEOUT)
-        if self.queues_all_guest_requests and (
+            return self._get_or_create_pool(RRD_QUEUE), max(timeout, RRD_QUEUE_TIMEOUT)
+        if self.throttles_all_guest_requests and (
             endpoint.throttle_per_node or GUEST_PATH.match(path)
         ):
-            return self._pool(parse_node_from_path(path)), max(timeout, GUEST_QUEUE_TIMEOUT)
+            return self._get_or_create_pool(parse_node_from_path(path)), max(
+                timeout, GUEST_QUEUE_TIMEOUT
+            )
         if endpoint.throttle_per_node:
-            return self._pool(parse_node_from_path(path)), timeout
+            return self._get_or_create_pool(parse_node_from_path(path)), timeout
         return None, timeout
 
-    def _pool(self, queue: str) -> WorkerPool:
+    def _get_or_create_pool(self, queue: str) -> WorkerPool:
         if queue not in self._pools:
             self._pools[queue] = WorkerPool(MAX_CONCURRENT_REQUESTS, idle_timeout=0)
         return self._pools[queue]

@@ -297,12 +297,10 @@ def test_text_and_structured_content_give_the_time_of_the_last_backup(monkeypatc
 
 def test_reboot_impact_requires_a_list_of_all_running_machines_on_one_node() -> None:
     assert (
-        Filters("pve3").reboot_candidate
-        == Filters("pve3", status="running").reboot_candidate
-        == "pve3"
+        Filters("pve3").node_to_reboot == Filters("pve3", status="running").node_to_reboot == "pve3"
     )
     for field in fields(Filters)[1:]:
-        assert Filters("pve3", **{field.name: "other"}).reboot_candidate is None
+        assert Filters("pve3", **{field.name: "other"}).node_to_reboot is None
 
 
 TEXT_FIELDS = ("name", "lock", "tags", "pool", "hastate", "qmpstatus")

@@ -126,7 +126,7 @@ class Replay:
         patch.setattr(ProxmoxHttpSession, "request", _request)
         patch.setattr(HTTPAdapter, "send", self.send)
         # Nothing is encrypted here, and reading the public CAs takes longer than most calls.
-        patch.setattr("src.transport.connection.tls_context", lambda *_: None)
+        patch.setattr("src.transport.connection.create_tls_context", lambda *_: None)
 
     def send(self, request: Any, *, timeout: Any) -> requests.Response:
         self.clock.sleep(ROUND_TRIP)
