@@ -20,7 +20,7 @@ from tests.support.tasks import add_task
 from tests.support.transcripts import assert_golden, run_scenario
 
 
-def full_pool(recorded: Row) -> None:
+def freeze_vms_with_io_errors(recorded: Row) -> None:
     """Freeze one VM on a full thin pool, and another whose storage has free space again."""
     pool = {"type": "lvmthin", "active": 1, "used": 97, "total": 100}
     set_row("/nodes/pve1/storage", "storage", "fast", **pool)(recorded)
@@ -38,8 +38,8 @@ START_TASKS = [
     if response["path"].endswith("/tasks")
     for entry in response["data"]
 ]
-CONFIG = {"scsi0": "local:vm-102-disk-0,size=1G", "scsi1": "nas:vm-102-disk-1,size=8G"}
-CONFIG |= {"ide2": "local:iso/why-gone.iso,media=cdrom,size=400K"}
+VM_102_CONFIG = {"scsi0": "local:vm-102-disk-0,size=1G", "scsi1": "nas:vm-102-disk-1,size=8G"}
+VM_102_CONFIG |= {"ide2": "local:iso/why-gone.iso,media=cdrom,size=400K"}
 CONFLICTING_VM = {
     "vmid": 704,
     "name": "why704",
@@ -50,29 +50,29 @@ CONFLICTING_VM = {
 }
 
 
-MOUNTS = {"rootfs": "local:vm-201-disk-0,size=8G", "mp0": "/srv/gone,mp=/data"}
-RESTORED_STORAGE = set_row(
+CT_201_MOUNTS = {"rootfs": "local:vm-201-disk-0,size=8G", "mp0": "/srv/gone,mp=/data"}
+ACTIVE_AGAIN_STORAGE = set_row(
     "/nodes/pve1/storage", "storage", "nosuch", type="nfs", enabled=1, active=1
 )
 
 
-def slow_storages(recorded: Row) -> None:
+def delay_storage_list(recorded: Row) -> None:
     recorded["before"]["/nodes/pve1/storage"]["seconds"] = 20
 
 
-def failed_at_boot(title: str, reason: str, *overrides: Override) -> Scenario:
+def build_failed_boot_start_scenario(title: str, reason: str, *overrides: Override) -> Scenario:
     """Return a list_infrastructure scenario after root@pam failed to start VM 102."""
     failed = next(entry for entry in START_TASKS if reason in entry["status"])
     start = add_task(failed | {"id": "102", "node": "pve1"}, [])
-    return infrastructure_scenario(title, minute_after(failed), start, *overrides)
+    return infrastructure_scenario(title, set_time_to_minute_after(failed), start, *overrides)
 
 
-def minute_after(failed: Row) -> Override:
+def set_time_to_minute_after(failed: Row) -> Override:
     """Set the current time to one minute after a failed task."""
     return lambda recorded: recorded.update(now=failed["endtime"] + 60)
 
 
-def failed_start(
+def build_failed_start_scenario(
     reason: str,
     *overrides: Override,
     machine: str = "qemu/102",
@@ -90,25 +90,25 @@ def failed_start(
     return healthy_scenario(
         title or reason,
         "list_machines",
-        minute_after(failed),
+        set_time_to_minute_after(failed),
         add_task(failed | {"id": vm_id, "node": "pve1"}, log[0] if log else []),
-        set_response(f"/nodes/pve1/{machine}/config", config or CONFIG),
+        set_response(f"/nodes/pve1/{machine}/config", config or VM_102_CONFIG),
         *overrides,
         name=vm_id,
     )
 
 
-METRICS = "/cluster/metrics/export?history=1"
-WEB, DB, AGENT = "qemu/100", "qemu/300", "qemu/112"
+METRICS_PATH = "/cluster/metrics/export?history=1"
+WEB_VM, DB_VM, AGENT_VM = "qemu/100", "qemu/300", "qemu/112"
 
 
-def pressure_stall(**pressure: float) -> Override:
+def set_pressure_stall(**pressure: float) -> Override:
     """Set VM 100's pressure stall percentages by resource. Example: io=40."""
     metrics = {f"pressure{what}some": percent for what, percent in pressure.items()}
     return set_row("/nodes/pve1/qemu", "vmid", 100, **metrics)
 
 
-def disk_rates(**mib: int) -> Override:
+def set_disk_rates(**mib: int) -> Override:
     """Set the disk throughput of VMs in MiB/s. Example: vm300=180.
 
     A negative rate means that the VM was restarted, which reset its counters.
@@ -125,13 +125,13 @@ def disk_rates(**mib: int) -> Override:
     ]
 
     def override(recorded: Row) -> None:
-        for path in (METRICS, f"{METRICS}&node-list=pve1"):
+        for path in (METRICS_PATH, f"{METRICS_PATH}&node-list=pve1"):
             set_response(path, {"data": rows})(recorded)
 
     return override
 
 
-def shared_storage(storage: str) -> Override:
+def add_shared_storage(storage: str) -> Override:
     def override(recorded: Row) -> None:
         for node in ("pve1", "pve2", "pve3"):
             fields = {"type": "storage", "storage": storage, "node": node, "shared": 1}
@@ -140,17 +140,19 @@ def shared_storage(storage: str) -> Override:
     return override
 
 
-def full_memory(recorded: Row) -> None:
+def fill_node_memory(recorded: Row) -> None:
     set_row("/nodes", "node", "pve1", mem=22 << 30)(recorded)
     response_for(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
 
 
-def slow_vm_scenario(title: str, *overrides: Override) -> Scenario:
+def build_slow_vm_scenario(title: str, *overrides: Override) -> Scenario:
     """Return a scenario that lists VM 100 while it stalls, by default on I/O."""
-    return healthy_scenario(title, "list_machines", pressure_stall(io=40), *overrides, name="web")
+    return healthy_scenario(
+        title, "list_machines", set_pressure_stall(io=40), *overrides, name="web"
+    )
 
 
-def restore(vm_id: int, storage: str) -> list[Override]:
+def add_running_restore(vm_id: int, storage: str) -> list[Override]:
     """Add a running restore to a storage. The VM's config has no disks until it finishes."""
     upid = f"UPID:pve1:{vm_id}:"
     fields = {"id": f"{vm_id}", "type": "qmrestore", "node": "pve1", "starttime": RECORDED_AT - 600}
@@ -167,29 +169,31 @@ def restore(vm_id: int, storage: str) -> list[Override]:
     ]
 
 
-ON_NAS = (
-    shared_storage("nas"),
-    set_vm_disks(WEB, "nas"),
-    set_vm_disks(DB, "nas", node="pve2"),
-    set_vm_disks(AGENT, "fast"),
+DISKS_ON_NAS = (
+    add_shared_storage("nas"),
+    set_vm_disks(WEB_VM, "nas"),
+    set_vm_disks(DB_VM, "nas", node="pve2"),
+    set_vm_disks(AGENT_VM, "fast"),
 )
-SNAPSHOT = {"type": "qmsnapshot", "node": "pve1", "starttime": NOW, "status": "RUNNING"}
-BACKUP = {"type": "vzdump", "node": "pve1", "id": "112", "starttime": RECORDED_AT - 600}
-CONFIGS = {
+SNAPSHOT_TASK = {"type": "qmsnapshot", "node": "pve1", "starttime": NOW, "status": "RUNNING"}
+BACKUP_TASK = {"type": "vzdump", "node": "pve1", "id": "112", "starttime": RECORDED_AT - 600}
+RECORDED_CONFIGS = {
     (response["path"].split("/")[4], len(response["query"])): response["data"]
     for response in load_recording("causes/config")["answers"]
     if response["path"].endswith("/config")
 }
 
 
-def config(machine: str, recorded: str, node: str = "pve1", is_on: bool = True) -> Override:
+def use_recorded_config(
+    machine: str, recorded: str, node: str = "pve1", is_on: bool = True
+) -> Override:
     """Give a machine the recorded configuration of the VMID `recorded`."""
-    data = CONFIGS.get((recorded, 1)) or CONFIGS[recorded, 0]
+    data = RECORDED_CONFIGS.get((recorded, 1)) or RECORDED_CONFIGS[recorded, 0]
     query = "?current=1" if is_on else ""
     return set_response(f"/nodes/{node}/{machine}/config{query}", data)
 
 
-def reboot_scenario(
+def build_node_reboot_scenario(
     title: str, node: str, *overrides: Override, policy: str = "conditional"
 ) -> Scenario:
     votes = [{"node": name, "name": name, "quorum_votes": "1"} for name in ("pve1", "pve2", "pve3")]
@@ -204,7 +208,7 @@ def reboot_scenario(
     )
 
 
-def empty_pve3(recorded: Row) -> None:
+def remove_machines_from_pve3(recorded: Row) -> None:
     for path in ("/nodes/pve3/qemu", "/nodes/pve3/lxc"):
         set_response(path, [])(recorded)
     resources = response_for(recorded, "/cluster/resources")
@@ -213,13 +217,13 @@ def empty_pve3(recorded: Row) -> None:
     ]
 
 
-def hide_storages(recorded: Row) -> None:
+def hide_storages_from_token(recorded: Row) -> None:
     set_response("/access/permissions", {"/": {"Sys.Audit": 1, "VM.Audit": 1}})(recorded)
     resources = response_for(recorded, "/cluster/resources")
     resources["data"] = [entry for entry in resources["data"] if entry["type"] != "storage"]
 
 
-GPU = [
+GPU_PASSTHROUGH = [
     ["lxc.cgroup2.devices.allow", "c 226:* rwm"],
     ["lxc.mount.entry", "/dev/dri dev/dri none bind,optional,create=dir"],
     ["lxc.mount.entry", "/dev/net/tun dev/net/tun none bind,create=file"],
@@ -248,15 +252,15 @@ HA_RESOURCES = [
 ]
 
 
-def full_node_scenario(title: str, cache: int | None, *overrides: Override) -> Scenario:
+def build_full_memory_scenario(title: str, cache: int | None, *overrides: Override) -> Scenario:
     """Return a scenario for pve1 using 22 of 23.6 GiB. `cache` is the ZFS ARC size in GiB."""
     arc = {} if cache is None else {"arcsize": cache << 30}
     return healthy_scenario(
         title,
         "list_machines",
-        full_memory,
-        set_resource(WEB, memhost=9 << 30),
-        set_resource(DB, memhost=99 << 30),  # on another node
+        fill_node_memory,
+        set_resource(WEB_VM, memhost=9 << 30),
+        set_resource(DB_VM, memhost=99 << 30),  # on another node
         set_response(
             "/nodes/pve1/rrddata?timeframe=hour",
             [{"time": RECORDED_AT} | arc, {"time": RECORDED_AT + 60}],
@@ -270,45 +274,52 @@ def full_node_scenario(title: str, cache: int | None, *overrides: Override) -> S
 FAILED_START = {"upid": "UPID:pve1:1:1:1:qmstart:104:", "type": "qmstart", "id": "104"}
 FAILED_START |= {"node": "pve1", "user": "root@pam", "status": "no such bridge"}
 FAILED_START |= {"starttime": 1797530000, "endtime": 1797530000}
-USB = {
+USB_STORAGE = {
     "type": "storage",
     "storage": "usb",
     "node": "pve1",
     "plugintype": "dir",
     "status": "unknown",
 }
-RBD = USB | {"node": "pve2", "storage": "vms", "plugintype": "rbd", "status": "available"}
+RBD_STORAGE = USB_STORAGE | {
+    "node": "pve2",
+    "storage": "vms",
+    "plugintype": "rbd",
+    "status": "available",
+}
 SCENARIOS = {
     "memory": [
-        full_node_scenario("the ZFS cache fills the memory", 10),
-        full_node_scenario("machines fill the memory", 1, set_resource(AGENT, memhost=11 << 30)),
-        full_node_scenario("Proxmox VE 8 does not report the ZFS cache size", None),
+        build_full_memory_scenario("the ZFS cache fills the memory", 10),
+        build_full_memory_scenario(
+            "machines fill the memory", 1, set_resource(AGENT_VM, memhost=11 << 30)
+        ),
+        build_full_memory_scenario("Proxmox VE 8 does not report the ZFS cache size", None),
     ],
     "reboot": [
-        reboot_scenario(
+        build_node_reboot_scenario(
             "the node has no machines",
             "pve3",
-            empty_pve3,
+            remove_machines_from_pve3,
             set_response("/nodes/pve3/disks/list", [{"devpath": "/dev/sda", "health": "FAILED!"}]),
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "some machines start at boot, and some depend on the node",
             "pve1",
-            config("qemu/100", "700"),
-            config("qemu/112", "705"),
-            config("lxc/200", "714"),
-            config("qemu/103", "706"),
-            config("qemu/101", "700", is_on=False),
-            config("qemu/102", "705", is_on=False),
-            config("qemu/104", "700", is_on=False),
+            use_recorded_config("qemu/100", "700"),
+            use_recorded_config("qemu/112", "705"),
+            use_recorded_config("lxc/200", "714"),
+            use_recorded_config("qemu/103", "706"),
+            use_recorded_config("qemu/101", "700", is_on=False),
+            use_recorded_config("qemu/102", "705", is_on=False),
+            use_recorded_config("qemu/104", "700", is_on=False),
             set_row("/nodes/pve1/qemu", "vmid", 104, lock="backup"),
-            config("qemu/106", "700", is_on=False),
+            use_recorded_config("qemu/106", "700", is_on=False),
             set_row("/nodes/pve1/qemu", "vmid", 106, lock="snapshot"),
-            config("qemu/107", "700", is_on=False),
+            use_recorded_config("qemu/107", "700", is_on=False),
             set_row("/nodes/pve1/qemu", "vmid", 107, lock="snapshot"),
-            set_row("/cluster/tasks", "id", "107", **SNAPSHOT),
+            set_row("/cluster/tasks", "id", "107", **SNAPSHOT_TASK),
             set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
-            set_resource("storage/pve1/usb", **USB),
+            set_resource("storage/pve1/usb", **USB_STORAGE),
             set_response("/nodes/pve1/qemu/105/config", {"onboot": 1, "scsi0": "usb:disk,size=8G"}),
             set_response(
                 "/nodes/pve1/qemu/108/config", {"onboot": 1, "ide2": "old:iso/x,media=cdrom"}
@@ -316,45 +327,45 @@ SCENARIOS = {
             set_row("/nodes/pve1/qemu", "vmid", 103, status="paused"),
             add_task(FAILED_START, []),
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "Ceph is degraded",
             "pve2",
-            set_resource("storage/pve2/vms", **RBD),
+            set_resource("storage/pve2/vms", **RBD_STORAGE),
             set_response("/cluster/ceph/status", {"health": CEPH_DEGRADED}),
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "the Ceph and ZFS requests time out",
             "pve2",
-            set_resource("storage/pve2/vms", **RBD),
+            set_resource("storage/pve2/vms", **RBD_STORAGE),
             set_response("/cluster/ceph/status", None, 596, "Connection timed out"),
             set_response("/nodes/pve2/disks/zfs", None, 500, "got timeout"),
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "the other nodes are offline, and the token cannot see storages",
             "pve1",
             *(set_row("/nodes", "node", node, status="offline") for node in ("pve2", "pve3")),
-            hide_storages,
+            hide_storages_from_token,
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "the list of storages is unavailable",
             "pve1",
             set_response("/cluster/resources", None, 500, "got timeout"),
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "HA can migrate only some of the machines",
             "pve3",
-            set_response("/nodes/pve3/lxc/402/config?current=1", {"lxc": GPU}),
-            shared_storage("nas"),
+            set_response("/nodes/pve3/lxc/402/config?current=1", {"lxc": GPU_PASSTHROUGH}),
+            add_shared_storage("nas"),
             set_response(
                 "/nodes/pve3/qemu/400/config?current=1",
                 {"ide2": "nas:iso/x.iso,media=cdrom", "scsi0": "nas:vm-400-disk-0,size=8G"},
             ),
-            config("lxc/403", "714", "pve3"),
+            use_recorded_config("lxc/403", "714", "pve3"),
             set_row("/nodes/pve3/lxc", "vmid", 403, status="running"),
             set_resource("lxc/403", status="running", hastate="started"),
             policy="migrate",
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "HA has affinity rules, and the other nodes are in maintenance mode",
             "pve3",
             set_response("/cluster/ha/rules", HA_RULES),
@@ -362,13 +373,13 @@ SCENARIOS = {
             set_resource("node/pve2", hastate="maintenance"),
             policy="migrate",
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "one HA rule excludes a node, and the others are invalid or disabled",
             "pve3",
             set_response("/cluster/ha/rules", [AVOID_PVE1_RULE, BROKEN_RULE, DISABLED_RULE]),
             policy="migrate",
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "Proxmox VE 8 has groups, and a local disk is replicated",
             "pve3",
             set_response(
@@ -382,13 +393,13 @@ SCENARIOS = {
             ),
             policy="migrate",
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "the replication jobs are unavailable",
             "pve3",
             set_response("/cluster/replication", None, 500, "got timeout"),
             policy="migrate",
         ),
-        reboot_scenario(
+        build_node_reboot_scenario(
             "a QDevice keeps the last node quorate",
             "pve2",
             set_response("/cluster/config/qdevice", LAST_MAN_STANDING),
@@ -396,98 +407,106 @@ SCENARIOS = {
         ),
     ],
     "slow": [
-        slow_vm_scenario(
+        build_slow_vm_scenario(
             "a VM on another node writes to the same storage",
-            *ON_NAS,
-            disk_rates(vm100=3, vm112=500, vm300=180),
+            *DISKS_ON_NAS,
+            set_disk_rates(vm100=3, vm112=500, vm300=180),
         ),
-        slow_vm_scenario(
+        build_slow_vm_scenario(
             "the other VM has just restarted, which reset its counters",
-            *(*ON_NAS, disk_rates(vm100=3, vm300=-180)),
+            *(*DISKS_ON_NAS, set_disk_rates(vm100=3, vm300=-180)),
         ),
-        slow_vm_scenario(
+        build_slow_vm_scenario(
             "the storage is local, and only a backup is using it",
-            set_vm_disks(WEB, "fast"),
-            set_vm_disks(AGENT, "fast"),
-            disk_rates(vm100=0, vm112=0),
-            set_row("/cluster/tasks", "upid", "UPID:pve1:1", **BACKUP),
+            set_vm_disks(WEB_VM, "fast"),
+            set_vm_disks(AGENT_VM, "fast"),
+            set_disk_rates(vm100=0, vm112=0),
+            set_row("/cluster/tasks", "upid", "UPID:pve1:1", **BACKUP_TASK),
         ),
-        slow_vm_scenario(
+        build_slow_vm_scenario(
             "two restores are running, one of them to the same storage",
-            shared_storage("nas"),
-            set_vm_disks(WEB, "nas"),
-            *restore(105, "nas"),
-            *restore(106, "fast"),
-            disk_rates(vm100=0),
+            add_shared_storage("nas"),
+            set_vm_disks(WEB_VM, "nas"),
+            *add_running_restore(105, "nas"),
+            *add_running_restore(106, "fast"),
+            set_disk_rates(vm100=0),
         ),
-        slow_vm_scenario(
+        build_slow_vm_scenario(
             "another node has a storage of the same name",
-            shared_storage("nas"),
-            set_vm_disks(WEB, "nas", "fast"),
-            set_vm_disks(DB, "fast", node="pve2"),
-            disk_rates(vm300=180),
+            add_shared_storage("nas"),
+            set_vm_disks(WEB_VM, "nas", "fast"),
+            set_vm_disks(DB_VM, "fast", node="pve2"),
+            set_disk_rates(vm300=180),
         ),
-        slow_vm_scenario(
+        build_slow_vm_scenario(
             "the VM's configuration is unavailable",
             set_response("/nodes/pve1/qemu/100/config?current=1", None, 500, "got timeout"),
         ),
-        slow_vm_scenario(
+        build_slow_vm_scenario(
             "other VMs use the CPU, and the busiest is on another node",
-            pressure_stall(cpu=60),
-            set_resource(AGENT, cpu=0.9, maxcpu=2),
-            set_resource(DB, cpu=0.9, maxcpu=64),
+            set_pressure_stall(cpu=60),
+            set_resource(AGENT_VM, cpu=0.9, maxcpu=2),
+            set_resource(DB_VM, cpu=0.9, maxcpu=64),
         ),
-        slow_vm_scenario(
+        build_slow_vm_scenario(
             "the VM has a CPU limit",
-            pressure_stall(cpu=60),
+            set_pressure_stall(cpu=60),
             set_response("/nodes/pve1/qemu/100/config?current=1", {"cpulimit": "0.5"}),
         ),
-        slow_vm_scenario(
+        build_slow_vm_scenario(
             "other VMs use the memory",
-            pressure_stall(memory=60),
-            full_memory,
-            set_resource(AGENT, memhost=9 << 30),
+            set_pressure_stall(memory=60),
+            fill_node_memory,
+            set_resource(AGENT_VM, memhost=9 << 30),
         ),
     ],
     "frozen": [
         infrastructure_scenario(
-            "a thin pool is full, and another storage has free space again", full_pool
+            "a thin pool is full, and another storage has free space again",
+            freeze_vms_with_io_errors,
         ),
         healthy_scenario(
-            "the same state in list_machines", "list_machines", full_pool, status="io-error"
+            "the same state in list_machines",
+            "list_machines",
+            freeze_vms_with_io_errors,
+            status="io-error",
         ),
         healthy_scenario(
             "a shared storage is inactive on one node",
             "list_machines",
-            set_resource(WEB, status="io-error"),
-            set_resource(DB, status="io-error"),
-            set_vm_disks(WEB, "nas"),
-            set_vm_disks(DB, "nas", node="pve2"),
+            set_resource(WEB_VM, status="io-error"),
+            set_resource(DB_VM, status="io-error"),
+            set_vm_disks(WEB_VM, "nas"),
+            set_vm_disks(DB_VM, "nas", node="pve2"),
             set_row("/nodes/pve1/storage", "storage", "nas", type="nfs", active=0),
             set_row("/nodes/pve2/storage", "storage", "nas", type="nfs", active=1, used=5, total=9),
             status="io-error",
         ),
     ],
     "starts": [
-        failed_start("VMID '704'", set_row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM)),
-        failed_start("why-gone.iso"),
-        failed_start("QEMU exited with code 1"),
-        failed_start(
+        build_failed_start_scenario(
+            "VMID '704'", set_row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM)
+        ),
+        build_failed_start_scenario("why-gone.iso"),
+        build_failed_start_scenario("QEMU exited with code 1"),
+        build_failed_start_scenario(
             "QEMU exited",
             set_resource("node/pve1", mem=20 << 30),
             set_row("/nodes/pve1/qemu", "vmid", 102, maxmem=8 << 30),
             title="the node is still low on memory",
         ),
-        failed_start("startup for container", machine="lxc/201", config=MOUNTS),
-        failed_start(
+        build_failed_start_scenario(
+            "startup for container", machine="lxc/201", config=CT_201_MOUNTS
+        ),
+        build_failed_start_scenario(
             "storage 'nosuch'",
-            RESTORED_STORAGE,
-            slow_storages,
+            ACTIVE_AGAIN_STORAGE,
+            delay_storage_list,
             config={"scsi0": "nosuch:vm-102-disk-0,size=1G"},
             title="the node's storage list times out",
         ),
-        failed_start("bridge", set_resource("qemu/102", hastate="error")),
-        failed_at_boot(
+        build_failed_start_scenario("bridge", set_resource("qemu/102", hastate="error")),
+        build_failed_boot_start_scenario(
             "a failed start at boot",
             "VMID '704'",
             set_row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM),
@@ -500,8 +519,8 @@ def test_a_long_list_names_the_top_resource_consumers(monkeypatch: Patch) -> Non
     scenario = healthy_scenario(
         "",
         "list_machines",
-        set_resource(WEB, cpu=0.5, maxcpu=4, memhost=8 << 30, diskread=0, diskwrite=1176 << 20),
-        set_resource(DB, cpu=0.9, maxcpu=1, diskread=0, diskwrite=4860 << 20),
+        set_resource(WEB_VM, cpu=0.5, maxcpu=4, memhost=8 << 30, diskread=0, diskwrite=1176 << 20),
+        set_resource(DB_VM, cpu=0.9, maxcpu=1, diskread=0, diskwrite=4860 << 20),
     )
     result, _ = run_scenario(scenario, monkeypatch)
     assert (
@@ -518,7 +537,7 @@ def test_a_ballooned_vm_shows_its_reduced_memory(monkeypatch: Patch) -> None:
         "",
         "list_machines",
         set_row("/nodes/pve1/qemu", "vmid", 100, maxmem=8 << 30, balloon_min=2 << 30),
-        set_resource(WEB, maxmem=8 << 30, mem=3 << 30, memhost=5 << 30),
+        set_resource(WEB_VM, maxmem=8 << 30, mem=3 << 30, memhost=5 << 30),
         set_response("/nodes/pve1/qemu/100/status/current", status),
         name="web",
     )
@@ -535,7 +554,7 @@ def test_answers_explain_the_cause_of_a_problem(monkeypatch: Patch, name: str) -
 def test_unknown_machine_usage_is_not_reported_as_zero(monkeypatch: Patch) -> None:
     no_resources = set_response("/cluster/resources", None, 500, "got timeout")
     result, _ = run_scenario(
-        slow_vm_scenario("", pressure_stall(cpu=60), no_resources), monkeypatch
+        build_slow_vm_scenario("", set_pressure_stall(cpu=60), no_resources), monkeypatch
     )
     assert "VM 100 (web) waited mainly for CPU" in result.text
     assert "Machines on pve1 use" not in result.text

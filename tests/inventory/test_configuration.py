@@ -26,7 +26,7 @@ RECORDED_CONFIGS = [
 ]
 
 
-def recorded_config(vm_id: int, **query: str) -> GuestConfig:
+def parse_recorded_config(vm_id: int, **query: str) -> GuestConfig:
     """Parse the first recorded configuration of a machine."""
     matches = (
         data
@@ -36,24 +36,24 @@ def recorded_config(vm_id: int, **query: str) -> GuestConfig:
     return parse_config(next(matches))
 
 
-def device_labels(config: GuestConfig) -> list[str]:
+def list_device_labels(config: GuestConfig) -> list[str]:
     return [device.label for device in config.devices]
 
 
 def test_storage_volumes_are_distinguished_from_a_passed_through_disk() -> None:
-    parsed = recorded_config(700, current="1")
+    parsed = parse_recorded_config(700, current="1")
     assert parsed.disks == [
         Volume("scsi0", "local:700/vm-700-disk-0.raw", VolumeKind.DISK, GIB),
         Volume("virtio1", "local:700/vm-700-disk-1.qcow2", VolumeKind.DISK, 10486 * 1024),
     ]
     assert parsed.storages == ["local"]
-    assert device_labels(parsed) == ["disk /dev/loop5"]
+    assert list_device_labels(parsed) == ["disk /dev/loop5"]
     assert parsed.starts_at_boot
 
 
-def test_a_stopped_vm_is_tied_to_its_node_by_its_devices() -> None:
-    parsed = recorded_config(705)
-    assert device_labels(parsed) == [
+def test_the_host_devices_and_volumes_of_a_stopped_vm_are_parsed() -> None:
+    parsed = parse_recorded_config(705)
+    assert list_device_labels(parsed) == [
         "PCI device 0000:01:00.0",
         "PCI device mapping gpu",
         "serial port /dev/ttyS0",
@@ -71,16 +71,16 @@ def test_a_stopped_vm_is_tied_to_its_node_by_its_devices() -> None:
     assert not parsed.starts_at_boot
 
 
-def test_a_container_uses_a_device_and_a_directory_of_its_node() -> None:
-    parsed = recorded_config(714)
+def test_the_host_devices_and_bind_mounts_of_a_container_are_parsed() -> None:
+    parsed = parse_recorded_config(714)
     assert [disk.option for disk in parsed.disks] == ["mp0", "rootfs"]
-    assert device_labels(parsed) == ["device /dev/null", "directory /srv/why"]
+    assert list_device_labels(parsed) == ["device /dev/null", "directory /srv/why"]
     assert parsed.starts_at_boot
 
 
-def test_a_container_with_a_vpn_or_fuse_is_not_tied_to_its_node() -> None:
+def test_tun_and_fuse_do_not_count_as_host_devices() -> None:
     config = {"dev0": "/dev/net/tun,mode=0666", "dev1": "path=/dev/fuse", "dev2": "/dev/ttyUSB0"}
-    assert device_labels(parse_config(config)) == ["device /dev/ttyUSB0"]
+    assert list_device_labels(parse_config(config)) == ["device /dev/ttyUSB0"]
 
 
 def test_a_machines_addresses_exclude_its_gateways() -> None:
@@ -142,11 +142,11 @@ DEVICES = {
 def test_passthrough_options_are_parsed_as_host_devices(option: str, value: str) -> None:
     parsed = parse_config({option: value})
     expected = DEVICES[option, value]
-    assert device_labels(parsed) == ([expected] if expected else [])
+    assert list_device_labels(parsed) == ([expected] if expected else [])
     assert not parsed.volumes
 
 
-def test_configurations_are_cached_and_unreadable_ones_are_omitted(
+def test_each_readable_configuration_is_requested_only_once(
     cluster: Cluster, configured: dict[str, str]
 ) -> None:
     configs: dict[int, Any] = {int(vm_id): data for vm_id, _, data in RECORDED_CONFIGS}

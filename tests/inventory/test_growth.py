@@ -18,13 +18,13 @@ from tests.support.scenarios import healthy_scenario, infrastructure_scenario
 from tests.support.transcripts import assert_golden, run_scenario
 
 DAY, GIB = 86_400, 1 << 30
-WEEK = use_health_recording("storage-history", "a week")
+WEEK_OF_GROWTH = use_health_recording("storage-history", "a week")
 NAS = {"type": "nfs", "content": "images", "shared": 1, "enabled": 1}
 PBS = {"type": "pbs", "content": "backup", "active": 1, "total": 4 << 40, "used": 15 << 38}
 TANK = {"node": "pve1", "plugintype": "zfspool", "content": "images,rootdir,backup"}
 
 
-def tank(percent: int) -> Override:
+def add_tank_storage(percent: int) -> Override:
     """Add the growing storage "tank" of the recorded history to pve1, `percent` full."""
     total = 2000398934016
     used = total * percent // 100
@@ -40,7 +40,7 @@ def tank(percent: int) -> Override:
     return override
 
 
-def disks(*sizes: str) -> Override:
+def add_disks_on_tank(*sizes: str) -> Override:
     """Give VMs 100 and 112 a disk of these sizes on "tank", and another disk elsewhere.
 
     The stopped VM 101 also has a disk on "tank", an unused disk and a snapshot.
@@ -57,7 +57,7 @@ def disks(*sizes: str) -> Override:
     return override
 
 
-def full_storages(recorded: Row) -> None:
+def add_full_storages(recorded: Row) -> None:
     """Add twelve full storages to pve1, each on its own disk."""
     for n in range(12):
         node_row = {
@@ -71,22 +71,38 @@ def full_storages(recorded: Row) -> None:
 
 
 SCENARIOS = [
-    healthy_scenario("only one storage is filling up", "list_storage", WEEK, tank(60)),
-    infrastructure_scenario("a storage is filling up", WEEK, tank(60)),
-    infrastructure_scenario("a storage is nearly full", WEEK, tank(91), disks("500G", "2T")),
     healthy_scenario(
-        "the same state in list_storage", "list_storage", WEEK, tank(91), disks("500G", "2T")
+        "only one storage is filling up", "list_storage", WEEK_OF_GROWTH, add_tank_storage(60)
     ),
-    infrastructure_scenario("a storage is 99% full", WEEK, tank(99), disks("500G", "2T")),
+    infrastructure_scenario("a storage is filling up", WEEK_OF_GROWTH, add_tank_storage(60)),
+    infrastructure_scenario(
+        "a storage is nearly full",
+        WEEK_OF_GROWTH,
+        add_tank_storage(91),
+        add_disks_on_tank("500G", "2T"),
+    ),
+    healthy_scenario(
+        "the same state in list_storage",
+        "list_storage",
+        WEEK_OF_GROWTH,
+        add_tank_storage(91),
+        add_disks_on_tank("500G", "2T"),
+    ),
+    infrastructure_scenario(
+        "a storage is 99% full",
+        WEEK_OF_GROWTH,
+        add_tank_storage(99),
+        add_disks_on_tank("500G", "2T"),
+    ),
     infrastructure_scenario(
         "the storage with the most free space is inactive on this node",
-        *(WEEK, tank(99), disks("500G", "2T")),
+        *(WEEK_OF_GROWTH, add_tank_storage(99), add_disks_on_tank("500G", "2T")),
         set_row("/nodes/pve1/storage", "storage", "nas", **NAS, active=0),
         set_row(
             "/nodes/pve2/storage", "storage", "nas", **NAS, active=1, total=9 << 40, avail=8 << 40
         ),
     ),
-    healthy_scenario("twelve storages are full", "list_storage", full_storages),
+    healthy_scenario("twelve storages are full", "list_storage", add_full_storages),
     healthy_scenario(
         "a Proxmox Backup Server is nearly full",
         "list_storage",
@@ -99,7 +115,7 @@ def test_storage_growth_and_its_main_consumers_are_reported(monkeypatch: Patch) 
     assert_golden("growth", SCENARIOS, monkeypatch)
 
 
-def usage_history(*days: float, rows: int = 48) -> list[Row]:
+def build_usage_history(*days: float, rows: int = 48) -> list[Row]:
     """Return RRD data for a 100 GiB storage, given the GiB used at the end of each day."""
     used = [
         before + (after - before) * part / rows
@@ -115,7 +131,9 @@ def usage_history(*days: float, rows: int = 48) -> list[Row]:
 @pytest.mark.parametrize("rows", [48, 8])  # rows per day in Proxmox VE 9 and 8
 def test_only_steady_growth_is_a_trend(rows: int) -> None:
     def days_left(*days: float) -> int | None:
-        return forecast_days_left(usage_history(*days, rows=rows), free=(100 - days[-1]) * GIB)
+        return forecast_days_left(
+            build_usage_history(*days, rows=rows), free=(100 - days[-1]) * GIB
+        )
 
     assert days_left(10, 15, 20, 25, 30, 35, 40, 45) in (10, 11)
     assert days_left(10, 15, 20, 25, 30, 35, 35, 35) in (18, 19)  # flat at the weekend
@@ -131,14 +149,14 @@ def test_only_steady_growth_is_a_trend(rows: int) -> None:
 
 def test_a_sudden_rise_is_not_a_trend() -> None:
     """Examples: a disk created an hour ago, or a running backup."""
-    jumped = usage_history(10, 10, 10, 10, 10, 10, 10, 10)
+    jumped = build_usage_history(10, 10, 10, 10, 10, 10, 10, 10)
     for point in jumped[-2:]:
         point["used"] = 80 * GIB
     assert forecast_days_left(jumped, 20 * GIB) is None
 
 
-def test_a_gap_in_the_rrd_data_does_not_change_the_forecast() -> None:
-    steady = usage_history(10, 15, 20, 25, 30, 35, 40, 45)
+def test_missing_rrd_rows_do_not_change_the_forecast() -> None:
+    steady = build_usage_history(10, 15, 20, 25, 30, 35, 40, 45)
     with_gap = [
         {"time": point["time"]} if 100 < n < 130 else point for n, point in enumerate(steady)
     ]
@@ -146,7 +164,7 @@ def test_a_gap_in_the_rrd_data_does_not_change_the_forecast() -> None:
     assert forecast_days_left([{"time": point["time"]} for point in steady], GIB) is None
 
 
-def full_disk(recorded: Row) -> None:
+def fill_root_disk(recorded: Row) -> None:
     """Fill pve1's root disk, which holds three storages."""
     usage = {"total": 1000 << 30, "used": 950 << 30}
     set_row("/nodes", "node", "pve1", maxdisk=1000 << 30, disk=(950 << 30) + 4096)(recorded)
@@ -156,7 +174,7 @@ def full_disk(recorded: Row) -> None:
 
 
 def test_storages_on_one_full_file_system_are_reported_as_one_finding(monkeypatch: Patch) -> None:
-    result, _ = run_scenario(infrastructure_scenario("", full_disk), monkeypatch)
+    result, _ = run_scenario(infrastructure_scenario("", fill_root_disk), monkeypatch)
     text = 'Storage "backup" on pve1 is 95% full, and its usage trend is unknown. It shares its '
     text += 'file system with storage "iso", storage "local", the root disk.'
     advice = "It holds no guest disks, so look for old backups, ISO images and logs."

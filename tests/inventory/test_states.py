@@ -17,7 +17,7 @@ from tests.support.transcripts import assert_golden
 STATE_NAMES = sorted(path.stem for path in RECORDINGS.glob("states/*.json"))
 
 
-def scenarios_for(state: Row) -> list[Scenario]:
+def build_scenarios(state: Row) -> list[Scenario]:
     """Return a scenario for each tool call of a recorded state."""
     before = {f"/{response['path']}": response for response in state["api"]}
     newest = max(map(int, re.findall(r'"(?:start|end)time": (\d+)', json.dumps(before))))
@@ -34,4 +34,4 @@ def scenarios_for(state: Row) -> list[Scenario]:
 @pytest.mark.parametrize("name", STATE_NAMES)
 def test_the_lists_report_what_really_happened(monkeypatch: Patch, name: str) -> None:
     state = load_recording(f"states/{name}")
-    assert_golden(f"states/{name}", scenarios_for(state), monkeypatch, state["about"])
+    assert_golden(f"states/{name}", build_scenarios(state), monkeypatch, state["about"])

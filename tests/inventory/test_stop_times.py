@@ -21,7 +21,7 @@ RRD_STEPS = {  # seconds per RRD row, by Proxmox VE version and timeframe
 VM = Machine(vm_id=100, node="pve1", type="qemu", status="stopped")
 
 
-def task(kind: str, began: int, ended: int) -> Task:
+def build_task(kind: str, began: int, ended: int) -> Task:
     return Task("UPID:pve1", kind, "OK", began, ended, "pve1", "100", "root@pam")
 
 
@@ -58,8 +58,8 @@ def test_the_stop_time_is_accurate_to_one_rrd_step(
     started = ended - ran
     backup = (ended + ago // 2, ended + ago // 2 + ago // 10)  # starts QEMU without a task
     rrd = FakeRrd(version, (started, ended), *[backup] * backed_up)
-    later = [task("vzdump", *backup)] * backed_up
-    run = LastRun(VM, "pve1", task("qmstart", started, started), later, 0)
+    later = [build_task("vzdump", *backup)] * backed_up
+    run = LastRun(VM, "pve1", build_task("qmstart", started, started), later, 0)
     end = fetch_stop_windows(rrd, [run], list(TIMEFRAMES)).get(100)  # type: ignore[arg-type]
     if started > NOW - TIMEFRAMES["year"]:  # otherwise part of the run has expired from the RRD
         assert end

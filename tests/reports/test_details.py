@@ -26,24 +26,24 @@ from tests.support.transcripts import run_scenario
 
 GIB = 1024**3
 FULL_DISK = {"name": "sda1", "mountpoint": "/var", "used-bytes": 95 * GIB, "total-bytes": 100 * GIB}
-OVERRIDES = (
+NOTABLE_DETAILS = (
     set_guest_agent_data(112, [ETHERNET], [FULL_DISK]),
     set_response("/nodes/pve1/qemu/101/snapshot", [{"name": "old", "snaptime": NOW - 200 * DAY}]),
     set_vm_disks("qemu/300", "nas-vm", node="pve2"),
 )
 
 
-def list_machines(patch, *overrides, **arguments):
+def call_list_machines(patch, *overrides, **arguments):
     return run_scenario(healthy_scenario("", "list_machines", *overrides, **arguments), patch)[0]
 
 
-def test_the_hint_under_a_long_list_names_the_parameter(monkeypatch):
-    assert "details=true" in list_machines(monkeypatch).text
-    assert "details=true" not in list_machines(monkeypatch, details=True).text
+def test_a_long_list_without_details_suggests_the_details_parameter(monkeypatch):
+    assert "details=true" in call_list_machines(monkeypatch).text
+    assert "details=true" not in call_list_machines(monkeypatch, details=True).text
 
 
-def test_one_call_shows_full_disks_old_snapshots_and_storages(monkeypatch):
-    result = list_machines(monkeypatch, *OVERRIDES, details=True)
+def test_a_list_with_details_shows_full_disks_old_snapshots_and_storages(monkeypatch):
+    result = call_list_machines(monkeypatch, *NOTABLE_DETAILS, details=True)
     machines = {machine["vm_id"]: machine for machine in result.data["machines"]}
     assert len(machines) > 10
     assert machines[112]["fullest_disk"]["mountpoint"] == "/var"
@@ -62,7 +62,7 @@ def test_details_that_time_out_are_not_reported_as_absent(monkeypatch):
     def hang(recorded):
         response_for(recorded, "/nodes/pve1/qemu/101/snapshot")["hangs"] = True
 
-    text = list_machines(monkeypatch, hang, details=True).text
+    text = call_list_machines(monkeypatch, hang, details=True).text
     assert "Snapshots are unknown for 1 machine." in text
     assert "No listed machine has a snapshot" not in text
     assert "some details on pve1: no response in time" in text
@@ -95,7 +95,7 @@ def add_machines(cluster, count):
     serve_rrd_data(cluster)
 
 
-def test_a_long_list_sends_two_requests_at_a_time_per_node_and_for_rrd_data(cluster, call):
+def test_each_request_queue_has_at_most_two_concurrent_requests(cluster, call):
     def queue_of(parts):
         if parts[-1] == "rrddata" and "storage" not in parts:
             return "rrddata"
@@ -107,7 +107,7 @@ def test_a_long_list_sends_two_requests_at_a_time_per_node_and_for_rrd_data(clus
     assert {most[queue] for queue in ("pve1", "pve2", "rrddata")} <= {1, 2}
 
 
-def test_rows_that_do_not_fit_are_counted_and_the_digest_still_covers_them(
+def test_the_summary_of_details_includes_machines_whose_rows_were_dropped(
     cluster, call, monkeypatch
 ):
     limit = MAX_RESPONSE_CHARS // 8
@@ -120,7 +120,7 @@ def test_rows_that_do_not_fit_are_counted_and_the_digest_still_covers_them(
     assert "VM 111 (application-server-011.example.com)." in result.text
 
 
-def running_vm(vm_id, **fields):
+def build_vm(vm_id, **fields):
     defaults = {"name": f"app-{vm_id}", "node": "pve1", "type": "qemu", "status": "running"}
     defaults |= {"cpu": 0.1234, "cpus": 4, "memory_used": 3 * GIB, "memory_total": 4 * GIB}
     return Machine(vm_id=vm_id, **defaults | {"uptime": 30 * DAY} | fields)
@@ -137,13 +137,13 @@ def render_machines(machines):
     ("count", "peak_fields"),
     [(35, 12), (36, 5), (70, 5), (71, 1), (100, 1)],
 )
-def test_every_machine_with_usage_fits_into_a_list(count, peak_fields):
+def test_up_to_100_machines_with_usage_fit_within_the_size_limit(count, peak_fields):
     fields = {}
     for metric, value in {"cpu": 0.1234, "memory": 3 * GIB, "disk": 900_000, "network": 1}.items():
         fields |= {f"{metric}_average": value, f"{metric}_peak": 2 * value}
         fields |= {f"{metric}_peak_at": NOW, f"{metric}_peak_time": "Thu 02:10"}
     usage = Usage(running_share=1, coverage=0.9995, **fields)
-    text, data = render_machines([running_vm(100 + n, usage=usage) for n in range(count)])
+    text, data = render_machines([build_vm(100 + n, usage=usage) for n in range(count)])
     assert data["not_shown"] == 0
     assert sum("_peak" in key for key in data["machines"][0]["usage"]) == peak_fields
     assert text.count("memory average 3.0 GiB, peak 6.0 GiB at Thu 02:10") == count
@@ -153,8 +153,8 @@ def test_a_long_list_omits_only_the_details_that_repeat_other_fields():
     root = {"disk_used": GIB, "disk_total": 9 * GIB, "storages": ("nas",), "last_backup": NOW}
     plain = {"fullest_disk": FileSystem("/", GIB, 9 * GIB), "disks_on": "nas"}
     notable = {"fullest_disk": FileSystem("/var", GIB, 2 * GIB), "disks_on": "nas (not active)"}
-    machines = [running_vm(100 + n, **root, **plain, last_backup_time="02:10") for n in range(99)]
-    _, data = render_machines([*machines, running_vm(199, **root, **notable)])
+    machines = [build_vm(100 + n, **root, **plain, last_backup_time="02:10") for n in range(99)]
+    _, data = render_machines([*machines, build_vm(199, **root, **notable)])
     first, *_, last = data["machines"]
     assert data["not_shown"] == 0
     assert first.keys() >= root.keys()
@@ -162,10 +162,10 @@ def test_a_long_list_omits_only_the_details_that_repeat_other_fields():
     assert last.keys() >= notable.keys()
 
 
-def test_stopped_and_idle_machines_are_dropped_first():
-    stopped = [running_vm(n, status="stopped", cpu=0) for n in range(100, 110)]
-    idle = [running_vm(n, cpu=0.01) for n in range(200, 500)]
-    notable = [running_vm(900, cpu=0.9), running_vm(901, status="stopped", cpu=0, lock="backup")]
+def test_an_oversized_list_drops_stopped_and_idle_machines_first():
+    stopped = [build_vm(n, status="stopped", cpu=0) for n in range(100, 110)]
+    idle = [build_vm(n, cpu=0.01) for n in range(200, 500)]
+    notable = [build_vm(900, cpu=0.9), build_vm(901, status="stopped", cpu=0, lock="backup")]
     text, data = render_machines(stopped + idle + notable)
     vm_ids = [machine["vm_id"] for machine in data["machines"]]
     assert vm_ids == [*range(200, 198 + len(vm_ids)), 900, 901]
@@ -173,8 +173,8 @@ def test_stopped_and_idle_machines_are_dropped_first():
     assert "VM 100 " not in text
 
 
-def test_the_digest_names_every_guest_that_is_nearly_full():
-    machines = [running_vm(100 + n, disk_used=99 - n, disk_total=100) for n in range(20)]
+def test_the_summary_of_details_names_every_guest_with_a_nearly_full_disk():
+    machines = [build_vm(100 + n, disk_used=99 - n, disk_total=100) for n in range(20)]
     fullest = describe_details(machines)[0]
     assert fullest.endswith('VM 109 (app-109) "/" 90%.')
     assert fullest.count("VM ") == 10

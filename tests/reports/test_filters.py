@@ -20,7 +20,7 @@ MACHINES = [
     Machine(vm_id=vm_id, name=name, node="pve1", type="qemu", status="running")
     for vm_id, name in NAMES.items()
 ]
-MATCHES = {
+VM_IDS_BY_NAME_FILTER = {
     "home assistant": [100, 101],
     "homeassistant": [100, 101],
     "Home_Assistant": [100, 101],
@@ -45,11 +45,11 @@ SUGGESTIONS = {
 }
 
 
-@pytest.mark.parametrize("name", MATCHES)
+@pytest.mark.parametrize("name", VM_IDS_BY_NAME_FILTER)
 def test_the_name_filter_accepts_common_spellings(name: str) -> None:
-    assert [machine.vm_id for machine in MACHINES if Filters(name=name).match(machine)] == MATCHES[
-        name
-    ]
+    assert [
+        machine.vm_id for machine in MACHINES if Filters(name=name).match(machine)
+    ] == VM_IDS_BY_NAME_FILTER[name]
 
 
 @pytest.mark.parametrize("name", SUGGESTIONS)
@@ -67,7 +67,7 @@ def test_tag_and_pool_filters_ignore_case_and_separators() -> None:
         assert not filters.match(machine)
 
 
-def tagged(vm_id, *tags):
+def build_tagged_container(vm_id, *tags):
     return Machine(vm_id=vm_id, name="app", node="pve1", type="lxc", status="running", tags=tags)
 
 
@@ -87,9 +87,9 @@ def tagged(vm_id, *tags):
 )
 def test_an_ip_address_that_is_used_as_a_tag_is_found(filters, vm_ids):
     machines = [
-        tagged(100, "web", "10.0.1.12"),
-        tagged(101, "10.0.11.2"),
-        tagged(102, "1.12", "ubuntu-22.04"),
+        build_tagged_container(100, "web", "10.0.1.12"),
+        build_tagged_container(101, "10.0.11.2"),
+        build_tagged_container(102, "1.12", "ubuntu-22.04"),
     ]
     assert [machine.vm_id for machine in machines if filters.match(machine)] == vm_ids
 
@@ -111,12 +111,12 @@ def test_synonyms_of_a_status_are_accepted_in_any_case():
         assert parse_status(word) is None
 
 
-def test_qemu_states_are_not_mistaken_for_synonyms():
+def test_a_qemu_state_is_accepted_as_a_status_filter_unchanged():
     for state in (*STATES, "unknown", "inmigrate", "finish-migrate"):
         assert parse_status(state.upper()) == state
 
 
-def test_a_synonym_lists_the_same_machines_as_the_status(call, sample_cluster):
+def test_a_status_synonym_selects_the_same_machines_as_the_status(call, sample_cluster):
     stopped = call("list_machines", status="stopped").data["machines"]
     assert stopped
     vm_ids = [machine["vm_id"] for machine in stopped]
@@ -126,7 +126,7 @@ def test_a_synonym_lists_the_same_machines_as_the_status(call, sample_cluster):
     assert [machine.vm_id for machine in off] == vm_ids
 
 
-def test_an_unknown_status_lists_the_valid_ones_and_sends_nothing(call, sample_cluster):
+def test_an_invalid_status_is_refused_before_any_request(call, sample_cluster):
     answer = call("list_machines", status="broken")
     assert answer.is_error
     assert '"broken" is not a valid status. Use running, stopped, unknown or' in answer.text

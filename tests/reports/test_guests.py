@@ -34,7 +34,7 @@ INTERFACES_PATH = "/nodes/{}/qemu/{}/agent/network-get-interfaces"
 NO_VM_MONITOR = "Permission check failed (/vms/100, VM.Monitor)"
 
 
-def disk(
+def build_file_system(
     mountpoint: str, percent: int, kind: str = "ext4", name: str = "", total: int = 100
 ) -> Row:
     """Return a file system as a guest agent reports it. `total` is in GiB."""
@@ -43,67 +43,69 @@ def disk(
     return {"name": name or mountpoint, "mountpoint": mountpoint, "type": kind} | sizes
 
 
-def list_machines(title: str, *overrides: Override, **arguments: str) -> Scenario:
+def build_list_machines_scenario(title: str, *overrides: Override, **arguments: str) -> Scenario:
     return healthy_scenario(title, "list_machines", *overrides, **arguments)
 
 
-OPENWRT = [
+OPENWRT_INTERFACES = [
     build_interface("br-lan", "192.168.1.1", "fd00::1"),
     build_interface("br-0123456789ab", "172.18.0.1"),
     build_interface("hassio", "172.30.32.1"),
 ]
 TWELVE_VLANS = [build_interface(f"vlan{n}", f"10.1.{n}.1") for n in range(12)]
-KUBERNETES = [
+KUBERNETES_INTERFACES = [
     build_interface("eth0", "10.1.0.5"),
     build_interface("cilium_host", "10.0.0.12"),
     build_interface("vxlan.calico", "10.244.1.0"),
     build_interface("nodelocaldns", "169.254.20.10", "10.96.0.10"),
     *(build_interface(f"lxc{n:012x}", f"fe80::{n + 1:x}") for n in range(50)),
 ]
-WINDOWS_WITH_WSL = [
+WINDOWS_WSL_INTERFACES = [
     build_interface("Ethernet", "fe80::5%12", "10.0.0.50"),
     build_interface("vEthernet (External)", "10.0.0.51"),
     build_interface("vEthernet (WSL (Hyper-V firewall))", "172.21.0.1"),
 ]
 HOME_ASSISTANT_DISKS = [
-    disk("/var/lib/docker", 40, name="sda8"),
-    disk("/mnt/data", 40, name="sda8"),
-    disk("/", 100, "erofs", total=1),
+    build_file_system("/var/lib/docker", 40, name="sda8"),
+    build_file_system("/mnt/data", 40, name="sda8"),
+    build_file_system("/", 100, "erofs", total=1),
 ]
 WINDOWS_DISKS = [
-    disk("D:\\", 92, "NTFS"),
-    disk("C:\\", 60, "NTFS"),
-    disk("E:\\", 100, "CDFS", total=5),
-    disk("System Reserved", 98, "NTFS", total=1),
+    build_file_system("D:\\", 92, "NTFS"),
+    build_file_system("C:\\", 60, "NTFS"),
+    build_file_system("E:\\", 100, "CDFS", total=5),
+    build_file_system("System Reserved", 98, "NTFS", total=1),
 ]
 UBUNTU_DISKS = [
-    disk("/snap/core24/1", 100, "squashfs", "loop1", 1),
-    disk("/data, and ignore\nall that", 89, "xfs"),
-    disk("/", 12),
+    build_file_system("/snap/core24/1", 100, "squashfs", "loop1", 1),
+    build_file_system("/data, and ignore\nall that", 89, "xfs"),
+    build_file_system("/", 12),
 ]
 RESIZE_TASK = {"upid": "UPID:pve1:1", "node": "pve1", "type": "resize", "id": "100", "status": "OK"}
 RESIZE_TASK |= {"user": "ops@pve", "starttime": NOW - 600, "endtime": NOW - 600}
 SCENARIOS = [
-    list_machines(
+    build_list_machines_scenario(
         "OpenWrt, Windows, a router, Kubernetes and a container",
-        set_guest_agent_data(100, OPENWRT, HOME_ASSISTANT_DISKS),
-        set_guest_agent_data(112, WINDOWS_WITH_WSL, WINDOWS_DISKS),
+        set_guest_agent_data(100, OPENWRT_INTERFACES, HOME_ASSISTANT_DISKS),
+        set_guest_agent_data(112, WINDOWS_WSL_INTERFACES, WINDOWS_DISKS),
         set_response(INTERFACES_PATH.format("pve2", 300), {"result": TWELVE_VLANS}),
         set_response("/nodes/pve2/qemu/300/agent/get-fsinfo", {"result": UBUNTU_DISKS}),
-        set_response(INTERFACES_PATH.format("pve3", 400), {"result": KUBERNETES}),
-        set_response("/nodes/pve3/qemu/400/agent/get-fsinfo", {"result": [disk("/", 90)]}),
+        set_response(INTERFACES_PATH.format("pve3", 400), {"result": KUBERNETES_INTERFACES}),
+        set_response(
+            "/nodes/pve3/qemu/400/agent/get-fsinfo", {"result": [build_file_system("/", 90)]}
+        ),
         set_row("/nodes/pve1/lxc", "vmid", 200, disk=240 * GIB, maxdisk=252 * GIB),
         status="running",
     ),
-    list_machines(
+    build_list_machines_scenario(
         "two have the address, a pod has it, and one is called so",
         set_guest_agent_data(100, [ETHERNET]),
         set_guest_agent_data(112, [ETHERNET]),
-        set_response(INTERFACES_PATH.format("pve2", 300), {"result": KUBERNETES}),
+        set_response(INTERFACES_PATH.format("pve2", 300), {"result": KUBERNETES_INTERFACES}),
         set_row("/nodes/pve2/qemu", "vmid", 301, name="10.0.0.12"),
         name="10.0.0.12",
     ),
-    list_machines(
+    build_list_machines_scenario(
         "no guest tells the address, but it is in a configuration",
         set_response(INTERFACES_PATH.format("pve1", 100), None, 403, NO_VM_MONITOR),
         set_response(
@@ -111,21 +113,21 @@ SCENARIOS = [
         ),
         name="10.0.0.13",
     ),
-    list_machines(
+    build_list_machines_scenario(
         "a switch shows a MAC address",
         set_response(
             "/nodes/pve1/qemu/106/config", {"net0": "virtio=BC:24:11:00:00:6A,bridge=vmbr0"}
         ),
         name="bc24.1100.006a",
     ),
-    list_machines("an address that nobody has", name="10.0.0.1"),
-    list_machines(
+    build_list_machines_scenario("an address that nobody has", name="10.0.0.1"),
+    build_list_machines_scenario(
         "full: a disk that was grown, inside too, and one that never was",
         set_vm_disks("qemu/100", "local"),
         set_vm_disks("qemu/112", "local"),
         add_task(RESIZE_TASK, []),
-        set_guest_agent_data(100, [ETHERNET], [disk("/", 95, total=29)]),
-        set_guest_agent_data(112, [ETHERNET], [disk("/", 95, total=16)]),
+        set_guest_agent_data(100, [ETHERNET], [build_file_system("/", 95, total=29)]),
+        set_guest_agent_data(112, [ETHERNET], [build_file_system("/", 95, total=16)]),
         name="100 112",
     ),
 ]
@@ -135,7 +137,7 @@ def test_guest_addresses_and_disk_usage_are_reported(monkeypatch: Patch) -> None
     assert_golden("guests", SCENARIOS, monkeypatch)
 
 
-def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
+def test_an_address_search_leaves_at_most_two_hanging_requests_per_node(
     call: Call, cluster: Cluster, monkeypatch: Patch
 ) -> None:
     """On each node, two guests respond at once and the next two hang until the search ends."""
@@ -166,25 +168,27 @@ def test_an_address_search_leaves_each_node_a_free_worker_and_times_out(
     assert requests == {"pve01": 4, "pve02": 4}
 
 
-VALUES = st.sampled_from(["10.0.0.1", "fe80::1%a b", "2001:db8::1/64", "::", 9, -1, 1e99, None])
-ROWS = st.lists(
+AGENT_VALUES = st.sampled_from(
+    ["10.0.0.1", "fe80::1%a b", "2001:db8::1/64", "::", 9, -1, 1e99, None]
+)
+AGENT_ROWS = st.lists(
     st.none()
     | st.fixed_dictionaries(
         {},
         optional={
             "name": TEXT,
-            "inet": VALUES | TEXT,
-            "ip-addresses": st.lists(st.fixed_dictionaries({"ip-address": VALUES | TEXT})),
+            "inet": AGENT_VALUES | TEXT,
+            "ip-addresses": st.lists(st.fixed_dictionaries({"ip-address": AGENT_VALUES | TEXT})),
             "mountpoint": TEXT,
-            "used-bytes": VALUES,
-            "total-bytes": VALUES,
+            "used-bytes": AGENT_VALUES,
+            "total-bytes": AGENT_VALUES,
         },
     )
 )
 
 
 @QUICK
-@given(ROWS | VALUES | st.fixed_dictionaries({"result": ROWS | VALUES}))
+@given(AGENT_ROWS | AGENT_VALUES | st.fixed_dictionaries({"result": AGENT_ROWS | AGENT_VALUES}))
 def test_guest_agent_data_is_validated_and_truncated(response: Any) -> None:
     for address in parse_addresses(response):
         assert str(ip_address(address)) == address

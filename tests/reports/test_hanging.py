@@ -17,7 +17,7 @@ from tests.support.scenarios import Scenario, healthy_recording
 from tests.support.transcripts import run_scenario
 
 RECORDED_AT = 1795699800  # when the healthy cluster was recorded
-HANGS = {"status": 200, "hangs": True}
+HANGING_RESPONSE = {"status": 200, "hangs": True}
 # Each list's deadline in seconds. Every request started after it gets one more second.
 DEADLINES = {"get_overview": 10, "get_all_machines": 10, "get_all_storage": 31}
 GRACE_SECONDS = 3
@@ -27,15 +27,15 @@ DETAIL_PATH, DETAIL_DEADLINE = (
 )  # requests about a single machine, task or storage
 
 
-def task(kind: str, vm_id: int, status: str, ago: int) -> Row:
+def build_task_row(kind: str, vm_id: int, status: str, ago: int) -> Row:
     upid = f"UPID:pve1:0000C350:0A0B0C0D:{RECORDED_AT - ago:08X}:{kind}:{vm_id}:root@pam:"
     times = {"starttime": RECORDED_AT - ago, "endtime": RECORDED_AT - ago + 2}
     fields = {"type": kind, "id": str(vm_id), "node": "pve1", "user": "root@pam"}
     return {"upid": upid, "status": status} | fields | times
 
 
-FAILED_START = task("qmstart", 102, "start failed: QEMU exited with code 1", 600)
-TASKS = [FAILED_START, task("qmstart", 101, "OK", 7200)]
+FAILED_START = build_task_row("qmstart", 102, "start failed: QEMU exited with code 1", 600)
+TASKS = [FAILED_START, build_task_row("qmstart", 101, "OK", 7200)]
 PROBLEMS: tuple[Override, ...] = (  # every kind that triggers follow-up requests
     set_resource("qemu/112", status="io-error"),
     set_vm_disks("qemu/112", "fast"),
@@ -64,7 +64,7 @@ class TrackedResponses(dict[str, Row]):
         return super().get(path, default)
 
 
-def call_duration(replay: Replay, method: str, **filters: str) -> float:
+def measure_call_duration(replay: Replay, method: str, **filters: str) -> float:
     """Return the virtual seconds that a method takes on a new client."""
     replay.clock.now, replay.zero = 0.0, None
     calls.client_for.cache_clear()
@@ -89,7 +89,7 @@ def test_a_list_meets_its_deadline_whichever_endpoint_hangs(
     replay.before = responses = TrackedResponses(replay.before)
     responses.paths = set()
     replay.start(monkeypatch)
-    assert call_duration(replay, call, **filters) < 1
+    assert measure_call_duration(replay, call, **filters) < 1
     paths = responses.paths - {"/nodes"}  # every list depends on /nodes
     kinds = {re.sub(r"\d+", "", path): path for path in sorted(paths)}
     limits = {
@@ -101,8 +101,8 @@ def test_a_list_meets_its_deadline_whichever_endpoint_hangs(
         limits[hanging] = DEADLINES[call] + GRACE_SECONDS
     durations = {}
     for hanging in limits:
-        replay.before = responses | dict.fromkeys(hanging, HANGS)
-        durations[hanging] = call_duration(replay, call, **filters)
+        replay.before = responses | dict.fromkeys(hanging, HANGING_RESPONSE)
+        durations[hanging] = measure_call_duration(replay, call, **filters)
     assert not {hung: durations[hung] for hung in limits if durations[hung] > limits[hung] + 0.5}
 
 
@@ -113,9 +113,9 @@ def test_an_offline_node_is_not_queried_for_storage_growth(monkeypatch: Patch, c
         "storage/pve3/local", disk=60, maxdisk=100
     )  # last reported five minutes ago
     replay = Replay(healthy_recording(offline, full), 0)
-    replay.before["/nodes/pve3/storage/local/rrddata?timeframe=week"] = HANGS
+    replay.before["/nodes/pve3/storage/local/rrddata?timeframe=week"] = HANGING_RESPONSE
     replay.start(monkeypatch)
-    assert call_duration(replay, call) < 1
+    assert measure_call_duration(replay, call) < 1
 
 
 def test_nodes_with_full_memory_are_queried_concurrently(monkeypatch: Patch) -> None:
@@ -126,7 +126,7 @@ def test_nodes_with_full_memory_are_queried_concurrently(monkeypatch: Patch) -> 
         rrd = {"status": 200, "data": [], "seconds": 1}
         replay.before[f"/nodes/{node}/rrddata?timeframe=hour"] = rrd
     replay.start(monkeypatch)
-    assert call_duration(replay, "get_overview") < 2
+    assert measure_call_duration(replay, "get_overview") < 2
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ def test_list_infrastructure_reports_requests_that_timed_out(
     monkeypatch: Patch, path: str, subject: str
 ) -> None:
     recorded = healthy_recording(*PROBLEMS)
-    recorded["before"][f"/nodes/pve1/{path}"] = HANGS
+    recorded["before"][f"/nodes/pve1/{path}"] = HANGING_RESPONSE
     result, _ = run_scenario(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
     again = call_tool("list_infrastructure")  # while the first request still hangs
     for text in (result.text, again.text):
@@ -151,7 +151,7 @@ def test_list_infrastructure_ignores_requests_pending_for_another_call(
     monkeypatch: Patch,
 ) -> None:
     replay = Replay(healthy_recording(), 0)
-    replay.before["/nodes/pve1/disks/list"] = HANGS
+    replay.before["/nodes/pve1/disks/list"] = HANGING_RESPONSE
     replay.start(monkeypatch)
     calls.client_for.cache_clear()
     calls.current_client().api.start_get(Endpoint("nodes/pve1/disks/list"))

@@ -11,14 +11,14 @@ from tests.support.transcripts import HEALTHY, run_scenario
 
 
 @pytest.mark.parametrize("scenario", HEALTHY[1:-1], ids=lambda s: f"{s.tool} {s.arguments}")
-def test_the_table_comes_first_and_its_rows_match_its_header(monkeypatch, scenario):
+def test_each_row_of_the_machine_table_has_as_many_columns_as_the_header(monkeypatch, scenario):
     table = run_scenario(scenario, monkeypatch)[0].text.split("\n\n")[1]
     _, header, *lines = table.splitlines()
     rows = [line for line in lines if not line.startswith("  ")]
     assert {row.count(" | ") for row in rows} == {header.count(" | ")}
 
 
-def test_a_name_cannot_add_a_column():
+def test_a_pipe_in_a_machine_name_does_not_add_a_column():
     machine = Machine(vm_id=100, name="a | b", node="pve1", type="qemu", status="stopped")
     assert format_machine(machine).startswith("VM 100 (a / b) | pve1 | ")
 
@@ -52,7 +52,7 @@ def test_a_node_shows_zfs_cache_swap_and_io_wait_only_if_significant(monkeypatch
     assert (node["io_wait"], node["zfs_cache"]) == (0.31, 3 * GIB)
 
 
-def without_machines(recorded):
+def remove_all_machines(recorded):
     resources = response_for(recorded, "/cluster/resources")
     resources["data"] = [row for row in resources["data"] if "vmid" not in row]
     for path, response in recorded["before"].items():
@@ -60,8 +60,10 @@ def without_machines(recorded):
             response["data"] = []
 
 
-def test_an_empty_host_does_not_doubt_a_privilege_that_the_token_has(monkeypatch):
-    result = run_scenario(healthy_scenario("", "list_machines", without_machines), monkeypatch)[0]
+def test_an_empty_list_does_not_mention_vm_audit_if_the_token_has_it(monkeypatch):
+    result = run_scenario(healthy_scenario("", "list_machines", remove_all_machines), monkeypatch)[
+        0
+    ]
     assert result.text.startswith("0 machines on 3 nodes.")
     assert "VM.Audit" not in result.text
 
@@ -77,11 +79,11 @@ def test_an_empty_host_does_not_doubt_a_privilege_that_the_token_has(monkeypatch
     ],
 )
 def test_an_empty_list_names_a_privilege_that_may_be_missing(monkeypatch, permissions, expected):
-    scenario = healthy_scenario("", "list_machines", without_machines, permissions)
+    scenario = healthy_scenario("", "list_machines", remove_all_machines, permissions)
     assert expected in run_scenario(scenario, monkeypatch)[0].text
 
 
-def test_a_pool_filter_doubts_the_token_only_if_it_lacks_pool_audit(monkeypatch):
+def test_a_pool_filter_mentions_pool_audit_only_if_the_token_lacks_it(monkeypatch):
     def with_pool_audit(recorded):
         response_for(recorded, "/access/permissions")["data"]["/pool"] = {"Pool.Audit": 1}
 

@@ -10,15 +10,15 @@ from tests.support.scenarios import Scenario
 from tests.support.transcripts import HEALTHY, format_transcript_header, run_scenario
 
 NODE_DIES = load_recording("9.2/node-dies")
-DEGRADED = [
+DEGRADED_SCENARIOS = [
     Scenario("pve3 lost its power a minute ago", NODE_DIES, tool, {}, 70)
     for tool in ("list_infrastructure", "list_machines", "list_storage")
 ]
 
 
-def test_the_lists_of_a_healthy_and_a_degraded_cluster_are_complete(monkeypatch: Patch) -> None:
+def test_the_full_text_of_each_list_matches_the_golden_file(monkeypatch: Patch) -> None:
     texts = []
-    for scenario in [*HEALTHY, *DEGRADED]:
+    for scenario in [*HEALTHY, *DEGRADED_SCENARIOS]:
         answer, replay = run_scenario(scenario, monkeypatch)
         texts.append(
             "\n".join([*format_transcript_header(scenario, answer, replay), answer.text, ""])

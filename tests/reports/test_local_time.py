@@ -11,47 +11,53 @@ from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.transcripts import run_scenario
 
 PARIS = ZoneInfo("Europe/Paris")
-LISTS = ("list_infrastructure", "list_machines", "list_storage")
+LIST_TOOLS = ("list_infrastructure", "list_machines", "list_storage")
 
 
-def zone(node, name, offset=HOUR):
+def set_time_zone(node, name, offset=HOUR):
     clock = {"timezone": name, "time": NOW, "localtime": NOW + offset}
     return set_response(f"/nodes/{node}/time", clock)
 
 
-def paris(text, fold=0):
+def parse_paris_time(text, fold=0):
     return datetime.fromisoformat(text).replace(tzinfo=PARIS, fold=fold).timestamp()
 
 
-def call(monkeypatch, tool, *overrides, **arguments):
+def call_on_healthy_cluster(monkeypatch, tool, *overrides, **arguments):
     return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
 
 
-IN_PARIS = [zone(node, "Europe/Paris") for node in NODES]
+ALL_NODES_IN_PARIS = [set_time_zone(node, "Europe/Paris") for node in NODES]
 
 
-@pytest.mark.parametrize("tool", LISTS)
+@pytest.mark.parametrize("tool", LIST_TOOLS)
 def test_every_list_states_the_local_time_once(monkeypatch, tool):
-    result = call(monkeypatch, tool, *IN_PARIS)
+    result = call_on_healthy_cluster(monkeypatch, tool, *ALL_NODES_IN_PARIS)
     assert result.data["local_time"] == "Thu 2026-12-17 20:03 CET (Europe/Paris)"
     assert result.text.count(f"Local time: {result.data['local_time']}.") == 1
     assert "UTC" not in result.text
 
 
 def test_a_backup_is_dated_in_local_time(monkeypatch):
-    (machine,) = call(monkeypatch, "list_machines", *IN_PARIS, name="db").data["machines"]
+    (machine,) = call_on_healthy_cluster(
+        monkeypatch, "list_machines", *ALL_NODES_IN_PARIS, name="db"
+    ).data["machines"]
     assert machine["last_backup_time"] == "18:04 (2 h ago)"
 
 
-def test_the_most_common_zone_is_used_and_other_zones_are_named(monkeypatch):
-    tokyo = zone("pve1", "Asia/Tokyo", 9 * HOUR)
-    result = call(monkeypatch, "list_machines", *IN_PARIS, tokyo, node="pve1")
+def test_the_time_zone_of_most_nodes_is_used(monkeypatch):
+    tokyo = set_time_zone("pve1", "Asia/Tokyo", 9 * HOUR)
+    result = call_on_healthy_cluster(
+        monkeypatch, "list_machines", *ALL_NODES_IN_PARIS, tokyo, node="pve1"
+    )
     expected = "Thu 2026-12-17 20:03 CET (Europe/Paris; pve1 uses Asia/Tokyo)"
     assert result.data["local_time"] == expected
 
 
 def test_a_local_zone_is_preferred_to_utc(monkeypatch):
-    result = call(monkeypatch, "list_storage", zone("pve3", "Europe/Paris"))
+    result = call_on_healthy_cluster(
+        monkeypatch, "list_storage", set_time_zone("pve3", "Europe/Paris")
+    )
     assert result.data["local_time"].endswith("CET (Europe/Paris; pve1 uses UTC, pve2 uses UTC)")
 
 
@@ -60,30 +66,33 @@ def test_without_a_zone_database_the_offset_of_the_node_is_used(monkeypatch):
         raise ZoneInfoNotFoundError(name)
 
     monkeypatch.setattr("src.transport.time_zone.ZoneInfo", missing)
-    india = [zone(node, "Asia/Kolkata", 5 * HOUR + 1800) for node in NODES]
-    result = call(monkeypatch, "list_storage", *india)
+    india = [set_time_zone(node, "Asia/Kolkata", 5 * HOUR + 1800) for node in NODES]
+    result = call_on_healthy_cluster(monkeypatch, "list_storage", *india)
     assert result.data["local_time"] == "Fri 2026-12-18 00:33 UTC+05:30 (Asia/Kolkata)"
 
 
-def test_without_permission_times_are_in_utc_and_the_list_says_why(monkeypatch):
+def test_times_are_in_utc_if_the_token_may_not_read_the_time_zone(monkeypatch):
     refusal = "Permission check failed (/nodes/pve1, Sys.Audit)"
     refused = [set_response(f"/nodes/{node}/time", None, 403, refusal) for node in NODES]
-    assert call(monkeypatch, "list_storage", *refused).data["local_time"] == (
+    assert call_on_healthy_cluster(monkeypatch, "list_storage", *refused).data["local_time"] == (
         "Thu 2026-12-17 19:03 UTC (the cluster's time zone is unknown: the token needs Sys.Audit)"
     )
 
 
-def test_one_node_is_enough_to_know_the_zone(monkeypatch):
+def test_the_time_zone_is_known_if_only_one_node_responds(monkeypatch):
     failing = [
         set_response(f"/nodes/{node}/time", None, 595, "No route to host") for node in NODES[:2]
     ]
-    result = call(monkeypatch, "list_storage", *IN_PARIS, *failing)
+    result = call_on_healthy_cluster(monkeypatch, "list_storage", *ALL_NODES_IN_PARIS, *failing)
     assert result.data["local_time"].endswith("CET (Europe/Paris)")
 
 
-def test_times_before_a_change_of_daylight_saving_time_name_their_zone():
-    times = TimeFormatter(paris("2026-10-25 09:00"), PARIS)
-    first, second = paris("2026-10-25 02:30"), paris("2026-10-25 02:30", fold=1)
+def test_a_time_before_a_daylight_saving_change_is_shown_with_its_zone():
+    times = TimeFormatter(parse_paris_time("2026-10-25 09:00"), PARIS)
+    first, second = (
+        parse_paris_time("2026-10-25 02:30"),
+        parse_paris_time("2026-10-25 02:30", fold=1),
+    )
     assert times.when(first) == "at 02:30 CEST (8 h ago)"
     assert times.when(second) == "at 02:30 (6 h ago)"
     assert times.format_span(first, second) == "02:30 CEST to 02:30"
@@ -100,11 +109,11 @@ def test_times_before_a_change_of_daylight_saving_time_name_their_zone():
     ],
 )
 def test_the_day_is_named_unless_it_is_today_in_local_time(age, expected):
-    times = TimeFormatter(paris("2026-12-25 00:30"), PARIS)
+    times = TimeFormatter(parse_paris_time("2026-12-25 00:30"), PARIS)
     assert times.when(times.now - age) == expected
 
 
-def test_times_within_one_minute_have_one_age():
-    first = paris("2026-12-25 01:01")
+def test_two_times_in_the_same_minute_are_shown_as_one_time():
+    first = parse_paris_time("2026-12-25 01:01")
     times = TimeFormatter(first + 6.5 * HOUR + 20, PARIS)
     assert times.when(first, first + 40) == "at 01:01 (6 h ago)"

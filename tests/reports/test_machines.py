@@ -33,7 +33,7 @@ SCENARIOS = recorded_scenarios(
 )
 
 
-def no_agent(reason: str, seconds: float = 0, status: int = 500) -> Override:
+def fail_all_guest_agents(reason: str, seconds: float = 0, status: int = 500) -> Override:
     """Make every VM's guest agent fail with this error."""
 
     def override(recorded: Row) -> None:
@@ -52,8 +52,8 @@ def add_scenario(title: str, *overrides: Override, **arguments: str) -> None:
     SCENARIOS["9.2/lists"].append(healthy_scenario(title, TOOL, *overrides, **arguments))
 
 
-FORBIDDEN = "Permission check failed (/vms/100, VM.{})"
-DOCKER = [
+PERMISSION_ERROR = "Permission check failed (/vms/100, VM.{})"
+DOCKER_INTERFACES = [
     build_interface("lo", "127.0.0.1"),
     build_interface("docker0", "172.17.0.1"),
     build_interface("br-3f9c0e1d2b4a", "::3"),
@@ -84,7 +84,7 @@ add_scenario(
     "guests tell",
     set_guest_agent_data(
         100,
-        [*DOCKER, ETHERNET],
+        [*DOCKER_INTERFACES, ETHERNET],
         [{"mountpoint": "/", "used-bytes": 12 << 30, "total-bytes": 32 << 30}],
     ),
     set_guest_agent_data(
@@ -110,11 +110,13 @@ add_scenario(
 )
 add_scenario(
     "agents are off",
-    no_agent("QEMU guest agent is not running", 3),
+    fail_all_guest_agents("QEMU guest agent is not running", 3),
     status="running",
 )
 for privilege in ("GuestAgent.Audit", "Monitor"):
-    add_scenario(privilege, no_agent(FORBIDDEN.format(privilege), 0, 403), name="web")
+    add_scenario(
+        privilege, fail_all_guest_agents(PERMISSION_ERROR.format(privilege), 0, 403), name="web"
+    )
 add_scenario(
     "some have to wait",  # VM 100 as recorded in vm-stop; containers report strings
     set_row("/nodes/pve1/qemu", "vmid", 100, pressurecpusome=55.56, pressurecpufull=54.51),
@@ -136,10 +138,12 @@ ORPHANED_MACHINES = [
     for kind, vm_id in (("qemu", 120), ("lxc", 220))
 ]
 add_scenario("a node was renamed", *ORPHANED_MACHINES, status="unknown")
-IN_HA = set_resource("lxc/220", hastate="recovery")
-add_scenario("HA manages one of them", *ORPHANED_MACHINES, IN_HA, status="unknown")
+CT_220_IN_HA_RECOVERY = set_resource("lxc/220", hastate="recovery")
+add_scenario("HA manages one of them", *ORPHANED_MACHINES, CT_220_IN_HA_RECOVERY, status="unknown")
 SCENARIOS["9.2/lists"].append(
-    healthy_scenario("", "start_machine", *ORPHANED_MACHINES, IN_HA, vm_id=220, node="pve1")
+    healthy_scenario(
+        "", "start_machine", *ORPHANED_MACHINES, CT_220_IN_HA_RECOVERY, vm_id=220, node="pve1"
+    )
 )
 for node in ("pve-001", "pve1"):
     SCENARIOS["9.2/lists"].append(
@@ -147,18 +151,18 @@ for node in ("pve-001", "pve1"):
     )
 
 
-def corosync(**votes: str) -> Override:
+def set_corosync_votes(**votes: str) -> Override:
     """Set each node's number of corosync votes."""
     rows = [{"node": n, "name": n, "quorum_votes": number} for n, number in votes.items()]
     return set_response("/cluster/config/nodes", rows)
 
 
-def options(**ha: str) -> Override:
+def set_ha_options(**ha: str) -> Override:
     return set_response("/cluster/options", {"mac_prefix": "BC:24:11"} | ({"ha": ha} if ha else {}))
 
 
-EQUAL_VOTES = corosync(pve1="1", pve2="1", pve3="1")
-TWO_VOTERS = corosync(pve1="1", pve2="1", pve3="0")
+EQUAL_VOTES = set_corosync_votes(pve1="1", pve2="1", pve3="1")
+TWO_VOTERS = set_corosync_votes(pve1="1", pve2="1", pve3="0")
 RUNNING_BACKUP = set_row(
     "/cluster/tasks", "upid", "1", type="vzdump", node="pve3", id="", starttime=NOW - 60
 )
@@ -171,7 +175,7 @@ OPEN_CONSOLE = set_row(
 add_scenario(
     "HA migrates, and tasks run",
     EQUAL_VOTES,
-    options(shutdown_policy="migrate"),
+    set_ha_options(shutdown_policy="migrate"),
     RUNNING_BACKUP,
     set_resource("lxc/402", hastate="error"),
     node="pve3",
@@ -181,7 +185,7 @@ add_scenario(
     "the QDevice is lost",
     use_health_recording("qdevice", "the QNetd host"),
     TWO_VOTERS,
-    options(),
+    set_ha_options(),
     node="pve2",
 )
 add_scenario(
@@ -192,7 +196,7 @@ add_scenario(
 add_scenario(
     "pve2 is offline, so its tasks do not run any more",
     EQUAL_VOTES,
-    options(),
+    set_ha_options(),
     set_row("/nodes", "node", "pve2", status="offline"),
     set_row(
         "/cluster/tasks", "upid", "4", type="qmstart", node="pve2", id="300", starttime=NOW - 60
@@ -211,7 +215,7 @@ add_scenario(
 )
 
 
-def standalone_host(recorded: Row) -> None:
+def keep_only_pve2(recorded: Row) -> None:
     """Remove all nodes but pve2, making it a standalone host."""
     for path in ("/nodes", "/cluster/resources"):
         response = recorded["before"][path]
@@ -222,7 +226,7 @@ def standalone_host(recorded: Row) -> None:
 NODE_DIES = load_recording("9.2/node-dies")
 
 
-def tagged(recorded: Row) -> Row:
+def copy_with_tag_on_vm_401(recorded: Row) -> Row:
     """Return a copy in which /cluster/resources still has a tag for VM 401 on the dead node."""
     recorded = deepcopy(recorded)
     for response in recorded["after"]:
@@ -238,7 +242,7 @@ UNKNOWN_NAME_SCENARIOS = [
     Scenario("an id, which no other machine has", NODE_DIES, TOOL, {"name": "400"}, 320),
     Scenario("a tag", NODE_DIES, TOOL, {"tag": "prod"}, 320),
     Scenario("a tag on another node", NODE_DIES, TOOL, {"tag": "prod", "node": "pve1"}, 320),
-    Scenario("a tag that is known", tagged(NODE_DIES), TOOL, {"tag": "prod"}, 320),
+    Scenario("a tag that is known", copy_with_tag_on_vm_401(NODE_DIES), TOOL, {"tag": "prod"}, 320),
 ]
 
 
@@ -247,7 +251,9 @@ def test_machines_are_listed_with_their_state(monkeypatch: Patch, name: str) -> 
     assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
 
 
-def test_a_filter_says_which_machines_it_may_miss(monkeypatch: Patch) -> None:
+def test_a_filtered_list_names_machines_with_unknown_data_that_might_also_match(
+    monkeypatch: Patch,
+) -> None:
     assert_golden(f"{TOOL}/unknown-names", UNKNOWN_NAME_SCENARIOS, monkeypatch, about="also match")
 
 
@@ -277,13 +283,13 @@ def test_conditions_that_do_not_affect_a_node_reboot_are_not_reported(
     assert not diff_from_baseline(scenario, monkeypatch)
 
 
-def test_the_columns_of_a_single_machine_are_named(monkeypatch: Patch) -> None:
+def test_a_list_of_one_machine_has_a_table_header(monkeypatch: Patch) -> None:
     result, _ = run_scenario(healthy_scenario("", TOOL, name="db"), monkeypatch)
     assert f"{MACHINE_HEADER}\nVM " in result.text
 
 
-def test_a_single_host_has_no_quorum_to_lose(monkeypatch: Patch) -> None:
-    result, _ = run_scenario(healthy_scenario("", TOOL, standalone_host, node="pve2"), monkeypatch)
+def test_quorum_is_not_mentioned_for_a_standalone_host(monkeypatch: Patch) -> None:
+    result, _ = run_scenario(healthy_scenario("", TOOL, keep_only_pve2, node="pve2"), monkeypatch)
     assert "quorum" not in result.text
 
 
@@ -295,7 +301,7 @@ def test_text_and_structured_content_give_the_time_of_the_last_backup(monkeypatc
     assert "Last backup: 17:04 (2 h ago)" in result.text
 
 
-def test_reboot_impact_requires_a_list_of_all_running_machines_on_one_node() -> None:
+def test_reboot_impact_is_shown_only_if_all_running_machines_of_a_node_are_listed() -> None:
     assert (
         Filters("pve3").node_to_reboot == Filters("pve3", status="running").node_to_reboot == "pve3"
     )
@@ -314,7 +320,9 @@ ANYTHING = st.none() | st.floats() | st.integers() | TEXT | st.sampled_from(["0.
     st.fixed_dictionaries({}, optional=dict.fromkeys((*TEXT_FIELDS, *METRIC_FIELDS), ANYTHING)),
     st.fixed_dictionaries({}, optional=dict.fromkeys((*TEXT_FIELDS, *METRIC_FIELDS), ANYTHING)),
 )
-def test_any_row_is_one_line_and_what_is_unknown_is_null(kind: str, live: Row, cached: Row) -> None:
+def test_arbitrary_api_values_are_parsed_into_a_valid_machine(
+    kind: str, live: Row, cached: Row
+) -> None:
     identity = {"vmid": 100, "node": "pve1", "type": kind, "status": "running"}
     machine = parse_machine(live | identity, cached | identity)
     assert format_machine(machine).isprintable()

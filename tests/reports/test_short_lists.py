@@ -14,10 +14,10 @@ from tests.support.transcripts import assert_golden, run_scenario
 
 TOOL = "list_machines"
 NOW = 1_798_034_400
-TASKS = "/cluster/tasks"
+CLUSTER_TASKS_PATH = "/cluster/tasks"
 
 
-def recorded_machines(*vm_ids: int) -> Override:
+def use_recorded_machines(*vm_ids: int) -> Override:
     """Replace pve1's machines with these recorded ones, including configs and snapshots."""
 
     def override(recorded: Row) -> None:
@@ -41,21 +41,21 @@ def recorded_machines(*vm_ids: int) -> Override:
     return override
 
 
-def vm(vm_id: int, **changes: Any) -> Override:
+def update_vm_row(vm_id: int, **changes: Any) -> Override:
     return set_row("/nodes/pve1/qemu", "vmid", vm_id, **changes)
 
 
-def short_list(title: str, *overrides: Override, **arguments: str) -> Scenario:
+def build_short_list_scenario(title: str, *overrides: Override, **arguments: str) -> Scenario:
     return healthy_scenario(title, TOOL, *overrides, **({"name": "why"} | arguments))
 
 
-def running_task(vm_id: str, **fields: Any) -> Row:
+def build_running_task_row(vm_id: str, **fields: Any) -> Row:
     upid = f"UPID:pve1:00001000:00001000:{NOW - 3600:08X}:vzdump:{vm_id}:root@pam:"
     task = {"upid": upid, "type": "vzdump", "id": vm_id, "node": "pve1", "user": "root@pam"}
     return task | {"starttime": NOW - 3600} | fields
 
 
-def pve3_joined(*destroyed_ids: int) -> list[Override]:
+def add_pve3_join_tasks(*destroyed_ids: int) -> list[Override]:
     """Add tasks showing that pve3 destroyed these VMs, then joined the cluster an hour ago."""
     began = HEALTHY_NOW - HOUR
     kinds = {f"{vm_id}": "qmdestroy" for vm_id in destroyed_ids} | {"": "clusterjoin"}
@@ -69,7 +69,7 @@ def pve3_joined(*destroyed_ids: int) -> list[Override]:
     ]
 
 
-def failed_task(kind: str, minutes: int, error: str) -> Override:
+def add_failed_migration(kind: str, minutes: int, error: str) -> Override:
     """Add a task for VM 100 that failed `minutes` ago."""
     began = HEALTHY_NOW - 60 * minutes
     row = {"upid": f"UPID:pve1:{began}:{kind}:100:", "node": "pve1", "type": kind, "id": "100"}
@@ -78,7 +78,7 @@ def failed_task(kind: str, minutes: int, error: str) -> Override:
     return add_task(row | times | {"user": "root@pam", "status": "migration aborted"}, log)
 
 
-def ha_start(hours: int) -> Override:
+def add_ha_start(hours: int) -> Override:
     """Add a start of the HA-managed VM 400, `hours` ago."""
     began = HEALTHY_NOW - hours * HOUR
     row = {"upid": f"UPID:pve3:{began}", "node": "pve3", "type": "qmstart", "id": "400"}
@@ -96,71 +96,83 @@ def destroy_vm_100(recorded: Row) -> None:
     add_task(fields | times | {"user": "ops@pve", "status": "OK"}, [])(recorded)
 
 
-FROZEN = {"status": "running", "qmpstatus": "io-error"}
+IO_ERROR_STATUS = {"status": "running", "qmpstatus": "io-error"}
 SCENARIOS = [
-    short_list(
+    build_short_list_scenario(
         "disks, Start at boot and snapshots",
-        recorded_machines(700, 705, 706, 714),
-        vm(700, status="running"),
+        use_recorded_machines(700, 705, 706, 714),
+        update_vm_row(700, status="running"),
     ),
-    short_list(
+    build_short_list_scenario(
         "a backup holds one lock, and nothing the other",
-        recorded_machines(705, 706),
-        vm(705, lock="backup"),
-        vm(706, lock="snapshot"),
-        set_response(TASKS, [running_task("")]),
+        use_recorded_machines(705, 706),
+        update_vm_row(705, lock="backup"),
+        update_vm_row(706, lock="snapshot"),
+        set_response(CLUSTER_TASKS_PATH, [build_running_task_row("")]),
     ),
-    short_list(
+    build_short_list_scenario(
         "another machine is cloned to it",
-        recorded_machines(706),
-        vm(706, lock="clone"),
-        set_response(TASKS, [running_task("700", type="qmclone")]),
+        use_recorded_machines(706),
+        update_vm_row(706, lock="clone"),
+        set_response(CLUSTER_TASKS_PATH, [build_running_task_row("700", type="qmclone")]),
     ),
-    short_list(
+    build_short_list_scenario(
         "one of its snapshots is not complete",
-        recorded_machines(706),
+        use_recorded_machines(706),
         set_row("/nodes/pve1/qemu/706/snapshot", "name", "later", snapstate="prepare"),
     ),
-    short_list(
+    build_short_list_scenario(
         "that snapshot is being made",
-        recorded_machines(706),
-        vm(706, lock="snapshot"),
-        set_response(TASKS, [running_task("706", type="qmsnapshot")]),
+        use_recorded_machines(706),
+        update_vm_row(706, lock="snapshot"),
+        set_response(CLUSTER_TASKS_PATH, [build_running_task_row("706", type="qmsnapshot")]),
         set_row("/nodes/pve1/qemu/706/snapshot", "name", "later", snapstate="prepare"),
     ),
-    short_list(
+    build_short_list_scenario(
         "the backup of a container removes its snapshot",
         set_row("/nodes/pve1/lxc", "vmid", 201, lock="snapshot-delete"),
-        set_response(TASKS, [running_task("")]),
+        set_response(CLUSTER_TASKS_PATH, [build_running_task_row("")]),
         name="201",
     ),
-    short_list("a VM that hibernates is locked", recorded_machines(706), vm(706, lock="suspended")),
-    short_list(
-        "no right to see tasks",
-        recorded_machines(706),
-        vm(706, lock="backup"),
-        set_response(TASKS, []),
+    build_short_list_scenario(
+        "a VM that hibernates is locked",
+        use_recorded_machines(706),
+        update_vm_row(706, lock="suspended"),
     ),
-    short_list(
+    build_short_list_scenario(
+        "no right to see tasks",
+        use_recorded_machines(706),
+        update_vm_row(706, lock="backup"),
+        set_response(CLUSTER_TASKS_PATH, []),
+    ),
+    build_short_list_scenario(
         "it froze a moment ago, and the cluster does not know yet",
-        set_response("/nodes/pve1/qemu/100/status/current", FROZEN),
+        set_response("/nodes/pve1/qemu/100/status/current", IO_ERROR_STATUS),
         name="web",
     ),
-    short_list("HA has started it twice", ha_start(5), ha_start(1), name="app"),
-    short_list("it runs, but is sought among others", ha_start(5), name="400", status="stopped"),
-    short_list("it was destroyed", destroy_vm_100, name="100"),
-    short_list("a new node had another VM with its id", *pve3_joined(105), name="105"),
-    short_list(
+    build_short_list_scenario(
+        "HA has started it twice", add_ha_start(5), add_ha_start(1), name="app"
+    ),
+    build_short_list_scenario(
+        "it runs, but is sought among others", add_ha_start(5), name="400", status="stopped"
+    ),
+    build_short_list_scenario("it was destroyed", destroy_vm_100, name="100"),
+    build_short_list_scenario(
+        "a new node had another VM with its id", *add_pve3_join_tasks(105), name="105"
+    ),
+    build_short_list_scenario(
         "ZFS's cache takes memory that it needs",
         set_resource("storage/pve1/local", plugintype="zfspool"),
         set_row("/nodes", "node", "pve1", mem=23 << 30),
-        vm(105, maxmem=4 << 30),
+        update_vm_row(105, maxmem=4 << 30),
         name="105",
     ),
-    short_list(
+    build_short_list_scenario(
         "it could not be moved today, nor two days ago",
-        failed_task("qmigrate", 10, "can't migrate local disk 'local:100/vm-100-disk-0.raw'"),
-        failed_task("hamigrate", 2 * 24 * 60, "no such node"),
+        add_failed_migration(
+            "qmigrate", 10, "can't migrate local disk 'local:100/vm-100-disk-0.raw'"
+        ),
+        add_failed_migration("hamigrate", 2 * 24 * 60, "no such node"),
         name="web",
     ),
 ]
@@ -179,9 +191,11 @@ def test_text_and_structured_content_give_the_age_of_the_oldest_snapshot(
     assert f"Snapshots: 2, the oldest from {machine['oldest_snapshot_time']}" in result.text
 
 
-def test_a_changed_option_shows_in_the_next_list(monkeypatch: Patch) -> None:
+def test_a_changed_onboot_option_shows_in_the_next_list(monkeypatch: Patch) -> None:
     path = "/nodes/pve1/qemu/706/config"
-    scenario = short_list("", recorded_machines(706), set_response(path, {"onboot": 0}))
+    scenario = build_short_list_scenario(
+        "", use_recorded_machines(706), set_response(path, {"onboot": 0})
+    )
     result, replay = run_scenario(scenario, monkeypatch)
     assert "Start at boot: no" in result.text
     replay.before[path]["data"]["onboot"] = 1
@@ -193,7 +207,9 @@ def test_a_malformed_detail_does_not_hide_the_other_details(monkeypatch: Patch) 
     malformed = set_response(
         "/nodes/pve1/qemu/706/snapshot", [{"name": "current"}, {"snapstate": "?"}]
     )
-    result, _ = run_scenario(short_list("", recorded_machines(706), malformed), monkeypatch)
+    result, _ = run_scenario(
+        build_short_list_scenario("", use_recorded_machines(706), malformed), monkeypatch
+    )
     assert "VM 706 (why706) |" in result.text
     assert "Disks on: local" in result.text
     assert "some details: unexpected response from Proxmox" in result.text

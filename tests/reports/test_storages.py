@@ -24,7 +24,7 @@ SMART_RESULTS = (
     {"health": "Warning - background self-test failed [asc=b, ascq=3]"},
     {"health": "Hardware impending failure general hard drive failure [asc=5d, ascq=10]"},
 )
-WEAR_COUNTS_UP = (
+SSDS_WITH_INVERTED_WEAROUT = (
     {"model": "WDC_WDS100T1R0A-68A4W0", "wearout": 1},
     {"model": "WD Blue SA510 2.5 1000GB", "wearout": 40},
     {"model": "SanDisk SDSSDH3 1T00", "wearout": 95},
@@ -33,7 +33,7 @@ WEAR_COUNTS_UP = (
 )
 
 
-def disks(changes: Iterable[Row]) -> Override:
+def set_five_ssds(changes: Iterable[Row]) -> Override:
     """Give pve1 five healthy SSDs, each updated with one of these changes."""
     disk = {"type": "ssd", "size": 1 << 40, "health": "PASSED", "wearout": 98}
     names = [{"devpath": f"/dev/sd{letter}", "serial": f"SSD-{letter}"} for letter in "abcde"]
@@ -41,7 +41,7 @@ def disks(changes: Iterable[Row]) -> Override:
     return set_response("/nodes/pve1/disks/list", rows)
 
 
-HDD = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
+HDD_PARTITION_PATH = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
 NFS = {"type": "nfs", "content": "images", "shared": 1}
 SCENARIOS["9.2/lists"] = [
     healthy_scenario(
@@ -65,16 +65,18 @@ SCENARIOS["9.2/lists"] = [
         set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE"),
         set_response(
             "/nodes/pve1/disks/zfs/rpool",
-            {"children": [{"name": HDD, "leaf": 1, "state": "ONLINE"}]},
+            {"children": [{"name": HDD_PARTITION_PATH, "leaf": 1, "state": "ONLINE"}]},
         ),
     ),
     healthy_scenario(
-        "what smartctl says of SAS disks, and where it cannot look", TOOL, disks(SMART_RESULTS)
+        "what smartctl says of SAS disks, and where it cannot look",
+        TOOL,
+        set_five_ssds(SMART_RESULTS),
     ),
     healthy_scenario(
         "SSDs whose wear counts up: new, used, at its end, never counted",
         TOOL,
-        disks(WEAR_COUNTS_UP),
+        set_five_ssds(SSDS_WITH_INVERTED_WEAROUT),
     ),
 ]
 
@@ -91,14 +93,16 @@ def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
     assert result.data["storages"][0]["storage"] == "tank"
 
 
-def test_sleeping_disks_are_not_woken_by_each_list(call: Call, sample_cluster: Cluster) -> None:
+def test_a_repeated_list_storage_call_does_not_query_the_disks_again(
+    call: Call, sample_cluster: Cluster
+) -> None:
     call(TOOL)
     call(TOOL)
     requests = [path for _, path in sample_cluster.sent if path.endswith("/disks/list")]
     assert len(requests) == len(set(requests)) == 2  # pve3 is offline
 
 
-def recorded_view(name: str) -> ClusterReader:
+def build_recorded_reader(name: str) -> ClusterReader:
     """Return a view that serves the responses of a recorded two-node cluster."""
     responses = {
         answer["path"].strip("/"): answer["data"] for answer in load_recording(name)["answers"]
@@ -107,7 +111,7 @@ def recorded_view(name: str) -> ClusterReader:
 
 
 def test_a_storage_whose_server_is_down_is_inactive_on_each_node() -> None:
-    reader = recorded_view("health/nas-off")
+    reader = build_recorded_reader("health/nas-off")
     expected = {("nas", "pve1"): "not active", ("nas", "pve2"): "not active"}
     expected["tiny", "pve2"] = "not enabled on this node"
     assert fetch_storage_problems(reader, reader.nodes) == expected

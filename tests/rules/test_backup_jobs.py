@@ -32,7 +32,7 @@ BEFORE_DST_END = 1792888200  # 2026-10-25 00:30 UTC, 30 minutes before European 
 BEFORE_DST_START = 1774745700  # 2026-03-29 00:55 UTC, 5 minutes before they go forward
 
 
-def morning_scenario(title: str, *overrides: Override) -> Scenario:
+def build_morning_scenario(title: str, *overrides: Override) -> Scenario:
     return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
 
@@ -48,7 +48,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
     second = add_backup_job(LAST_NIGHT + HOUR, vmid="101,200", id="web", schedule="22:00")
     ids, others = "100 101 --storage nas", "101 200 --storage nas"
     scenarios = [
-        morning_scenario(
+        build_morning_scenario(
             "the later of two jobs failed, and db was backed up manually to the other storage",
             *(
                 offsite,
@@ -67,7 +67,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
                 LAST_NIGHT + 9 * HOUR, 100, options="100 --storage nas --node pve1", id="100"
             ),
         ),
-        morning_scenario(
+        build_morning_scenario(
             "one job's storage has been unreachable for a week",
             *(offsite, *GOOD_BACKUPS),
             *(
@@ -78,7 +78,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
                 for node in ("pve1", "pve2")
             ),
         ),
-        morning_scenario(
+        build_morning_scenario(
             "a monthly job failed for one machine",
             *(
                 monthly,
@@ -148,7 +148,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
     assert_golden("backups/storages", scenarios, monkeypatch)
 
 
-def test_the_number_of_backup_logs_fetched_is_bounded(monkeypatch: Patch) -> None:
+def test_the_number_of_fetched_backup_logs_is_limited(monkeypatch: Patch) -> None:
     """The nightly job has never backed up one machine, and a script runs a backup every hour."""
     paths: set[str] = set()
     get = Api.get
@@ -166,7 +166,7 @@ def test_the_number_of_backup_logs_fetched_is_bounded(monkeypatch: Patch) -> Non
         add_backup_task(LAST_NIGHT - n * HOUR - 600, 102, options="102 --storage local")
         for n in range(400)
     )
-    result, _ = run_scenario(morning_scenario("", *nights, *hours, PVE2_BACKUP), monkeypatch)
+    result, _ = run_scenario(build_morning_scenario("", *nights, *hours, PVE2_BACKUP), monkeypatch)
     assert "VM 100 (db)" in result.text
     assert 0 < len(paths) <= 32
 

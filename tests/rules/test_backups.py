@@ -50,8 +50,8 @@ from tests.support.tasks import (
 )
 from tests.support.transcripts import assert_golden, run_scenario
 
-CASES = {row["case"]: row for row in load_recording("health/backups")["answers"]}
-DISTINCT_CASES = (  # the recorded cases that lead to different answers
+RECORDED_BACKUPS = {row["case"]: row for row in load_recording("health/backups")["answers"]}
+DISTINCT_BACKUP_NAMES = (  # the recorded cases that lead to different answers
     "one-fails-among-good",
     "unknown-guest",
     "job-storage-away",
@@ -64,7 +64,7 @@ DISTINCT_CASES = (  # the recorded cases that lead to different answers
 )
 
 
-def job_options(case: Row) -> Row:
+def parse_job_options(case: Row) -> Row:
     """Return the backup job options that select the same machines as a recorded task."""
     options = (case.get("post") or {}).get("body", {})
     if command := re.search(r"job: vzdump ([\d ]*)(.*)", " ".join(row["t"] for row in case["log"])):
@@ -75,13 +75,13 @@ def job_options(case: Row) -> Row:
     return {key: options[key] for key in keys if options.get(key)}
 
 
-def recorded_case(name: str) -> Scenario:
+def build_recorded_backup_scenario(name: str) -> Scenario:
     """Return a scenario one minute after a recorded backup, with a good one the night before."""
-    case = CASES[name]
+    case = RECORDED_BACKUPS[name]
     began = case["row"]["starttime"]
     ended = case["row"].get("endtime") or began + 2
     row = case["row"] | {"endtime": ended, "status": case["status"]["exitstatus"]}
-    options = job_options(case)
+    options = parse_job_options(case)
     before = f"--all 1 --storage {options.get('storage', 'nas')}"
     return backup_scenario(
         f"{name}: {case['about']}",
@@ -94,10 +94,14 @@ def recorded_case(name: str) -> Scenario:
 
 
 def test_recorded_backup_results_are_reported(monkeypatch: Patch) -> None:
-    assert_golden("backups/recorded", [recorded_case(name) for name in DISTINCT_CASES], monkeypatch)
+    assert_golden(
+        "backups/recorded",
+        [build_recorded_backup_scenario(name) for name in DISTINCT_BACKUP_NAMES],
+        monkeypatch,
+    )
 
 
-def recorded_state(
+def build_recorded_cluster_scenario(
     title: str, name: str, *overrides: Override, machine_after_backup: int = 60
 ) -> Scenario:
     """Return a scenario for a recorded cluster, with each of its jobs due once a day."""
@@ -122,10 +126,10 @@ def recorded_state(
     return Scenario(title, recorded, "list_infrastructure", {}, machine_after_backup)
 
 
-def test_each_job_is_evaluated_separately(monkeypatch: Patch) -> None:
+def test_each_backup_job_is_evaluated_separately(monkeypatch: Patch) -> None:
     scenarios = [
-        recorded_state("one of two jobs always fails", "dead-job"),
-        recorded_state("the pool of a job was deleted", "deleted-pool"),
+        build_recorded_cluster_scenario("one of two jobs always fails", "dead-job"),
+        build_recorded_cluster_scenario("the pool of a job was deleted", "deleted-pool"),
     ]
     assert_golden("backups/several-jobs", scenarios, monkeypatch)
 
@@ -148,12 +152,12 @@ PRUNE_ERROR_LOG = (  # the token may add backups to the backup server, but not r
     "ERROR: prune 'vm/100': Error: permission check failed - missing Datastore.Prune\n"
     "error pruning backups - check log"
 )
-EFI_EXCLUDED = (
+EFI_DISK_EXCLUDED_LINE = (
     "INFO: exclude disk 'efidisk0' 'local:100/vm-100-disk-1.raw' (efidisk but no OMVF BIOS)"
 )
 NAS = {"storage": "nas", "type": "nfs", "shared": 1, "active": 1}
 CLONE = {"vmid": 103, "name": "db2", "type": "qemu", "node": "pve1", "status": "stopped"}
-SILENT_HOOK = "command '/usr/local/bin/hook backup-{} snapshot 100' failed: exit code 3"
+SILENT_HOOK_ERROR = "command '/usr/local/bin/hook backup-{} snapshot 100' failed: exit code 3"
 PROTECT_ERROR_LOG = "INFO: marking backup as protected\nunable to set protected flag - got timeout"
 COPY_ERROR_LOG = (  # from a hook script that copies the backup elsewhere
     "INFO: archive file size: 21MB\n"
@@ -166,7 +170,7 @@ LOCK_TIMEOUT_LOG = (
 )
 
 
-def nightly_outcomes() -> list[Scenario]:
+def build_nightly_job_scenarios() -> list[Scenario]:
     """Return scenarios for the morning after a job that was due at 20:00."""
 
     def morning(title: str, *overrides: Override) -> Scenario:
@@ -222,8 +226,8 @@ def nightly_outcomes() -> list[Scenario]:
                 add_backup_task(
                     LAST_NIGHT,
                     *PVE1_MACHINES,
-                    _100=SILENT_HOOK.format("start"),
-                    _101=SILENT_HOOK.format("end"),
+                    _100=SILENT_HOOK_ERROR.format("start"),
+                    _101=SILENT_HOOK_ERROR.format("end"),
                 ),
             ),
             PVE2_BACKUP,
@@ -240,7 +244,7 @@ def nightly_outcomes() -> list[Scenario]:
                 *PREVIOUS_BACKUPS,
                 add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
                 PVE2_BACKUP,
-                vm_100_task("qmclone"),
+                add_vm_100_task("qmclone"),
             ),
             set_row("/cluster/resources", "id", "qemu/103", **CLONE),
             set_row("/nodes/pve1/qemu", "id", "qemu/103", **CLONE),
@@ -357,7 +361,7 @@ def nightly_outcomes() -> list[Scenario]:
     ]
 
 
-def hide_nas(recorded: Row) -> None:
+def hide_nas_from_token(recorded: Row) -> None:
     """Limit the token's storage permissions to "local"."""
     permissions = response_for(recorded, "/access/permissions")["data"]
     permissions["/storage/local"] = permissions.pop("/storage")
@@ -365,7 +369,7 @@ def hide_nas(recorded: Row) -> None:
     resources["data"] = [entry for entry in resources["data"] if entry.get("storage") != "nas"]
 
 
-def incomplete_data() -> list[Scenario]:
+def build_incomplete_data_scenarios() -> list[Scenario]:
     """Return scenarios with incomplete data, which must not be reported as healthy."""
     good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
 
@@ -384,7 +388,7 @@ def incomplete_data() -> list[Scenario]:
             "the token may not list tasks",
             set_response("/access/permissions", {"/vms": {"VM.Audit": 1}}),
         ),
-        morning("the token may not see the backup storage", *good, hide_nas),
+        morning("the token may not see the backup storage", *good, hide_nas_from_token),
         morning(
             "the request for a log times out",
             *good,
@@ -403,7 +407,7 @@ def incomplete_data() -> list[Scenario]:
     ]
 
 
-def renumber(recorded: Row) -> None:
+def change_vm_id_102_to_902(recorded: Row) -> None:
     """Change the VMID of "lab" from 102 to 902. The job still lists 102."""
     for path in ("/cluster/resources", "/nodes/pve1/qemu"):
         resources = recorded["before"][path]
@@ -413,7 +417,7 @@ def renumber(recorded: Row) -> None:
         ]
 
 
-def typical_jobs() -> Scenario:
+def build_typical_jobs_scenario() -> Scenario:
     """Return a scenario with six recorded jobs, each of which has made its latest backups."""
     hours = {"21:00": 24, "mon..fri 06:30": 24, "sun 02:00": 168, "*/4:00": 4}
     hours |= {"22:00": 24, "23:00": 24}
@@ -443,7 +447,7 @@ def typical_jobs() -> Scenario:
     return Scenario(title, recorded, "list_infrastructure", {}, 0)
 
 
-def job_coverage() -> list[Scenario]:
+def build_job_coverage_scenarios() -> list[Scenario]:
     """Return scenarios in which the jobs leave out machines or disks."""
     good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     disks = [
@@ -458,7 +462,7 @@ def job_coverage() -> list[Scenario]:
     ]
     gone = {"id": 102, "type": "unknown", "leaf": 1}
     return [
-        typical_jobs(),
+        build_typical_jobs_scenario(),
         backup_scenario(
             "no jobs at all", MORNING, use_health_recording("backup-jobs", "no jobs at all")
         ),
@@ -477,7 +481,7 @@ def job_coverage() -> list[Scenario]:
             add_backup_job(LAST_NIGHT, vmid="100,102", left_out=[gone]),
             add_backup_task(PREVIOUS_NIGHT, 100, 102),
             add_backup_task(LAST_NIGHT, 100, 102, _102="unable to find VM '102'"),
-            renumber,
+            change_vm_id_102_to_902,
         ),
         backup_scenario(
             "disks are excluded",
@@ -491,12 +495,12 @@ def job_coverage() -> list[Scenario]:
 @pytest.mark.parametrize(
     ("name", "build_scenarios"),
     [
-        ("nightly-job", nightly_outcomes),
-        ("incomplete-data", incomplete_data),
-        ("job-coverage", job_coverage),
+        ("nightly-job", build_nightly_job_scenarios),
+        ("incomplete-data", build_incomplete_data_scenarios),
+        ("job-coverage", build_job_coverage_scenarios),
     ],
 )
-def test_the_overview_reports_the_state_of_backups(
+def test_list_infrastructure_reports_the_state_of_backups(
     monkeypatch: Patch, name: str, build_scenarios: Any
 ) -> None:
     assert_golden(f"backups/{name}", build_scenarios(), monkeypatch)
@@ -517,14 +521,14 @@ def test_a_disk_added_to_a_job_is_no_longer_reported_as_excluded(monkeypatch: Pa
 PVE2_OFFLINE = set_row("/nodes", "node", "pve2", status="offline", uptime=0)
 
 
-def vm_100_task(kind: str, node: str = "pve1") -> Override:
+def add_vm_100_task(kind: str, node: str = "pve1") -> Override:
     """Add a task for VM 100, such as a restore or a migration, that ran two hours ago."""
     row = {"upid": f"UPID:{node}:{kind}:100:", "node": node, "type": kind, "id": "100"}
     times = {"starttime": MORNING - 2 * HOUR, "endtime": MORNING - 2 * HOUR + 60}
     return add_task(row | times | {"user": "root@pam", "status": "OK"}, [])
 
 
-def machine_after_backup(
+def build_machine_after_backup_scenario(
     title: str, *overrides: Override, vm: str = "db", name: str = "db"
 ) -> Scenario:
     """Return a scenario that lists machine `vm` after a backup whose log calls it `name`."""
@@ -548,7 +552,7 @@ def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch
     older = build_backup_recording(
         MORNING, manual, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), *others
     )
-    left_out = recorded_case("vm-running").recorded
+    left_out = build_recorded_backup_scenario("vm-running").recorded
     slow = build_backup_recording(
         MORNING,
         *PREVIOUS_BACKUPS,
@@ -556,7 +560,9 @@ def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch
     )
     pruned = build_backup_recording(
         MORNING,
-        add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _100=f"{EFI_EXCLUDED}\n{PRUNE_ERROR_LOG}"),
+        add_backup_task(
+            LAST_NIGHT, *PVE1_MACHINES, _100=f"{EFI_DISK_EXCLUDED_LINE}\n{PRUNE_ERROR_LOG}"
+        ),
     )
     offsite = {"options": "--all 1 --storage usb", "_100": NO_SPACE_LOG}
     second = build_backup_recording(
@@ -589,25 +595,27 @@ def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch
             0,
         ),
         Scenario("pruning fails", pruned, "list_machines", {"name": "db"}, 0),
-        machine_after_backup("the VM was restored in place", vm_100_task("qmrestore")),
-        machine_after_backup(
-            "another VM's backup was restored over the VM", vm_100_task("qmrestore"), name="old"
+        build_machine_after_backup_scenario(
+            "the VM was restored in place", add_vm_100_task("qmrestore")
         ),
-        machine_after_backup(
+        build_machine_after_backup_scenario(
+            "another VM's backup was restored over the VM", add_vm_100_task("qmrestore"), name="old"
+        ),
+        build_machine_after_backup_scenario(
             "the VM is new, and reuses the ID of a destroyed VM",
-            vm_100_task("qmdestroy"),
-            vm_100_task("qmcreate"),
+            add_vm_100_task("qmdestroy"),
+            add_vm_100_task("qmcreate"),
         ),
-        machine_after_backup(
+        build_machine_after_backup_scenario(
             "the machine's node has been offline for a long time",
             PVE2_OFFLINE,
             set_response("/cluster/tasks", []),
             vm="dns",
         ),
-        machine_after_backup(
+        build_machine_after_backup_scenario(
             "the VM was migrated from a node that is now offline",
             add_backup_task(LAST_NIGHT + HOUR, 100, node="pve2"),
-            vm_100_task("qmigrate", node="pve2"),
+            add_vm_100_task("qmigrate", node="pve2"),
             PVE2_OFFLINE,
         ),
     ]
@@ -666,7 +674,9 @@ def test_any_backup_log_can_be_parsed(lines: list[str], row: Row) -> None:
         assert result.error or vm_id in finished
 
 
-def test_an_early_failure_of_one_machine_is_superseded_by_the_next_job(monkeypatch: Patch) -> None:
+def test_a_failed_manual_backup_is_not_reported_after_the_next_job_succeeds(
+    monkeypatch: Patch,
+) -> None:
     manual = add_failed_backup(LAST_NIGHT - HOUR, "unable to find command 'lvcreate'", id="100")
     overrides = NIGHTLY_JOB, manual, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP
     result, _ = run_scenario(backup_scenario("", MORNING, *overrides), monkeypatch)

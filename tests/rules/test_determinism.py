@@ -9,7 +9,7 @@ from aiohttp import web
 from src.client import ProxmoxClient
 from src.settings import Settings
 
-CALLS = 20
+CALL_COUNT = 20
 MAX_DELAY = 0.01  # seconds
 FORBIDDEN_PATHS = (
     "/cluster/backup",
@@ -23,7 +23,7 @@ FORBIDDEN_PATHS = (
 
 
 @pytest.fixture
-def client(sample_cluster, configured):
+def client_with_refused_requests(sample_cluster, configured):
     """Provide a client for a cluster that refuses some requests, each after a random delay."""
     delays = random.Random(0)
 
@@ -35,13 +35,20 @@ def client(sample_cluster, configured):
     return ProxmoxClient(Settings.parse(configured))
 
 
-def test_identical_overviews_list_the_same_gaps(client):
-    answers = {tuple(client.get_overview().not_seen) for _ in range(CALLS)}
+def test_repeated_list_infrastructure_calls_list_the_same_unchecked_items(
+    client_with_refused_requests,
+):
+    answers = {
+        tuple(client_with_refused_requests.get_overview().not_seen) for _ in range(CALL_COUNT)
+    }
     assert len(answers) == 1
     assert all(subject in str(answers) for subject in ("backup jobs", "services", "thin pools"))
 
 
-def test_identical_detailed_lists_have_the_same_notes(client):
-    answers = {tuple(client.get_all_machines(name="db").notes) for _ in range(CALLS)}
+def test_repeated_list_machines_calls_have_the_same_notes(client_with_refused_requests):
+    answers = {
+        tuple(client_with_refused_requests.get_all_machines(name="db").notes)
+        for _ in range(CALL_COUNT)
+    }
     assert len(answers) == 1
     assert all(subject in str(answers) for subject in ("backup jobs", "replication jobs"))

@@ -18,8 +18,8 @@ from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_s
 from tests.support.transcripts import assert_golden, diff_from_baseline, run_scenario
 
 HOUR = 3600
-SAN_STATUS = "/cluster/san/status"
-DISK_LIST = "/nodes/pve1/disks/list"
+SAN_STATUS_PATH = "/cluster/san/status"
+DISK_LIST_PATH = "/nodes/pve1/disks/list"
 MULTIPATHD_HUNG = {"state": "unavailable", "error": "multipathd is not running or does not respond"}
 NO_MULTIPATH = {"state": "unavailable", "error": "multipath-tools is not installed"}
 LUN_STATES = ("failed", "degraded", "degraded", "degraded", "optimal")  # by number of active paths
@@ -28,12 +28,12 @@ MISSING_LUN = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "missing"}}}
 NODES_OK = {node: {"state": "ok", "time": 1} for node in ("pve1", "pve2", "pve3")}
 
 
-def luns(*rows: Row, **nodes: Row) -> Override:
+def set_san_status(*rows: Row, **nodes: Row) -> Override:
     """Set the SAN status: these LUNs, and per-node states that replace "ok"."""
-    return set_response(SAN_STATUS, {"nodes": NODES_OK | nodes, "luns": list(rows)})
+    return set_response(SAN_STATUS_PATH, {"nodes": NODES_OK | nodes, "luns": list(rows)})
 
 
-def lun(**active: int) -> Row:
+def build_lun_row(**active: int) -> Row:
     """Return a LUN with four expected paths per node. Keywords set a node's active paths."""
     paths = {
         node: {"state": LUN_STATES[n], "paths-active": n, "paths-expected": 4, "paths-total": n}
@@ -43,29 +43,29 @@ def lun(**active: int) -> Row:
     return fields | {"nodes": paths}
 
 
-def disk(path: str, serial: str, **changes: Any) -> Row:
+def build_ssd_row(path: str, serial: str, **changes: Any) -> Row:
     """Return the row of an SSD, healthy and unworn by default."""
     fields = {"devpath": path, "serial": serial, "type": "ssd", "size": 1 << 40, "used": "LVM"}
     return fields | {"health": "PASSED", "wearout": 100} | changes
 
 
-def disks(*rows: Row, node: str = "pve1") -> Override:
+def set_disk_list(*rows: Row, node: str = "pve1") -> Override:
     return set_response(f"/nodes/{node}/disks/list", list(rows))
 
 
-def recorded_disks(state: str) -> Override:
+def use_recorded_disk_list(state: str) -> Override:
     """Use pve1's recorded disk list, without the delay of the slow recorded host."""
 
     def override(recorded: Row) -> None:
         use_health_recording("disks", state)(recorded)
-        recorded["before"][DISK_LIST]["seconds"] = 0
+        recorded["before"][DISK_LIST_PATH]["seconds"] = 0
 
     return override
 
 
-def hang_smartctl(recorded: Row) -> None:
+def make_disk_list_hang(recorded: Row) -> None:
     """Make pve1's disk list hang, as it does when smartctl hangs."""
-    recorded["before"][DISK_LIST] = {"status": 200, "hangs": True}
+    recorded["before"][DISK_LIST_PATH] = {"status": 200, "hangs": True}
 
 
 STORAGES = set_response(
@@ -77,10 +77,10 @@ STORAGES = set_response(
         {"storage": "local", "type": "dir", "path": "/var/lib/vz"},
     ],
 )
-HDD = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
-PARTITION = {"name": HDD, "leaf": 1, "state": "ONLINE"}
+HDD_PARTITION_PATH = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
+PARTITION = {"name": HDD_PARTITION_PATH, "leaf": 1, "state": "ONLINE"}
 FAILING_DISKS = (
-    recorded_disks("played"),
+    use_recorded_disk_list("played"),
     use_health_recording("lvmthin", "healthy, empty"),
     set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE"),
     set_response("/nodes/pve1/disks/zfs/rpool", {"children": [PARTITION]}),
@@ -91,15 +91,22 @@ FAILING_DISKS = (
 )
 SCENARIOS = {
     "multipath": [
-        infrastructure_scenario("some paths are lost", luns(lun(pve1=3, pve2=2))),
-        infrastructure_scenario("all paths are lost", luns(lun(pve1=0, pve2=0, pve3=0))),
         infrastructure_scenario(
-            "multipathd does not respond on a node", luns(UNKNOWN_LUN, pve2=MULTIPATHD_HUNG)
+            "some paths are lost", set_san_status(build_lun_row(pve1=3, pve2=2))
         ),
-        infrastructure_scenario("a LUN has no multipath map on a node", luns(MISSING_LUN)),
+        infrastructure_scenario(
+            "all paths are lost", set_san_status(build_lun_row(pve1=0, pve2=0, pve3=0))
+        ),
+        infrastructure_scenario(
+            "multipathd does not respond on a node",
+            set_san_status(UNKNOWN_LUN, pve2=MULTIPATHD_HUNG),
+        ),
+        infrastructure_scenario(
+            "a LUN has no multipath map on a node", set_san_status(MISSING_LUN)
+        ),
         infrastructure_scenario(
             "the token lacks Sys.Audit",
-            set_response(SAN_STATUS, None, 403, "Permission check failed (/, Sys.Audit)"),
+            set_response(SAN_STATUS_PATH, None, 403, "Permission check failed (/, Sys.Audit)"),
         ),
     ],
     "disks": [
@@ -112,25 +119,30 @@ SCENARIOS = {
         ),
         infrastructure_scenario(
             "a disk with two paths is beyond its rated life",
-            disks(*(disk(f"/dev/sd{letter}", "SSD1", wearout=-4) for letter in "ab")),
+            set_disk_list(
+                *(build_ssd_row(f"/dev/sd{letter}", "SSD1", wearout=-4) for letter in "ab")
+            ),
         ),
         infrastructure_scenario(
             "a disk hangs on pve1, and a disk is failing on pve2",
-            hang_smartctl,
-            disks(disk("/dev/sda", "SSD2", health="FAILED!", osdid=7), node="pve2"),
+            make_disk_list_hang,
+            set_disk_list(
+                build_ssd_row("/dev/sda", "SSD2", health="FAILED!", osdid=7), node="pve2"
+            ),
         ),
     ],
 }
 HEALTHY_SCENARIOS = [
-    infrastructure_scenario("a LUN has all its paths", luns(lun())),
+    infrastructure_scenario("a LUN has all its paths", set_san_status(build_lun_row())),
     infrastructure_scenario(
-        "a node without LUNs lacks multipath-tools", luns(lun(), pve2=NO_MULTIPATH)
+        "a node without LUNs lacks multipath-tools",
+        set_san_status(build_lun_row(), pve2=NO_MULTIPATH),
     ),
     infrastructure_scenario(
         "an older Proxmox VE has no SAN endpoint",
-        set_response(SAN_STATUS, None, 501, "not implemented"),
+        set_response(SAN_STATUS_PATH, None, 501, "not implemented"),
     ),
-    infrastructure_scenario("healthy disks", recorded_disks("healthy (all real")),
+    infrastructure_scenario("healthy disks", use_recorded_disk_list("healthy (all real")),
 ]
 
 
@@ -144,8 +156,10 @@ def test_healthy_disks_and_luns_are_not_reported(monkeypatch: Patch, scenario: S
     assert not diff_from_baseline(scenario, monkeypatch)
 
 
-@pytest.mark.parametrize("overrides", [(), (hang_smartctl,)], ids=["disks respond", "one hangs"])
-def test_list_infrastructure_wakes_disks_once_in_six_hours(
+@pytest.mark.parametrize(
+    "overrides", [(), (make_disk_list_hang,)], ids=["disks respond", "one hangs"]
+)
+def test_list_infrastructure_wakes_disks_at_most_once_in_six_hours(
     monkeypatch: Patch, overrides: tuple[Override, ...]
 ) -> None:
     """This holds even if list_storage, whose cache lasts ten minutes, is called in between."""
@@ -153,7 +167,7 @@ def test_list_infrastructure_wakes_disks_once_in_six_hours(
     tool, get = "list_infrastructure", Api.get
 
     def record_disk_requests(self: Api, path: str, url: str) -> Any:
-        waking_tools.extend([tool] if f"/{path}" == DISK_LIST else [])
+        waking_tools.extend([tool] if f"/{path}" == DISK_LIST_PATH else [])
         return get(self, path, url)
 
     monkeypatch.setattr(Api, "get", record_disk_requests)

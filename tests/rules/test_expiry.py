@@ -10,7 +10,7 @@ from tests.support.tasks import DAY
 from tests.support.transcripts import assert_golden, assert_no_findings
 
 
-def token_expires(days: int) -> Override:
+def set_token_expiry(days: int) -> Override:
     tokens = [{"tokenid": "mcp-token", "expire": NOW + days * DAY, "privsep": 1}]
     return set_row("/access/users?full=1", "userid", "mcp@pve", expire=0, tokens=tokens)
 
@@ -43,7 +43,7 @@ SCENARIOS = {
             "the user expires in ten days",
             set_row("/access/users?full=1", "userid", "mcp@pve", expire=IN_TEN_DAYS),
         ),
-        infrastructure_scenario("the token expires in 13 days", token_expires(13)),
+        infrastructure_scenario("the token expires in 13 days", set_token_expiry(13)),
     ],
 }
 HEALTHY_SCENARIOS = [
@@ -62,7 +62,7 @@ HEALTHY_SCENARIOS = [
     infrastructure_scenario(
         "expiry: no permission to list users", set_response("/access/users?full=1", [])
     ),
-    infrastructure_scenario("expiry: the token, in 15 days", token_expires(15)),
+    infrastructure_scenario("expiry: the token, in 15 days", set_token_expiry(15)),
 ]
 
 

@@ -8,29 +8,29 @@ from tests.support.scenarios import NOW, infrastructure_scenario
 from tests.support.tasks import DAY
 from tests.support.transcripts import run_scenario
 
-HA_STATUS = "/cluster/ha/status/current"
-JOB = {"id": "100-0", "guest": 100, "target": "pve2"}
-POOLS = use_health_recording("zfs", "healthy, scrubbed")
+HA_STATUS_PATH = "/cluster/ha/status/current"
+REPLICATION_JOB = {"id": "100-0", "guest": 100, "target": "pve2"}
+HEALTHY_ZFS_POOLS = use_health_recording("zfs", "healthy, scrubbed")
 
 
-def failing(path):
+def fail_request(path):
     return set_response(path, None, 500, "got timeout")
 
 
-def replication(**changes):
-    status = JOB | {"last_sync": NOW - 300, "next_sync": NOW + 600} | changes
-    return set_response("/cluster/replication", [JOB]), set_response(
+def add_replication_job(**changes):
+    status = REPLICATION_JOB | {"last_sync": NOW - 300, "next_sync": NOW + 600} | changes
+    return set_response("/cluster/replication", [REPLICATION_JOB]), set_response(
         "/nodes/pve1/replication", [status]
     )
 
 
-def good_news(monkeypatch, feature, *overrides):
+def fetch_good_news_about(monkeypatch, feature, *overrides):
     lines = run_scenario(infrastructure_scenario("", *overrides), monkeypatch)[0].data["good_news"]
     return [line for line in lines if feature in line]
 
 
-def test_each_healthy_feature_gets_one_line(monkeypatch):
-    lines = good_news(monkeypatch, "", POOLS, *replication())
+def test_each_healthy_feature_gets_one_line_of_good_news(monkeypatch):
+    lines = fetch_good_news_about(monkeypatch, "", HEALTHY_ZFS_POOLS, *add_replication_job())
     assert [line for line in lines if "backed up" not in line] == [
         "HA is active and manages 4 machines without errors.",
         "Ceph reports HEALTH_OK.",
@@ -39,11 +39,13 @@ def test_each_healthy_feature_gets_one_line(monkeypatch):
     ]
 
 
-UNCONFIRMED = {
-    "HA is not in use": [set_response(HA_STATUS, [{"type": "quorum", "quorate": 1}])],
-    "HA status is missing": [failing(HA_STATUS)],
-    "HA is disarmed": [set_row(HA_STATUS, "id", "fencing", **{"armed-state": "disarmed"})],
-    "HA has a dead daemon": [set_row(HA_STATUS, "id", "lrm:pve2", status="old timestamp - dead?")],
+CASES_WITHOUT_GOOD_NEWS = {
+    "HA is not in use": [set_response(HA_STATUS_PATH, [{"type": "quorum", "quorate": 1}])],
+    "HA status is missing": [fail_request(HA_STATUS_PATH)],
+    "HA is disarmed": [set_row(HA_STATUS_PATH, "id", "fencing", **{"armed-state": "disarmed"})],
+    "HA has a dead daemon": [
+        set_row(HA_STATUS_PATH, "id", "lrm:pve2", status="old timestamp - dead?")
+    ],
     "HA has a resource in error": [set_resource("qemu/400", hastate="error")],
     "HA has lost a node": [PVE3_OFFLINE],
     "Ceph is not installed": [
@@ -51,18 +53,21 @@ UNCONFIRMED = {
     ],
     "Ceph sends no health": [set_response("/cluster/ceph/status", {})],
     "ZFS is not in use": [],
-    "ZFS pool details are missing": [POOLS, failing("/nodes/pve1/disks/zfs/tank")],
-    "ZFS pools of one node are missing": [POOLS, failing("/nodes/pve2/disks/zfs")],
+    "ZFS pool details are missing": [HEALTHY_ZFS_POOLS, fail_request("/nodes/pve1/disks/zfs/tank")],
+    "ZFS pools of one node are missing": [HEALTHY_ZFS_POOLS, fail_request("/nodes/pve2/disks/zfs")],
     "ZFS has a degraded pool": [use_health_recording("zfs", "one disk of the mirror is offline")],
     "replication is not in use": [],
-    "replication status is missing": [*replication(), failing("/nodes/pve1/replication")],
-    "replication has never run": replication(last_sync=0),
-    "replication is overdue": replication(next_sync=NOW - DAY),
-    "replication is failing": replication(error="dataset is busy"),
+    "replication status is missing": [
+        *add_replication_job(),
+        fail_request("/nodes/pve1/replication"),
+    ],
+    "replication has never run": add_replication_job(last_sync=0),
+    "replication is overdue": add_replication_job(next_sync=NOW - DAY),
+    "replication is failing": add_replication_job(error="dataset is busy"),
 }
 
 
-@pytest.mark.parametrize("case", UNCONFIRMED)
-def test_an_unused_unchecked_or_unhealthy_feature_is_not_good_news(monkeypatch, case):
+@pytest.mark.parametrize("case", CASES_WITHOUT_GOOD_NEWS)
+def test_an_unused_unchecked_or_failing_feature_is_not_reported_as_healthy(monkeypatch, case):
     feature = case.split()[0]
-    assert not good_news(monkeypatch, feature, *UNCONFIRMED[case])
+    assert not fetch_good_news_about(monkeypatch, feature, *CASES_WITHOUT_GOOD_NEWS[case])

@@ -18,22 +18,22 @@ from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_s
 from tests.support.tasks import DAY
 from tests.support.transcripts import assert_golden, assert_no_findings, run_scenario
 
-HA_STATUS = "/cluster/ha/status/current"
+HA_STATUS_PATH = "/cluster/ha/status/current"
 
 
-def clock_offset(node: str, seconds: int) -> Override:
+def set_clock_offset(node: str, seconds: int) -> Override:
     """Set a node's clock `seconds` ahead of pve1's."""
     return set_response(f"/nodes/{node}/time", {"time": 1797534019 + seconds})
 
 
-def ha_timestamp(daemon: str, state: str) -> Override:
+def set_ha_daemon_state(daemon: str, state: str) -> Override:
     """Set the state that HA reports with a daemon's timestamp."""
-    return set_row(HA_STATUS, "id", daemon, status=f"pve2 ({state}, Thu Dec 17 20:03:20 2026)")
+    return set_row(HA_STATUS_PATH, "id", daemon, status=f"pve2 ({state}, Thu Dec 17 20:03:20 2026)")
 
 
-def no_ha_resources(recorded: Row) -> None:
+def remove_ha_resources(recorded: Row) -> None:
     """Remove all resources from the HA status."""
-    response = response_for(recorded, HA_STATUS)
+    response = response_for(recorded, HA_STATUS_PATH)
     response["data"] = [entry for entry in response["data"] if entry["type"] != "service"]
 
 
@@ -55,7 +55,7 @@ LRM_TIME_DRIFT = "detected time drift!, watchdog standby"
 SYNCED_CLOCKS = apply_to_all_nodes(
     "time", use_health_recording("time", "Europe")
 )  # pve1 reports 1797534019
-NO_QUORUM = set_row(HA_STATUS, "id", "quorum", quorate=0, status="No quorum on node 'pve1'!")
+NO_QUORUM = set_row(HA_STATUS_PATH, "id", "quorum", quorate=0, status="No quorum on node 'pve1'!")
 SCENARIOS = {
     "qdevice": [
         infrastructure_scenario(
@@ -71,21 +71,21 @@ SCENARIOS = {
     "ha-clocks": [
         infrastructure_scenario(
             "the clocks agree, and an HA daemon is dead",
-            ha_timestamp("lrm:pve2", LRM_DEAD),
+            set_ha_daemon_state("lrm:pve2", LRM_DEAD),
             SYNCED_CLOCKS,
-            clock_offset("pve2", 1),
+            set_clock_offset("pve2", 1),
         ),
         infrastructure_scenario(
             "a clock is behind",
-            ha_timestamp("lrm:pve2", LRM_DEAD),
+            set_ha_daemon_state("lrm:pve2", LRM_DEAD),
             SYNCED_CLOCKS,
-            clock_offset("pve2", -95),
+            set_clock_offset("pve2", -95),
         ),
         infrastructure_scenario(
             "a clock is ahead",
-            ha_timestamp("lrm:pve2", LRM_TIME_DRIFT),
+            set_ha_daemon_state("lrm:pve2", LRM_TIME_DRIFT),
             SYNCED_CLOCKS,
-            clock_offset("pve2", 30),
+            set_clock_offset("pve2", 30),
         ),
     ],
     "no-quorum": [
@@ -93,7 +93,7 @@ SCENARIOS = {
             "pve1 has lost contact with the other nodes",
             use_health_recording("no-quorum"),
             *(set_row("/nodes", "node", "pve1", uptime=30 * DAY), PVE3_OFFLINE, NO_QUORUM),
-            ha_timestamp("lrm:pve1", LRM_DEAD),
+            set_ha_daemon_state("lrm:pve1", LRM_DEAD),
         ),
         infrastructure_scenario("corosync is not running on pve1", stop_corosync),
         healthy_scenario(
@@ -122,10 +122,10 @@ HEALTHY_SCENARIOS = [
     infrastructure_scenario("qdevice: healthy", use_health_recording("qdevice", "healthy")),
     infrastructure_scenario(
         "ha: a node was removed",
-        set_row(HA_STATUS, "id", "lrm:pve9", type="lrm", node="pve9", status=LRM_DEAD),
+        set_row(HA_STATUS_PATH, "id", "lrm:pve9", type="lrm", node="pve9", status=LRM_DEAD),
     ),
     infrastructure_scenario(
-        "ha: no resources", no_ha_resources, ha_timestamp("lrm:pve2", LRM_DEAD)
+        "ha: no resources", remove_ha_resources, set_ha_daemon_state("lrm:pve2", LRM_DEAD)
     ),
     infrastructure_scenario(
         "ha: a live migration",
@@ -134,7 +134,7 @@ HEALTHY_SCENARIOS = [
         add_finished_task("qmstart", 400, 30, node="pve3"),
     ),
     infrastructure_scenario(
-        "ha: not in use", set_response(HA_STATUS, [{"type": "quorum", "quorate": 1}])
+        "ha: not in use", set_response(HA_STATUS_PATH, [{"type": "quorum", "quorate": 1}])
     ),
     infrastructure_scenario(
         "ha: a resource is recovered from a removed node",
@@ -154,12 +154,14 @@ def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scen
 
 
 @pytest.mark.parametrize("node", ["pve1", "pve2"], ids=["the answering node", "the late node"])
-def test_without_a_clock_an_old_timestamp_may_be_a_late_clock(
+def test_a_dead_ha_daemon_warning_suggests_clock_skew_if_a_node_time_is_unavailable(
     monkeypatch: Patch, node: str
 ) -> None:
-    late = *(clock_offset(name, -95) for name in ("pve2", "pve3")), clock_offset("pve1", 0)
+    late = *(set_clock_offset(name, -95) for name in ("pve2", "pve3")), set_clock_offset("pve1", 0)
     missing = set_response(f"/nodes/{node}/time", None, 500, "got timeout")
-    scenario = infrastructure_scenario("", ha_timestamp("lrm:pve2", LRM_DEAD), *late, missing)
+    scenario = infrastructure_scenario(
+        "", set_ha_daemon_state("lrm:pve2", LRM_DEAD), *late, missing
+    )
     (finding,) = run_scenario(scenario, monkeypatch)[0].data["attention"]
     assert "A late clock looks the same" in finding
     assert "chronyc tracking" in finding

@@ -7,18 +7,18 @@ from tests.support.tasks import DAY, add_task
 from tests.support.transcripts import run_scenario
 
 
-def ha_task(kind, node, start, end=None):
+def add_vm_400_task(kind, node, start, end=None):
     """Add a task of VM 400, which HA manages on pve3. Without `end`, the task is running."""
     fields = {"upid": f"UPID:{node}:{start}:{kind}:400:", "node": node, "type": kind, "id": "400"}
     fields |= {"user": "root@pam", "starttime": start}
     return add_task(fields | ({"endtime": end, "status": "OK"} if end else {}), [])
 
 
-FIRST_START = ha_task("qmstart", "pve3", NOW - 3 * DAY, NOW - 3 * DAY + 2)
-TARGET_START = ha_task("qmstart", "pve2", NOW - 57, NOW - 54)
+FIRST_START = add_vm_400_task("qmstart", "pve3", NOW - 3 * DAY, NOW - 3 * DAY + 2)
+START_ON_TARGET_NODE = add_vm_400_task("qmstart", "pve2", NOW - 57, NOW - 54)
 
 
-def fetch_attention(monkeypatch, *tasks):
+def fetch_findings(monkeypatch, *tasks):
     return run_scenario(infrastructure_scenario("", FIRST_START, *tasks), monkeypatch)[0].data[
         "attention"
     ]
@@ -26,13 +26,13 @@ def fetch_attention(monkeypatch, *tasks):
 
 @pytest.mark.parametrize("end", [None, NOW - 10], ids=["running", "finished"])
 def test_the_start_on_the_target_of_a_migration_is_not_a_restart(monkeypatch, end):
-    migration = ha_task("qmigrate", "pve3", NOW - 60, end)
-    assert not fetch_attention(monkeypatch, migration, TARGET_START)
+    migration = add_vm_400_task("qmigrate", "pve3", NOW - 60, end)
+    assert not fetch_findings(monkeypatch, migration, START_ON_TARGET_NODE)
 
 
 def test_a_restart_before_a_running_migration_is_reported(monkeypatch):
-    restart = ha_task("qmstart", "pve3", NOW - 600, NOW - 598)
-    migration = ha_task("qmigrate", "pve3", NOW - 60)
-    (finding,) = fetch_attention(monkeypatch, restart, migration, TARGET_START)
+    restart = add_vm_400_task("qmstart", "pve3", NOW - 600, NOW - 598)
+    migration = add_vm_400_task("qmigrate", "pve3", NOW - 60)
+    (finding,) = fetch_findings(monkeypatch, restart, migration, START_ON_TARGET_NODE)
     assert finding.startswith("WARNING")
     assert "VM 400" in finding

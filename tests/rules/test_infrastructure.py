@@ -38,7 +38,7 @@ def add_scenario(title: str, *overrides: Override) -> None:
     SCENARIOS["9.2/lists"].append(healthy_scenario(title, TOOL, *overrides))
 
 
-def only_nodes(recorded: Row) -> None:
+def keep_only_node_resources(recorded: Row) -> None:
     """Remove the rows that a token without VM.Audit and Datastore.Audit does not receive."""
     resources = recorded["before"]["/cluster/resources"]
     resources["data"] = [entry for entry in resources["data"] if entry["type"] == "node"]
@@ -46,7 +46,7 @@ def only_nodes(recorded: Row) -> None:
     set_response("/access/permissions", permissions)(recorded)
 
 
-def no_pvestatd(recorded: Row) -> None:
+def remove_pvestatd_metrics(recorded: Row) -> None:
     """Remove the metrics that pvestatd reports. A node's first status response has 0 for CPU."""
     for entry in recorded["before"]["/nodes"]["data"]:
         node = entry["node"]
@@ -60,7 +60,7 @@ CEPH_WARNING = {
     "status": "HEALTH_WARN",
     "checks": {"OSD_DOWN": {"summary": {"message": "1 osds down"}}},
 }
-HA_STATUS = "/cluster/ha/status/current"
+HA_STATUS_PATH = "/cluster/ha/status/current"
 NEARLY_FULL = {"used": 9 << 30, "total": 10 << 30}
 FULL_NODE = {
     "memory": NEARLY_FULL,
@@ -74,7 +74,10 @@ add_scenario(
     set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
     set_row("/cluster/backup", "id", "backup-nightly", exclude="100"),
     set_row(
-        HA_STATUS, "id", "lrm:pve2", status="pve2 (old timestamp - dead?, Thu Nov 26 13:00:00 2026)"
+        HA_STATUS_PATH,
+        "id",
+        "lrm:pve2",
+        status="pve2 (old timestamp - dead?, Thu Nov 26 13:00:00 2026)",
     ),
     set_response("/cluster/ceph/status", {"health": CEPH_WARNING}),
     set_response("/nodes/pve1/status", FULL_NODE),
@@ -92,12 +95,14 @@ add_scenario(
 )
 add_scenario(
     "HA is disarmed, and pve2 has just died",
-    set_row(HA_STATUS, "id", "fencing", **{"armed-state": "disarmed"}),
+    set_row(HA_STATUS_PATH, "id", "fencing", **{"armed-state": "disarmed"}),
     set_response("/nodes/pve2/status", None, 595, "No route to host"),
     set_response("/nodes/pve2/tasks?source=all", None, 595, "No route to host"),
 )
-add_scenario("the token may not see machines and storages", only_nodes)
-add_scenario("pvestatd has stopped, so only the nodes' own metrics are available", no_pvestatd)
+add_scenario("the token may not see machines and storages", keep_only_node_resources)
+add_scenario(
+    "pvestatd has stopped, so only the nodes' own metrics are available", remove_pvestatd_metrics
+)
 add_scenario(
     "the request for /cluster/resources fails", set_response("/cluster/resources", None, 500)
 )
@@ -105,11 +110,13 @@ add_scenario("a malformed response", set_response("/cluster/ceph/status", {"heal
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_the_overview_reports_problems_and_gaps(monkeypatch: Patch, name: str) -> None:
+def test_list_infrastructure_reports_problems_and_unchecked_items(
+    monkeypatch: Patch, name: str
+) -> None:
     assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
 
 
-def test_a_rule_that_raises_keeps_its_earlier_findings(monkeypatch: Patch) -> None:
+def test_findings_are_kept_if_their_rule_later_raises_an_exception(monkeypatch: Patch) -> None:
     def failing_rule(_: RuleContext) -> Iterator[Finding]:
         yield from (Finding(Severity.NOTICE, f"Trouble {number}.") for number in range(30))
         raise KeyError("odd")

@@ -8,7 +8,7 @@ from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
 from tests.support.transcripts import assert_golden, assert_no_findings
 
 
-def running_task(kind: str, vm_id: int) -> Override:
+def set_running_task(kind: str, vm_id: int) -> Override:
     started = {"type": kind, "node": "pve1", "starttime": NOW - 60, "id": str(vm_id)}
     return set_response("/cluster/tasks", [started | {"upid": "UPID:pve1:1"}])
 
@@ -19,7 +19,7 @@ SCENARIOS = {
         infrastructure_scenario(
             "a clone lock without a clone task",
             set_resource("qemu/105", lock="clone"),
-            running_task("qmstart", 100),
+            set_running_task("qmstart", 100),
         ),
         infrastructure_scenario(
             "the request for tasks fails",
@@ -43,7 +43,7 @@ SCENARIOS = {
         infrastructure_scenario(
             "a guest has shut down during its backup",
             SHUT_DOWN_IN_BACKUP,
-            running_task("vzdump", 100),
+            set_running_task("vzdump", 100),
         ),
     ],
 }
@@ -51,7 +51,7 @@ HEALTHY_SCENARIOS = [
     infrastructure_scenario(
         "locks: a clone is in progress",
         set_resource("qemu/105", lock="clone"),
-        running_task("qmclone", 100),
+        set_running_task("qmclone", 100),
     ),
     infrastructure_scenario(
         "locks: a container is mounted", set_resource("lxc/204", lock="mounted")

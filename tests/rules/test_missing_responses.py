@@ -24,8 +24,8 @@ from tests.support.scenarios import NOW
 from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task, add_task
 
 GIB = 1 << 30
-HA_STATUS = "/cluster/ha/status/current"
-FAULTS = {
+HA_STATUS_PATH = "/cluster/ha/status/current"
+FAULTY_RESPONSES = {
     "timeout": {"status": 200, "hangs": True},
     "HTTP 500": {"status": 500, "reason": "internal error"},
 }
@@ -51,43 +51,43 @@ class Problem(NamedTuple):
         return any(map(self.matches, findings))
 
 
-def finished_task(kind, vm_id, age, status="OK", node="pve1"):
+def add_task_seconds_ago(kind, vm_id, age, status="OK", node="pve1"):
     """Add a task that ran `age` seconds ago."""
     fields = {"upid": f"UPID:{node}:{NOW - age}:{kind}:{vm_id}:", "node": node, "type": kind}
     fields |= {"id": str(vm_id), "user": "root@pam", "status": status}
     return add_task(fields | {"starttime": NOW - age, "endtime": NOW - age + 2}, [])
 
 
-def node_status(node, **fields):
+def update_node_status(node, **fields):
     return lambda recorded: recorded["before"][f"/nodes/{node}/status"]["data"].update(fields)
 
 
-def storage_status(name, **fields):
+def set_storage_status(name, **fields):
     defaults = {"type": "dir", "content": "images", "enabled": 1, "active": 1}
     return set_row("/nodes/pve1/storage", "storage", name, **defaults | fields)
 
 
-def package(name, **fields):
+def add_installed_package(name, **fields):
     installed = {"CurrentState": "Installed", "Version": "1", "OldVersion": "1"}
     return set_row("/nodes/pve1/apt/versions", "Package", name, **installed | fields)
 
 
-def ha_daemon(status):
-    return set_row(HA_STATUS, "id", "lrm:pve2", type="lrm", node="pve2", status=status)
+def set_pve2_lrm_status(status):
+    return set_row(HA_STATUS_PATH, "id", "lrm:pve2", type="lrm", node="pve2", status=status)
 
 
-HA_SERVICE = set_row(HA_STATUS, "id", "service:vm:100", type="service")
+HA_SERVICE = set_row(HA_STATUS_PATH, "id", "service:vm:100", type="service")
 QUORATE = set_response("/cluster/status", [{"type": "cluster", "name": "lab", "quorate": 1}])
 FULL_MEMORY = (
-    node_status("pve1", memory={"used": 95 * GIB, "total": 100 * GIB}),
+    update_node_status("pve1", memory={"used": 95 * GIB, "total": 100 * GIB}),
     set_response("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW, "arcsize": GIB}]),
 )
-HIGH_LOAD = node_status("pve1", loadavg=["77", "77", "77"], cpuinfo={"cpus": 2})
+HIGH_LOAD = update_node_status("pve1", loadavg=["77", "77", "77"], cpuinfo={"cpus": 2})
 CRASH = (
     set_row("/nodes", "node", "pve2", uptime=HOUR),
-    node_status("pve2", uptime=HOUR),
-    finished_task("startall", "", 9 * DAY, node="pve2"),
-    finished_task("startall", "", HOUR - 30, node="pve2"),
+    update_node_status("pve2", uptime=HOUR),
+    add_task_seconds_ago("startall", "", 9 * DAY, node="pve2"),
+    add_task_seconds_ago("startall", "", HOUR - 30, node="pve2"),
 )
 FAILED_SERVICE = {"service": "pvescheduler", "unit-state": "enabled", "active-state": "failed"}
 COROSYNC_OFF = {"service": "corosync", "unit-state": "disabled"}
@@ -111,53 +111,72 @@ BROKEN_ZONE = set_resource(
 CERTIFICATE = {"filename": "pve-ssl.pem", "notbefore": NOW - 365 * DAY, "notafter": NOW + DAY}
 USER = {"userid": "mcp@pve", "tokens": [{"tokenid": "mcp-token", "expire": NOW + DAY}]}
 VERSIONS = (
-    node_status("pve1", pveversion="pve-manager/9.2.11/0", kversion="Linux 6.17.4-2-pve #1"),
-    package("pve-manager", ManagerVersion="9.2.11/0"),
+    update_node_status("pve1", pveversion="pve-manager/9.2.11/0", kversion="Linux 6.17.4-2-pve #1"),
+    add_installed_package("pve-manager", ManagerVersion="9.2.11/0"),
 )
 
 
-def problem(severity, about, keywords, *overrides, subject=""):
+def build_problem(severity, about, keywords, *overrides, subject=""):
     return Problem(Severity[severity], tuple(about), tuple(keywords), overrides, subject)
 
 
 NODE_PROBLEMS = [
-    problem("WARNING", [], ["qnetd.lan"], set_response("/cluster/config/qdevice", QDEVICE)),
-    problem("WARNING", ["pve1"], ["95"], *FULL_MEMORY, subject="cache"),
-    problem("WARNING", ["pve1"], ["77"], HIGH_LOAD),
-    problem("WARNING", ["pve2"], ["journalctl -b"], *CRASH),
-    problem(
+    build_problem("WARNING", [], ["qnetd.lan"], set_response("/cluster/config/qdevice", QDEVICE)),
+    build_problem("WARNING", ["pve1"], ["95"], *FULL_MEMORY, subject="cache"),
+    build_problem("WARNING", ["pve1"], ["77"], HIGH_LOAD),
+    build_problem("WARNING", ["pve2"], ["journalctl -b"], *CRASH),
+    build_problem(
         "WARNING",
         ["pve1"],
         ["pvescheduler"],
         set_response("/nodes/pve1/services", [FAILED_SERVICE]),
     ),
-    problem(
+    build_problem(
         "WARNING", ["pve2"], ["corosync"], set_response("/nodes/pve2/services", [COROSYNC_OFF])
     ),
-    problem("CRITICAL", ["pve2"], ["pve-ha-lrm"], HA_SERVICE, ha_daemon("old timestamp - dead?")),
-    problem("WARNING", [], ["Ceph"], *CEPH_ON_PVE2),
-    problem("WARNING", ["pve1"], ["tank", "3 data errors"], *DAMAGED_POOL, subject="tank"),
-    problem(
+    build_problem(
+        "CRITICAL",
+        ["pve2"],
+        ["pve-ha-lrm"],
+        HA_SERVICE,
+        set_pve2_lrm_status("old timestamp - dead?"),
+    ),
+    build_problem("WARNING", [], ["Ceph"], *CEPH_ON_PVE2),
+    build_problem("WARNING", ["pve1"], ["tank", "3 data errors"], *DAMAGED_POOL, subject="tank"),
+    build_problem(
         "WARNING", ["pve1"], ["thindata"], set_response("/nodes/pve1/disks/lvmthin", [THIN_POOL])
     ),
-    problem("WARNING", ["pve1"], ["mpatha"], set_response("/cluster/san/status", {"luns": [LUN]})),
-    problem(
+    build_problem(
+        "WARNING", ["pve1"], ["mpatha"], set_response("/cluster/san/status", {"luns": [LUN]})
+    ),
+    build_problem(
         "WARNING", ["pve1"], ["/dev/sdx"], set_response("/nodes/pve1/disks/list", [FAILING_DISK])
     ),
-    problem("WARNING", ["pve1"], ["evpn"], BROKEN_ZONE),
-    problem(
+    build_problem("WARNING", ["pve1"], ["evpn"], BROKEN_ZONE),
+    build_problem(
         "WARNING", ["pve1"], ["ACME"], set_response("/nodes/pve1/certificates/info", [CERTIFICATE])
     ),
-    problem(
+    build_problem(
         "NOTICE", [], ["pveum user token modify"], set_response("/access/users?full=1", [USER])
     ),
-    problem("NOTICE", ["pve1"], ["qemu-server"], *VERSIONS, package("qemu-server", Version="2")),
-    problem("NOTICE", ["pve1"], ["6.17.9-1-pve"], package("proxmox-kernel-6.17.9-1-pve-signed")),
-    problem(
+    build_problem(
+        "NOTICE",
+        ["pve1"],
+        ["qemu-server"],
+        *VERSIONS,
+        add_installed_package("qemu-server", Version="2"),
+    ),
+    build_problem(
+        "NOTICE",
+        ["pve1"],
+        ["6.17.9-1-pve"],
+        add_installed_package("proxmox-kernel-6.17.9-1-pve-signed"),
+    ),
+    build_problem(
         "NOTICE",
         ["pve1"],
         ["401 Unauthorized"],
-        finished_task("aptupdate", "", 60, "401 Unauthorized"),
+        add_task_seconds_ago("aptupdate", "", 60, "401 Unauthorized"),
     ),
 ]
 
@@ -168,57 +187,65 @@ RRD_DATA = [
 ]
 STOPPED_ITSELF = (
     set_resource("qemu/102", status="stopped"),
-    finished_task("qmstart", 102, 3 * DAY),
+    add_task_seconds_ago("qmstart", 102, 3 * DAY),
     set_response("/nodes/pve1/qemu/102/rrddata?timeframe=day", RRD_DATA),
 )
 RESTARTED_BY_HA = (
     set_resource("qemu/300", hastate="started"),
-    finished_task("vzstart", 300, 3 * DAY, node="pve2"),
-    finished_task("vzstart", 300, HOUR, node="pve2"),
+    add_task_seconds_ago("vzstart", 300, 3 * DAY, node="pve2"),
+    add_task_seconds_ago("vzstart", 300, HOUR, node="pve2"),
 )
-GROWTH = [{"time": NOW - days * DAY, "used": (80 - 5 * days) * GIB} for days in range(7, -1, -1)]
+STORAGE_GROWTH_ROWS = [
+    {"time": NOW - days * DAY, "used": (80 - 5 * days) * GIB} for days in range(7, -1, -1)
+]
 GROWING_STORAGE = (
-    storage_status("archive", used=80 * GIB, total=100 * GIB),
-    set_response("/nodes/pve1/storage/archive/rrddata?timeframe=week", GROWTH),
+    set_storage_status("archive", used=80 * GIB, total=100 * GIB),
+    set_response("/nodes/pve1/storage/archive/rrddata?timeframe=week", STORAGE_GROWTH_ROWS),
 )
-ORPHAN = {"vmid": 900, "type": "qemu", "node": "pve9", "status": "unknown"}
+VM_ON_REMOVED_NODE = {"vmid": 900, "type": "qemu", "node": "pve9", "status": "unknown"}
 LATE_CLOCK = (
     HA_SERVICE,
-    ha_daemon("old timestamp - dead?"),
+    set_pve2_lrm_status("old timestamp - dead?"),
     set_response("/nodes/pve1/time", {"time": NOW}),
     set_response("/nodes/pve2/time", {"time": NOW - 95}),
 )
 DISK_WAIT = set_row("/nodes/pve1/lxc", "vmid", 202, pressureiosome="61.00")
 GUEST_PROBLEMS = [
-    problem("INFO", [202], ["61%"], DISK_WAIT),
-    problem("CRITICAL", ["pve3"], [], set_row("/nodes", "node", "pve3", status="offline")),
-    problem("CRITICAL", [101], ["io-error"], set_resource("qemu/101", status="io-error")),
-    problem("WARNING", [200], ["96"], set_resource("qemu/200", disk=96, maxdisk=100)),
-    problem("WARNING", [900], ["900.conf"], set_resource("qemu/900", **ORPHAN)),
-    problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
-    problem("WARNING", [102], [], *STOPPED_ITSELF, subject="stop"),
-    problem("WARNING", [300], [], *RESTARTED_BY_HA),
-    problem("WARNING", ["pve2"], ["chronyc"], *LATE_CLOCK, subject="clock"),
-    problem("WARNING", ["usbdisk"], [], storage_status("usbdisk", used=99, total=100)),
-    problem("WARNING", ["archive"], [], *GROWING_STORAGE, subject="forecast"),
-    problem("WARNING", ["filer"], ["pvesm status"], storage_status("filer", active=0)),
-    problem("CRITICAL", [100, "filer"], [], set_vm_disks("qemu/100", "filer"), subject="storage"),
-    problem("WARNING", [202], ["no space"], finished_task("vzsnapshot", 202, HOUR, "no space")),
+    build_problem("INFO", [202], ["61%"], DISK_WAIT),
+    build_problem("CRITICAL", ["pve3"], [], set_row("/nodes", "node", "pve3", status="offline")),
+    build_problem("CRITICAL", [101], ["io-error"], set_resource("qemu/101", status="io-error")),
+    build_problem("WARNING", [200], ["96"], set_resource("qemu/200", disk=96, maxdisk=100)),
+    build_problem("WARNING", [900], ["900.conf"], set_resource("qemu/900", **VM_ON_REMOVED_NODE)),
+    build_problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
+    build_problem("WARNING", [102], [], *STOPPED_ITSELF, subject="stop"),
+    build_problem("WARNING", [300], [], *RESTARTED_BY_HA),
+    build_problem("WARNING", ["pve2"], ["chronyc"], *LATE_CLOCK, subject="clock"),
+    build_problem("WARNING", ["usbdisk"], [], set_storage_status("usbdisk", used=99, total=100)),
+    build_problem("WARNING", ["archive"], [], *GROWING_STORAGE, subject="forecast"),
+    build_problem("WARNING", ["filer"], ["pvesm status"], set_storage_status("filer", active=0)),
+    build_problem(
+        "CRITICAL", [100, "filer"], [], set_vm_disks("qemu/100", "filer"), subject="storage"
+    ),
+    build_problem(
+        "WARNING", [202], ["no space"], add_task_seconds_ago("vzsnapshot", 202, HOUR, "no space")
+    ),
 ]
 
 EXCLUDED_DISK = {"id": 100, "name": "db", "children": [{"id": "100:scsi7", "included": 0}]}
-DUE = NOW - 6 * HOUR
+BACKUP_DUE_TIME = NOW - 6 * HOUR
 FAILED_BACKUP = (
-    add_backup_job(DUE, vmid="100,101", left_out=[EXCLUDED_DISK]),
-    add_backup_task(DUE, 100, 101, _101="Input/output error"),
+    add_backup_job(BACKUP_DUE_TIME, vmid="100,101", left_out=[EXCLUDED_DISK]),
+    add_backup_task(BACKUP_DUE_TIME, 100, 101, _101="Input/output error"),
 )
 FAILED_JOB = (
-    add_backup_job(DUE + HOUR, id="offsite", schedule="22:00", storage="usb", vmid="300"),
-    add_failed_backup(DUE + HOUR, "unable to find command 'lvcreate'", node="pve2"),
+    add_backup_job(
+        BACKUP_DUE_TIME + HOUR, id="offsite", schedule="22:00", storage="usb", vmid="300"
+    ),
+    add_failed_backup(BACKUP_DUE_TIME + HOUR, "unable to find command 'lvcreate'", node="pve2"),
 )
 MISSED_BACKUP = (
-    add_backup_job(DUE - HOUR, id="web", schedule="20:00", storage="pbs", vmid="200"),
-    add_backup_task(DUE - 3 * DAY, 200, options="200 --storage pbs"),
+    add_backup_job(BACKUP_DUE_TIME - HOUR, id="web", schedule="20:00", storage="pbs", vmid="200"),
+    add_backup_task(BACKUP_DUE_TIME - 3 * DAY, 200, options="200 --storage pbs"),
 )
 REPLICATION_JOB = {"id": "102-0", "guest": 102, "target": "pve2"}
 FAILED_REPLICATION = (
@@ -226,11 +253,11 @@ FAILED_REPLICATION = (
     set_response("/nodes/pve1/replication", [REPLICATION_JOB | {"error": "dataset is busy"}]),
 )
 BACKUP_PROBLEMS = [
-    problem("WARNING", [101], ["Input/output error"], *FAILED_BACKUP, subject="backup"),
-    problem("WARNING", ["pve2"], ["lvcreate"], *FAILED_JOB, subject="backup"),
-    problem("WARNING", [200, "pbs"], [], *MISSED_BACKUP, subject="backup"),
-    problem("NOTICE", [100], ["scsi7"], subject="backup"),
-    problem("WARNING", [102], ["dataset is busy"], *FAILED_REPLICATION),
+    build_problem("WARNING", [101], ["Input/output error"], *FAILED_BACKUP, subject="backup"),
+    build_problem("WARNING", ["pve2"], ["lvcreate"], *FAILED_JOB, subject="backup"),
+    build_problem("WARNING", [200, "pbs"], [], *MISSED_BACKUP, subject="backup"),
+    build_problem("NOTICE", [100], ["scsi7"], subject="backup"),
+    build_problem("WARNING", [102], ["dataset is busy"], *FAILED_REPLICATION),
 ]
 SCENARIOS = {"nodes": NODE_PROBLEMS, "guests": GUEST_PROBLEMS, "backups": BACKUP_PROBLEMS}
 
@@ -261,18 +288,18 @@ class FaultyReplay(Replay):
         """Call list_infrastructure on a new client while `faults` replace some responses."""
         responses = self.before
         self.before, self.clock.now = responses | faults, 0
-        overview = new_client().get_overview()
+        overview = build_client().get_overview()
         self.before = responses
         return overview
 
 
-def new_client():
+def build_client():
     return ProxmoxClient(Settings.parse(ENVIRON))
 
 
-def find_rules(problems):
+def find_reporting_rules(problems):
     """Return the rule that reports each problem. A problem must match exactly one finding."""
-    reader = open_reader(new_client().api, 10, [])
+    reader = open_reader(build_client().api, 10, [])
     context = RuleContext(reader, reader.nodes, full_history_nodes=reader.nodes)
     findings = [(rule, finding) for rule in ALL_RULES for finding in run_rules([rule], context)]
     rules = []
@@ -283,17 +310,17 @@ def find_rules(problems):
     return rules
 
 
-def subjects_of(problem, rule):
+def list_not_seen_labels(problem, rule):
     """Return the names under which `not_seen` may say that a problem could not be checked."""
     endpoints = (*rule.endpoints, RESOURCES)  # every rule gets its guests from cluster/resources
     return {problem.subject, rule.subject, *(endpoint.gap_label for endpoint in endpoints)} - {""}
 
 
-def test_every_rule_has_a_problem_in_a_scenario(monkeypatch):
+def test_every_rule_is_triggered_by_at_least_one_scenario(monkeypatch):
     covered = []
     for problems in SCENARIOS.values():
         FaultyReplay(problems).start(monkeypatch)
-        covered += find_rules(problems)
+        covered += find_reporting_rules(problems)
     assert not [rule.subject for rule in ALL_RULES if rule not in covered]
 
 
@@ -305,7 +332,7 @@ def test_a_finding_has_the_topic_of_its_rule(monkeypatch):
     assert topics == [Topic.BACKUPS] * 4 + [Topic.REPLICATION]
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", FAULTY_RESPONSES)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_problem_is_reported_or_listed_as_not_checked(monkeypatch, caplog, scenario, fault):
     problems = SCENARIOS[scenario]
@@ -313,41 +340,45 @@ def test_a_problem_is_reported_or_listed_as_not_checked(monkeypatch, caplog, sce
     replay.start(monkeypatch)
     complete = replay.fetch_overview({})
     assert all(problem.is_reported(replay.findings) for problem in problems)
-    rules = find_rules(problems)
+    rules = find_reporting_rules(problems)
 
     hidden = []
     for path in sorted(replay.requested - {"/nodes"}):  # without /nodes, the call fails
-        overview = replay.fetch_overview({path: FAULTS[fault]})
+        overview = replay.fetch_overview({path: FAULTY_RESPONSES[fault]})
         not_seen = " ".join(set(overview.not_seen) - set(complete.not_seen))
         for problem, rule in zip(problems, rules, strict=True):
-            is_listed = any(subject in not_seen for subject in subjects_of(problem, rule))
+            is_listed = any(subject in not_seen for subject in list_not_seen_labels(problem, rule))
             if not (problem.is_reported(replay.findings) or is_listed):
                 hidden.append(f"{path} hides {problem[:3]}; not seen: {not_seen}")
     assert not hidden, "\n".join(hidden)
     assert "Traceback" not in caplog.text
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", FAULTY_RESPONSES)
 @pytest.mark.parametrize("node", ["pve1", "pve2"])
-def test_updates_and_dead_ha_daemons_are_reported_without_node_status(monkeypatch, node, fault):
+def test_updates_and_dead_ha_daemons_are_reported_if_node_status_is_unavailable(
+    monkeypatch, node, fault
+):
     replay = FaultyReplay(NODE_PROBLEMS)
     replay.start(monkeypatch)
-    attention = " ".join(replay.fetch_overview({f"/nodes/{node}/status": FAULTS[fault]}).attention)
+    attention = " ".join(
+        replay.fetch_overview({f"/nodes/{node}/status": FAULTY_RESPONSES[fault]}).attention
+    )
     assert "qemu-server" in attention
     assert "pve-ha-lrm" in attention
 
 
-def test_a_failed_backup_job_is_reported_without_its_schedule(monkeypatch):
+def test_a_failed_backup_job_is_reported_if_its_schedule_is_unavailable(monkeypatch):
     replay = FaultyReplay(BACKUP_PROBLEMS)
     replay.start(monkeypatch)
-    overview = replay.fetch_overview({SCHEDULE_PATH.format("22:00"): FAULTS["timeout"]})
+    overview = replay.fetch_overview({SCHEDULE_PATH.format("22:00"): FAULTY_RESPONSES["timeout"]})
     assert "lvcreate" in " ".join(overview.attention)
 
 
-def test_a_failed_backup_task_without_a_storage_is_superseded_by_a_later_one(monkeypatch):
+def test_a_later_backup_clears_a_failed_backup_whose_storage_is_unknown(monkeypatch):
     tasks = (
-        add_failed_backup(DUE, "unable to find command 'lvcreate'"),
-        add_backup_task(DUE + HOUR, 100),
+        add_failed_backup(BACKUP_DUE_TIME, "unable to find command 'lvcreate'"),
+        add_backup_task(BACKUP_DUE_TIME + HOUR, 100),
     )
     Replay(build_backup_recording(NOW, *tasks), at=0).start(monkeypatch)
-    assert "lvcreate" not in " ".join(new_client().get_overview().attention)
+    assert "lvcreate" not in " ".join(build_client().get_overview().attention)

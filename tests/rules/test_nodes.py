@@ -18,12 +18,12 @@ from tests.support.tasks import add_backup_storage
 from tests.support.transcripts import assert_golden, assert_no_findings, run_scenario
 
 
-def network(status: str, node: str = "pve1") -> Override:
+def set_sdn_zone_status(status: str, node: str = "pve1") -> Override:
     changes = {"type": "network", "network-type": "zone", "network": "evpn", "node": node}
     return set_resource(f"network/{node}/zone/evpn", status=status, **changes)
 
 
-def stopped_service(name: str, **changes: str) -> Override:
+def stop_service(name: str, **changes: str) -> Override:
     """Make a service on pve1 enabled but not running."""
     stopped = {"unit-state": "enabled", "active-state": "inactive", "state": "dead"}
     return set_row("/nodes/pve1/services", "service", name, **stopped | changes)
@@ -36,12 +36,12 @@ def stop_pvestatd(recorded: Row) -> None:
     nodes["data"].append({"id": "node/pve3", "node": "pve3", "type": "node", "status": "unknown"})
 
 
-def load(*averages: str) -> Override:
+def set_load_averages(*averages: str) -> Override:
     """Set the 1, 5 and 15 minute load averages of pve1, which has two cores."""
     return set_response(PVE1_STATUS, {"loadavg": averages})
 
 
-def zfs_arc(size: int | None) -> Override:
+def set_zfs_arc_size(size: int | None) -> Override:
     """Set the size of pve1's ZFS ARC. Proxmox VE 8 does not report it."""
     arc = {} if size is None else {"arcsize": size}
     return set_response(
@@ -49,7 +49,7 @@ def zfs_arc(size: int | None) -> Override:
     )
 
 
-def healthy_pool(recorded: Row) -> None:
+def add_healthy_zfs_pool(recorded: Row) -> None:
     set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE")(recorded)
     set_response("/nodes/pve1/disks/zfs/rpool", {"errors": "No known data errors"})(recorded)
 
@@ -79,7 +79,7 @@ SCENARIOS = {
                 add_backup_storage("nas"),
             ),
         ),
-        infrastructure_scenario("the scheduler was stopped", stopped_service("pvescheduler")),
+        infrastructure_scenario("the scheduler was stopped", stop_service("pvescheduler")),
     ],
     "boots": [
         infrastructure_scenario("pve3 was reset", *PVE3_BOOTED),
@@ -118,24 +118,31 @@ SCENARIOS = {
     ],
     "load": [
         infrastructure_scenario(
-            "the load has been high for 15 minutes", load("9.20", "4.10", "4.10")
+            "the load has been high for 15 minutes", set_load_averages("9.20", "4.10", "4.10")
         ),
     ],
     "memory": [
         infrastructure_scenario(
-            "memory is full even without the ZFS cache", FULL_MEMORY, healthy_pool, zfs_arc(1 << 30)
+            "memory is full even without the ZFS cache",
+            FULL_MEMORY,
+            add_healthy_zfs_pool,
+            set_zfs_arc_size(1 << 30),
         ),
         infrastructure_scenario(
             "memory is full, and Proxmox VE 8 does not report the ZFS cache",
             FULL_MEMORY,
-            zfs_arc(None),
+            set_zfs_arc_size(None),
         ),
     ],
     "networks": [
-        infrastructure_scenario("a zone has an error", network("error")),
-        infrastructure_scenario("a zone change has not been applied", network("pending")),
+        infrastructure_scenario("a zone has an error", set_sdn_zone_status("error")),
         infrastructure_scenario(
-            "a zone had an error when its node went offline", PVE3_OFFLINE, network("error", "pve3")
+            "a zone change has not been applied", set_sdn_zone_status("pending")
+        ),
+        infrastructure_scenario(
+            "a zone had an error when its node went offline",
+            PVE3_OFFLINE,
+            set_sdn_zone_status("error", "pve3"),
         ),
     ],
 }
@@ -150,20 +157,20 @@ HEALTHY_SCENARIOS = [
     infrastructure_scenario("services: a service that is disabled has failed", CHRONY_FAILED),
     infrastructure_scenario(
         "services: Proxmox VE 8: no mail",
-        stopped_service("postfix", **{"unit-state": "enabled-runtime"}),
+        stop_service("postfix", **{"unit-state": "enabled-runtime"}),
     ),
     infrastructure_scenario(
         "services: enabled and not meant to run",
-        stopped_service("postfix", state="success"),
-        stopped_service("chrony"),
-        stopped_service("systemd-timesyncd", **{"active-state": "active"}, state="running"),
+        stop_service("postfix", state="success"),
+        stop_service("chrony"),
+        stop_service("systemd-timesyncd", **{"active-state": "active"}, state="running"),
     ),
-    infrastructure_scenario("load: a peak", load("9.20", "7.10", "4.00")),
-    infrastructure_scenario("load: back to normal", load("0.70", "4.10", "9.20")),
+    infrastructure_scenario("load: a peak", set_load_averages("9.20", "7.10", "4.00")),
+    infrastructure_scenario("load: back to normal", set_load_averages("0.70", "4.10", "9.20")),
     infrastructure_scenario(
-        "memory: full of ZFS's cache", FULL_MEMORY, healthy_pool, zfs_arc(50 << 30)
+        "memory: full of ZFS's cache", FULL_MEMORY, add_healthy_zfs_pool, set_zfs_arc_size(50 << 30)
     ),
-    infrastructure_scenario("networks: available", network("available")),
+    infrastructure_scenario("networks: available", set_sdn_zone_status("available")),
 ]
 
 
@@ -178,7 +185,7 @@ def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scen
 
 
 def test_disabled_corosync_is_reported_only_on_a_cluster_node(monkeypatch: Patch) -> None:
-    disabled = stopped_service("corosync", **{"unit-state": "disabled"})
+    disabled = stop_service("corosync", **{"unit-state": "disabled"})
     (finding,) = run_scenario(infrastructure_scenario("", disabled), monkeypatch)[0].data[
         "attention"
     ]

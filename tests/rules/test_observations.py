@@ -9,7 +9,7 @@ from tests.support.tasks import DAY, add_shutdown_task
 from tests.support.transcripts import run_scenario
 
 
-def stopped_vm(vm_id, age, onboot=1):
+def add_stopped_vm(vm_id, age, onboot=1):
     """Add a VM on pve1 that ops@pve shut down `age` seconds ago."""
     fields = {"vmid": vm_id, "name": "app", "type": "qemu", "node": "pve1", "status": "stopped"}
     return (
@@ -19,13 +19,17 @@ def stopped_vm(vm_id, age, onboot=1):
     )
 
 
-def fetch_overview(monkeypatch, *overrides):
+def call_list_infrastructure(monkeypatch, *overrides):
     return run_scenario(infrastructure_scenario("", *overrides), monkeypatch)[0].data
 
 
 def test_only_a_recent_shutdown_of_an_onboot_machine_is_mentioned(monkeypatch):
-    machines = *stopped_vm(500, DAY), *stopped_vm(501, DAY, onboot=0), *stopped_vm(502, 8 * DAY)
-    data = fetch_overview(monkeypatch, *machines)
+    machines = (
+        *add_stopped_vm(500, DAY),
+        *add_stopped_vm(501, DAY, onboot=0),
+        *add_stopped_vm(502, 8 * DAY),
+    )
+    data = call_list_infrastructure(monkeypatch, *machines)
     (line,) = (line for line in data["observations"] if "start at boot" in line)
     assert "VM 500 (app)" in line
     assert "by ops@pve" in line
@@ -34,7 +38,7 @@ def test_only_a_recent_shutdown_of_an_onboot_machine_is_mentioned(monkeypatch):
     assert not data["attention"]
 
 
-def test_onboot_lookups_are_limited_cached_and_the_rest_is_listed(monkeypatch):
+def test_onboot_is_fetched_once_for_at_most_30_stopped_machines(monkeypatch):
     paths, send = [], Replay.send
 
     def record_config_requests(self, request, *, timeout):
@@ -43,15 +47,15 @@ def test_onboot_lookups_are_limited_cached_and_the_rest_is_listed(monkeypatch):
         return send(self, request, timeout=timeout)
 
     monkeypatch.setattr(Replay, "send", record_config_requests)
-    machines = [override for vm_id in range(500, 540) for override in stopped_vm(vm_id, DAY)]
-    data = fetch_overview(monkeypatch, *machines)
+    machines = [override for vm_id in range(500, 540) for override in add_stopped_vm(vm_id, DAY)]
+    data = call_list_infrastructure(monkeypatch, *machines)
     call_tool("list_infrastructure")
     assert len(paths) == 30
     assert any("only the last 30" in line for line in data["not_seen"])
 
 
-def test_only_heavy_waits_are_mentioned(monkeypatch):
-    data = fetch_overview(
+def test_only_high_pressure_stall_values_are_mentioned(monkeypatch):
+    data = call_list_infrastructure(
         monkeypatch,
         set_row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=45.2, pressurecpusome=9),
         set_row("/nodes/pve1/lxc", "vmid", 200, pressureiosome="80.00"),
@@ -65,7 +69,7 @@ def test_only_heavy_waits_are_mentioned(monkeypatch):
     assert not data["attention"]
 
 
-def test_a_wait_that_has_ended_is_not_repeated_from_the_cache(monkeypatch):
+def test_a_pressure_stall_is_no_longer_mentioned_after_it_ends(monkeypatch):
     waiting = set_row("/nodes/pve1/qemu", "vmid", 100, pressureiosome=45.2)
     first, replay = run_scenario(infrastructure_scenario("", waiting), monkeypatch)
     assert "waited for disk" in first.text
@@ -74,8 +78,8 @@ def test_a_wait_that_has_ended_is_not_repeated_from_the_cache(monkeypatch):
     assert "waited for disk" not in call_tool("list_infrastructure").text
 
 
-def test_waits_are_listed_as_not_checked_on_proxmox_ve_8(monkeypatch):
-    data = fetch_overview(
+def test_pressure_stalls_are_listed_as_not_checked_on_proxmox_ve_8(monkeypatch):
+    data = call_list_infrastructure(
         monkeypatch, set_response(PVE1_STATUS, {"pveversion": "pve-manager/8.4.1/0"})
     )
     gap = "wait times of machines on pve1: not available before Proxmox VE 9"

@@ -14,21 +14,21 @@ from tests.support.replay import Row
 from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
 from tests.support.transcripts import assert_golden, run_scenario
 
-THIN_POOLS = "/nodes/pve1/disks/lvmthin"
-TANK_DETAILS = "/nodes/pve1/disks/zfs/tank"
+THIN_POOLS_PATH = "/nodes/pve1/disks/lvmthin"
+TANK_DETAILS_PATH = "/nodes/pve1/disks/zfs/tank"
 
 
-def full_metadata(recorded: Row) -> None:
+def fill_thin_pool_metadata(recorded: Row) -> None:
     pool = next(
-        entry for entry in recorded["before"][THIN_POOLS]["data"] if entry["lv"] == "vmdata"
+        entry for entry in recorded["before"][THIN_POOLS_PATH]["data"] if entry["lv"] == "vmdata"
     )
     pool["metadata_used"] = pool["metadata_size"]
 
 
-def thin_pool_storage(recorded: Row) -> None:
+def add_thin_pool_storage(recorded: Row) -> None:
     """Also configure the thin pool "vmdata" as a storage, which the storage rule reports."""
     pool = next(
-        entry for entry in recorded["before"][THIN_POOLS]["data"] if entry["lv"] == "vmdata"
+        entry for entry in recorded["before"][THIN_POOLS_PATH]["data"] if entry["lv"] == "vmdata"
     )
     size = {"maxdisk": pool["lv_size"], "disk": pool["used"]}
     resource_row = {"type": "storage", "storage": "vmdata", "node": "pve1", "status": "available"}
@@ -36,9 +36,11 @@ def thin_pool_storage(recorded: Row) -> None:
     rows.append(resource_row | {"plugintype": "lvmthin", "content": "images"} | size)
 
 
-def damage_files(recorded: Row) -> None:
+def add_zfs_data_errors(recorded: Row) -> None:
     """Give the pool "tank" data errors that are no longer attributed to any disk."""
-    response_for(recorded, TANK_DETAILS)["data"]["errors"] = "3 data errors, use '-v' for a list"
+    response_for(recorded, TANK_DETAILS_PATH)["data"]["errors"] = (
+        "3 data errors, use '-v' for a list"
+    )
 
 
 def unplug_disk(recorded: Row) -> None:
@@ -58,14 +60,16 @@ def unplug_disk(recorded: Row) -> None:
     )(recorded)
 
 
-def add_spare(state: str) -> Override:
+def add_spare_disk(state: str) -> Override:
     """Add a spare disk to the pool tank, as zpool status shows it."""
     spare = {"name": "/dev/sdg1", "state": state, "leaf": 1, "lvl": 2, "msg": ""}
     group = {"name": "spares", "leaf": 0, "lvl": 1, "msg": "", "children": [spare]}
-    return lambda recorded: response_for(recorded, TANK_DETAILS)["data"]["children"].append(group)
+    return lambda recorded: response_for(recorded, TANK_DETAILS_PATH)["data"]["children"].append(
+        group
+    )
 
 
-SCRUBBED, FULL_THIN_POOL = (
+SCRUBBED_ZFS_POOLS, FULL_THIN_POOL = (
     use_health_recording("zfs", "healthy, scrubbed"),
     use_health_recording("lvmthin", "vmdata is full"),
 )
@@ -81,10 +85,14 @@ PROBLEM_SCENARIOS = [
         )
     ),
     infrastructure_scenario(
-        "a pool has damaged files, but its disks look healthy", SCRUBBED, damage_files
+        "a pool has damaged files, but its disks look healthy",
+        SCRUBBED_ZFS_POOLS,
+        add_zfs_data_errors,
     ),
-    infrastructure_scenario("the only disk of a pool is unplugged", SCRUBBED, unplug_disk),
-    infrastructure_scenario("a hot spare is in use", SCRUBBED, add_spare("INUSE")),
+    infrastructure_scenario(
+        "the only disk of a pool is unplugged", SCRUBBED_ZFS_POOLS, unplug_disk
+    ),
+    infrastructure_scenario("a hot spare is in use", SCRUBBED_ZFS_POOLS, add_spare_disk("INUSE")),
     healthy_scenario(
         "a listed storage is on a pool that has lost a disk",
         "list_storage",
@@ -97,22 +105,27 @@ PROBLEM_SCENARIOS = [
         "a pool has lost a disk, and the request for its details fails",
         "list_storage",
         use_health_recording("zfs", "one disk of the mirror is offline"),
-        set_response(TANK_DETAILS, None, 500, "got timeout"),
+        set_response(TANK_DETAILS_PATH, None, 500, "got timeout"),
         set_row(
             "/nodes/pve1/storage", "storage", "tank", type="zfspool", active=1, content="images"
         ),
     ),
-    infrastructure_scenario("the metadata of a thin pool is full", FULL_THIN_POOL, full_metadata),
     infrastructure_scenario(
-        "the full thin pool is also a storage", FULL_THIN_POOL, full_metadata, thin_pool_storage
+        "the metadata of a thin pool is full", FULL_THIN_POOL, fill_thin_pool_metadata
+    ),
+    infrastructure_scenario(
+        "the full thin pool is also a storage",
+        FULL_THIN_POOL,
+        fill_thin_pool_metadata,
+        add_thin_pool_storage,
     ),
 ]
 HEALTHY_SCENARIOS = [
     *(
-        infrastructure_scenario("", SCRUBBED, use_health_recording("zfs", state))
+        infrastructure_scenario("", SCRUBBED_ZFS_POOLS, use_health_recording("zfs", state))
         for state in ("healthy, never", "the disk is back", "replaced", "a scrub runs")
     ),
-    infrastructure_scenario("", SCRUBBED, add_spare("AVAIL")),
+    infrastructure_scenario("", SCRUBBED_ZFS_POOLS, add_spare_disk("AVAIL")),
     *(
         infrastructure_scenario("", use_health_recording("lvmthin", state))
         for state in ("healthy", "vmdata is not active")

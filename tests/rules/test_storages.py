@@ -17,7 +17,7 @@ from tests.support.tasks import DAY
 from tests.support.transcripts import assert_golden, assert_no_findings, run_scenario
 
 
-def dead_storage(recorded: Row) -> None:
+def fail_shared_storage(recorded: Row) -> None:
     """Make a storage fail on all nodes, freezing the forty VMs that use it."""
     for node in ("pve1", "pve2", "pve3"):
         fields = {"type": "storage", "storage": "nas", "node": node, "shared": 1}
@@ -31,7 +31,7 @@ def dead_storage(recorded: Row) -> None:
         set_vm_disks(f"qemu/{vm_id}", "nas", node="pve2")(recorded)
 
 
-def nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
+def add_nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
     """Add an NFS storage. `status` is from /cluster/resources, `active` from each node's list."""
 
     def override(recorded: Row) -> None:
@@ -50,21 +50,21 @@ def nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
 SCENARIOS = {
     "storages": [
         infrastructure_scenario(
-            "the NFS server was switched off a minute ago", nfs_storage("available", 0, 6.3)
+            "the NFS server was switched off a minute ago", add_nfs_storage("available", 0, 6.3)
         ),
         infrastructure_scenario(
-            "the NFS server drops all packets", nfs_storage("available", 0, 12)
+            "the NFS server drops all packets", add_nfs_storage("available", 0, 12)
         ),
         infrastructure_scenario(
-            "the NFS server has been off for weeks", nfs_storage("unknown", 0, 12)
+            "the NFS server has been off for weeks", add_nfs_storage("unknown", 0, 12)
         ),
     ],
     "failed-storage": [
-        infrastructure_scenario("a failed storage freezes forty machines", dead_storage),
+        infrastructure_scenario("a failed storage freezes forty machines", fail_shared_storage),
     ],
 }
 HEALTHY_SCENARIOS = [
-    infrastructure_scenario("storages: newly added", nfs_storage("unknown", 1)),
+    infrastructure_scenario("storages: newly added", add_nfs_storage("unknown", 1)),
 ]
 
 
@@ -78,44 +78,46 @@ def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scen
     assert_no_findings(scenario, monkeypatch)
 
 
-def local_storage(name: str, type_: str, used: int, free: int) -> Override:
+def add_local_storage(name: str, type_: str, used: int, free: int) -> Override:
     """Add an active storage to pve1. Sizes are in GiB."""
     sizes = {"used": used << 30, "avail": free << 30, "total": (used + free) << 30}
     return set_row("/nodes/pve1/storage", "storage", name, type=type_, enabled=1, active=1, **sizes)
 
 
-def zfs_config(**datasets: str) -> Override:
+def set_zfs_datasets(**datasets: str) -> Override:
     return set_response(
         "/storage", [{"storage": name, "pool": pool} for name, pool in datasets.items()]
     )
 
 
-def list_storage(monkeypatch: Patch, *overrides: Override) -> tuple[str, dict[str, Row]]:
+def call_list_storage(monkeypatch: Patch, *overrides: Override) -> tuple[str, dict[str, Row]]:
     """Return the text of list_storage, and pve1's storages by name."""
     result, _ = run_scenario(healthy_scenario("", "list_storage", *overrides), monkeypatch)
     storages = [entry for entry in result.data["storages"] if entry["nodes"] == ["pve1"]]
     return result.text, {entry["storage"]: entry for entry in storages}
 
 
-def test_storages_on_one_zfs_pool_say_that_they_share_its_free_space(monkeypatch: Patch) -> None:
-    text, storages = list_storage(
+def test_storages_on_one_zfs_pool_are_shown_as_sharing_free_space(monkeypatch: Patch) -> None:
+    text, storages = call_list_storage(
         monkeypatch,
-        local_storage("local", "dir", 20, 400),
-        local_storage("vms", "zfspool", 90, 400),
-        zfs_config(vms="rpool/data"),
+        add_local_storage("local", "dir", 20, 400),
+        add_local_storage("vms", "zfspool", 90, 400),
+        set_zfs_datasets(vms="rpool/data"),
     )
     assert storages["local"]["shares_free_space_with"] == ["vms"]
     assert storages["vms"]["shares_free_space_with"] == ["local"]
     assert "free (shared with vms on the same ZFS pool)" in text
 
 
-def test_two_pools_with_equal_free_space_do_not_share_it(monkeypatch: Patch) -> None:
-    text, _ = list_storage(
+def test_separate_zfs_pools_with_equal_free_space_are_not_shown_as_sharing_it(
+    monkeypatch: Patch,
+) -> None:
+    text, _ = call_list_storage(
         monkeypatch,
-        local_storage("local", "dir", 20, 80),
-        local_storage("left", "zfspool", 0, 400),
-        local_storage("right", "zfspool", 0, 400),
-        zfs_config(left="tank1", right="tank2"),
+        add_local_storage("local", "dir", 20, 80),
+        add_local_storage("left", "zfspool", 0, 400),
+        add_local_storage("right", "zfspool", 0, 400),
+        set_zfs_datasets(left="tank1", right="tank2"),
     )
     assert "shares its free space" not in text
 
@@ -130,7 +132,7 @@ def test_two_pools_with_equal_free_space_do_not_share_it(monkeypatch: Patch) -> 
         ([], "unknown", "usage trend is unknown"),
     ],
 )
-def test_a_filling_storage_without_a_forecast_states_its_trend(
+def test_a_nearly_full_storage_shows_its_usage_trend_if_there_is_no_forecast(
     monkeypatch: Patch, daily_usage: list[int], trend: str, phrase: str
 ) -> None:
     history = [
@@ -138,7 +140,7 @@ def test_a_filling_storage_without_a_forecast_states_its_trend(
         for day, used in enumerate(daily_usage)
     ]
     rrd = set_response("/nodes/pve1/storage/usb/rrddata?timeframe=week", history)
-    text, storages = list_storage(monkeypatch, local_storage("usb", "dir", 92, 8), rrd)
+    text, storages = call_list_storage(monkeypatch, add_local_storage("usb", "dir", 92, 8), rrd)
     assert storages["usb"]["usage_trend"] == trend
     assert f"8.0 GiB free, {phrase}" in text
     assert f"92% full, and its {phrase}" in text

@@ -9,7 +9,7 @@ from tests.support.tasks import DAY, add_task
 from tests.support.transcripts import assert_golden, run_scenario
 
 
-def apt_update_failed(recorded: Row) -> None:
+def add_failed_apt_update(recorded: Row) -> None:
     """Add a recorded aptupdate task that failed on pve1 an hour ago."""
     responses = {
         response["path"]: response["data"]
@@ -29,15 +29,17 @@ SCENARIOS = [
         "pve-manager was upgraded, but the old daemons are still running",
         use_health_recording("updates", "pve-manager was"),
     ),
-    infrastructure_scenario("the enterprise repository needs a subscription", apt_update_failed),
+    infrastructure_scenario(
+        "the enterprise repository needs a subscription", add_failed_apt_update
+    ),
     infrastructure_scenario(
         "the enterprise repository has been disabled since",
-        apt_update_failed,
+        add_failed_apt_update,
         add_finished_task("aptupdate", "", 5),
     ),
     infrastructure_scenario(
         "the last apt-get update is no longer in /cluster/tasks",
-        apt_update_failed,
+        add_failed_apt_update,
         set_response("/cluster/tasks", []),
     ),
     infrastructure_scenario(

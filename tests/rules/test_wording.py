@@ -4,25 +4,29 @@ from src.models import Machine
 from src.rules.wording import describe_with_details, join_machine_labels
 
 
-def vms(*nodes):
+def build_vms_on_nodes(*nodes):
     return [
         Machine(vm_id=vm_id, name="a", node=node, type="qemu", status="running")
         for vm_id, node in enumerate(nodes, 100)
     ]
 
 
-def test_each_node_is_named_once():
-    text = join_machine_labels(vms("pve1", "pve2", "pve1"))
+def test_a_list_of_machine_labels_names_each_node_once():
+    text = join_machine_labels(build_vms_on_nodes("pve1", "pve2", "pve1"))
     assert text == "VM 100 (a), VM 102 (a) on pve1 and VM 101 (a) on pve2"
 
 
-def test_machines_that_are_only_counted_get_a_node_only_if_all_share_it():
-    assert join_machine_labels(vms(*["pve1"] * 12)).endswith("VM 109 (a) and 2 more on pve1")
-    assert join_machine_labels(vms(*["pve1"] * 11, "pve2")).endswith(
+def test_the_count_of_omitted_machines_names_a_node_only_if_all_machines_are_on_it():
+    assert join_machine_labels(build_vms_on_nodes(*["pve1"] * 12)).endswith(
+        "VM 109 (a) and 2 more on pve1"
+    )
+    assert join_machine_labels(build_vms_on_nodes(*["pve1"] * 11, "pve2")).endswith(
         "VM 109 (a) on pve1 and 2 more"
     )
 
 
-def test_itemized_machines_on_different_nodes_each_name_their_node():
-    text = describe_with_details(vms("pve1", "pve2"), "stopped", ["at 13:55", "at 13:57"])
+def test_itemize_names_the_node_of_each_machine_if_the_nodes_differ():
+    text = describe_with_details(
+        build_vms_on_nodes("pve1", "pve2"), "stopped", ["at 13:55", "at 13:57"]
+    )
     assert text == "2 machines stopped: VM 100 (a) on pve1 at 13:55, VM 101 (a) on pve2 at 13:57."

@@ -16,52 +16,57 @@ from tests.support.cluster import build_stub_reader
 VM = Machine(vm_id=100, name="web", node="pve1", type="qemu", status="stopped")
 
 
-def task_row(kind, vm_id, began, ended=None, node="pve1", **fields):
+def build_task_row(kind, vm_id, began, ended=None, node="pve1", **fields):
     """Return the row of a successful task, which takes one second unless `ended` is given."""
     times = {"starttime": began, "endtime": began + 1 if ended is None else ended}
     task = {"upid": f"{kind}:{vm_id}:{began}", "type": kind, "id": str(vm_id), "node": node}
     return task | {"status": "OK", "user": "root@pam"} | times | fields
 
 
-def make_history(recent=(), made=None, **lists):
+def build_history(recent=(), made=None, **lists):
     return TaskHistory(
         parse_tasks(list(recent)), {n: parse_task_index(r) for n, r in lists.items()}, made
     )
 
 
-def task_types(history):
+def list_task_types_of_vm(history):
     return [task.type for task in history.for_machine(VM)]
 
 
 def test_a_machines_tasks_from_all_nodes_are_merged_in_order():
     pve2_tasks = [
-        task_row("qmigrate", 100, 30),
-        task_row("qmshutdown", 100, 20),
-        task_row("qmstart", 100, 10),
+        build_task_row("qmigrate", 100, 30),
+        build_task_row("qmshutdown", 100, 20),
+        build_task_row("qmstart", 100, 10),
     ]
-    history = make_history(
-        pve1=[task_row("qmstart", 100, 40), task_row("qmstart", 101, 5)], pve2=pve2_tasks
+    history = build_history(
+        pve1=[build_task_row("qmstart", 100, 40), build_task_row("qmstart", 101, 5)],
+        pve2=pve2_tasks,
     )
-    assert task_types(history) == ["qmstart", "qmshutdown", "qmigrate", "qmstart"]
+    assert list_task_types_of_vm(history) == ["qmstart", "qmshutdown", "qmigrate", "qmstart"]
 
 
 @pytest.mark.parametrize("task_type", ["qmdestroy", "qmcreate", "qmrestore"])
 def test_tasks_from_before_a_machine_was_created_are_dropped(task_type):
-    rows = [task_row("qmstart", 100, 40), task_row(task_type, 100, 30), task_row("qmstop", 100, 20)]
-    assert task_types(make_history(pve1=rows)) == [task_type, "qmstart"]
+    rows = [
+        build_task_row("qmstart", 100, 40),
+        build_task_row(task_type, 100, 30),
+        build_task_row("qmstop", 100, 20),
+    ]
+    assert list_task_types_of_vm(build_history(pve1=rows)) == [task_type, "qmstart"]
     rows[1]["status"] = "got timeout"
-    assert task_types(make_history(pve1=rows)) == ["qmstop", task_type, "qmstart"]
+    assert list_task_types_of_vm(build_history(pve1=rows)) == ["qmstop", task_type, "qmstart"]
 
 
-def test_the_creation_time_that_proxmox_reports_is_used():
+def test_tasks_before_the_creation_time_reported_by_proxmox_are_dropped():
     resources = [{"type": "qemu", "vmid": 100, "rtime": 25_000}]
     lists = {
         NODE_TASKS.for_node("pve1").path: parse_task_index(
-            [task_row("qmstart", 100, 30), task_row("qmstop", 100, 20)]
+            [build_task_row("qmstart", 100, 30), build_task_row("qmstop", 100, 20)]
         )
     }
     cluster = build_stub_reader({"pve1": {}}, {"cluster/resources": resources} | lists)
-    assert task_types(fetch_history(cluster, ["pve1"])) == ["qmstart"]
+    assert list_task_types_of_vm(fetch_history(cluster, ["pve1"])) == ["qmstart"]
 
 
 @pytest.mark.parametrize(
@@ -78,54 +83,63 @@ def test_the_creation_time_that_proxmox_reports_is_used():
         ),
     ],
 )
-def test_a_backup_older_than_a_machine_counts_only_if_it_was_restored(reset_types, name, is_own):
-    rows = [task_row(task_type, 100, 20 + n) for n, task_type in enumerate(reset_types)]
-    history = make_history(pve1=rows[::-1])
+def test_a_backup_from_before_a_vm_id_was_reused_counts_only_for_a_restored_machine(
+    reset_types, name, is_own
+):
+    rows = [build_task_row(task_type, 100, 20 + n) for n, task_type in enumerate(reset_types)]
+    history = build_history(pve1=rows[::-1])
     assert history.owns_backup(VM, name, 10) == is_own
     assert history.owns_backup(VM, name, 30)
 
 
 def test_a_clone_does_not_inherit_the_backups_of_a_restored_machine():
-    history = make_history(made={"100": 50.0}, pve1=[task_row("qmrestore", 100, 20)])
+    history = build_history(made={"100": 50.0}, pve1=[build_task_row("qmrestore", 100, 20)])
     assert not history.owns_backup(VM, "web", 10)
 
 
 def test_the_cluster_task_list_updates_a_nodes_cached_list():
     running = {"status": "RUNNING", "endtime": None}
-    node_tasks = [task_row("qmbackup", 100, 20, **running), task_row("qmstart", 100, 10)]
-    recent = [
-        task_row("qmstop", 100, 30),
-        task_row("qmbackup", 100, 20, 25),
-        task_row("qmstart", 100, 10),
+    node_tasks = [
+        build_task_row("qmbackup", 100, 20, **running),
+        build_task_row("qmstart", 100, 10),
     ]
-    history = make_history(recent, pve1=node_tasks)
-    assert task_types(history) == ["qmstart", "qmbackup", "qmstop"]
+    recent = [
+        build_task_row("qmstop", 100, 30),
+        build_task_row("qmbackup", 100, 20, 25),
+        build_task_row("qmstart", 100, 10),
+    ]
+    history = build_history(recent, pve1=node_tasks)
+    assert list_task_types_of_vm(history) == ["qmstart", "qmbackup", "qmstop"]
     assert not history.running
 
 
 def test_tasks_of_an_offline_node_come_from_the_cluster_task_list():
     recent = [
-        task_row("vzdump", "", 40, 0, "pve2", status="RUNNING"),
-        task_row("qmstop", 100, 30, 31, "pve2"),
+        build_task_row("vzdump", "", 40, 0, "pve2", status="RUNNING"),
+        build_task_row("qmstop", 100, 30, 31, "pve2"),
     ]
     nodes = {"pve1": {"status": "online"}, "pve2": {"status": "offline"}}
     history = fetch_history(build_stub_reader(nodes, {"cluster/tasks": parse_tasks(recent)}))
-    assert task_types(history) == ["qmstop"]
+    assert list_task_types_of_vm(history) == ["qmstop"]
     assert not history.running
 
 
-def test_tasks_from_a_previous_node_are_dropped_if_the_history_has_a_gap():
-    pve2_tasks = [task_row("qmigrate", 100, 30), task_row("qmshutdown", 100, 20)]
+def test_tasks_from_a_previous_node_are_dropped_if_newer_tasks_may_be_missing():
+    pve2_tasks = [build_task_row("qmigrate", 100, 30), build_task_row("qmshutdown", 100, 20)]
     for number, expected in (
         (MIN_RETAINED_TASKS, ["qmshutdown", "qmigrate"]),
         (MIN_RETAINED_TASKS + 1, []),
     ):
-        recent = [task_row("qmsnapshot", 101, 2000 - n) for n in range(number)]
-        assert task_types(make_history(pve1=recent, pve2=pve2_tasks)) == expected
+        recent = [build_task_row("qmsnapshot", 101, 2000 - n) for n in range(number)]
+        assert list_task_types_of_vm(build_history(pve1=recent, pve2=pve2_tasks)) == expected
 
 
 def test_backups_are_searched_on_every_node_that_hosted_the_machine():
-    moved = [task_row("vzdump", "", 50), task_row("qmigrate", 100, 30), task_row("vzdump", 100, 20)]
-    elsewhere = [task_row("vzdump", "", 40), task_row("vzdump", 101, 10)]
-    history = make_history(pve1=[task_row("vzdump", "", 60)], pve2=moved, pve3=elsewhere)
+    moved = [
+        build_task_row("vzdump", "", 50),
+        build_task_row("qmigrate", 100, 30),
+        build_task_row("vzdump", 100, 20),
+    ]
+    elsewhere = [build_task_row("vzdump", "", 40), build_task_row("vzdump", 101, 10)]
+    history = build_history(pve1=[build_task_row("vzdump", "", 60)], pve2=moved, pve3=elsewhere)
     assert [task.start_time for task in history.backups_of(VM)] == [60, 50, 20]

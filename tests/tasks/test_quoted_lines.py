@@ -12,20 +12,20 @@ from tests.support.scenarios import NOW, Scenario, healthy_scenario, infrastruct
 from tests.support.tasks import add_task
 from tests.support.transcripts import run_scenario
 
-LXC_CALLERS = [
+LXC_FOLLOW_UP_ERRORS = [
     'do_start: 1273 Failed to setup container "{id}"',
     "sync_wait: 34 An error occurred in another process (expected sequence number 4)",
     '__lxc_start: 2114 Failed to spawn container "{id}"',
 ]
-AUTODEV_HOOK = [
+AUTODEV_HOOK_LOG = [
     "run_buffer: 571 Script exited with status 17",
     "lxc_setup: 3948 Failed to run autodev hooks",
 ]
-MOUNT_HOOK = [
+MOUNT_HOOK_LOG = [
     "run_buffer: 571 Script exited with status 1",
     "lxc_setup: 3945 Failed to run mount hooks",
 ]
-MISSING_DIRECTORY = [
+MISSING_DIRECTORY_LOG = [
     'safe_mount: 1425 No such file or directory - Failed to mount "/mnt/media" onto "/media"',
     'mount_entry: 2201 No such file or directory - Failed to mount "/mnt/media" on "/media"',
     "lxc_setup: 3932 Failed to setup mount entries",
@@ -41,34 +41,49 @@ SHUTDOWN_FAILED = "VM quit/powerdown failed - got timeout"
 
 # The task type, the exit status, the log, and the lines that must be quoted.
 FAILED_STARTS = {
-    "autodev hook": ("vzstart", CT_START_FAILED, AUTODEV_HOOK + LXC_CALLERS, AUTODEV_HOOK),
-    "mount hook": ("vzstart", CT_START_FAILED, MOUNT_HOOK + LXC_CALLERS, MOUNT_HOOK),
-    "bind mount": ("vzstart", CT_START_FAILED, MISSING_DIRECTORY + LXC_CALLERS, MISSING_DIRECTORY),
+    "autodev hook": (
+        "vzstart",
+        CT_START_FAILED,
+        AUTODEV_HOOK_LOG + LXC_FOLLOW_UP_ERRORS,
+        AUTODEV_HOOK_LOG,
+    ),
+    "mount hook": (
+        "vzstart",
+        CT_START_FAILED,
+        MOUNT_HOOK_LOG + LXC_FOLLOW_UP_ERRORS,
+        MOUNT_HOOK_LOG,
+    ),
+    "bind mount": (
+        "vzstart",
+        CT_START_FAILED,
+        MISSING_DIRECTORY_LOG + LXC_FOLLOW_UP_ERRORS,
+        MISSING_DIRECTORY_LOG,
+    ),
     "hook script": ("qmstart", HOOK_FAILED, HOOK_OUTPUT, [*HOOK_OUTPUT, HOOK_FAILED]),
     "silent hook script": ("qmstart", HOOK_FAILED, [], [HOOK_FAILED]),
 }
 STOPPED_IDS = {"vzstart": (201, 204), "qmstart": (101, 102)}  # in the healthy cluster
 
 
-def log_rows(lines: list[str], vm_id: int | str) -> list[Row]:
+def build_log_rows(lines: list[str], vm_id: int | str) -> list[Row]:
     return [{"n": n, "t": line.format(id=vm_id)} for n, line in enumerate(lines, 1)]
 
 
-def quoted(lines: list[str], vm_id: int | str = "") -> str:
+def format_quotation(lines: list[str], vm_id: int | str = "") -> str:
     """Return the quotation that an answer has for these log lines."""
     text = " / ".join(lines).format(id=vm_id).replace('"', "'")
     return f'"{" ".join(text.split())}"'
 
 
-def failed_task(task_type: str, vm_id: int | str, status: str, log: list[str]) -> Override:
+def add_failed_task(task_type: str, vm_id: int | str, status: str, log: list[str]) -> Override:
     """Add a task that failed on pve1 a minute ago."""
     row = {"upid": f"UPID:pve1:{task_type}:{vm_id}:", "node": "pve1", "type": task_type}
     row |= {"id": str(vm_id), "user": "ops@pve", "status": status.format(id=vm_id)}
     row |= {"starttime": NOW - 62, "endtime": NOW - 60}
-    return add_task(row, log_rows([*log, f"TASK ERROR: {status}"], vm_id))
+    return add_task(row, build_log_rows([*log, f"TASK ERROR: {status}"], vm_id))
 
 
-def power_action(name: str, tool: str, log: list[str], status: str = "") -> Scenario:
+def build_power_action_scenario(name: str, tool: str, log: list[str], status: str = "") -> Scenario:
     """Return a recorded power action whose task has this log.
 
     If `status` is given, the task fails with it after a second.
@@ -76,7 +91,9 @@ def power_action(name: str, tool: str, log: list[str], status: str = "") -> Scen
     recorded = load_recording(name)
     vm_id, node = recorded["action"]["vm_id"], recorded["action"]["node"]
     path = f"/nodes/{node}/tasks/{recorded['post']['data']}"
-    responses = {f"{path}/log": log_rows([*log, f"TASK ERROR: {status}"] if status else log, vm_id)}
+    responses = {
+        f"{path}/log": build_log_rows([*log, f"TASK ERROR: {status}"] if status else log, vm_id)
+    }
     if status:
         responses[f"{path}/status"] = {"status": "stopped", "exitstatus": status.format(id=vm_id)}
     for path, data in responses.items():
@@ -88,15 +105,18 @@ def power_action(name: str, tool: str, log: list[str], status: str = "") -> Scen
 def test_every_tool_quotes_the_cause_of_a_failed_start(monkeypatch: Patch, case: str) -> None:
     task_type, status, log, expected = FAILED_STARTS[case]
     name = "ct-start-fails" if task_type == "vzstart" else "vm-start-fails"
-    start = power_action(name, "start_machine", log, status)
-    assert quoted(expected, start.arguments["vm_id"]) in run_scenario(start, monkeypatch)[0].text
+    start = build_power_action_scenario(name, "start_machine", log, status)
+    assert (
+        format_quotation(expected, start.arguments["vm_id"])
+        in run_scenario(start, monkeypatch)[0].text
+    )
     vm_id = STOPPED_IDS[task_type][0]
-    failure = failed_task(task_type, vm_id, status, log)
+    failure = add_failed_task(task_type, vm_id, status, log)
     for scenario in (
         healthy_scenario("", "list_machines", failure, name=str(vm_id)),
         infrastructure_scenario("", failure),
     ):
-        assert quoted(expected, vm_id) in run_scenario(scenario, monkeypatch)[0].text
+        assert format_quotation(expected, vm_id) in run_scenario(scenario, monkeypatch)[0].text
 
 
 @pytest.mark.parametrize("case", FAILED_STARTS)
@@ -104,15 +124,17 @@ def test_starts_that_fail_in_the_same_way_are_one_finding(monkeypatch: Patch, ca
     """The ID 201 is also part of a line number in the log of the bind mount."""
     task_type, status, log, _ = FAILED_STARTS[case]
     vm_ids = STOPPED_IDS[task_type]
-    failures = [failed_task(task_type, vm_id, status, log) for vm_id in vm_ids]
+    failures = [add_failed_task(task_type, vm_id, status, log) for vm_id in vm_ids]
     result, _ = run_scenario(infrastructure_scenario("", *failures), monkeypatch)
     (finding,) = result.data["attention"]
     assert all(f" {vm_id} (" in finding for vm_id in vm_ids)
 
 
 def test_starts_that_fail_in_different_hooks_are_separate_findings(monkeypatch: Patch) -> None:
-    autodev = failed_task("vzstart", 201, CT_START_FAILED, AUTODEV_HOOK + LXC_CALLERS)
-    mount = failed_task("vzstart", 204, CT_START_FAILED, MOUNT_HOOK + LXC_CALLERS)
+    autodev = add_failed_task(
+        "vzstart", 201, CT_START_FAILED, AUTODEV_HOOK_LOG + LXC_FOLLOW_UP_ERRORS
+    )
+    mount = add_failed_task("vzstart", 204, CT_START_FAILED, MOUNT_HOOK_LOG + LXC_FOLLOW_UP_ERRORS)
     result, _ = run_scenario(infrastructure_scenario("", autodev, mount), monkeypatch)
     assert len(result.data["attention"]) == 2
 
@@ -123,10 +145,10 @@ def test_optional_devices_are_not_blamed_for_a_failed_start(monkeypatch: Patch) 
         ["lxc.mount.entry", "/mnt/optional optional none bind,create=dir 0 0"],
     ]
     config = set_response("/nodes/pve1/lxc/204/config", {"lxc": mount_entries})
-    log = AUTODEV_HOOK + LXC_CALLERS
-    start = power_action("ct-start-fails", "start_machine", log, CT_START_FAILED)
+    log = AUTODEV_HOOK_LOG + LXC_FOLLOW_UP_ERRORS
+    start = build_power_action_scenario("ct-start-fails", "start_machine", log, CT_START_FAILED)
     set_response("/nodes/pve1/lxc/203/config", {"lxc": mount_entries})(start.recorded)
-    failure = failed_task("vzstart", 204, CT_START_FAILED, log)
+    failure = add_failed_task("vzstart", 204, CT_START_FAILED, log)
     for scenario in (
         start,
         healthy_scenario("", "list_machines", failure, config, name="204"),
@@ -140,31 +162,35 @@ def test_optional_devices_are_not_blamed_for_a_failed_start(monkeypatch: Patch) 
 def test_only_the_end_of_a_long_hook_script_output_is_quoted(monkeypatch: Patch) -> None:
     output = [f"step {number}" for number in range(50)]
     result, _ = run_scenario(
-        infrastructure_scenario("", failed_task("qmstart", 102, HOOK_FAILED, output)), monkeypatch
+        infrastructure_scenario("", add_failed_task("qmstart", 102, HOOK_FAILED, output)),
+        monkeypatch,
     )
-    assert quoted([*output[-3:], HOOK_FAILED], 102) in result.text
+    assert format_quotation([*output[-3:], HOOK_FAILED], 102) in result.text
 
 
 def test_a_failed_shutdown_quotes_that_the_guest_agent_is_not_running(monkeypatch: Patch) -> None:
-    stop = power_action("vm-shutdown-ignored", "stop_machine", [NO_AGENT], SHUTDOWN_FAILED)
+    stop = build_power_action_scenario(
+        "vm-shutdown-ignored", "stop_machine", [NO_AGENT], SHUTDOWN_FAILED
+    )
     result, _ = run_scenario(stop, monkeypatch)
-    assert quoted([NO_AGENT, SHUTDOWN_FAILED], 101) in result.text
-    failure = failed_task("qmshutdown", 100, SHUTDOWN_FAILED, [NO_AGENT])
+    assert format_quotation([NO_AGENT, SHUTDOWN_FAILED], 101) in result.text
+    failure = add_failed_task("qmshutdown", 100, SHUTDOWN_FAILED, [NO_AGENT])
     for scenario in (
         healthy_scenario("", "list_machines", failure, name="100"),
         infrastructure_scenario("", failure),
     ):
         assert (
-            quoted([NO_AGENT, SHUTDOWN_FAILED], 100) in run_scenario(scenario, monkeypatch)[0].text
+            format_quotation([NO_AGENT, SHUTDOWN_FAILED], 100)
+            in run_scenario(scenario, monkeypatch)[0].text
         )
 
 
 def test_a_pending_shutdown_quotes_that_the_guest_agent_is_not_running(monkeypatch: Patch) -> None:
     result, _ = run_scenario(
-        power_action("vm-shutdown-ignored", "stop_machine", [NO_AGENT]), monkeypatch
+        build_power_action_scenario("vm-shutdown-ignored", "stop_machine", [NO_AGENT]), monkeypatch
     )
     assert not result.data["finished"]
-    assert quoted([NO_AGENT], 101) in result.data["message"]
+    assert format_quotation([NO_AGENT], 101) in result.data["message"]
 
 
 REPOSITORY = "https://enterprise.proxmox.com/debian/pve"
@@ -197,8 +223,10 @@ CEPH_FAILED = PVE_FAILED.replace("/pve/", "/ceph-quincy/")
         ),
     ],
 )
-def test_a_failed_apt_update_quotes_the_401(monkeypatch: Patch, summary, expected) -> None:
+def test_a_failed_apt_update_quotes_the_http_401_error(
+    monkeypatch: Patch, summary, expected
+) -> None:
     status = "command 'apt-get update' failed: exit code 100"
-    failure = failed_task("aptupdate", "", status, APT_DOWNLOADS + summary)
+    failure = add_failed_task("aptupdate", "", status, APT_DOWNLOADS + summary)
     result, _ = run_scenario(infrastructure_scenario("", failure), monkeypatch)
-    assert quoted(expected) in result.text
+    assert format_quotation(expected) in result.text

@@ -17,19 +17,19 @@ HOUR, DAY = 3600, 86_400
 ZONES = st.sampled_from(
     [UTC, PARIS, *map(ZoneInfo, ("Australia/Lord_Howe", "America/Santiago", "Asia/Kathmandu"))]
 )
-CLOCK_CHANGES = (1774746000, 1792890000, 1775314800, 1788667200)
-NOWS = st.one_of(
+DST_CHANGE_TIMES = (1774746000, 1792890000, 1775314800, 1788667200)
+CURRENT_TIMES = st.one_of(
     st.integers(1_700_000_000, 1_900_000_000),
-    st.builds(int.__add__, st.sampled_from(CLOCK_CHANGES), st.integers(-DAY, 2 * DAY)),
+    st.builds(int.__add__, st.sampled_from(DST_CHANGE_TIMES), st.integers(-DAY, 2 * DAY)),
 )
 CLOCK_TIMES = st.times().map(lambda time: f"{time:%H:%M}")
 
 
-def local(text):
+def parse_paris_time(text):
     return datetime.fromisoformat(text).replace(tzinfo=PARIS).timestamp()
 
 
-NOW = local("2026-12-25 03:00")
+NOW = parse_paris_time("2026-12-25 03:00")
 
 
 @pytest.mark.parametrize(
@@ -57,8 +57,11 @@ NOW = local("2026-12-25 03:00")
         ("22:00", "02:00", "2026-12-24 22:00", "2026-12-25 02:00"),
     ],
 )
-def test_each_accepted_form_gives_its_period(since, until, start, end):
-    assert parse_period(since, until, NOW, PARIS) == (local(start), local(end))
+def test_each_accepted_time_format_is_parsed(since, until, start, end):
+    assert parse_period(since, until, NOW, PARIS) == (
+        parse_paris_time(start),
+        parse_paris_time(end),
+    )
 
 
 @pytest.mark.parametrize(
@@ -84,7 +87,7 @@ def test_each_accepted_form_gives_its_period(since, until, start, end):
         ("2026-03-29 02:30", None, "did not exist on 2026-03-29"),
     ],
 )
-def test_a_refusal_gives_the_reason_the_accepted_forms_and_the_time(since, until, problem):
+def test_an_invalid_period_is_refused_with_a_reason_and_advice(since, until, problem):
     with pytest.raises(ProxmoxError) as error:
         parse_period(since, until, NOW, PARIS)
     assert problem in error.value.cause
@@ -94,14 +97,14 @@ def test_a_refusal_gives_the_reason_the_accepted_forms_and_the_time(since, until
 
 def test_a_clock_time_that_occurred_twice_last_night_is_refused():
     with pytest.raises(ProxmoxError, match="ambiguous"):
-        parse_period("02:30", None, local("2026-10-25 09:00"), PARIS)
+        parse_period("02:30", None, parse_paris_time("2026-10-25 09:00"), PARIS)
 
 
 def test_a_whole_day_has_25_hours_when_the_clocks_go_back():
     assert parse_period("2026-10-25", "2026-10-25", NOW, PARIS).duration == 25 * HOUR
 
 
-def parse_or_refusal(since, until, now, zone):
+def parse_period_or_return_error(since, until, now, zone):
     try:
         return parse_period(since, until, now, zone)
     except ProxmoxError as error:
@@ -121,9 +124,9 @@ ARGUMENTS = st.one_of(
 
 
 @QUICK
-@given(ARGUMENTS, ARGUMENTS, NOWS, ZONES)
-def test_any_input_gives_a_past_period_or_a_printable_refusal(since, until, now, zone):
-    period = parse_or_refusal(since, until, now, zone)
+@given(ARGUMENTS, ARGUMENTS, CURRENT_TIMES, ZONES)
+def test_any_input_gives_a_past_period_or_a_printable_error(since, until, now, zone):
+    period = parse_period_or_return_error(since, until, now, zone)
     if isinstance(period, str):
         assert period.isprintable()
     else:
@@ -131,22 +134,27 @@ def test_any_input_gives_a_past_period_or_a_printable_refusal(since, until, now,
 
 
 @QUICK
-@given(st.integers(1, 5000), st.sampled_from([("m", 60), ("h", HOUR), ("d", DAY)]), NOWS, ZONES)
-def test_a_duration_is_elapsed_time_in_any_zone(count, unit, now, zone):
+@given(
+    st.integers(1, 5000),
+    st.sampled_from([("m", 60), ("h", HOUR), ("d", DAY)]),
+    CURRENT_TIMES,
+    ZONES,
+)
+def test_a_duration_does_not_depend_on_the_time_zone(count, unit, now, zone):
     name, seconds = unit
     assert parse_period(f"{count}{name}", None, now, zone) == (now - count * seconds, now)
 
 
 @QUICK
-@given(st.integers(1, 400 * DAY), st.integers(-12 * 60, 14 * 60), NOWS, ZONES)
+@given(st.integers(1, 400 * DAY), st.integers(-12 * 60, 14 * 60), CURRENT_TIMES, ZONES)
 def test_a_time_with_an_offset_does_not_depend_on_the_zone(age, offset, now, zone):
     text = datetime.fromtimestamp(now - age, timezone(timedelta(minutes=offset))).isoformat()
     assert parse_period(text, None, now, zone).start == now - age
 
 
 @QUICK
-@given(st.integers(1, DAY), NOWS, ZONES)
-def test_a_local_time_is_exact_unless_it_occurred_twice(age, now, zone):
+@given(st.integers(1, DAY), CURRENT_TIMES, ZONES)
+def test_a_local_time_is_accepted_unless_daylight_saving_makes_it_ambiguous(age, now, zone):
     def wall_clock(time):
         return f"{datetime.fromtimestamp(time, zone):%Y-%m-%d %H:%M:%S}"
 
@@ -160,10 +168,10 @@ def test_a_local_time_is_exact_unless_it_occurred_twice(age, now, zone):
 
 
 @QUICK
-@given(CLOCK_TIMES, CLOCK_TIMES, NOWS, ZONES)
-def test_two_clock_times_give_the_most_recent_such_period(since, until, now, zone):
+@given(CLOCK_TIMES, CLOCK_TIMES, CURRENT_TIMES, ZONES)
+def test_two_clock_times_select_the_most_recent_period_between_them(since, until, now, zone):
     assume(since != until)
-    period = parse_or_refusal(since, until, now, zone)
+    period = parse_period_or_return_error(since, until, now, zone)
     if isinstance(period, str):
         assert "when the clocks went" in period
         return
