@@ -27,7 +27,7 @@ def list_recorded_tasks(node: str, until: int) -> list[Row]:
         for entry in response["data"]
         if entry["starttime"] <= until
     }
-    return sorted(rows.values(), key=lambda task: -build_task_row["endtime"])
+    return sorted(rows.values(), key=lambda task: -task["endtime"])
 
 
 def use_recorded_rrd_data(vm_id: int, until: int) -> Override:
