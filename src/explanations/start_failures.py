@@ -9,7 +9,7 @@ from ..inventory.parsing import parse_machine, parse_node, parse_storage_resourc
 from ..inventory.storages import NODE_STORAGE
 from ..models import KINDS, Machine
 from ..tasks.failure_reasons import LXC_ERROR, fetch_failure_reason
-from ..tasks.history import fetch_machine_tasks, last_failed_start
+from ..tasks.history import fetch_machine_tasks, find_last_failed_start
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
 from ..transport.endpoints import RESOURCES, ResourceRow
@@ -27,7 +27,7 @@ SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)
 
 def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
     """Explain when and why a machine's last start failed. Return "" if no failure is on record."""
-    task = last_failed_start(fetch_machine_tasks(reader, machine))
+    task = find_last_failed_start(fetch_machine_tasks(reader, machine))
     if not task:
         return ""
     reason = fetch_failure_reason(reader, task.path, task.status)

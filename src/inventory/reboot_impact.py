@@ -6,7 +6,7 @@ from enum import Enum, auto
 from typing import NamedTuple, TypedDict
 
 from ..models import Machine
-from ..tasks.history import TaskHistory, last_failed_start
+from ..tasks.history import TaskHistory, find_last_failed_start
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS, QDEVICE, REPLICATION_JOBS, RESOURCES
 from ..transport.permissions import missing_privileges
@@ -123,7 +123,7 @@ def fetch_predicted_reboot_outcomes(
             continue
         elif onboot and missing[machine.vm_id]:
             outcomes[RebootOutcome.LACKS_STORAGE].append(machine)
-        elif onboot and not machine.runs and last_failed_start(history.for_machine(machine)):
+        elif onboot and not machine.runs and find_last_failed_start(history.for_machine(machine)):
             outcomes[RebootOutcome.MAY_FAIL].append(machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
             outcomes[outcome].append(machine)

@@ -12,7 +12,7 @@ from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from ..models import Machine, ProxmoxError
-from ..tasks.history import IDENTITY_RESETS, START_TYPES, STOP_TYPES, TaskHistory
+from ..tasks.history import IDENTITY_CHANGES, START_TYPES, STOP_TYPES, TaskHistory
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
@@ -104,7 +104,7 @@ def fetch_last_runs(
         start_task = None
         later_tasks: list[Task] = []
         for task in history.for_machine(machine):
-            if task.succeeded and (task.type in START_TYPES or task.operation in IDENTITY_RESETS):
+            if task.succeeded and (task.type in START_TYPES or task.operation in IDENTITY_CHANGES):
                 start_task = task
                 later_tasks = []
             else:
@@ -146,7 +146,7 @@ def fetch_stops(
 
 def _fetch_stop_info_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo:
     """Return the first successful stop after the last start. Later ones may have been no-ops."""
-    if run.start_task and run.start_task.operation in IDENTITY_RESETS:
+    if run.start_task and run.start_task.operation in IDENTITY_CHANGES:
         is_restore = run.start_task.operation is Operation.RESTORE
         return StopInfo(StopCause.RESTORED if is_restore else StopCause.NEVER_RAN)
     for stop in _rank_stop_tasks(run):

@@ -4,7 +4,7 @@ from dataclasses import fields
 from typing import Any
 
 from ..models import Machine, Usage
-from ..usage.figures import FULL_COVERAGE
+from ..usage.figures import MIN_FULL_COVERAGE
 
 MAX_MACHINES_WITH_ALL_FIELDS = (
     50  # in a longer list, a machine omits default values and repeated information
@@ -67,7 +67,7 @@ def _to_usage_row(usage: Usage, list_length: int) -> dict[str, Any]:
     }
     if list_length <= MAX_MACHINES_WITH_ALL_PEAK_TIMES:
         return row
-    if usage.coverage >= FULL_COVERAGE:
+    if usage.coverage >= MIN_FULL_COVERAGE:
         del row["coverage"]
     if usage.running_share == 1:
         del row["running_share"]

@@ -5,7 +5,7 @@ from collections import defaultdict
 from ..models import FULL, FileSystem, Machine
 from ..text.formatting import format_percent, join_truncated, pluralize
 from ..text.sanitize import quote
-from ..usage.rankings import format_all_machines
+from ..usage.rankings import format_names_or_ids
 
 MIN_LISTED_FILE_SYSTEMS = 5  # and all others that are nearly full
 
@@ -55,7 +55,7 @@ def _describe_storages(machines: list[Machine]) -> list[str]:
         for storage in machine.storages:
             machines_by_storage[storage].append(machine)
     lines = [
-        f"Disks on storage {quote(storage)}: {format_all_machines(users)}."
+        f"Disks on storage {quote(storage)}: {format_names_or_ids(users)}."
         for storage, users in sorted(machines_by_storage.items())
     ]
     unknown_count = sum(machine.disks_on is None for machine in machines)

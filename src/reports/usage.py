@@ -7,7 +7,7 @@ from ..rules.context import RuleContext
 from ..rules.runner import record_errors_as_unchecked
 from ..text.period import Span
 from ..usage.analysis import fetch_cluster_analysis, fetch_machine_analysis
-from ..usage.figures import to_usage
+from ..usage.figures import build_usage
 from ..usage.peak_sentences import describe_peaks
 from ..usage.rankings import describe_heaviest, describe_idle
 from .selection import Details, Selection
@@ -27,7 +27,7 @@ def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
     with record_errors_as_unchecked(reader, "past usage"):
         analysis = fetch_cluster_analysis(reader, period, context.history, context.machines)
         nodes = {
-            node: to_usage(summary, period, reader.times, is_machine=False)
+            node: build_usage(summary, period, reader.times, is_machine=False)
             for node, summary in analysis.nodes.items()
         }
         peaks = describe_peaks(analysis, context.machines, reader.times)
@@ -48,5 +48,7 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     details.usage += describe_idle(machines, analysis.machines, period)
     for machine in machines:
         if summary := analysis.machines.get(machine.vm_id):
-            details.update(machine, usage=to_usage(summary, period, reader.times, is_machine=True))
+            details.update(
+                machine, usage=build_usage(summary, period, reader.times, is_machine=True)
+            )
     return details

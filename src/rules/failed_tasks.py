@@ -7,7 +7,7 @@ from ..explanations.start_failures import explain_recovered_storage, explain_sta
 from ..inventory.guest_config import fetch_configs
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
-from ..tasks.history import CLUSTER_TASKS, NODE_TASKS, START_TYPES, unresolved_failures
+from ..tasks.history import CLUSTER_TASKS, NODE_TASKS, START_TYPES, find_unresolved_failures
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.formatting import join_truncated
@@ -26,7 +26,7 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
         for id_ in sorted(context.history.failed_ids)
-        for task in unresolved_failures(context.history.since_creation(id_), machines.get(id_))
+        for task in find_unresolved_failures(context.history.since_creation(id_), machines.get(id_))
         if task.end_time > reader.now - DAY
         and _should_report_failure(context, task, machines.get(id_))
     }

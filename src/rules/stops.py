@@ -19,7 +19,7 @@ from ..tasks.history import NODE_TASKS
 from ..tasks.task_types import Operation
 from ..text.formatting import join_truncated
 from ..text.times import DAY, TimeFormatter
-from ..timeline.ha import recoveries
+from ..timeline.ha import find_ha_recoveries
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
@@ -155,7 +155,7 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
         if not (machine.runs and machine.managed):
             continue
         restarts = fetch_ha_restart_times(reader, context.history, machine)
-        for task, lost_node in recoveries(context.history, machine.vm_id).items():
+        for task, lost_node in find_ha_recoveries(context.history, machine.vm_id).items():
             if task.start_time in restarts:
                 restarts.remove(task.start_time)
                 recovered[lost_node].append((machine, task.start_time))

@@ -20,7 +20,7 @@ from .task_types import Operation
 
 CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")
 # After one of these, the ID belongs to a different machine.
-IDENTITY_RESETS = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
+IDENTITY_CHANGES = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
 # What a migration runs on its target node.
 MIGRATION_SUBTASK_TYPES = ("qmstart", "qmstop", "vzstart")
 START_TYPES = ("qmstart", "vzstart", "qmresume", "vzreboot")  # leave a machine running
@@ -30,7 +30,7 @@ STOP_TYPES = (  # leave a machine stopped
 )
 # The types whose failures become findings. Other failures have their own rule, or are seen by
 # the user who started the task, as with uploads.
-REPORTED_TYPES = re.compile(
+REPORTED_FAILURE_TYPES = re.compile(
     r"(qm|vz)start|vzdump|.*(migrate|restore|clone|snapshot|rollback)|startall|bulk.*|prune.*"
     r"|qmmove|move_volume|resize|(qm|vz)(create|destroy|template)|acme.*|ceph.*"
 )
@@ -119,23 +119,23 @@ class TaskHistory:
     def for_id(self, id_: str) -> list[Task]:
         """Return the tasks with an ID by end time, omitting the subtasks of migrations."""
         if id_ not in self._tasks_by_id:
-            tasks = _without_migration_subtasks(self.with_subtasks(id_))
+            tasks = _drop_migration_subtasks(self.for_id_with_subtasks(id_))
             tasks.sort(key=lambda task: (task.end_time or math.inf, task.start_time))
             self._tasks_by_id[id_] = tasks
         return self._tasks_by_id[id_]
 
-    def with_subtasks(self, id_: str) -> list[Task]:
+    def for_id_with_subtasks(self, id_: str) -> list[Task]:
         """Return all tasks with an ID, in no particular order."""
         nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
         nodes |= {node for node, index in self.indexes.items() if id_ in index.tasks}
-        return [task for node in sorted(nodes) for task in self._node_tasks(node, id_)]
+        return [task for node in sorted(nodes) for task in self._merge_node_tasks(node, id_)]
 
     @property
     def ids(self) -> set[str]:
         """All IDs that have a task."""
         return set().union(*self._recent.values(), *(i.tasks for i in self.indexes.values()))
 
-    def _node_tasks(self, node: str, id_: str) -> list[Task]:
+    def _merge_node_tasks(self, node: str, id_: str) -> list[Task]:
         """Return one node's tasks with an ID, from both its index and /cluster/tasks."""
         index = self.indexes.get(node, NodeTaskIndex({}))
         indexed = index.tasks.get(id_, [])
@@ -175,7 +175,9 @@ class TaskHistory:
         """Return a machine's tasks by end time, starting with its creation or last restore."""
         if id_ not in self._tasks_since_creation:
             tasks = self.for_id(id_)
-            resets = [position for position, task in enumerate(tasks) if _resets_identity(task)]
+            resets = [
+                position for position, task in enumerate(tasks) if _changes_machine_identity(task)
+            ]
             created = self._creation_times.get(id_, 0)
             self._tasks_since_creation[id_] = [
                 task
@@ -237,18 +239,18 @@ class TaskHistory:
         """
         id_ = str(machine.vm_id)
         first = next(iter(self.since_creation(id_)), None)
-        origin = first if first and _resets_identity(first) else None
+        origin = first if first and _changes_machine_identity(first) else None
         if end_time >= max(self._creation_times.get(id_, 0), origin.end_time if origin else 0):
             return True
         was_restored = origin is not None and origin.operation is Operation.RESTORE
         return was_restored and name in ("", machine.name)
 
 
-def _resets_identity(task: Task) -> bool:
-    return task.operation in IDENTITY_RESETS and task.succeeded
+def _changes_machine_identity(task: Task) -> bool:
+    return task.operation in IDENTITY_CHANGES and task.succeeded
 
 
-def _without_migration_subtasks(tasks: list[Task]) -> list[Task]:
+def _drop_migration_subtasks(tasks: list[Task]) -> list[Task]:
     migrations = [task for task in tasks if task.id and task.operation is Operation.MIGRATE]
     if not migrations:
         return tasks
@@ -277,7 +279,7 @@ def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHis
     recent = [
         task
         for task in reader.fetch_list(CLUSTER_TASKS)
-        if not (task.is_running and _probe_orphaned(reader, task))
+        if not (task.is_running and _probe_orphaned_task(reader, task))
     ]
     responses = {node: reader.fetch(NODE_TASKS, node) for node in nodes}
     indexes = {node: index for node, index in responses.items() if isinstance(index, NodeTaskIndex)}
@@ -289,12 +291,12 @@ def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHis
     return TaskHistory(recent, indexes, creation_times)
 
 
-def _probe_orphaned(reader: ClusterReader, task: Task) -> bool:
+def _probe_orphaned_task(reader: ClusterReader, task: Task) -> bool:
     """Whether a task is only listed as running because its node went down during the task."""
     return task.node in reader.offline or task.start_time < reader.fetch_boot_time(task.node)
 
 
-def unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[Task]:
+def find_unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[Task]:
     """Return the failed tasks that no later task of the same kind has superseded.
 
     `tasks` must be sorted by end time. A failed start is ignored if the machine is running,
@@ -304,7 +306,7 @@ def unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[
     for task in tasks:
         if task.type in STOP_TYPES and task.succeeded:  # a later stop supersedes a failed start
             failed.pop((Operation.START, ""), None)
-        if REPORTED_TYPES.fullmatch(task.type):
+        if REPORTED_FAILURE_TYPES.fullmatch(task.type):
             key = (task.kind, "" if task.id else task.node)
             earlier = failed.pop(key, None)
             if task.failed and not (task.operation is Operation.START and machine and machine.runs):
@@ -313,7 +315,7 @@ def unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[
     return list(failed.values())
 
 
-def last_failed_start(tasks: Iterable[Task]) -> Task | None:
+def find_last_failed_start(tasks: Iterable[Task]) -> Task | None:
     """Return a machine's last start if it failed and the machine has not run since."""
     finished = [task for task in tasks if task.status]
     starts = [task for task in finished if task.type in START_TYPES]

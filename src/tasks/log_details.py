@@ -7,7 +7,7 @@ from ..text.sanitize import sanitize
 from .task import Task
 
 MAX_DETAIL_CHARS = 120
-HA_MARKER = "task started by HA resource agent"
+STARTED_BY_HA_LINE = "task started by HA resource agent"
 EMPTY_LOG = ["no content"]
 
 CLONE_LINE = re.compile(r"^creating a clone of \w+ \d+ with ID (\d+)$", re.MULTILINE)
@@ -49,7 +49,7 @@ def parse_log_details(task: Task, lines: list[str]) -> LogDetails:
     if not lines or lines == EMPTY_LOG:
         return LogDetails()
     text = "\n".join(lines)
-    details = LogDetails(by_ha=lines[0] == HA_MARKER)
+    details = LogDetails(by_ha=lines[0] == STARTED_BY_HA_LINE)
     if task.type in CLONE_TYPES:
         # Proxmox VE 8 does not log the new ID, but the names of the new disks contain it.
         ids = CLONE_LINE.findall(text) + [id_ for id_ in DISK_NAME.findall(text) if id_ != task.id]

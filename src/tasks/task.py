@@ -6,12 +6,12 @@ from typing import NamedTuple, TypedDict
 
 from ..text.sanitize import sanitize
 from ..transport.values import Number, parse_int, parse_rows
-from .task_types import MACHINE, OPERATIONS, Operation, TaskType, describe_task_type
+from .task_types import MACHINE, OPERATION_BY_TYPE, Operation, TaskType, look_up_task_type
 
 MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
 ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
 UPTIME_TICKS_PER_SECOND = 100
-MACHINE_ID = re.compile(r"(\d+)(?:$|@|-\w+>)", re.ASCII)
+VM_ID_IN_TASK_ID = re.compile(r"(\d+)(?:$|@|-\w+>)", re.ASCII)
 
 
 class TaskRow(TypedDict, total=False):
@@ -66,16 +66,16 @@ class Task(NamedTuple):
 
     @property
     def operation(self) -> Operation:
-        return OPERATIONS.get(self.type, Operation.OTHER)
+        return OPERATION_BY_TYPE.get(self.type, Operation.OTHER)
 
     @property
     def kind(self) -> Operation | str:
         """A key that is equal for tasks that do the same thing."""
-        return OPERATIONS.get(self.type, self.type)
+        return OPERATION_BY_TYPE.get(self.type, self.type)
 
     @property
     def description(self) -> TaskType:
-        return describe_task_type(self.type, self.id)
+        return look_up_task_type(self.type, self.id)
 
     @property
     def label(self) -> str:
@@ -104,7 +104,7 @@ class Task(NamedTuple):
 
 def parse_vm_id(task_id: str) -> int | None:
     """Return the machine in a task's ID. Examples: 104, 104@usb, 104-scsi1>105-scsi1."""
-    match = MACHINE_ID.match(task_id)
+    match = VM_ID_IN_TASK_ID.match(task_id)
     return int(match[1]) if match else None
 
 

@@ -61,93 +61,97 @@ class TaskType(NamedTuple):
         """Put a phrase of this type into the past tense."""
         return f"{self.past} {action.partition(' ')[2]}"
 
-    def with_item(self, phrase: str) -> "TaskType":
+    def with_detailed_phrase(self, phrase: str) -> "TaskType":
         return self._replace(detailed_phrase=phrase)
 
 
 MACHINE = "machine"
-UNSAFE_TYPE_CHARS = re.compile(r"[^\w.-]")  # an unknown type becomes part of a format string
+UNSAFE_TYPE_NAME_CHARS = re.compile(r"[^\w.-]")  # an unknown type becomes part of a format string
 ROUTINE, CHANGE, DISRUPTION, LOSS = Rank
 
 
-def _guest(
+def _for_guest(
     label: str, phrase: str, past: str, rank: Rank, operation: Operation = Operation.OTHER
 ) -> TaskType:
     return TaskType(label, phrase, past, rank, MACHINE, operation)
 
 
-def _creation(noun: str) -> TaskType:
+def _define_creation(noun: str) -> TaskType:
     return TaskType(f"{noun} creation", "create {}", "created", CHANGE, noun)
 
 
-def _removal(noun: str) -> TaskType:
+def _define_removal(noun: str) -> TaskType:
     return TaskType(f"{noun} removal", "destroy {}", "destroyed", LOSS, noun)
 
 
 # A key lists the types that share a description. "type:id" applies to one task ID only.
-_TABLE = {
+_TASK_TYPE_TABLE = {
     # Power
-    "qmstart vzstart hastart": _guest("start", "start {}", "started", ROUTINE, Operation.START),
-    "qmshutdown vzshutdown": _guest(
+    "qmstart vzstart hastart": _for_guest("start", "start {}", "started", ROUTINE, Operation.START),
+    "qmshutdown vzshutdown": _for_guest(
         "shutdown", "shut down {}", "shut", ROUTINE, Operation.SHUTDOWN
     ),
-    "qmstop vzstop": _guest(
+    "qmstop vzstop": _for_guest(
         "forced stop", "force-stop {}", "force-stopped", DISRUPTION, Operation.STOP
     ),
-    "hastop hashutdown": _guest(
+    "hastop hashutdown": _for_guest(
         "stop through HA", "stop {}", "stopped", ROUTINE, Operation.HA_STOP
     ),
-    "qmreboot vzreboot": _guest("reboot", "reboot {}", "rebooted", ROUTINE, Operation.REBOOT),
-    "qmreset": _guest("reset", "hard-reset {}", "hard-reset", DISRUPTION),
-    "qmpause vzsuspend": _guest("pause", "pause {}", "paused", ROUTINE),
-    "qmresume vzresume": _guest("resume", "resume {}", "resumed", ROUTINE),
-    "qmsuspend": _guest("hibernation", "hibernate {}", "hibernated", ROUTINE, Operation.HIBERNATE),
+    "qmreboot vzreboot": _for_guest("reboot", "reboot {}", "rebooted", ROUTINE, Operation.REBOOT),
+    "qmreset": _for_guest("reset", "hard-reset {}", "hard-reset", DISRUPTION),
+    "qmpause vzsuspend": _for_guest("pause", "pause {}", "paused", ROUTINE),
+    "qmresume vzresume": _for_guest("resume", "resume {}", "resumed", ROUTINE),
+    "qmsuspend": _for_guest(
+        "hibernation", "hibernate {}", "hibernated", ROUTINE, Operation.HIBERNATE
+    ),
     # Lifecycle
-    "qmcreate vzcreate": _guest("creation", "create {}", "created", CHANGE, Operation.CREATE),
-    "qmclone vzclone": _guest("clone", "clone {}", "cloned", CHANGE, Operation.CLONE),
-    "qmdestroy vzdestroy": _guest("deletion", "destroy {}", "destroyed", LOSS, Operation.DESTROY),
-    "qmtemplate vztemplate": _guest(
+    "qmcreate vzcreate": _for_guest("creation", "create {}", "created", CHANGE, Operation.CREATE),
+    "qmclone vzclone": _for_guest("clone", "clone {}", "cloned", CHANGE, Operation.CLONE),
+    "qmdestroy vzdestroy": _for_guest(
+        "deletion", "destroy {}", "destroyed", LOSS, Operation.DESTROY
+    ),
+    "qmtemplate vztemplate": _for_guest(
         "template conversion",
         "convert {} to a template",
         "converted",
         CHANGE,
         Operation.CONVERT_TO_TEMPLATE,
     ),
-    "qmigrate vzmigrate hamigrate": _guest(
+    "qmigrate vzmigrate hamigrate": _for_guest(
         "migration", "migrate {}", "migrated", CHANGE, Operation.MIGRATE
     ),
-    "qmtunnel vzmtunnel": _guest(
+    "qmtunnel vzmtunnel": _for_guest(
         "incoming migration", "receive {} from another cluster", "received", CHANGE
     ),
-    "qmconfig": _guest("configuration change", "reconfigure {}", "reconfigured", CHANGE).with_item(
-        "reconfigure {} with {item}"
-    ),
+    "qmconfig": _for_guest(
+        "configuration change", "reconfigure {}", "reconfigured", CHANGE
+    ).with_detailed_phrase("reconfigure {} with {item}"),
     # Disks, snapshots and backups of a machine
-    "resize qmresize": _guest("disk resize", "resize a disk of {}", "resized", CHANGE),
-    "qmmove move_volume": _guest("disk move", "move a disk of {}", "moved", CHANGE).with_item(
-        "move disk {item} of {}"
-    ),
-    "qmsnapshot vzsnapshot": _guest(
+    "resize qmresize": _for_guest("disk resize", "resize a disk of {}", "resized", CHANGE),
+    "qmmove move_volume": _for_guest(
+        "disk move", "move a disk of {}", "moved", CHANGE
+    ).with_detailed_phrase("move disk {item} of {}"),
+    "qmsnapshot vzsnapshot": _for_guest(
         "snapshot", "take a snapshot of {}", "took", ROUTINE, Operation.SNAPSHOT
     ),
-    "qmdelsnapshot vzdelsnapshot": _guest(
+    "qmdelsnapshot vzdelsnapshot": _for_guest(
         "snapshot removal",
         "delete a snapshot of {}",
         "deleted",
         DISRUPTION,
         Operation.DELETE_SNAPSHOT,
     ),
-    "qmrollback vzrollback": _guest(
+    "qmrollback vzrollback": _for_guest(
         "rollback", "roll back {} to a snapshot", "rolled", LOSS, Operation.ROLLBACK
     ),
-    "vzdump": _guest("backup", "back up {}", "backed", CHANGE, Operation.BACKUP),
-    "qmrestore vzrestore": _guest(
+    "vzdump": _for_guest("backup", "back up {}", "backed", CHANGE, Operation.BACKUP),
+    "qmrestore vzrestore": _for_guest(
         "restore", "restore {} from a backup", "restored", LOSS, Operation.RESTORE
-    ).with_item("restore {} from backup {item}"),
-    "vzmount": _guest("mount", "mount the file system of {}", "mounted", ROUTINE),
-    "vzumount": _guest("unmount", "unmount the file system of {}", "unmounted", ROUTINE),
-    "push_file": _guest("file copy", "copy a file into {}", "copied", ROUTINE),
-    "pull_file": _guest("file copy", "copy a file out of {}", "copied", ROUTINE),
+    ).with_detailed_phrase("restore {} from backup {item}"),
+    "vzmount": _for_guest("mount", "mount the file system of {}", "mounted", ROUTINE),
+    "vzumount": _for_guest("unmount", "unmount the file system of {}", "unmounted", ROUTINE),
+    "push_file": _for_guest("file copy", "copy a file into {}", "copied", ROUTINE),
+    "pull_file": _for_guest("file copy", "copy a file out of {}", "copied", ROUTINE),
     # Bulk actions
     "startall bulk-start": TaskType("bulk start", "start {}", "started", CHANGE),
     "stopall bulk-shutdown": TaskType("bulk shutdown", "shut down {}", "shut", CHANGE),
@@ -156,27 +160,29 @@ _TABLE = {
     # Storage content. The ID is "104@usb" for a machine's volume, otherwise the storage.
     "imgdel": TaskType(
         "volume deletion", "delete a volume of {}", "deleted", LOSS, "storage"
-    ).with_item("delete {volume} {item} of {}"),
+    ).with_detailed_phrase("delete {volume} {item} of {}"),
     "imgdel:": TaskType("volume deletion", "erase a deleted volume", "erased", CHANGE),
     "unknownimgdel": TaskType("volume deletion", "delete an orphaned disk", "deleted", LOSS),
     "prunebackups": TaskType(
         "backup pruning", "prune the backups of {}", "pruned", LOSS, "storage"
     ),
-    "imgcopy": TaskType("upload", "upload a file", "uploaded", ROUTINE).with_item("upload {item}"),
+    "imgcopy": TaskType("upload", "upload a file", "uploaded", ROUTINE).with_detailed_phrase(
+        "upload {item}"
+    ),
     "download": TaskType("download", "download {}", "downloaded", ROUTINE, "file"),
     "ociregistrypull": TaskType("image download", "download {}", "downloaded", ROUTINE, "image"),
     "pbs-download": TaskType("file restore", "download files from a backup", "downloaded", ROUTINE),
     # Disks of a node
     "wipedisk": TaskType("disk wipe", "wipe {}", "wiped", LOSS, "disk"),
     "diskinit": TaskType("disk initialization", "initialize {}", "initialized", CHANGE, "disk"),
-    "dircreate": _creation("directory storage"),
-    "dirremove": _removal("directory storage"),
-    "lvmcreate": _creation("volume group"),
-    "lvmremove": _removal("volume group"),
-    "lvmthincreate": _creation("thin pool"),
-    "lvmthinremove": _removal("thin pool"),
-    "zfscreate": _creation("ZFS pool"),
-    "zfsremove": _removal("ZFS pool"),
+    "dircreate": _define_creation("directory storage"),
+    "dirremove": _define_removal("directory storage"),
+    "lvmcreate": _define_creation("volume group"),
+    "lvmremove": _define_removal("volume group"),
+    "lvmthincreate": _define_creation("thin pool"),
+    "lvmthinremove": _define_removal("thin pool"),
+    "zfscreate": _define_creation("ZFS pool"),
+    "zfsremove": _define_removal("ZFS pool"),
     # Nodes and the cluster
     "aptupdate": TaskType("package list update", "update the package lists", "updated", ROUTINE),
     "srvstart": TaskType("service start", "start {}", "started", ROUTINE, "service"),
@@ -189,7 +195,7 @@ _TABLE = {
     "reloadnetworkall": TaskType(
         "SDN reload", "apply the SDN configuration of all nodes", "applied", CHANGE
     ),
-    "clustercreate": _creation("cluster"),
+    "clustercreate": _define_creation("cluster"),
     "clusterjoin": TaskType("cluster join", "join {node} to the cluster", "joined", CHANGE),
     "auth-realm-sync": TaskType("realm sync", "sync {}", "synced", ROUTINE, "realm"),
     "auth-realm-sync-test": TaskType(
@@ -208,33 +214,35 @@ _TABLE = {
     "cephcreateosd": TaskType(
         "Ceph OSD creation", "create a Ceph OSD on {}", "created", CHANGE, "disk"
     ),
-    "cephdestroyosd": _removal("Ceph OSD"),
-    "cephcreatemon": _creation("Ceph monitor"),
-    "cephdestroymon": _removal("Ceph monitor"),
-    "cephcreatemgr": _creation("Ceph manager"),
-    "cephdestroymgr": _removal("Ceph manager"),
-    "cephcreatemds": _creation("Ceph metadata server"),
-    "cephdestroymds": _removal("Ceph metadata server"),
-    "cephcreatepool": _creation("Ceph pool"),
-    "cephdestroypool": _removal("Ceph pool"),
-    "cephfscreate": _creation("Ceph file system"),
-    "cephdestroyfs": _removal("Ceph file system"),
+    "cephdestroyosd": _define_removal("Ceph OSD"),
+    "cephcreatemon": _define_creation("Ceph monitor"),
+    "cephdestroymon": _define_removal("Ceph monitor"),
+    "cephcreatemgr": _define_creation("Ceph manager"),
+    "cephdestroymgr": _define_removal("Ceph manager"),
+    "cephcreatemds": _define_creation("Ceph metadata server"),
+    "cephdestroymds": _define_removal("Ceph metadata server"),
+    "cephcreatepool": _define_creation("Ceph pool"),
+    "cephdestroypool": _define_removal("Ceph pool"),
+    "cephfscreate": _define_creation("Ceph file system"),
+    "cephdestroyfs": _define_removal("Ceph file system"),
     "cephsetpool": TaskType("Ceph pool change", "edit {}", "edited", CHANGE, "Ceph pool"),
     "cephsetflags": TaskType("Ceph flag change", "change the Ceph flags", "changed", CHANGE),
 }
-TASK_TYPES = {name: task_type for names, task_type in _TABLE.items() for name in names.split()}
-OPERATIONS = {
+TASK_TYPES = {
+    name: task_type for names, task_type in _TASK_TYPE_TABLE.items() for name in names.split()
+}
+OPERATION_BY_TYPE = {
     name: task_type.operation
     for name, task_type in TASK_TYPES.items()
     if task_type.operation is not Operation.OTHER
 }
 
 
-def describe_task_type(name: str, task_id: str) -> TaskType:
+def look_up_task_type(name: str, task_id: str) -> TaskType:
     """Return the description of a task type, or a generic one if the type is unknown."""
     if known := TASK_TYPES.get(f"{name}:{task_id}") or TASK_TYPES.get(name):
         return known
-    label = f"task {quote(sanitize(UNSAFE_TYPE_CHARS.sub('', name), 40))}"
+    label = f"task {quote(sanitize(UNSAFE_TYPE_NAME_CHARS.sub('', name), 40))}"
     if not task_id:
         return TaskType(label, f"run {label}", "ran", CHANGE)
     subject = MACHINE if name.startswith(("qm", "vz", "ha")) else "ID"

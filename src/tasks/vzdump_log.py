@@ -74,7 +74,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     lines = parse_log_lines(data)
     results: dict[int, BackupResult] = {}
     stopped: set[int] = set()
-    offset = _utc_offset(task, lines)
+    offset = _infer_utc_offset(task, lines)
     section: list[str] = []  # the lines about the current machine
     for line in lines:
         section.append(line)
@@ -161,7 +161,7 @@ def _parse_duration(lines: list[str]) -> int | None:
     return None
 
 
-def _utc_offset(task: Task, lines: list[str]) -> int:
+def _infer_utc_offset(task: Task, lines: list[str]) -> int:
     """Return the seconds to add to the log's timestamps, which are in local time, to get UTC.
 
     The first timestamp is the task's start, unless the task waited for another backup to finish.

@@ -9,18 +9,18 @@ from .entry import Entry
 from .merging import Group
 from .phrases import (
     MAX_ROUTINE_NAMES,
-    STILL_RUNNING,
+    STILL_RUNNING_SUFFIX,
     Phrases,
-    format_count,
+    choose_was_or_were,
     format_error,
     format_nodes,
+    format_repeat_count,
+    format_repetitions,
     format_task_error,
-    format_times,
-    was_or_were,
 )
 
 
-class Result(NamedTuple):
+class MachineBackup(NamedTuple):
     """One machine's backup in one task. A complete backup has an error if a later step failed."""
 
     vm_id: int
@@ -33,7 +33,7 @@ def describe_backups(phrases: Phrases, group: Group) -> str:
     """Describe a group of backup tasks. Example: Backup job "nightly": 7 of 7 succeeded."""
     first = group[0]
     results = [
-        Result(vm_id, entry, result.is_good, result.error)
+        MachineBackup(vm_id, entry, result.is_good, result.error)
         for entry in group
         if entry.backup
         for vm_id, result in entry.backup.results.items()
@@ -46,33 +46,42 @@ def describe_backups(phrases: Phrases, group: Group) -> str:
     machine_count = len({result.vm_id for result in results})
     if machine_count <= MAX_ROUTINE_NAMES and len(failures) in (0, len(results)):
         verb = "failed to back up" if failures else "backed up"
-        text = f"{_format_actor(phrases, first)} {verb} {_format_machines(phrases, results)}"
-        text += _format_storage(group)
+        actor = _format_job_or_user(phrases, first)
+        text = f"{actor} {verb} {_format_machine_names(phrases, results)}{_format_storage(group)}"
         if machine_count == 1:
-            text += format_times(len(results))
+            text += format_repeat_count(len(results))
         elif len(results) > machine_count:
             text += f" ({len(results)} backups)"
-        text += _format_reason(failures) + _format_stops(group, machine_count)
+        text += _format_failure_reason(failures) + _format_stop_mode_note(group, machine_count)
     else:
         text = _describe_totals(phrases, group, len(results) - len(failures), len(results))
-        text += _format_stops(group, machine_count)
+        text += _format_stop_mode_note(group, machine_count)
         if failures:
-            text += f"; {_format_machines(phrases, failures)} failed{_format_reason(failures)}"
+            failed_names = _format_machine_names(phrases, failures)
+            text += f"; {failed_names} failed{_format_failure_reason(failures)}"
     if late_failures := [result for result in results if result.is_complete and result.error]:
-        subject = "" if machine_count == 1 else f" for {_format_machines(phrases, late_failures)}"
-        text += f"; a step after the backup failed{subject}{_format_reason(late_failures)}"
+        subject = (
+            "" if machine_count == 1 else f" for {_format_machine_names(phrases, late_failures)}"
+        )
+        text += f"; a step after the backup failed{subject}{_format_failure_reason(late_failures)}"
     if first.is_running:
-        return text + STILL_RUNNING
+        return text + STILL_RUNNING_SUFFIX
     if first.failed and not (failures or late_failures):
         return f"{text}; then the task failed{format_task_error(group)}"
     return text
 
 
 def _describe_totals(phrases: Phrases, group: Group, successes: int, total: int) -> str:
-    title, place, runs = _format_title(phrases, group), _format_place(phrases, group), _runs(group)
+    title, place, runs = (
+        _format_backup_title(phrases, group),
+        _format_location(phrases, group),
+        _count_job_runs(group),
+    )
     if runs == 1:
         return f"{title}{place}: {successes} of {total} succeeded"
-    return f"{title} ran{format_times(runs)}{place}: {successes} of {total} backups succeeded"
+    return (
+        f"{title} ran{format_repeat_count(runs)}{place}: {successes} of {total} backups succeeded"
+    )
 
 
 def _describe_without_results(phrases: Phrases, group: Group) -> str:
@@ -82,40 +91,43 @@ def _describe_without_results(phrases: Phrases, group: Group) -> str:
     if first.vm_id:
         verb = "failed to back up" if first.failed else "backed up"
         verb = "began to back up" if first.is_running else verb
-        machines = f"{phrases.machines(group)}{_format_storage(group)}{format_count(group)}"
-        state = STILL_RUNNING if first.is_running else error
-        return f"{_format_actor(phrases, first)} {verb} {machines}{state}"
-    title, place = _format_title(phrases, group), _format_place(phrases, group)
+        machines = (
+            f"{phrases.format_machines(group)}{_format_storage(group)}{format_repetitions(group)}"
+        )
+        state = STILL_RUNNING_SUFFIX if first.is_running else error
+        return f"{_format_job_or_user(phrases, first)} {verb} {machines}{state}"
+    title, place = _format_backup_title(phrases, group), _format_location(phrases, group)
     if first.is_running:
-        return f"{title}{place} began{STILL_RUNNING}"
+        return f"{title}{place} began{STILL_RUNNING_SUFFIX}"
     outcome = "failed" if first.failed else "succeeded"
-    return f"{title}{place} {outcome}{format_times(_runs(group))}{error}"
+    return f"{title}{place} {outcome}{format_repeat_count(_count_job_runs(group))}{error}"
 
 
-def _runs(group: Group) -> int:
+def _count_job_runs(group: Group) -> int:
     """Count how often a job ran. Each run has one task on every node."""
     return max(Counter(entry.node for entry in group).values())
 
 
-def _format_machines(phrases: Phrases, results: list[Result]) -> str:
-    return phrases.names((result.vm_id, result.entry) for result in results)
+def _format_machine_names(phrases: Phrases, results: list[MachineBackup]) -> str:
+    return phrases.format_names((result.vm_id, result.entry) for result in results)
 
 
-def _format_actor(phrases: Phrases, entry: Entry) -> str:
+def _format_job_or_user(phrases: Phrases, entry: Entry) -> str:
     if not entry.is_backup_job:
-        return phrases.actor(entry)
+        return phrases.format_actor(entry)
     return f"Backup job {quote(entry.job)}" if entry.job else "A backup job"
 
 
-def _format_title(phrases: Phrases, group: Group) -> str:
+def _format_backup_title(phrases: Phrases, group: Group) -> str:
     """Name what ran. Several runs without a job name may belong to different jobs."""
-    first, is_single = group[0], _runs(group) == 1
+    first, is_single = group[0], _count_job_runs(group) == 1
     if not first.is_backup_job:
-        return f"{'A manual backup' if is_single else 'Manual backups'} by {phrases.actor(first)}"
-    return _format_actor(phrases, first) if first.job or is_single else "Backup jobs"
+        noun = "A manual backup" if is_single else "Manual backups"
+        return f"{noun} by {phrases.format_actor(first)}"
+    return _format_job_or_user(phrases, first) if first.job or is_single else "Backup jobs"
 
 
-def _format_place(phrases: Phrases, group: Group) -> str:
+def _format_location(phrases: Phrases, group: Group) -> str:
     return _format_storage(group) + (f" on {format_nodes(group)}" if phrases.is_cluster else "")
 
 
@@ -127,17 +139,17 @@ def _format_storage(group: Group) -> str:
     return f" to storage {quote(sanitize(storages.pop(), 80))}"
 
 
-def _format_stops(group: Group, machine_count: int) -> str:
+def _format_stop_mode_note(group: Group, machine_count: int) -> str:
     count = len({vm_id for entry in group if entry.backup for vm_id in entry.backup.stopped_ids})
     if not count:
         return ""
     subject = "it" if machine_count == 1 else count
     # A backup that failed or is still running may not have started the machine again.
     duration = "for the backup" if group[0].failed or group[0].is_running else "temporarily"
-    return f"; {subject} {was_or_were(count)} stopped {duration} (stop mode)"
+    return f"; {subject} {choose_was_or_were(count)} stopped {duration} (stop mode)"
 
 
-def _format_reason(failures: list[Result]) -> str:
+def _format_failure_reason(failures: list[MachineBackup]) -> str:
     if not failures:
         return ""
     is_same = len({normalize_error(result.error, result.vm_id) for result in failures}) == 1

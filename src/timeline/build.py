@@ -11,19 +11,24 @@ from ..tasks.vzdump_log import BackupLog
 from ..text.formatting import join_truncated, pluralize
 from ..text.times import HOUR
 from ..transport.reader import ClusterReader
-from .entry import NODE_KINDS, Entry
-from .folding import fold_entries
-from .ha import mark_recoveries, mark_restarts
+from .entry import NODE_EVENT_KINDS, Entry
+from .ha import mark_ha_recoveries, mark_ha_restarts
 from .logs import LogReader
-from .merging import Group, arrange
+from .merging import Group, group_and_limit_entries
 from .names import MachineNames, fetch_former_names
 from .phrases import Phrases
 from .scope import Scope
 from .sentences import describe_group
-from .sources import fetch_node_entries, fetch_untracked_stops, task_entries, untracked_restarts
+from .sources import (
+    build_task_entries,
+    fetch_node_entries,
+    fetch_stops_without_task,
+    find_restarts_without_task,
+)
+from .subtasks import attach_subtasks
 
-DEFAULT_LIMIT = 15  # events
-FOLD_MARGIN = HOUR  # how far before the period to look for the other tasks of an action
+DEFAULT_MAX_EVENTS = 15  # events
+RELATED_TASK_LOOKBACK = HOUR  # how far before the period to look for the other tasks of an action
 DESTROY_TYPES = ("qmdestroy", "vzdestroy")
 
 
@@ -46,7 +51,7 @@ def fetch_timeline(
     end: float,
     *,
     vm_ids: Collection[int] | None = None,
-    limit: int = DEFAULT_LIMIT,
+    limit: int = DEFAULT_MAX_EVENTS,
     has_routine_backups: bool = True,
 ) -> Timeline:
     """Return the events that overlap a period. Times are in seconds since 1970.
@@ -64,21 +69,25 @@ def fetch_timeline(
     entries, tasks = _fetch_entries(scope, logs)
 
     # Logs are fetched only for the entries that fit. What they say can split or join groups.
-    groups, omitted = arrange(entries, limit)
+    groups, omitted = group_and_limit_entries(entries, limit)
     logs.fetch_details(groups)
     entries = [entry for group in groups for entry in group]
-    entries += [part for entry in entries for part in _release_unconfirmed_parts(entry)]
-    entries = [e for e in entries if _is_in_scope(scope, e) and not _is_unconfirmed(scope, e)]
-    groups, more_omitted = arrange(sorted(entries, key=_chronological), limit)
+    entries += [
+        subtask for entry in entries for subtask in _detach_unrelated_backup_subtasks(entry)
+    ]
+    entries = [
+        e for e in entries if _is_in_scope(scope, e) and not _is_unconfirmed_backup(scope, e)
+    ]
+    groups, more_omitted = group_and_limit_entries(sorted(entries, key=_get_time_sort_key), limit)
     unlisted = [e for group in omitted + more_omitted for e in group]
-    unlisted = [entry for entry in unlisted if not _is_unconfirmed(scope, entry)]
+    unlisted = [entry for entry in unlisted if not _is_unconfirmed_backup(scope, entry)]
 
     names = MachineNames(scope, tasks)
     names.fetch_former_names(entries, logs)
     phrases = Phrases(reader, names, {m.vm_id for m in scope.machines.values() if m.template})
-    groups.sort(key=lambda group: _chronological(group[0]))
-    events = [_to_event(group, describe_group(phrases, group)) for group in groups]
-    return Timeline(events, _describe_limits(scope, unlisted))
+    groups.sort(key=lambda group: _get_time_sort_key(group[0]))
+    events = [_build_event(group, describe_group(phrases, group)) for group in groups]
+    return Timeline(events, _describe_omissions(scope, unlisted))
 
 
 def fetch_destroyed_ids(
@@ -96,15 +105,18 @@ def _fetch_entries(scope: Scope, logs: LogReader) -> tuple[list[Entry], list[Tas
     """Return the folded entries of the period, and the tasks that they were made from."""
     node_entries = fetch_node_entries(scope)
     earliest = min([scope.start, *(entry.time for entry in node_entries)])
-    tasks = {*scope.tasks_since(earliest - FOLD_MARGIN), *logs.fetch_origin_clones()}
+    tasks = {
+        *scope.tasks_since(earliest - RELATED_TASK_LOOKBACK),
+        *logs.fetch_creating_clone_tasks(),
+    }
     ordered_tasks = sorted(tasks, key=lambda task: (task.start_time, task.upid))
-    entries = node_entries + task_entries(scope, ordered_tasks)
-    mark_recoveries(scope, entries)
-    entries = fold_entries(entries)
-    mark_restarts(scope, entries)
-    entries += [*fetch_untracked_stops(scope), *untracked_restarts(scope)]
+    entries = node_entries + build_task_entries(scope, ordered_tasks)
+    mark_ha_recoveries(scope, entries)
+    entries = attach_subtasks(entries)
+    mark_ha_restarts(scope, entries)
+    entries += [*fetch_stops_without_task(scope), *find_restarts_without_task(scope)]
     entries = [entry for entry in entries if _is_in_scope(scope, entry)]
-    return sorted(entries, key=_chronological), ordered_tasks
+    return sorted(entries, key=_get_time_sort_key), ordered_tasks
 
 
 def _is_in_scope(scope: Scope, entry: Entry) -> bool:
@@ -117,52 +129,52 @@ def _is_in_scope(scope: Scope, entry: Entry) -> bool:
         return True
     if entry.end_time < min(scope.creation_times.values(), default=0):
         return False
-    is_recent = entry.end_time >= scope.routine_start
+    is_recent = entry.end_time >= scope.routine_events_start
     if entry.type == "vzdump":
         if entry.backup:
             return bool(entry.vm_ids or (entry.backup.error and is_recent))
         return is_recent or entry.failed or not entry.is_backup_job
-    if entry.type in NODE_KINDS and is_recent:
+    if entry.type in NODE_EVENT_KINDS and is_recent:
         nodes = {machine.node for machine in scope.selected_machines}
         return bool(entry.vm_ids) or entry.node in nodes
     return bool(entry.vm_ids)
 
 
 def _is_routine_backup(entry: Entry) -> bool:
-    """Whether an entry is a successful backup job that hides no unrelated task among its parts."""
+    """Whether an entry is a successful backup job that hides no unrelated task among its subtasks."""
     is_successful_job = entry.is_backup_job and not (entry.failed or entry.is_running)
-    return is_successful_job and bool(entry.backup or not entry.parts)
+    return is_successful_job and bool(entry.backup or not entry.subtasks)
 
 
-def _is_unconfirmed(scope: Scope, entry: Entry) -> bool:
+def _is_unconfirmed_backup(scope: Scope, entry: Entry) -> bool:
     """Whether an entry is a successful backup that is not known to include a selected machine."""
     is_successful_backup = entry.type == "vzdump" and not (entry.failed or entry.is_running)
     return scope.vm_ids is not None and is_successful_backup and not entry.vm_ids
 
 
-def _release_unconfirmed_parts(entry: Entry) -> list[Entry]:
+def _detach_unrelated_backup_subtasks(entry: Entry) -> list[Entry]:
     """Detach and return the tasks that ran during a backup but, as its log shows, not for it."""
     log = entry.backup
     if not log or not log.command:
         return []
-    released = [part for part in entry.parts if not _is_caused_by_backup(part, log)]
-    entry.parts = [part for part in entry.parts if part not in released]
-    for part in released:
-        part.parent = None
+    released = [subtask for subtask in entry.subtasks if not _is_caused_by_backup(subtask, log)]
+    entry.subtasks = [subtask for subtask in entry.subtasks if subtask not in released]
+    for subtask in released:
+        subtask.parent = None
     return released
 
 
-def _is_caused_by_backup(part: Entry, log: BackupLog) -> bool:
-    if part.type in ("qmshutdown", "qmstart"):
-        return part.vm_id in log.stopped_ids
-    return part.vm_id in log.results or log.task.is_running  # a pause or resume in suspend mode
+def _is_caused_by_backup(subtask: Entry, log: BackupLog) -> bool:
+    if subtask.type in ("qmshutdown", "qmstart"):
+        return subtask.vm_id in log.stopped_ids
+    return subtask.vm_id in log.results or log.task.is_running  # a pause or resume in suspend mode
 
 
-def _chronological(entry: Entry) -> tuple[int, str]:
+def _get_time_sort_key(entry: Entry) -> tuple[int, str]:
     return entry.time, entry.task.upid if entry.task else ""
 
 
-def _to_event(group: Group, text: str) -> Event:
+def _build_event(group: Group, text: str) -> Event:
     first = group[0]
     is_running = any(entry.is_running for entry in group)
     return Event(
@@ -176,7 +188,7 @@ def _to_event(group: Group, text: str) -> Event:
     )
 
 
-def _describe_limits(scope: Scope, unlisted: list[Entry]) -> list[str]:
+def _describe_omissions(scope: Scope, unlisted: list[Entry]) -> list[str]:
     """Say what the timeline leaves out."""
     notes = []
     if unlisted:

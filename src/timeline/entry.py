@@ -25,8 +25,8 @@ class Kind(Enum):
 
 
 NO_DETAILS = LogDetails()
-NODE_KINDS = (Kind.NODE_BOOT, Kind.NODE_SHUTDOWN)
-LOSS_KINDS = (*NODE_KINDS, Kind.HA_RECOVERY)
+NODE_EVENT_KINDS = (Kind.NODE_BOOT, Kind.NODE_SHUTDOWN)
+NODE_OUTAGE_KINDS = (*NODE_EVENT_KINDS, Kind.HA_RECOVERY)
 
 
 @dataclass(eq=False, slots=True)
@@ -40,8 +40,8 @@ class Entry:
         is_managed: HA manages the machine now.
         by_ha: There is evidence that HA acted on its own.
         request: The HA request that `task` carried out.
-        parts: The entries that were folded into this one.
-        parent: The action that this entry belongs to. A failed part remains an entry of its own.
+        subtasks: The entries that were folded into this one.
+        parent: The action that this entry belongs to. A failed subtask remains an entry of its own.
         lost_node: The node from which HA recovered the machine.
         job: The name of the backup job, if it is known.
         error: Why the task failed, in Proxmox's words.
@@ -57,7 +57,7 @@ class Entry:
     is_managed: bool = False
     by_ha: bool = False
     request: Task | None = None
-    parts: list["Entry"] = field(default_factory=list)
+    subtasks: list["Entry"] = field(default_factory=list)
     parent: "Entry | None" = None
     boot: Boot | None = None
     lost_node: str = ""
@@ -74,8 +74,8 @@ class Entry:
     def is_running(self) -> bool:
         if self.task and self.task.is_running:
             return True
-        # A bulk action can end before HA has carried out its parts.
-        return self.vm_id is None and any(part.is_running for part in self.parts)
+        # A bulk action can end before HA has carried out its subtasks.
+        return self.vm_id is None and any(subtask.is_running for subtask in self.subtasks)
 
     @property
     def is_backup_job(self) -> bool:
@@ -90,20 +90,20 @@ class Entry:
     @property
     def target_node(self) -> str:
         """The node that a migration went to, or an empty string if that is unknown."""
-        other_nodes = (part.node for part in self.parts if part.node != self.node)
+        other_nodes = (subtask.node for subtask in self.subtasks if subtask.node != self.node)
         return self.details.target_node or next(other_nodes, "")
 
     @property
     def rank(self) -> Rank:
         if self.task is None or isinstance(self.type, Kind):
-            return Rank.LOSS if self.type in LOSS_KINDS else Rank.DISRUPTION
+            return Rank.LOSS if self.type in NODE_OUTAGE_KINDS else Rank.DISRUPTION
         rank = self.task.description.rank
         return max(rank, Rank.DISRUPTION) if self.failed else rank
 
     @property
     def vm_ids(self) -> set[int]:
         """The IDs of all machines that the action is known to involve."""
-        ids = {self.vm_id, self.details.new_vm_id, *(part.vm_id for part in self.parts)}
+        ids = {self.vm_id, self.details.new_vm_id, *(subtask.vm_id for subtask in self.subtasks)}
         if self.backup:
             ids.update(self.backup.results, self.backup.stopped_ids)
         return {vm_id for vm_id in ids if vm_id}

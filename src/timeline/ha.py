@@ -7,34 +7,34 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from ..inventory.stops import fetch_ha_restart_times
-from ..tasks.history import IDENTITY_RESETS, STOP_TYPES, TaskHistory
+from ..tasks.history import IDENTITY_CHANGES, STOP_TYPES, TaskHistory
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
 from .entry import Entry, Kind
-from .folding import STARTS
 from .scope import Scope
+from .subtasks import STARTS
 
 
-def mark_recoveries(scope: Scope, entries: Iterable[Entry]) -> None:
+def mark_ha_recoveries(scope: Scope, entries: Iterable[Entry]) -> None:
     """Mark the starts of HA-managed machines that had last run on another node."""
-    for vm_id, starts in _root_starts(entries).items():
-        lost_nodes = recoveries(scope.history, vm_id)
+    for vm_id, starts in _group_possible_ha_starts(entries).items():
+        lost_nodes = find_ha_recoveries(scope.history, vm_id)
         for entry in starts:
             if entry.task in lost_nodes:
                 entry.type, entry.lost_node = Kind.HA_RECOVERY, lost_nodes[entry.task]
                 entry.user, entry.by_ha = None, True
 
 
-def mark_restarts(scope: Scope, entries: Iterable[Entry]) -> None:
+def mark_ha_restarts(scope: Scope, entries: Iterable[Entry]) -> None:
     """Mark the starts of HA-managed machines that no task had stopped. Call this after folding."""
-    for vm_id, starts in _root_starts(entries).items():
+    for vm_id, starts in _group_possible_ha_starts(entries).items():
         times = fetch_ha_restart_times(scope.reader, scope.history, scope.machines[vm_id])
         for entry in starts:
             if entry.time in times:
                 entry.type, entry.user, entry.by_ha = Kind.HA_RESTART, None, True
 
 
-def _root_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]]:
+def _group_possible_ha_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]]:
     """Return the starts by root that HA may have made on its own, by machine."""
     starts = defaultdict(list)
     for entry in entries:
@@ -44,12 +44,12 @@ def _root_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]]:
     return starts
 
 
-def recoveries(history: TaskHistory, vm_id: int) -> dict[Task, str]:
+def find_ha_recoveries(history: TaskHistory, vm_id: int) -> dict[Task, str]:
     """Return the starts of a machine that was still running on another node, with that node."""
     lost_nodes = {}
     running_on = ""  # empty if the machine was stopped or its node is unknown
     migration: Task | None = None
-    for task in sorted(history.with_subtasks(str(vm_id)), key=lambda task: task.start_time):
+    for task in sorted(history.for_id_with_subtasks(str(vm_id)), key=lambda task: task.start_time):
         if task.type == "hamigrate":
             continue
         if task.operation is Operation.MIGRATE:
@@ -63,6 +63,6 @@ def recoveries(history: TaskHistory, vm_id: int) -> dict[Task, str]:
             if running_on not in ("", task.node):
                 lost_nodes[task] = running_on
             running_on = task.node
-        elif task.succeeded and (task.type in STOP_TYPES or task.operation in IDENTITY_RESETS):
+        elif task.succeeded and (task.type in STOP_TYPES or task.operation in IDENTITY_CHANGES):
             running_on = ""
     return lost_nodes

@@ -12,24 +12,24 @@ from ..tasks.vzdump_log import BackupLog
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from .entry import Entry, Kind
-from .folding import MIGRATIONS, STARTS, STOPS
 from .scope import Scope
+from .subtasks import MIGRATIONS, STARTS, STOPS
 
-MAX_LOGS = 20  # per call
-MAX_CLONE_LOGS = 10  # to find the clones that created the selected machines
-NAME_LOGS = 2  # left over for the names of destroyed machines, which are looked up last
-HEAD_LINES = 20
+MAX_LOG_REQUESTS = 20  # per call
+MAX_CLONE_LOG_REQUESTS = 10  # to find the clones that created the selected machines
+LOG_REQUESTS_KEPT_FOR_NAMES = 2  # the names of destroyed machines are looked up last
+LOG_HEAD_LINES = 20
 
 
 class LogReader:
-    """Fetches at most MAX_LOGS task logs. A log that cannot be fetched only costs its details."""
+    """Fetches at most MAX_LOG_REQUESTS task logs. A log that cannot be fetched only costs its details."""
 
     def __init__(self, scope: Scope) -> None:
         self._scope = scope
         self._reader = scope.reader
         self._reserved: set[Task] = set()
         # A call about a destroyed machine has two readers: for its name, and for its history.
-        self._budget = MAX_LOGS if scope.selected_machines else MAX_LOGS // 2
+        self._budget = MAX_LOG_REQUESTS if scope.selected_machines else MAX_LOG_REQUESTS // 2
 
     def reserve(self, tasks: Iterable[Task], spare: int = 0) -> bool:
         """Count these logs against the budget, or return False unless `spare` more would fit."""
@@ -39,7 +39,7 @@ class LogReader:
         self._reserved = reserved
         return True
 
-    def fetch_origin_clones(self) -> list[Task]:
+    def fetch_creating_clone_tasks(self) -> list[Task]:
         """Return the clone tasks that created, or failed to create, a selected machine.
 
         A clone task has the ID of its source, so only its log names the new machine.
@@ -54,18 +54,18 @@ class LogReader:
             return []
         clones = scope.history.active_since(scope.start, CLONE_TYPES)
         clones.sort(key=lambda task: (task.start_time, task.upid), reverse=True)
-        candidates = {vm_id: self._possible_origins(vm_id, clones) for vm_id in uncreated}
+        candidates = {vm_id: self._list_candidate_clones(vm_id, clones) for vm_id in uncreated}
         nearest_first = [task for row in zip_longest(*candidates.values()) for task in row if task]
-        tasks = list(dict.fromkeys(nearest_first))[:MAX_CLONE_LOGS]
+        tasks = list(dict.fromkeys(nearest_first))[:MAX_CLONE_LOG_REQUESTS]
         if not self.reserve(tasks):
             return []
         return [
             task
-            for task, lines in self._fetch_lines(tasks).items()
+            for task, lines in self._fetch_log_lines(tasks).items()
             if task in candidates.get(parse_log_details(task, lines).new_vm_id or 0, ())
         ]
 
-    def _possible_origins(self, vm_id: int, clones: list[Task]) -> list[Task]:
+    def _list_candidate_clones(self, vm_id: int, clones: list[Task]) -> list[Task]:
         """Return the clones between the ID's last release and the machine's first task."""
         tasks = self._scope.machine_tasks[vm_id]
         first_use = next((task.start_time for task in tasks if task.succeeded), self._reader.now)
@@ -79,37 +79,43 @@ class LogReader:
         """
         entries: dict[Task, Entry] = {}
         for group in groups:
-            members = [*filter(_wants_log, group), *_migrations_without_target(group)]
+            members = [*filter(_may_need_log, group), *_list_subtasks_with_unknown_target(group)]
             wanted = {entry.task: entry for entry in members if entry.task}
-            counted = [task for task in wanted if not self._is_latest_job(task)]
-            if not counted or self.reserve(counted, spare=NAME_LOGS):
+            counted = [task for task in wanted if not self._is_latest_backup_job(task)]
+            if not counted or self.reserve(counted, spare=LOG_REQUESTS_KEPT_FOR_NAMES):
                 entries |= wanted
         backups = [task for task in entries if task.type == "vzdump"]
         others = [task for task in entries if task.type != "vzdump"]
-        self._reader.prefetch(*map(_log_endpoint, self._reachable(others)))
+        self._reader.prefetch(
+            *map(_build_log_endpoint, self._keep_tasks_of_reachable_nodes(others))
+        )
         for task, log in self.fetch_backup_logs(backups).items():
             self._add_backup_log(entries[task], log)
-        for task, lines in self._fetch_lines(others).items():
-            _add_log(entries[task], task, lines)
+        for task, lines in self._fetch_log_lines(others).items():
+            _add_log_details(entries[task], task, lines)
 
     def fetch_backup_logs(self, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
         """Return the logs of reserved backup tasks, without those that cannot be fetched."""
-        logs = fetch_vzdump_logs(self._reader, self._reachable(tasks), gap_label="")
+        logs = fetch_vzdump_logs(
+            self._reader, self._keep_tasks_of_reachable_nodes(tasks), gap_label=""
+        )
         return {task: log for task, log in logs.items() if not log.fetch_error}
 
-    def _reachable(self, tasks: Iterable[Task]) -> list[Task]:
+    def _keep_tasks_of_reachable_nodes(self, tasks: Iterable[Task]) -> list[Task]:
         """Drop the tasks of nodes that are offline or did not send their task list."""
         return [task for task in tasks if task.node in self._scope.history.indexes]
 
-    def _is_latest_job(self, task: Task) -> bool:
+    def _is_latest_backup_job(self, task: Task) -> bool:
         """Whether this is a node's latest backup job, whose log the call fetches in any case."""
         if task.type != "vzdump" or task.id:
             return False
         node_tasks = self._scope.history.node_level_tasks.get(task.node, [])
         return task == next((t for t in reversed(node_tasks) if t.type == "vzdump"), None)
 
-    def _fetch_lines(self, tasks: list[Task]) -> dict[Task, list[str]]:
-        endpoints = {task: _log_endpoint(task) for task in self._reachable(tasks)}
+    def _fetch_log_lines(self, tasks: list[Task]) -> dict[Task, list[str]]:
+        endpoints = {
+            task: _build_log_endpoint(task) for task in self._keep_tasks_of_reachable_nodes(tasks)
+        }
         responses = self._reader.fetch_many(endpoints)
         return {task: lines for task, lines in responses.items() if isinstance(lines, list)}
 
@@ -129,7 +135,7 @@ class LogReader:
             entry.error = next(iter(errors), log.error)
 
 
-def _wants_log(entry: Entry) -> bool:
+def _may_need_log(entry: Entry) -> bool:
     """Whether the log of an entry's task may add to its sentence."""
     may_be_ha = entry.is_managed and entry.user == ROOT_USER and not entry.request
     return (
@@ -141,15 +147,17 @@ def _wants_log(entry: Entry) -> bool:
     )
 
 
-def _migrations_without_target(group: list[Entry]) -> list[Entry]:
-    """Return the parts of bulk migrations that ran no task on the target: the offline ones."""
-    parts = (part for entry in group for part in entry.parts)
-    return [part for part in parts if part.type in MIGRATIONS and not part.target_node]
+def _list_subtasks_with_unknown_target(group: list[Entry]) -> list[Entry]:
+    """Return the subtasks of bulk migrations that ran no task on the target: the offline ones."""
+    subtasks = (subtask for entry in group for subtask in entry.subtasks)
+    return [
+        subtask for subtask in subtasks if subtask.type in MIGRATIONS and not subtask.target_node
+    ]
 
 
-def _log_endpoint(task: Task) -> Endpoint[list[str]]:
+def _build_log_endpoint(task: Task) -> Endpoint[list[str]]:
     """Return the endpoint for the head of a log, or for all of it if it explains a failure."""
-    limit = 0 if task.failed and needs_log(str(task.status)) else HEAD_LINES
+    limit = 0 if task.failed and needs_log(str(task.status)) else LOG_HEAD_LINES
     return Endpoint(
         f"{task.path}/log?limit={limit}",
         timeout=DETAIL_TIMEOUT,
@@ -159,8 +167,8 @@ def _log_endpoint(task: Task) -> Endpoint[list[str]]:
     )
 
 
-def _add_log(entry: Entry, task: Task, lines: list[str]) -> None:
-    entry.details = parse_log_details(task, lines[:HEAD_LINES])
+def _add_log_details(entry: Entry, task: Task, lines: list[str]) -> None:
+    entry.details = parse_log_details(task, lines[:LOG_HEAD_LINES])
     if entry.failed:
         entry.error = parse_failure_reason(str(task.status), lines)
     if entry.details.by_ha and not entry.request:

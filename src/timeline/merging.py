@@ -11,19 +11,21 @@ from ..tasks.failure_reasons import normalize_error
 from ..tasks.task_types import MACHINE, Operation, Rank
 from ..text.times import MINUTE
 from .entry import Entry, Kind
-from .folding import HA_REQUESTS
+from .subtasks import HA_REQUESTS
 
 Group = list[Entry]  # the entries of one line, oldest first
 
-BURST_GAP = 2 * MINUTE  # between entries that count as one burst
+MAX_BURST_INTERVAL = 2 * MINUTE  # between entries that count as one burst
 MIN_SERIES_LENGTH = 3
-INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
-MAX_SPLIT_ENTRIES = 100  # an action with more entries always takes one line
-IMPORTANT_SHARE = 2 / 3  # of the limit, that disruptions and losses may take before they are merged
-OVERFLOW_RATIO = 4 / 3  # by how much disruptions and losses may exceed the limit
+SERIES_INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
+MAX_UNMERGED_REPETITIONS = 100  # an action with more entries always takes one line
+MAX_IMPORTANT_LINE_SHARE = (
+    2 / 3
+)  # of the limit, that disruptions and losses may take before they are merged
+MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # by how much disruptions and losses may exceed the limit
 
 
-def arrange(entries: list[Entry], limit: int) -> tuple[list[Group], list[Group]]:
+def group_and_limit_entries(entries: list[Entry], limit: int) -> tuple[list[Group], list[Group]]:
     """Return the groups to show, most important first, and the groups that do not fit.
 
     Bursts and regular series are always merged. If there are still too many lines, all repetitions
@@ -31,12 +33,14 @@ def arrange(entries: list[Entry], limit: int) -> tuple[list[Group], list[Group]]
     """
     by_action: dict[Hashable, Group] = defaultdict(list)
     for entry in entries:
-        by_action[_action_key(entry)].append(entry)
+        by_action[_build_action_key(entry)].append(entry)
     actions = sorted(by_action.values(), key=lambda action: (action[0].rank, -len(action)))
 
-    previous = _previous_entries(entries)
+    previous = _map_to_previous_entries(entries)
     lines = [
-        _split(action, previous) if len(action) <= MAX_SPLIT_ENTRIES else [action]
+        _split_into_groups(action, previous)
+        if len(action) <= MAX_UNMERGED_REPETITIONS
+        else [action]
         for action in actions
     ]
     line_counts = Counter[Rank]()
@@ -50,7 +54,7 @@ def arrange(entries: list[Entry], limit: int) -> tuple[list[Group], list[Group]]
     groups = [group for action_lines in lines for group in action_lines]
     groups.sort(key=lambda group: (group[0].rank, group[-1].time), reverse=True)
     important = sum(group[0].rank >= Rank.DISRUPTION for group in groups)
-    count = max(limit, min(important, int(limit * OVERFLOW_RATIO)))
+    count = max(limit, min(important, int(limit * MAX_LIMIT_OVERFLOW_RATIO)))
     return groups[:count], groups[count:]
 
 
@@ -59,18 +63,20 @@ def _needs_merging(rank: Rank, line_counts: Counter[Rank], limit: int) -> bool:
     if line_counts.total() <= limit:
         return False
     competing_lines = sum(count for other, count in line_counts.items() if other >= rank)
-    return rank < Rank.DISRUPTION or competing_lines > limit * IMPORTANT_SHARE
+    return rank < Rank.DISRUPTION or competing_lines > limit * MAX_IMPORTANT_LINE_SHARE
 
 
-def regular_interval(group: Group) -> float | None:
+def find_regular_interval(group: Group) -> float | None:
     """Return the seconds between the entries of a regular series, or None for any other group."""
-    gaps = [later.time - earlier.time for earlier, later in pairwise(group)]
-    if len(group) < MIN_SERIES_LENGTH or not all(_is_same_gap(gaps[0], gap) for gap in gaps):
+    intervals = [later.time - earlier.time for earlier, later in pairwise(group)]
+    if len(group) < MIN_SERIES_LENGTH or not all(
+        _matches_series_interval(intervals[0], elapsed) for elapsed in intervals
+    ):
         return None
-    return sum(gaps) / len(gaps)
+    return sum(intervals) / len(intervals)
 
 
-def _action_key(entry: Entry) -> Hashable:
+def _build_action_key(entry: Entry) -> Hashable:
     """Return a key that is equal for the same action by the same actor with the same outcome."""
     task, parent = entry.task, entry.parent
     if task is None or isinstance(entry.type, Kind):
@@ -94,14 +100,14 @@ def _action_key(entry: Entry) -> Hashable:
     )
 
 
-def _detail_key(entry: Entry) -> Hashable:
+def _build_detail_key(entry: Entry) -> Hashable:
     """Return a key for the details that a line loses if its entries differ in them."""
     if entry.task and entry.task.operation is Operation.MIGRATE:
         return entry.node, entry.target_node
     return entry.details.item, entry.backup and entry.backup.storage
 
 
-def _previous_entries(entries: Iterable[Entry]) -> dict[Entry, Entry]:
+def _map_to_previous_entries(entries: Iterable[Entry]) -> dict[Entry, Entry]:
     """Map each entry to the previous entry about the same machine, disk or other subject."""
     latest: dict[Hashable, Entry] = {}
     previous = {}
@@ -113,22 +119,22 @@ def _previous_entries(entries: Iterable[Entry]) -> dict[Entry, Entry]:
     return previous
 
 
-def _split(action: Group, previous: dict[Entry, Entry]) -> list[Group]:
+def _split_into_groups(action: Group, previous: dict[Entry, Entry]) -> list[Group]:
     """Split the entries of one action into regular series, bursts and single entries."""
     by_detail: dict[Hashable, Group] = defaultdict(list)
     for entry in action:
-        by_detail[_detail_key(entry)].append(entry)
+        by_detail[_build_detail_key(entry)].append(entry)
     if action[0].is_backup_job and not action[0].failed:
         return list(by_detail.values())
     groups = []
     for entries in by_detail.values():
-        series = list(_regular_series(entries))
+        series = list(_find_regular_series(entries))
         in_series = {entry for group in series for entry in group}
-        groups += series + _bursts([e for e in entries if e not in in_series], previous)
+        groups += series + _group_into_bursts([e for e in entries if e not in in_series], previous)
     return groups
 
 
-def _regular_series(entries: Group) -> Iterator[Group]:
+def _find_regular_series(entries: Group) -> Iterator[Group]:
     """Yield the runs of entries that repeat for one subject at a fixed interval."""
     by_subject: dict[Hashable, Group] = defaultdict(list)
     for entry in entries:
@@ -138,7 +144,7 @@ def _regular_series(entries: Group) -> Iterator[Group]:
         while first + MIN_SERIES_LENGTH <= len(repeats):
             interval = repeats[first + 1].time - repeats[first].time
             end = first + 2
-            while end < len(repeats) and _is_same_gap(
+            while end < len(repeats) and _matches_series_interval(
                 interval, repeats[end].time - repeats[end - 1].time
             ):
                 end += 1
@@ -149,17 +155,20 @@ def _regular_series(entries: Group) -> Iterator[Group]:
                 first += 1
 
 
-def _is_same_gap(interval: int, gap: int) -> bool:
-    return interval > BURST_GAP and abs(gap - interval) <= interval * INTERVAL_TOLERANCE
+def _matches_series_interval(interval: int, elapsed: int) -> bool:
+    return (
+        interval > MAX_BURST_INTERVAL
+        and abs(elapsed - interval) <= interval * SERIES_INTERVAL_TOLERANCE
+    )
 
 
-def _bursts(entries: Group, previous: dict[Entry, Entry]) -> list[Group]:
+def _group_into_bursts(entries: Group, previous: dict[Entry, Entry]) -> list[Group]:
     """Group entries that are close in time, unless that would reorder a machine's events."""
     bursts: list[Group] = []
     for entry in entries:
         burst = bursts[-1] if bursts else []
         before = previous.get(entry)
-        is_close = burst and entry.time - burst[-1].time <= BURST_GAP
+        is_close = burst and entry.time - burst[-1].time <= MAX_BURST_INTERVAL
         if is_close and (not before or before in burst or before.time < burst[0].time):
             burst.append(entry)
         else:

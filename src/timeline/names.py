@@ -3,15 +3,15 @@
 from collections import defaultdict
 from collections.abc import Iterable
 
-from ..tasks.history import IDENTITY_RESETS, TaskHistory
+from ..tasks.history import IDENTITY_CHANGES, TaskHistory
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from .entry import Entry
 from .logs import LogReader
 from .scope import Scope
 
-BACKUPS_PER_NAME = 2  # how many backup logs to search for the name of a destroyed machine
-NOUNS = {"qm": "VM", "vz": "CT"}  # by the prefix of a task type
+MAX_BACKUP_LOGS_PER_NAME = 2  # how many backup logs to search for the name of a destroyed machine
+NOUN_BY_TASK_PREFIX = {"qm": "VM", "vz": "CT"}  # by the prefix of a task type
 
 
 class MachineNames:
@@ -29,7 +29,7 @@ class MachineNames:
     def fetch_former_names(self, entries: Iterable[Entry], logs: LogReader) -> None:
         """Look up the names of the destroyed machines that these entries mention."""
         deletions = [
-            self._next_deletion(vm_id, entry.time)
+            self._find_next_deletion(vm_id, entry.time)
             for entry in (entries if self._deletions else ())
             for vm_id in (entry.vm_id, entry.details.new_vm_id)
         ]
@@ -38,16 +38,20 @@ class MachineNames:
 
     def format(self, vm_id: int, entry: Entry) -> str:
         """Name a machine that an entry mentions. Examples: VM 100 (web), CT 102, machine 103."""
-        deletion = self._next_deletion(vm_id, entry.time)
+        deletion = self._find_next_deletion(vm_id, entry.time)
         if not deletion and vm_id in self._scope.machines:
             return self._scope.machines[vm_id].short
         tasks = [deletion, entry.task, *reversed(self._scope.history.for_id(str(vm_id)))]
-        nouns = (NOUNS.get(task.type[:2]) for task in tasks if task and task.type != "vzdump")
+        nouns = (
+            NOUN_BY_TASK_PREFIX.get(task.type[:2])
+            for task in tasks
+            if task and task.type != "vzdump"
+        )
         noun = next(filter(None, nouns), "machine")
         name = self._former_names.get(deletion) if deletion else None
         return f"{noun} {vm_id}{f' ({name})' if name else ''}"
 
-    def _next_deletion(self, vm_id: int | None, time: int) -> Task | None:
+    def _find_next_deletion(self, vm_id: int | None, time: int) -> Task | None:
         return next((t for t in self._deletions.get(vm_id, ()) if t.start_time >= time), None)
 
 
@@ -55,9 +59,9 @@ def fetch_former_names(
     history: TaskHistory, deletions: Iterable[Task], logs: LogReader
 ) -> dict[Task, str]:
     """Return the names of destroyed machines by deletion task, where a backup log has them."""
-    backups = {deletion: _last_backups(history, deletion) for deletion in deletions}
+    backups = {deletion: _list_backups_before_deletion(history, deletion) for deletion in deletions}
     names: dict[Task, str] = {}
-    for position in range(BACKUPS_PER_NAME):
+    for position in range(MAX_BACKUP_LOGS_PER_NAME):
         wanted = {
             deletion: tasks[position]
             for deletion, tasks in backups.items()
@@ -72,10 +76,10 @@ def fetch_former_names(
     return names
 
 
-def _last_backups(history: TaskHistory, deletion: Task) -> list[Task]:
+def _list_backups_before_deletion(history: TaskHistory, deletion: Task) -> list[Task]:
     """Return the backup tasks that may have included a destroyed machine, newest first."""
     tasks = [task for task in history.for_id(deletion.id) if task.start_time < deletion.start_time]
-    resets = [t.start_time for t in tasks if t.operation in IDENTITY_RESETS and t.succeeded]
+    resets = [t.start_time for t in tasks if t.operation in IDENTITY_CHANGES and t.succeeded]
     created = max(resets, default=0)
     for node in {deletion.node, *(task.node for task in tasks)}:
         tasks += history.node_level_tasks.get(node, ())

@@ -8,14 +8,14 @@ from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, HOUR, MINUTE
 from ..transport.reader import ClusterReader
 from .entry import Entry
-from .merging import Group, regular_interval
+from .merging import Group, find_regular_interval
 from .names import MachineNames
 
 MAX_ROUTINE_NAMES = 4  # a routine action on more machines or nodes only counts them
 MAX_ERROR_CHARS = 200
-INTERVAL_WORDS = {HOUR: "once an hour", DAY: "once a day", 7 * DAY: "once a week"}
-INTERVAL_WORD_TOLERANCE = 0.02
-STILL_RUNNING = "; the task is still running"
+PHRASE_BY_INTERVAL = {HOUR: "once an hour", DAY: "once a day", 7 * DAY: "once a week"}
+INTERVAL_PHRASE_TOLERANCE = 0.02
+STILL_RUNNING_SUFFIX = "; the task is still running"
 
 
 class Phrases:
@@ -30,7 +30,7 @@ class Phrases:
         self._names = names
         self.template_ids = template_ids
 
-    def actor(self, entry: Entry) -> str:
+    def format_actor(self, entry: Entry) -> str:
         if entry.user is None:
             return "HA"
         if not entry.user:
@@ -38,22 +38,26 @@ class Phrases:
         is_own_token = entry.user == self._token_id
         return f"{sanitize(entry.user, 80)}{' (this server)' if is_own_token else ''}"
 
-    def machines(self, entries: list[Entry]) -> str:
+    def format_machines(self, entries: list[Entry]) -> str:
         """Name the machines of these entries. Many are only counted if the action is routine."""
         pairs = [(entry.vm_id, entry) for entry in entries if entry.vm_id]
-        return self.names(pairs) if entries[0].rank >= Rank.DISRUPTION else self.few_names(pairs)
+        return (
+            self.format_names(pairs)
+            if entries[0].rank >= Rank.DISRUPTION
+            else self.format_names_or_count(pairs)
+        )
 
-    def names(self, machines: Iterable[tuple[int, Entry]]) -> str:
+    def format_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
         """Name machines, each as it was called at the time of its entry."""
         entries = dict(machines)
         return join_truncated(self._names.format(id_, entries[id_]) for id_ in sorted(entries))
 
-    def few_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
+    def format_names_or_count(self, machines: Iterable[tuple[int, Entry]]) -> str:
         """Name a few machines, or count many."""
         entries = dict(machines)
         if len(entries) > MAX_ROUTINE_NAMES:
             return pluralize(len(entries), "machine")
-        return self.names(entries.items())
+        return self.format_names(entries.items())
 
 
 def format_nodes(group: Group) -> str:
@@ -63,7 +67,7 @@ def format_nodes(group: Group) -> str:
     return join_truncated(nodes)
 
 
-def format_route(migrations: list[Entry]) -> str:
+def format_migration_route(migrations: list[Entry]) -> str:
     """Format the source and the targets of migrations, as far as they are unambiguous."""
     sources = {entry.node for entry in migrations}
     targets = sorted({entry.target_node for entry in migrations})
@@ -72,25 +76,25 @@ def format_route(migrations: list[Entry]) -> str:
     return source + (f" to {join_truncated(targets)}" if is_unambiguous else "")
 
 
-def format_count(group: Group) -> str:
+def format_repetitions(group: Group) -> str:
     """Say how often an action was repeated. Example: " 4 times, once an hour"."""
     subjects = {(entry.subject, entry.details.new_vm_id, entry.details.item) for entry in group}
     if len(subjects) == len(group):
         return ""
     if len(subjects) > 1:
         return f" ({len(group)} times in total)"
-    interval = regular_interval(group)
-    return format_times(len(group)) + (f", {_format_interval(interval)}" if interval else "")
+    interval = find_regular_interval(group)
+    return format_repeat_count(len(group)) + (f", {_format_interval(interval)}" if interval else "")
 
 
-def format_times(count: int) -> str:
+def format_repeat_count(count: int) -> str:
     """Format a number of repetitions, or nothing for a single occurrence. Example: " twice"."""
     return {1: "", 2: " twice"}.get(count, f" {count} times")
 
 
 def _format_interval(seconds: float) -> str:
-    for interval, words in INTERVAL_WORDS.items():
-        if abs(seconds - interval) < interval * INTERVAL_WORD_TOLERANCE:
+    for interval, words in PHRASE_BY_INTERVAL.items():
+        if abs(seconds - interval) < interval * INTERVAL_PHRASE_TOLERANCE:
             return words
     return f"every {format_duration(round(seconds / MINUTE) * MINUTE)}"
 
@@ -105,5 +109,5 @@ def format_task_error(group: Group) -> str:
     return format_error([entry.error for entry in group])
 
 
-def was_or_were(count: int) -> str:
+def choose_was_or_were(count: int) -> str:
     return "was" if count == 1 else "were"

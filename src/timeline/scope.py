@@ -11,7 +11,7 @@ from ..tasks.task import ROOT_USER, Task, parse_vm_id
 from ..tasks.task_types import Operation
 from ..text.times import DAY
 from ..transport.reader import ClusterReader
-from .folding import BULK_TYPES, CLUSTER_BULK_TYPES
+from .subtasks import BULK_TYPES, CLUSTER_BULK_TYPES
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,7 @@ class Scope:
         return [self.machines[vm_id] for vm_id in self.vm_ids if vm_id in self.machines]
 
     @property
-    def routine_start(self) -> float:
+    def routine_events_start(self) -> float:
         """The time from which a machine's timeline includes backup jobs and its node's boots."""
         return self.start or self.reader.now - DAY
 
@@ -59,9 +59,9 @@ class Scope:
         tasks: dict[int | None, list[Task]] = {vm_id: [] for vm_id in self.vm_ids or ()}
         for task_id in self.history.ids:
             if (vm_id := parse_vm_id(task_id)) in tasks:
-                tasks[vm_id] += (t for t in self.history.with_subtasks(task_id) if t.vm_id)
+                tasks[vm_id] += (t for t in self.history.for_id_with_subtasks(task_id) if t.vm_id)
         return {
-            vm_id: _since_id_reuse(tasks[vm_id], exists=vm_id in self.machines)
+            vm_id: _drop_tasks_before_id_reuse(tasks[vm_id], exists=vm_id in self.machines)
             for vm_id in self.vm_ids or ()
         }
 
@@ -88,17 +88,21 @@ class Scope:
         for node, node_tasks in self.history.node_level_tasks.items():
             types = ("vzdump", *BULK_TYPES) if node in self.nodes else CLUSTER_BULK_TYPES
             candidates = [task for task in node_tasks if task.type in types]
-            tasks += (task for task in candidates if self._may_concern(task, start_times))
+            tasks += (task for task in candidates if self._may_concern_selection(task, start_times))
         return [task for task in tasks if task.is_running or task.end_time >= time]
 
-    def _may_concern(self, task: Task, start_times: list[int]) -> bool:
+    def _may_concern_selection(self, task: Task, start_times: list[int]) -> bool:
         """Whether a node-level task is recent, failed or manual, or spans a machine's task."""
-        if task.end_time >= self.routine_start or not task.succeeded or task.user != ROOT_USER:
+        if (
+            task.end_time >= self.routine_events_start
+            or not task.succeeded
+            or task.user != ROOT_USER
+        ):
             return True
         return bisect_left(start_times, task.start_time) < bisect_right(start_times, task.end_time)
 
 
-def _since_id_reuse(tasks: list[Task], exists: bool) -> list[Task]:
+def _drop_tasks_before_id_reuse(tasks: list[Task], exists: bool) -> list[Task]:
     """Drop the tasks of earlier machines with the same ID, and sort the rest by start time.
 
     A machine that was destroyed and then restored keeps its history.

@@ -15,22 +15,22 @@ from .entry import Entry, Kind
 from .scope import Scope
 
 UPTIME_TOLERANCE = 2 * MINUTE  # between a task and the start that a machine's uptime shows
-STOP_KINDS = {
+KIND_BY_STOP_CAUSE = {
     StopCause.NO_STOP_TASK: Kind.STOP_WITHOUT_TASK,
     StopCause.WITH_NODE: Kind.STOP_WITH_NODE,
 }
 
 
-def task_entries(scope: Scope, tasks: Iterable[Task]) -> list[Entry]:
+def build_task_entries(scope: Scope, tasks: Iterable[Task]) -> list[Entry]:
     """Return an entry for each task, except for tasks that changed nothing."""
     managed = {machine.vm_id for machine in scope.machines.values() if machine.managed}
     now = int(scope.reader.now)
     entries = []
     for task in tasks:
-        if _is_noise(task):
+        if _is_irrelevant_task(task):
             continue
         vm_id = task.vm_id
-        entry = Entry(task.type, task.start_time, _end_time(task, now), task.node, vm_id, task)
+        entry = Entry(task.type, task.start_time, _get_end_time(task, now), task.node, vm_id, task)
         entry.is_managed = vm_id in managed
         entry.error = str(task.status) if task.failed else ""
         # Until its log says otherwise, root's backup of several machines is a scheduled job.
@@ -40,11 +40,11 @@ def task_entries(scope: Scope, tasks: Iterable[Task]) -> list[Entry]:
     return entries
 
 
-def _end_time(task: Task, now: int) -> int:
+def _get_end_time(task: Task, now: int) -> int:
     return task.end_time or max(now, task.start_time)  # the node's clock may be ahead
 
 
-def _is_noise(task: Task) -> bool:
+def _is_irrelevant_task(task: Task) -> bool:
     if task.type == "aptupdate":
         return task.user == ROOT_USER and not task.failed  # every node does this daily
     return task.status is not None and task.status.endswith("already running")
@@ -58,18 +58,18 @@ def fetch_node_entries(scope: Scope) -> list[Entry]:
     entries = []
     for boot in fetch_boots(reader, history, scope.nodes, scope.start):
         time = boot.shutdown.start_time if boot.shutdown else int(boot.time)
-        end_time = _end_time(boot.startup, now) if boot.startup else int(boot.time)
+        end_time = _get_end_time(boot.startup, now) if boot.startup else int(boot.time)
         entries.append(Entry(Kind.NODE_BOOT, time, end_time, boot.node, boot=boot))
     for node in scope.nodes:
         if node in reader.offline or probe_unreachable(reader, node):
             shutdown = find_node_shutdown_task(history.node_level_tasks.get(node, ()))
             if shutdown:
-                end_time = _end_time(shutdown, now)
+                end_time = _get_end_time(shutdown, now)
                 entries.append(Entry(Kind.NODE_SHUTDOWN, shutdown.start_time, end_time, node))
     return entries
 
 
-def fetch_untracked_stops(scope: Scope) -> Iterator[Entry]:
+def fetch_stops_without_task(scope: Scope) -> Iterator[Entry]:
     """Yield the stops of machines that are off although no task stopped them."""
     reader, history = scope.reader, scope.history
     stopped = [
@@ -80,34 +80,34 @@ def fetch_untracked_stops(scope: Scope) -> Iterator[Entry]:
     booting = {node for node in {m.node for m in stopped} if probe_booting(reader, history, node)}
     runs = fetch_last_runs(reader, history, [m for m in stopped if m.node not in booting])
     runs = [run for run in runs if run.start_task]
-    stops = fetch_stops(reader, runs, _rrd_timeframes(scope))
+    stops = fetch_stops(reader, runs, _choose_rrd_timeframes(scope))
     for run in runs:
         stop = stops[run.machine.vm_id]
-        if stop.time and stop.cause in STOP_KINDS:
+        if stop.time and stop.cause in KIND_BY_STOP_CAUSE:
             is_backup = stop.task and stop.task.operation is Operation.BACKUP
-            kind = Kind.STOP_BY_BACKUP if is_backup else STOP_KINDS[stop.cause]
+            kind = Kind.STOP_BY_BACKUP if is_backup else KIND_BY_STOP_CAUSE[stop.cause]
             yield Entry(kind, stop.time, stop.time, run.node, run.machine.vm_id)
 
 
-def _rrd_timeframes(scope: Scope) -> tuple[str, ...]:
+def _choose_rrd_timeframes(scope: Scope) -> tuple[str, ...]:
     """Return the timeframes to search for a stop. The reports request the same ones."""
     if scope.vm_ids is not None:
         return RRD_TIMEFRAMES
     return ("day",) if scope.start >= scope.reader.now - DAY else RRD_TIMEFRAMES[1:]
 
 
-def untracked_restarts(scope: Scope) -> Iterator[Entry]:
+def find_restarts_without_task(scope: Scope) -> Iterator[Entry]:
     """Yield the restarts that only the uptime of a running machine shows."""
     reporting = scope.reader.reporting
     for machine in scope.selected_machines:
         is_current = machine.live or machine.node in reporting
         if machine.runs and is_current and machine.uptime:
             time = int(scope.reader.now - machine.uptime)
-            if time >= scope.start and _is_untracked_restart(scope, machine, time):
+            if time >= scope.start and _is_restart_without_task(scope, machine, time):
                 yield Entry(Kind.RESTART_WITHOUT_TASK, time, time, machine.node, machine.vm_id)
 
 
-def _is_untracked_restart(scope: Scope, machine: Machine, time: int) -> bool:
+def _is_restart_without_task(scope: Scope, machine: Machine, time: int) -> bool:
     """Whether a machine had been started long before `time`, and no task was active then."""
     if machine.node not in scope.history.indexes:
         return False

@@ -13,14 +13,14 @@ from ..tasks.task_types import Operation
 from ..text.period import Span
 from ..transport.reader import ClusterReader
 from .peaks import Peak, rank_peaks
-from .placement import Stay, list_stays
+from .placement import Placement, list_placements
 from .records import MachineRecord, fetch_exact_peaks, fetch_machine_records, fetch_node_records
 from .samples import Summary
 
 MAX_EXPLAINED_PEAKS = 3
-MAX_PEAK_REQUESTS = 60  # for machines that are only needed to explain peaks
+MAX_EXTRA_MACHINES = 60  # for machines that are only needed to explain peaks
 
-Stays = Mapping[int, list[Stay]]  # by vm_id
+PlacementsByMachine = Mapping[int, list[Placement]]  # by vm_id
 
 
 class PeakContext(NamedTuple):
@@ -31,7 +31,7 @@ class PeakContext(NamedTuple):
         unchecked: The machines that were on the node, but whose usage was not fetched.
         unlocated: The machines that may have been running on the node. The task history does not
             show where they were.
-        tasks: The tasks that were running on the node, the longest overlap first.
+        tasks: The tasks that were running on the node, the longest overlap_seconds first.
         has_all_tasks: Whether the node's task history reaches back to the peak.
     """
 
@@ -81,8 +81,8 @@ def fetch_machine_analysis(
 ) -> Analysis:
     """Return the usage of the selected machines, and the peaks of the nodes that they were on."""
     nodes = {machine.node for machine in selected}
-    for stays in _list_all_stays(reader, history, selected).values():
-        nodes.update(stay.node for stay in stays if stay.span.overlap(*period))
+    for placements in _list_placements_by_machine(reader, history, selected).values():
+        nodes.update(placement.node for placement in placements if placement.span.overlap(*period))
     node_records = fetch_node_records(reader, period, nodes & reader.nodes.keys())
     peaks = rank_peaks(record.peaks for record in node_records.values())
     contexts, records = _fetch_peak_contexts(reader, period, history, all_machines, selected, peaks)
@@ -107,13 +107,16 @@ def _fetch_peak_contexts(
     """
     peaks = sorted(ranked_peaks[:MAX_EXPLAINED_PEAKS], key=lambda peak: peak.span)
     machines = [machine for machine in all_machines if not machine.template] if peaks else selected
-    stays = _list_all_stays(reader, history, machines)
-    residents = [[m for m in machines if _was_on_node(stays[m.vm_id], peak)] for peak in peaks]
-    unlocated = [
-        [m for m in machines if _may_have_been_on_node(m, stays[m.vm_id], peak)] for peak in peaks
+    placements = _list_placements_by_machine(reader, history, machines)
+    machines_on_node = [
+        [m for m in machines if _was_on_node(placements[m.vm_id], peak)] for peak in peaks
     ]
-    extra = _choose_extra_machines(residents, unlocated, selected)
-    records = fetch_machine_records(reader, period, selected, extra, peaks, stays)
+    unlocated = [
+        [m for m in machines if _may_have_been_on_node(m, placements[m.vm_id], peak)]
+        for peak in peaks
+    ]
+    extra = _choose_extra_machines(machines_on_node, unlocated, selected)
+    records = fetch_machine_records(reader, period, selected, extra, peaks, placements)
     contexts = []
     for index, peak in enumerate(peaks):
         usage = {vm_id: record.during_peaks[index] for vm_id, record in records.items()}
@@ -121,35 +124,43 @@ def _fetch_peak_contexts(
         has_all_tasks = task_index is not None and task_index.complete_since <= peak.span.start
         context = PeakContext(
             peak,
-            loads=[(m, usage[m.vm_id]) for m in residents[index] if m.vm_id in usage],
-            unchecked=[m for m in residents[index] if m.vm_id not in usage],
-            unlocated=[m for m in unlocated[index] if not _was_stopped(usage.get(m.vm_id), peak)],
-            tasks=_concurrent_tasks(history, stays, peak),
+            loads=[(m, usage[m.vm_id]) for m in machines_on_node[index] if m.vm_id in usage],
+            unchecked=[m for m in machines_on_node[index] if m.vm_id not in usage],
+            unlocated=[
+                m for m in unlocated[index] if not _was_stopped_throughout(usage.get(m.vm_id), peak)
+            ],
+            tasks=_list_tasks_during_peak(history, placements, peak),
             has_all_tasks=has_all_tasks and not history.is_empty,
         )
         contexts.append(context)
     return contexts, records
 
 
-def _list_all_stays(
+def _list_placements_by_machine(
     reader: ClusterReader, history: TaskHistory, machines: Iterable[Machine]
-) -> Stays:
-    return {m.vm_id: list_stays(m, history, reader.nodes, reader.now) for m in machines}
+) -> PlacementsByMachine:
+    return {m.vm_id: list_placements(m, history, reader.nodes, reader.now) for m in machines}
 
 
-def _was_on_node(stays: list[Stay], peak: Peak) -> bool:
-    return any(stay.node == peak.node and stay.span.overlap(*peak.span) for stay in stays)
+def _was_on_node(placements: list[Placement], peak: Peak) -> bool:
+    return any(
+        placement.node == peak.node and placement.span.overlap(*peak.span)
+        for placement in placements
+    )
 
 
-def _may_have_been_on_node(machine: Machine, stays: list[Stay], peak: Peak) -> bool:
+def _may_have_been_on_node(machine: Machine, placements: list[Placement], peak: Peak) -> bool:
     """Whether a machine's location is unknown, and the peak's node is a plausible one."""
-    if any(stay.span.overlap(*peak.span) for stay in stays):
+    if any(placement.span.overlap(*peak.span) for placement in placements):
         return False
     # A machine leaves a node with a migration task there, unless HA recovers it.
-    return machine.managed or peak.node in (machine.node, *(stay.node for stay in stays))
+    return machine.managed or peak.node in (
+        machine.node,
+        *(placement.node for placement in placements),
+    )
 
 
-def _was_stopped(summary: Summary | None, peak: Peak) -> bool:
+def _was_stopped_throughout(summary: Summary | None, peak: Peak) -> bool:
     """Whether a machine's usage during a peak shows that it was stopped throughout."""
     if summary is None:
         return False
@@ -157,30 +168,37 @@ def _was_stopped(summary: Summary | None, peak: Peak) -> bool:
 
 
 def _choose_extra_machines(
-    residents: list[list[Machine]], unlocated: list[list[Machine]], selected: list[Machine]
+    machines_on_node: list[list[Machine]], unlocated: list[list[Machine]], selected: list[Machine]
 ) -> list[Machine]:
     """Share the request budget between the peaks, preferring running machines with many cores.
 
     The `unlocated` machines come last, because their data can only rule them out.
     """
-    queues = [sorted(group, key=lambda m: (not m.runs, -(m.cpus or 0))) for group in residents]
+    queues = [
+        sorted(group, key=lambda m: (not m.runs, -(m.cpus or 0))) for group in machines_on_node
+    ]
     in_turns = filter(None, chain.from_iterable(zip_longest(*queues)))
     selected_ids = {machine.vm_id for machine in selected}
     extra = {m.vm_id: m for m in chain(in_turns, *unlocated) if m.vm_id not in selected_ids}
-    return list(extra.values())[:MAX_PEAK_REQUESTS]
+    return list(extra.values())[:MAX_EXTRA_MACHINES]
 
 
-def _concurrent_tasks(history: TaskHistory, stays: Stays, peak: Peak) -> list[Task]:
+def _list_tasks_during_peak(
+    history: TaskHistory, placements: PlacementsByMachine, peak: Peak
+) -> list[Task]:
     """Return the tasks that ran on the peak's node, and the migrations to that node."""
 
-    def overlap(task: Task) -> float:
+    def overlap_seconds(task: Task) -> float:
         return peak.span.overlap(task.start_time, task.end_time or math.inf)
 
-    def is_incoming(task: Task) -> bool:
-        arrivals = [(stay.node, stay.span.start) for stay in stays.get(task.vm_id or 0, ())]
+    def is_incoming_migration(task: Task) -> bool:
+        arrivals = [
+            (placement.node, placement.span.start)
+            for placement in placements.get(task.vm_id or 0, ())
+        ]
         return task.operation is Operation.MIGRATE and (peak.node, task.end_time) in arrivals
 
-    tasks = [task for task in history.active_since(peak.span.start) if overlap(task)]
-    tasks = [task for task in tasks if task.node == peak.node or is_incoming(task)]
+    tasks = [task for task in history.active_since(peak.span.start) if overlap_seconds(task)]
+    tasks = [task for task in tasks if task.node == peak.node or is_incoming_migration(task)]
     tasks = [task for task in tasks if task in history.for_id(task.id)]  # no parts of migrations
-    return sorted(tasks, key=lambda task: (-overlap(task), task.upid))
+    return sorted(tasks, key=lambda task: (-overlap_seconds(task), task.upid))

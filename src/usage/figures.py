@@ -9,23 +9,23 @@ from ..text.times import TimeFormatter
 from .samples import Metric, Summary
 
 # The metrics of Usage. Their values are the prefixes of its fields.
-LABELS = {
+METRIC_LABELS = {
     Metric.CPU: "CPU",
     Metric.IO_WAIT: "IO wait",
     Metric.MEMORY: "memory",
     Metric.DISK: "disk",
     Metric.NETWORK: "network",
 }
-FRACTIONS = (Metric.CPU, Metric.IO_WAIT, Metric.MEMORY_RATIO)
-FULL_COVERAGE = 0.95  # the newest RRD row is up to one step old, so some data is always missing
+FRACTION_METRICS = (Metric.CPU, Metric.IO_WAIT, Metric.MEMORY_RATIO)
+MIN_FULL_COVERAGE = 0.95  # the newest RRD row is up to one step old, so some data is always missing
 
 
-def to_usage(summary: Summary, period: Span, times: TimeFormatter, is_machine: bool) -> Usage:
+def build_usage(summary: Summary, period: Span, times: TimeFormatter, is_machine: bool) -> Usage:
     """Convert a summary. Whatever was not measured stays None."""
     fields: dict[str, Any] = {}
-    for metric in LABELS.keys() & summary.statistics.keys():
+    for metric in METRIC_LABELS.keys() & summary.statistics.keys():
         statistic = summary.statistics[metric]
-        digits = 4 if metric in FRACTIONS else None
+        digits = 4 if metric in FRACTION_METRICS else None
         fields[f"{metric}_average"] = round(statistic.average, digits)
         if summary.has_exact_peaks:
             fields[f"{metric}_peak"] = round(statistic.peak, digits)
@@ -41,16 +41,18 @@ def format_usage(usage: Usage) -> str:
     """Format usage as one line. Example: CPU average 12%, peak 97% at 02:10; memory ..."""
     if not usage.coverage:
         return "no data for this period"
-    metrics = [_format_metric(usage, metric) for metric in LABELS]
-    has_gaps = usage.coverage < FULL_COVERAGE
-    time = "measured time" if has_gaps else "time"
+    metrics = [_format_metric(usage, metric) for metric in METRIC_LABELS]
+    is_incomplete = usage.coverage < MIN_FULL_COVERAGE
+    time = "measured time" if is_incomplete else "time"
     running = None
     if usage.running_share == 0:
         running = f"stopped the whole {time}"
     elif usage.running_share:
         running = f"ran {format_percent(usage.running_share)} of the {time}"
-    gaps = has_gaps and f"no data for {format_percent(1 - usage.coverage)} of the period"
-    return join_present(*metrics, running, gaps, separator="; ")
+    missing_data = (
+        is_incomplete and f"no data for {format_percent(1 - usage.coverage)} of the period"
+    )
+    return join_present(*metrics, running, missing_data, separator="; ")
 
 
 def _format_metric(usage: Usage, metric: Metric) -> str:
@@ -59,7 +61,7 @@ def _format_metric(usage: Usage, metric: Metric) -> str:
     peak_time = getattr(usage, f"{metric}_peak_time")
     if average is None:
         return ""
-    return f"{LABELS[metric]} {format_statistic(metric, average, peak, peak_time)}"
+    return f"{METRIC_LABELS[metric]} {format_statistic(metric, average, peak, peak_time)}"
 
 
 def format_statistic(
@@ -75,7 +77,7 @@ def format_statistic(
 
 def format_value(metric: Metric, value: float) -> str:
     """Format a value with its unit. Examples: 62%, 3.9 cores, 4.0 GiB, 12.5 MiB/s."""
-    if metric in FRACTIONS:
+    if metric in FRACTION_METRICS:
         return format_percent(value)
     if metric is Metric.CORES:
         return f"{value:.1f} cores"

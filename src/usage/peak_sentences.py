@@ -9,19 +9,19 @@ from ..text.formatting import MAX_NAMES, format_duration, join_present, join_tru
 from ..text.times import TimeFormatter
 from .analysis import Analysis, PeakContext
 from .figures import format_value
-from .peaks import MIN_PEAK_DURATION, THRESHOLDS
+from .peaks import MIN_PEAK_DURATION, PEAK_THRESHOLDS
 from .samples import Metric
 
-MAX_BUSIEST = 3
-MAX_TASKS = 3
-LEVEL_LABELS = {Metric.CPU: "CPU", Metric.IO_WAIT: "IO wait", Metric.MEMORY_RATIO: "memory"}
+MAX_BUSIEST_MACHINES = 3
+MAX_NAMED_TASKS = 3
+NODE_METRIC_LABELS = {Metric.CPU: "CPU", Metric.IO_WAIT: "IO wait", Metric.MEMORY_RATIO: "memory"}
 # The machine metric that corresponds to each node metric.
-MACHINE_METRICS = {
+MACHINE_METRIC_BY_NODE_METRIC = {
     Metric.CPU: Metric.CORES,
     Metric.IO_WAIT: Metric.DISK,
     Metric.MEMORY_RATIO: Metric.MEMORY,
 }
-MIN_LOADS = {Metric.CORES: 0.25, Metric.DISK: 1 << 20, Metric.MEMORY: 1 << 30}
+MIN_NOTABLE_LOADS = {Metric.CORES: 0.25, Metric.DISK: 1 << 20, Metric.MEMORY: 1 << 30}
 MIN_SHARE_OF_BUSIEST = 0.1
 LOAD_SUFFIXES = {Metric.CORES: "", Metric.DISK: " of disk IO", Metric.MEMORY: " of memory"}
 
@@ -46,7 +46,7 @@ def _describe_no_peaks(analysis: Analysis) -> list[str]:
         return []
     where = ", ".join(nodes) if len(nodes) <= MAX_NAMES else pluralize(len(nodes), "node")
     limits = " or ".join(
-        f"{format_value(metric, THRESHOLDS[metric])} {LEVEL_LABELS[metric]}"
+        f"{format_value(metric, PEAK_THRESHOLDS[metric])} {NODE_METRIC_LABELS[metric]}"
         for metric in (Metric.CPU, Metric.IO_WAIT)
     )
     duration = format_duration(max(MIN_PEAK_DURATION, analysis.resolution or 0))
@@ -58,34 +58,34 @@ def _describe_peak(
 ) -> str:
     peak = context.peak
     levels = " and ".join(
-        f"{LEVEL_LABELS[metric]} {format_value(metric, level)}"
+        f"{NODE_METRIC_LABELS[metric]} {format_value(metric, level)}"
         for metric, level in peak.levels.items()
     )
     duration = format_duration(int(peak.span.duration))
     unchecked = pluralize(len(context.unchecked), "machine")
     return join_present(
         f"{peak.node}: {levels} from {times.format_span(*peak.span)} ({duration}).",
-        _describe_busiest(context),
+        _describe_busiest_machines(context),
         _describe_tasks(context, machines),
         context.unchecked and f"Not checked: the load of {unchecked} on {peak.node}.",
-        _describe_unlocated(context),
+        _describe_machines_with_unknown_node(context),
         separator=" ",
     )
 
 
-def _describe_busiest(context: PeakContext) -> str:
+def _describe_busiest_machines(context: PeakContext) -> str:
     """Name the machines with the highest load, for each resource that was in short supply."""
     loads_by_name: dict[str, list[str]] = {}
     for node_metric in context.peak.levels:
-        metric = MACHINE_METRICS[node_metric]
+        metric = MACHINE_METRIC_BY_NODE_METRIC[node_metric]
         loads = [
             (summary.total(metric) / summary.measured_seconds, machine, summary)
             for machine, summary in context.loads
             if summary.measured_seconds
         ]
         loads.sort(key=lambda load: -load[0])
-        for level, machine, summary in loads[:MAX_BUSIEST]:
-            if level >= max(MIN_LOADS[metric], MIN_SHARE_OF_BUSIEST * loads[0][0]):
+        for level, machine, summary in loads[:MAX_BUSIEST_MACHINES]:
+            if level >= max(MIN_NOTABLE_LOADS[metric], MIN_SHARE_OF_BUSIEST * loads[0][0]):
                 is_partial = summary.measured_seconds < context.peak.span.duration
                 name = f"{machine.short}{' for part of that time' if is_partial else ''}"
                 text = format_value(metric, level) + LOAD_SUFFIXES[metric]
@@ -100,8 +100,8 @@ def _describe_busiest(context: PeakContext) -> str:
 
 def _describe_tasks(context: PeakContext, machines: Mapping[int, Machine]) -> str:
     tasks = list(dict.fromkeys(_format_task(task, machines) for task in context.tasks))
-    if len(tasks) > MAX_TASKS:
-        tasks[MAX_TASKS:] = [f"and {len(tasks) - MAX_TASKS} more"]
+    if len(tasks) > MAX_NAMED_TASKS:
+        tasks[MAX_NAMED_TASKS:] = [f"and {len(tasks) - MAX_NAMED_TASKS} more"]
     running = f"Running: {', '.join(tasks)}." if tasks else ""
     if context.has_all_tasks:
         return running or "No task was running."
@@ -116,10 +116,10 @@ def _format_task(task: Task, machines: Mapping[int, Machine]) -> str:
     return f"{task.label} of {name} by {task.user}"
 
 
-def _describe_unlocated(context: PeakContext) -> str:
+def _describe_machines_with_unknown_node(context: PeakContext) -> str:
     if not context.unlocated:
         return ""
     names = join_truncated(machine.short for machine in context.unlocated)
-    if len(context.unlocated) > MAX_BUSIEST:
+    if len(context.unlocated) > MAX_BUSIEST_MACHINES:
         names = pluralize(len(context.unlocated), "machine")
     return f"Not counted: {names}, whose node at that time is unknown."

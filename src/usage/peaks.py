@@ -7,8 +7,8 @@ from ..text.period import Span
 from ..text.times import MINUTE
 from .samples import Metric, Samples, Summary, summarize
 
-THRESHOLDS = {Metric.CPU: 0.8, Metric.IO_WAIT: 0.15, Metric.MEMORY_RATIO: 0.9}
-COARSE_THRESHOLD_RATIO = 0.75
+PEAK_THRESHOLDS = {Metric.CPU: 0.8, Metric.IO_WAIT: 0.15, Metric.MEMORY_RATIO: 0.9}
+COARSE_DATA_THRESHOLD_RATIO = 0.75
 MIN_PEAK_DURATION = 3 * MINUTE
 MAX_DIP_DURATION = 2 * MINUTE  # a longer dip ends a peak
 
@@ -23,7 +23,7 @@ class Peak(NamedTuple):
     @property
     def weight(self) -> float:
         """A measure of importance that grows with the duration and the height of the peak."""
-        heights = (level / THRESHOLDS[metric] for metric, level in self.levels.items())
+        heights = (level / PEAK_THRESHOLDS[metric] for metric, level in self.levels.items())
         return self.span.duration * sum(heights)
 
     @property
@@ -33,35 +33,37 @@ class Peak(NamedTuple):
 
 def detect_peaks(node: str, samples: Samples, summary: Summary) -> list[Peak]:
     """Return a node's peaks, the most important first. Of two that overlap, only one is kept."""
-    thresholds = _thresholds(summary)
+    thresholds = _choose_thresholds(summary)
     candidates = [
         _measure_peak(node, samples, span, thresholds, metric)
         for metric, threshold in thresholds.items()
         if metric in summary.statistics
-        for span in _high_spans(samples, metric, threshold)
+        for span in _find_spans_above_threshold(samples, metric, threshold)
     ]
     peaks: list[Peak] = []
-    for candidate in sorted(candidates, key=_importance):
+    for candidate in sorted(candidates, key=_get_importance_sort_key):
         if not any(peak.span.overlap(*candidate.span) for peak in peaks):
             peaks.append(candidate)
     return peaks
 
 
-def _thresholds(summary: Summary) -> dict[Metric, float]:
+def _choose_thresholds(summary: Summary) -> dict[Metric, float]:
     """Return the thresholds for a node. They are lower in coarse data, whose rows dilute a peak.
 
-    A coarse row must still stand out: it must be at least halfway from the average to THRESHOLDS.
+    A coarse row must still stand out: it must be at least halfway from the average to PEAK_THRESHOLDS.
     """
-    thresholds = dict(THRESHOLDS)
+    thresholds = dict(PEAK_THRESHOLDS)
     for metric in (Metric.CPU, Metric.IO_WAIT):
         if summary.step > MINUTE and metric in summary.statistics:
-            threshold = THRESHOLDS[metric]
+            threshold = PEAK_THRESHOLDS[metric]
             halfway = (summary.statistics[metric].average + threshold) / 2
-            thresholds[metric] = min(threshold, max(halfway, COARSE_THRESHOLD_RATIO * threshold))
+            thresholds[metric] = min(
+                threshold, max(halfway, COARSE_DATA_THRESHOLD_RATIO * threshold)
+            )
     return thresholds
 
 
-def _high_spans(samples: Samples, metric: Metric, threshold: float) -> list[Span]:
+def _find_spans_above_threshold(samples: Samples, metric: Metric, threshold: float) -> list[Span]:
     """Return the spans in which a metric stayed above its threshold, apart from short dips."""
     spans: list[Span] = []
     for start, end, value in zip(samples.starts, samples.ends, samples.values[metric], strict=True):
@@ -86,7 +88,7 @@ def _measure_peak(
     return Peak(node, span, levels)
 
 
-def _importance(peak: Peak) -> tuple[bool, float]:
+def _get_importance_sort_key(peak: Peak) -> tuple[bool, float]:
     """Return a sort key. Memory comes last, because it often stays high for days."""
     return peak.is_memory_only, -peak.weight
 

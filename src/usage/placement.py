@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ..models import Machine
-from ..tasks.history import IDENTITY_RESETS, TaskHistory
+from ..tasks.history import IDENTITY_CHANGES, TaskHistory
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.period import Span
@@ -19,14 +19,14 @@ from ..text.period import Span
 GUEST_TASK_PREFIXES = ("qm", "vz")  # unlike these, a request to HA can run on any node
 
 
-class Stay(NamedTuple):
+class Placement(NamedTuple):
     """A span of time for which a machine was on a node."""
 
     node: str
     span: Span
 
 
-class _Sighting(NamedTuple):
+class _KnownLocation(NamedTuple):
     """A moment at which a machine was on a node."""
 
     time: float
@@ -35,83 +35,87 @@ class _Sighting(NamedTuple):
     is_departure: bool = False
 
 
-def list_stays(
+def list_placements(
     machine: Machine, history: TaskHistory, nodes: Collection[str], now: float
-) -> list[Stay]:
+) -> list[Placement]:
     """Return where a machine was, oldest first. Times for which that is uncertain are omitted.
 
     `nodes` are all nodes of the cluster.
     """
-    sightings = [*_list_sightings(machine, history), _Sighting(math.inf, machine.node)]
-    first = sightings[0]
-    since = min(first.time, _known_since(machine, first, history, nodes, now))
-    stays = [Stay(first.node, Span(since, first.time))]
-    for earlier, later in pairwise(sightings):
-        node = _node_between(earlier, later)
-        if node == stays[-1].node and stays[-1].span.end == earlier.time:
-            stays[-1] = Stay(node, Span(stays[-1].span.start, later.time))
+    locations = [*_list_known_locations(machine, history), _KnownLocation(math.inf, machine.node)]
+    first = locations[0]
+    since = min(first.time, _infer_first_placement_start(machine, first, history, nodes, now))
+    placements = [Placement(first.node, Span(since, first.time))]
+    for earlier, later in pairwise(locations):
+        node = _infer_node_between(earlier, later)
+        if node == placements[-1].node and placements[-1].span.end == earlier.time:
+            placements[-1] = Placement(node, Span(placements[-1].span.start, later.time))
         elif node:
-            stays.append(Stay(node, Span(earlier.time, later.time)))
-    return [stay for stay in stays if stay.span.start < stay.span.end]
+            placements.append(Placement(node, Span(earlier.time, later.time)))
+    return [placement for placement in placements if placement.span.start < placement.span.end]
 
 
-def _list_sightings(machine: Machine, history: TaskHistory) -> list[_Sighting]:
-    tasks = _guest_tasks(machine, history)
+def _list_known_locations(machine: Machine, history: TaskHistory) -> list[_KnownLocation]:
+    tasks = _list_guest_tasks(machine, history)
     migrations = [task for task in tasks if task.operation is Operation.MIGRATE]
-    sightings = []
+    locations = []
     for task in tasks:
-        migration = next((m for m in migrations if _is_on_target(task, m)), None)
-        is_start = task.operation in (Operation.START, *IDENTITY_RESETS)
+        migration = next((m for m in migrations if _ran_on_migration_target(task, m)), None)
+        is_start = task.operation in (Operation.START, *IDENTITY_CHANGES)
         if not migration:
-            sightings.append(_Sighting(task.start_time, task.node, is_start))
+            locations.append(_KnownLocation(task.start_time, task.node, is_start))
         elif migration.succeeded:  # the guest runs on the source until the migration ends
-            sightings.append(_Sighting(migration.end_time, task.node, is_start))
+            locations.append(_KnownLocation(migration.end_time, task.node, is_start))
     for migration in migrations:
         if migration.succeeded:
-            sightings.append(_Sighting(migration.end_time, migration.node, is_departure=True))
-    return sorted(sightings, key=lambda sighting: (sighting.time, not sighting.is_departure))
+            locations.append(_KnownLocation(migration.end_time, migration.node, is_departure=True))
+    return sorted(locations, key=lambda location: (location.time, not location.is_departure))
 
 
-def _guest_tasks(machine: Machine, history: TaskHistory) -> list[Task]:
+def _list_guest_tasks(machine: Machine, history: TaskHistory) -> list[Task]:
     """Return a machine's tasks on all nodes, including those that its migrations ran."""
     # A backup task can be started on a node that does not have the machine.
     return [
         task
-        for task in history.with_subtasks(str(machine.vm_id))
+        for task in history.for_id_with_subtasks(str(machine.vm_id))
         if task.type.startswith(GUEST_TASK_PREFIXES) and task.operation is not Operation.BACKUP
     ]
 
 
-def _is_on_target(task: Task, migration: Task) -> bool:
+def _ran_on_migration_target(task: Task, migration: Task) -> bool:
     is_during = migration.start_time <= task.start_time <= (migration.end_time or math.inf)
     return is_during and task.node != migration.node
 
 
-def _node_between(earlier: _Sighting, later: _Sighting) -> str | None:
-    """Return where a machine was between two sightings, or None if that is uncertain."""
+def _infer_node_between(earlier: _KnownLocation, later: _KnownLocation) -> str | None:
+    """Return where a machine was between two locations, or None if that is uncertain."""
     if earlier.is_departure:
         return None if later.is_start else later.node
-    # A start on another node without a migration is a recovery, which ends the previous stay.
+    # A start on another node without a migration is a recovery, which ends the previous placement.
     return earlier.node if earlier.node == later.node or later.is_start else None
 
 
-def _known_since(
-    machine: Machine, first: _Sighting, history: TaskHistory, nodes: Collection[str], now: float
+def _infer_first_placement_start(
+    machine: Machine,
+    first: _KnownLocation,
+    history: TaskHistory,
+    nodes: Collection[str],
+    now: float,
 ) -> float:
-    """Return since when a machine must have been on the node of its first sighting."""
+    """Return since when a machine must have been on the node of its first location."""
     if first.is_start:
         # The start may be a recovery by HA, or part of a migration whose own task has expired.
         if machine.managed and len(nodes) > 1:
             return first.time
-        return max(_history_start(history, node) for node in nodes)
+        return max(_get_history_start(history, node) for node in nodes)
     # An arrival would have left a start task, and would have reset the uptime.
-    since = _history_start(history, first.node)
+    since = _get_history_start(history, first.node)
     if machine.uptime and first.node == machine.node:
         return min(since, now - machine.uptime)
     return since
 
 
-def _history_start(history: TaskHistory, node: str) -> float:
+def _get_history_start(history: TaskHistory, node: str) -> float:
     """Return the time from which all tasks of a node are known."""
     index = history.indexes.get(node)
     return index.complete_since if index and not history.is_empty else math.inf

@@ -1,4 +1,4 @@
-"""The heaviest users of each resource in a period, and the machines that were idle."""
+"""The heaviest ranked of each resource in a period, and the machines that were idle."""
 
 from collections.abc import Mapping
 
@@ -8,20 +8,25 @@ from ..text.period import Span
 from .figures import format_statistic
 from .samples import Metric, Summary
 
-RANKED_MACHINES = 3
+MAX_RANKED_MACHINES = 3
 MAX_NAMED_MACHINES = 25  # a longer list has only their IDs
-RESOURCES = {
+RANKED_METRIC_LABELS = {
     Metric.CORES: "CPU",
     Metric.MEMORY: "memory",
     Metric.DISK: "disk",
     Metric.NETWORK: "network",
 }
 # A machine with a lower peak is not ranked, because its figures would be shown as 0.
-MIN_PEAKS = {Metric.CORES: 0.05, Metric.MEMORY: 1024**2, Metric.DISK: 1024, Metric.NETWORK: 1024}
-IDLE_CPU_AVERAGE = 0.05
-IDLE_CPU_PEAK = 0.2
-IDLE_CORES = 0.5  # 5% of a large machine is real work
-IDLE_RATE = 200 * 1024  # bytes per second
+MIN_RANKED_PEAKS = {
+    Metric.CORES: 0.05,
+    Metric.MEMORY: 1024**2,
+    Metric.DISK: 1024,
+    Metric.NETWORK: 1024,
+}
+MAX_IDLE_CPU_AVERAGE = 0.05
+MAX_IDLE_CPU_PEAK = 0.2
+MAX_IDLE_CORES = 0.5  # 5% of a large machine is real work
+MAX_IDLE_IO_RATE = 200 * 1024  # bytes per second
 MIN_IDLE_RUNNING_SHARE = 0.9  # allows for reboots
 MIN_IDLE_COVERAGE = 0.8  # with more gaps, a machine may have been busy unnoticed
 
@@ -30,10 +35,14 @@ def describe_heaviest(machines: list[Machine], summaries: Mapping[int, Summary])
     """Name the machines that used most of each resource over the whole period."""
     measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
     lines = []
-    for metric, resource in RESOURCES.items():
-        users = [(machine, summary) for machine, summary in measured if _has_used(summary, metric)]
-        users.sort(key=lambda user: -user[1].total(metric))
-        texts = [_format_user(*user, metric) for user in users[:RANKED_MACHINES]]
+    for metric, resource in RANKED_METRIC_LABELS.items():
+        ranked = [
+            (machine, summary)
+            for machine, summary in measured
+            if _has_enough_usage_to_rank(summary, metric)
+        ]
+        ranked.sort(key=lambda pair: -pair[1].total(metric))
+        texts = [_format_ranked_machine(*pair, metric) for pair in ranked[:MAX_RANKED_MACHINES]]
         if texts and len(measured) > 1:
             lines.append(f"Heaviest {resource} use: {'; '.join(texts)}.")
     containers = [s for machine, s in measured if machine.type == "lxc" and s.running_seconds]
@@ -42,12 +51,12 @@ def describe_heaviest(machines: list[Machine], summaries: Mapping[int, Summary])
     return lines
 
 
-def _has_used(summary: Summary, metric: Metric) -> bool:
+def _has_enough_usage_to_rank(summary: Summary, metric: Metric) -> bool:
     statistic = summary.statistics.get(metric)
-    return statistic is not None and statistic.peak >= MIN_PEAKS[metric]
+    return statistic is not None and statistic.peak >= MIN_RANKED_PEAKS[metric]
 
 
-def _format_user(machine: Machine, summary: Summary, metric: Metric) -> str:
+def _format_ranked_machine(machine: Machine, summary: Summary, metric: Metric) -> str:
     statistic = summary.statistics[metric]
     peak = statistic.peak if summary.has_exact_peaks else None
     text = f"{machine.short} {format_statistic(metric, statistic.average, peak)}"
@@ -62,44 +71,46 @@ def describe_idle(
 ) -> list[str]:
     """Name the machines that were idle, and those that were stopped, for the whole period."""
     measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
-    covered = [(machine, summary) for machine, summary in measured if _is_covered(summary, period)]
+    covered = [
+        (machine, summary) for machine, summary in measured if _has_enough_data(summary, period)
+    ]
     if not covered:
         return []
     idle = [machine for machine, summary in covered if _is_idle(summary)]
     stopped = [machine for machine, summary in covered if not summary.running_seconds]
     criteria = (
-        f"Idle means CPU below {format_percent(IDLE_CPU_AVERAGE)} on average and "
-        f"{format_percent(IDLE_CPU_PEAK)} at its peak, and disk and network below "
-        f"{format_rate(IDLE_RATE)} on average."
+        f"Idle means CPU below {format_percent(MAX_IDLE_CPU_AVERAGE)} on average and "
+        f"{format_percent(MAX_IDLE_CPU_PEAK)} at its peak, and disk and network below "
+        f"{format_rate(MAX_IDLE_IO_RATE)} on average."
     )
-    lines = [f"Idle throughout: {format_all_machines(idle) or 'none'}. {criteria}"]
+    lines = [f"Idle throughout: {format_names_or_ids(idle) or 'none'}. {criteria}"]
     if unknown_count := len(machines) - len(covered):
         lines[0] += f" For {pluralize(unknown_count, 'machine')}, there is too little data to tell."
     if stopped:
-        lines.append(f"Stopped throughout: {format_all_machines(stopped)}.")
+        lines.append(f"Stopped throughout: {format_names_or_ids(stopped)}.")
     return lines
 
 
-def _is_covered(summary: Summary, period: Span) -> bool:
+def _has_enough_data(summary: Summary, period: Span) -> bool:
     has_peaks = summary.has_exact_peaks or not summary.running_seconds
     return has_peaks and summary.measured_seconds >= MIN_IDLE_COVERAGE * period.duration
 
 
 def _is_idle(summary: Summary) -> bool:
     limits = {
-        Metric.CPU: IDLE_CPU_AVERAGE,
-        Metric.CORES: IDLE_CORES,
-        Metric.DISK: IDLE_RATE,
-        Metric.NETWORK: IDLE_RATE,
+        Metric.CPU: MAX_IDLE_CPU_AVERAGE,
+        Metric.CORES: MAX_IDLE_CORES,
+        Metric.DISK: MAX_IDLE_IO_RATE,
+        Metric.NETWORK: MAX_IDLE_IO_RATE,
     }
     statistics = summary.statistics
     if summary.running_seconds < MIN_IDLE_RUNNING_SHARE * summary.measured_seconds:
         return False
     is_quiet = all(statistics[m].average < limit for m, limit in limits.items() if m in statistics)
-    return is_quiet and statistics[Metric.CPU].peak < IDLE_CPU_PEAK
+    return is_quiet and statistics[Metric.CPU].peak < MAX_IDLE_CPU_PEAK
 
 
-def format_all_machines(machines: list[Machine]) -> str:
+def format_names_or_ids(machines: list[Machine]) -> str:
     """Name every machine, or give only the IDs if there are many."""
     if len(machines) > MAX_NAMED_MACHINES:
         return f"machines {', '.join(str(machine.vm_id) for machine in machines)}"

@@ -14,7 +14,7 @@ from ..text.times import MINUTE
 from ..transport.values import parse_number, parse_rows
 
 Column = list[float | None]
-Combine = Callable[[float, float], float]
+CombineValues = Callable[[float, float], float]
 
 
 class Metric(StrEnum):
@@ -79,7 +79,7 @@ class Summary(NamedTuple):
         return self._replace(statistics=statistics, has_exact_peaks=True)
 
 
-def parse_samples(data: object, period: Span, combine: Combine = add) -> Samples:
+def parse_samples(data: object, period: Span, combine: CombineValues = add) -> Samples:
     """Return the measured parts of a period. Times without RRD data have no row.
 
     `combine` makes one value of the two directions of disk and network traffic.
@@ -105,31 +105,35 @@ def parse_samples(data: object, period: Span, combine: Combine = add) -> Samples
     return Samples(starts, ends, _parse_columns(measured_rows, combine), step)
 
 
-def _parse_columns(rows: list[RrdRow], combine: Combine) -> dict[Metric, Column]:
-    def column(name: str) -> Column:
+def _parse_columns(rows: list[RrdRow], combine: CombineValues) -> dict[Metric, Column]:
+    def parse_column(name: str) -> Column:
         values = [row.get(name) for row in rows]
         return [v if v is None or isinstance(v, (float, int)) else parse_number(v) for v in values]
 
-    cpu = column("cpu")
+    cpu = parse_column("cpu")
     columns = {
         Metric.CPU: cpu,
-        Metric.CORES: _merge(mul, cpu, column("maxcpu")),
-        Metric.NETWORK: _merge(combine, column("netin"), column("netout")),
+        Metric.CORES: _combine_columns(mul, cpu, parse_column("maxcpu")),
+        Metric.NETWORK: _combine_columns(combine, parse_column("netin"), parse_column("netout")),
     }
     if any("memused" in row or "iowait" in row for row in rows):  # a node
-        memory = column("memused")
-        without_arc = _merge(sub, memory, column("arcsize"))
-        columns[Metric.IO_WAIT] = column("iowait")
+        memory = parse_column("memused")
+        without_arc = _combine_columns(sub, memory, parse_column("arcsize"))
+        columns[Metric.IO_WAIT] = parse_column("iowait")
         columns[Metric.MEMORY] = memory
-        columns[Metric.MEMORY_RATIO] = _merge(share, without_arc, column("memtotal"))
+        columns[Metric.MEMORY_RATIO] = _combine_columns(
+            share, without_arc, parse_column("memtotal")
+        )
     else:
-        columns[Metric.MEMORY] = column("mem")
-        columns[Metric.DISK] = _merge(combine, column("diskread"), column("diskwrite"))
+        columns[Metric.MEMORY] = parse_column("mem")
+        columns[Metric.DISK] = _combine_columns(
+            combine, parse_column("diskread"), parse_column("diskwrite")
+        )
     return columns
 
 
-def _merge(combine: Combine, first: Column, second: Column) -> Column:
-    """Combine two columns row by row. The result is unknown where either value is."""
+def _combine_columns(combine: CombineValues, first: Column, second: Column) -> Column:
+    """CombineValues two columns row by row. The result is unknown where either value is."""
     pairs = zip(first, second, strict=True)
     return [None if a is None or b is None else combine(a, b) for a, b in pairs]
 

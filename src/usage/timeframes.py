@@ -17,13 +17,20 @@ class Version(TypedDict, total=False):
 # The node that we connect to serves all RRD data, so only its version matters.
 VERSION: Endpoint[Version] = Endpoint("version", timeout=DETAIL_TIMEOUT)
 # How far back each timeframe reaches, finest first. See create_rrd_data in pve-cluster's RRD.pm.
-REACH = {"hour": HOUR, "day": DAY, "week": 7 * DAY, "month": 30 * DAY}
-REACH_BEFORE_9 = {"hour": 70 * MINUTE, "day": 35 * HOUR, "week": 210 * HOUR, "month": 35 * DAY}
+TIMEFRAME_SECONDS = {"hour": HOUR, "day": DAY, "week": 7 * DAY, "month": 30 * DAY}
+TIMEFRAME_SECONDS_BEFORE_PVE_9 = {
+    "hour": 70 * MINUTE,
+    "day": 35 * HOUR,
+    "week": 210 * HOUR,
+    "month": 35 * DAY,
+}
 
 
 def fetch_timeframe(reader: ClusterReader, period: Span) -> str:
     """Return the finest timeframe that reaches back to the start of a period."""
     version = str(reader.fetch_dict(VERSION).get("version"))
-    reach = REACH_BEFORE_9 if version.startswith(("7.", "8.")) else REACH
+    timeframes = (
+        TIMEFRAME_SECONDS_BEFORE_PVE_9 if version.startswith(("7.", "8.")) else TIMEFRAME_SECONDS
+    )
     age = int(reader.now) - period.start
-    return next((timeframe for timeframe, seconds in reach.items() if age <= seconds), "year")
+    return next((timeframe for timeframe, seconds in timeframes.items() if age <= seconds), "year")

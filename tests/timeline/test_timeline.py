@@ -8,7 +8,7 @@ import re
 import pytest
 
 from src.tasks.task_types import TASK_TYPES
-from src.timeline.folding import BULK_TYPES
+from src.timeline.subtasks import BULK_TYPES
 from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.replay import Replay
 from tests.support.scenarios import NOW, healthy_scenario

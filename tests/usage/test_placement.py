@@ -5,7 +5,7 @@ import pytest
 from src.models import Machine
 from src.tasks.history import NodeTaskIndex, TaskHistory
 from src.tasks.task import Task
-from src.usage.placement import list_stays
+from src.usage.placement import list_placements
 
 NODES = ("a", "b", "c")
 NOW = 1000
@@ -28,9 +28,9 @@ def locate_machine_at_sample_times(tasks, node, known_since=None, **fields):
     }
     other_machine = build_task("qmstart", "a", 900)._replace(id="999")
     machine = Machine(vm_id=100, node=node, type="qemu", status="running", **fields)
-    stays = list_stays(machine, TaskHistory([other_machine], indexes), NODES, NOW)
+    placements = list_placements(machine, TaskHistory([other_machine], indexes), NODES, NOW)
     return "".join(
-        next((s.node for s in stays if s.span.overlap(t, t + 1)), "?") for t in SAMPLE_TIMES
+        next((s.node for s in placements if s.span.overlap(t, t + 1)), "?") for t in SAMPLE_TIMES
     )
 
 

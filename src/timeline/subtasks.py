@@ -1,0 +1,191 @@
+"""Folds tasks into the larger action that they belong to.
+
+One action is often several tasks, and Proxmox runs most of the later ones as root@pam. No task
+names its parent, so SUBTASK_RULES recognises a subtask by its type, machine, node, user and start time.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterable
+from enum import Flag, auto
+from operator import attrgetter
+from typing import NamedTuple
+
+from ..tasks.task import ROOT_USER
+from ..text.times import MINUTE
+from .entry import Entry, Kind
+
+STARTS = ("qmstart", "vzstart")
+SHUTDOWNS = ("qmshutdown", "vzshutdown")
+STOPS = (*SHUTDOWNS, "qmstop", "vzstop")
+MIGRATIONS = ("qmigrate", "vzmigrate")
+CREATIONS = ("qmcreate", "vzcreate", "qmrestore", "vzrestore", "qmrollback", "vzrollback")
+HA_REQUESTS = ("hastart", "hastop", "hashutdown", "hamigrate")
+CLUSTER_BULK_TYPES = ("bulk-start", "bulk-shutdown", "bulk-suspend", "bulk-migrate")
+BULK_TYPES = ("startall", "stopall", "suspendall", "migrateall", *CLUSTER_BULK_TYPES)
+HA_DELAY = 10 * MINUTE  # HA usually reacts within 20 s, but runs only four actions at a time
+STOPALL_INTERRUPTED_STATUS = "broken pipe"  # how stopall often ends when its node shuts down
+
+
+class Match(Flag):
+    """Conditions on a subtask, in relation to its parent."""
+
+    SAME_MACHINE = auto()
+    SAME_NODE = auto()
+    OTHER_NODE = auto()
+    SAME_USER = auto()
+    BY_ROOT = auto()
+    MANAGED = auto()  # HA manages the subtask's machine
+    FIRST_OF_TYPE = auto()  # the parent has no subtask of this type for this machine yet
+
+
+class SubtaskRule(NamedTuple):
+    """A rule that folds subtasks into a parent.
+
+    Attributes:
+        after: A subtask starts while its parent runs, or up to this many seconds later.
+        before: A subtask may also start this many seconds before its parent.
+        single: A parent has at most one such subtask.
+        delegates: The parent is only a request, and the subtask is the action itself.
+    """
+
+    parent_types: tuple[str | Kind, ...]
+    subtask_types: tuple[str, ...]
+    conditions: Match
+    after: int = 0
+    before: int = 0
+    single: bool = False
+    delegates: bool = False
+
+
+FOLLOW_UP = Match.SAME_MACHINE | Match.BY_ROOT
+ON_TARGET_NODE = FOLLOW_UP | Match.OTHER_NODE
+BY_ROOT_ON_NODE = Match.SAME_NODE | Match.BY_ROOT
+ON_NODE_BY_SAME_USER = Match.SAME_NODE | Match.SAME_USER
+
+# Inner actions come first, because a subtask takes its own subtasks along.
+SUBTASK_RULES = (
+    # A migration starts the machine on the target, and cleans up there if it fails.
+    SubtaskRule(MIGRATIONS, (*STARTS, "qmresume", "qmstop", "imgdel"), ON_TARGET_NODE),
+    # HA moves a container by shutting it down, migrating it and starting it.
+    SubtaskRule(("vzmigrate",), SHUTDOWNS, FOLLOW_UP | Match.MANAGED, before=MINUTE, single=True),
+    SubtaskRule(("vzmigrate",), STARTS, ON_TARGET_NODE | Match.MANAGED, after=30, single=True),
+    # A request to HA ends at once. HA then carries it out as root.
+    SubtaskRule(("hastart",), STARTS, FOLLOW_UP, after=HA_DELAY, single=True, delegates=True),
+    SubtaskRule(("hastop",), STOPS, FOLLOW_UP, after=HA_DELAY, single=True, delegates=True),
+    SubtaskRule(("hamigrate",), MIGRATIONS, FOLLOW_UP, after=HA_DELAY, single=True, delegates=True),
+    # The reboot task of a VM only shuts it down. Proxmox starts it again in another task.
+    SubtaskRule(("qmreboot",), ("qmstart", "hastart"), FOLLOW_UP, after=15, single=True),
+    # These actions have an option to start the machine afterwards.
+    SubtaskRule(CREATIONS, STARTS, Match.SAME_MACHINE | Match.SAME_USER, after=2, single=True),
+    # A backup in stop or suspend mode. Its log confirms these subtasks later.
+    SubtaskRule(("vzdump",), ("qmshutdown", "qmstart", "qmpause", "qmresume"), BY_ROOT_ON_NODE),
+    # A node stops and starts its machines itself, except for those that HA manages.
+    SubtaskRule((Kind.NODE_BOOT,), ("stopall", "startall", *STOPS, *STARTS), BY_ROOT_ON_NODE),
+    SubtaskRule(
+        (Kind.NODE_BOOT,),
+        STARTS,
+        BY_ROOT_ON_NODE | Match.MANAGED | Match.FIRST_OF_TYPE,
+        after=MINUTE,
+    ),
+    SubtaskRule((Kind.NODE_SHUTDOWN,), ("stopall", *STOPS), BY_ROOT_ON_NODE, after=HA_DELAY),
+    # Bulk actions on one node, and on the whole cluster. A request to HA becomes a subtask only
+    # once HA carries it out.
+    SubtaskRule(("startall",), STARTS, ON_NODE_BY_SAME_USER),
+    SubtaskRule(("stopall",), SHUTDOWNS, ON_NODE_BY_SAME_USER),
+    SubtaskRule(("suspendall",), ("qmsuspend",), ON_NODE_BY_SAME_USER),
+    SubtaskRule(("migrateall",), MIGRATIONS, ON_NODE_BY_SAME_USER),
+    SubtaskRule(("bulk-start",), (*STARTS, "qmresume"), Match.SAME_USER),
+    SubtaskRule(("bulk-shutdown",), SHUTDOWNS, Match.SAME_USER),
+    SubtaskRule(("bulk-suspend",), ("qmsuspend", "qmpause"), Match.SAME_USER),
+    SubtaskRule(("bulk-migrate",), MIGRATIONS, Match.SAME_USER),
+)
+get_start_time = attrgetter("time")
+
+
+def attach_subtasks(entries: list[Entry]) -> list[Entry]:
+    """Attach subtasks to their parents, and return the entries that remain, in the same order."""
+    by_type: dict[str | Kind, list[Entry]] = defaultdict(list)
+    for entry in entries:
+        by_type[entry.type].append(entry)
+    for rule in SUBTASK_RULES:
+        parents = _list_entries_without_parent(by_type, rule.parent_types)
+        if not parents:
+            continue
+        _apply_rule(rule, parents, _list_entries_without_parent(by_type, rule.subtask_types))
+        if rule.delegates:  # a request that was carried out has taken its subtask's type
+            for parent in parents:
+                if parent.request:
+                    by_type[parent.type].append(parent)
+    remaining = [entry for entry in entries if not entry.parent or entry.failed]
+    for entry in remaining:
+        # The action that a request delegated ran as root. The request knows who asked for it.
+        request = entry.parent.parent if entry.parent else None
+        if entry.parent and request and request.task == entry.parent.task:
+            entry.parent = request
+    return remaining
+
+
+def _list_entries_without_parent(
+    by_type: dict[str | Kind, list[Entry]], types: Iterable[str | Kind]
+) -> list[Entry]:
+    """Return the entries of these types that have no parent yet, oldest first."""
+    entries = [e for type_ in types for e in by_type[type_] if e.type == type_ and not e.parent]
+    return sorted(entries, key=get_start_time)
+
+
+def _apply_rule(rule: SubtaskRule, parents: list[Entry], subtasks: list[Entry]) -> None:
+    shared_field = attrgetter(_choose_index_field(rule.conditions))
+    index: dict[object, list[Entry]] = defaultdict(list)
+    for subtask in subtasks:
+        index[shared_field(subtask)].append(subtask)
+    for parent in parents:
+        candidates = index.get(shared_field(parent))
+        if not candidates or (rule.single and parent.failed):
+            continue
+        first = bisect_left(candidates, parent.time - rule.before, key=get_start_time)
+        last = bisect_right(candidates, parent.end_time + rule.after, key=get_start_time)
+        for subtask in candidates[first:last]:
+            if not subtask.parent and _meets_conditions(rule.conditions, parent, subtask):
+                _attach_subtask(rule, parent, subtask)
+                if rule.single:
+                    break
+
+
+def _choose_index_field(conditions: Match) -> str:
+    """Return the most selective field in which a subtask equals its parent."""
+    if Match.SAME_MACHINE in conditions:
+        return "vm_id"
+    return "node" if Match.SAME_NODE in conditions else "user"
+
+
+def _meets_conditions(conditions: Match, parent: Entry, subtask: Entry) -> bool:
+    """Check the conditions that the index has not already checked."""
+    return (
+        parent.vm_id in (None, subtask.vm_id)
+        and (Match.OTHER_NODE not in conditions or subtask.node != parent.node)
+        and (Match.SAME_USER not in conditions or subtask.user == parent.user)
+        and (Match.BY_ROOT not in conditions or subtask.user == ROOT_USER)
+        and (Match.MANAGED not in conditions or subtask.is_managed)
+        and (
+            Match.FIRST_OF_TYPE not in conditions
+            or not any(_has_same_type_and_machine(subtask, other) for other in parent.subtasks)
+        )
+    )
+
+
+def _has_same_type_and_machine(subtask: Entry, other: Entry) -> bool:
+    return subtask.type == other.type and subtask.vm_id == other.vm_id
+
+
+def _attach_subtask(rule: SubtaskRule, parent: Entry, subtask: Entry) -> None:
+    subtask.parent = parent
+    if subtask.type == "stopall" and subtask.error == STOPALL_INTERRUPTED_STATUS:
+        subtask.error = ""
+    if rule.delegates:
+        parent.request, parent.task = parent.task, subtask.task
+        parent.type, parent.node, parent.end_time = subtask.type, subtask.node, subtask.end_time
+        parent.subtasks, parent.error = subtask.subtasks, subtask.error
+        subtask.error = ""  # the parent reports the failure
+    elif not subtask.failed:
+        parent.subtasks.append(subtask)
