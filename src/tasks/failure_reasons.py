@@ -35,9 +35,9 @@ MAX_QUOTED_LINES = 3
 
 
 def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> str:
-    """Return why a task or a replication job failed, in Proxmox's words.
+    """Return Proxmox's error message for a failed task or replication job.
 
-    The log at {path}/log is fetched only if it can add to the exit status.
+    The log at {path}/log is fetched only if the exit status does not give the reason.
     """
     exit_status = str(status)
     log = _fetch_log(reader, path) if needs_log(exit_status) else []
@@ -45,7 +45,7 @@ def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> st
 
 
 def needs_log(status: str) -> bool:
-    """Whether a task's log can add to its exit status."""
+    """Whether an exit status is too vague to explain a failure or warning without the log."""
     is_incomplete = GENERIC_ERROR.search(status) or ERROR_WITH_CONTEXT.search(status)
     return bool(is_incomplete) or is_success(status)
 
@@ -102,8 +102,8 @@ def _parse_lxc_errors(log: list[str]) -> list[str]:
 def _parse_apt_errors(log: list[str]) -> list[str]:
     """Return the downloads that failed in apt-get update, each with its reason, such as a 401.
 
-    apt's first error may be only a consequence, such as "The repository is no longer signed". Its
-    summary does not always repeat the reason, which is also on the line after "Err:".
+    apt's first error may be only a consequence, such as "The repository is no longer signed". If
+    apt's final summary lacks the reason, the reason is taken from the line after "Err:".
     """
     text = "\n".join(log)
     summary_errors = re.findall(r"^[EW]: (Failed to fetch .+)", text, re.MULTILINE)

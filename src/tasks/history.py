@@ -19,7 +19,7 @@ from .task import Task, parse_task
 from .task_types import Operation
 
 CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")
-# After one of these, the ID belongs to a different machine.
+# After one of these operations, the ID belongs to a different machine.
 IDENTITY_CHANGES = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
 # What a migration runs on its target node.
 MIGRATION_SUBTASK_TYPES = ("qmstart", "qmstop", "vzstart")
@@ -86,7 +86,7 @@ NODE_TASKS: Endpoint[NodeTaskIndex] = Endpoint(
 
 
 class TaskHistory:
-    """The tasks of all machines and nodes, as known to one call."""
+    """A snapshot of the tasks of all machines and nodes, taken for one tool call."""
 
     def __init__(
         self,
@@ -117,7 +117,10 @@ class TaskHistory:
             self._recent[task.node].setdefault(task.id, []).append(task)
 
     def for_id(self, id_: str) -> list[Task]:
-        """Return the tasks with an ID by end time, omitting the subtasks of migrations."""
+        """Return the tasks of one machine or other task ID, sorted by end time.
+
+        The starts and stops that a migration ran on its target node are omitted.
+        """
         if id_ not in self._tasks_by_id:
             tasks = _drop_migration_subtasks(self.for_id_with_subtasks(id_))
             tasks.sort(key=lambda task: (task.end_time or math.inf, task.start_time))
@@ -125,18 +128,18 @@ class TaskHistory:
         return self._tasks_by_id[id_]
 
     def for_id_with_subtasks(self, id_: str) -> list[Task]:
-        """Return all tasks with an ID, in no particular order."""
+        """Return the tasks of one machine or other task ID, including migration subtasks."""
         nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
         nodes |= {node for node, index in self.indexes.items() if id_ in index.tasks}
         return [task for node in sorted(nodes) for task in self._merge_node_tasks(node, id_)]
 
     @property
     def ids(self) -> set[str]:
-        """All IDs that have a task."""
+        """The distinct values of `Task.id` in the history. Most of them are machine IDs."""
         return set().union(*self._recent.values(), *(i.tasks for i in self.indexes.values()))
 
     def _merge_node_tasks(self, node: str, id_: str) -> list[Task]:
-        """Return one node's tasks with an ID, from both its index and /cluster/tasks."""
+        """Return a node's tasks for one task ID, from the node's task list and /cluster/tasks."""
         index = self.indexes.get(node, NodeTaskIndex({}))
         indexed = index.tasks.get(id_, [])
         recent = self._recent.get(node, {}).get(id_, [])
@@ -206,14 +209,14 @@ class TaskHistory:
 
     @cached_property
     def node_level_tasks(self) -> dict[str, list[Task]]:
-        """The tasks without an ID, such as backup jobs and bulk starts, by node and end time."""
+        """Each node's tasks that have no task ID, such as backup jobs, sorted by end time."""
         by_node: dict[str, list[Task]] = defaultdict(list)
         for task in self.for_id(""):
             by_node[task.node].append(task)
         return by_node
 
     def node_tasks_since(self, node: str, time: float) -> list[Task]:
-        """Return a node's tasks without an ID that ended after `time` or are running."""
+        """Return the node-level tasks, such as backup jobs, that were active after `time`."""
         tasks = self.node_level_tasks.get(node, [])
         return tasks[bisect_left(tasks, time, key=lambda task: task.end_time or math.inf) :]
 
@@ -226,7 +229,7 @@ class TaskHistory:
         return sorted(backups, key=lambda task: (-task.start_time, task.upid))
 
     def was_destroyed_at(self, machine: Machine, time: float) -> bool:
-        """Whether a machine had been destroyed at `time`, and was restored only afterwards."""
+        """Whether a machine had been destroyed before `time`, and had not been restored yet."""
         tasks = self.for_id(str(machine.vm_id))
         earlier = [task for task in tasks if task.succeeded and task.end_time <= time]
         return bool(earlier) and earlier[-1].operation is Operation.DESTROY
@@ -316,7 +319,7 @@ def find_unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> 
 
 
 def find_last_failed_start(tasks: Iterable[Task]) -> Task | None:
-    """Return a machine's last start if it failed and the machine has not run since."""
+    """Return a machine's last start task if it failed and the machine has not run since."""
     finished = [task for task in tasks if task.status]
     starts = [task for task in finished if task.type in START_TYPES]
     stops = [task for task in finished if task.type in STOP_TYPES and task.succeeded]
@@ -325,7 +328,7 @@ def find_last_failed_start(tasks: Iterable[Task]) -> Task | None:
 
 
 def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task]:
-    """Fetch a machine's latest tasks from its current node, without caching, newest first."""
+    """Fetch a machine's latest tasks, newest first, from its current node. Bypasses the cache."""
     path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit=20"
     tasks = reader.fetch_list(Endpoint(path, timeout=5.0, parse=parse_tasks))
     return sorted(tasks, key=lambda task: -task.start_time)

@@ -1,4 +1,4 @@
-"""What the first lines of a task's log say about the task."""
+"""Parses details from the first lines of a task's log, such as the target node of a migration."""
 
 import re
 from typing import NamedTuple
@@ -35,7 +35,7 @@ PRIVATE_VALUE = re.compile(rf"(-(?:{'|'.join(PRIVATE_OPTIONS)})) .*")
 
 
 class LogDetails(NamedTuple):
-    """The facts in the first lines of a log. Text is sanitised, and empty if it is unknown."""
+    """Details from the first lines of a task's log. Strings are sanitised, and empty if unknown."""
 
     by_ha: bool | None = None  # None if the log is empty or was not read
     new_vm_id: int | None = None  # the machine that a clone creates

@@ -70,7 +70,7 @@ class Task(NamedTuple):
 
     @property
     def kind(self) -> Operation | str:
-        """A key that is equal for tasks that do the same thing."""
+        """A key that is equal for equivalent task types, such as qmstart, vzstart and hastart."""
         return OPERATION_BY_TYPE.get(self.type, self.type)
 
     @property
@@ -79,7 +79,7 @@ class Task(NamedTuple):
 
     @property
     def label(self) -> str:
-        """A noun for display, such as "backup". Logic uses `operation` instead."""
+        """The task type as a noun for display, such as "backup". Use `operation` in logic."""
         return self.description.label
 
     @property
@@ -103,7 +103,7 @@ class Task(NamedTuple):
 
 
 def parse_vm_id(task_id: str) -> int | None:
-    """Return the machine in a task's ID. Examples: 104, 104@usb, 104-scsi1>105-scsi1."""
+    """Extract the machine ID from a task ID such as "104", "104@usb" or "104-scsi1>105-scsi1"."""
     match = VM_ID_IN_TASK_ID.match(task_id)
     return int(match[1]) if match else None
 
@@ -117,7 +117,7 @@ def is_success(status: str) -> bool:
 
 
 def parse_task(row: TaskRow) -> Task:
-    """Parse a row of a task list. Only `status` is free text that needs sanitising."""
+    """Parse a row of a task list, and sanitise `status`, which is the only free-text field."""
     status = str(row.get("status") or "RUNNING")
     user = str(row.get("user") or "")
     if row.get("tokenid") and "!" not in user:  # a running task's user includes the token
@@ -140,5 +140,5 @@ def parse_log_lines(data: object) -> list[str]:
 
 
 def task_path(upid: str) -> str:
-    """Return the API path of a task. Only the node that ran a task can report on it."""
+    """Return a task's API path, which names the node that ran it. Other nodes do not know it."""
     return f"nodes/{upid.split(':')[1]}/tasks/{upid}"

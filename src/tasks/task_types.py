@@ -1,4 +1,4 @@
-"""The types of Proxmox tasks: what each one does, the words for it, and how much it matters."""
+"""The table of Proxmox task types, with the operation, display text and importance of each."""
 
 import re
 from enum import Enum, IntEnum, auto
@@ -8,7 +8,7 @@ from ..text.sanitize import quote, sanitize
 
 
 class Operation(Enum):
-    """What a task does, whether to a VM, to a container or through HA."""
+    """What a task does, across task types. Example: START covers qmstart, vzstart and hastart."""
 
     START = auto()
     SHUTDOWN = auto()
@@ -30,7 +30,7 @@ class Operation(Enum):
 
 
 class Rank(IntEnum):
-    """How much an event matters. A full timeline drops the lowest rank first."""
+    """The importance of an event. A timeline with too many events omits the lowest rank first."""
 
     ROUTINE = 0
     CHANGE = 1
@@ -58,7 +58,7 @@ class TaskType(NamedTuple):
     detailed_phrase: str = ""
 
     def to_past(self, action: str) -> str:
-        """Put a phrase of this type into the past tense."""
+        """Put an action into the past tense. Example: "start VM 100" becomes "started VM 100"."""
         return f"{self.past} {action.partition(' ')[2]}"
 
     def with_detailed_phrase(self, phrase: str) -> "TaskType":

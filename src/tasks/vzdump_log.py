@@ -41,7 +41,7 @@ class BackupResult(NamedTuple):
     error: str
     is_good: bool = False  # the archive is complete, even if a later step failed
     name: str = ""  # the machine's name at the time, if the log has it
-    excluded_disks: tuple[str, ...] = ()  # and mount points. Examples: scsi1, mp0
+    excluded_disks: tuple[str, ...] = ()  # includes mount points. Examples: scsi1, mp0
     duration: int | None = None  # in seconds
 
 
@@ -113,7 +113,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
 
 
 def _parse_current_backup(section: list[str], utc_offset: int | None) -> CurrentBackup | None:
-    """Parse the unfinished section at the end of a running task's log."""
+    """Parse the current machine and its progress from the end of a running backup's log."""
     vm_id, _ = _parse_section_status(section)
     current = CurrentBackup(vm_id, None, utc_offset)
     for line in section:
@@ -128,8 +128,8 @@ def _parse_current_backup(section: list[str], utc_offset: int | None) -> Current
 def _parse_section_status(lines: list[str]) -> tuple[int, str]:
     """Return the machine ID and the error message of one machine's section of the log.
 
-    A failure line with another ID is ignored: the log also contains the guest agent's errors, so
-    a guest could have forged it.
+    A failure line about another machine is ignored. A guest could have forged that line, because
+    the log also contains the error messages of the guest agent.
     """
     vm_id, status = 0, ""
     for line in lines:
@@ -164,7 +164,8 @@ def _parse_duration(lines: list[str]) -> int | None:
 def _infer_utc_offset(task: Task, lines: list[str]) -> int:
     """Return the seconds to add to the log's timestamps, which are in local time, to get UTC.
 
-    The first timestamp is the task's start, unless the task waited for another backup to finish.
+    The first timestamp normally equals the task's start time. If the task waited for another backup
+    to finish, the last timestamp is compared with the task's end time instead.
     """
     times = [_parse_local_time(match) for line in lines if (match := TIMESTAMP_LINE.match(line))]
     if not times:

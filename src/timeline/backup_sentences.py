@@ -1,4 +1,4 @@
-"""Puts backup tasks into words, from the per-machine results in their logs."""
+"""Describes backup tasks for the timeline, using the per-machine results in their logs."""
 
 from collections import Counter
 from typing import NamedTuple
@@ -21,7 +21,10 @@ from .phrases import (
 
 
 class MachineBackup(NamedTuple):
-    """One machine's backup in one task. A complete backup has an error if a later step failed."""
+    """The result of one machine's backup in one task.
+
+    If the archive was completed and a later step failed, both `is_complete` and `error` are set.
+    """
 
     vm_id: int
     entry: Entry
@@ -85,7 +88,7 @@ def _describe_totals(phrases: Phrases, group: Group, successes: int, total: int)
 
 
 def _describe_without_results(phrases: Phrases, group: Group) -> str:
-    """Describe tasks whose logs are unavailable, or that did not finish any machine."""
+    """Describe backup tasks without per-machine results, for example because a log is missing."""
     first = group[0]
     error = format_task_error(group) if first.failed else ""
     if first.vm_id:
@@ -104,7 +107,7 @@ def _describe_without_results(phrases: Phrases, group: Group) -> str:
 
 
 def _count_job_runs(group: Group) -> int:
-    """Count how often a job ran. Each run has one task on every node."""
+    """Count how often a backup job ran. Each run creates one task on every node."""
     return max(Counter(entry.node for entry in group).values())
 
 
@@ -119,7 +122,7 @@ def _format_job_or_user(phrases: Phrases, entry: Entry) -> str:
 
 
 def _format_backup_title(phrases: Phrases, group: Group) -> str:
-    """Name what ran. Several runs without a job name may belong to different jobs."""
+    """Name a group of backups. Examples: Backup job "nightly", Manual backups by anna@pve."""
     first, is_single = group[0], _count_job_runs(group) == 1
     if not first.is_backup_job:
         noun = "A manual backup" if is_single else "Manual backups"
@@ -128,11 +131,12 @@ def _format_backup_title(phrases: Phrases, group: Group) -> str:
 
 
 def _format_location(phrases: Phrases, group: Group) -> str:
+    """Format the target storage and, in a cluster, the nodes on which the backups ran."""
     return _format_storage(group) + (f" on {format_nodes(group)}" if phrases.is_cluster else "")
 
 
 def _format_storage(group: Group) -> str:
-    """Name the target storage, unless the job's name implies it or the tasks differ in it."""
+    """Name the backups' target storage. Return "" for a named job or for differing storages."""
     storages = {entry.backup.storage if entry.backup else "" for entry in group}
     if group[0].job or len(storages) > 1 or "" in storages:
         return ""

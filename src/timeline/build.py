@@ -1,4 +1,4 @@
-"""Builds the timeline of a period: collects, folds, limits and describes its entries."""
+"""Builds the timeline of a period from tasks, node boots and machine uptimes."""
 
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
@@ -33,7 +33,7 @@ DESTROY_TYPES = ("qmdestroy", "vzdestroy")
 
 
 class Timeline(NamedTuple):
-    """The events of a period, oldest first, and notes on what is missing from them."""
+    """The events of a period, oldest first, with notes on what the list omits."""
 
     events: list[Event]
     notes: list[str]
@@ -60,7 +60,7 @@ def fetch_timeline(
         machines: All machines of the cluster.
         start: The start of the period, or 0 for the whole history of `vm_ids`.
         vm_ids: The machines to report on. By default, the timeline covers the cluster.
-        limit: The number of events. Failures and losses may exceed it by a third.
+        limit: The maximum number of events. Important events may exceed it by a third.
         has_routine_backups: Whether to include the backup jobs that succeeded.
     """
     machines_by_id = {machine.vm_id: machine for machine in machines}
@@ -68,7 +68,7 @@ def fetch_timeline(
     logs = LogReader(scope)
     entries, tasks = _fetch_entries(scope, logs)
 
-    # Logs are fetched only for the entries that fit. What they say can split or join groups.
+    # Fetch logs only for the entries within the limit. Their details can change the grouping.
     groups, omitted = group_and_limit_entries(entries, limit)
     logs.fetch_details(groups)
     entries = [entry for group in groups for entry in group]
@@ -93,7 +93,10 @@ def fetch_timeline(
 def fetch_destroyed_ids(
     reader: ClusterReader, history: TaskHistory, matches: Callable[[str], bool]
 ) -> list[int]:
-    """Return the IDs of destroyed machines whose name in a backup log matches, newest first."""
+    """Return the IDs of the destroyed machines whose name satisfies `matches`, newest first.
+
+    The name of a destroyed machine is only known from the logs of its backups.
+    """
     deletions = [task for task in history.active_since(0, DESTROY_TYPES) if task.succeeded]
     deletions.sort(key=lambda task: (task.start_time, task.upid), reverse=True)
     logs = LogReader(Scope(reader, history, {}, 0, reader.now))
@@ -102,7 +105,7 @@ def fetch_destroyed_ids(
 
 
 def _fetch_entries(scope: Scope, logs: LogReader) -> tuple[list[Entry], list[Task]]:
-    """Return the folded entries of the period, and the tasks that they were made from."""
+    """Return the timeline entries of the period, and the tasks from which they were built."""
     node_entries = fetch_node_entries(scope)
     earliest = min([scope.start, *(entry.time for entry in node_entries)])
     tasks = {
@@ -141,7 +144,10 @@ def _is_in_scope(scope: Scope, entry: Entry) -> bool:
 
 
 def _is_routine_backup(entry: Entry) -> bool:
-    """Whether an entry is a successful backup job that hides no unrelated task among its subtasks."""
+    """Whether an entry is a successful scheduled backup that the timeline can safely omit.
+
+    A backup with subtasks is not routine until its log confirms that it caused those subtasks.
+    """
     is_successful_job = entry.is_backup_job and not (entry.failed or entry.is_running)
     return is_successful_job and bool(entry.backup or not entry.subtasks)
 
@@ -153,7 +159,7 @@ def _is_unconfirmed_backup(scope: Scope, entry: Entry) -> bool:
 
 
 def _detach_unrelated_backup_subtasks(entry: Entry) -> list[Entry]:
-    """Detach and return the tasks that ran during a backup but, as its log shows, not for it."""
+    """Detach and return the subtasks that a backup did not cause, according to its log."""
     log = entry.backup
     if not log or not log.command:
         return []
@@ -189,7 +195,7 @@ def _build_event(group: Group, text: str) -> Event:
 
 
 def _describe_omissions(scope: Scope, unlisted: list[Entry]) -> list[str]:
-    """Say what the timeline leaves out."""
+    """Return notes on the events that exceeded the limit, and on incomplete task histories."""
     notes = []
     if unlisted:
         important = sum(entry.rank >= Rank.DISRUPTION for entry in unlisted)

@@ -1,4 +1,4 @@
-"""An entry of the timeline: one thing that happened, before it is merged or put into words."""
+"""The timeline's internal record of one action, such as a migration or a node's reboot."""
 
 from collections.abc import Hashable
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ from ..tasks.vzdump_log import BackupLog
 
 
 class Kind(Enum):
-    """The kinds of entries that no single task describes."""
+    """The type of a timeline entry that has no Proxmox task type, such as a node's boot."""
 
     NODE_BOOT = auto()  # includes the shutdown before it
     NODE_SHUTDOWN = auto()  # the node has not booted since
@@ -31,7 +31,7 @@ NODE_OUTAGE_KINDS = (*NODE_EVENT_KINDS, Kind.HA_RECOVERY)
 
 @dataclass(eq=False, slots=True)
 class Entry:
-    """One action with the tasks that belong to it. Times are in seconds since 1970.
+    """One action on the timeline, with its task and subtasks. Times are in seconds since 1970.
 
     Attributes:
         type: The type of `task`, or a Kind.
@@ -40,8 +40,8 @@ class Entry:
         is_managed: HA manages the machine now.
         by_ha: There is evidence that HA acted on its own.
         request: The HA request that `task` carried out.
-        subtasks: The entries that were folded into this one.
-        parent: The action that this entry belongs to. A failed subtask remains an entry of its own.
+        subtasks: The successful or running tasks that ran as steps of this action.
+        parent: The action of which this entry is a subtask.
         lost_node: The node from which HA recovered the machine.
         job: The name of the backup job, if it is known.
         error: Why the task failed, in Proxmox's words.
@@ -79,12 +79,12 @@ class Entry:
 
     @property
     def is_backup_job(self) -> bool:
-        """Whether the scheduler started this backup, rather than a user."""
+        """Whether this entry is a scheduled backup, as opposed to a manual one."""
         return self.type == "vzdump" and self.user is None
 
     @property
     def subject(self) -> Hashable:
-        """A key for what the entry is about: a machine, a node, or something on a node."""
+        """A key that identifies the machine, node, disk or other resource that was acted on."""
         return self.vm_id or (self.node, self.task and self.task.id)
 
     @property

@@ -1,6 +1,7 @@
-"""Recognises the starts with which HA recovered or restarted a machine.
+"""Detects the start tasks with which HA recovered or restarted a machine.
 
-HA runs its tasks as root@pam, so the user is no evidence. The sequence of a machine's tasks is.
+HA runs its tasks as root@pam, so a task's user does not show whether HA started the task. The order
+of a machine's tasks is used as evidence instead.
 """
 
 from collections import defaultdict
@@ -16,7 +17,7 @@ from .subtasks import STARTS
 
 
 def mark_ha_recoveries(scope: Scope, entries: Iterable[Entry]) -> None:
-    """Mark the starts of HA-managed machines that had last run on another node."""
+    """Mark a start as an HA recovery if the HA-managed machine was last running on another node."""
     for vm_id, starts in _group_possible_ha_starts(entries).items():
         lost_nodes = find_ha_recoveries(scope.history, vm_id)
         for entry in starts:
@@ -26,7 +27,10 @@ def mark_ha_recoveries(scope: Scope, entries: Iterable[Entry]) -> None:
 
 
 def mark_ha_restarts(scope: Scope, entries: Iterable[Entry]) -> None:
-    """Mark the starts of HA-managed machines that no task had stopped. Call this after folding."""
+    """Mark a start as an HA restart if the HA-managed machine had stopped without a stop task.
+
+    Call this after `attach_subtasks`, which identifies the starts that users requested from HA.
+    """
     for vm_id, starts in _group_possible_ha_starts(entries).items():
         times = fetch_ha_restart_times(scope.reader, scope.history, scope.machines[vm_id])
         for entry in starts:
@@ -35,7 +39,7 @@ def mark_ha_restarts(scope: Scope, entries: Iterable[Entry]) -> None:
 
 
 def _group_possible_ha_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]]:
-    """Return the starts by root that HA may have made on its own, by machine."""
+    """Return the starts of HA-managed machines that ran as root@pam without a request, by vm_id."""
     starts = defaultdict(list)
     for entry in entries:
         is_root_start = entry.type in STARTS and entry.user == ROOT_USER and not entry.request
@@ -45,7 +49,11 @@ def _group_possible_ha_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]
 
 
 def find_ha_recoveries(history: TaskHistory, vm_id: int) -> dict[Task, str]:
-    """Return the starts of a machine that was still running on another node, with that node."""
+    """Map each start task with which HA recovered a machine to the node that the machine was on.
+
+    A start counts as a recovery if the machine was last running on another node, and no task
+    stopped or migrated the machine in between.
+    """
     lost_nodes = {}
     running_on = ""  # empty if the machine was stopped or its node is unknown
     migration: Task | None = None

@@ -1,4 +1,4 @@
-"""Adds what task logs say to the entries that are shown, within a budget of requests."""
+"""Fetches a limited number of task logs, and adds their details to the timeline's entries."""
 
 from collections.abc import Iterable
 from itertools import zip_longest
@@ -22,17 +22,23 @@ LOG_HEAD_LINES = 20
 
 
 class LogReader:
-    """Fetches at most MAX_LOG_REQUESTS task logs. A log that cannot be fetched only costs its details."""
+    """Fetches the task logs for one timeline, with at most MAX_LOG_REQUESTS requests.
+
+    If a log cannot be fetched, the timeline still shows the event, but with fewer details.
+    """
 
     def __init__(self, scope: Scope) -> None:
         self._scope = scope
         self._reader = scope.reader
         self._reserved: set[Task] = set()
-        # A call about a destroyed machine has two readers: for its name, and for its history.
+        # A tool call about a destroyed machine uses two LogReaders, for its name and its history.
         self._budget = MAX_LOG_REQUESTS if scope.selected_machines else MAX_LOG_REQUESTS // 2
 
     def reserve(self, tasks: Iterable[Task], spare: int = 0) -> bool:
-        """Count these logs against the budget, or return False unless `spare` more would fit."""
+        """Reserve one request for the log of each task, and return whether the limit allowed that.
+
+        Nothing is reserved if fewer than `spare` requests would remain.
+        """
         reserved = self._reserved.union(tasks)
         if len(reserved) + spare > self._budget:
             return False
@@ -42,7 +48,8 @@ class LogReader:
     def fetch_creating_clone_tasks(self) -> list[Task]:
         """Return the clone tasks that created, or failed to create, a selected machine.
 
-        A clone task has the ID of its source, so only its log names the new machine.
+        A clone task is listed under the ID of the source machine. Only its log names the new
+        machine.
         """
         scope = self._scope
         uncreated = {
@@ -66,16 +73,21 @@ class LogReader:
         ]
 
     def _list_candidate_clones(self, vm_id: int, clones: list[Task]) -> list[Task]:
-        """Return the clones between the ID's last release and the machine's first task."""
+        """Return the clone tasks that may have created a machine, judging by their start time.
+
+        Such a task started after the ID became free, and before the machine's first successful
+        task.
+        """
         tasks = self._scope.machine_tasks[vm_id]
         first_use = next((task.start_time for task in tasks if task.succeeded), self._reader.now)
         release = self._scope.creation_times[vm_id]
         return [clone for clone in clones if release <= clone.start_time <= first_use]
 
     def fetch_details(self, groups: Iterable[list[Entry]]) -> None:
-        """Add the details to each group whose logs fit into the budget, in the given order.
+        """Fetch task logs and add their details to the entries, as far as the request limit allows.
 
-        A group is read completely or not at all, so that the budget cannot split it.
+        Earlier groups have priority. A group gets either all of its logs or none, because entries
+        with different details would no longer share one line of the timeline.
         """
         entries: dict[Task, Entry] = {}
         for group in groups:
@@ -95,18 +107,21 @@ class LogReader:
             _add_log_details(entries[task], task, lines)
 
     def fetch_backup_logs(self, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
-        """Return the logs of reserved backup tasks, without those that cannot be fetched."""
+        """Return the logs of backup tasks, omitting unavailable logs. Call `reserve` first."""
         logs = fetch_vzdump_logs(
             self._reader, self._keep_tasks_of_reachable_nodes(tasks), gap_label=""
         )
         return {task: log for task, log in logs.items() if not log.fetch_error}
 
     def _keep_tasks_of_reachable_nodes(self, tasks: Iterable[Task]) -> list[Task]:
-        """Drop the tasks of nodes that are offline or did not send their task list."""
+        """Drop the tasks of nodes that are offline or did not return their task list."""
         return [task for task in tasks if task.node in self._scope.history.indexes]
 
     def _is_latest_backup_job(self, task: Task) -> bool:
-        """Whether this is a node's latest backup job, whose log the call fetches in any case."""
+        """Whether a task is the latest backup job on its node.
+
+        The backup rules fetch that log anyway, so it does not count against the request limit.
+        """
         if task.type != "vzdump" or task.id:
             return False
         node_tasks = self._scope.history.node_level_tasks.get(task.node, [])
@@ -136,7 +151,7 @@ class LogReader:
 
 
 def _may_need_log(entry: Entry) -> bool:
-    """Whether the log of an entry's task may add to its sentence."""
+    """Whether the task's log may contain details that the timeline would show for this entry."""
     may_be_ha = entry.is_managed and entry.user == ROOT_USER and not entry.request
     return (
         entry.type == "vzdump"
@@ -148,7 +163,10 @@ def _may_need_log(entry: Entry) -> bool:
 
 
 def _list_subtasks_with_unknown_target(group: list[Entry]) -> list[Entry]:
-    """Return the subtasks of bulk migrations that ran no task on the target: the offline ones."""
+    """Return the migrations within a bulk migration whose target node is not known yet.
+
+    An offline migration runs no task on the target node, so only its log names that node.
+    """
     subtasks = (subtask for entry in group for subtask in entry.subtasks)
     return [
         subtask for subtask in subtasks if subtask.type in MIGRATIONS and not subtask.target_node
@@ -156,7 +174,10 @@ def _list_subtasks_with_unknown_target(group: list[Entry]) -> list[Entry]:
 
 
 def _build_log_endpoint(task: Task) -> Endpoint[list[str]]:
-    """Return the endpoint for the head of a log, or for all of it if it explains a failure."""
+    """Return the endpoint for the first lines of a task's log.
+
+    If the task failed and its exit status does not give the reason, the whole log is requested.
+    """
     limit = 0 if task.failed and needs_log(str(task.status)) else LOG_HEAD_LINES
     return Endpoint(
         f"{task.path}/log?limit={limit}",

@@ -1,6 +1,7 @@
-"""Merges repetitions of an action into one line, and chooses the lines that fit the limit.
+"""Merges repetitions of an action into one timeline line, and limits the number of lines.
 
-Only entries with the same action, actor and outcome are ever merged.
+Entries are merged only if they have the same action, actor and outcome. A burst is a run of entries
+in quick succession. A regular series is a run of entries at a fixed interval.
 """
 
 from collections import Counter, defaultdict
@@ -15,21 +16,20 @@ from .subtasks import HA_REQUESTS
 
 Group = list[Entry]  # the entries of one line, oldest first
 
-MAX_BURST_INTERVAL = 2 * MINUTE  # between entries that count as one burst
+MAX_BURST_INTERVAL = 2 * MINUTE  # between consecutive entries of a burst
 MIN_SERIES_LENGTH = 3
 SERIES_INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
 MAX_UNMERGED_REPETITIONS = 100  # an action with more entries always takes one line
-MAX_IMPORTANT_LINE_SHARE = (
-    2 / 3
-)  # of the limit, that disruptions and losses may take before they are merged
-MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # by how much disruptions and losses may exceed the limit
+MAX_IMPORTANT_LINE_SHARE = 2 / 3  # disruptions and losses are merged above this share
+MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # disruptions and losses may exceed the limit by this factor
 
 
 def group_and_limit_entries(entries: list[Entry], limit: int) -> tuple[list[Group], list[Group]]:
-    """Return the groups to show, most important first, and the groups that do not fit.
+    """Group entries into timeline lines, and return the groups to show and the groups to omit.
 
-    Bursts and regular series are always merged. If there are still too many lines, all repetitions
-    are merged, from the lowest rank upwards. `entries` must be sorted by time.
+    `entries` must be sorted by time. The groups are returned with the most important first.
+    Repetitions in quick succession or at a fixed interval always share a line. If there are still
+    more than `limit` lines, other repetitions are merged too, starting with the least important.
     """
     by_action: dict[Hashable, Group] = defaultdict(list)
     for entry in entries:
@@ -59,7 +59,10 @@ def group_and_limit_entries(entries: list[Entry], limit: int) -> tuple[list[Grou
 
 
 def _needs_merging(rank: Rank, line_counts: Counter[Rank], limit: int) -> bool:
-    """Whether to merge an action. Important ones keep their own lines unless they are many."""
+    """Whether all repetitions of an action of this rank must share one line to meet the limit.
+
+    Disruptions and losses are merged only if they would otherwise take up most of the lines.
+    """
     if line_counts.total() <= limit:
         return False
     competing_lines = sum(count for other, count in line_counts.items() if other >= rank)
@@ -67,7 +70,7 @@ def _needs_merging(rank: Rank, line_counts: Counter[Rank], limit: int) -> bool:
 
 
 def find_regular_interval(group: Group) -> float | None:
-    """Return the seconds between the entries of a regular series, or None for any other group."""
+    """Return the seconds between a group's entries if they are evenly spaced, otherwise None."""
     intervals = [later.time - earlier.time for earlier, later in pairwise(group)]
     if len(group) < MIN_SERIES_LENGTH or not all(
         _matches_series_interval(intervals[0], elapsed) for elapsed in intervals
@@ -101,7 +104,7 @@ def _build_action_key(entry: Entry) -> Hashable:
 
 
 def _build_detail_key(entry: Entry) -> Hashable:
-    """Return a key for the details that a line loses if its entries differ in them."""
+    """Return a key for an entry's details, such as a migration's nodes or a backup's storage."""
     if entry.task and entry.task.operation is Operation.MIGRATE:
         return entry.node, entry.target_node
     return entry.details.item, entry.backup and entry.backup.storage
@@ -120,7 +123,7 @@ def _map_to_previous_entries(entries: Iterable[Entry]) -> dict[Entry, Entry]:
 
 
 def _split_into_groups(action: Group, previous: dict[Entry, Entry]) -> list[Group]:
-    """Split the entries of one action into regular series, bursts and single entries."""
+    """Split the repetitions of one action into groups, each of which becomes one timeline line."""
     by_detail: dict[Hashable, Group] = defaultdict(list)
     for entry in action:
         by_detail[_build_detail_key(entry)].append(entry)
@@ -135,7 +138,7 @@ def _split_into_groups(action: Group, previous: dict[Entry, Entry]) -> list[Grou
 
 
 def _find_regular_series(entries: Group) -> Iterator[Group]:
-    """Yield the runs of entries that repeat for one subject at a fixed interval."""
+    """Yield each run of entries that repeats at a fixed interval for one machine or resource."""
     by_subject: dict[Hashable, Group] = defaultdict(list)
     for entry in entries:
         by_subject[entry.subject].append(entry)
@@ -163,7 +166,11 @@ def _matches_series_interval(interval: int, elapsed: int) -> bool:
 
 
 def _group_into_bursts(entries: Group, previous: dict[Entry, Entry]) -> list[Group]:
-    """Group entries that are close in time, unless that would reorder a machine's events."""
+    """Group entries that follow each other within MAX_BURST_INTERVAL.
+
+    An entry starts a new group if joining the current one would show a machine's events out of
+    order.
+    """
     bursts: list[Group] = []
     for entry in entries:
         burst = bursts[-1] if bursts else []

@@ -1,4 +1,4 @@
-"""Names machines as they were called at the time of an event, even if they are gone now."""
+"""Finds the name that a machine had at the time of an event, even if it was destroyed since."""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -15,10 +15,10 @@ NOUN_BY_TASK_PREFIX = {"qm": "VM", "vz": "CT"}  # by the prefix of a task type
 
 
 class MachineNames:
-    """Formats machine IDs. An ID may have belonged to several machines, one after the other."""
+    """Formats machine names for the timeline, including machines whose ID was later reused."""
 
     def __init__(self, scope: Scope, tasks: Iterable[Task]) -> None:
-        """`tasks` must include the deletions since the oldest event, in order of time."""
+        """`tasks` must be sorted by time, and include every deletion since the oldest event."""
         self._scope = scope
         self._deletions: dict[int | None, list[Task]] = defaultdict(list)
         self._former_names: dict[Task, str] = {}
@@ -27,7 +27,7 @@ class MachineNames:
                 self._deletions[task.vm_id].append(task)
 
     def fetch_former_names(self, entries: Iterable[Entry], logs: LogReader) -> None:
-        """Look up the names of the destroyed machines that these entries mention."""
+        """Fetch and store the names of the destroyed machines that `entries` refer to."""
         deletions = [
             self._find_next_deletion(vm_id, entry.time)
             for entry in (entries if self._deletions else ())
@@ -58,7 +58,7 @@ class MachineNames:
 def fetch_former_names(
     history: TaskHistory, deletions: Iterable[Task], logs: LogReader
 ) -> dict[Task, str]:
-    """Return the names of destroyed machines by deletion task, where a backup log has them."""
+    """Map each deletion task to the name of the destroyed machine, if a backup log has the name."""
     backups = {deletion: _list_backups_before_deletion(history, deletion) for deletion in deletions}
     names: dict[Task, str] = {}
     for position in range(MAX_BACKUP_LOGS_PER_NAME):

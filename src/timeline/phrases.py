@@ -1,4 +1,4 @@
-"""The phrases that the timeline's sentences share: actors, machines, nodes, counts and errors."""
+"""Formats the users, machines, nodes, counts and errors in the timeline's sentences."""
 
 from collections.abc import Collection, Iterable, Sequence
 
@@ -19,7 +19,7 @@ STILL_RUNNING_SUFFIX = "; the task is still running"
 
 
 class Phrases:
-    """Formats the phrases that depend on the cluster of one call."""
+    """Formats the names of users and machines for the sentences of one timeline."""
 
     def __init__(
         self, reader: ClusterReader, names: MachineNames, template_ids: Collection[int]
@@ -39,7 +39,7 @@ class Phrases:
         return f"{sanitize(entry.user, 80)}{' (this server)' if is_own_token else ''}"
 
     def format_machines(self, entries: list[Entry]) -> str:
-        """Name the machines of these entries. Many are only counted if the action is routine."""
+        """List the entries' machines by name. For a minor action, a long list becomes a count."""
         pairs = [(entry.vm_id, entry) for entry in entries if entry.vm_id]
         return (
             self.format_names(pairs)
@@ -48,12 +48,12 @@ class Phrases:
         )
 
     def format_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
-        """Name machines, each as it was called at the time of its entry."""
+        """List machines by the name that each had at the time of the accompanying entry."""
         entries = dict(machines)
         return join_truncated(self._names.format(id_, entries[id_]) for id_ in sorted(entries))
 
     def format_names_or_count(self, machines: Iterable[tuple[int, Entry]]) -> str:
-        """Name a few machines, or count many."""
+        """List machines by name, or return only their count if it exceeds MAX_ROUTINE_NAMES."""
         entries = dict(machines)
         if len(entries) > MAX_ROUTINE_NAMES:
             return pluralize(len(entries), "machine")
@@ -68,7 +68,7 @@ def format_nodes(group: Group) -> str:
 
 
 def format_migration_route(migrations: list[Entry]) -> str:
-    """Format the source and the targets of migrations, as far as they are unambiguous."""
+    """Format the nodes of migrations, omitting ambiguous ones. Example: " from pve1 to pve2"."""
     sources = {entry.node for entry in migrations}
     targets = sorted({entry.target_node for entry in migrations})
     source = f" from {migrations[0].node}" if len(sources) == 1 else ""
@@ -100,7 +100,7 @@ def _format_interval(seconds: float) -> str:
 
 
 def format_error(errors: Sequence[str]) -> str:
-    """Quote the error of some failures, or the last one if they differ."""
+    """Quote the last error message, and label it "last error" if the messages differ."""
     label = "" if len(set(errors)) == 1 else "; last error"
     return f"{label}: {quote(sanitize(errors[-1], MAX_ERROR_CHARS))}"
 

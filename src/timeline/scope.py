@@ -16,7 +16,7 @@ from .subtasks import BULK_TYPES, CLUSTER_BULK_TYPES
 
 @dataclass(frozen=True)
 class Scope:
-    """What a timeline covers. Times are in seconds since 1970.
+    """The period and the machines that a timeline covers. Times are in seconds since 1970.
 
     Attributes:
         machines: All machines of the cluster, by ID.
@@ -41,7 +41,7 @@ class Scope:
 
     @property
     def routine_events_start(self) -> float:
-        """The time from which a machine's timeline includes backup jobs and its node's boots."""
+        """The time before which a machine's timeline omits routine backup jobs and node boots."""
         return self.start or self.reader.now - DAY
 
     @cached_property
@@ -55,7 +55,7 @@ class Scope:
 
     @cached_property
     def machine_tasks(self) -> dict[int, list[Task]]:
-        """The tasks of each selected machine, without those of earlier machines with its ID."""
+        """Each selected machine's tasks, excluding those of earlier machines with the same ID."""
         tasks: dict[int | None, list[Task]] = {vm_id: [] for vm_id in self.vm_ids or ()}
         for task_id in self.history.ids:
             if (vm_id := parse_vm_id(task_id)) in tasks:
@@ -67,7 +67,7 @@ class Scope:
 
     @cached_property
     def creation_times(self) -> dict[int, int]:
-        """The earliest time at which each selected machine may have existed, or 0."""
+        """The earliest time at which each selected machine may have existed, or 0 if unknown."""
         times = {}
         for vm_id, tasks in self.machine_tasks.items():
             earlier_deletions = [
@@ -80,7 +80,7 @@ class Scope:
         return times
 
     def tasks_since(self, time: float) -> list[Task]:
-        """Return the tasks that were active after `time` and may concern the selection."""
+        """Return the tasks that were active after `time` and may concern the selected machines."""
         if self.vm_ids is None:
             return self.history.active_since(time)
         tasks = [task for tasks in self.machine_tasks.values() for task in tasks]
@@ -92,7 +92,11 @@ class Scope:
         return [task for task in tasks if task.is_running or task.end_time >= time]
 
     def _may_concern_selection(self, task: Task, start_times: list[int]) -> bool:
-        """Whether a node-level task is recent, failed or manual, or spans a machine's task."""
+        """Whether a backup job or bulk action may be relevant to the selected machines.
+
+        An old, successful task of root@pam is relevant only if a selected machine had a task while
+        it ran. `start_times` are the sorted start times of the selected machines' tasks.
+        """
         if (
             task.end_time >= self.routine_events_start
             or not task.succeeded

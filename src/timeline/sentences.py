@@ -1,4 +1,4 @@
-"""Puts a group of timeline entries into one line of words."""
+"""Describes a group of timeline entries in one line of text."""
 
 from urllib.parse import unquote
 
@@ -23,7 +23,7 @@ from .phrases import (
 from .subtasks import BULK_TYPES, CLUSTER_BULK_TYPES, CREATIONS, HA_REQUESTS, STARTS, STOPS
 
 LONG_ACTION_SECONDS = 15 * MINUTE  # from this duration on, a line also gives the end time
-# The times of these come from RRD data.
+# The times of these entries are estimated from RRD data.
 KINDS_WITH_ESTIMATED_TIME = (Kind.STOP_BY_BACKUP, Kind.STOP_WITH_NODE, Kind.STOP_WITHOUT_TASK)
 SENTENCE_BY_KIND = {
     Kind.HA_RECOVERY: "HA recovered {machines}{count} on {node} after losing node {lost_node}",
@@ -38,7 +38,7 @@ SENTENCE_BY_KIND = {
 
 
 def describe_group(phrases: Phrases, group: Group) -> str:
-    """Return the line for a group. Example: 18:00 root@pam destroyed VM 120 (test)."""
+    """Describe merged entries in one line. Example: 18:00 root@pam destroyed VM 120 (test)."""
     first, last = group[0], group[-1]
     if first.type in NODE_EVENT_KINDS:
         text = _describe_node_event(phrases, group)

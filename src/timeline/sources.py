@@ -51,7 +51,7 @@ def _is_irrelevant_task(task: Task) -> bool:
 
 
 def fetch_node_entries(scope: Scope) -> list[Entry]:
-    """Return the boots of nodes, and the shutdowns of nodes that are still down."""
+    """Return timeline entries for node boots, and for shutdowns of nodes that are still down."""
     reader, history = scope.reader, scope.history
     now = int(reader.now)
     reader.prefetch(NODE_STATUS, nodes=scope.nodes)
@@ -70,7 +70,7 @@ def fetch_node_entries(scope: Scope) -> list[Entry]:
 
 
 def fetch_stops_without_task(scope: Scope) -> Iterator[Entry]:
-    """Yield the stops of machines that are off although no task stopped them."""
+    """Yield a timeline entry for each machine that is stopped although it has no stop task."""
     reader, history = scope.reader, scope.history
     stopped = [
         machine
@@ -90,14 +90,17 @@ def fetch_stops_without_task(scope: Scope) -> Iterator[Entry]:
 
 
 def _choose_rrd_timeframes(scope: Scope) -> tuple[str, ...]:
-    """Return the timeframes to search for a stop. The reports request the same ones."""
+    """Return the RRD timeframes in which to search for the time at which a machine stopped.
+
+    The reports request the same timeframes, so the responses are shared.
+    """
     if scope.vm_ids is not None:
         return RRD_TIMEFRAMES
     return ("day",) if scope.start >= scope.reader.now - DAY else RRD_TIMEFRAMES[1:]
 
 
 def find_restarts_without_task(scope: Scope) -> Iterator[Entry]:
-    """Yield the restarts that only the uptime of a running machine shows."""
+    """Yield a timeline entry for each machine whose uptime shows a restart that has no task."""
     reporting = scope.reader.reporting
     for machine in scope.selected_machines:
         is_current = machine.live or machine.node in reporting
@@ -108,7 +111,10 @@ def find_restarts_without_task(scope: Scope) -> Iterator[Entry]:
 
 
 def _is_restart_without_task(scope: Scope, machine: Machine, time: int) -> bool:
-    """Whether a machine had been started long before `time`, and no task was active then."""
+    """Whether no task explains that a machine's uptime began at `time`.
+
+    That is the case if the last start task is clearly older, and no other task ran at that time.
+    """
     if machine.node not in scope.history.indexes:
         return False
     tasks = scope.history.for_machine(machine)

@@ -1,7 +1,8 @@
-"""Folds tasks into the larger action that they belong to.
+"""Attaches subtasks to their parent action, so that the timeline shows the action as one event.
 
-One action is often several tasks, and Proxmox runs most of the later ones as root@pam. No task
-names its parent, so SUBTASK_RULES recognises a subtask by its type, machine, node, user and start time.
+One action often consists of several tasks. For example, a live migration also runs a start task on
+the target node. Proxmox does not record the parent of a task, and runs most subtasks as root@pam.
+SUBTASK_RULES therefore recognises a subtask by its type, machine, node, user and start time.
 """
 
 from bisect import bisect_left, bisect_right
@@ -28,7 +29,7 @@ STOPALL_INTERRUPTED_STATUS = "broken pipe"  # how stopall often ends when its no
 
 
 class Match(Flag):
-    """Conditions on a subtask, in relation to its parent."""
+    """The conditions that a task must meet to count as a subtask of a given parent action."""
 
     SAME_MACHINE = auto()
     SAME_NODE = auto()
@@ -40,13 +41,13 @@ class Match(Flag):
 
 
 class SubtaskRule(NamedTuple):
-    """A rule that folds subtasks into a parent.
+    """A rule that identifies the subtasks of one kind of parent action.
 
     Attributes:
         after: A subtask starts while its parent runs, or up to this many seconds later.
         before: A subtask may also start this many seconds before its parent.
         single: A parent has at most one such subtask.
-        delegates: The parent is only a request, and the subtask is the action itself.
+        delegates: The parent is only a request to HA, and the subtask performs the action.
     """
 
     parent_types: tuple[str | Kind, ...]
@@ -63,7 +64,7 @@ ON_TARGET_NODE = FOLLOW_UP | Match.OTHER_NODE
 BY_ROOT_ON_NODE = Match.SAME_NODE | Match.BY_ROOT
 ON_NODE_BY_SAME_USER = Match.SAME_NODE | Match.SAME_USER
 
-# Inner actions come first, because a subtask takes its own subtasks along.
+# The order matters: a migration must get its own subtasks before it joins a bulk migration.
 SUBTASK_RULES = (
     # A migration starts the machine on the target, and cleans up there if it fails.
     SubtaskRule(MIGRATIONS, (*STARTS, "qmresume", "qmstop", "imgdel"), ON_TARGET_NODE),
@@ -104,7 +105,10 @@ get_start_time = attrgetter("time")
 
 
 def attach_subtasks(entries: list[Entry]) -> list[Entry]:
-    """Attach subtasks to their parents, and return the entries that remain, in the same order."""
+    """Attach each subtask to its parent action, and return the top-level entries in their order.
+
+    A failed subtask is returned as well, because the timeline reports it on a separate line.
+    """
     by_type: dict[str | Kind, list[Entry]] = defaultdict(list)
     for entry in entries:
         by_type[entry.type].append(entry)
@@ -113,13 +117,13 @@ def attach_subtasks(entries: list[Entry]) -> list[Entry]:
         if not parents:
             continue
         _apply_rule(rule, parents, _list_entries_without_parent(by_type, rule.subtask_types))
-        if rule.delegates:  # a request that was carried out has taken its subtask's type
+        if rule.delegates:  # a completed request now has the type of its subtask
             for parent in parents:
                 if parent.request:
                     by_type[parent.type].append(parent)
     remaining = [entry for entry in entries if not entry.parent or entry.failed]
     for entry in remaining:
-        # The action that a request delegated ran as root. The request knows who asked for it.
+        # HA ran the parent as root@pam. Point to the HA request instead, which has the real user.
         request = entry.parent.parent if entry.parent else None
         if entry.parent and request and request.task == entry.parent.task:
             entry.parent = request
@@ -129,7 +133,7 @@ def attach_subtasks(entries: list[Entry]) -> list[Entry]:
 def _list_entries_without_parent(
     by_type: dict[str | Kind, list[Entry]], types: Iterable[str | Kind]
 ) -> list[Entry]:
-    """Return the entries of these types that have no parent yet, oldest first."""
+    """Return the entries of the given types that are not yet attached to a parent, oldest first."""
     entries = [e for type_ in types for e in by_type[type_] if e.type == type_ and not e.parent]
     return sorted(entries, key=get_start_time)
 
@@ -153,14 +157,17 @@ def _apply_rule(rule: SubtaskRule, parents: list[Entry], subtasks: list[Entry]) 
 
 
 def _choose_index_field(conditions: Match) -> str:
-    """Return the most selective field in which a subtask equals its parent."""
+    """Return the name of the Entry field by which to look up a parent's candidate subtasks."""
     if Match.SAME_MACHINE in conditions:
         return "vm_id"
     return "node" if Match.SAME_NODE in conditions else "user"
 
 
 def _meets_conditions(conditions: Match, parent: Entry, subtask: Entry) -> bool:
-    """Check the conditions that the index has not already checked."""
+    """Whether a candidate subtask meets a rule's conditions for the given parent.
+
+    SAME_MACHINE and SAME_NODE are not tested here: the caller looks up candidates by those fields.
+    """
     return (
         parent.vm_id in (None, subtask.vm_id)
         and (Match.OTHER_NODE not in conditions or subtask.node != parent.node)

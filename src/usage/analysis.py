@@ -1,4 +1,4 @@
-"""The usage of nodes and machines in a period, and what coincided with the nodes' peaks."""
+"""Analyses the usage of nodes and machines in a period, and what ran during node load peaks."""
 
 import math
 from collections.abc import Iterable, Mapping
@@ -24,7 +24,7 @@ PlacementsByMachine = Mapping[int, list[Placement]]  # by vm_id
 
 
 class PeakContext(NamedTuple):
-    """What coincided with a peak.
+    """The machines and tasks that were active on a node during one of its load peaks.
 
     Attributes:
         loads: The usage of each machine while it was on the node during the peak.
@@ -45,7 +45,7 @@ class PeakContext(NamedTuple):
 
 @dataclass(frozen=True)
 class Analysis:
-    """The usage in a period. Nodes and machines whose RRD data could not be fetched are missing."""
+    """The resource usage in a period of each node and machine whose RRD data could be fetched."""
 
     nodes: dict[str, Summary]
     machines: dict[int, Summary]
@@ -62,7 +62,7 @@ class Analysis:
 def fetch_cluster_analysis(
     reader: ClusterReader, period: Span, history: TaskHistory, all_machines: list[Machine]
 ) -> Analysis:
-    """Return the usage and the peaks of all nodes."""
+    """Return the resource usage and the load peaks of all nodes in a period."""
     records = fetch_node_records(reader, period, reader.nodes)
     peaks = rank_peaks(record.peaks for record in records.values())
     contexts, _ = _fetch_peak_contexts(reader, period, history, all_machines, [], peaks)
@@ -79,7 +79,7 @@ def fetch_machine_analysis(
     all_machines: list[Machine],
     selected: list[Machine],
 ) -> Analysis:
-    """Return the usage of the selected machines, and the peaks of the nodes that they were on."""
+    """Return the selected machines' usage, and the load peaks of the nodes that hosted them."""
     nodes = {machine.node for machine in selected}
     for placements in _list_placements_by_machine(reader, history, selected).values():
         nodes.update(placement.node for placement in placements if placement.span.overlap(*period))
@@ -101,9 +101,10 @@ def _fetch_peak_contexts(
     selected: list[Machine],
     ranked_peaks: list[Peak],
 ) -> tuple[list[PeakContext], dict[int, MachineRecord]]:
-    """Return what coincided with the top peaks, and the records of all fetched machines.
+    """Return the machines and tasks active during the top peaks, and the machines' usage records.
 
-    The `selected` machines are always fetched, so that one request serves both purposes.
+    The records also cover every `selected` machine, so that the caller need not request its RRD
+    data a second time.
     """
     peaks = sorted(ranked_peaks[:MAX_EXPLAINED_PEAKS], key=lambda peak: peak.span)
     machines = [machine for machine in all_machines if not machine.template] if peaks else selected
@@ -150,7 +151,7 @@ def _was_on_node(placements: list[Placement], peak: Peak) -> bool:
 
 
 def _may_have_been_on_node(machine: Machine, placements: list[Placement], peak: Peak) -> bool:
-    """Whether a machine's location is unknown, and the peak's node is a plausible one."""
+    """Whether a machine whose node during a peak is unknown could have been on the peak's node."""
     if any(placement.span.overlap(*peak.span) for placement in placements):
         return False
     # A machine leaves a node with a migration task there, unless HA recovers it.
@@ -161,7 +162,7 @@ def _may_have_been_on_node(machine: Machine, placements: list[Placement], peak: 
 
 
 def _was_stopped_throughout(summary: Summary | None, peak: Peak) -> bool:
-    """Whether a machine's usage during a peak shows that it was stopped throughout."""
+    """Whether a machine's RRD data shows that the machine was stopped for the whole peak."""
     if summary is None:
         return False
     return summary.measured_seconds >= peak.span.duration and not summary.running_seconds
@@ -170,9 +171,10 @@ def _was_stopped_throughout(summary: Summary | None, peak: Peak) -> bool:
 def _choose_extra_machines(
     machines_on_node: list[list[Machine]], unlocated: list[list[Machine]], selected: list[Machine]
 ) -> list[Machine]:
-    """Share the request budget between the peaks, preferring running machines with many cores.
+    """Choose the unselected machines whose RRD data to fetch in order to explain the peaks.
 
-    The `unlocated` machines come last, because their data can only rule them out.
+    The peaks take turns choosing a machine, and prefer running machines with many cores. The
+    `unlocated` machines come last, because their data can at best show that they were stopped.
     """
     queues = [
         sorted(group, key=lambda m: (not m.runs, -(m.cpus or 0))) for group in machines_on_node
@@ -186,7 +188,7 @@ def _choose_extra_machines(
 def _list_tasks_during_peak(
     history: TaskHistory, placements: PlacementsByMachine, peak: Peak
 ) -> list[Task]:
-    """Return the tasks that ran on the peak's node, and the migrations to that node."""
+    """Return the tasks that ran on a node during its load peak, including incoming migrations."""
 
     def overlap_seconds(task: Task) -> float:
         return peak.span.overlap(task.start_time, task.end_time or math.inf)
@@ -200,5 +202,5 @@ def _list_tasks_during_peak(
 
     tasks = [task for task in history.active_since(peak.span.start) if overlap_seconds(task)]
     tasks = [task for task in tasks if task.node == peak.node or is_incoming_migration(task)]
-    tasks = [task for task in tasks if task in history.for_id(task.id)]  # no parts of migrations
+    tasks = [task for task in tasks if task in history.for_id(task.id)]  # omit migration subtasks
     return sorted(tasks, key=lambda task: (-overlap_seconds(task), task.upid))

@@ -1,4 +1,4 @@
-"""Conversion of a summary into the public Usage model, and the text of that model."""
+"""Converts RRD summaries into the public Usage model, and formats that model as text."""
 
 from typing import Any
 
@@ -21,7 +21,7 @@ MIN_FULL_COVERAGE = 0.95  # the newest RRD row is up to one step old, so some da
 
 
 def build_usage(summary: Summary, period: Span, times: TimeFormatter, is_machine: bool) -> Usage:
-    """Convert a summary. Whatever was not measured stays None."""
+    """Convert an RRD summary into the public Usage model. Metrics without data are None."""
     fields: dict[str, Any] = {}
     for metric in METRIC_LABELS.keys() & summary.statistics.keys():
         statistic = summary.statistics[metric]

@@ -1,4 +1,4 @@
-"""Sentences about the peaks of nodes. They state what coincided, and never claim a cause."""
+"""Describes the load peaks of nodes: what ran at the same time, without claiming a cause."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -27,7 +27,7 @@ LOAD_SUFFIXES = {Metric.CORES: "", Metric.DISK: " of disk IO", Metric.MEMORY: " 
 
 
 def describe_peaks(analysis: Analysis, machines: list[Machine], times: TimeFormatter) -> list[str]:
-    """Describe each explained peak in one line, and count the others."""
+    """Describe each of the most important load peaks in one line, and count the remaining peaks."""
     if not analysis.explained_peaks:
         return _describe_no_peaks(analysis)
     machines_by_id = {machine.vm_id: machine for machine in machines}
@@ -74,7 +74,7 @@ def _describe_peak(
 
 
 def _describe_busiest_machines(context: PeakContext) -> str:
-    """Name the machines with the highest load, for each resource that was in short supply."""
+    """Name the machines that used the most of each resource that was high during a node's peak."""
     loads_by_name: dict[str, list[str]] = {}
     for node_metric in context.peak.levels:
         metric = MACHINE_METRIC_BY_NODE_METRIC[node_metric]
@@ -109,7 +109,7 @@ def _describe_tasks(context: PeakContext, machines: Mapping[int, Machine]) -> st
 
 
 def _format_task(task: Task, machines: Mapping[int, Machine]) -> str:
-    """Example: disk move of VM 144 (files) by anna@pve."""
+    """Format a task. Example: disk move of VM 144 (files) by anna@pve."""
     if task.vm_id is None:
         return f"{task.label} by {task.user}"
     name = machines[task.vm_id].short if task.vm_id in machines else f"machine {task.vm_id}"

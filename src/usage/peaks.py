@@ -1,4 +1,4 @@
-"""The notable peaks in the load of nodes."""
+"""Detects and ranks the peaks in a node's CPU load, IO wait and memory usage."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -32,7 +32,10 @@ class Peak(NamedTuple):
 
 
 def detect_peaks(node: str, samples: Samples, summary: Summary) -> list[Peak]:
-    """Return a node's peaks, the most important first. Of two that overlap, only one is kept."""
+    """Return a node's load peaks, the most important first.
+
+    If two peaks overlap in time, only the more important one is kept.
+    """
     thresholds = _choose_thresholds(summary)
     candidates = [
         _measure_peak(node, samples, span, thresholds, metric)
@@ -48,9 +51,10 @@ def detect_peaks(node: str, samples: Samples, summary: Summary) -> list[Peak]:
 
 
 def _choose_thresholds(summary: Summary) -> dict[Metric, float]:
-    """Return the thresholds for a node. They are lower in coarse data, whose rows dilute a peak.
+    """Return the value of each metric above which a node's load counts as a peak.
 
-    A coarse row must still stand out: it must be at least halfway from the average to PEAK_THRESHOLDS.
+    RRD rows longer than a minute average out short peaks, so the thresholds are lowered for such
+    data. A lowered threshold is still at least halfway from the node's average to the normal one.
     """
     thresholds = dict(PEAK_THRESHOLDS)
     for metric in (Metric.CPU, Metric.IO_WAIT):
@@ -64,7 +68,7 @@ def _choose_thresholds(summary: Summary) -> dict[Metric, float]:
 
 
 def _find_spans_above_threshold(samples: Samples, metric: Metric, threshold: float) -> list[Span]:
-    """Return the spans in which a metric stayed above its threshold, apart from short dips."""
+    """Return the time spans in which a metric stayed above a threshold, ignoring short dips."""
     spans: list[Span] = []
     for start, end, value in zip(samples.starts, samples.ends, samples.values[metric], strict=True):
         if value is None or value < threshold:
@@ -89,12 +93,12 @@ def _measure_peak(
 
 
 def _get_importance_sort_key(peak: Peak) -> tuple[bool, float]:
-    """Return a sort key. Memory comes last, because it often stays high for days."""
+    """Sort important peaks first. Memory-only peaks go last: memory often stays high for days."""
     return peak.is_memory_only, -peak.weight
 
 
 def rank_peaks(peaks_by_node: Iterable[list[Peak]]) -> list[Peak]:
-    """Merge the peaks of several nodes, with each node's first before any node's second."""
+    """Sort the peaks of several nodes by importance, taking one peak from each node in turn."""
     ranked = [
         ((peak.is_memory_only, position, -peak.weight, peak.node), peak)
         for peaks in peaks_by_node

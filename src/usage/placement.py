@@ -1,8 +1,8 @@
-"""On which node a machine was in the past, according to the task history.
+"""Infers from the task history on which node a machine was at a past time.
 
-A machine's RRD data follows it from node to node, and does not say where it was recorded. But a
-task runs on the node that has the machine, and whenever a machine begins to run on a node, that
-node records a start task. That includes live migrations and recoveries by HA.
+A machine's RRD data follows the machine from node to node, and does not name the node. The tasks
+do: a task runs on the node that hosts the machine, and a node records a start task whenever a
+machine begins to run there. That includes live migrations and recoveries by HA.
 """
 
 import math
@@ -16,7 +16,7 @@ from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.period import Span
 
-GUEST_TASK_PREFIXES = ("qm", "vz")  # unlike these, a request to HA can run on any node
+GUEST_TASK_PREFIXES = ("qm", "vz")  # excludes HA requests, which can run on any node
 
 
 class Placement(NamedTuple):
@@ -27,7 +27,7 @@ class Placement(NamedTuple):
 
 
 class _KnownLocation(NamedTuple):
-    """A moment at which a machine was on a node."""
+    """A point in time at which a task shows that a machine was on a certain node."""
 
     time: float
     node: str
@@ -38,9 +38,9 @@ class _KnownLocation(NamedTuple):
 def list_placements(
     machine: Machine, history: TaskHistory, nodes: Collection[str], now: float
 ) -> list[Placement]:
-    """Return where a machine was, oldest first. Times for which that is uncertain are omitted.
+    """Return the nodes that hosted a machine, with the time span on each, oldest first.
 
-    `nodes` are all nodes of the cluster.
+    Times for which the node is uncertain are omitted. `nodes` are all nodes of the cluster.
     """
     locations = [*_list_known_locations(machine, history), _KnownLocation(math.inf, machine.node)]
     first = locations[0]
@@ -73,7 +73,7 @@ def _list_known_locations(machine: Machine, history: TaskHistory) -> list[_Known
 
 
 def _list_guest_tasks(machine: Machine, history: TaskHistory) -> list[Task]:
-    """Return a machine's tasks on all nodes, including those that its migrations ran."""
+    """Return a machine's tasks on all nodes, including the subtasks of its migrations."""
     # A backup task can be started on a node that does not have the machine.
     return [
         task
@@ -88,7 +88,7 @@ def _ran_on_migration_target(task: Task, migration: Task) -> bool:
 
 
 def _infer_node_between(earlier: _KnownLocation, later: _KnownLocation) -> str | None:
-    """Return where a machine was between two locations, or None if that is uncertain."""
+    """Return the node that hosted a machine between two known locations, or None if uncertain."""
     if earlier.is_departure:
         return None if later.is_start else later.node
     # A start on another node without a migration is a recovery, which ends the previous placement.
@@ -102,7 +102,7 @@ def _infer_first_placement_start(
     nodes: Collection[str],
     now: float,
 ) -> float:
-    """Return since when a machine must have been on the node of its first location."""
+    """Return the time since which a machine must have been on the first node known to host it."""
     if first.is_start:
         # The start may be a recovery by HA, or part of a migration whose own task has expired.
         if machine.managed and len(nodes) > 1:

@@ -1,4 +1,4 @@
-"""The heaviest ranked of each resource in a period, and the machines that were idle."""
+"""Ranks machines by their resource usage in a period, and finds the idle machines."""
 
 from collections.abc import Mapping
 
@@ -28,11 +28,11 @@ MAX_IDLE_CPU_PEAK = 0.2
 MAX_IDLE_CORES = 0.5  # 5% of a large machine is real work
 MAX_IDLE_IO_RATE = 200 * 1024  # bytes per second
 MIN_IDLE_RUNNING_SHARE = 0.9  # allows for reboots
-MIN_IDLE_COVERAGE = 0.8  # with more gaps, a machine may have been busy unnoticed
+MIN_IDLE_COVERAGE = 0.8  # with less data, a machine may have been busy unnoticed
 
 
 def describe_heaviest(machines: list[Machine], summaries: Mapping[int, Summary]) -> list[str]:
-    """Name the machines that used most of each resource over the whole period."""
+    """Name the machines that used the most CPU, memory, disk IO and network in the period."""
     measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
     lines = []
     for metric, resource in RANKED_METRIC_LABELS.items():
@@ -111,7 +111,7 @@ def _is_idle(summary: Summary) -> bool:
 
 
 def format_names_or_ids(machines: list[Machine]) -> str:
-    """Name every machine, or give only the IDs if there are many."""
+    """List all machines by name, or only by ID if there are more than MAX_NAMED_MACHINES."""
     if len(machines) > MAX_NAMED_MACHINES:
         return f"machines {', '.join(str(machine.vm_id) for machine in machines)}"
     return ", ".join(machine.short for machine in machines)

@@ -1,4 +1,4 @@
-"""Requests for RRD data. Each response is reduced in its worker thread, and is never cached."""
+"""Fetches RRD data. Each response is summarised in its worker thread, and is never cached."""
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -18,23 +18,26 @@ T = TypeVar("T")
 
 
 class NodeRecord(NamedTuple):
-    """What a node's RRD data says about a period."""
+    """A node's resource usage and load peaks in a period, from its RRD data."""
 
     summary: Summary
     peaks: list[Peak]
 
 
 class MachineRecord(NamedTuple):
-    """What a machine's RRD data says about a period."""
+    """A machine's resource usage in a whole period, and during each load peak of a node."""
 
     summary: Summary
-    during_peaks: list[Summary]  # for each given peak; only the time on its node, if there was any
+    during_peaks: list[Summary]  # per peak, limited to the time on the peak's node
 
 
 def fetch_node_records(
     reader: ClusterReader, period: Span, nodes: Iterable[str]
 ) -> dict[str, NodeRecord]:
-    """Return the usage and the peaks of nodes, including offline ones. Failures are omitted."""
+    """Return each node's usage and load peaks, unless the request for its RRD data fails.
+
+    Offline nodes are included, because the node that we connect to serves all RRD data.
+    """
     parsers = {f"nodes/{node}": partial(_parse_node_record, node, period) for node in sorted(nodes)}
     records = _fetch_and_parse_rrd(reader, period, parsers, "past usage")
     return {parse_node_from_path(path): record for path, record in records.items()}
@@ -48,9 +51,10 @@ def fetch_machine_records(
     peaks: list[Peak],
     placements: Mapping[int, list[Placement]],
 ) -> dict[int, MachineRecord]:
-    """Return the usage of machines in a period and during peaks, by vm_id. Failures are omitted.
+    """Return each machine's usage in a period and during the given peaks, by vm_id.
 
-    The `extra` machines only explain the peaks, so their records cover only the time of the peaks.
+    A machine is omitted if the request for its RRD data fails. The `extra` machines are needed only
+    to explain the peaks, so their records cover only the time from the first peak to the last.
     """
     parsers = {
         m.path: partial(_parse_machine_record, period, peaks, placements[m.vm_id]) for m in selected
@@ -68,9 +72,10 @@ def fetch_machine_records(
 def fetch_exact_peaks(
     reader: ClusterReader, period: Span, summaries: Mapping[str, Summary]
 ) -> dict[str, Summary]:
-    """Return summaries with one-minute peaks. The keys are the API paths of nodes or machines.
+    """Return `summaries` with peak values at one-minute resolution, fetching maxima if necessary.
 
-    A coarse RRD row is an average that hides short peaks. Its maximum takes a second request.
+    The keys are the API paths of nodes or machines. An RRD row longer than a minute is an average,
+    which hides short peaks. The maxima of such rows take a second request.
     """
     coarse_paths = [path for path, s in summaries.items() if s.statistics and not s.has_exact_peaks]
     parsers = dict.fromkeys(coarse_paths, partial(_parse_maxima, period))
@@ -88,7 +93,7 @@ def _fetch_and_parse_rrd(
     gap_label: str,
     options: str = "",
 ) -> dict[str, T]:
-    """Fetch the RRD data below each API path, and return what its reducer makes of the rows."""
+    """Fetch {path}/rrddata for each API path in `parsers`, and return the parsed data by path."""
     query = f"timeframe={fetch_timeframe(reader, period)}{options}"
     endpoints = {
         path: Endpoint(f"{path}/rrddata?{query}", parse=parser) for path, parser in parsers.items()
@@ -97,7 +102,7 @@ def _fetch_and_parse_rrd(
     for path, response in reader.fetch_many(endpoints).items():
         if not isinstance(response, ProxmoxError):
             results[path] = response
-        elif "No such file" in response.detail:  # it has never had metrics
+        elif "No such file" in response.detail:  # the node or machine has no RRD file yet
             results[path] = parsers[path]([])
         else:
             reader.gaps.add(gap_label, response, parse_node_from_path(path))
@@ -122,7 +127,10 @@ def _parse_machine_record(
 
 
 def _clip_peak_to_placement(placements: list[Placement], peak: Peak) -> Span:
-    """Return the longest part of a peak that a machine spent on its node, or else all of it."""
+    """Return the longest time span within a peak for which a machine was on the peak's node.
+
+    If the machine is not known to have been on that node, return the whole span of the peak.
+    """
     start, end = peak.span
     parts = [
         Span(max(start, placement.span.start), min(end, placement.span.end))

@@ -1,4 +1,4 @@
-"""Conversion of RRD rows into samples, and of samples into averages and peaks."""
+"""Parses RRD rows into samples, and computes the averages and peaks of the samples."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
@@ -30,9 +30,9 @@ class Metric(StrEnum):
 
 
 class Samples(NamedTuple):
-    """The measured RRD rows of a period, oldest first, clipped to that period.
+    """The RRD rows of a period that contain data, oldest first, clipped to that period.
 
-    They are stored by column, which is several times faster than an object for each row.
+    The values are stored by column, which is several times faster than an object for each row.
     """
 
     starts: list[float]
@@ -56,7 +56,7 @@ class Statistic(NamedTuple):
 
 
 class Summary(NamedTuple):
-    """Samples reduced to a statistic for each metric that has any value."""
+    """The average and peak of each metric of one node or machine, and how much time has data."""
 
     statistics: dict[Metric, Statistic]
     measured_seconds: float
@@ -70,7 +70,7 @@ class Summary(NamedTuple):
         return statistic.average * self.running_seconds if statistic else 0
 
     def with_maxima(self, maxima: "Summary") -> "Summary":
-        """Return a copy with the peaks from a summary of the rows' maxima."""
+        """Return a copy of this summary with the peaks of `maxima`, which summarises MAX rows."""
         statistics = dict(self.statistics)
         for metric, statistic in self.statistics.items():
             maximum = maxima.statistics.get(metric)
@@ -80,9 +80,9 @@ class Summary(NamedTuple):
 
 
 def parse_samples(data: object, period: Span, combine: CombineValues = add) -> Samples:
-    """Return the measured parts of a period. Times without RRD data have no row.
+    """Parse an RRD response into samples, keeping only the rows that have data within `period`.
 
-    `combine` makes one value of the two directions of disk and network traffic.
+    `combine` merges read with write rates, and received with sent rates, into one value each.
     """
     rows: list[RrdRow] = [row for row in parse_rows(data) if isinstance(row.get("time"), int)]
     if not rows:
@@ -139,7 +139,7 @@ def _combine_columns(combine: CombineValues, first: Column, second: Column) -> C
 
 
 def summarize(samples: Samples) -> Summary:
-    """Reduce samples. A metric's average counts only the time for which it has a value."""
+    """Compute each metric's average and peak. Rows without a value do not count for the average."""
     durations = list(map(sub, samples.ends, samples.starts))
     statistics = {}
     running_seconds = 0.0

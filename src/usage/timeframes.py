@@ -1,4 +1,4 @@
-"""The choice of the RRD timeframe for a period."""
+"""Chooses the RRD timeframe (hour, day, week, month or year) to request for a period."""
 
 from typing import TypedDict
 
