@@ -1,1 +1,1 @@
-"""Sentences about causes, shared by the rules, the reports and the power actions."""
+"""Text that explains the causes of problems, shared by the rules, reports and power actions."""

@@ -32,7 +32,10 @@ TOP_CONSUMER_LABELS = {
 
 
 def explain_busiest_machines(reader: ClusterReader, machines: Iterable[Machine]) -> list[str]:
-    """Name the machines that use the most CPU, memory and disk I/O, in at most one line."""
+    """Name the machines that use the most CPU, memory and disk I/O.
+
+    Returns a list with one line of text, or an empty list if no machine is busy.
+    """
     running = [machine for machine in machines if machine.runs]
     parts = []
     for resource, usage in fetch_current_usage(reader).items():
@@ -47,7 +50,7 @@ def _format_top_consumers(
     usage: Mapping[int, float],
     with_node: bool = False,
 ) -> str:
-    """List the heaviest users of a resource. Example: VM 101 (db) with 3.9 cores."""
+    """List the machines that use the most of a resource. Example: VM 101 (db) with 3.9 cores."""
     users = [m for m in machines if usage.get(m.vm_id, 0) > MIN_REPORTED_USAGE[resource]]
     users.sort(key=lambda machine: -usage[machine.vm_id])
     entries = []
@@ -66,9 +69,9 @@ def _format_usage(resource: Resource, amount: float) -> str:
 def explain_waits(
     reader: ClusterReader, machines: list[Machine], waiting: Collection[Machine]
 ) -> list[str]:
-    """Name the resource that each `waiting` machine waits for most, and its heaviest users.
+    """Explain which resource each `waiting` machine waits for most, and what uses that resource.
 
-    `machines` are all machines in the cluster.
+    `machines` must contain all machines in the cluster.
     """
     names_by_cause: dict[tuple[Resource, str], list[str]] = defaultdict(list)
     for machine in waiting:
@@ -91,7 +94,7 @@ def explain_waits(
 def _explain_node_load(
     reader: ClusterReader, machines: list[Machine], node: str, resource: Resource
 ) -> list[str]:
-    """Compare a node's CPU or memory usage with that of its machines. Omit what is unknown."""
+    """Describe a node's total CPU or memory usage, and how much of it the node's machines use."""
     row = reader.nodes.get(node, {})
     if resource is Resource.CPU:
         capacity = parse_number(row.get("maxcpu")) or 0
@@ -117,7 +120,7 @@ def _explain_node_load(
 def _describe_machine_usage(
     machines: list[Machine], resource: Resource, usage: Mapping[int, float]
 ) -> str:
-    """State how much of a resource the machines of one node use in total, and which use most."""
+    """Describe the total usage of a resource by one node's machines, and name the top consumers."""
     total = _format_usage(resource, sum(usage.get(machine.vm_id, 0) for machine in machines))
     text = f"Machines on {machines[0].node} use {total}"
     top_consumers = _format_top_consumers(machines, resource, usage)
@@ -127,7 +130,7 @@ def _describe_machine_usage(
 def _explain_disk_load(
     reader: ClusterReader, machines: list[Machine], waiting: Machine
 ) -> list[str]:
-    """Name the storages of a machine's disks, and the machines with the most I/O on them."""
+    """Name the storages that the `waiting` machine uses, and the busiest machines using them."""
     only_node = waiting.node if _probe_only_local_disks(reader, waiting) else None
     rates = fetch_disk_rates(reader, only_node)
     storages, neighbours = fetch_machines_sharing_storage(reader, machines, waiting, rates)
@@ -145,7 +148,7 @@ def _explain_disk_load(
 
 
 def _probe_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
-    """Return True unless the machine is known to have a disk on shared storage."""
+    """Return True if all of a machine's disks are on local storage, or if its disks are unknown."""
     config = fetch_configs(reader, [machine]).get(machine.vm_id)
     return not config or fetch_shared_storage_names(reader).isdisjoint(config.storages)
 
@@ -153,7 +156,7 @@ def _probe_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
 def explain_node_memory(
     reader: ClusterReader, machines: list[Machine], node: Node, arc_size: int | None
 ) -> str:
-    """Break down a node's memory usage into the ZFS ARC and its machines, in whole sentences."""
+    """Describe a node's memory usage, and how much of it the ZFS ARC and the machines use."""
     if node.memory_used is None or not node.memory_total:
         return f"The memory usage of {node.node} is unknown."
     percent = format_percent(node.memory_used / node.memory_total)

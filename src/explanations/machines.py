@@ -1,4 +1,4 @@
-"""Abnormal states, stale locks, and machines on a node that is no longer in the cluster."""
+"""Text about machine problems: abnormal states, stale locks, and removed or isolated nodes."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -11,7 +11,7 @@ PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a 
 
 
 class Problem(NamedTuple):
-    """What is wrong and what to do about it, both in whole sentences."""
+    """A description of a problem and advice on how to fix it, each in complete sentences."""
 
     cause: str
     advice: str
@@ -21,12 +21,16 @@ class Problem(NamedTuple):
 
 
 def format_qemu_state(status: str) -> str:
-    """Format a QEMU state to follow "is". Examples: paused, in state io-error."""
+    """Format a QEMU state to complete "The VM is ...". Examples: "paused", "in state io-error"."""
     return status if status in PAUSED_STATES else f"in state {status}"
 
 
 def format_unlock_advice(*machines: Machine) -> str:
-    """Return the advice for stale locks. Pass either only creation locks or only other locks."""
+    """Return advice on how to clear the stale locks of the given machines.
+
+    The locks in CREATION_LOCKS need different advice, so do not mix them with other locks in one
+    call.
+    """
     if machines[0].lock in CREATION_LOCKS:
         return "An interrupted clone or restore leaves an incomplete machine. Remove or restore it."
     commands = [f"{KINDS[machine.type].command} unlock {machine.vm_id}" for machine in machines]
@@ -34,7 +38,10 @@ def format_unlock_advice(*machines: Machine) -> str:
 
 
 def describe_isolated_node(nodes: Iterable[str]) -> Problem:
-    """Describe a node that is cut off from its cluster, and therefore lists only itself."""
+    """Describe a node that has lost contact with its cluster.
+
+    `nodes` is the node list that the isolated node returned, which contains only its own name.
+    """
     name = join_truncated(nodes)
     return Problem(
         f"Node {name} is cut off from its cluster: it sees no other node and cannot start "

@@ -1,4 +1,4 @@
-"""Explanations of failed starts, and of resource shortages that threaten a start."""
+"""Explain why a machine failed to start, and warn of low memory or storage space at a start."""
 
 import re
 from collections.abc import Iterable
@@ -37,10 +37,10 @@ def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
 
 
 def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) -> str:
-    """Describe the current state of the resource that a start error mentions.
+    """Describe the current state of the resource that a start task's error message mentions.
 
-    The resource may be memory, another machine, a storage, a disk or a directory. Return "" if the
-    error mentions none of them.
+    The resource may be memory, another machine, a storage, a disk or a directory. Returns "" if the
+    message mentions no such resource.
     """
     if holder := DEVICE_HOLDER_PATTERN.search(reason):
         return _describe_device_holder(int(holder[1]), reader.fetch_list(RESOURCES))
@@ -58,7 +58,7 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
 
 
 def _describe_device_holder(vm_id: int, resources: list[ResourceRow]) -> str:
-    """Describe the VM that was using a PCI device, or return "" if it is not listed."""
+    """Describe the VM that was using a required PCI device. Returns "" if the VM is not found."""
     for row in resources:
         if row.get("type") in KINDS and int(row["vmid"]) == vm_id:
             holder = parse_machine(None, row)
@@ -70,7 +70,7 @@ def _describe_device_holder(vm_id: int, resources: list[ResourceRow]) -> str:
 
 
 def _describe_mentioned_volumes(config: GuestConfig, reason: str) -> str:
-    """Name the machine's volumes that an error mentions, directly or by their storage."""
+    """Name the machine's volumes whose name or storage appears in the error message `reason`."""
     volumes = [
         volume
         for volume in config.volumes
@@ -86,7 +86,7 @@ def _describe_mentioned_volumes(config: GuestConfig, reason: str) -> str:
 
 
 def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> str:
-    """Report that the storage named in an error is active now. Otherwise return ""."""
+    """Return a sentence if the storage named in an error message is active again, otherwise ""."""
     match = STORAGE_NAME_PATTERN.search(reason)
     if not match:
         return ""
@@ -99,9 +99,9 @@ def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> 
 def describe_resource_shortages(
     machine: Machine, storages: Iterable[str], resources: list[ResourceRow]
 ) -> list[str]:
-    """Warn if the node has too little free memory for a machine, or a storage is nearly full.
+    """Return warnings if a machine's node is low on memory or the machine's storage is nearly full.
 
-    `storages` are the storages of the machine's disks.
+    `storages` names the storages that hold the machine's disks.
     """
     is_short, text = _compare_with_free_memory(machine, resources)
     shortages = [text] if is_short else []
@@ -120,7 +120,8 @@ def describe_resource_shortages(
 def _compare_with_free_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
     """Compare a machine's maximum memory with its node's free memory.
 
-    Return whether too little is free, and a sentence that is empty if either amount is unknown.
+    Returns (True if the node has too little free memory, a sentence that states both amounts). The
+    sentence is empty if either amount is unknown.
     """
     node_rows = [row for row in resources if row.get("node") == machine.node]
     node = next((parse_node(row) for row in node_rows if row["type"] == "node"), None)

@@ -18,14 +18,17 @@ USAGE_TRENDS = {
 
 
 def format_usage_trend(storage: Storage) -> str:
-    """Format the trend of a storage that has no forecast, or return "" if there is none."""
+    """Format a storage's usage trend. Example: usage is steady.
+
+    Returns "" if the storage has no trend, or has a forecast to show instead.
+    """
     if storage.full_in_days is not None or not storage.usage_trend:
         return ""
     return USAGE_TRENDS[storage.usage_trend]
 
 
 def format_days_left(days: int) -> str:
-    """Format a storage's forecast. Example: full in about 3 days at its recent rate."""
+    """Format the time until a storage is full. Example: full in about 3 days at its recent rate."""
     when = f"in about {pluralize(days, 'day')}" if days else "within a day"
     return f"full {when} at its recent rate"
 
@@ -54,7 +57,7 @@ def fetch_storage_problems(
 def explain_disk_storages(
     reader: ClusterReader, machines: Collection[Machine], configs: dict[int, GuestConfig]
 ) -> dict[int, str]:
-    """List the storages of each machine's disks with their problems, by VMID.
+    """Name the storages that hold each machine's disks, with any problem of a storage, by vm_id.
 
     The nodes are queried directly, because /cluster/resources reports a storage as available for
     five minutes after it was lost. Machines without an entry in `configs` are omitted.

@@ -1,1 +1,1 @@
-"""The state of machines, nodes, storages and backups, as data without sentences."""
+"""Fetch the state of machines, nodes, storages and backups as structured data."""

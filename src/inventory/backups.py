@@ -50,7 +50,7 @@ LOG_BATCH_SIZES = (2, 4, 8, 16)
 
 @dataclass(frozen=True)
 class BackupJob:
-    """A job of Datacenter > Backup."""
+    """A scheduled backup job, as configured in Datacenter > Backup."""
 
     id: str
     name: str  # the ID and the comment. Example: nightly ("Offsite copies")
@@ -62,7 +62,7 @@ class BackupJob:
 
 
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
-    """Return the backup jobs, each with those of `machines` that it includes."""
+    """Return all backup jobs. Each job's machine list is limited to the given `machines`."""
     rows = reader.fetch_list(BACKUP_JOBS)
     paths = {path for row in rows for path in _build_schedule_paths(row)}
     endpoints = {
@@ -79,9 +79,9 @@ def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[Ba
 
 
 def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
-    """Return the comment or the ID of the job that wrote a log, or "" if that is unclear.
+    """Return the comment or ID of the backup job that wrote a log, or "" if the job is unknown.
 
-    A log does not name its job, so the job is recognised by its options.
+    A vzdump log does not name its job, so the logged options are compared with each job's options.
     """
     rows = [row for row in reader.fetch_list(BACKUP_JOBS) if _job_matches_log(row, log)]
     return sanitize(rows[0].get("comment") or rows[0].get("id"), 60) if len(rows) == 1 else ""
@@ -101,7 +101,7 @@ def _job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
 
 
 def _build_schedule_paths(row: BackupJobRow) -> list[str]:
-    """Return the API paths that list a job's past run times. A disabled job has none."""
+    """Return the API paths that list a backup job's past run times, or [] for a disabled job."""
     next_run = parse_int(row.get("next-run"))
     if not next_run or not parse_bool(row.get("enabled", 1)):
         return []
@@ -137,7 +137,10 @@ def _parse_job(
 
 
 def _job_includes_machine(job: BackupJobRow, machine: Machine) -> bool:
-    """Return True if a job backs up a machine. A job for a pool excludes nested pools."""
+    """Return True if a backup job includes a machine.
+
+    A job that backs up a pool does not include the machines in nested pools.
+    """
     if job.get("node") not in (None, "", machine.node):
         return False
     if job.get("pool"):
@@ -159,8 +162,11 @@ def fetch_backup_logs(
 ) -> list[BackupLog]:
     """Fetch backup logs, newest first, until a successful backup of each machine is found.
 
-    `due` lists the required backups as (vm_id, storage). By default, any storage will do. The
-    latest log of each node and machine is always fetched, so that manual backups are reported too.
+    `due` lists the (vm_id, storage) pairs to find a backup for. If `due` is empty, a backup on any
+    storage is enough.
+
+    The latest log of each node and each machine is always fetched, so that manual backups are
+    reported too.
     """
     tasks_by_vm_id = {
         machine.vm_id: [t for t in history.backups_of(machine) if t.node in history.indexes]
@@ -194,7 +200,10 @@ def fetch_backup_logs(
 def _keep_results_of_machines(
     log: BackupLog, machines: dict[int, Machine], history: TaskHistory
 ) -> BackupLog:
-    """Drop the results of other machines from a log, including earlier ones with the same ID."""
+    """Return a copy of a backup log that has only the results of the given machines.
+
+    A result is also dropped if it belongs to a deleted machine that had the same ID.
+    """
     results = {
         vm_id: result
         for vm_id, result in log.results.items()
@@ -230,7 +239,10 @@ def fetch_vzdump_logs(
 def get_backup_results(
     logs: Iterable[BackupLog], vm_id: int, storage: str = ANY_STORAGE
 ) -> list[BackupResult]:
-    """Return the results of a machine's backups to a storage, in the order of the logs."""
+    """Return a machine's results from the given logs, optionally for only one storage.
+
+    The results are in the same order as `logs`.
+    """
     return [
         log.results[vm_id]
         for log in logs

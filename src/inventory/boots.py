@@ -1,7 +1,8 @@
 """When nodes booted, and whether a shutdown or a crash came before each boot.
 
-Proxmox records no reboots. A node runs the task stopall when it shuts down and startall when it
-boots, both as root@pam, and each UPID contains the node's uptime.
+Proxmox does not record reboots, so they are inferred from tasks. A node runs a stopall task when it
+shuts down and a startall task when it boots, both as root@pam. Each task's UPID contains the node's
+uptime.
 """
 
 from collections.abc import Iterable
@@ -45,7 +46,7 @@ def fetch_boots(
 def _fetch_boot_times_and_tasks(
     reader: ClusterReader, history: TaskHistory, node: str
 ) -> list[tuple[float, Task | None]]:
-    """Return the time and the startall task of each boot of a node, oldest first."""
+    """Return (boot time, startall task) for each boot of a node, oldest first."""
     node_tasks = history.node_level_tasks.get(node, ())
     bulk_starts = [t for t in node_tasks if t.type == BULK_START_TYPE and t.user == ROOT_USER]
     startups: list[tuple[float, Task | None]] = []

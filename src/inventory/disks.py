@@ -30,7 +30,7 @@ class DiskRow(TypedDict, total=False):
 
 
 class DeviceTree(TypedDict, total=False):
-    """A ZFS pool, a volume group, or one of their nested groups or disks."""
+    """An entry in the device tree of a ZFS pool or an LVM volume group, such as a disk."""
 
     name: str
     leaf: Flag
@@ -82,9 +82,8 @@ ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
 VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
 # Only a node with Ceph installed can report its status, but every node knows the Ceph hosts.
 CEPH_STATUS: Endpoint[CephStatus] = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)
-NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint(
-    "nodes/{node}/ceph/status", timeout=8.0
-)  # a node waits 5 s for Ceph
+# A node waits 5 s for Ceph before it responds with an error.
+NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint("nodes/{node}/ceph/status", timeout=8.0)
 CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
     "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
 )
@@ -92,7 +91,7 @@ CEPH_NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
 
 
 def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
-    """Return the disks of the given nodes: failing ones first, then the most worn."""
+    """Return the nodes' physical disks, sorted by SMART failures first and then by highest wear."""
     disks = [parse_disk(node, row) for node, row in reader.fetch_node_rows(LISTED_DISKS, nodes)]
     disks.sort(
         key=lambda disk: (
@@ -120,9 +119,10 @@ def parse_disk(node: str, row: DiskRow) -> Disk:
 
 
 def _parse_wear(row: DiskRow) -> float | None:
-    """Return the fraction of an SSD's rated life that is used, or None if that is unknown.
+    """Return the fraction of an SSD's rated life that has been used, or None if unknown.
 
-    The result can exceed 1. Proxmox treats `wearout` as the remaining percentage for every vendor.
+    The result can exceed 1. Proxmox presents `wearout` as the percentage of life that remains, but
+    some SSD models report the percentage that has been used.
     """
     wearout = re.fullmatch(r"-?\d+(\.\d+)?", str(row.get("wearout")))  # "N/A" if unknown
     if not wearout:
@@ -142,7 +142,7 @@ def is_failing(disk: Disk) -> bool:
 
 
 class ZfsPool(NamedTuple):
-    """A ZFS pool. `details` is the pool's status, or the error from requesting it."""
+    """A ZFS pool. `details` is the pool's full status, or the error if that request failed."""
 
     node: str
     name: str
@@ -155,7 +155,10 @@ class ZfsPool(NamedTuple):
 
 
 def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
-    """Return the ZFS pools with their details: an ONLINE pool can still have damaged files."""
+    """Return the nodes' ZFS pools, each with its detailed status.
+
+    The detailed status is always fetched, because even an ONLINE pool can have damaged files.
+    """
     rows = {
         f"nodes/{node}/disks/zfs/{sanitize(row.get('name'))}": (node, row)
         for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes)
@@ -182,7 +185,7 @@ def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
 
 
 class DiskGroupKind(Enum):
-    """How a node combines disks. The value is its label."""
+    """The type of a disk group. Each value is the text that is shown to the user."""
 
     ZFS_POOL = "ZFS pool"
     VOLUME_GROUP = "volume group"
@@ -198,7 +201,8 @@ class DiskGroup(NamedTuple):
 def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGroup | None:
     """Return the ZFS pool or volume group that a disk belongs to, if any.
 
-    Groups refer to a disk by its path, or by an ID that contains its serial number or WWN.
+    Pools and volume groups list each member disk either by device path, or by an ID that contains
+    the disk's serial number or WWN.
     """
     reader.prefetch(VOLUME_GROUPS, nodes=[node])
     members = {}
@@ -218,7 +222,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGro
 
 
 def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None:
-    """Return Ceph's status, the error from requesting it, or None if no node has Ceph."""
+    """Return Ceph's status, the error if the request failed, or None if no node has Ceph."""
     status = reader.fetch(CEPH_STATUS)
     if isinstance(status, ProxmoxError) and CEPH_NOT_INSTALLED_PATTERN.search(status.detail):
         hosts = reader.fetch_dict(CEPH_HOSTS).get("node") or {}

@@ -1,4 +1,4 @@
-"""Data that guests report themselves: IP addresses and, for VMs, file system usage."""
+"""Fetch data from inside guests: IP addresses and, for VMs, file system usage."""
 
 import re
 from collections.abc import Iterable
@@ -39,7 +39,7 @@ def fetch_addresses(
 def build_addresses_endpoint(
     machine: Machine, timeout: float = DETAIL_TIMEOUT, throttle: bool = False
 ) -> Endpoint[tuple[str, ...]]:
-    """Return the endpoint for a guest's IP addresses."""
+    """Return the API endpoint that lists a guest's IP addresses."""
     resource = "agent/network-get-interfaces" if machine.type == "qemu" else "interfaces"
     path = f"{machine.path}/{resource}"
     return Endpoint(path, timeout=timeout, throttle_per_node=throttle, parse=parse_addresses)
@@ -48,9 +48,10 @@ def build_addresses_endpoint(
 def fetch_machines_with_address(
     reader: ClusterReader, machines: list[Machine], text: str | None
 ) -> tuple[list[Machine], AddressResponses]:
-    """Return the machines that have an IP or MAC address, and the guests' responses.
+    """Find the machines that have the IP or MAC address given in `text`.
 
-    Sends no request if `text` is not an address.
+    Returns the matching machines, and the result of each request for a guest's IP addresses. No
+    request is sent if `text` is not an address.
     """
     ip = parse_ip(text)
     address = ip or parse_mac(text)
@@ -103,14 +104,15 @@ def parse_addresses(interfaces: object) -> tuple[str, ...]:
 
 
 def _parse_agent_rows(data: object) -> list[Row]:
-    """Return the objects in a list from a guest. A guest agent wraps the list in `result`."""
+    """Return the rows of a guest's response, without the guest agent's `result` wrapper."""
     return parse_rows(data.get("result") if isinstance(data, dict) else data)
 
 
 def parse_file_systems(file_systems: object) -> list[FileSystem]:
-    """Return a VM's writable file systems, each device once under its shortest mount point.
+    """Parse a guest agent's get-fsinfo response into the VM's writable file systems.
 
-    File systems without a size, as reported by old guest agents, are omitted.
+    A device with several mount points is listed once, under the shortest path. Old guest agents
+    report no sizes, so their file systems are omitted.
     """
     by_device: dict[str, FileSystem] = {}
     for row in sorted(

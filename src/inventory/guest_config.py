@@ -15,7 +15,7 @@ from ..transport.values import Row, parse_bool, parse_number
 
 
 class VolumeKind(Enum):
-    """What a guest uses a volume for. The value is its label."""
+    """What a guest uses a volume for. Each value is the text that is shown to the user."""
 
     DISK = "disk"
     UNUSED = "unused disk"  # detached, but a snapshot may still need it
@@ -25,7 +25,7 @@ class VolumeKind(Enum):
 
 
 class DeviceKind(Enum):
-    """What a node passes through to a guest. The value is its label."""
+    """The type of a passed-through device. Each value is the text that is shown to the user."""
 
     PCI = "PCI device"
     USB = "USB device"
@@ -67,7 +67,7 @@ MAIN_VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
 
 
 class Volume(NamedTuple):
-    """A machine's disk, ISO or saved memory on a storage."""
+    """A storage volume that a machine uses: a disk, an ISO image or a saved memory state."""
 
     option: str  # Example: scsi0, ide2, rootfs
     name: str  # Example: local:100/vm-100-disk-0.qcow2
@@ -89,13 +89,13 @@ class Device(NamedTuple):
 
     @property
     def label(self) -> str:
-        """The kind and the name. Example: PCI device 0000:01:00.0"""
+        """The device's kind and name, for display. Example: PCI device 0000:01:00.0"""
         words = (self.kind.value, "mapping" if self.is_mapping else "", self.name)
         return " ".join(filter(None, words))
 
 
 class GuestConfig(NamedTuple):
-    """The parts of a machine's configuration that the reports use."""
+    """The settings in a VM's or container's configuration that this server uses."""
 
     volumes: list[Volume]
     devices: list[Device]
@@ -122,9 +122,10 @@ class GuestConfig(NamedTuple):
 def fetch_configs(
     reader: ClusterReader, machines: Iterable[Machine], subject: str = ""
 ) -> dict[int, GuestConfig]:
-    """Fetch the configurations of machines concurrently, by vm_id.
+    """Fetch the machines' configurations concurrently, and return them by vm_id.
 
-    Failed requests are omitted. If `subject` is given, they are listed as not checked under it.
+    A machine is omitted if its request fails. If `subject` is given, each failure is listed under
+    "Not checked" with `subject` as its label.
     """
     responses = reader.fetch_many(
         {machine.vm_id: build_config_endpoint(machine, subject) for machine in machines}
@@ -180,7 +181,7 @@ def parse_config(config: Row) -> GuestConfig:
 
 
 def _parse_lxc_mounts(config: Row) -> list[Device]:
-    """Return the host paths in a container's raw LXC options, which are [key, value] pairs."""
+    """Return the host paths that a container mounts through raw lxc.mount.entry options."""
     devices = []
     for key, value in config.get("lxc") or ():
         path = sanitize(str(value).partition(" ")[0])
@@ -230,7 +231,7 @@ def parse_ip(value: object) -> str | None:
 
 
 def _parse_property(part: str) -> tuple[str, str]:
-    """Split "key=value". The key is empty if there is only a value."""
+    """Split "key=value" into (key, value). Text without "=" is a value with an empty key."""
     key, equals, value = part.partition("=")
     return (key, value) if equals else ("", key)
 

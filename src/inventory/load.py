@@ -41,12 +41,12 @@ NODE_RRD_HOUR: Endpoint[list[RrdRow]] = Endpoint(
 )
 METRICS_PATH = "cluster/metrics/export?history=1&start-time={since}"
 METRICS_WINDOW = 30  # seconds; Proxmox takes a sample every 10 s
-MAX_BUSY_MACHINES = 20  # whose configurations are fetched to find their storages
+MAX_BUSY_MACHINES = 20  # each costs one request for the machine's configuration
 RESTORED_VOLUME_PATTERN = re.compile("new volume ID is '([^:]+):")  # a line in a restore log
 
 
 class Resource(StrEnum):
-    """Something that machines compete for. The values are the keys of `Machine.waits`."""
+    """A node resource that machines compete for. The values are the keys of `Machine.waits`."""
 
     CPU = "CPU"
     MEMORY = "memory"
@@ -54,9 +54,10 @@ class Resource(StrEnum):
 
 
 def fetch_current_usage(reader: ClusterReader) -> dict[Resource, dict[int, float]]:
-    """Return the usage of each running machine, by resource and vm_id.
+    """Return the CPU, memory and disk usage of each running machine, by resource and vm_id.
 
-    CPU is in cores, memory in bytes, and disk in bytes per second on average since the start.
+    CPU usage is in cores, and memory usage is in bytes. Disk usage is in bytes per second, averaged
+    over the machine's uptime.
     """
     usage: dict[Resource, dict[int, float]] = {resource: {} for resource in Resource}
     for row in reader.fetch_list(RESOURCES):
@@ -96,8 +97,10 @@ def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float
 def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample]:
     """Fetch the latest metrics of one node, or of all nodes if `node` is None.
 
-    Without `node-list`, one pveproxy worker queries every node in turn and waits up to 20 s for
-    each node that hangs. A standalone host rejects `node-list`, but has no other node to query.
+    The `node-list` parameter limits the request to one node. Without it, one pveproxy worker
+    queries every node in turn, and waits up to 20 s for each node that hangs.
+
+    A standalone host rejects `node-list`, so the parameter is sent only in a cluster.
     """
     path = METRICS_PATH.format(since=int(reader.now) - METRICS_WINDOW)
     endpoint: Endpoint[MetricsExport] = Endpoint(path, timeout=DETAIL_TIMEOUT)
@@ -112,9 +115,9 @@ def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample
 def fetch_machines_sharing_storage(
     reader: ClusterReader, machines: list[Machine], waiting: Machine, rates: dict[int, float]
 ) -> tuple[list[str], list[Machine]]:
-    """Return the storages of the `waiting` machine, and the busy machines that share them.
+    """Return the storages that the `waiting` machine uses, and the busy machines on those storages.
 
-    A machine is busy if it has a running task or one of the highest disk rates in `rates`.
+    A machine is busy if it has a running task or one of the highest disk I/O rates in `rates`.
     """
     busiest = sorted(rates, key=lambda vm_id: -rates[vm_id])[:MAX_BUSY_MACHINES]
     candidates = [m for m in machines if m.vm_id == waiting.vm_id or m.vm_id in busiest or m.task]
@@ -138,9 +141,10 @@ def fetch_machines_sharing_storage(
 
 
 def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
-    """Return the storages that a running restore writes to, according to its log.
+    """Return the storages that a running restore task writes to, according to the task's log.
 
-    The machine's configuration lists no disks until the restore ends.
+    The log is the only source, because the machine's configuration lists no disks until the restore
+    ends.
     """
     log = Endpoint(f"{restore.path}/log?limit=0", timeout=DETAIL_TIMEOUT, parse=parse_log_lines)
     matches = map(RESTORED_VOLUME_PATTERN.match, reader.fetch_list(log))
@@ -148,9 +152,10 @@ def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
 
 
 def fetch_arc_sizes(reader: ClusterReader, nodes: Iterable[str]) -> dict[str, int | None]:
-    """Return the size of each node's ZFS ARC, or None if it is unknown, as in Proxmox VE 8.
+    """Return the size in bytes of each node's ZFS cache (ARC), or None where it is unknown.
 
-    Proxmox counts the ARC as used memory, although it shrinks when machines need memory.
+    Proxmox counts the ARC as used memory, although the ARC shrinks when machines need memory.
+    Proxmox VE 8 does not report the size.
     """
     responses = reader.fetch_many({node: NODE_RRD_HOUR.for_node(node) for node in nodes})
     return {node: _parse_arc_size(parse_rows(response)) for node, response in responses.items()}

@@ -1,7 +1,7 @@
-"""The list of machines, merged from /cluster/resources and the nodes' own lists.
+"""The list of machines, merged from /cluster/resources and each node's guest lists.
 
-Nodes broadcast their status every 10 s, but the cluster's copy can be five minutes old. A node's
-own list therefore takes precedence.
+Nodes broadcast their status every 10 s, but the data in /cluster/resources can still be five
+minutes old. A node's guest lists therefore take precedence.
 """
 
 from collections.abc import Collection, Iterable
@@ -29,7 +29,11 @@ CREATION_LOCKS = ("clone", "create")  # a restore also uses "create"
 
 
 def fetch_machines(reader: ClusterReader, live_on: Collection[str] = ()) -> list[Machine]:
-    """Return all machines, sorted by vm_id. The nodes in `live_on` are queried directly."""
+    """Return all machines, sorted by vm_id.
+
+    The nodes in `live_on` are queried for the live status of their machines. For other nodes, the
+    status comes from /cluster/resources.
+    """
     resources = {
         int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
     }
@@ -51,9 +55,10 @@ def fetch_machines(reader: ClusterReader, live_on: Collection[str] = ()) -> list
 def fetch_machines_with_tasks(
     reader: ClusterReader, machines: Iterable[Machine], history: TaskHistory
 ) -> list[Machine]:
-    """Return the machines with `task` and `lock_without_task` filled in.
+    """Return the machines with the fields `task` and `lock_without_task` filled in.
 
-    A machine's task is the oldest running one with its ID, or else its node's backup job.
+    `task` is the oldest running task that has the machine's ID. If there is no such task but a
+    backup has locked the machine, `task` is the backup job that is running on the machine's node.
     """
     tasks_by_id = {task.id: task for task in history.running}
     backup_jobs = {t.node: t for t in history.running if t.type == "vzdump" and not t.id}
@@ -90,10 +95,12 @@ def _probe_stale_lock(reader: ClusterReader, machine: Machine, history: TaskHist
 
 
 def build_live_status_endpoint(machine: Machine) -> Endpoint[GuestStatus]:
-    """Return the endpoint for a machine's live status."""
     return Endpoint(f"{machine.path}/status/current", timeout=5.0)
 
 
 def parse_live_status(row: GuestStatus, machine: Machine) -> Machine:
-    """Parse a response of status/current, which lacks the node and the type of the machine."""
+    """Parse a status/current response into an updated Machine.
+
+    The response lacks the node and the guest type, so both are copied from `machine`.
+    """
     return parse_machine(row, {"node": machine.node, "type": machine.type, "vmid": machine.vm_id})

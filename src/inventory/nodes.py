@@ -22,7 +22,10 @@ BOOT_TIME_TOLERANCE = (
 
 
 def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
-    """Return the named nodes. A node's own response overrides the cluster's view of it."""
+    """Return the status of the named nodes.
+
+    Values from nodes/{node}/status take precedence over values from the cluster's node list.
+    """
     reader.prefetch(NODE_STATUS, nodes=names)
     rows = {row["node"]: row for row in reader.fetch_list(RESOURCES) if row["type"] == "node"}
     nodes = []
@@ -47,7 +50,7 @@ def fetch_cluster_members(reader: ClusterReader) -> dict[str, ClusterStatusRow]:
 
 
 def probe_unreachable(reader: ClusterReader, node: str) -> bool:
-    """Return True if a node did not respond. An error from the node counts as a response."""
+    """Return True if a node did not answer its status request. An error response is an answer."""
     error = reader.fetch_error(NODE_STATUS, node) if node in reader.online else None
     return error is not None and (error.lost or error.status == 595)
 
@@ -55,20 +58,20 @@ def probe_unreachable(reader: ClusterReader, node: str) -> bool:
 def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
     """Return True if either pveproxy or pvedaemon does not respond on a node.
 
-    pveproxy serves the node's status, and pvedaemon serves its list of ZFS pools.
+    The request for the node's status tests pveproxy. The request for its ZFS pools tests pvedaemon.
     """
     error = reader.fetch_error(ZFS_POOLS, node)
     return probe_unreachable(reader, node) or bool(error and error.lost)
 
 
 def find_node_shutdown_task(node_tasks: Iterable[Task]) -> Task | None:
-    """Return the most recent node-level task if it is part of a node shutdown."""
+    """Return a node's most recent task if it is the stopall of a node shutdown, otherwise None."""
     last = max(node_tasks, key=lambda task: task.start_time, default=None)
     return last if last and last.type == BULK_STOP_TYPE and last.user == ROOT_USER else None
 
 
 def fetch_startall_task(reader: ClusterReader, history: TaskHistory, node: str) -> Task | None:
-    """Return the task that started a node's machines after its last boot."""
+    """Return the startall task that a node ran after its last boot, or None if none is found."""
     boot_time = reader.fetch_boot_time(node)
     node_tasks = history.node_level_tasks.get(node, ())
     nearby = [task for task in node_tasks if abs(task.start_time - boot_time) < BOOT_TIME_TOLERANCE]

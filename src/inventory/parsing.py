@@ -55,7 +55,10 @@ def _parse_pressure(value: Number | None) -> float | None:
 
 
 def parse_waits(row: GuestStatus) -> dict[str, float]:
-    """Return a guest's significant waits, as fractions of the time, by resource."""
+    """Return the fraction of time that a guest spent waiting for CPU, disk and memory.
+
+    Resources with a negligible wait are omitted.
+    """
     shares = {
         "CPU": _parse_pressure(row.get("pressurecpusome")),
         "disk": _parse_pressure(row.get("pressureiosome")),
@@ -65,10 +68,10 @@ def parse_waits(row: GuestStatus) -> dict[str, float]:
 
 
 def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
-    """Parse a row of /nodes, overlaid with the response of nodes/{node}/status.
+    """Merge a node's row of /nodes with its nodes/{node}/status response, given as `live`.
 
-    The node's own `cpu` and `wait` are 0 until they have been measured, so the `cpu` in /nodes
-    takes precedence.
+    `live` takes precedence except for the CPU usage, because nodes/{node}/status reports 0 for
+    `cpu` and `wait` until the node has measured them.
     """
     live = live or {}
     memory = live.get("memory") or {}
@@ -97,9 +100,9 @@ def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
 def parse_machine(
     live: GuestStatus | None, resource: ResourceRow, is_node_offline: bool = False
 ) -> Machine:
-    """Merge a machine's row from its node, if any, with its row of /cluster/resources.
+    """Merge a machine's row of /cluster/resources with the `live` row from its node, if any.
 
-    If the node is offline, the cluster's row is stale and the status is "unknown".
+    If the node is offline, /cluster/resources is stale, so the machine's status becomes "unknown".
     """
     row = cast(GuestStatus, {**resource, **(live or {})})
     status = "unknown" if is_node_offline else _parse_status(row, resource)
@@ -135,7 +138,7 @@ def parse_machine(
 
 
 def _parse_status(row: GuestStatus, resource: ResourceRow) -> str:
-    """Return the status. A running VM may have a more specific one, such as paused or io-error."""
+    """Return a machine's status. For a running VM, prefer QEMU's state, such as "paused"."""
     status = row.get("status") or "unknown"
     detailed_status = row.get("qmpstatus") or resource.get("status")
     if status == "running" and detailed_status not in (None, "stopped", "unknown"):
@@ -144,9 +147,13 @@ def _parse_status(row: GuestStatus, resource: ResourceRow) -> str:
 
 
 def _parse_memory_used(row: GuestStatus, resource: ResourceRow) -> int | None:
-    """Return the guest's memory usage. For a VM, the cluster's value is more accurate."""
+    """Return a guest's memory usage in bytes, or None if it is unknown.
+
+    For a VM, the value in /cluster/resources is preferred, because it is more accurate than the
+    value from the node.
+    """
     source = resource if row["type"] == "qemu" and resource.get("mem") else row
-    # If the two are equal, Proxmox VE 9 knows only the memory usage of the QEMU process.
+    # If `mem` equals `memhost`, Proxmox VE 9 knows only the memory usage of the QEMU process.
     return None if source.get("mem") == source.get("memhost") else parse_size(source.get("mem"))
 
 
@@ -176,7 +183,10 @@ def parse_storage(node: str, row: StorageRow) -> Storage:
 
 
 def parse_storage_resource(row: ResourceRow) -> Storage:
-    """Parse a storage row of /cluster/resources. It may be stale, so `active` stays unknown."""
+    """Parse a storage row of /cluster/resources.
+
+    `Storage.active` is left as None, because the status in the row may be stale.
+    """
     total = parse_int(row.get("maxdisk")) if row.get("status") == "available" else None
     return Storage(
         storage=str(row["storage"]),

@@ -14,10 +14,10 @@ def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[str]]:
 
 
 def parse_pending_changes(data: object) -> list[str]:
-    """Describe each pending change. Example: memory from "128" to "256".
+    """Describe each pending configuration change. Example: memory from "128" to "256".
 
-    Each row has an option's `key` and current `value`, and either its `pending` value or `delete`
-    if it is about to change.
+    Each row of the response has an option's `key` and current `value`. An option that will change
+    also has either a `pending` value or a `delete` flag.
     """
     changes = []
     for row in parse_rows(data):

@@ -1,4 +1,4 @@
-"""The effects of rebooting a node on its machines, on HA and on quorum."""
+"""Predict how rebooting a node would affect its machines, HA and the cluster's quorum."""
 
 import re
 from collections.abc import Collection, Iterable
@@ -70,7 +70,7 @@ GuestConfigs = dict[int, GuestConfig]  # by vm_id
 
 
 class RebootOutcome(Enum):
-    """What a reboot of its node does to a machine that HA does not manage."""
+    """What would happen to a machine if its node were rebooted."""
 
     IS_LOCKED = auto()  # the node does not start a locked machine
     LACKS_STORAGE = auto()  # a storage that it needs is unavailable
@@ -91,7 +91,7 @@ OUTCOME_BY_RUNNING_AND_ONBOOT = {  # None means that `onboot` is unknown
 
 
 class NodeDependencies(NamedTuple):
-    """What ties a machine to its node."""
+    """The passed-through devices and local ISO images that tie a machine to its node."""
 
     devices: tuple[Device, ...]
     iso_storages: tuple[str, ...]  # the local storage of each ISO in its drives
@@ -109,7 +109,11 @@ def fetch_predicted_reboot_outcomes(
     history: TaskHistory,
     configs: GuestConfigs,
 ) -> tuple[dict[RebootOutcome, list[Machine]], list[str]]:
-    """Group a node's machines by outcome, and return the missing storages that block a start."""
+    """Predict what would happen to each machine if its node were rebooted.
+
+    Returns the machines grouped by outcome, and the names of the unavailable storages that would
+    prevent machines from starting.
+    """
     missing = _fetch_missing_storages(reader, node, configs)
     outcomes: dict[RebootOutcome, list[Machine]] = {outcome: [] for outcome in RebootOutcome}
     for machine in machines:
@@ -134,7 +138,7 @@ def fetch_predicted_reboot_outcomes(
 def _fetch_missing_storages(
     reader: ClusterReader, node: str, configs: GuestConfigs
 ) -> dict[int, set[str]]:
-    """Return the storages that each machine needs but its node cannot use, by vm_id."""
+    """Return the storages that each machine needs but that are unavailable on `node`, by vm_id."""
     storages = [s for s in fetch_node_storages(reader, [node]) if s.nodes[0] == node]
     usable = {storage.storage for storage in storages if storage.active is not False}
     inactive = {storage.storage for storage in storages if storage.active is False}
@@ -169,7 +173,7 @@ def fetch_node_dependencies(
 
 
 def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
-    """Return the quorum votes that remain without a node, the node's votes, and the total."""
+    """Return the quorum votes as (votes left if `node` goes down, votes of `node`, total votes)."""
     votes = {
         row["node"]: parse_int(row.get("quorum_votes", 1)) or 0
         for row in reader.fetch_list(COROSYNC_NODES)
@@ -185,7 +189,7 @@ def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]
 
 
 def fetch_nodes_in_maintenance(reader: ClusterReader) -> list[str]:
-    """Return the nodes in HA maintenance."""
+    """Return the names of the nodes that are in HA maintenance mode."""
     rows = [row for row in reader.fetch_list(RESOURCES) if row["type"] == "node"]
     return sorted(row["node"] for row in rows if row.get("hastate") == "maintenance")
 

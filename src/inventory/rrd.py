@@ -1,4 +1,4 @@
-"""The fields that we read from Proxmox's RRD data."""
+"""The type of a row in Proxmox's RRD data (historical metrics)."""
 
 from typing import TypedDict
 

@@ -1,7 +1,7 @@
-"""When and why machines stopped.
+"""Determine when and why machines stopped.
 
-Proxmox records a task for each requested stop. Without such a task, the time is inferred from the
-RRD data.
+Proxmox records a task for each requested stop. If a machine stopped without a task, the stop time
+is estimated from the machine's RRD data.
 """
 
 import math
@@ -32,7 +32,7 @@ NODE_RRD_DAY_MAX: Endpoint[list[RrdRow]] = Endpoint(
 
 
 class LastRun(NamedTuple):
-    """The last run of a stopped machine, according to the task history."""
+    """The task history of a stopped machine since it was last started."""
 
     machine: Machine
     node: str  # where it ran
@@ -43,7 +43,7 @@ class LastRun(NamedTuple):
 
 
 class StopWindow(NamedTuple):
-    """The time at which a run ended, estimated from RRD data, in seconds since 1970."""
+    """An estimate of when a machine stopped, with lower and upper bounds, in Unix time."""
 
     time: int
     earliest: int
@@ -64,7 +64,7 @@ class StopCause(Enum):
 
 
 class StopInfo(NamedTuple):
-    """What ended a run. Times are in seconds since 1970, and 0 means unknown."""
+    """When and why a machine stopped. Times are in Unix time, and 0 means unknown."""
 
     cause: StopCause = StopCause.UNKNOWN
     time: int = 0
@@ -75,13 +75,13 @@ class StopInfo(NamedTuple):
 
     @property
     def is_time_estimated(self) -> bool:
-        """True if the time comes from RRD data rather than from a task."""
+        """True if the stop time was estimated from RRD data rather than taken from a task."""
         is_by_task = self.cause in (StopCause.BY_TASK, StopCause.IN_BULK)
         return not (is_by_task and self.task and self.task.succeeded)
 
     @property
     def was_intended(self) -> bool:
-        """True unless the evidence shows that the machine was meant to keep running."""
+        """False if the machine is known to have stopped unintentionally, otherwise True."""
         if self.cause is StopCause.NO_STOP_TASK:  # the guest may have shut down after a timeout
             return bool(self.task and self.task.operation is Operation.SHUTDOWN)
         if self.cause is StopCause.IN_BULK:
@@ -96,7 +96,7 @@ class StopInfo(NamedTuple):
 def fetch_last_runs(
     reader: ClusterReader, history: TaskHistory, machines: Iterable[Machine]
 ) -> list[LastRun]:
-    """Return the last run of each stopped machine."""
+    """Return each stopped machine's last start task, with the tasks that came after it."""
     is_history_complete = history.is_complete(reader.nodes)
     boot_times: dict[str, float] = {}
     runs = []
@@ -128,7 +128,11 @@ def fetch_last_runs(
 def fetch_stops(
     reader: ClusterReader, runs: list[LastRun], timeframes: Collection[str]
 ) -> dict[int, StopInfo]:
-    """Return what stopped each machine, by vm_id. `timeframes` limits the RRD data to fetch."""
+    """Return when and why each machine stopped, by vm_id.
+
+    `timeframes` names the RRD timeframes, such as "day", that may be fetched to estimate a stop
+    time.
+    """
     stops = {run.machine.vm_id: _fetch_stop_info_from_tasks(reader, run) for run in runs}
     uncertain_runs = [run for run in runs if not stops[run.machine.vm_id].is_certain]
     windows = fetch_stop_windows(reader, uncertain_runs, timeframes)
@@ -145,7 +149,11 @@ def fetch_stops(
 
 
 def _fetch_stop_info_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo:
-    """Return the first successful stop after the last start. Later ones may have been no-ops."""
+    """Determine from the task history alone when and why a machine stopped.
+
+    The first successful stop task after the last start is taken as the cause, because later stop
+    tasks may have run on a machine that was already stopped.
+    """
     if run.start_task and run.start_task.operation in IDENTITY_CHANGES:
         is_restore = run.start_task.operation is Operation.RESTORE
         return StopInfo(StopCause.RESTORED if is_restore else StopCause.NEVER_RAN)
@@ -171,9 +179,10 @@ def _fetch_stop_info_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo
 
 
 def _rank_stop_tasks(run: LastRun) -> list[Task]:
-    """Return the tasks that may have ended a run, the most likely one first.
+    """Return the tasks that may have stopped a machine, the most likely task first.
 
-    A rollback may resume the machine from saved memory, so the stops after it take precedence.
+    A snapshot rollback may leave the machine running if the snapshot includes memory. Stop tasks
+    that came after the last rollback are therefore ranked first.
     """
     stops = [task for task in run.later_tasks if task.type in STOP_TYPES and task.succeeded]
     rollback_indexes = [i for i, task in enumerate(stops) if task.operation is Operation.ROLLBACK]
@@ -185,7 +194,7 @@ def _rank_stop_tasks(run: LastRun) -> list[Task]:
 def _fetch_stop_info_without_task(
     reader: ClusterReader, run: LastRun, window: StopWindow | None
 ) -> StopInfo:
-    """Work out why a machine is stopped when no successful stop task explains it."""
+    """Determine why a machine is stopped although no successful stop task explains it."""
     time = window.time if window else 0
     next_boot = (
         math.inf if run.node_boot_time == math.inf else _find_node_boot_after_stop(run, window)
@@ -226,9 +235,9 @@ def _fetch_stop_info_without_task(
 
 
 def _fetch_node_memory_ratio(reader: ClusterReader, node: str, time: int) -> float:
-    """Return the fraction of a node's memory in use around a time, excluding the ZFS ARC.
+    """Return the fraction of a node's memory that was in use at `time`, excluding the ZFS ARC.
 
-    Returns 0 if that is unknown. Proxmox VE 8 does not record the size of the ARC.
+    Returns 0 if the fraction is unknown, as on Proxmox VE 8, which does not record the ARC size.
     """
     ratios = [
         (row["memused"] - row["arcsize"]) / row["memtotal"]
@@ -241,15 +250,16 @@ def _fetch_node_memory_ratio(reader: ClusterReader, node: str, time: int) -> flo
 def _fetch_backup_that_stopped(
     reader: ClusterReader, tasks: Iterable[Task], machine: Machine
 ) -> Task | None:
-    """Return the backup among `tasks` that shut the machine down, if any."""
+    """Return the backup task in `tasks` that shut the machine down, if any."""
     logs = fetch_vzdump_logs(reader, [task for task in tasks if task.type == "vzdump"])
     return next((task for task, log in logs.items() if machine.vm_id in log.stopped_ids), None)
 
 
 def _find_node_boot_after_stop(run: LastRun, window: StopWindow | None) -> float:
-    """Return the time of a node boot that directly followed the end of a run, or 0.
+    """Return the time at which the node booted right after the machine stopped, or 0 if it did not.
 
-    The node may have booted again since. Each earlier boot left a "startall" task.
+    The node may have booted several times since the stop. The times of the earlier boots are taken
+    from their startall tasks.
     """
     if not window:
         return 0
@@ -265,9 +275,10 @@ def _find_node_boot_after_stop(run: LastRun, window: StopWindow | None) -> float
 def fetch_stop_windows(
     reader: ClusterReader, runs: list[LastRun], timeframes: Collection[str]
 ) -> dict[int, StopWindow | None]:
-    """Estimate from RRD data when each run ended, by vm_id.
+    """Estimate from RRD data when each machine stopped, by vm_id.
 
-    Runs without RRD data are omitted. None means that the request failed.
+    A machine is omitted if its RRD data does not show the stop. The value is None if the request
+    failed.
     """
     windows: dict[int, StopWindow | None] = {}
     for timeframe in timeframes:
@@ -292,13 +303,16 @@ def fetch_stop_windows(
             elif isinstance(response, ProxmoxError) and "No such file" not in response.detail:
                 reader.gaps.add("machine stop times", response, run.machine.node)
                 windows[run.machine.vm_id] = None
-        # Try the next timeframe only for the runs that ended before this one begins.
+        # Try the next timeframe only for the runs that ended before this timeframe begins.
         runs = [run for run in runs if responses[run.machine.vm_id] is None]
     return windows
 
 
 def _parse_stop_window(run: LastRun, now: float, data: object) -> StopWindow | None:
-    """Find the end of a run in a machine's RRD data. Returns None if it ended before the data."""
+    """Estimate from a machine's RRD data when the machine stopped.
+
+    Returns None if the machine was not running at any time that the data covers.
+    """
     rows: list[RrdRow] = parse_rows(data)
     if len(rows) < 2:
         return None
@@ -334,7 +348,8 @@ def fetch_ha_restart_times(
 ) -> list[int]:
     """Return the times at which HA restarted a machine in the last 24 hours.
 
-    A start counts as a restart if no stop task or node boot came after the previous start.
+    A start task counts as an HA restart if neither a stop task nor a node boot lies between it and
+    the previous start task.
     """
     tasks = [task for task in history.since_creation(str(machine.vm_id)) if task.succeeded]
     starts = [task for task in tasks if task.type in ("qmstart", "vzstart")]

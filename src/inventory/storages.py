@@ -33,10 +33,11 @@ STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 
 
 def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
-    """Return every storage once per node that it is enabled on.
+    """Return one Storage for each combination of a node and a storage that is enabled on it.
 
-    The given nodes are queried directly; everything else comes from /cluster/resources. That list
-    shows a lost storage as available for five more minutes, so `active` is then unknown.
+    The given `nodes` are queried directly. The data for other nodes comes from /cluster/resources,
+    which still shows a storage as available for five minutes after it is lost. An "available"
+    status from that source therefore leaves `Storage.active` as None.
     """
     live_rows = {
         (node, str(row["storage"])): row
@@ -70,7 +71,7 @@ def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
 def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
     """Return each shared storage once, and each local storage once per node.
 
-    The nodes on which a shared storage is active come first in its `nodes`.
+    For a shared storage, `Storage.nodes` first lists the nodes on which the storage is active.
     """
     storages = fetch_node_storages(reader, nodes)
     groups: dict[tuple[str, str], list[Storage]] = {}
@@ -87,7 +88,7 @@ def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list
 
 
 def fetch_storages_with_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
-    """Return the storages with `full_in_days` and `usage_trend`, from a week of RRD data."""
+    """Return the storages with `full_in_days` and `usage_trend` set from a week of RRD data."""
     endpoints: dict[int, Endpoint[list[RrdRow]]] = {
         index: Endpoint(
             STORAGE_RRD_PATH.format(node=storage.nodes[0], storage=storage.storage),
@@ -114,7 +115,10 @@ def fetch_storages_with_forecasts(reader: ClusterReader, storages: list[Storage]
 
 
 def _classify_usage_trend(history: list[RrdRow], total: int) -> str:
-    """Classify the net change in usage as steady, falling or irregular, or return "unknown"."""
+    """Classify a storage's usage history as "steady", "falling", "irregular" or "unknown".
+
+    This function is only for storages that have no forecast, so any growth counts as irregular.
+    """
     samples = _parse_usage_samples(history)
     if not samples or samples[-1][0] - samples[0][0] < DAY:
         return "unknown"
@@ -125,7 +129,7 @@ def _classify_usage_trend(history: list[RrdRow], total: int) -> str:
 
 
 def _parse_usage_samples(history: list[RrdRow]) -> list[tuple[float, float]]:
-    """Return (time, bytes used) for each row that has both."""
+    """Return (time, bytes used) for each RRD row, skipping rows that lack either value."""
     samples = []
     for row in history:
         time = parse_number(row.get("time"))
@@ -136,9 +140,10 @@ def _parse_usage_samples(history: list[RrdRow]) -> list[tuple[float, float]]:
 
 
 def forecast_days_left(history: list[RrdRow], free: float) -> int | None:
-    """Return the days until `free` bytes are used up, at the fastest steady recent growth rate.
+    """Estimate in how many days a storage will have used up its `free` bytes.
 
-    Returns None if the growth was not steady, or if the space lasts for more than a year.
+    The growth rate is measured over the last day and the last six days, and the higher rate is
+    used. Returns None if the growth was not steady, or if the space will last for more than a year.
     """
     samples = _parse_usage_samples(history)
     rate = max(_calculate_steady_growth_rate(samples, days) for days in TREND_DAYS)
@@ -146,10 +151,10 @@ def forecast_days_left(history: list[RrdRow], free: float) -> int | None:
 
 
 def _calculate_steady_growth_rate(samples: list[tuple[float, float]], days: int) -> float:
-    """Return the growth in bytes per day over the last `days`, or 0 if it was not steady.
+    """Return a storage's growth in bytes per day over the last `days`, or 0 if it was not steady.
 
-    Growth is steady if 20% to 80% of it had happened by the midpoint. That excludes one-off jumps
-    such as a new disk.
+    Growth is steady if 20% to 80% of it happened in the first half of the period. This test
+    excludes one-off jumps, such as the creation of a disk.
     """
     end = samples[-1][0] if samples else 0
     times = (end - days * DAY, end - days * DAY / 2, end)
@@ -163,7 +168,7 @@ def _calculate_steady_growth_rate(samples: list[tuple[float, float]], days: int)
 
 
 def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]:
-    """Group the storages that share a file system, judging by their size and usage."""
+    """Group the storages that appear to share a file system: same nodes, size and usage."""
     groups: dict[tuple[object, ...], list[Storage]] = {}
     for storage in storages:
         key = (*storage.nodes, storage.total, round(storage.fullness, 2))

@@ -1,4 +1,4 @@
-"""Which storages are on the same ZFS pool, and therefore each report that pool's free space."""
+"""Find the storages that are on the same ZFS pool and therefore share their free space."""
 
 from dataclasses import replace
 from typing import TypedDict
@@ -24,10 +24,11 @@ STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint("storage", timeout=DET
 
 
 def fetch_shared_free_space(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
-    """Return the storages with `shares_free_space_with` filled in.
+    """Return the storages with the field `shares_free_space_with` filled in.
 
-    The configuration names the pool of a ZFS storage, but not that of a directory. A directory is
-    assigned to the only pool on its node that has the same free space.
+    The storage configuration names the pool of a ZFS storage, but not the pool of a directory
+    storage. A directory storage is assumed to be on a pool if exactly one pool on its node has the
+    same amount of free space.
     """
     candidates = [
         s for s in storages if s.type in ("zfspool", "dir") and s.available and not s.shared

@@ -19,7 +19,10 @@ from .wording import inflect
 
 
 class VolumeTree(TypedDict, total=False):
-    """A node of a job's included_volumes. The root has guests as children, a guest has volumes."""
+    """An entry in the tree that a backup job's included_volumes endpoint returns.
+
+    The children of the root are guests, and the children of a guest are its volumes.
+    """
 
     id: int | str  # 100 for a guest, 100:scsi0 for a volume
     name: str
@@ -43,7 +46,7 @@ def check_backup_jobs(
 
 
 def _check_job_storages(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
-    """Report the jobs whose storage was renamed, removed or disabled."""
+    """Report the backup jobs whose storage was renamed, removed or disabled."""
     reader = context.reader
     rows = reader.fetch_list(CLUSTER_STORAGE)
     storages = {row["storage"] for row in rows if row["type"] == "storage"}
@@ -63,7 +66,7 @@ def _check_job_storages(context: RuleContext, jobs: list[BackupJob]) -> Iterator
 def _check_machines_without_job(
     jobs: list[BackupJob], machines: list[Machine]
 ) -> Iterator[Finding]:
-    """Report the machines that none of the jobs backs up."""
+    """Report the machines that none of the given backup jobs includes."""
     covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
     if uncovered := [machine for machine in machines if machine.vm_id not in covered_ids]:
         names = join_truncated(machine.short for machine in uncovered)
@@ -73,7 +76,7 @@ def _check_machines_without_job(
 
 
 def _check_included_volumes(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
-    """Report the excluded disks and mount points, and jobs for a deleted pool or machine."""
+    """Report excluded volumes, and backup jobs that refer to a deleted pool or machine."""
     reader = context.reader
     endpoints = {job.name: _build_included_volumes_endpoint(job) for job in jobs}
     excluded: dict[str, int] = {}  # a dict, because several jobs may exclude the same volume
@@ -119,7 +122,7 @@ def _format_guest(guest: VolumeTree) -> str:
 
 
 def _parse_excluded_volumes(guest: VolumeTree) -> Iterator[str]:
-    """Yield the options of the volumes that a backup skips. Examples: scsi1, mp0."""
+    """Yield the name of each guest volume that is excluded from backups. Example: scsi1."""
     for volume in parse_rows(guest.get("children")):
         option = sanitize(volume.get("id")).partition(":")[2]
         # An EFI disk is excluded only if the VM has no UEFI firmware that would use it.

@@ -1,7 +1,7 @@
 """Decide whether the last backup of each machine succeeded, failed or was missed.
 
-Jobs with the same storage are judged together: any good backup on that storage counts, whether a
-job or a person started it.
+Backups are evaluated per storage, not per job. Any successful backup to a storage counts, whether
+it was scheduled or manual.
 """
 
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ JOB_START_TOLERANCE = 2 * MINUTE
 
 
 class BackupOutcome(NamedTuple):
-    """The last backup of a machine to one storage."""
+    """The result of a machine's last backup to one storage."""
 
     machine: Machine
     storage: str  # empty if the task failed before it logged its storage
@@ -34,7 +34,7 @@ class BackupOutcome(NamedTuple):
 
 
 def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
-    """Map each machine and storage to the enabled job that was due most recently."""
+    """For each machine and backup storage, find the enabled job that was due most recently."""
     return {
         (machine.vm_id, job.storage): (job, machine)
         for job in sorted(jobs, key=lambda job: job.last_due)
@@ -46,7 +46,11 @@ def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
 def fetch_backup_outcome(
     context: RuleContext, job: BackupJob, machine: Machine, logs: list[BackupLog]
 ) -> BackupOutcome | None:
-    """Return a machine's last backup by a job, or None if a newer one may exist unseen."""
+    """Return the outcome of a machine's last backup to the job's storage.
+
+    Returns None if the outcome is unknown, for example because a backup is still running or a
+    node's task list is unavailable.
+    """
     results = get_backup_results(logs, machine.vm_id, job.storage)
     last = results[0] if results else NO_BACKUP
     last_good_time = find_last_good_backup(results).end_time
@@ -67,7 +71,10 @@ def fetch_backup_outcome(
 
 
 def _can_see_tasks_of_all_nodes(context: RuleContext) -> bool:
-    """Return True if every node's tasks are known: a machine's former node may have its backup."""
+    """Return True if the task list of every node is available.
+
+    All nodes matter, because a machine may have been backed up on another node before it migrated.
+    """
     return context.can_see_tasks and context.reader.nodes.keys() <= context.history.indexes.keys()
 
 
@@ -78,7 +85,11 @@ def _find_unfinished_run(
     logs: list[BackupLog],
     last: BackupResult,
 ) -> BackupLog | None:
-    """Return the log of the job's latest run if that should have reached the machine by its end."""
+    """Return the log of the job's latest run if that run still owes the machine a backup.
+
+    Returns None if the machine has a backup result since the job was due, or may have been created
+    after the run.
+    """
     if last.end_time >= job.last_due:
         return None
     run = next((log for log in logs if _is_unfinished_run(log, job, machine)), None)
@@ -92,7 +103,10 @@ def _find_unfinished_run(
 
 
 def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:
-    """Return True for a task of the job's latest run that failed, is running or is unreadable."""
+    """Return True if a log is from the job's latest run and does not show a successful end.
+
+    The task may have failed or still be running, or the request for the log may have failed.
+    """
     delay = log.task.start_time - job.last_due
     return (
         delay >= 0
@@ -105,9 +119,9 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
 
 
 def _may_be_new_clone(context: RuleContext, machine: Machine, since: float) -> bool:
-    """Return True if the machine may be a clone that was created after `since`.
+    """Return True if the machine may have been created by cloning after the time `since`.
 
-    This cannot be known for certain, because a clone task has the ID of the source machine.
+    The answer is a guess, because Proxmox records a clone task under the ID of the source machine.
     """
     if any(task.start_time < since for task in context.history.for_id(str(machine.vm_id))):
         return False
@@ -117,7 +131,10 @@ def _may_be_new_clone(context: RuleContext, machine: Machine, since: float) -> b
 def find_failed_outcomes(
     machines: list[Machine], logs: list[BackupLog], since: float
 ) -> Iterator[BackupOutcome]:
-    """Yield each machine's last backups that failed after `since`, including manual backups."""
+    """Yield each machine's last backup to each storage, if that backup failed after `since`.
+
+    Manual backups are included.
+    """
     for machine in machines:
         machine_logs = [log for log in logs if machine.vm_id in log.results]
         for storage in sorted({log.storage for log in machine_logs}):
@@ -131,9 +148,10 @@ def find_failed_outcomes(
 
 
 def find_failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:
-    """Yield the last task for each node and storage if the task itself failed after `since`.
+    """Yield the logs of backup tasks that failed as a whole after the time `since`.
 
-    For example, a hook script failed after good backups, or the storage was unreachable.
+    Only the last task for each node and storage is considered. A task fails as a whole if, for
+    example, a hook script fails or the storage is unreachable.
     """
     last_by_storage = {(log.task.node, log.storage, log.task.id): log for log in reversed(logs)}
     last_jobs = {log.task.node: log for log in reversed(logs) if not log.task.id}

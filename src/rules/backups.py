@@ -42,7 +42,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     due = find_due_backups(jobs)
     logs = fetch_backup_logs(context.reader, context.history, context.machines, due)
     for finding in check_running_backups(context, jobs, logs):
-        # A list of a few machines mentions a running backup only if one of them holds it up.
+        # list_machines mentions a running backup only if it is slow or stuck on a listed machine.
         if context.is_cluster_wide or (finding.vm_ids and finding.severity is not Severity.OK):
             yield finding
     yield from _check_last_backups(context, due, logs)
@@ -54,14 +54,14 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
 def _check_last_backups(
     context: RuleContext, due: DueBackups, logs: list[BackupLog]
 ) -> Iterator[Finding]:
-    """Report the failed and missed backups, then count the good ones for each storage."""
+    """Report failed and missed backups, and the number of successful backups on each storage."""
     times = context.reader.times
     outcomes = [
         outcome
         for job, machine in due.values()
         if (outcome := fetch_backup_outcome(context, job, machine, logs))
     ]
-    # A list of a few machines shows their failed backups however old they are.
+    # list_machines shows the failed backups of the listed machines, however old they are.
     since = times.now - DAY if context.is_cluster_wide else 0
     problems = [outcome for outcome in outcomes if outcome.is_problem]
     problems += find_failed_outcomes(context.machines, logs, since)
@@ -76,7 +76,7 @@ def _check_last_backups(
 
 
 def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
-    """Group the outcomes that one sentence can describe, dropping duplicates."""
+    """Group failed and missed backups by storage and cause, so that each group is one finding."""
     groups: dict[tuple[object, ...], dict[int, BackupOutcome]] = defaultdict(dict)
     for outcome in problems:
         vm_id, last = outcome.machine.vm_id, outcome.last
@@ -122,7 +122,7 @@ def _build_failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
 def _summarize_outcomes(
     context: RuleContext, outcomes: list[BackupOutcome], due: DueBackups
 ) -> Iterator[Finding]:
-    """Count the machines with a good backup on each storage, and name those with none yet."""
+    """Report for each storage how many machines are backed up, and which have no backup yet."""
     good: dict[str, list[BackupOutcome]] = defaultdict(list)
     never: dict[str, list[BackupOutcome]] = defaultdict(list)
     for outcome in outcomes:
@@ -149,7 +149,7 @@ def _summarize_outcomes(
 def _describe_outdated_counts(
     context: RuleContext, storage: str, outcomes: list[BackupOutcome], due: DueBackups
 ) -> str:
-    """Count the machines that lack a current backup on a storage. Example: 1 failed, 2 missed."""
+    """Count the machines without a current backup on a storage. Example: 1 failed, 2 missed."""
     outcomes_by_id = {o.machine.vm_id: o for o in outcomes if o.storage == storage}
     counts: Counter[str] = Counter()
     for (vm_id, due_storage), (_, machine) in due.items():
@@ -175,7 +175,10 @@ def _build_outcome_finding(severity: Severity, text: str, group: list[BackupOutc
 def _check_unscheduled_backups(
     machines: list[Machine], logs: list[BackupLog], times: TimeFormatter
 ) -> Iterator[Finding]:
-    """Count the last week's backups where no job exists, as when a script runs vzdump."""
+    """Report how many machines were backed up in the last week without a backup job.
+
+    For example, a script may run vzdump directly.
+    """
     end_times, without_backup = [], []
     for machine in machines:
         end_time = find_last_good_backup(get_backup_results(logs, machine.vm_id)).end_time

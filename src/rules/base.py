@@ -1,4 +1,4 @@
-"""The types of rules and their findings."""
+"""The data types for health checks: Rule, Finding, Severity and Topic."""
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from enum import Enum, IntEnum, auto
@@ -10,12 +10,12 @@ from .context import RuleContext
 
 
 class Severity(IntEnum):
-    """How serious a finding is. Lists show the lowest value first."""
+    """How serious a finding is. A lower value is more serious and is listed first."""
 
     CRITICAL = 0  # nodes or machines are down, or HA does not protect them
     WARNING = 1  # something has failed, is full, or will soon cause harm
     NOTICE = 2  # the problem can wait, or may be intentional
-    INFO = 3  # not a problem, but worth a mention in the overview
+    INFO = 3  # not a problem, but worth a mention in list_infrastructure
     OK = 4  # something that administrators ask about was checked and is healthy
 
 
@@ -37,26 +37,26 @@ class Topic(Enum):
 
 
 class Finding(NamedTuple):
-    """One result of a rule: its text, and the machines, nodes and storages that it is about."""
+    """One result of a health check, with the machines, nodes and storages that it concerns."""
 
     severity: Severity
     text: str
     vm_ids: Sequence[int] = ()
     nodes: Sequence[str] = ()
     storages: Sequence[str] = ()
-    topic: Topic | None = None  # the runner copies it from the rule
+    topic: Topic | None = None  # filled in by `run_rules`
 
 
 def build_machine_finding(
     severity: Severity, text: str, machines: Collection[Machine], storages: Sequence[str] = ()
 ) -> Finding:
-    """Return a finding about these machines and the nodes that they are on."""
+    """Return a finding that concerns the given machines and their nodes."""
     vm_ids = [machine.vm_id for machine in machines]
     return Finding(severity, text, vm_ids, sorted({machine.node for machine in machines}), storages)
 
 
 class Rule(NamedTuple):
-    """A check for one kind of problem."""
+    """A health check for one kind of problem."""
 
     topic: Topic
     subject: str  # listed as not checked if `check` raises an exception

@@ -1,4 +1,4 @@
-"""The nodes and machines that the rules of one call examine."""
+"""The input that all health check rules share during one tool call."""
 
 from collections.abc import Collection
 from threading import RLock
@@ -14,10 +14,10 @@ from ..transport.reader import ClusterReader
 
 
 class RuleContext:
-    """The nodes and machines in scope for one call. Rules must not query or report on others.
+    """The nodes and machines that the rules examine during one tool call.
 
-    The history and the machines are fetched when the first rule needs them, so that a rule that
-    needs neither does not wait for them.
+    A rule must not query or report on any other node or machine. The task history and the machine
+    list are fetched on first use, so a rule waits only for the data that it needs.
     """
 
     def __init__(
@@ -29,10 +29,10 @@ class RuleContext:
         history: TaskHistory | None = None,
         full_history_nodes: Collection[str] = (),
     ) -> None:
-        """Without `selected_machines`, the call covers the whole cluster.
+        """Create a context for `selected_machines`, or for the whole cluster if that is None.
 
-        Pass `history` if it has already been fetched. Otherwise it is fetched on demand, with the
-        full task lists of `full_history_nodes`.
+        Pass `history` if the task history has already been fetched. Otherwise the history is
+        fetched on first use, and includes the full task list of each node in `full_history_nodes`.
         """
         self.reader = reader
         self.node_names = node_names
@@ -44,11 +44,12 @@ class RuleContext:
 
     @property
     def is_cluster_wide(self) -> bool:
-        """True if the call covers the whole cluster rather than selected machines."""
+        """True if the rules examine the whole cluster rather than selected machines."""
         return self.selected_machines is None
 
     @property
     def online(self) -> list[str]:
+        """The names of the examined nodes that are online."""
         return sorted(set(self.node_names) - self.reader.offline)
 
     @property
@@ -79,11 +80,17 @@ class RuleContext:
 
     @property
     def can_see_tasks(self) -> bool:
-        """True if the token may list tasks. Otherwise Proxmox returns an empty list, no error."""
+        """True if the token has the privilege to list tasks.
+
+        Without the privilege, Proxmox returns an empty task list instead of an error.
+        """
         return not missing_privileges(self.reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
 
     def covers(self, vm_id: object) -> bool:
-        """Return True if `vm_id` is in scope. A cluster-wide call includes deleted machines."""
+        """Return True if the rules should report on the machine with this ID.
+
+        A cluster-wide context covers every ID, including the IDs of deleted machines.
+        """
         if self.is_cluster_wide:
             return True
         return any(str(machine.vm_id) == str(vm_id) for machine in self.machines)

@@ -62,7 +62,7 @@ SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
 
 
 def check_disk_health(context: RuleContext) -> Iterator[Finding]:
-    """Report the disks that are failing or worn out, and what is stored on them."""
+    """Report each failing or worn-out physical disk, with the storages and machines that use it."""
     failing: dict[object, tuple[Disk, DiskRow]] = {}
     for node, row in context.reader.fetch_node_rows(DISK_HEALTH, context.online):
         disk = parse_disk(node, row)
@@ -89,7 +89,7 @@ def _describe_disk_problem(disk: Disk) -> str:
 
 
 def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> str:
-    """Name the pool, storages and machines on a disk, or return "" if it is unused.
+    """Name the pool, storages and machines that use a disk. Return "" for an unused disk.
 
     Example: ZFS pool "tank", which holds storage "fast" with VM 100 (db), CT 201 (web)
     """
@@ -119,7 +119,7 @@ def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> st
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
-    """Report the ZFS pools that have lost disks or have damaged files, or that all are healthy."""
+    """Report ZFS pools with failed disks or damaged files, or confirm that all are healthy."""
     reader = context.reader
     pools = fetch_zfs_pools(reader, context.online)
     is_healthy = all(isinstance(pool.details, dict) for pool in pools)
@@ -166,7 +166,10 @@ def _describe_device_problem(device: DeviceTree) -> str:
 
 
 def check_thin_pool_metadata(context: RuleContext) -> Iterator[Finding]:
-    """Report thin pools whose metadata is nearly full. Storage usage does not show this."""
+    """Report LVM thin pools whose metadata is nearly full.
+
+    The usage that Proxmox reports for a storage does not include the metadata.
+    """
     for node, pool in context.reader.fetch_node_rows(THIN_POOLS, context.online):
         used = parse_number(pool.get("metadata_used"))
         usage = share(used, parse_number(pool.get("metadata_size")))
@@ -180,7 +183,7 @@ def check_thin_pool_metadata(context: RuleContext) -> Iterator[Finding]:
 
 
 def check_multipath(context: RuleContext) -> Iterator[Finding]:
-    """Report the SAN LUNs that have lost paths. Without any path, their storage is unavailable."""
+    """Report the SAN LUNs that have lost some or all of their multipath paths."""
     reader = context.reader
     error = reader.fetch_error(SAN_STATUS)
     if error and error.status != 501:  # older versions lack this endpoint

@@ -1,4 +1,4 @@
-"""Report what expires soon: node certificates, Proxmox's CA, and this server's API token."""
+"""Report node certificates, the Proxmox CA and the API token if they expire soon."""
 
 import shlex
 from collections import defaultdict
@@ -52,7 +52,7 @@ USERS: Endpoint[list[UserRow]] = Endpoint(
 
 
 def check_certificates(context: RuleContext) -> Iterator[Finding]:
-    """Report an expiring CA, and node certificates that should have been renewed by now."""
+    """Report a Proxmox CA that expires soon, and node certificates whose renewal is overdue."""
     reader = context.reader
     nodes_by_expiry: dict[tuple[str, str], list[str]] = defaultdict(list)
     for node in context.online:
@@ -81,7 +81,7 @@ def check_certificates(context: RuleContext) -> Iterator[Finding]:
 
 
 def _parse_imminent_expiry(certificate: CertificateRow, now: float) -> float | None:
-    """Return when a certificate expires if that is near enough to report, otherwise None."""
+    """Return a certificate's expiry time if it has expired or expires soon, otherwise None."""
     start = parse_number(certificate.get("notbefore")) or 0
     end = parse_number(certificate.get("notafter")) or 0
     period = min(RENEWAL_OVERDUE_PERIOD, RENEWAL_OVERDUE_RATIO * (end - start))
@@ -97,7 +97,7 @@ def _describe_expiry(expiry: float, times: TimeFormatter) -> str:
 
 
 def check_token_expiry(context: RuleContext) -> Iterator[Finding]:
-    """Report the API token and its user if they expire soon."""
+    """Report an API token that expires soon, or whose Proxmox user expires soon."""
     reader, settings = context.reader, context.reader.settings
     user, token = _fetch_user_and_token(reader)
     user_id = shlex.quote(settings.user)
@@ -116,7 +116,7 @@ def check_token_expiry(context: RuleContext) -> Iterator[Finding]:
 
 
 def explain_token_expiry(api: Api) -> Iterator[str]:
-    """Yield a sentence with the token's expiry date, if it has one."""
+    """Yield a sentence with the API token's expiry date, or nothing if no date is set."""
     reader = ClusterReader(api)
     _, token = _fetch_user_and_token(reader)
     if expiry := parse_number(token.get("expire")):
@@ -124,7 +124,10 @@ def explain_token_expiry(api: Api) -> Iterator[str]:
 
 
 def _fetch_user_and_token(reader: ClusterReader) -> tuple[UserRow, TokenRow]:
-    """Return the rows of this server's user and token. They are empty if Proxmox hides them."""
+    """Return the access/users entries for the configured user and API token.
+
+    An entry that Proxmox does not list is returned as an empty dict.
+    """
     for user in reader.fetch_list(USERS):
         if user.get("userid") == reader.settings.user:
             tokens = {token.get("tokenid"): token for token in parse_rows(user.get("tokens"))}

@@ -20,7 +20,7 @@ from .wording import inflect
 
 
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
-    """Report the last day's failures, unless the same operation has succeeded since."""
+    """Report the tasks that failed in the last 24 hours and were not retried successfully."""
     reader = context.reader
     machines = {str(machine.vm_id): machine for machine in context.machines}
     reasons = {
@@ -41,10 +41,11 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
 
 
 def _should_report_failure(context: RuleContext, task: Task, machine: Machine | None) -> bool:
-    """Return True if this rule reports a failed task.
+    """Return True if `check_failed_tasks` should report the given failed task.
 
-    The backup rule reports vzdump failures on nodes whose task list is available. For a machine
-    that does not exist, only a failure to create or restore it matters.
+    A failed backup is left to `check_backups`, provided that the node's task list is available.
+
+    If the task's machine does not exist, only a failed creation or restore is reported.
     """
     if task.id.isdecimal() and not machine:
         return task.operation in (Operation.RESTORE, Operation.CREATE)
@@ -58,7 +59,7 @@ def _explain_failure(
     reason: str,
     machines: Mapping[str, Machine],
 ) -> str:
-    """Describe tasks of one kind that failed for the same reason.
+    """Describe a group of tasks that have the same type and failed for the same reason.
 
     Example: Start of VM 100 (web) failed on pve1 at 20:01 (5 h ago): "got timeout".
     """
@@ -81,7 +82,7 @@ def _explain_failure(
 
 
 def _format_task_target(id_: str, machines: Mapping[str, Machine]) -> str:
-    """Name what a task ran on: a machine, a machine that does not exist, or a storage."""
+    """Format a task's ID field as the name of the machine or storage that the task ran on."""
     if id_ in machines:
         return machines[id_].short
     return f"machine {id_}" if id_.isdecimal() else quote(sanitize(id_, 80))

@@ -1,4 +1,4 @@
-"""Report whether HA is healthy, disarmed, or has dead daemons or differing clocks."""
+"""Report the health of HA: whether it is disarmed, a daemon is dead, or node clocks differ."""
 
 from collections.abc import Iterator
 
@@ -53,7 +53,7 @@ def _has_bad_timestamp(row: HaStatusRow) -> bool:
 def _report_if_healthy(
     context: RuleContext, rows: list[HaStatusRow], services: list[HaStatusRow]
 ) -> Iterator[Finding]:
-    """Report good news if the manager is active, all nodes respond, and no resource is stuck."""
+    """Yield an OK finding if the HA manager is active and no node or HA resource has a problem."""
     has_master = any(
         row.get("type") == "master" and "(active" in row.get("status", "") for row in rows
     )
@@ -68,7 +68,10 @@ def _report_if_healthy(
 
 
 def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> Iterator[Finding]:
-    """Attribute each bad timestamp to a late clock or a dead daemon, if the clocks are known."""
+    """Report HA daemons with a bad status timestamp as either dead or affected by clock skew.
+
+    The nodes' clocks are compared to tell the two causes apart.
+    """
     reader = context.reader
     nodes = [node for node in context.online if not probe_booting(reader, context.history, node)]
     daemons = [row for row in suspect_rows if row["node"] in nodes]
@@ -84,7 +87,7 @@ def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> 
     if len(stale) < len(daemons):
         yield _build_clock_lag_finding(lags)
     if stale:
-        # The node that answers compares each timestamp with its own clock.
+        # The node that serves the request compares each timestamp with its own clock.
         rows = reader.fetch_list(HA_STATUS)
         responding_nodes = {row.get("node") for row in rows if row.get("type") == "quorum"} - {None}
         are_clocks_known = responding_nodes | {row["node"] for row in stale} <= lags.keys()
@@ -92,7 +95,10 @@ def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> 
 
 
 def _fetch_clock_lags(reader: ClusterReader, nodes: list[str]) -> dict[str, int]:
-    """Return by how many seconds each known clock is behind the fastest one."""
+    """Return how many seconds each node's clock is behind the clock that is furthest ahead.
+
+    Nodes whose time cannot be fetched are omitted.
+    """
     reader.prefetch(NODE_TIME, nodes=nodes)
     clocks = {}
     for node in nodes:

@@ -1,4 +1,4 @@
-"""Report machines that are in a bad state, have a full disk or a stale lock, or lost their node."""
+"""Report machines with an abnormal state, a full root disk, a stale lock or a removed node."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -24,7 +24,7 @@ from .wording import describe_with_details, inflect, join_machine_labels
 
 
 def check_machine_states(context: RuleContext) -> Iterator[Finding]:
-    """Report each abnormal HA state and QEMU state, with the machines that are in it."""
+    """Report the machines that are in an abnormal HA state or QEMU state, grouped by state."""
     yield from _check_ha_states(context.machines)
     yield from _check_qemu_states(context)
 
@@ -61,13 +61,16 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
 
 
 def _probe_no_task_running(context: RuleContext, machine: Machine) -> bool:
-    """Return True if it is certain that no task is running on a machine."""
+    """Return True if no task is running on a machine, and False if one is or might be."""
     sees_tasks = context.can_see_tasks and not context.reader.fetch_error(CLUSTER_TASKS)
     return sees_tasks and machine.task is None and machine.node not in context.reader.offline
 
 
 def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
-    """Report nearly full root disks. list_machines skips this, because its rows show the usage."""
+    """Report the machines whose root disk is nearly full.
+
+    The rule reports nothing for list_machines, whose table already shows each machine's disk usage.
+    """
     if not context.is_cluster_wide:
         return
     if full := [machine for machine in context.machines if _get_disk_usage_ratio(machine) >= FULL]:
@@ -106,7 +109,7 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
 def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
     """Report the machines whose node is no longer a member of the cluster."""
     orphans = [machine for machine in context.machines if machine.node not in context.reader.nodes]
-    if orphans and context.quorum[1] is False:  # the node that answers cannot see the others
+    if orphans and context.quorum[1] is False:  # the queried node cannot see the others
         if not context.is_cluster_wide:
             text = str(describe_isolated_node(context.reader.nodes))
             yield build_machine_finding(Severity.CRITICAL, text, orphans)

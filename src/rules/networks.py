@@ -1,4 +1,4 @@
-"""Report SDN zones and fabrics that do not work on some nodes."""
+"""Report SDN zones and fabrics whose status is unhealthy on any node."""
 
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Report nodes that are unavailable, overloaded or short of memory, crashed, or lack a service."""
+"""Report node problems: outages, high load, low memory, crashes and stopped services."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -30,7 +30,7 @@ from .wording import format_run_advice, inflect
 
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
-MEMORY_NOTICE_RATIO = 0.8  # from this usage on, a list of one node says what uses its memory
+MEMORY_NOTICE_RATIO = 0.8  # from this usage on, list_machines says what uses a node's memory
 
 ServiceRow = TypedDict(
     "ServiceRow", {"service": str, "unit-state": str, "active-state": str}, total=False
@@ -46,7 +46,10 @@ SERVICES: Endpoint[list[ServiceRow]] = Endpoint(
 
 
 class Outage(NamedTuple):
-    """The way in which a node is unavailable. Nodes with equal outages share a finding."""
+    """A description of how a node is unavailable, with advice on what to do.
+
+    Nodes with equal Outage values are reported in one finding.
+    """
 
     severity: Severity
     problem: str  # follows "pve1 is" or "pve1, pve2 are"
@@ -56,7 +59,7 @@ class Outage(NamedTuple):
 
 
 def check_node_availability(context: RuleContext) -> Iterator[Finding]:
-    """Report the nodes that are offline, or that respond to only some requests."""
+    """Report the nodes that are offline or that fail to answer some API requests."""
     nodes_by_outage: dict[Outage, list[str]] = defaultdict(list)
     for node in context.nodes:
         if outage := _fetch_outage(context.reader, node):
@@ -109,7 +112,7 @@ def _fetch_outage(reader: ClusterReader, node: Node) -> Outage | None:
 
 
 def _explain_forwarding_addresses(reader: ClusterReader, nodes: list[str]) -> str:
-    """Name the addresses to which Proxmox forwards the requests for these nodes."""
+    """Name the IP address to which Proxmox forwards the API requests for each given node."""
     members = fetch_cluster_members(reader)
     addresses = join_truncated(
         f"{node} to {sanitize(members[node]['ip'], 50)}"
@@ -125,7 +128,7 @@ def _explain_forwarding_addresses(reader: ClusterReader, nodes: list[str]) -> st
 
 
 def check_node_load(context: RuleContext) -> Iterator[Finding]:
-    """Report the nodes on which more processes wait than run, and their busiest machines."""
+    """Report the nodes with a high load average per core, and name their busiest machines."""
     loads = {
         node.node: f"{node.load[-1]:.0f} on {pluralize(node.cpus, 'core')}"
         for node in context.nodes
@@ -149,9 +152,10 @@ def _describe_high_loads(loads_by_node: dict[str, str]) -> str:
 
 
 def check_node_memory(context: RuleContext) -> Iterator[Finding]:
-    """Report the nodes that have little free memory, and what uses it.
+    """Report the nodes that are low on memory, and what uses the memory.
 
-    The overview ignores memory that is filled by the ZFS cache (ARC), which shrinks on demand.
+    In a cluster-wide check, the ZFS cache (ARC) counts as free memory, because it shrinks on
+    demand.
     """
     limit = FULL if context.is_cluster_wide else MEMORY_NOTICE_RATIO
     nodes = [node for node in context.nodes if share(node.memory_used, node.memory_total) >= limit]
@@ -167,7 +171,7 @@ def check_node_memory(context: RuleContext) -> Iterator[Finding]:
 
 
 def check_shutdowns_and_crashes(context: RuleContext) -> Iterator[Finding]:
-    """Report running bulk shutdowns, and nodes that booted without a prior shutdown."""
+    """Report bulk shutdowns in progress, and nodes that appear to have crashed in the last day."""
     reader, history = context.reader, context.history
     for task in history.running:
         if find_node_shutdown_task([task]):
@@ -224,9 +228,12 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
 
 
 def check_corosync(context: RuleContext) -> Iterator[Finding]:
-    """Report the cluster nodes on which corosync is disabled. A standalone host does not need it.
+    """Report the cluster nodes on which the corosync service is disabled.
 
-    Booting nodes are included: without corosync, a node waits for quorum and never finishes.
+    A standalone host is not reported, because it does not need corosync.
+
+    Nodes that are still booting are checked too. A node without corosync waits for quorum forever,
+    so it never finishes booting.
     """
     reader = context.reader
     nodes = [
@@ -246,10 +253,10 @@ def check_corosync(context: RuleContext) -> Iterator[Finding]:
 
 
 def _is_service_down(service: ServiceRow) -> bool:
-    """Return True if an enabled service has failed, or if a pve* service was stopped.
+    """Return True if an enabled service has failed, or is a pve* service that is stopped.
 
-    Other services can be stopped for a good reason, such as corosync on a standalone host, or one
-    of two time daemons.
+    Other enabled services may be stopped for a good reason. Examples are corosync on a standalone
+    host, and the unused one of two installed time daemons.
     """
     if not str(service.get("unit-state")).startswith("enabled"):
         return False

@@ -1,4 +1,4 @@
-"""Which rules each list runs."""
+"""The health check rules that list_infrastructure, list_machines and list_storage run."""
 
 from . import (
     backups,
@@ -34,7 +34,7 @@ ALL_RULES = (
     *expiry.RULES,
     *updates.RULES,
 )
-MACHINE_LIST_RULES = machines.RULES
-DETAILED_LIST_RULES = (*backups.RULES, *replication.RULES)
-STORAGE_RULES = (*storages.RULES, *disks.RULES)
-NODE_RULES = (*nodes.RULES, *STORAGE_RULES)
+MACHINE_LIST_RULES = machines.RULES  # every call of list_machines
+DETAILED_LIST_RULES = (*backups.RULES, *replication.RULES)  # list_machines with details
+STORAGE_RULES = (*storages.RULES, *disks.RULES)  # list_storage
+NODE_RULES = (*nodes.RULES, *STORAGE_RULES)  # list_machines for one node

@@ -36,7 +36,7 @@ class FailingJob(NamedTuple):
 
 
 def check_replication(context: RuleContext) -> Iterator[Finding]:
-    """Report the failing jobs, grouped by reason. Only nodes that have jobs are queried."""
+    """Report failing replication jobs, grouped by reason. Nodes without a job are not queried."""
     reader = context.reader
     machines = {machine.vm_id: machine for machine in context.machines}
     jobs = [
@@ -63,9 +63,9 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
 def _report_if_healthy(
     enabled_jobs: list[ReplicationJob], statuses: list[ReplicationJob], times: TimeFormatter
 ) -> Iterator[Finding]:
-    """Report good news if every enabled job has synced, and none is failing or overdue.
+    """Yield an OK finding if all enabled replication jobs have synced and are on schedule.
 
-    The statuses may be cached, so the text states when the jobs synced.
+    The finding includes the sync times, because the job statuses may come from the cache.
     """
     sync_times = {
         job.get("id"): parse_int(job.get("last_sync")) or 0

@@ -1,4 +1,4 @@
-"""Run rules concurrently, so that one that fails or waits does not affect the others."""
+"""Run health check rules concurrently, so that a slow or failing rule does not affect others."""
 
 import logging
 from collections.abc import Iterable, Iterator
@@ -19,7 +19,10 @@ def collect_endpoints(rules: Iterable[Rule]) -> list[Endpoint[Any]]:
 
 
 def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
-    """Run each rule in its own thread. Return the findings by severity, then in rule order."""
+    """Run each rule in its own thread, and return all findings sorted by severity.
+
+    Findings of equal severity keep the order of `rules`.
+    """
     rules = list(rules)
     context.reader.prefetch(*collect_endpoints(rules), nodes=context.online)
     workers = [context.reader.api.submit(_run_rule, rule, context) for rule in rules]
@@ -28,7 +31,7 @@ def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
 
 
 def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
-    """Return a rule's findings. If it fails midway, the earlier ones are kept."""
+    """Run one rule. If the rule raises an exception, return the findings that it yielded before."""
     findings: list[Finding] = []
     with record_errors_as_unchecked(context.reader, rule.subject):
         findings.extend(rule.check(context))
@@ -37,7 +40,10 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
 
 @contextmanager
 def record_errors_as_unchecked(reader: ClusterReader, subject: str) -> Iterator[None]:
-    """Turn an exception into a gap, so that one odd response does not cost the whole list."""
+    """Catch any exception in the `with` block, and list `subject` as not checked.
+
+    The tool can then still return the rest of its report.
+    """
     try:
         yield
     except ProxmoxError as error:

@@ -1,4 +1,4 @@
-"""Report which machine each running backup is on, and whether the backup appears to be stuck."""
+"""Report the progress of running backup tasks, and whether they appear to be stuck."""
 
 from collections.abc import Iterator
 
@@ -46,7 +46,10 @@ def check_running_backups(
 
 
 def _check_backup_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Finding:
-    """Judge a backup by its age alone, because its log names no machine."""
+    """Report a running backup task, with a warning if it started more than a day ago.
+
+    This check is the fallback for a task whose log does not show which machine is being backed up.
+    """
     activity = "waiting for another backup" if is_waiting else "running"
     since = reader.times.format_with_age(task.start_time)
     text = f"A backup on {task.node} has been {activity} since {since}."
@@ -63,7 +66,7 @@ def _check_machine_backup_duration(
     jobs: list[BackupJob],
     logs: list[BackupLog],
 ) -> Finding:
-    """Compare the time spent on the current machine with that machine's last backup."""
+    """Report a machine's running backup, with a warning if it takes much longer than last time."""
     elapsed = _fetch_elapsed_seconds(reader, log.task.node, current)
     last_duration = find_last_good_backup(
         get_backup_results(logs, machine.vm_id, log.storage)
@@ -97,7 +100,10 @@ def _check_machine_backup_duration(
 
 
 def _fetch_elapsed_seconds(reader: ClusterReader, node: str, current: CurrentBackup) -> int | None:
-    """Return the seconds spent on the current machine, or None if that is unknown."""
+    """Return for how many seconds a backup task has been backing up its current machine.
+
+    Returns None if the duration is unknown.
+    """
     if current.local_start_time is None:
         return None
     if current.utc_offset is not None:
@@ -107,13 +113,17 @@ def _fetch_elapsed_seconds(reader: ClusterReader, node: str, current: CurrentBac
 
 
 def _is_progressing(current: CurrentBackup, elapsed: int | None) -> bool:
+    """Return True if a running backup has recently logged a new percentage."""
     if current.percent is None or elapsed is None:
         return False
     return elapsed - current.seconds_to_percent < MAX_PROGRESS_INTERVAL
 
 
 def _describe_waiting_machines(log: BackupLog, current: Machine, jobs: list[BackupJob]) -> str:
-    """Name the machines that the task has not reached. vzdump proceeds in the order of IDs."""
+    """Name the machines that a running backup job has yet to back up.
+
+    vzdump backs up a node's machines in ascending order of ID.
+    """
     if log.task.id:  # the task has only one machine
         return ""
     for job in jobs:

@@ -1,4 +1,4 @@
-"""Report machines that stopped unexpectedly, or that were stopped despite `onboot`."""
+"""Report machines that stopped unexpectedly, or that are stopped but set to start at boot."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -56,7 +56,10 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
 def _check_unexpected_stops(
     reader: ClusterReader, runs: list[LastRun], stops: dict[int, StopInfo]
 ) -> Iterator[Finding]:
-    """Report the last day's unexpected stops. It is a warning if the machine has `onboot` set."""
+    """Report the machines that stopped unexpectedly in the last 24 hours.
+
+    The finding is a warning if the machine is set to start at boot, and otherwise a notice.
+    """
     configs = fetch_configs(reader, [run.machine for run in runs], ONBOOT_CHECK_LABEL)
     groups: dict[tuple[bool, str], list[Machine]] = defaultdict(list)
     for run in runs:
@@ -84,7 +87,7 @@ def _format_stop_time(stop: StopInfo, times: TimeFormatter) -> str:
 def _check_requested_stops(
     reader: ClusterReader, runs: list[LastRun], stops: dict[int, StopInfo]
 ) -> Iterator[Finding]:
-    """Mention the machines with `onboot` that somebody shut down in the last week."""
+    """Report the machines that are set to start at boot but were shut down in the last week."""
     runs = [
         run for run in runs if _was_requested_in_last_week(stops[run.machine.vm_id], reader.now)
     ]
@@ -134,7 +137,11 @@ def _parse_onboot(config: object) -> bool:
 
 
 def _fetch_stopped_machines(context: RuleContext) -> list[Machine]:
-    """Return the stopped machines, except those that HA, a task or a booting node may start."""
+    """Return the stopped machines that nothing is about to start.
+
+    A machine is omitted if it is a template, HA manages it, it has a running task, or its node is
+    still booting.
+    """
     reader = context.reader
     booting = {node for node in context.online if probe_booting(reader, context.history, node)}
     return [

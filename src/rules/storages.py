@@ -1,4 +1,4 @@
-"""Report storages and root disks that are full or filling up, and inactive storages."""
+"""Report storages that are full, filling up or inactive, and nodes with a full root disk."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -55,7 +55,7 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
 
 
 def _find_full_root_disks(context: RuleContext) -> Iterator[Storage]:
-    """Yield the nodes' nearly full root file systems, as storages without a type."""
+    """Yield each node's root file system that is nearly full, as a Storage with an empty `type`."""
     for name in context.online:
         node = parse_node(context.reader.nodes[name])
         root_disk = Storage(
@@ -66,7 +66,10 @@ def _find_full_root_disks(context: RuleContext) -> Iterator[Storage]:
 
 
 def _describe_usage(group: list[Storage]) -> str:
-    """Describe the usage and the forecast of the storages on one file system."""
+    """Describe how full a file system is and when it will run out of space.
+
+    `group` holds the storages that share the file system.
+    """
     first, *others = group
     name = f"Storage {quote(first.storage)}" if first.type else "The root disk"
     location = "" if first.shared else f" on {first.nodes[0]}"
@@ -83,7 +86,7 @@ def _describe_usage(group: list[Storage]) -> str:
 
 
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:
-    """Say what uses the space of a full file system, or where to look for it."""
+    """Name the largest disks on a full file system, or advise how to free space on it."""
     names = {storage.storage for storage in group if _holds_guest_disks(storage)}
     if group[0].type == "pbs":
         return ["To free space, prune old backups, then run garbage collection."]
@@ -106,9 +109,10 @@ def _holds_guest_disks(storage: Storage) -> bool:
 def _explain_largest_disks(
     reader: ClusterReader, machines: list[Machine], storages: set[str]
 ) -> list[str]:
-    """Name the unused and the largest disks on these storages, from each machine's configuration.
+    """Name the largest guest disks and the unused guest disks on the given storages.
 
-    Proxmox shows actual disk usage and backup files only to a token that could modify them.
+    The sizes come from the machines' configurations. Proxmox shows actual disk usage and backup
+    files only to a token that has write access to the storage content.
     """
     configs = fetch_configs(reader, machines)
     disks: list[tuple[int, Machine]] = []
@@ -144,7 +148,7 @@ def _format_largest_disks(disks: list[tuple[int, Machine]]) -> str:
 
 
 def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
-    """Report the storages that some nodes cannot use, and the running machines that need them."""
+    """Report the storages that are inactive on a node, and the running machines that use them."""
     reader, online = context.reader, context.online
     inactive = [
         storage
@@ -169,7 +173,7 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
 
 
 def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[str]) -> str:
-    """Quote the last task that failed because of a storage, or say how to find the cause."""
+    """Quote the last task error caused by an inactive storage, or advise how to find the cause."""
     errors = f"activate storage '{storage}'", f"storage '{storage}' is not online"
     failures = [
         task
@@ -184,7 +188,7 @@ def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[s
 
 
 def _probe_storage_list_timed_out(reader: ClusterReader, node: str) -> bool:
-    """Return True if a node's storage list timed out although the node responds otherwise."""
+    """Return True if a node answers other requests but the request for its storages timed out."""
     error = reader.fetch_error(NODE_STORAGE, node)
     return bool(error and error.lost) and not probe_unresponsive(reader, node)
 
@@ -192,7 +196,7 @@ def _probe_storage_list_timed_out(reader: ClusterReader, node: str) -> bool:
 def _check_machines_on_inactive_storages(
     context: RuleContext, inactive: list[Storage]
 ) -> Iterator[Finding]:
-    """Report the running machines with a disk on a storage that their node cannot use."""
+    """Report the running machines with a disk on a storage that is inactive on their node."""
     storages_by_node: dict[str, set[str]] = defaultdict(set)
     for storage in filter(_holds_guest_disks, inactive):
         storages_by_node[storage.nodes[0]].add(storage.storage)

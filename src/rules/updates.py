@@ -46,7 +46,10 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
 
 
 def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByName:
-    """Return a node's packages, or none if the node was upgraded after the response was cached."""
+    """Return a node's installed packages, by name.
+
+    Returns an empty dict if the cached package list is outdated because the node has been upgraded.
+    """
     packages = {
         sanitize(row.get("Package"), 60): row
         for row in reader.fetch_list(PACKAGES, node.node)
@@ -79,7 +82,7 @@ def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Itera
 def _check_running_kernels(
     reader: ClusterReader, packages_by_node: dict[str, PackagesByName]
 ) -> Iterator[Finding]:
-    """Report the nodes that have a newer kernel installed than the one that they run."""
+    """Report the nodes on which the running kernel is older than the newest installed kernel."""
     nodes_by_kernels: dict[tuple[str, str], list[str]] = defaultdict(list)
     for node, packages in packages_by_node.items():
         installed = [

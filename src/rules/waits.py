@@ -1,4 +1,4 @@
-"""Mention the machines that wait heavily for CPU, disk or memory."""
+"""Report the machines that spend much of their time waiting for CPU, disk or memory."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -18,7 +18,10 @@ WAITS_CHECK_LABEL = "wait times of machines"
 
 
 def _parse_guest_waits(data: object) -> list[tuple[int, str, float]]:
-    """Return (vm_id, resource, share of the time) for each significant wait."""
+    """Parse a node's guest list into (vm_id, resource, fraction of time spent waiting) tuples.
+
+    Negligible waits are omitted.
+    """
     return [
         (int(row["vmid"]), resource, share)
         for row in parse_rows(data)

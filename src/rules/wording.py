@@ -1,4 +1,4 @@
-"""Phrases that the findings of several rules share."""
+"""Helper functions that format the text of findings."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence, Sized
@@ -8,17 +8,17 @@ from ..text.formatting import MAX_NAMES, join_truncated
 
 
 def inflect(items: Sized, singular: str, plural: str) -> str:
-    """Choose the words that agree with the number of items."""
+    """Return `singular` if there is exactly one item, otherwise `plural`."""
     return singular if len(items) == 1 else plural
 
 
 def format_run_advice(nodes: Sequence[str], command: str) -> str:
-    """Advise running a command. Example: Run pvesm status on pve1."""
+    """Return a sentence that advises running a command. Example: Run pvesm status on pve1."""
     return f"Run {command} on {inflect(nodes, nodes[0], 'each affected node')}."
 
 
 def join_machine_labels(machines: Sequence[Machine]) -> str:
-    """Name machines, and each of their nodes once. Example: VM 100 (db), CT 200 (web) on pve1."""
+    """List machines, grouped by node. Example: VM 100 (db), CT 200 (web) on pve1."""
     if len({machine.node for machine in machines}) == 1:
         return f"{join_truncated(machine.short for machine in machines)} on {machines[0].node}"
     names_by_node: dict[str, list[str]] = defaultdict(list)
@@ -31,7 +31,7 @@ def join_machine_labels(machines: Sequence[Machine]) -> str:
 
 
 def describe_with_details(machines: Sequence[Machine], problem: str, details: Iterable[str]) -> str:
-    """State a problem of several machines, then list them with one detail each.
+    """Describe a problem that several machines share, with one detail for each machine.
 
     Example: 2 machines on pve1 stopped: VM 100 (db) at 13:55, CT 200 (web) at 13:57.
     """
