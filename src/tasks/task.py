@@ -6,7 +6,7 @@ from typing import NamedTuple, TypedDict
 
 from ..text.sanitize import sanitize
 from ..transport.values import Number, parse_int, parse_rows
-from .task_types import MACHINE, OPERATION_BY_TYPE, Operation, TaskType, look_up_task_type
+from .task_types import MACHINE_SUBJECT, OPERATION_BY_TYPE, Operation, TaskType, look_up_task_type
 
 MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
 ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
@@ -88,7 +88,7 @@ class Task(NamedTuple):
         if not self.id:
             return None
         vm_id = parse_vm_id(self.id)
-        if vm_id is None or "@" in self.id or self.description.subject == MACHINE:
+        if vm_id is None or "@" in self.id or self.description.subject == MACHINE_SUBJECT:
             return vm_id
         return None  # a pool or a storage may have a number as its name
 

@@ -45,7 +45,7 @@ class TaskType(NamedTuple):
         label: A noun, such as "disk move".
         phrase: An infinitive with {} for the task's subject, such as "move a disk of {}".
         past: The past tense of the phrase's first word.
-        subject: What the task's ID names: MACHINE, or a noun such as "disk".
+        subject: What the task's ID names: MACHINE_SUBJECT, or a noun such as "disk".
         detailed_phrase: Replaces `phrase` if the task's log names an {item}, such as a backup.
     """
 
@@ -65,7 +65,7 @@ class TaskType(NamedTuple):
         return self._replace(detailed_phrase=phrase)
 
 
-MACHINE = "machine"
+MACHINE_SUBJECT = "machine"
 UNSAFE_TYPE_NAME_CHARS = re.compile(r"[^\w.-]")  # an unknown type becomes part of a format string
 ROUTINE, CHANGE, DISRUPTION, LOSS = Rank
 
@@ -73,14 +73,14 @@ ROUTINE, CHANGE, DISRUPTION, LOSS = Rank
 def _for_guest(
     label: str, phrase: str, past: str, rank: Rank, operation: Operation = Operation.OTHER
 ) -> TaskType:
-    return TaskType(label, phrase, past, rank, MACHINE, operation)
+    return TaskType(label, phrase, past, rank, MACHINE_SUBJECT, operation)
 
 
-def _define_creation(noun: str) -> TaskType:
+def _define_creation_task(noun: str) -> TaskType:
     return TaskType(f"{noun} creation", "create {}", "created", CHANGE, noun)
 
 
-def _define_removal(noun: str) -> TaskType:
+def _define_removal_task(noun: str) -> TaskType:
     return TaskType(f"{noun} removal", "destroy {}", "destroyed", LOSS, noun)
 
 
@@ -175,14 +175,14 @@ _TASK_TYPE_TABLE = {
     # Disks of a node
     "wipedisk": TaskType("disk wipe", "wipe {}", "wiped", LOSS, "disk"),
     "diskinit": TaskType("disk initialization", "initialize {}", "initialized", CHANGE, "disk"),
-    "dircreate": _define_creation("directory storage"),
-    "dirremove": _define_removal("directory storage"),
-    "lvmcreate": _define_creation("volume group"),
-    "lvmremove": _define_removal("volume group"),
-    "lvmthincreate": _define_creation("thin pool"),
-    "lvmthinremove": _define_removal("thin pool"),
-    "zfscreate": _define_creation("ZFS pool"),
-    "zfsremove": _define_removal("ZFS pool"),
+    "dircreate": _define_creation_task("directory storage"),
+    "dirremove": _define_removal_task("directory storage"),
+    "lvmcreate": _define_creation_task("volume group"),
+    "lvmremove": _define_removal_task("volume group"),
+    "lvmthincreate": _define_creation_task("thin pool"),
+    "lvmthinremove": _define_removal_task("thin pool"),
+    "zfscreate": _define_creation_task("ZFS pool"),
+    "zfsremove": _define_removal_task("ZFS pool"),
     # Nodes and the cluster
     "aptupdate": TaskType("package list update", "update the package lists", "updated", ROUTINE),
     "srvstart": TaskType("service start", "start {}", "started", ROUTINE, "service"),
@@ -195,7 +195,7 @@ _TASK_TYPE_TABLE = {
     "reloadnetworkall": TaskType(
         "SDN reload", "apply the SDN configuration of all nodes", "applied", CHANGE
     ),
-    "clustercreate": _define_creation("cluster"),
+    "clustercreate": _define_creation_task("cluster"),
     "clusterjoin": TaskType("cluster join", "join {node} to the cluster", "joined", CHANGE),
     "auth-realm-sync": TaskType("realm sync", "sync {}", "synced", ROUTINE, "realm"),
     "auth-realm-sync-test": TaskType(
@@ -214,17 +214,17 @@ _TASK_TYPE_TABLE = {
     "cephcreateosd": TaskType(
         "Ceph OSD creation", "create a Ceph OSD on {}", "created", CHANGE, "disk"
     ),
-    "cephdestroyosd": _define_removal("Ceph OSD"),
-    "cephcreatemon": _define_creation("Ceph monitor"),
-    "cephdestroymon": _define_removal("Ceph monitor"),
-    "cephcreatemgr": _define_creation("Ceph manager"),
-    "cephdestroymgr": _define_removal("Ceph manager"),
-    "cephcreatemds": _define_creation("Ceph metadata server"),
-    "cephdestroymds": _define_removal("Ceph metadata server"),
-    "cephcreatepool": _define_creation("Ceph pool"),
-    "cephdestroypool": _define_removal("Ceph pool"),
-    "cephfscreate": _define_creation("Ceph file system"),
-    "cephdestroyfs": _define_removal("Ceph file system"),
+    "cephdestroyosd": _define_removal_task("Ceph OSD"),
+    "cephcreatemon": _define_creation_task("Ceph monitor"),
+    "cephdestroymon": _define_removal_task("Ceph monitor"),
+    "cephcreatemgr": _define_creation_task("Ceph manager"),
+    "cephdestroymgr": _define_removal_task("Ceph manager"),
+    "cephcreatemds": _define_creation_task("Ceph metadata server"),
+    "cephdestroymds": _define_removal_task("Ceph metadata server"),
+    "cephcreatepool": _define_creation_task("Ceph pool"),
+    "cephdestroypool": _define_removal_task("Ceph pool"),
+    "cephfscreate": _define_creation_task("Ceph file system"),
+    "cephdestroyfs": _define_removal_task("Ceph file system"),
     "cephsetpool": TaskType("Ceph pool change", "edit {}", "edited", CHANGE, "Ceph pool"),
     "cephsetflags": TaskType("Ceph flag change", "change the Ceph flags", "changed", CHANGE),
 }
@@ -245,5 +245,5 @@ def look_up_task_type(name: str, task_id: str) -> TaskType:
     label = f"task {quote(sanitize(UNSAFE_TYPE_NAME_CHARS.sub('', name), 40))}"
     if not task_id:
         return TaskType(label, f"run {label}", "ran", CHANGE)
-    subject = MACHINE if name.startswith(("qm", "vz", "ha")) else "ID"
+    subject = MACHINE_SUBJECT if name.startswith(("qm", "vz", "ha")) else "ID"
     return TaskType(label, f"run {label} for {{}}", "ran", CHANGE, subject)

@@ -9,7 +9,7 @@ from collections.abc import Hashable, Iterable, Iterator
 from itertools import pairwise
 
 from ..tasks.failure_reasons import normalize_error
-from ..tasks.task_types import MACHINE, Operation, Rank
+from ..tasks.task_types import MACHINE_SUBJECT, Operation, Rank
 from ..text.times import MINUTE
 from .entry import Entry, Kind
 from .subtasks import HA_REQUESTS
@@ -98,7 +98,7 @@ def _build_action_key(entry: Entry) -> Hashable:
         entry.error and normalize_error(entry.error, entry.vm_id),
         parent and (parent.type, parent.user, parent.node),
         # Names such as "sdb" only mean something together with their node.
-        entry.node if description.subject not in ("", MACHINE) else None,
+        entry.node if description.subject not in ("", MACHINE_SUBJECT) else None,
         entry.vm_id if description.operation is Operation.CLONE else entry.vm_id is None,
     )
 

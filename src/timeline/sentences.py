@@ -3,7 +3,7 @@
 from urllib.parse import unquote
 
 from ..tasks.task import ROOT_USER, Task
-from ..tasks.task_types import MACHINE, Operation
+from ..tasks.task_types import MACHINE_SUBJECT, Operation
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 from ..text.times import MINUTE
@@ -113,7 +113,7 @@ def _format_subject(phrases: Phrases, group: Group, task: Task) -> str:
         return phrases.format_machines(group)
     noun = task.description.subject
     ids = dict.fromkeys(entry.task.id for entry in group if entry.task and entry.task.id)
-    if not ids or noun == MACHINE:
+    if not ids or noun == MACHINE_SUBJECT:
         return noun and f"an unnamed {noun}"
     names = join_truncated(quote(sanitize(unquote(task_id), 80)) for task_id in ids)
     return f"{noun}{'s' if len(ids) > 1 else ''} {names}"

@@ -27,7 +27,7 @@ def build_task_entries(scope: Scope, tasks: Iterable[Task]) -> list[Entry]:
     now = int(scope.reader.now)
     entries = []
     for task in tasks:
-        if _is_irrelevant_task(task):
+        if _is_task_without_effect(task):
             continue
         vm_id = task.vm_id
         entry = Entry(task.type, task.start_time, _get_end_time(task, now), task.node, vm_id, task)
@@ -44,7 +44,7 @@ def _get_end_time(task: Task, now: int) -> int:
     return task.end_time or max(now, task.start_time)  # the node's clock may be ahead
 
 
-def _is_irrelevant_task(task: Task) -> bool:
+def _is_task_without_effect(task: Task) -> bool:
     if task.type == "aptupdate":
         return task.user == ROOT_USER and not task.failed  # every node does this daily
     return task.status is not None and task.status.endswith("already running")

@@ -59,7 +59,7 @@ class SubtaskRule(NamedTuple):
     delegates: bool = False
 
 
-FOLLOW_UP = Match.SAME_MACHINE | Match.BY_ROOT
+FOLLOW_UP = Match.SAME_MACHINE | Match.BY_ROOT  # Proxmox runs the next step as root@pam
 ON_TARGET_NODE = FOLLOW_UP | Match.OTHER_NODE
 BY_ROOT_ON_NODE = Match.SAME_NODE | Match.BY_ROOT
 ON_NODE_BY_SAME_USER = Match.SAME_NODE | Match.SAME_USER
@@ -116,7 +116,9 @@ def attach_subtasks(entries: list[Entry]) -> list[Entry]:
         parents = _list_entries_without_parent(by_type, rule.parent_types)
         if not parents:
             continue
-        _apply_rule(rule, parents, _list_entries_without_parent(by_type, rule.subtask_types))
+        _attach_matching_subtasks(
+            rule, parents, _list_entries_without_parent(by_type, rule.subtask_types)
+        )
         if rule.delegates:  # a completed request now has the type of its subtask
             for parent in parents:
                 if parent.request:
@@ -138,7 +140,9 @@ def _list_entries_without_parent(
     return sorted(entries, key=get_start_time)
 
 
-def _apply_rule(rule: SubtaskRule, parents: list[Entry], subtasks: list[Entry]) -> None:
+def _attach_matching_subtasks(
+    rule: SubtaskRule, parents: list[Entry], subtasks: list[Entry]
+) -> None:
     shared_field = attrgetter(_choose_index_field(rule.conditions))
     index: dict[object, list[Entry]] = defaultdict(list)
     for subtask in subtasks:

@@ -72,7 +72,7 @@ def describe_idle(
     """Name the machines that were idle, and those that were stopped, for the whole period."""
     measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
     covered = [
-        (machine, summary) for machine, summary in measured if _has_enough_data(summary, period)
+        (machine, summary) for machine, summary in measured if _can_judge_idleness(summary, period)
     ]
     if not covered:
         return []
@@ -91,7 +91,7 @@ def describe_idle(
     return lines
 
 
-def _has_enough_data(summary: Summary, period: Span) -> bool:
+def _can_judge_idleness(summary: Summary, period: Span) -> bool:
     has_peaks = summary.has_exact_peaks or not summary.running_seconds
     return has_peaks and summary.measured_seconds >= MIN_IDLE_COVERAGE * period.duration
 

@@ -132,12 +132,12 @@ def _clip_peak_to_placement(placements: list[Placement], peak: Peak) -> Span:
     If the machine is not known to have been on that node, return the whole span of the peak.
     """
     start, end = peak.span
-    parts = [
+    overlaps = [
         Span(max(start, placement.span.start), min(end, placement.span.end))
         for placement in placements
         if placement.node == peak.node and placement.span.overlap(start, end)
     ]
-    return max(parts, key=lambda part: part.duration, default=peak.span)
+    return max(overlaps, key=lambda span: span.duration, default=peak.span)
 
 
 def _parse_maxima(period: Span, data: object) -> Summary:
