@@ -75,6 +75,7 @@ class Task(NamedTuple):
 
     @property
     def description(self) -> TaskType:
+        """The display text and the importance of this task's type."""
         return look_up_task_type(self.type, self.id)
 
     @property

@@ -73,6 +73,7 @@ ROUTINE, CHANGE, DISRUPTION, LOSS = Rank
 def _for_guest(
     label: str, phrase: str, past: str, rank: Rank, operation: Operation = Operation.OTHER
 ) -> TaskType:
+    """Return the TaskType of a task whose ID is the ID of a VM or container."""
     return TaskType(label, phrase, past, rank, MACHINE_SUBJECT, operation)
 
 

@@ -31,6 +31,7 @@ class Phrases:
         self.template_ids = template_ids
 
     def format_actor(self, entry: Entry) -> str:
+        """Name who requested an entry's action: a user, an API token or HA."""
         if entry.user is None:
             return "HA"
         if not entry.user:
@@ -39,7 +40,10 @@ class Phrases:
         return f"{sanitize(entry.user, 80)}{' (this server)' if is_own_token else ''}"
 
     def format_machines(self, entries: list[Entry]) -> str:
-        """List the entries' machines by name. For a minor action, a long list becomes a count."""
+        """List the machines of timeline entries by name.
+
+        If the action is less important than a disruption, a long list is replaced by its count.
+        """
         pairs = [(entry.vm_id, entry) for entry in entries if entry.vm_id]
         return (
             self.format_names(pairs)

@@ -83,6 +83,7 @@ def _find_spans_above_threshold(samples: Samples, metric: Metric, threshold: flo
 def _measure_peak(
     node: str, samples: Samples, span: Span, thresholds: dict[Metric, float], trigger: Metric
 ) -> Peak:
+    """Build a Peak for a span in which the `trigger` metric exceeded its threshold."""
     statistics = summarize(samples.within(span)).statistics
     levels = {
         metric: statistics[metric].average
@@ -93,7 +94,10 @@ def _measure_peak(
 
 
 def _get_importance_sort_key(peak: Peak) -> tuple[bool, float]:
-    """Sort important peaks first. Memory-only peaks go last: memory often stays high for days."""
+    """Return a key that sorts peaks by importance, highest first.
+
+    Peaks in memory usage alone come last, because memory usage often stays high for days.
+    """
     return peak.is_memory_only, -peak.weight
 
 
