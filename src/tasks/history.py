@@ -268,8 +268,7 @@ def _is_migration_subtask(task: Task, migration: Task) -> bool:
     """Whether a task started or stopped the machine on the target node of a migration."""
     # The target's qmstart ends while a live migration is still running.
     return (
-        task.id == migration.id
-        and task.node != migration.node
+        task.node != migration.node
         and task.type in MIGRATION_SUBTASK_TYPES
         and task.succeeded
         and migration.start_time <= task.start_time <= (migration.end_time or math.inf)
