@@ -110,7 +110,7 @@ class GuestConfig(NamedTuple):
 
     @property
     def required_storages(self) -> set[str]:
-        """The storages that must be available for the machine to start."""
+        """The storages that the machine needs in order to start, including those with its ISOs."""
         return {volume.storage for volume in self.volumes if volume.kind is not VolumeKind.UNUSED}
 
     @property

@@ -9,11 +9,10 @@ from ..models import Machine
 from ..tasks.history import TaskHistory, find_last_failed_start
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS, QDEVICE, REPLICATION_JOBS, RESOURCES
-from ..transport.permissions import missing_privileges
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, parse_bool, parse_int
 from .guest_config import Device, GuestConfig, VolumeKind
-from .storages import fetch_local_storage_names, fetch_node_storages
+from .storages import fetch_local_storage_names, fetch_node_storages, probe_storages_hidden
 
 
 class ClusterOptions(TypedDict, total=False):
@@ -142,16 +141,11 @@ def _fetch_missing_storages(
     storages = [s for s in fetch_node_storages(reader, [node]) if s.nodes[0] == node]
     usable = {storage.storage for storage in storages if storage.active is not False}
     inactive = {storage.storage for storage in storages if storage.active is False}
-    # An unlisted storage has been removed, unless the token cannot see all storages.
-    hidden = missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"})
-    is_list_complete = storages and not hidden  # an empty list means that the request failed
-    # A VM does not start without its ISO either.
-    return {
-        vm_id: config.required_storages - usable
-        if is_list_complete
-        else config.required_storages & inactive
-        for vm_id, config in configs.items()
-    }
+    # An empty list means that the request failed.
+    if not storages or probe_storages_hidden(reader):
+        return {vm_id: config.required_storages & inactive for vm_id, config in configs.items()}
+    # The list is complete, so a storage that is not listed has been removed.
+    return {vm_id: config.required_storages - usable for vm_id, config in configs.items()}
 
 
 def fetch_node_dependencies(

@@ -4,14 +4,12 @@ from collections.abc import Iterator
 from typing import TypedDict
 
 from ..inventory.backups import BACKUP_JOBS, BackupJob
-from ..inventory.storages import CLUSTER_STORAGE
+from ..inventory.storages import CLUSTER_STORAGE, probe_storages_hidden
 from ..models import KINDS, Machine, ProxmoxError
 from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ..transport.endpoints import PERMISSIONS
-from ..transport.permissions import missing_privileges
 from ..transport.values import Flag, parse_bool, parse_int, parse_rows
 from .base import Finding, Severity, build_machine_finding
 from .context import RuleContext
@@ -50,10 +48,8 @@ def _check_job_storages(context: RuleContext, jobs: list[BackupJob]) -> Iterator
     reader = context.reader
     rows = reader.fetch_list(CLUSTER_STORAGE)
     storages = {row["storage"] for row in rows if row["type"] == "storage"}
-    if not storages:
+    if not storages or probe_storages_hidden(reader):
         return
-    if missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"}):
-        return  # the token may not see every storage
     for job in jobs:
         if job.storage not in storages:
             text = (
