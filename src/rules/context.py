@@ -74,9 +74,10 @@ class RuleContext:
         return fetch_nodes(self.reader, self.node_names)
 
     @property
-    def quorum(self) -> tuple[str | None, bool | None]:
-        """The cluster's name and whether it has quorum. Both are None on a standalone host."""
-        return fetch_quorum(self.reader)
+    def is_quorate(self) -> bool | None:
+        """True if the cluster has quorum, False if it does not, and None on a standalone host."""
+        _, is_quorate = fetch_quorum(self.reader)
+        return is_quorate
 
     @property
     def can_see_tasks(self) -> bool:

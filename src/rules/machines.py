@@ -109,7 +109,7 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
 def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
     """Report the machines whose node is no longer a member of the cluster."""
     orphans = [machine for machine in context.machines if machine.node not in context.reader.nodes]
-    if orphans and context.quorum[1] is False:  # the queried node cannot see the others
+    if orphans and context.is_quorate is False:  # the queried node cannot see the others
         if not context.is_cluster_wide:
             text = str(describe_isolated_node(context.reader.nodes))
             yield build_machine_finding(Severity.CRITICAL, text, orphans)

@@ -241,7 +241,7 @@ def check_corosync(context: RuleContext) -> Iterator[Finding]:
         for node, service in reader.fetch_node_rows(SERVICES, context.online)
         if service.get("service") == "corosync" and service.get("unit-state") == "disabled"
     ]
-    if nodes and context.quorum[1] is not None:
+    if nodes and context.is_quorate is not None:
         for node in nodes:
             reader.invalidate(SERVICES, node)
         advice = format_run_advice(nodes, "systemctl enable --now corosync")

@@ -5,12 +5,13 @@ from collections.abc import Iterator
 from ..explanations.machines import describe_isolated_node
 from ..text.sanitize import quote, sanitize
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, QDEVICE
+from ..transport.failover import fetch_quorum
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
 
 def check_quorum(context: RuleContext) -> Iterator[Finding]:
-    cluster_name, quorate = context.quorum
+    cluster_name, quorate = fetch_quorum(context.reader)
     if quorate is False and cluster_name:
         text = "The cluster has NO QUORUM, so no machine can start. Run pvecm status on a node."
         yield Finding(Severity.CRITICAL, text)

@@ -44,7 +44,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     ]
     vm_ids = {_parse_vm_id(job) for job in jobs}
     nodes = sorted({machines[vm_id].node for vm_id in vm_ids & machines.keys()} - reader.offline)
-    if nodes and context.quorum[1] is False:
+    if nodes and context.is_quorate is False:
         reader.gaps.add("replication", "the cluster has no quorum")
         return
     failures_by_reason: dict[str, list[FailingJob]] = defaultdict(list)
