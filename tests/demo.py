@@ -3,7 +3,7 @@
 import sys
 from argparse import ArgumentParser
 
-from tests.tools.install import install
+from tests.tools.install import install_and_restart_in_venv
 
 if __name__ == "__main__":
     parser = ArgumentParser("python3 -m tests.demo", description="Show the server at work.")
@@ -11,7 +11,7 @@ if __name__ == "__main__":
         "--serve", action="store_true", help="keep the fake cluster up, to try any client"
     )
     options = parser.parse_args()
-    install()
+    install_and_restart_in_venv()
     print("Starting a fake Proxmox cluster ...", file=sys.stderr)
 
     from tests.tools.demo import main  # needs the packages that were just installed

@@ -29,45 +29,45 @@ pytestmark = [
 ]
 
 
-def docker(*arguments: str) -> list[str]:
+def run_docker(*arguments: str) -> list[str]:
     """Run a docker command, which must succeed, and return the lines it prints."""
     return check_output(["docker", *arguments], text=True).splitlines()
 
 
 @pytest.fixture(scope="session")
-def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+def project_dir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Build the image from a copy of the project that only its owner can read, then remove it."""
     folder = tmp_path_factory.mktemp("project")
     check_call(["cp", "-r", *PROJECT_FILES, folder], cwd=ROOT)
     check_call(["chmod", "-R", "go=", folder])
     base = (folder / "Dockerfile").read_text().split()[1]
-    new_images = [IMAGE] if docker("images", "--quiet", base) else [IMAGE, base]
-    docker("build", "-t", IMAGE, str(folder))
+    new_images = [IMAGE] if run_docker("images", "--quiet", base) else [IMAGE, base]
+    run_docker("build", "-t", IMAGE, str(folder))
     yield folder
-    docker("rmi", *new_images)
+    run_docker("rmi", *new_images)
 
 
 @pytest.fixture
-def env_file(project: Path, configured: dict[str, str], fakepve_cafile: str) -> Path:
+def env_file(project_dir: Path, configured: dict[str, str], fakepve_cafile: str) -> Path:
     """Write a .env with an inline CA certificate, and with quotes, which docker does not strip."""
     ca = b64encode(Path(fakepve_cafile).read_bytes()).decode()
     values = configured | {"PROXMOX_VERIFY_SSL": ca}
-    path = project / ".env"
+    path = project_dir / ".env"
     path.write_text("".join(f'{name}="{value}"\n' for name, value in values.items()))
     return path
 
 
 @pytest.fixture
-def command(env_file: Path) -> list[str]:
+def docker_run_command(env_file: Path) -> list[str]:
     """Return the README's command, with fewer privileges and access to the fake cluster."""
     words = ["docker", "run", "-i", "--rm", "--env-file", str(env_file)]
     return [*words, "--network=host", *HARDENED, IMAGE]
 
 
 def test_a_real_client_works_through_docker_run(
-    command: list[str], sample_cluster: Cluster
+    docker_run_command: list[str], sample_cluster: Cluster
 ) -> None:
-    program, *arguments = command
+    program, *arguments = docker_run_command
     server = StdioServerParameters(command=program, args=arguments, env=dict(os.environ))
     target = {"vm_id": 106, "node": "pve2"}
 
@@ -81,61 +81,63 @@ def test_a_real_client_works_through_docker_run(
     assert states == ["running", "stopped"]
 
 
-def test_stdout_has_only_the_protocol_until_stdin_ends(
-    command: list[str], sample_cluster: Cluster
+def test_the_container_writes_only_json_rpc_to_stdout(
+    docker_run_command: list[str], sample_cluster: Cluster
 ) -> None:
-    with Server(command) as server:
+    with Server(docker_run_command) as server:
         assert len(server.result("list_machines")["structuredContent"]["machines"]) == 11
         server.close()
 
 
-def test_docker_stop_ends_a_busy_server_without_a_kill(
-    command: list[str], sample_cluster: Cluster
+def test_docker_stop_ends_a_busy_server_without_sigkill(
+    docker_run_command: list[str], sample_cluster: Cluster
 ) -> None:
     sample_cluster.delay["/cluster/resources"] = 3600
     name = f"mcp-proxmox-{os.getpid()}"
-    with Server([*command[:-1], "--name", name, IMAGE]) as server:
+    with Server([*docker_run_command[:-1], "--name", name, IMAGE]) as server:
         server.call("start_machine", vm_id=106, node="pve2")
         wait_for(lambda: sample_cluster.sent)
-        docker("stop", name)
+        run_docker("stop", name)
         server.wait()  # the status would be 137 after a kill
 
 
-def test_compose_serves_mcp(project: Path, env_file: Path) -> None:
+def test_the_server_runs_with_docker_compose(project_dir: Path, env_file: Path) -> None:
     installed = [name for name in COMPOSE_COMMANDS if getstatusoutput(f"{name} version")[0] == 0]
     if not installed:
         pytest.skip("compose is not installed")
     compose = installed[0].split()
-    compose_file = project / "docker-compose.yml"
+    compose_file = project_dir / "docker-compose.yml"
     compose_file.write_text(
         compose_file.read_text().replace("image: mcp-proxmox", f"image: {IMAGE}")
     )
-    with Server([*compose, "run", "--rm", "-T", "mcp-proxmox"], cwd=project) as server:
+    with Server([*compose, "run", "--rm", "-T", "mcp-proxmox"], cwd=project_dir) as server:
         assert len(server.request("tools/list")["tools"]) == 6
         server.close()
-    check_call([*compose, "down"], cwd=project)
+    check_call([*compose, "down"], cwd=project_dir)
 
 
-def test_a_ca_file_can_be_mounted(command: list[str], fakepve_cafile: str) -> None:
+def test_a_ca_file_can_be_mounted(docker_run_command: list[str], fakepve_cafile: str) -> None:
     Path(fakepve_cafile).chmod(0o644)
     options = ["-v", f"{fakepve_cafile}:{CA}:ro", "-e", f"PROXMOX_VERIFY_SSL={CA}"]
-    assert "All checks passed." in docker(*command[1:-1], *options, IMAGE, "--check")
+    assert "All checks passed." in run_docker(*docker_run_command[1:-1], *options, IMAGE, "--check")
 
 
-def test_the_image_has_only_the_source_and_four_packages_and_no_root(project: Path) -> None:
+def test_the_image_contains_only_the_source_and_its_requirements(project_dir: Path) -> None:
     run_entrypoint = ("run", "--rm", "--entrypoint")
-    assert docker(*run_entrypoint, "id", IMAGE, "-u") == ["10001"]
-    files = docker(
+    assert run_docker(*run_entrypoint, "id", IMAGE, "-u") == ["10001"]
+    files = run_docker(
         *run_entrypoint, "find", IMAGE, "/app", "-name", "__pycache__", "-prune", "-o", "-print"
     )
     sources = [path.relative_to(ROOT) for path in (ROOT / "src").rglob("*.py")]
     folders = {parent for path in sources for parent in path.parents}
     expected = {Path("/app") / path for path in (*sources, *folders, "requirements.txt")}
     assert set(map(Path, files)) == expected
-    compiled = docker(*run_entrypoint, "find", IMAGE, "/app", "-name", "*.pyc")
+    compiled = run_docker(*run_entrypoint, "find", IMAGE, "/app", "-name", "*.pyc")
     assert len(compiled) == len(sources)  # otherwise every start recompiles
     # List the top-level packages. cryptography appears because PyJWT needs it only for an extra.
-    packages = docker(*run_entrypoint, "pip", IMAGE, "list", "--not-required", "--format=freeze")
+    packages = run_docker(
+        *run_entrypoint, "pip", IMAGE, "list", "--not-required", "--format=freeze"
+    )
     base = ("pip", "setuptools", "wheel", "cryptography")
     wanted = (ROOT / "requirements.txt").read_text().split()
     assert {package for package in packages if not package.startswith(base)} == set(wanted)

@@ -28,24 +28,24 @@ TIMES = r"(on )?(\b(Mon|Tue|Wed|Thu|Fri|Sat|Sun) )?(at )?\d\d:\d\d( CES?T)?( \([
 DURATIONS = r"took \d+ s"
 
 
-def timeless_text(picture):
+def extract_text_without_times(picture):
     """Return a picture's text without times, durations and line breaks."""
     words = " ".join(ElementTree.fromstring(picture).itertext()).split()
     return re.sub(f"{TIMES}|{DURATIONS}", "...", " ".join(words))
 
 
-def test_the_demo_calls_every_tool_and_matches_the_readme_picture() -> None:
+def test_the_demo_output_matches_the_readme_picture() -> None:
     output = check_output(DEMO, cwd=ROOT, text=True)
     tools = {tool.name for tool in server.mcp._tool_manager.list_tools()}
     assert set(re.findall(r"(?m)^> (\w+)\(", output)) == tools
     assert "VM 106 (build) on pve2 is running: the start took" in output
     assert "Running: disk move of VM 104 (erp) by anna@pve." in output
-    expected = timeless_text(draw_picture(select_examples(output)))
-    actual = timeless_text(PICTURE.read_text(encoding="utf-8"))
+    expected = extract_text_without_times(draw_picture(select_examples(output)))
+    actual = extract_text_without_times(PICTURE.read_text(encoding="utf-8"))
     assert actual == expected, "Redraw the picture with python -m tests.picture."
 
 
-def test_the_figures_of_the_demo_cluster_add_up():
+def test_node_and_machine_metrics_of_the_demo_cluster_are_consistent():
     def fetch_lists(environ):
         client = ProxmoxClient(Settings.parse(environ))
         return client.get_overview(), client.get_all_machines(), client.get_all_storage()
@@ -64,7 +64,7 @@ def test_the_figures_of_the_demo_cluster_add_up():
     assert all(storage.used for storage in storages.storages if storage.active)
 
 
-def test_the_demo_serves_settings_that_need_no_local_file(
+def test_the_settings_printed_by_serve_mode_include_the_ca_certificate(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
     async def query_demo() -> None:
@@ -82,14 +82,16 @@ def test_the_demo_serves_settings_that_need_no_local_file(
     anyio.run(query_demo)
 
 
-def test_the_demo_names_the_python_that_it_needs_before_it_installs(monkeypatch: Patch) -> None:
+def test_the_demo_states_the_required_version_if_python_is_too_old(monkeypatch: Patch) -> None:
     monkeypatch.setattr(install, "find_spec", lambda _: None)
     monkeypatch.setattr(install.sys, "version_info", (3, 10, 13))
     with pytest.raises(SystemExit, match=r"needs Python 3\.11 or later"):
-        install.install()
+        install.install_and_restart_in_venv()
 
 
-def test_on_windows_the_demo_runs_as_a_child_after_its_installation(monkeypatch: Patch) -> None:
+def test_on_windows_the_demo_restarts_as_a_child_process_after_installing(
+    monkeypatch: Patch,
+) -> None:
     """On Windows, execv splits arguments at spaces, and the shell does not wait for the child."""
     subprocess = Mock(call=Mock(return_value=0))
     monkeypatch.setattr(install, "IS_WINDOWS", True)
@@ -97,5 +99,5 @@ def test_on_windows_the_demo_runs_as_a_child_after_its_installation(monkeypatch:
     monkeypatch.setattr(install, "signal", Mock())
     monkeypatch.setattr(install, "subprocess", subprocess)
     with pytest.raises(SystemExit):
-        install.install()
+        install.install_and_restart_in_venv()
     subprocess.call.assert_called_with((install.PYTHON, *sys.orig_argv[1:]))

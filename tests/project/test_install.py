@@ -16,7 +16,7 @@ def test_an_installation_is_announced_only_if_something_is_missing(
     call = Mock(side_effect=[int(is_missing), 0, 0])  # check, create .venv, install
     monkeypatch.setattr(install, "PYTHON", sys.executable)
     monkeypatch.setattr(install, "subprocess", Mock(call=call))
-    install.fill_venv("tests/requirements.txt")
+    install.install_requirements("tests/requirements.txt")
     output = capfd.readouterr().out
     assert output.startswith("Checking the packages")  # the check can take seconds
     assert ("Installing packages" in output) == is_missing

@@ -26,15 +26,15 @@ pytestmark = [pytest.mark.build, pytest.mark.skipif(not UVX, reason="uv is not i
 
 
 @pytest.fixture(scope="session")
-def downloads(tmp_path_factory: pytest.TempPathFactory) -> str:
+def download_cache_dir(tmp_path_factory: pytest.TempPathFactory) -> str:
     return str(tmp_path_factory.mktemp("downloads"))
 
 
 @pytest.fixture(autouse=True)
-def _temporary_caches(monkeypatch: pytest.MonkeyPatch, downloads: str) -> None:
+def _temporary_caches(monkeypatch: pytest.MonkeyPatch, download_cache_dir: str) -> None:
     """Share downloads within this test session only, and allow bytecode for faster restarts."""
-    monkeypatch.setenv("UV_CACHE_DIR", downloads)
-    monkeypatch.setenv("npm_config_cache", downloads)
+    monkeypatch.setenv("UV_CACHE_DIR", download_cache_dir)
+    monkeypatch.setenv("npm_config_cache", download_cache_dir)
     monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
 
 
@@ -57,34 +57,34 @@ def repository(tmp_path: Path) -> Path:
     for name in ("pyproject.toml", "requirements.txt", "README.md"):
         shutil.copy(ROOT / name, folder)
     check_call([*GIT, "init", "-q"], cwd=folder)
-    commit(folder)
+    commit_all(folder)
     return folder
 
 
-def commit(folder: Path) -> None:
+def commit_all(folder: Path) -> None:
     check_call([*GIT, "add", "."], cwd=folder)
     check_call([*GIT, "commit", "-q", "-m", "all"], cwd=folder)
 
 
-def modify(file: Path) -> None:
+def append_comment(file: Path) -> None:
     file.write_text(file.read_text() + "\n# changed\n")
 
 
-def version_of(checkout: Path) -> str:
+def read_version(checkout: Path) -> str:
     command = [sys.executable, "-c", "from src.version import VERSION; print(VERSION)"]
     return check_output(command, cwd=checkout, text=True).strip()
 
 
 def test_the_version_changes_with_the_source_and_its_requirements(repository: Path) -> None:
-    versions = [version_of(repository)]
+    versions = [read_version(repository)]
     for name in ("src/rules/ha.py", "requirements.txt"):
-        modify(repository / name)
-        versions.append(version_of(repository))
+        append_comment(repository / name)
+        versions.append(read_version(repository))
     assert versions[0] == VERSION
     assert len(set(versions)) == 3
 
 
-def test_uvx_runs_the_newest_version_in_the_folder_of_its_env_file(
+def test_uvx_runs_the_newest_commit_of_the_repository(
     repository: Path, sample_cluster: Cluster, fakepve_cafile: str, tmp_path: Path
 ) -> None:
     folder = tmp_path / "My Proxmox"
@@ -97,9 +97,9 @@ def test_uvx_runs_the_newest_version_in_the_folder_of_its_env_file(
     command = [UVX, "--directory", str(folder), "--from", address, "mcp-proxmox"]
     assert "All checks passed." in check_output([*command, "--check"], text=True)
     assert len(exercise_server(command, tmp_path, {})) == 6
-    modify(repository / "src/rules/ha.py")
-    commit(repository)
-    newest = version_of(repository)
+    append_comment(repository / "src/rules/ha.py")
+    commit_all(repository)
+    newest = read_version(repository)
     assert check_output([*command, "--version"], text=True) == f"mcp-proxmox {newest}\n"
 
 
@@ -116,7 +116,7 @@ def test_the_wheel_built_from_the_sdist_has_every_source_file(repository: Path) 
 
 
 @pytest.fixture
-def unpacked(tmp_path: Path) -> Path:
+def unpacked_bundle(tmp_path: Path) -> Path:
     """Provide the unpacked bundle, in a directory with a space in its name."""
     folder = tmp_path / "an extension"
     bundle.write(tmp_path / bundle.NAME)
@@ -124,13 +124,13 @@ def unpacked(tmp_path: Path) -> Path:
     return folder
 
 
-def test_the_bundle_runs_with_the_values_from_its_form(
-    unpacked: Path,
+def test_the_bundle_runs_with_the_values_from_its_settings_form(
+    unpacked_bundle: Path,
     configured: dict[str, str],
     sample_cluster: Cluster,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    manifest: Any = json.loads((unpacked / "manifest.json").read_text())
+    manifest: Any = json.loads((unpacked_bundle / "manifest.json").read_text())
     fields = manifest["user_config"]
     assert [name for name in fields if fields[name].get("sensitive")] == ["proxmox_token_secret"]
     form = {name: field.get("default") for name, field in fields.items()}
@@ -138,18 +138,18 @@ def test_the_bundle_runs_with_the_values_from_its_form(
     text = json.dumps(manifest["server"]["mcp_config"])
     for name, value in form.items():
         text = text.replace(f"${{user_config.{name}}}", value)
-    config = json.loads(text.replace("${__dirname}", str(unpacked)))
+    config = json.loads(text.replace("${__dirname}", str(unpacked_bundle)))
     assert config["env"] == configured
     for name in configured:
         monkeypatch.delenv(name)
     uv = str(Path(UVX).with_name(config["command"]))
-    check_call([uv, "sync", "--quiet", "--directory", str(unpacked)])  # slow, so do it first
+    check_call([uv, "sync", "--quiet", "--directory", str(unpacked_bundle)])  # slow, so do it first
     command = [uv, *config["args"]]
-    assert exercise_server(command, unpacked.parent, config["env"]) == [
+    assert exercise_server(command, unpacked_bundle.parent, config["env"]) == [
         t["name"] for t in manifest["tools"]
     ]
 
 
 @pytest.mark.skipif(not shutil.which("npx"), reason="npx is not installed")
-def test_the_mcpb_packer_accepts_the_manifest(unpacked: Path) -> None:
-    check_call(["npx", "--yes", PACKER, "validate", "manifest.json"], cwd=unpacked)
+def test_the_mcpb_packer_accepts_the_manifest(unpacked_bundle: Path) -> None:
+    check_call(["npx", "--yes", PACKER, "validate", "manifest.json"], cwd=unpacked_bundle)

@@ -44,7 +44,7 @@ pvesh() {
 
 
 @pytest.fixture
-def pve(tmp_path: Path) -> Path:
+def etc_pve(tmp_path: Path) -> Path:
     """Provide the folder /etc/pve of a cluster with three nodes."""
     folder = tmp_path / "pve"
     for node in ("pve1", "pve2", "pve3"):
@@ -54,12 +54,12 @@ def pve(tmp_path: Path) -> Path:
     return folder
 
 
-def paste(pve: Path, script: str = SETUP_SCRIPT) -> str:
-    """Run the script with `pve` as /etc/pve, and return its output."""
-    script = script.replace("/etc/pve", str(pve))
-    script = script.replace("/usr/share/ca-certificates/mozilla", str(pve / "public"))
+def run_setup_script(etc_pve: Path, script: str = SETUP_SCRIPT) -> str:
+    """Run the script with `etc_pve` as /etc/pve, and return its output."""
+    script = script.replace("/etc/pve", str(etc_pve))
+    script = script.replace("/usr/share/ca-certificates/mozilla", str(etc_pve / "public"))
     shell = ["bash", "-c", f"SECRET={SECRET}\n{FAKE_COMMANDS}\n{script}"]
-    return run(shell, check=False, cwd=pve, stdout=PIPE, stderr=STDOUT, text=True).stdout
+    return run(shell, check=False, cwd=etc_pve, stdout=PIPE, stderr=STDOUT, text=True).stdout
 
 
 def add_certificate(node: Path, names: str) -> None:
@@ -71,11 +71,13 @@ def add_certificate(node: Path, names: str) -> None:
     check_call([*command.split(), "-addext", f"subjectAltName={names}", *files])
 
 
-def test_the_setup_script_prints_settings_that_fit_the_node(pve: Path) -> None:
+def test_the_setup_script_prints_the_right_settings_for_each_node_configuration(
+    etc_pve: Path,
+) -> None:
     texts = []
 
     def add(title: str) -> None:
-        printed = paste(pve)
+        printed = run_setup_script(etc_pve)
         for line in re.findall("(?m)VERIFY_SSL=(.{9,})", printed):
             text = b64decode(line, validate=True).decode()
             count = text.count("BEGIN CERTIFICATE")
@@ -84,54 +86,60 @@ def test_the_setup_script_prints_settings_that_fit_the_node(pve: Path) -> None:
 
     add("a cluster")
     add("pasted again")
-    texts.append(f"# what Proxmox has now\n{(pve / 'user.cfg').read_text()}")
-    (pve / "user.cfg").unlink()
-    (pve / "policy").write_text("a token needs an expiration date")
+    texts.append(f"# what Proxmox has now\n{(etc_pve / 'user.cfg').read_text()}")
+    (etc_pve / "user.cfg").unlink()
+    (etc_pve / "policy").write_text("a token needs an expiration date")
     add("a policy that refuses the token")
-    (pve / "policy").unlink()
-    add_certificate(pve / "nodes/pve1", "DNS:*.example.com,DNS:example.com")
-    add_certificate(pve / "nodes/pve2", "IP:10.0.0.12")
-    (pve / "public").mkdir()
-    (pve / "public" / "other.crt").write_text((pve / "nodes/pve2/pveproxy-ssl.pem").read_text())
+    (etc_pve / "policy").unlink()
+    add_certificate(etc_pve / "nodes/pve1", "DNS:*.example.com,DNS:example.com")
+    add_certificate(etc_pve / "nodes/pve2", "IP:10.0.0.12")
+    (etc_pve / "public").mkdir()
+    (etc_pve / "public" / "other.crt").write_text(
+        (etc_pve / "nodes/pve2/pveproxy-ssl.pem").read_text()
+    )
     add("certificates that no public CA signed")
-    (pve / "user.cfg").unlink()
-    (pve / "public" / "this.crt").write_text((pve / "nodes/pve1/pveproxy-ssl.pem").read_text())
+    (etc_pve / "user.cfg").unlink()
+    (etc_pve / "public" / "this.crt").write_text(
+        (etc_pve / "nodes/pve1/pveproxy-ssl.pem").read_text()
+    )
     add("certificates that a public CA signed")
-    (pve / "user.cfg").unlink()
-    (pve / "nodes/pve1/pveproxy-ssl.pem").unlink()
+    (etc_pve / "user.cfg").unlink()
+    (etc_pve / "nodes/pve1/pveproxy-ssl.pem").unlink()
     add("another node's certificate is not Proxmox's")
-    (pve / "user.cfg").unlink()
-    (pve / "public" / "this.crt").unlink()
-    add_certificate(pve / "nodes/pve1", "DNS:example.com,DNS:*.example.com")
+    (etc_pve / "user.cfg").unlink()
+    (etc_pve / "public" / "this.crt").unlink()
+    add_certificate(etc_pve / "nodes/pve1", "DNS:example.com,DNS:*.example.com")
     for number in range(2, 21):
-        (pve / f"nodes/pve{number}").mkdir(exist_ok=True)
-        copy(pve / "nodes/pve1/pveproxy-ssl.pem", pve / f"nodes/pve{number}")
+        (etc_pve / f"nodes/pve{number}").mkdir(exist_ok=True)
+        copy(etc_pve / "nodes/pve1/pveproxy-ssl.pem", etc_pve / f"nodes/pve{number}")
     add("one wildcard certificate on twenty nodes")
     assert_golden_text("quick-start", "\n".join(texts))
 
 
-def test_the_short_setup_grants_and_trusts_the_same_as_the_script(pve):
-    certificate_line = paste(pve, SETUP_COMMANDS).splitlines()[-1]
-    changes = (pve / "user.cfg").read_text()
-    (pve / "user.cfg").unlink()
+def test_the_short_setup_commands_have_the_same_effect_as_the_setup_script(etc_pve):
+    certificate_line = run_setup_script(etc_pve, SETUP_COMMANDS).splitlines()[-1]
+    changes = (etc_pve / "user.cfg").read_text()
+    (etc_pve / "user.cfg").unlink()
     assert certificate_line.startswith("PROXMOX_VERIFY_SSL=")
-    assert certificate_line in paste(pve).splitlines()
-    assert changes == (pve / "user.cfg").read_text().replace(" --output-format json", "")
+    assert certificate_line in run_setup_script(etc_pve).splitlines()
+    assert changes == (etc_pve / "user.cfg").read_text().replace(" --output-format json", "")
 
 
-def test_a_token_that_must_expire_can_be_created_as_the_readme_says(pve: Path) -> None:
+def test_the_expire_option_from_the_readme_creates_a_token_for_30_days(etc_pve: Path) -> None:
     ((option, place),) = re.findall(r"add `(--expire .+)` after `(.+?)`", README)
-    assert "PROXMOX_URL" in paste(pve, SETUP_SCRIPT.replace(f" {place} ", f" {place} {option} "))
+    assert "PROXMOX_URL" in run_setup_script(
+        etc_pve, SETUP_SCRIPT.replace(f" {place} ", f" {place} {option} ")
+    )
     (end,) = re.findall(
-        r"token add mcp@pve mcp-token --expire (\d+)", (pve / "user.cfg").read_text()
+        r"token add mcp@pve mcp-token --expire (\d+)", (etc_pve / "user.cfg").read_text()
     )
     assert 0 <= time.time() + 30 * 86_400 - int(end) < 60
 
 
-def test_the_settings_work_with_a_certificate_whose_ca_is_unknown(pve: Path) -> None:
+def test_the_settings_work_with_a_certificate_whose_ca_is_unknown(etc_pve: Path) -> None:
     certificate = Certificate(issuer=Certificate("CN=Example CA", is_ca=True))
-    (pve / "nodes/pve1/pveproxy-ssl.pem").write_text(certificate.pem)
-    printed = dotenv_values(stream=StringIO(paste(pve)))
+    (etc_pve / "nodes/pve1/pveproxy-ssl.pem").write_text(certificate.pem)
+    printed = dotenv_values(stream=StringIO(run_setup_script(etc_pve)))
     with serve_with_certificate(certificate) as cluster:
         cluster.pve.apitokens["mcp@pve!mcp-token"] = SECRET
         assert printed["PROXMOX_URL"] == "https://127.0.0.1:8006"

@@ -75,7 +75,10 @@ def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]
             rows += [_split_item(line.removeprefix("- ")) for line in body]
         else:
             marker = SECTION_MARKERS.get(title.split()[0], "") if body else ""
-            lines += [_mark(marker, line.removeprefix("- ")) for line in body or [title]]
+            lines += [
+                _replace_prefix_with_marker(marker, line.removeprefix("- "))
+                for line in body or [title]
+            ]
     return [line for line in lines if line[1] != NO_PROBLEMS], rows
 
 
@@ -86,7 +89,7 @@ def _split_item(line: str) -> list[str]:
     return [name, *details.split(", "), *([f"for {content}"] if separator else [])]
 
 
-def _mark(section_marker: str, line: str) -> tuple[str, str]:
+def _replace_prefix_with_marker(section_marker: str, line: str) -> tuple[str, str]:
     for prefix, marker in SEVERITY_MARKERS.items():
         if line.startswith(prefix):
             return marker, line.removeprefix(prefix)

@@ -84,7 +84,7 @@ class Cluster:
             await asyncio.sleep(seconds)
         if respond := self.raw.get(path):
             return await respond(request)
-        data = self.rows.get(path, healthy.response(path, healthy.RESPONSES))
+        data = self.rows.get(path, healthy.find_response(path, healthy.RESPONSES))
         if data is not None:
             return web.json_response({"data": data})
         response = await self.original(request, handler, generic, node)

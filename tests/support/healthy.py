@@ -67,13 +67,13 @@ REPLAY_ONLY_RESPONSES: dict[str, Any] = {
 }
 
 
-def response(path: str, *tables: dict[str, Any]) -> Any:
+def find_response(path: str, *tables: dict[str, Any]) -> Any:
     """Return a copy of the data for `path` from the first table that has it, or None."""
-    pattern = _matching_pattern(path)
+    pattern = _find_pattern(path)
     return next((deepcopy(table[pattern]) for table in tables if pattern in table), None)
 
 
 @cache
-def _matching_pattern(path: str) -> str:
+def _find_pattern(path: str) -> str:
     patterns = (*RESPONSES, *REPLAY_ONLY_RESPONSES)
     return next((pattern for pattern in patterns if PurePosixPath(path).match(pattern)), "")

@@ -24,7 +24,7 @@ Call = Callable[..., Answer]
 
 
 @cache
-def _validator(tool: str) -> Any:
+def _get_output_validator(tool: str) -> Any:
     """Return a cached validator for a tool's output. Each new client would compile it again."""
     from jsonschema.validators import validator_for
 
@@ -52,7 +52,7 @@ def call_tool(tool: str, mode: str = "legacy", /, **arguments: Any) -> Answer:
 
     result = anyio.run(call)
     if not result.is_error:
-        _validator(tool).validate(result.structured_content)
+        _get_output_validator(tool).validate(result.structured_content)
     assert SECRET not in result.model_dump_json()
     (content,) = result.content
     return Answer(content.text, bool(result.is_error), result.structured_content)

@@ -14,7 +14,7 @@ NODES = ("pve1", "pve2", "pve3")
 
 def response_for(recorded: Row, path: str) -> Row:
     """Return the mutable response for a path, adding the healthy default if it is missing."""
-    data = healthy.response(
+    data = healthy.find_response(
         path.partition("?")[0], healthy.RESPONSES, healthy.REPLAY_ONLY_RESPONSES
     )
     response: Row = recorded["before"].setdefault(path, {"status": 200, "data": data})

@@ -63,7 +63,7 @@ class Clock:
         future.end, self.now = self.now, previous_time
         future.done = lambda: future.end <= self.now
         future.running = lambda: not future.done()
-        future.result = lambda: self._result(future)
+        future.result = lambda: self._wait_for_result(future)
         future.add_done_callback = lambda callback: self._call_at(future.end, callback, future)
         return future
 
@@ -72,7 +72,7 @@ class Clock:
         callback(*args)
         self.now = previous_time
 
-    def _result(self, future: Any) -> Any:
+    def _wait_for_result(self, future: Any) -> Any:
         self.now = max(self.now, future.end)
         return Future.result(future)
 
@@ -102,7 +102,7 @@ class Replay:
             self.after.setdefault(normalize_path(entry["path"]), []).append(entry)
         post = recorded.get("post") or {}
         self.recorded_posts = [*([post] if post else []), *recorded.get("earlier", [])]
-        self.clock = Clock((recorded.get("now") or _newest_time(recorded)) + (at or 0))
+        self.clock = Clock((recorded.get("now") or _infer_start_time(recorded)) + (at or 0))
         events = [event["what"] for event in recorded.get("events", [])]
         self.dead_nodes = {*re.findall(r"\bpve\d", " ".join(e for e in events if "power" in e))}
 
@@ -123,7 +123,7 @@ class Replay:
             patch.setattr(f"src.transport.{module}.WorkerPool", lambda *_, **__: self.clock)
         for module in ("api", "scheduler"):
             patch.setattr(f"src.transport.{module}.wait", self.clock.wait)
-        patch.setattr(ProxmoxHttpSession, "request", _request)
+        patch.setattr(ProxmoxHttpSession, "request", _send_through_adapter)
         patch.setattr(HTTPAdapter, "send", self.send)
         # Nothing is encrypted here, and reading the public CAs takes longer than most calls.
         patch.setattr("src.transport.connection.create_tls_context", lambda *_: None)
@@ -136,9 +136,9 @@ class Replay:
         if self.zero is None and self.at is not None:
             self.zero = self.clock.monotonic() - self.at
         if request.method == "POST":
-            entry, age = self._post(path, request.body), 0.0
+            entry, age = self._look_up_post(path, request.body), 0.0
         else:
-            entry, age = self._get(normalize_path(f"{path}?{url.query}"))
+            entry, age = self._look_up_get(normalize_path(f"{path}?{url.query}"))
         if entry["status"] == 0:  # a connection error, which has no HTTP status
             self.clock.sleep(min(entry.get("seconds", 0), connect_timeout))
             raise requests.ConnectTimeout if "113" in entry["error"] else requests.ConnectionError
@@ -148,7 +148,7 @@ class Replay:
             raise requests.ReadTimeout(TimeoutError())
         return self._build_response(entry, age, path)
 
-    def _post(self, path: str, body: Row) -> Row:
+    def _look_up_post(self, path: str, body: Row) -> Row:
         self.posts.append((path, body))
         # Some POSTs were recorded without overrule-shutdown, because no shutdown was running.
         plain_body = {name: value for name, value in body.items() if name != "overrule-shutdown"}
@@ -160,7 +160,7 @@ class Replay:
                     return post | {"body": post.get("body_of_answer")}
         return {"status": 501, "reason": "not recorded"}
 
-    def _get(self, path: str) -> tuple[Row, float]:
+    def _look_up_get(self, path: str) -> tuple[Row, float]:
         """Return the recording's current entry for a path, and its age in seconds."""
         now = None if self.zero is None else self.clock.monotonic() - self.zero
         if path not in self.before:  # fall back to the response without a type filter
@@ -169,31 +169,31 @@ class Replay:
         for later in self.after.get(path, []):
             if now is not None and later["t"] <= now:
                 entry, age = later, now - later["t"]
-        return entry or self._fill_in(path), age
+        return entry or self._make_default_entry(path), age
 
-    def _fill_in(self, path: str) -> Row:
+    def _make_default_entry(self, path: str) -> Row:
         """Return a plausible entry for a path that was not recorded."""
         path, _, query = path.partition("?")
         if node := re.match("/nodes/[^/]+/", path):
             # A node's pveproxy serves its status and tasks, and its pvedaemon serves the rest.
             similar_path = node[0] + ("status" if "/tasks" in path else "lxc")
-            if similar_path in self.before and self._get(similar_path)[0]["status"] > 500:
-                return self._get(similar_path)[0]  # that daemon is not responding
+            if similar_path in self.before and self._look_up_get(similar_path)[0]["status"] > 500:
+                return self._look_up_get(similar_path)[0]  # that daemon is not responding
         if path.endswith("/tasks") and (tasks := self._filter_tasks(path, dict(parse_qsl(query)))):
             return tasks
-        data = healthy.response(path, healthy.RESPONSES, healthy.REPLAY_ONLY_RESPONSES)
+        data = healthy.find_response(path, healthy.RESPONSES, healthy.REPLAY_ONLY_RESPONSES)
         if re.fullmatch("/nodes/[^/]+/(qemu|lxc)/[^/]+/status/current", path):
-            data = self._machine_status(path)
+            data = self._derive_machine_status(path)
         if data is None:
             self.unknown.add(path)
             return {"status": 501, "reason": f"Method 'GET {path}' not implemented"}
         return {"status": 200, "data": data}
 
-    def _machine_status(self, path: str) -> Row | None:
+    def _derive_machine_status(self, path: str) -> Row | None:
         """Return a machine's row in its node's list, with its state from cluster/resources."""
         _, _, node, kind, vm_id, *_ = path.split("/")
-        rows = self._get(f"/nodes/{node}/{kind}")[0].get("data") or []
-        resources = self._get("/cluster/resources")[0].get("data") or []
+        rows = self._look_up_get(f"/nodes/{node}/{kind}")[0].get("data") or []
+        resources = self._look_up_get("/cluster/resources")[0].get("data") or []
         machine = next((row for row in rows if str(row["vmid"]) == vm_id), None)
         state = next((row["status"] for row in resources if row["id"] == f"{kind}/{vm_id}"), None)
         return machine and machine | {"qmpstatus": state or machine["status"]}
@@ -227,7 +227,7 @@ class Replay:
         return response
 
 
-def _request(
+def _send_through_adapter(
     session: ProxmoxHttpSession, method: str, url: str, *, params: Row | None, data: Row | None
 ) -> requests.Response:
     """Pass a request directly to the session's adapter.
@@ -241,7 +241,7 @@ def _request(
     return session.get_adapter(url).send(request, timeout=session.auth.timeout)
 
 
-def _newest_time(recorded: Row) -> int:
+def _infer_start_time(recorded: Row) -> int:
     """Return the start time of the POST's task or, without a POST, the newest task time."""
     if started := str((recorded.get("post") or {}).get("data")).split(":")[4:5]:  # from the UPID
         return int(started[0], 16)

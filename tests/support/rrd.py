@@ -51,7 +51,7 @@ def node_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2
     load = {"cpu": usage["cpu"], "iowait": 0.004, "netin": 2 * MIB, "netout": MIB}
     load |= {"loadavg": usage["cpu"] * usage["maxcpu"]}
     load |= {"pressurecpusome": 0.3}
-    return _source(fixed | NO_PRESSURE, load, episodes, swing)
+    return _build_source(fixed | NO_PRESSURE, load, episodes, swing)
 
 
 def guest_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2) -> Source:
@@ -65,7 +65,7 @@ def guest_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.
     load |= {"netin": cpu * MIB, "netout": cpu * 2 * MIB}
     load |= {"pressurecpusome": cpu, "pressurecpufull": cpu}
     memory = {"mem": usage["mem"], "memhost": usage["mem"]}
-    running = _source(fixed | memory | NO_PRESSURE, load, episodes, swing)
+    running = _build_source(fixed | memory | NO_PRESSURE, load, episodes, swing)
 
     def values_at(moment: int) -> Row:
         values = running(moment)
@@ -74,7 +74,7 @@ def guest_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.
     return values_at
 
 
-def _source(fixed: Row, load: Row, episodes: Sequence[Episode], swing: float) -> Source:
+def _build_source(fixed: Row, load: Row, episodes: Sequence[Episode], swing: float) -> Source:
     def values_at(moment: int) -> Row:
         factor = 1 - swing * math.cos(
             2 * math.pi * (moment - 2 * HOUR) / DAY

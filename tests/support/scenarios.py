@@ -57,7 +57,7 @@ def healthy_scenario(title: str, tool: str, *overrides: Override, **arguments: A
 
 def healthy_recording(*overrides: Override) -> Row:
     """Return the recording of the healthy cluster with these overrides applied."""
-    recorded: Row = json.loads(_healthy_json())
+    recorded: Row = json.loads(_build_healthy_json())
     for override in overrides:
         override(recorded)
     for node_row in recorded["before"]["/nodes"].get("data") or ():
@@ -72,7 +72,7 @@ def infrastructure_scenario(title: str, *overrides: Override) -> Scenario:
 
 
 @cache
-def _healthy_json() -> str:
+def _build_healthy_json() -> str:
     """Return the healthy cluster's recording as JSON.
 
     It is the "9.2/lists" recording with its problems removed, and with the backup and shutdown

@@ -42,7 +42,7 @@ def run_scenario(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
 
 def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
     """Run a scenario, and return the lines that differ from the healthy cluster's answers."""
-    return _baseline_differ().diff(run_scenario(scenario, patch)[0])
+    return _get_baseline_differ().diff(run_scenario(scenario, patch)[0])
 
 
 def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
@@ -59,7 +59,7 @@ def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str
     texts = []
     for scenario in scenarios:
         answer, replay = run_scenario(scenario, patch)
-        new = [line for line in _baseline_differ().diff(answer) if about in line]
+        new = [line for line in _get_baseline_differ().diff(answer) if about in line]
         texts.append("\n".join([*format_transcript_header(scenario, answer, replay), *new, ""]))
     assert_golden_text(name, "\n".join(texts))
 
@@ -81,6 +81,8 @@ def format_transcript_header(scenario: Scenario, answer: Answer, replay: Replay)
 
 
 @cache
-def _baseline_differ() -> BaselineDiffer:
+def _get_baseline_differ() -> BaselineDiffer:
     with pytest.MonkeyPatch.context() as patch:
-        return BaselineDiffer(*(run_scenario(scenario, patch)[0] for scenario in HEALTHY))
+        return BaselineDiffer(
+            *(run_scenario(scenario, patch)[0] for scenario in HEALTHY)
+        )

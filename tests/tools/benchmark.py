@@ -72,7 +72,7 @@ def call_tool(server: Server, tool: str, **arguments: str) -> None:
     assert not result.get("isError"), result
 
 
-def median_times(runs: Sequence[Callable[[], None]], rounds: int = ROUNDS) -> list[float]:
+def measure_median_times(runs: Sequence[Callable[[], None]], rounds: int = ROUNDS) -> list[float]:
     """Time the functions in turns. The first round only fills caches, and does not count."""
     times_by_run: list[list[float]] = [[] for _ in runs]
     for _ in range(rounds + 1):
@@ -83,7 +83,7 @@ def median_times(runs: Sequence[Callable[[], None]], rounds: int = ROUNDS) -> li
     return [statistics.median(times[1:]) for times in times_by_run]
 
 
-def count_source(checkout: Path) -> tuple[int, int]:
+def count_files_and_lines(checkout: Path) -> tuple[int, int]:
     """Return the number of Python files and lines in src."""
     files = list((checkout / "src").rglob("*.py"))
     return len(files), sum(len(file.read_text().splitlines()) for file in files)
@@ -94,23 +94,23 @@ def print_row(label: str, figures: Sequence[float]) -> None:
     print(f"{label:56}" + "".join(f"{figure:8,.0f}" for figure in figures) + ratio, flush=True)
 
 
-def measure_starts(checkouts: list[Path]) -> None:
+def measure_startup_times(checkouts: list[Path]) -> None:
     with serve_in_subprocess(1, 0, LATENCY) as environ:
         runs = [partial(start_and_list_tools, checkout, environ) for checkout in checkouts]
-        print_row("start to the tools/list response", median_times(runs))
+        print_row("start to the tools/list response", measure_median_times(runs))
         runs = [runs[0], partial(start_and_list_tools, ROOT, environ, "-c", EMPTY_SERVER)]
-        print_row("the same, against an empty SDK server", median_times(runs))
+        print_row("the same, against an empty SDK server", measure_median_times(runs))
         runs = [partial(start_and_list_machines, checkout, environ) for checkout in checkouts]
-        print_row("start to the first list_machines", median_times(runs))
+        print_row("start to the first list_machines", measure_median_times(runs))
 
 
-def measure_calls(checkouts: list[Path]) -> None:
+def measure_call_times(checkouts: list[Path]) -> None:
     for nodes, machines, tool, arguments in CASES:
         with serve_in_subprocess(nodes, machines, LATENCY) as environ, ExitStack() as stack:
             servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
             runs = [partial(call_tool, server, tool, **arguments) for server in servers]
             call = " ".join([tool, *arguments])
-            print_row(f"{call}, {nodes} nodes, {machines} machines", median_times(runs))
+            print_row(f"{call}, {nodes} nodes, {machines} machines", measure_median_times(runs))
 
 
 def measure_bulk_calls() -> None:
@@ -120,13 +120,15 @@ def measure_bulk_calls() -> None:
             serve_in_subprocess(nodes, machines, LATENCY, with_rrd=True) as environ,
             start_server(ROOT, environ) as server,
         ):
-            times = median_times([partial(call_tool, server, tool, **arguments)], BULK_ROUNDS)
+            times = measure_median_times(
+                [partial(call_tool, server, tool, **arguments)], BULK_ROUNDS
+            )
             call = " ".join([tool, *(f"{name}={value}" for name, value in arguments.items())])
             print_row(f"{call}, {nodes} nodes, {machines} machines", times)
-            print_row("  peak memory (MiB)", [peak_memory(server.process.pid) / 1024**2])
+            print_row("  peak memory (MiB)", [read_peak_memory(server.process.pid) / 1024**2])
 
 
-def peak_memory(pid: int) -> int:
+def read_peak_memory(pid: int) -> int:
     """Return a process's highest resident memory in bytes, or its current one outside Linux."""
     status = Path(f"/proc/{pid}/status")
     if status.exists() and (match := re.search(r"VmHWM:\s+(\d+) kB", status.read_text())):
@@ -144,9 +146,9 @@ def main() -> None:
         sys.exit(0 if run_soak() else 1)
 
     checkouts = [ROOT, options.other.resolve()] if options.other else [ROOT]
-    files, lines = zip(*map(count_source, checkouts), strict=True)
+    files, lines = zip(*map(count_files_and_lines, checkouts), strict=True)
     print_row("files in src", files)
     print_row("lines in src", lines)
-    measure_starts(checkouts)
-    measure_calls(checkouts)
+    measure_startup_times(checkouts)
+    measure_call_times(checkouts)
     measure_bulk_calls()

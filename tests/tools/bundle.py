@@ -34,7 +34,7 @@ FORM = {
 }
 
 
-def manifest() -> dict[str, Any]:
+def build_manifest() -> dict[str, Any]:
     """Return the bundle's manifest, as specified in MCPB's MANIFEST.md."""
     form: dict[str, dict[str, Any]] = {}
     for name, (title, description, default) in FORM.items():
@@ -76,7 +76,7 @@ def manifest() -> dict[str, Any]:
 
 def write(path: Path) -> None:
     """Write the bundle. The output is reproducible byte for byte."""
-    texts = {"manifest.json": json.dumps(manifest(), indent=2)}
+    texts = {"manifest.json": json.dumps(build_manifest(), indent=2)}
     for file in (*PROJECT_FILES, *sorted((ROOT / "src").rglob("*.py"))):
         texts[(ROOT / file).relative_to(ROOT).as_posix()] = (ROOT / file).read_text("utf-8")
     with ZipFile(path, "w", ZIP_DEFLATED) as bundle:

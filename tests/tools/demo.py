@@ -60,7 +60,7 @@ async def run_calls(server: StdioServerParameters) -> None:
             print("ERROR: " * bool(result.is_error) + result.content[0].text)
 
 
-def make_entry(environ: dict[str, str]) -> dict[str, Any]:
+def build_client_config_entry(environ: dict[str, str]) -> dict[str, Any]:
     """Return the server's entry in a client's configuration."""
     ca = Path(environ["PROXMOX_VERIFY_SSL"]).read_bytes()
     environ = environ | {"PROXMOX_VERIFY_SSL": b64encode(ca).decode()}  # inline, for containers
@@ -75,7 +75,7 @@ def print_settings(entry: dict[str, Any]) -> None:
 
 async def run(serve: bool) -> None:
     async with serve_cluster(DemoCluster()) as environ:
-        entry = make_entry(environ)
+        entry = build_client_config_entry(environ)
         if not serve:
             await run_calls(StdioServerParameters(**entry))
             return

@@ -54,21 +54,21 @@ BACKUP_ERROR = "job failed with err -5 - Input/output error"
 ZONE_NAME = "Europe/Paris"
 
 
-def load_zone() -> tzinfo:
+def load_time_zone() -> tzinfo:
     try:
         return ZoneInfo(ZONE_NAME)
     except ZoneInfoNotFoundError:  # Windows has no time zone database
         return timezone(timedelta(hours=1))
 
 
-def most_recent(hour: int, minute: int, before: float) -> int:
+def find_last_occurrence(hour: int, minute: int, before: float) -> int:
     """Return the last time, up to `before`, at which the cluster's clock showed this time."""
-    local = datetime.fromtimestamp(before, load_zone())
+    local = datetime.fromtimestamp(before, load_time_zone())
     moment = local.replace(hour=hour, minute=minute, second=0, microsecond=0)
     return int((moment if moment <= local else moment - timedelta(days=1)).timestamp())
 
 
-def used_space(storage: str, node: str | None = None) -> int:
+def compute_used_space(storage: str, node: str | None = None) -> int:
     """Return the bytes that the machines' disks occupy on a storage."""
     guests = (g for g in GUESTS.values() if g.storage == storage and node in (None, g.node))
     return int(sum(guest.disk for guest in guests) * DISK_FILL_RATIO * GIB)
@@ -115,14 +115,14 @@ class DemoCluster(Cluster):
             case ["", "nodes", node, "storage"]:
                 for row in data:
                     if row["storage"] == "local-lvm":
-                        used = used_space("local-lvm", node)
+                        used = compute_used_space("local-lvm", node)
                         row |= {"used": used, "avail": row["total"] - used}
         return data
 
     def _add_nodes(self) -> None:
         self.pve.add_node("pve2")
         self.pve.add_node("pve3", online=False)
-        offset = datetime.fromtimestamp(self.now, load_zone()).utcoffset().total_seconds()
+        offset = datetime.fromtimestamp(self.now, load_time_zone()).utcoffset().total_seconds()
         clock = {"timezone": ZONE_NAME, "time": self.now, "localtime": self.now + int(offset)}
         for node, boot_time in self.boot_times.items():
             self.rows[f"/nodes/{node}/time"] = clock
@@ -152,7 +152,7 @@ class DemoCluster(Cluster):
             else:
                 config |= {"scsi0": volume, "agent": "1"}
                 machine = self.pve.add_vm(vm_id, guest.name, config=config, **options)
-                machine.agent = agent_responses(address, size)
+                machine.agent = build_agent_responses(address, size)
             if config["onboot"]:
                 kind = "vzstart" if vm_id >= FIRST_CONTAINER_ID else "qmstart"
                 boot_time = self.boot_times[guest.node]
@@ -172,17 +172,17 @@ class DemoCluster(Cluster):
         storages["local"] |= space(94 * GIB, 14 * GIB)  # the root file system
         storages["local-lvm"]["total"] = 770 * GIB
         self.rows["/storage"] = [{"storage": "local-lvm", "type": "lvmthin", "vgname": "pve"}]
-        week_of_backups = 7 * used_space("local-lvm") // 2  # compressed to half their size
+        week_of_backups = 7 * compute_used_space("local-lvm") // 2  # compressed to half their size
         shared = {"shared": 1, "files": set(), "content": "backup,images"}
         storages["nas"] = shared | {"type": "nfs", "active": 1}
-        storages["nas"] |= space(6144 * GIB, used_space("nas") + week_of_backups)
+        storages["nas"] |= space(6144 * GIB, compute_used_space("nas") + week_of_backups)
         storages["old-nas"] = shared | {"type": "cifs", "active": 0, "content": "images"}
 
     def _add_backups(self) -> None:
         """Add a job that runs at 01:00, and its last two runs. VM 101 failed in the last one."""
-        last_run = most_recent(1, 0, self.now - HOUR)  # a run takes less than an hour
-        previous_run = most_recent(1, 0, last_run - HOUR)
-        next_run = most_recent(1, 0, last_run + DAY + 2 * HOUR)
+        last_run = find_last_occurrence(1, 0, self.now - HOUR)  # a run takes less than an hour
+        previous_run = find_last_occurrence(1, 0, last_run - HOUR)
+        next_run = find_last_occurrence(1, 0, last_run + DAY + 2 * HOUR)
         job = {"id": "nightly", "all": 1, "exclude": str(NOT_BACKED_UP), "storage": "nas"}
         self.rows["/cluster/backup"] = [job | {"schedule": "01:00", "next-run": next_run}]
         runs = (previous_run, last_run, next_run)
@@ -213,8 +213,10 @@ class DemoCluster(Cluster):
 
     def _add_history(self) -> None:
         """Add the actions of two administrators, a container that crashed, and the RRD data."""
-        self._add_task("pve1", "qmsnapshot:100", "ben@pve", most_recent(9, 40, self.now - MINUTE))
-        build_stop = most_recent(18, 5, self.now - MINUTE)
+        self._add_task(
+            "pve1", "qmsnapshot:100", "ben@pve", find_last_occurrence(9, 40, self.now - MINUTE)
+        )
+        build_stop = find_last_occurrence(18, 5, self.now - MINUTE)
         build_start = build_stop - 3 * DAY - 8 * HOUR
         self._add_task("pve2", "qmstart:106", "ben@pve", build_start)
         self._add_task("pve2", "qmshutdown:106", "ben@pve", build_stop)
@@ -235,7 +237,10 @@ class DemoCluster(Cluster):
         05:00, that period may change while the demo runs, so both nights then get the peak. The
         peak fills a half hour exactly, because RRD data older than a day has that resolution.
         """
-        ends = {most_recent(4, 0, limit) for limit in (self.now, most_recent(5, 0, self.now))}
+        ends = {
+            find_last_occurrence(4, 0, limit)
+            for limit in (self.now, find_last_occurrence(5, 0, self.now))
+        }
         spans = [(end - 30 * MINUTE, end) for end in sorted(ends)]
         log = ["create full clone of drive scsi0 (local-lvm:vm-104-disk-0)"]
         for start, end in spans:
@@ -269,7 +274,7 @@ class DemoCluster(Cluster):
         self.rows[f"/nodes/{node}/tasks/{upid}/log"] = [{"t": line} for line in lines]
 
 
-def agent_responses(address: str, disk_size: int) -> Row:
+def build_agent_responses(address: str, disk_size: int) -> Row:
     """Return what a VM's guest agent reports about its network and its root file system."""
     root = {"name": "sda1", "mountpoint": "/", "type": "ext4", "total-bytes": disk_size}
     root |= {"used-bytes": int(disk_size * DISK_FILL_RATIO), "disk": [{"bus-type": "scsi"}]}
@@ -278,7 +283,7 @@ def agent_responses(address: str, disk_size: int) -> Row:
 
 
 def format_log_time(moment: int) -> str:
-    return f"{datetime.fromtimestamp(moment, load_zone()):%Y-%m-%d %H:%M:%S}"
+    return f"{datetime.fromtimestamp(moment, load_time_zone()):%Y-%m-%d %H:%M:%S}"
 
 
 async def respond_without_ceph(_: web.Request) -> web.Response:

@@ -14,11 +14,11 @@ IS_WINDOWS = os.name == "nt"
 PYTHON = str(PROJECT / ".venv" / ("Scripts/python.exe" if IS_WINDOWS else "bin/python"))
 
 
-def install() -> None:
+def install_and_restart_in_venv() -> None:
     """If the demo's packages are missing, install them in .venv and restart there."""
     if find_spec("fakepve"):
         return
-    fill_venv("tests/requirements-demo.txt")
+    install_requirements("tests/requirements-demo.txt")
     command = [PYTHON, *sys.orig_argv[1:]]
     if IS_WINDOWS:  # there, execv splits arguments at spaces, and the shell does not wait
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # only the child handles Ctrl+C
@@ -27,7 +27,7 @@ def install() -> None:
     os.execv(PYTHON, command)
 
 
-def fill_venv(requirements: str) -> None:
+def install_requirements(requirements: str) -> None:
     """Install any missing requirements in .venv."""
     if sys.version_info < (3, 11):  # noqa: UP036, because an older Python may get this far
         sys.exit(
@@ -53,4 +53,4 @@ def _run(*command: str) -> None:
 
 
 def main() -> None:
-    fill_venv("tests/requirements.txt")
+    install_requirements("tests/requirements.txt")

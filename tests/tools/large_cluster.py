@@ -44,7 +44,9 @@ AGENT_RESULTS = {
 
 
 @cache
-def task_list_json(node: str, type_filter: str | None, limit: int, vm_ids: tuple[int, ...]) -> str:
+def build_task_list_json(
+    node: str, type_filter: str | None, limit: int, vm_ids: tuple[int, ...]
+) -> str:
     """Return the latest tasks of a node, newest first."""
     rows = []
     for number in range(TASKS_PER_NODE):
@@ -58,7 +60,7 @@ def task_list_json(node: str, type_filter: str | None, limit: int, vm_ids: tuple
 
 
 @cache
-def backup_log_json(upid: str, vm_ids: tuple[int, ...]) -> str:
+def build_backup_log_json(upid: str, vm_ids: tuple[int, ...]) -> str:
     """Return the log of a successful backup of these machines."""
     started = int(upid.split(":")[4], 16)
     timestamp = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(started))
@@ -71,7 +73,7 @@ def backup_log_json(upid: str, vm_ids: tuple[int, ...]) -> str:
 
 
 @cache
-def rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation: str) -> bytes:
+def build_rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation: str) -> bytes:
     """Return a full-size `rrddata` response, compressed with gzip as by pveproxy.
 
     A day has 1,440 rows and about 600 kB before compression.
@@ -108,24 +110,24 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
         _, top, *rest = path.split("/")
         if path == "/cluster/tasks":
             task_lists = [
-                task_list_json(node, None, RECENT_TASKS_PER_NODE, vm_ids).strip("[]")
+                build_task_list_json(node, None, RECENT_TASKS_PER_NODE, vm_ids).strip("[]")
                 for node, vm_ids in vm_ids_by_node.items()
             ]
             data = f"[{', '.join(task_lists)}]"
         elif top == "nodes" and rest[1:] == ["tasks"]:
             node, limit = rest[0], int(request.query.get("limit", 50))
             type_filter = request.query.get("typefilter")
-            data = task_list_json(node, type_filter, limit, vm_ids_by_node[node])
+            data = build_task_list_json(node, type_filter, limit, vm_ids_by_node[node])
         elif top == "nodes" and rest[-1:] == ["log"]:
-            data = backup_log_json(rest[2], vm_ids_by_node[rest[0]])
+            data = build_backup_log_json(rest[2], vm_ids_by_node[rest[0]])
         elif with_rrd and rest[-1:] == ["rrddata"] and "storage" not in rest:
             timeframe, consolidation = request.query["timeframe"], request.query.get("cf", "")
-            body = rrd_body(len(rest) > 2, rest[0] == PEAK_NODE, timeframe, consolidation)
+            body = build_rrd_body(len(rest) > 2, rest[0] == PEAK_NODE, timeframe, consolidation)
             headers = {"Content-Encoding": "gzip"}
             return web.Response(body=body, headers=headers, content_type="application/json")
         elif "agent" in rest:
             data = json.dumps({"result": AGENT_RESULTS[rest[-1]]})
-        elif (healthy_data := healthy.response(path, healthy.RESPONSES)) is not None:
+        elif (healthy_data := healthy.find_response(path, healthy.RESPONSES)) is not None:
             data = json.dumps(healthy_data)
         else:
             return await fakepve_respond(request, *options)

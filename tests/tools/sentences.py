@@ -21,7 +21,7 @@ from tests.support.cluster import (
     serve_cluster,
 )
 from tests.support.rrd import Episode, serve_rrd_data, stopped_episode
-from tests.tools.demo import make_entry, print_settings
+from tests.tools.demo import build_client_config_entry, print_settings
 
 MACHINES = {  # by node and VMID: name and GiB of memory used; 0 means stopped
     "pve1": {100: ("web-shop", 3), 102: ("web-intranet", 1), 103: ("test", 1)}
@@ -143,7 +143,7 @@ async def run() -> None:
     build_example_cluster(cluster)
     cluster.pve.time_scale = 0.01  # an ignored shutdown takes 0.6 s instead of 60
     async with serve_cluster(cluster) as environ:
-        print_settings(make_entry(environ))
+        print_settings(build_client_config_entry(environ))
         print("\nAsk the client these, and press Ctrl+C at the end:\n")
         print(
             *(f"- {prompt}\n  {expected}" for prompt, expected in SENTENCES.items()),

@@ -80,20 +80,20 @@ class Workload:
         for _ in range(PAUSES_PER_ROUND):
             for _ in range(calls // PAUSES_PER_ROUND):
                 is_power_action = self.random.random() < 0.05
-                self._call(
-                    [self._choose_power_action() if is_power_action else self._choose_list()]
+                self._send_calls(
+                    [self._choose_power_action() if is_power_action else self._choose_list_call()]
                 )
             time.sleep(PAUSE)
         if with_hang:
             self.node.hangs = True
             Timer(HANG_DURATION, self.node.recover).start()
-            self._call([self._choose_list() for _ in range(CALLS_WHILE_HUNG)])
+            self._send_calls([self._choose_list_call() for _ in range(CALLS_WHILE_HUNG)])
             wait_for(lambda: not self.node.hangs and not self.node.hung_requests)
 
     def measure_when_idle(self) -> Usage:
         time.sleep(THREAD_IDLE_TIME)
         # Idle connections and the SDK's idle threads are released by the next call.
-        self._call([("start_machine", {"vm_id": 100, "node": "pve01"})])
+        self._send_calls([("start_machine", {"vm_id": 100, "node": "pve01"})])
         process = psutil.Process(self.server.process.pid)
         return {
             OPEN_FILES: process.num_handles() if psutil.WINDOWS else process.num_fds(),
@@ -101,14 +101,14 @@ class Workload:
             MEMORY: process.memory_info().rss >> 20,
         }
 
-    def _call(self, calls: list[ToolCall]) -> None:
+    def _send_calls(self, calls: list[ToolCall]) -> None:
         """Send the calls at once, and wait until all have succeeded."""
         request_ids = [self.server.call(tool, **arguments) for tool, arguments in calls]
         for call, request_id in zip(calls, request_ids, strict=True):
             result = self.server.answer(request_id)
             assert not result.get("isError"), (call, result)
 
-    def _choose_list(self) -> ToolCall:
+    def _choose_list_call(self) -> ToolCall:
         # No VM has a guest agent, so a list of one machine also gets error responses.
         name = f"app-{self.random.randrange(MACHINES):04}"
         node = f"pve{self.random.randint(1, NODES):02}"

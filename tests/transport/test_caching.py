@@ -31,7 +31,7 @@ VERSION = Endpoint("version", cache_ttl=HANG_TIMEOUT)
 
 
 @pytest.fixture
-def nodes_released(cluster: Cluster, monkeypatch: Patch) -> Event:
+def release_nodes_response(cluster: Cluster, monkeypatch: Patch) -> Event:
     """Limit requests to one thread, and block GET /nodes until the returned event is set."""
     answered = Event()
 
@@ -45,7 +45,7 @@ def nodes_released(cluster: Cluster, monkeypatch: Patch) -> Event:
     return answered
 
 
-def test_a_slow_response_is_used_by_the_next_call(monkeypatch: Patch) -> None:
+def test_a_response_that_arrives_too_late_is_used_by_the_next_tool_call(monkeypatch: Patch) -> None:
     path, versions = "/nodes/pve2/apt/versions", {"Version": "9.2.12", "OldVersion": "9.2.11"}
     package = {"CurrentState": "Installed", "ManagerVersion": "9.2.11/1"} | versions
     slowed = infrastructure_scenario(
@@ -98,7 +98,7 @@ def test_slowly_changing_data_is_cached_between_calls(cluster: Cluster, call: Ca
     assert len(first - again) == len(cached_paths)
 
 
-def test_an_exception_in_a_worker_thread_is_logged_and_returned_as_an_error(
+def test_an_exception_in_a_worker_thread_becomes_a_logged_proxmox_error(
     configured: dict[str, str], caplog: pytest.LogCaptureFixture
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
@@ -107,28 +107,28 @@ def test_an_exception_in_a_worker_thread_is_logged_and_returned_as_an_error(
     assert "ZeroDivisionError" in caplog.text
 
 
-def test_a_cached_request_that_was_never_sent_is_sent_by_the_next_call(
-    cluster: Cluster, configured: dict[str, str], nodes_released: Event
+def test_a_request_that_timed_out_in_the_queue_is_sent_by_the_next_tool_call(
+    cluster: Cluster, configured: dict[str, str], release_nodes_response: Event
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
     first, nodes = ClusterReader(api), Endpoint("nodes", cache_ttl=HANG_TIMEOUT, timeout=0.1)
     first.prefetch(nodes, replace(VERSION, timeout=0.1))
     assert first.fetch_error(nodes)
     assert first.fetch_error(VERSION)
-    nodes_released.set()
+    release_nodes_response.set()
     second, nodes = ClusterReader(api, HANG_TIMEOUT), replace(nodes, timeout=HANG_TIMEOUT)
     assert second.fetch_dict(replace(VERSION, timeout=HANG_TIMEOUT))["version"] == "9.1.2"
     assert second.fetch_list(nodes) == [{"node": "pve1"}]
     assert [path for _, path in cluster.sent] == ["/api2/json/nodes", "/api2/json/version"]
 
 
-def test_a_call_that_times_out_does_not_cancel_a_request_shared_with_another(
-    configured: dict[str, str], nodes_released: Event
+def test_a_timeout_in_one_tool_call_does_not_cancel_a_shared_request(
+    configured: dict[str, str], release_nodes_response: Event
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
     first, second = ClusterReader(api), ClusterReader(api, HANG_TIMEOUT)
     first.prefetch(NODES, replace(VERSION, timeout=0.1))
     second.prefetch(replace(VERSION, timeout=HANG_TIMEOUT))
     assert first.fetch_error(VERSION)
-    nodes_released.set()
+    release_nodes_response.set()
     assert second.fetch_dict(VERSION)["version"] == "9.1.2"

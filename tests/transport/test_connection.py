@@ -109,7 +109,7 @@ def connect(configured: dict[str, str]) -> Connect:
     return connect
 
 
-def request_error(client: ProxmoxClient, path: str = "nodes") -> ProxmoxError:
+def capture_request_error(client: ProxmoxClient, path: str = "nodes") -> ProxmoxError:
     with pytest.raises(ProxmoxError) as caught:
         (client.api.post if path == START else client.api.get)(path)
     return caught.value
@@ -121,25 +121,27 @@ def test_each_connection_error_says_how_to_fix_it(
     errors = {}
     for title, (path, *answer) in ERROR_RESPONSES.items():
         cluster.raw = {f"/{path}": partial(respond, *answer)}
-        errors[title] = request_error(connect(), path)
+        errors[title] = capture_request_error(connect(), path)
     for title, error in UNREACHABLE.items():
         with monkeypatch.context() as patch:
             patch.setattr("urllib3.util.connection.create_connection", Mock(side_effect=error))
-            errors[title] = request_error(connect("https://pve.lan"))
-    errors["a closed port"] = request_error(connect(REFUSING_URL))
+            errors[title] = capture_request_error(connect("https://pve.lan"))
+    errors["a closed port"] = capture_request_error(connect(REFUSING_URL))
     for title, handler in CLOSING_HANDLERS.items():
         with TCPServer(("127.0.0.1", 0), handler) as server:
             Thread(target=server.serve_forever).start()
-            errors[title] = request_error(connect(f"https://127.0.0.1:{server.server_address[1]}"))
+            errors[title] = capture_request_error(
+                connect(f"https://127.0.0.1:{server.server_address[1]}")
+            )
             server.shutdown()
     with monkeypatch.context() as patch:
         patch.setattr("src.client.READ_TIMEOUT", 0.2)
         cluster.raw = {"/nodes": hang}
-        errors["an overloaded node"] = request_error(connect())
+        errors["an overloaded node"] = capture_request_error(connect())
     monkeypatch.setenv("HTTPS_PROXY", REFUSING_URL)
-    errors["an unreachable proxy"] = request_error(connect())
+    errors["an unreachable proxy"] = capture_request_error(connect())
     monkeypatch.setenv("HTTPS_PROXY", "http://proxy.lan:312B")
-    errors["a proxy with a letter in its port"] = request_error(connect())
+    errors["a proxy with a letter in its port"] = capture_request_error(connect())
     titles: dict[str, list[str]] = {}
     for title, error in errors.items():
         text = re.sub(r"(127[.\d]+):\d+", r"\1:8006", str(error))
@@ -150,9 +152,11 @@ def test_each_connection_error_says_how_to_fix_it(
 
 
 @pytest.mark.parametrize("variable", ["ALL_PROXY", "all_proxy", "HTTPS_PROXY"])
-def test_a_socks_proxy_is_named_as_the_cause(cluster, connect, monkeypatch, variable):
+def test_the_error_for_a_socks_proxy_says_that_socks_is_not_supported(
+    cluster, connect, monkeypatch, variable
+):
     monkeypatch.setenv(variable, "socks5://me:hunter2@127.0.0.1:1")
-    error = request_error(connect(), START)
+    error = capture_request_error(connect(), START)
     assert error.cause.endswith("SOCKS proxies are not supported.")
     assert variable.upper() in error.advice
     assert "hunter2" not in str(error)
@@ -162,7 +166,7 @@ def test_a_socks_proxy_is_named_as_the_cause(cluster, connect, monkeypatch, vari
     assert connect().get_nodes()
 
 
-def test_no_proxy_is_evaluated_for_each_address(
+def test_the_no_proxy_variable_is_evaluated_for_each_address(
     cluster: Cluster, connect: Connect, monkeypatch: Patch
 ) -> None:
     monkeypatch.setenv("HTTPS_PROXY", REFUSING_URL)
@@ -173,7 +177,7 @@ def test_no_proxy_is_evaluated_for_each_address(
         connect(cluster.pve.url, "https://pve.lan").get_nodes()
 
 
-def test_failover_tries_the_next_address_and_then_keeps_using_it(
+def test_the_client_keeps_using_the_address_that_it_failed_over_to(
     cluster: Cluster, other_node: Cluster, connect: Connect
 ) -> None:
     client = connect(REFUSING_URL, cluster.pve.url, other_node.pve.url)
@@ -195,16 +199,16 @@ def test_a_post_is_sent_once_to_one_address(
     cluster: Cluster, other_node: Cluster, connect: Connect, status: int, lost: bool
 ) -> None:
     cluster.raw[f"/{START}"] = partial(respond, status, "", "") if status else drop_connection
-    assert request_error(connect(cluster.pve.url, other_node.pve.url), START).lost == lost
+    assert capture_request_error(connect(cluster.pve.url, other_node.pve.url), START).lost == lost
     assert len(cluster.posts) == 1
     assert other_node.sent == []
 
 
-def test_a_post_that_could_not_connect_is_not_marked_as_lost(
+def test_a_post_that_could_not_connect_is_known_to_have_had_no_effect(
     other_node: Cluster, connect: Connect
 ) -> None:
-    assert not request_error(connect(REFUSING_URL, other_node.pve.url), START).lost
-    assert not request_error(connect(verify="true"), START).lost
+    assert not capture_request_error(connect(REFUSING_URL, other_node.pve.url), START).lost
+    assert not capture_request_error(connect(verify="true"), START).lost
     assert other_node.sent == []
 
 
@@ -219,7 +223,9 @@ def test_only_reads_and_power_actions_are_sent(
     assert cluster.sent == []
 
 
-def test_a_node_name_never_changes_a_path(call: Call, cluster: Cluster, connect: Connect) -> None:
+def test_a_node_name_cannot_inject_anything_into_an_api_path(
+    call: Call, cluster: Cluster, connect: Connect
+) -> None:
     for node in ("pve1/qemu", "..", "pve1?x=1", "pve1#", "pve%31"):
         for tool, arguments in (("list_machines", {}), ("start_machine", {"vm_id": 100})):
             assert "node must be" in call(tool, node=node, **arguments).text
@@ -301,7 +307,7 @@ def test_concurrent_lists_agree_on_the_address_that_has_quorum(
     assert cluster.sent == []
 
 
-def test_a_machine_is_watched_through_another_address_if_the_first_one_is_cut_off(
+def test_a_power_action_is_polled_through_another_address_if_the_first_loses_quorum(
     cluster: Cluster, other_node: Cluster, connect: Connect
 ) -> None:
     upid = "UPID:pve1:0000C350:0A0B0C0D:6A86D400:qmstart:100:mcp@pve!t:"
@@ -350,7 +356,7 @@ def test_a_list_is_complete_although_the_first_address_fails(
     assert client.get_all_storage().notes == []
 
 
-def test_a_node_that_went_offline_since_the_last_list_is_not_waited_for(
+def test_list_storage_notices_a_node_that_went_offline_since_the_previous_call(
     cluster: Cluster, connect: Connect
 ) -> None:
     cluster.pve.add_node("pve2")
@@ -362,7 +368,7 @@ def test_a_node_that_went_offline_since_the_last_list_is_not_waited_for(
     assert notes == ["Not checked: disk health, storage status on pve2: offline."]
 
 
-def test_a_node_that_died_since_the_last_list_is_reported_only_as_offline(
+def test_no_timeout_is_reported_for_a_node_that_went_offline_since_the_previous_call(
     cluster: Cluster, connect: Connect
 ) -> None:
     cluster.pve.add_node("pve2")

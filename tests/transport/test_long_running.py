@@ -63,12 +63,12 @@ class LongRunningServer:
             self.clock.now = start
             assert asdict(call(self.client)) == expected, name
 
-    def mentions(self, text):
+    def has_finding_with(self, text):
         """Return whether a finding of list_infrastructure contains the text."""
         return any(text in finding for finding in self.client.get_overview().attention)
 
 
-def disk(smart_status, seconds=0):
+def set_disk_health(smart_status, seconds=0):
     """Give pve1 one disk, and make its disks/list take this long."""
 
     def override(recorded):
@@ -78,7 +78,7 @@ def disk(smart_status, seconds=0):
     return override
 
 
-def pve3_dies(seconds_ago):
+def power_off_pve3(seconds_ago):
     """Respond as a real cluster did this long after pve3 lost power."""
 
     def override(recorded):
@@ -89,22 +89,22 @@ def pve3_dies(seconds_ago):
     return override
 
 
-def pve2_hangs(recorded):
+def make_pve2_hang(recorded):
     for path in ("qemu", "lxc", "storage", "disks/list", "disks/zfs", "services"):
         response_for(recorded, f"/nodes/pve2/{path}").update(hangs=True)
 
 
-def replication_fails(recorded):
+def make_replication_fail(recorded):
     use_health_recording("replication", "the same")(recorded)
     use_health_recording("replication", "failing")(recorded)
 
 
 PROBLEMS = {
-    "failing disk": disk("FAILED!"),
+    "failing disk": set_disk_health("FAILED!"),
     "degraded pool": use_health_recording("zfs", "one disk of the mirror is offline"),
     "full thin pool": set_row("/nodes/pve1/disks/lvmthin", "lv", "data", **FULL_METADATA),
     "failed service": use_health_recording("services", "pvestatd fails"),
-    "failed replication": replication_fails,
+    "failed replication": make_replication_fail,
     "expired certificate": use_health_recording("certificates", "pveproxy-ssl.pem"),
     "expiring user": set_row("/access/users?full=1", "userid", "mcp@pve", expire=NOW + 200 * HOUR),
     "Ceph down": set_response("/cluster/ceph/status", None, 500, "got timeout"),
@@ -114,14 +114,14 @@ PENDING_UPDATES = use_health_recording(
     "updates", "updates wait"
 )  # cached as long as a healthy state
 OUTAGES = {
-    "node just died": pve3_dies(seconds_ago=5),
-    "node offline": pve3_dies(seconds_ago=320),
-    "daemon hangs": pve2_hangs,
+    "node just died": power_off_pve3(seconds_ago=5),
+    "node offline": power_off_pve3(seconds_ago=320),
+    "daemon hangs": make_pve2_hang,
 }
 
 
 @pytest.mark.parametrize("error", [NO_SPACE, None], ids=["fails", "succeeds"])
-def test_a_backup_seen_while_running_is_reported_as_it_ended(monkeypatch, error):
+def test_the_result_of_a_backup_replaces_its_cached_running_state(monkeypatch, error):
     began = NOW - 110
     server = LongRunningServer(monkeypatch, add_running_backup(began, 100))
     server.call_all_lists()
@@ -129,12 +129,12 @@ def test_a_backup_seen_while_running_is_reported_as_it_ended(monkeypatch, error)
     server.change_to(add_backup_task(began, 100, 101, _101=error))
     server.clock.sleep(TASK_LIFETIME)
 
-    assert server.mentions(NO_SPACE) == bool(error)
+    assert server.has_finding_with(NO_SPACE) == bool(error)
     server.assert_answers_like_a_fresh_server()
 
 
 @pytest.mark.parametrize("name", PROBLEMS)
-def test_a_problem_is_reported_when_it_appears_and_dropped_when_it_is_repaired(monkeypatch, name):
+def test_a_problem_is_reported_only_while_it_exists(monkeypatch, name):
     server = LongRunningServer(monkeypatch)
     assert not server.client.get_overview().attention
 
@@ -158,7 +158,7 @@ def test_all_lists_recover_when_all_problems_are_repaired(monkeypatch):
 
 
 @pytest.mark.parametrize("name", OUTAGES)
-def test_all_lists_follow_a_node_that_goes_down_and_comes_back(monkeypatch, name):
+def test_all_lists_stay_current_during_and_after_a_node_outage(monkeypatch, name):
     server = LongRunningServer(monkeypatch)
     server.call_all_lists()
 
@@ -173,24 +173,24 @@ def test_all_lists_follow_a_node_that_goes_down_and_comes_back(monkeypatch, name
     assert not server.client.get_overview().attention
 
 
-def test_a_failing_disk_is_reported_on_every_call_although_smart_is_slow(monkeypatch):
-    server = LongRunningServer(monkeypatch, disk("FAILED!", seconds=8))
+def test_a_failing_disk_is_reported_on_every_call_although_the_disk_list_is_slow(monkeypatch):
+    server = LongRunningServer(monkeypatch, set_disk_health("FAILED!", seconds=8))
     server.client.get_overview()  # does not wait for the disks
 
     for minute in range(1, 26, 3):
         server.clock.now = minute * MINUTE
-        assert server.mentions(DISK["devpath"]), f"after {minute} minutes"
+        assert server.has_finding_with(DISK["devpath"]), f"after {minute} minutes"
     assert len(server.cluster.requests_to(DISKS)) <= 3  # each request wakes the disks
 
-    server.change_to(disk("PASSED", seconds=8))
+    server.change_to(set_disk_health("PASSED", seconds=8))
     server.clock.sleep(11 * MINUTE)
-    assert server.mentions(DISK["devpath"])  # the newer response has not arrived yet
+    assert server.has_finding_with(DISK["devpath"])  # the newer response has not arrived yet
     server.clock.sleep(MINUTE)
-    assert not server.mentions(DISK["devpath"])
+    assert not server.has_finding_with(DISK["devpath"])
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_no_sequence_of_states_leaves_stale_answers(monkeypatch, seed):
+def test_random_cluster_changes_leave_no_stale_data_in_the_cache(monkeypatch, seed):
     random = Random(seed)
     server = LongRunningServer(monkeypatch)
     faults = [*PROBLEMS.values(), *OUTAGES.values(), PENDING_UPDATES]

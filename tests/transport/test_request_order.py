@@ -17,7 +17,7 @@ from tests.support.tasks import DAY
 DURATIONS = {"qemu": 0.2, "services": 0.2, "disks/zfs": 0.1, "storage": 0.1, "disks/list": 8}
 
 
-def slow_responses(recorded):
+def set_response_times(recorded):
     for path, seconds in DURATIONS.items():
         response_for(recorded, f"/nodes/pve1/{path}").update(seconds=seconds)
 
@@ -31,8 +31,8 @@ def slow_responses(recorded):
     ],
     ids=["infrastructure", "one node", "storage"],
 )
-def test_a_node_gets_cheap_requests_first_then_storage_then_disks(monkeypatch, call, cheap_paths):
-    cluster = ChangingCluster(healthy_recording(slow_responses))
+def test_requests_to_a_node_are_sent_from_cheapest_to_slowest(monkeypatch, call, cheap_paths):
+    cluster = ChangingCluster(healthy_recording(set_response_times))
     cluster.start(monkeypatch)
     client = new_client()
 

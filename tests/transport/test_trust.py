@@ -27,17 +27,17 @@ PUBLIC_CA = Certificate("CN=Public CA", is_ca=True)
 SELF_SIGNED = Certificate()
 
 
-class Node(NamedTuple):
+class NodeCertificates(NamedTuple):
     """The certificate and chain that a node serves."""
 
     certificate: Certificate
     chain: tuple[Certificate, ...] = ()
 
 
-DEFAULT_NODE = Node(Certificate(issuer=PROXMOX_CA))
-COMPANY_NODE = Node(Certificate(issuer=INTERMEDIATE_CA), (INTERMEDIATE_CA,))
-NO_CHAIN_NODE = Node(COMPANY_NODE.certificate)
-PUBLIC_NODE = Node(Certificate(issuer=PUBLIC_CA))
+DEFAULT_NODE = NodeCertificates(Certificate(issuer=PROXMOX_CA))
+COMPANY_NODE = NodeCertificates(Certificate(issuer=INTERMEDIATE_CA), (INTERMEDIATE_CA,))
+NO_CHAIN_NODE = NodeCertificates(COMPANY_NODE.certificate)
+PUBLIC_NODE = NodeCertificates(Certificate(issuer=PUBLIC_CA))
 # The node's certificates, and the value of PROXMOX_VERIFY_SSL.
 MISTAKES = {
     "the default certificate": (DEFAULT_NODE, "true"),
@@ -49,12 +49,12 @@ MISTAKES = {
         NO_CHAIN_NODE,
         Certificate(issuer=INTERMEDIATE_CA).pem,
     ),
-    "a self-signed certificate": (Node(SELF_SIGNED), "true"),
+    "a self-signed certificate": (NodeCertificates(SELF_SIGNED), "true"),
     "a public certificate, with the Proxmox CA configured": (PUBLIC_NODE, PROXMOX_CA.pem),
 }
 
 
-def tls_error(url: str, trusted: str) -> str:
+def fetch_tls_error(url: str, trusted: str) -> str:
     """Return the error from connecting to `url`, or "" if the connection works."""
     client = ProxmoxClient(Settings.parse(build_environ(url, "mcp@pve", "t", SECRET, trusted)))
     try:
@@ -65,7 +65,7 @@ def tls_error(url: str, trusted: str) -> str:
 
 
 @pytest.fixture
-def pve(monkeypatch: Patch, tmp_path: Path) -> Path:
+def etc_pve(monkeypatch: Patch, tmp_path: Path) -> Path:
     """Provide a fake /etc/pve, and make PUBLIC_CA the only public CA."""
     (tmp_path / "pve-root-ca.pem").write_text(PROXMOX_CA.pem)
     (tmp_path / "public.pem").write_text(PUBLIC_CA.pem)
@@ -74,32 +74,34 @@ def pve(monkeypatch: Patch, tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("title", MISTAKES)
-def test_following_the_advice_makes_the_certificate_trusted(title: str, pve: Path) -> None:
+def test_the_command_in_a_certificate_error_makes_the_certificate_trusted(
+    title: str, etc_pve: Path
+) -> None:
     (leaf, chain), trusted = MISTAKES[title]
     with serve_with_certificate(leaf, *chain) as node:
-        advice = tls_error(node.pve.url, trusted)
+        advice = fetch_tls_error(node.pve.url, trusted)
         (command,) = re.findall(r"run (echo .+\)) on a node and copy", advice)
         if leaf is not DEFAULT_NODE.certificate:
             uploaded = "/etc/pve/local/pveproxy-ssl.pem"
             assert f"If the node has a custom certificate, use {uploaded}" in advice
-            (pve / "local").mkdir()
-            (pve / "local/pveproxy-ssl.pem").write_text("".join(c.pem for c in (leaf, *chain)))
+            (etc_pve / "local").mkdir()
+            (etc_pve / "local/pveproxy-ssl.pem").write_text("".join(c.pem for c in (leaf, *chain)))
             command = command.replace("/etc/pve/pve-root-ca.pem", uploaded)
-        command = command.replace("/etc/pve", str(pve))
+        command = command.replace("/etc/pve", str(etc_pve))
         line = check_output(["bash", "-c", command], text=True)
-        assert not tls_error(node.pve.url, line.strip().partition("=")[2])
+        assert not fetch_tls_error(node.pve.url, line.strip().partition("=")[2])
         if leaf is PUBLIC_NODE.certificate:
             assert "If a public CA signed it, set PROXMOX_VERIFY_SSL=true" in advice
-            assert not tls_error(node.pve.url, "true")
+            assert not fetch_tls_error(node.pve.url, "true")
 
 
-def test_each_certificate_error_says_how_to_fix_it(pve: Path) -> None:
+def test_each_certificate_error_says_how_to_fix_it(etc_pve: Path) -> None:
     texts = []
 
     def add(title: str, trusted: str, leaf: Certificate, *chain: Certificate) -> None:
         with serve_with_certificate(leaf, *chain) as node:
             url = node.pve.url.replace("127.0.0.1", "127.1" if "name" in title else "127.0.0.1")
-            text = tls_error(url, trusted).replace(url, "https://pve1.lan:8006")
+            text = fetch_tls_error(url, trusted).replace(url, "https://pve1.lan:8006")
             texts.append(f"# {title}\n{text}\n")
 
     expired_ca, expired_company_ca = (
@@ -143,7 +145,7 @@ def test_the_proxmox_ca_is_trusted_despite_the_strict_checks_of_python_3_13(
 
     monkeypatch.setattr(ssl, "create_default_context", strict)
     with serve_with_certificate(DEFAULT_NODE.certificate) as node:
-        assert not tls_error(node.pve.url, PROXMOX_CA.pem)
+        assert not fetch_tls_error(node.pve.url, PROXMOX_CA.pem)
 
 
 @pytest.mark.parametrize("variable", CA_BUNDLES)
@@ -155,9 +157,9 @@ def test_a_ca_bundle_from_the_environment_replaces_the_public_cas(
         check_call(["openssl", "rehash", tmp_path])
         for path in (tmp_path / "ca.pem", tmp_path):
             monkeypatch.setenv(variable, str(path))
-            assert not tls_error(node.pve.url, "true")
+            assert not fetch_tls_error(node.pve.url, "true")
             # The bundle applies only if the settings have no CA.
-            assert "is not trusted" in tls_error(node.pve.url, PROXMOX_CA.pem)
+            assert "is not trusted" in fetch_tls_error(node.pve.url, PROXMOX_CA.pem)
     monkeypatch.setenv(variable, __file__)
     with pytest.raises(ProxmoxError, match=f"has no certificates.* Correct .*{variable}"):
-        tls_error("https://pve.lan", "true")
+        fetch_tls_error("https://pve.lan", "true")

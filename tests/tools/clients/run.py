@@ -59,7 +59,7 @@ async def run_command(*command: str, stdin: Any = None, **environ: str) -> str:
     return str(process.stdout)
 
 
-async def python_sdk_2() -> Answers:
+async def run_python_sdk_2() -> Answers:
     server = StdioServerParameters(command=SERVER[0], args=SERVER[1:])
     with tempfile.TemporaryFile("w") as stderr:
         async with Client(stdio_client(server, stderr)) as client:
@@ -77,7 +77,7 @@ async def run_script(name: str) -> Answers:
     return answers
 
 
-async def inspector() -> Answers:
+async def run_inspector_cli() -> Answers:
     async def ask(*options: str) -> Any:
         return json.loads(
             await run_command("mcp-inspector", "--cli", *SERVER, "--method", *options)
@@ -92,7 +92,7 @@ async def inspector() -> Answers:
     return tools, answers
 
 
-async def claude_code() -> Answers:
+async def run_claude_code() -> Answers:
     """Register the server as README.md describes, and run Claude Code against a fake model API."""
     await run_command("claude", "mcp", "add", "--scope", "user", "proxmox", "--", *SERVER)
     if "Connected" not in (listed := await run_command("claude", "mcp", "list")):
@@ -137,10 +137,10 @@ def format_model_stream(calls: list[Any]) -> str:
 
 CLIENTS: dict[str, Callable[[], Awaitable[Answers]]] = {
     f"Python SDK {SDK_1}": partial(run_script, "python_sdk_1.py"),
-    f"Python SDK {version('mcp')}": python_sdk_2,
-    "MCP Inspector, command line": inspector,
+    f"Python SDK {version('mcp')}": run_python_sdk_2,
+    "MCP Inspector, command line": run_inspector_cli,
     "MCP Inspector, page in Chromium": partial(run_script, "inspector_page.py"),
-    "Claude Code": claude_code,
+    "Claude Code": run_claude_code,
 }
 
 
