@@ -36,7 +36,10 @@ def run_docker(*arguments: str) -> list[str]:
 
 @pytest.fixture(scope="session")
 def project_dir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """Build the image from a copy of the project that only its owner can read, then remove it."""
+    """Provide a copy of the project, and build the image from it for the test session.
+
+    Only the owner can read the copied files, as in a checkout made with a strict umask.
+    """
     folder = tmp_path_factory.mktemp("project")
     check_call(["cp", "-r", *PROJECT_FILES, folder], cwd=ROOT)
     check_call(["chmod", "-R", "go=", folder])
@@ -49,7 +52,7 @@ def project_dir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture
 def env_file(project_dir: Path, configured: dict[str, str], fakepve_cafile: str) -> Path:
-    """Write a .env with an inline CA certificate, and with quotes, which docker does not strip."""
+    """Write a .env with an inline CA certificate and quoted values. Docker keeps the quotes."""
     ca = b64encode(Path(fakepve_cafile).read_bytes()).decode()
     values = configured | {"PROXMOX_VERIFY_SSL": ca}
     path = project_dir / ".env"
@@ -59,7 +62,7 @@ def env_file(project_dir: Path, configured: dict[str, str], fakepve_cafile: str)
 
 @pytest.fixture
 def docker_run_command(env_file: Path) -> list[str]:
-    """Return the README's command, with fewer privileges and access to the fake cluster."""
+    """Return the README's `docker run` command, hardened and on the host's network."""
     words = ["docker", "run", "-i", "--rm", "--env-file", str(env_file)]
     return [*words, "--network=host", *HARDENED, IMAGE]
 

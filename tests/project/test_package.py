@@ -32,7 +32,7 @@ def download_cache_dir(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 @pytest.fixture(autouse=True)
 def _temporary_caches(monkeypatch: pytest.MonkeyPatch, download_cache_dir: str) -> None:
-    """Share downloads within this test session only, and allow bytecode for faster restarts."""
+    """Give uv and npm a cache for this test session, and let Python write bytecode."""
     monkeypatch.setenv("UV_CACHE_DIR", download_cache_dir)
     monkeypatch.setenv("npm_config_cache", download_cache_dir)
     monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
@@ -111,7 +111,7 @@ def test_the_wheel_built_from_the_sdist_has_every_source_file(repository: Path) 
     packed = {Path(name) for name in ZipFile(wheel).namelist() if "dist-info" not in name}
     assert packed == {"mcp_proxmox" / file for file in files}
     with tarfile.open(sdist) as source:
-        # they would be incomplete
+        # The sdist must omit the tests, because it would contain only some of their files.
         assert not [name for name in source.getnames() if "tests" in name]
 
 

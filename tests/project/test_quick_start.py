@@ -45,7 +45,7 @@ pvesh() {
 
 @pytest.fixture
 def etc_pve(tmp_path: Path) -> Path:
-    """Provide the folder /etc/pve of a cluster with three nodes."""
+    """Provide a temporary stand-in for /etc/pve of a cluster with three nodes."""
     folder = tmp_path / "pve"
     for node in ("pve1", "pve2", "pve3"):
         (folder / "nodes" / node).mkdir(parents=True)

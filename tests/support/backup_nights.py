@@ -1,4 +1,4 @@
-"""Build a small cluster with nightly backup jobs, as an administrator finds it afterwards."""
+"""Build a replayable recording of a small cluster, and add nightly backup tasks to it."""
 
 from typing import Any
 
@@ -23,7 +23,10 @@ STORAGE_DOWN = "could not activate storage 'nas': mount error: Host is down"
 
 
 def build_backup_recording(now: int, *overrides: Override) -> Row:
-    """Return the cluster of tests/recordings/health at time `now`, without any backups."""
+    """Return a recording of two nodes and seven machines at time `now`, with these overrides.
+
+    The cluster resembles the one in tests/recordings/health, and has no backups by default.
+    """
     recorded: Row = {"before": {}, "now": now}
     resources = [
         {
@@ -55,14 +58,17 @@ def build_backup_recording(now: int, *overrides: Override) -> Row:
 
 
 def backup_scenario(title: str, now: int, *overrides: Override) -> Scenario:
-    """Return a scenario that calls list_infrastructure on the backup cluster at time `now`."""
+    """Return a scenario that calls list_infrastructure on `build_backup_recording`'s cluster."""
     return Scenario(title, build_backup_recording(now, *overrides), "list_infrastructure", {}, 0)
 
 
 def add_failed_backup(
     began: int, status: str, *lines: str, node: str = "pve1", **options: Any
 ) -> Override:
-    """Add a backup task that failed as a whole. Its log is `lines`, or just the error status."""
+    """Add a backup task that failed as a whole, with the error `status`.
+
+    The task's log consists of `lines`. By default, it contains only the error.
+    """
     row = {"upid": f"UPID:{node}:{began}:vzdump::root@pam:", "node": node, "type": "vzdump"}
     row |= {"id": "", "user": "root@pam", "starttime": began, "endtime": began + 60}
     log_path = lines or (f"TASK ERROR: {status}",)
@@ -70,15 +76,17 @@ def add_failed_backup(
 
 
 def add_running_backup(began: int, *vm_ids: int) -> Override:
-    """Add a running backup task that has already backed up these machines."""
+    """Add a running backup task that has already backed up the machines in `vm_ids`."""
     return add_backup_task(began, *vm_ids, status="RUNNING", endtime=None, end=("INFO: and so on",))
 
 
 def backup_log_path(began: int) -> str:
+    """Return the API path of the log of the backup task that started on pve1 at `began`."""
     return f"/nodes/pve1/tasks/UPID:pve1:{began}:vzdump::root@pam:/log"
 
 
 def set_raw_response(path: str, status: int, **options: Any) -> Override:
+    """Replace the recording's entry for a path with this HTTP status and these fields."""
     return lambda recorded: recorded["before"].update({path: {"status": status} | options})
 
 

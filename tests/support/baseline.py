@@ -54,7 +54,7 @@ class BaselineDiffer:
         return new_lines + [line for line in map(self._diff_row, rows) if line]
 
     def _diff_row(self, row: list[str]) -> str:
-        """Return a row without the cells of its baseline row, or "" if none differs."""
+        """Format the cells of a table row that differ from the baseline. Return "" if none does."""
         name, *cells = row
         known = self.rows.get(name, set())
         new = [cell for cell in cells if cell != EMPTY_CELL and METRIC.sub("", cell) not in known]
@@ -62,7 +62,7 @@ class BaselineDiffer:
 
 
 def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]]:
-    """Split an answer into lines with their markers, and table rows as lists of cells."""
+    """Split an answer into (marker, text) pairs for its lines, and cell lists for its rows."""
     text = answer.text.replace(QUOTE_PREFIX, "")
     if "summary" not in (answer.data or {}):
         return [("ERROR: " if answer.is_error else "", text)], []

@@ -56,7 +56,7 @@ class Certificate:
 
 @contextmanager
 def serve_with_certificate(certificate: Certificate, *chain: Certificate) -> Iterator[Cluster]:
-    """Provide a fake cluster with its own address and certificate."""
+    """Serve a new fake cluster on its own port, with this certificate and chain."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "node.pem")
         path.write_text(

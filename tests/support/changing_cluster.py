@@ -19,14 +19,14 @@ class Exchange(NamedTuple):
 
 
 class ChangingCluster(Replay):
-    """Replay one state after another on the same virtual clock, and log each request."""
+    """A replayed cluster whose recording can be swapped. It logs requests in `exchanges`."""
 
     def __init__(self, recorded: Row) -> None:
         super().__init__(recorded, at=0)
         self.exchanges: list[Exchange] = []
 
     def change_to(self, recorded: Row) -> None:
-        """Respond as in another recorded state from now on."""
+        """Respond to all further requests from this recording. The clock keeps running."""
         self.before = {
             normalize_path(path): response for path, response in recorded["before"].items()
         }

@@ -41,7 +41,7 @@ def build_environ(*values: str) -> dict[str, str]:
 
 
 def build_stub_reader(nodes: dict[str, Row], responses: dict[str, Any]) -> ClusterReader:
-    """Return a view that serves these responses, keyed by API path, without any request."""
+    """Return a ClusterReader that answers from `responses`, by API path, without a network."""
     reader = ClusterReader(ProxmoxClient(SETTINGS).api)
     reader.nodes = nodes
     reader.offline = {name for name, row in nodes.items() if row.get("status") == "offline"}
@@ -70,11 +70,12 @@ class Cluster:
 
     @property
     def posts(self) -> list[str]:
-        """Return the paths below /nodes that received a POST."""
+        """Return the path of each POST received so far, without the /api2/json/nodes prefix."""
         paths = (path for method, path in self.sent if method == "POST")
         return [path.removeprefix("/api2/json/nodes") for path in paths]
 
     def environ(self, cafile: str) -> dict[str, str]:
+        """Return the PROXMOX_* environment variables for connecting to this cluster."""
         return build_environ(self.pve.url, *TOKEN.split("!"), SECRET, cafile)
 
     async def _answer(self, request: Any, handler: Any, generic: Any, node: Any) -> web.Response:
@@ -98,7 +99,7 @@ class Cluster:
         return web.json_response({"data": self._make_realistic(path, data)})
 
     def _make_realistic(self, path: str, data: Any) -> Any:
-        """Add the fields that fakepve omits, and correct those that differ from pve-manager's."""
+        """Add the fields that fakepve omits, and correct the fields that differ from Proxmox."""
         _, top, *rest = path.split("/")
         if top == "nodes" and rest[1:] == ["status"]:
             return build_node_status(self.node_usage(rest[0]))
@@ -143,7 +144,7 @@ class Cluster:
 
 
 async def drop_connection(request: web.Request) -> web.Response:
-    """Close the connection without responding. Use it as a handler in `Cluster.raw`."""
+    """Close the connection without responding. This is a handler for `Cluster.raw`."""
     assert request.transport
     request.transport.close()
     return web.Response()
@@ -169,7 +170,7 @@ def build_node_status(usage: Row) -> Row:
 
 
 def populate_sample_cluster(pve: FakePve) -> None:
-    """Add three nodes, one offline, with an example of everything that the tools report."""
+    """Give a fake cluster three nodes (one offline), and guests and storages in many states."""
     pve.cluster_name = "demo"
     for name in ("pve2", "pve3"):
         pve.add_node(name)
@@ -218,9 +219,9 @@ def populate_sample_cluster(pve: FakePve) -> None:
 
 
 def add_disks_and_backups(cluster: Cluster) -> None:
-    """Add disks, one of them failing, and a nightly backup job to the demo cluster.
+    """Add disks and a nightly backup job to the sample cluster.
 
-    Last night's backup of VM 101 failed.
+    One disk on pve2 is failing, and last night's backup of VM 101 failed.
     """
     disk = {"type": "ssd", "model": "EXAMPLE-SSD", "size": 2 << 40, "health": "PASSED"}
     for node in ("pve1", "pve2"):
@@ -259,7 +260,7 @@ def add_disks_and_backups(cluster: Cluster) -> None:
 
 
 def add_stop_history(cluster: Cluster) -> None:
-    """Add stop history to the demo cluster: an admin stopped VM 106, and CT 201 stopped itself."""
+    """Add past stops to the sample cluster: an admin stopped VM 106; CT 201 stopped itself."""
     now = int(time.time())
     add_fakepve_task(cluster, "pve2", "qmstart:106", now - 900_000)
     add_fakepve_task(cluster, "pve2", "qmshutdown:106", now - 90_000)
@@ -288,7 +289,10 @@ def add_fakepve_task(
 
 
 def populate_large_cluster(pve: FakePve, nodes: int, machines: int) -> None:
-    """Add nodes, the last one offline, and spread machines over them."""
+    """Add this many nodes and machines. The last node is offline.
+
+    The machines are distributed evenly over the nodes.
+    """
     for n in range(1, nodes + 1):
         pve.add_node(f"pve{n:02}", online=n < nodes)
     del pve.nodes["pve1"]
@@ -307,7 +311,10 @@ def populate_large_cluster(pve: FakePve, nodes: int, machines: int) -> None:
 async def serve_cluster(
     cluster: Cluster, name: str = "127.0.0.1", listen: str = "127.0.0.1"
 ) -> AsyncIterator[dict[str, str]]:
-    """Serve a cluster, and yield the five environment variables that reach it at host `name`."""
+    """Serve a cluster over HTTPS, and yield the PROXMOX_* variables for connecting to it.
+
+    `name` is the host name in the URL and the certificate; `listen` is the address to bind.
+    """
     with tempfile.TemporaryDirectory(prefix="fake-proxmox-") as folder:
         names = (name, "host.docker.internal")  # the host's name inside a container
         certificate, key, _ = make_cert(folder, hosts=names)

@@ -14,6 +14,7 @@ DEFAULT_CERT, CUSTOM_CERT = "pve-ssl.pem", "pveproxy-ssl.pem"  # issued by Proxm
 
 
 def delay_response(path: str, seconds: int) -> Override:
+    """Make the response for an API path take this many seconds."""
     return lambda recorded: response_for(recorded, path).update(seconds=seconds)
 
 

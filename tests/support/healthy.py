@@ -1,6 +1,6 @@
 """Default responses of a healthy cluster, shared by the fakes in replay.py and cluster.py.
 
-Both fall back to these tables for any path that a recording or a test does not define, so a new
+Both fakes use these tables for any path that a recording or a test does not define, so a new
 endpoint needs one entry here. A * matches one path segment, and the query string is ignored.
 """
 
@@ -68,7 +68,7 @@ REPLAY_ONLY_RESPONSES: dict[str, Any] = {
 
 
 def find_response(path: str, *tables: dict[str, Any]) -> Any:
-    """Return a copy of the data for `path` from the first table that has it, or None."""
+    """Return a copy of the response data for `path`, or None if none of the tables has any."""
     pattern = _find_pattern(path)
     return next((deepcopy(table[pattern]) for table in tables if pattern in table), None)
 

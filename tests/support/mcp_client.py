@@ -25,7 +25,7 @@ Call = Callable[..., Answer]
 
 @cache
 def _get_output_validator(tool: str) -> Any:
-    """Return a cached validator for a tool's output. Each new client would compile it again."""
+    """Return the JSON Schema validator for a tool's output, cached because compiling is slow."""
     from jsonschema.validators import validator_for
 
     from src import server

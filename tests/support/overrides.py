@@ -1,4 +1,7 @@
-"""Overrides: functions that change the responses in a recording before it is replayed."""
+"""Overrides: functions that change the responses in a recording before it is replayed.
+
+A recording holds the API responses of a real cluster; see tests/recordings/README.md.
+"""
 
 from collections.abc import Callable
 from copy import deepcopy
@@ -13,7 +16,10 @@ NODES = ("pve1", "pve2", "pve3")
 
 
 def response_for(recorded: Row, path: str) -> Row:
-    """Return the mutable response for a path, adding the healthy default if it is missing."""
+    """Return the recording's response for a path, so that the caller can modify it.
+
+    If the recording has no such response, the default of a healthy cluster is added first.
+    """
     data = healthy.find_response(
         path.partition("?")[0], healthy.RESPONSES, healthy.REPLAY_ONLY_RESPONSES
     )
@@ -22,7 +28,10 @@ def response_for(recorded: Row, path: str) -> Row:
 
 
 def set_row(path: str, key: str, value: Any, **changes: Any) -> Override:
-    """Update the rows of a list response in which `key` equals `value`, or add such a row."""
+    """In the list response for `path`, update the rows whose field `key` equals `value`.
+
+    If no row matches, a new row is added.
+    """
 
     def override(recorded: Row) -> None:
         all_rows = response_for(recorded, path)["data"]
@@ -36,7 +45,7 @@ def set_row(path: str, key: str, value: Any, **changes: Any) -> Override:
 
 
 def set_response(path: str, data: Any = None, status: int = 200, reason: str = "") -> Override:
-    """Replace the response for a path."""
+    """Replace the response for an API path with this data, HTTP status and reason."""
 
     def override(recorded: Row) -> None:
         response = {"status": status, "reason": reason, "data": data}
@@ -51,10 +60,10 @@ def set_resource(name: str, **changes: Any) -> Override:
 
 
 def use_health_recording(name: str, state: str = "") -> Override:
-    """Use the responses recorded for one state in tests/recordings/health/NAME.json.
+    """Copy responses from tests/recordings/health/NAME.json into the recording.
 
-    `state` is a prefix of the state's description. Only responses to the token with the PVEAuditor
-    role are used.
+    That file labels each response with the cluster's condition at the time, such as "failing".
+    A response is copied if its label starts with `state` and it was sent to the PVEAuditor token.
     """
 
     def override(recorded: Row) -> None:
@@ -73,7 +82,7 @@ def use_health_recording(name: str, state: str = "") -> Override:
 
 
 def apply_to_all_nodes(path: str, override: Override) -> Override:
-    """Apply an override, then copy pve1's response for `path` to the other nodes."""
+    """Apply an override for pve1, then copy /nodes/pve1/PATH's response to the other nodes."""
 
     def override_all(recorded: Row) -> None:
         override(recorded)
@@ -96,11 +105,12 @@ def set_guest_agent_data(vm_id: int, interfaces: Any, disks: Any = ()) -> Overri
 
 
 def build_interface(name: str, *addresses: str) -> Row:
+    """Return a network interface in the format of the guest agent."""
     return {"name": name, "ip-addresses": [{"ip-address": entry} for entry in addresses]}
 
 
 def set_vm_disks(machine: str, *storages: str, node: str = "pve1") -> Override:
-    """Give a running VM, such as "qemu/100", one disk on each of these storages."""
+    """Give a running VM one disk on each of the storages. Example of `machine`: "qemu/100"."""
     disks = {f"scsi{n}": f"{name}:vm-disk-{n},size=32G" for n, name in enumerate(storages)}
     return set_response(f"/nodes/{node}/{machine}/config?current=1", disks)
 

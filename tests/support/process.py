@@ -1,4 +1,4 @@
-"""Run the server as a subprocess and exchange raw lines with it, to see every byte it writes."""
+"""Run the server as a subprocess and talk raw JSON-RPC, so that tests see all its output."""
 
 import json
 import os
@@ -21,6 +21,7 @@ INITIALIZE_PARAMS |= {"clientInfo": {"name": "test", "version": "1"}}
 
 
 def wait_for(condition: Callable[[], Any]) -> None:
+    """Poll until `condition()` is true. Fail the test after HANG_TIMEOUT seconds."""
     deadline = time.monotonic() + HANG_TIMEOUT
     while not condition():
         assert time.monotonic() < deadline
@@ -28,7 +29,10 @@ def wait_for(condition: Callable[[], Any]) -> None:
 
 
 class Server:
-    """An MCP server process on stdio. The context manager initializes it, and kills it on exit."""
+    """An MCP server subprocess on stdio.
+
+    Entering the context performs the MCP handshake. Leaving the context kills the process.
+    """
 
     def __init__(
         self,
@@ -57,23 +61,24 @@ class Server:
             self.process.kill()
 
     def write(self, line: bytes) -> None:
+        """Write one raw line to the server's stdin."""
         assert self.process.stdin
         self.process.stdin.write(line + b"\n")
         self.process.stdin.flush()
 
     def send(self, method: str, **params: Any) -> int:
-        """Send a request, and return its id."""
+        """Send a JSON-RPC request without waiting for the response, and return the request id."""
         self.sent += 1
         message = {"jsonrpc": "2.0", "id": self.sent, "method": method, "params": params}
         self.write(json.dumps(message).encode())
         return self.sent
 
     def call(self, tool: str, **arguments: Any) -> int:
-        """Send a tool call, and return its id."""
+        """Send a tool call without waiting for the response, and return the request id."""
         return self.send("tools/call", name=tool, arguments=arguments)
 
     def answer(self, request: int) -> Any:
-        """Wait for the response to a request, and return its result."""
+        """Wait for the response to the request with this id, and return its result."""
         assert self.process.stdout
         while request not in self.answers:
             self._store_message(self.process.stdout.readline())
@@ -86,9 +91,11 @@ class Server:
         self.answers[message.get("id")] = message
 
     def request(self, method: str, **params: Any) -> Any:
+        """Send a JSON-RPC request, wait for the response, and return its result."""
         return self.answer(self.send(method, **params))
 
     def result(self, tool: str, **arguments: Any) -> Any:
+        """Call a tool, wait for the response, and return its result."""
         return self.answer(self.call(tool, **arguments))
 
     def close(self) -> list[str]:

@@ -1,7 +1,7 @@
 """Replay a recording of a real cluster (see tests/recordings/README.md) on a virtual clock.
 
-Requests and sleeps advance the clock by their duration without really waiting, so a call always
-gives exactly the same answer.
+Requests and sleeps advance the clock by their duration without really waiting, so a tool call
+always gives exactly the same answer.
 """
 
 import json
@@ -54,6 +54,7 @@ class Clock:
         self.now += seconds
 
     def submit(self, call: Any, *args: Any) -> Any:
+        """Run a function now, and return a future that completes at its virtual end time."""
         future: Any = Future()
         previous_time = self.now
         try:
@@ -68,6 +69,7 @@ class Clock:
         return future
 
     def _call_at(self, moment: float, callback: Any, *args: Any) -> None:
+        """Run a callback with the clock temporarily set to `moment`."""
         previous_time, self.now = self.now, moment
         callback(*args)
         self.now = previous_time
@@ -87,8 +89,9 @@ class Clock:
 class Replay:
     """Respond to requests as the recorded cluster did.
 
-    The recording's timeline starts with the POST. If `at` is given, the first request is made
-    `at` seconds into the timeline instead. `posts` lists the POSTs that were sent.
+    A recording has the responses from before an event, and timed responses from after the event.
+    By default, the event is the client's POST. If `at` is given, the client's first request is
+    instead placed `at` seconds after the event. `posts` lists the POSTs that the client sent.
     """
 
     def __init__(self, recorded: Row, at: float | None = None) -> None:
@@ -107,7 +110,7 @@ class Replay:
         self.dead_nodes = {*re.findall(r"\bpve\d", " ".join(e for e in events if "power" in e))}
 
     def start(self, patch: pytest.MonkeyPatch) -> None:
-        """Intercept every request of this process from now on."""
+        """Route this process's HTTP requests to the replay, and install the virtual clock."""
         for name, value in ENVIRON.items():
             patch.setenv(name, value)
         modules = (
@@ -129,6 +132,7 @@ class Replay:
         patch.setattr("src.transport.connection.create_tls_context", lambda *_: None)
 
     def send(self, request: Any, *, timeout: Any) -> requests.Response:
+        """Replace `HTTPAdapter.send`: advance the clock, and return the recorded response."""
         self.clock.sleep(ROUND_TRIP)
         connect_timeout, read_timeout = timeout
         url = urlsplit(request.url)
@@ -161,7 +165,7 @@ class Replay:
         return {"status": 501, "reason": "not recorded"}
 
     def _look_up_get(self, path: str) -> tuple[Row, float]:
-        """Return the recording's current entry for a path, and its age in seconds."""
+        """Return the response to a GET at the current virtual time, and its age in seconds."""
         now = None if self.zero is None else self.clock.monotonic() - self.zero
         if path not in self.before:  # fall back to the response without a type filter
             path = path.partition("?type=")[0]
@@ -172,7 +176,7 @@ class Replay:
         return entry or self._make_default_entry(path), age
 
     def _make_default_entry(self, path: str) -> Row:
-        """Return a plausible entry for a path that was not recorded."""
+        """Return a plausible response for a path that was not recorded."""
         path, _, query = path.partition("?")
         if node := re.match("/nodes/[^/]+/", path):
             # A node's pveproxy serves its status and tasks, and its pvedaemon serves the rest.
@@ -190,7 +194,7 @@ class Replay:
         return {"status": 200, "data": data}
 
     def _derive_machine_status(self, path: str) -> Row | None:
-        """Return a machine's row in its node's list, with its state from cluster/resources."""
+        """Build a status/current response from the node's guest list and /cluster/resources."""
         _, _, node, kind, vm_id, *_ = path.split("/")
         rows = self._look_up_get(f"/nodes/{node}/{kind}")[0].get("data") or []
         resources = self._look_up_get("/cluster/resources")[0].get("data") or []
@@ -199,7 +203,7 @@ class Replay:
         return machine and machine | {"qmpstatus": state or machine["status"]}
 
     def _filter_tasks(self, path: str, query: dict[str, str]) -> Row | None:
-        """Answer a task query from the node's task lists that were recorded for other queries."""
+        """Answer an unrecorded task query by filtering the node's recorded task lists."""
         entries = [entry for name, entry in self.before.items() if name.partition("?")[0] == path]
         if not entries:
             return None
@@ -232,8 +236,8 @@ def _send_through_adapter(
 ) -> requests.Response:
     """Pass a request directly to the session's adapter.
 
-    The usual processing in proxmoxer and requests would take longer than the call itself.
-    test_connection.py covers it with real requests.
+    This skips the request preparation in proxmoxer and requests, which would take longer than the
+    rest of the tool call. test_connection.py covers that preparation with real requests.
     """
     url = f"{url}?{urlencode(params)}" if params else url
     body = {name: str(value) for name, value in (data or {}).items()}
@@ -242,7 +246,11 @@ def _send_through_adapter(
 
 
 def _infer_start_time(recorded: Row) -> int:
-    """Return the start time of the POST's task or, without a POST, the newest task time."""
+    """Return the Unix time at which a recording starts.
+
+    This is the start time of the recorded POST's task. Without a POST, it is the latest time in
+    the recorded task lists.
+    """
     if started := str((recorded.get("post") or {}).get("data")).split(":")[4:5]:  # from the UPID
         return int(started[0], 16)
     times = re.findall(r'"(?:start|end)time": (\d+)', json.dumps(recorded["before"]))
@@ -257,7 +265,7 @@ def _advance_uptime(row: Any, seconds: int, stale_nodes: set[str]) -> Any:
 
 
 def normalize_path(path: str) -> str:
-    """Return the key of a path in a recording: with its query sorted, without limits and times."""
+    """Sort a path's query parameters and drop IGNORED_PARAMS, so that equal requests match."""
     path, _, query = path.partition("?")
     params = sorted(pair for pair in parse_qsl(query) if pair[0] not in IGNORED_PARAMS)
     return "?".join([path, "&".join(f"{name}={value}" for name, value in params)]).rstrip("?")

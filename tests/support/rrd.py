@@ -27,7 +27,7 @@ NO_PRESSURE = {f"pressure{name}": 0 for name in ("iosome", "iofull", "memorysome
 
 
 class Episode(NamedTuple):
-    """A span of time with other values. `values` is None for a gap in the data."""
+    """A time span in which `values` replace the usual metrics. None means no data at all."""
 
     start: float
     end: float
@@ -40,9 +40,9 @@ def stopped_episode(start: float, end: float = math.inf) -> Episode:
 
 
 def node_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2) -> Source:
-    """Return the history of a node whose row in /nodes is `usage`.
+    """Return a function that gives a node's metrics at any time.
 
-    Its load varies by the fraction `swing` in the course of a day.
+    `usage` is the node's row in /nodes. The load varies by the fraction `swing` during each day.
     """
     fixed = {"maxcpu": usage["maxcpu"], "memtotal": usage["maxmem"], "memused": usage["mem"]}
     fixed |= {"memavailable": usage["maxmem"] - usage["mem"], "arcsize": 0}
@@ -55,9 +55,10 @@ def node_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2
 
 
 def guest_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2) -> Source:
-    """Return the history of a guest with this `cpu`, `maxcpu`, `mem` and `maxmem`.
+    """Return a function that gives a guest's metrics at any time.
 
-    Its disk and network traffic are proportional to its CPU usage.
+    `usage` has the guest's `cpu`, `maxcpu`, `mem` and `maxmem`. Disk and network traffic are
+    proportional to the CPU usage.
     """
     fixed = {"maxcpu": usage["maxcpu"], "maxmem": usage["maxmem"], "maxdisk": 32 << 30, "disk": 0}
     cpu = usage["cpu"]
@@ -93,7 +94,7 @@ def _build_source(fixed: Row, load: Row, episodes: Sequence[Episode], swing: flo
 def build_rrd_rows(
     source: Source, query: Mapping[str, str], now: float, version: int = 9
 ) -> list[Row]:
-    """Return the response to a query with `timeframe` and, optionally, `cf`."""
+    """Return the rows of an `rrddata` response. `query` has `timeframe` and optionally `cf`."""
     step, count = TIMEFRAMES[version][query["timeframe"]]
     last = int(now) // step * step
     interval = max(MINUTE, step // MAX_READINGS_PER_ROW)
@@ -109,7 +110,10 @@ def build_rrd_rows(
 
 
 def _consolidate(readings: list[Row], use_maximum: bool) -> Row:
-    """Combine readings into a row. RRDtool omits a value that is unknown for most of the time."""
+    """Combine per-minute readings into one RRD row, by average or by maximum.
+
+    Like RRDtool, omit a metric that is missing from more than half of the readings.
+    """
     if len(readings) == 1:
         return readings[0]
     row = {}
@@ -123,10 +127,10 @@ def _consolidate(readings: list[Row], use_maximum: bool) -> Row:
 def serve_rrd_data(
     cluster: Cluster, episodes: Mapping[str | int, Sequence[Episode]] | None = None
 ) -> None:
-    """Give every node and guest of a fake cluster a history that resembles its current state.
+    """Serve RRD data for every node and guest of a fake cluster, based on its current usage.
 
-    `episodes` has the exceptions, by node name or VMID. A stopped guest has always been stopped,
-    unless it has episodes. RRD data in `cluster.rows` is left as it is.
+    `episodes` lists periods with different usage, by node name or VMID. A stopped guest without
+    episodes is shown as always stopped. RRD data that is already in `cluster.rows` is kept.
     """
     pve, episodes = cluster.pve, episodes or {}
     sources = {

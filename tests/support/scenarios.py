@@ -22,10 +22,10 @@ CALL_TIMES: dict[str, tuple[int, ...]] = {  # seconds into a recording at which 
 
 
 class Scenario(NamedTuple):
-    """One tool call against a recording.
+    """One tool call against a replayed recording.
 
     `recording` may be a factory function, so that each test worker builds only the recordings that
-    it replays.
+    it replays. `at` is the time of the call, in seconds after the recorded event.
     """
 
     title: str
@@ -36,11 +36,12 @@ class Scenario(NamedTuple):
 
     @property
     def recorded(self) -> Row:
+        """Return the recording, and build it first if `recording` is a factory function."""
         return self.recording() if callable(self.recording) else self.recording
 
 
 def recorded_scenarios(tool: str, *names: str) -> dict[str, list[Scenario]]:
-    """Return scenarios that call `tool` against each named recording, keyed by its name."""
+    """Return scenarios that call `tool` against the named recordings, by recording name."""
     return {
         name: [
             Scenario(f"after {at} s" if at else "", partial(load_recording, name), tool, {}, at)
@@ -75,8 +76,8 @@ def infrastructure_scenario(title: str, *overrides: Override) -> Scenario:
 def _build_healthy_json() -> str:
     """Return the healthy cluster's recording as JSON.
 
-    It is the "9.2/lists" recording with its problems removed, and with the backup and shutdown
-    tasks that Proxmox no longer listed added.
+    The basis is the "9.2/lists" recording, with its problems removed. Backup and shutdown tasks
+    are added, because Proxmox no longer listed them when the recording was made.
     """
     recorded = load_recording("9.2/lists")
     recorded["now"] = NOW

@@ -14,7 +14,11 @@ DEFAULT_JOB = {"id": "backup-nightly", "schedule": "21:00", "storage": "nas", "e
 
 
 def add_backup_job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Override:
-    """Add a backup job and its storage. It was last due at `due` and repeats `every` seconds."""
+    """Add a scheduled backup job and its storage.
+
+    The job was last due at time `due`, and repeats at intervals of `every` seconds. `left_out`
+    becomes the guest list of the job's included_volumes response.
+    """
     row = DEFAULT_JOB | {"next-run": due + every} | options
 
     def override(recorded: Row) -> None:
@@ -36,7 +40,7 @@ def add_backup_storage(name: str) -> Override:
 
 
 def add_task(row: Row, log: list[Row]) -> Override:
-    """Add a task and its log to the task lists of its node and of the cluster."""
+    """Add a task with its log. The task is listed by its node and by /cluster/tasks."""
 
     def override(recorded: Row) -> None:
         tasks = response_for(recorded, TASK_LIST_PATH.format(row["node"]))["data"]
@@ -59,12 +63,12 @@ def add_backup_task(
     name: str = "",
     **changes: Any,
 ) -> Override:
-    """Add a vzdump task that backs up these machines, taking a minute for each.
+    """Add a vzdump task that backs up the machines in `vm_ids`, taking a minute for each.
 
-    A keyword such as `_101="error"` makes the backup of machine 101 fail: its last line is the
-    error, and any earlier lines are logged before it. `end` replaces the last lines of the log,
-    `waited` is the time spent waiting for the global lock, and `name` is the machine name in the
-    log. Other keywords update the task's row.
+    A keyword such as `_101="no space"` makes the backup of machine 101 fail with that error. If
+    the value has several lines, the last line is the error and the others are logged before it.
+    `end` replaces the last lines of the log, `waited` is the time spent waiting for the global
+    lock, and `name` is the machine name in the log. Other keywords update the task's row.
     """
     quiet = " --quiet 1" if by == "scheduler" else ""
     lines, time = [f"INFO: starting new backup job: vzdump {options}{quiet}"], began + waited

@@ -1,7 +1,7 @@
 """Run scenarios and compare their transcripts with the golden files in tests/answers.
 
-lists.txt shows the answers for a healthy cluster in full. The other transcripts show only what
-differs from that baseline.
+A transcript is a tool call followed by its answer. lists.txt shows the answers for a healthy
+cluster in full. The other golden files show only what differs from that baseline.
 """
 
 import json
@@ -46,7 +46,7 @@ def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
 
 
 def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
-    """Assert that only activity, good news and observations differ from the healthy cluster."""
+    """Assert that a scenario reports no problem and no unchecked item."""
     lines = diff_from_baseline(scenario, patch)
     assert not [line for line in lines if not line.startswith((ACTIVITY_MARKER, "+ ", "i "))]
 
@@ -54,7 +54,7 @@ def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
 def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str = "") -> None:
     """Assert that the transcript of these scenarios equals tests/answers/NAME.txt.
 
-    If `about` is given, only answer lines that contain it are included.
+    If `about` is given, the transcript includes only the answer lines that contain that text.
     """
     texts = []
     for scenario in scenarios:
@@ -83,6 +83,4 @@ def format_transcript_header(scenario: Scenario, answer: Answer, replay: Replay)
 @cache
 def _get_baseline_differ() -> BaselineDiffer:
     with pytest.MonkeyPatch.context() as patch:
-        return BaselineDiffer(
-            *(run_scenario(scenario, patch)[0] for scenario in HEALTHY)
-        )
+        return BaselineDiffer(*(run_scenario(scenario, patch)[0] for scenario in HEALTHY))

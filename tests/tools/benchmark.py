@@ -1,8 +1,9 @@
 """Measure the speed and size of the server.
 
 The tools are called over stdio. The fake cluster runs in its own process and adds 20 ms to each
-request. Times are medians, in milliseconds. Two checkouts take turns, so that a busy machine
-slows both down equally; the last column is this checkout's figure divided by the other's.
+request. Times are medians, in milliseconds. When two checkouts are compared, their runs alternate,
+so that other load on the computer affects both equally. The last column is then this checkout's
+figure divided by the other checkout's.
 """
 
 import re
@@ -48,7 +49,7 @@ BULK_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
 def start_server(checkout: Path, environ: dict[str, str], *python_args: str) -> Server:
     """Start the server of a checkout, in that checkout's virtual environment if it has one.
 
-    With `python_args`, Python runs these instead of the server.
+    If `python_args` are given, they replace `-m src.server` on the command line.
     """
     venv_python = checkout / ".venv/bin/python"
     python = str(venv_python) if venv_python.exists() else sys.executable
@@ -73,7 +74,10 @@ def call_tool(server: Server, tool: str, **arguments: str) -> None:
 
 
 def measure_median_times(runs: Sequence[Callable[[], None]], rounds: int = ROUNDS) -> list[float]:
-    """Time the functions in turns. The first round only fills caches, and does not count."""
+    """Call the functions alternately, and return the median duration of each in milliseconds.
+
+    An extra first round warms up the caches and is not counted.
+    """
     times_by_run: list[list[float]] = [[] for _ in runs]
     for _ in range(rounds + 1):
         for run, times in zip(runs, times_by_run, strict=True):
@@ -114,7 +118,7 @@ def measure_call_times(checkouts: list[Path]) -> None:
 
 
 def measure_bulk_calls() -> None:
-    """Print the time and the server's peak memory for calls with a period or with details."""
+    """Print the duration and peak server memory of tool calls that use `since` or `details`."""
     for nodes, machines, tool, arguments in BULK_CASES:
         with (
             serve_in_subprocess(nodes, machines, LATENCY, with_rrd=True) as environ,
@@ -129,7 +133,7 @@ def measure_bulk_calls() -> None:
 
 
 def read_peak_memory(pid: int) -> int:
-    """Return a process's highest resident memory in bytes, or its current one outside Linux."""
+    """Return a process's peak resident memory in bytes. Outside Linux, return the current use."""
     status = Path(f"/proc/{pid}/status")
     if status.exists() and (match := re.search(r"VmHWM:\s+(\d+) kB", status.read_text())):
         return int(match[1]) * 1024

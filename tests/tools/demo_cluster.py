@@ -19,7 +19,7 @@ from tests.support.rrd import MIB, Episode, serve_rrd_data, stopped_episode
 
 
 class Guest(NamedTuple):
-    """A machine. Sizes are in GiB. `cpu` is the used share of its cores, and 0 if it is stopped."""
+    """A demo machine. Sizes are in GiB. `cpu` is the usage from 0 to 1; 0 means stopped."""
 
     name: str
     node: str
@@ -62,7 +62,7 @@ def load_time_zone() -> tzinfo:
 
 
 def find_last_occurrence(hour: int, minute: int, before: float) -> int:
-    """Return the last time, up to `before`, at which the cluster's clock showed this time."""
+    """Return the latest Unix time, up to `before`, that is hour:minute in the cluster's zone."""
     local = datetime.fromtimestamp(before, load_time_zone())
     moment = local.replace(hour=hour, minute=minute, second=0, microsecond=0)
     return int((moment if moment <= local else moment - timedelta(days=1)).timestamp())
@@ -90,7 +90,7 @@ class DemoCluster(Cluster):
         self._add_history()
 
     def node_usage(self, name: str) -> Row:
-        """Return the load of the node's running machines, plus that of the node itself."""
+        """Return a node's metrics: the sum of its running machines plus a fixed overhead."""
         guests = [*self.pve.vms, *self.pve.cts]
         running = [guest for guest in guests if (guest.node, guest.status) == (name, "running")]
         cores = sum(guest.stats.get("cpu", 0) * guest.config["cores"] for guest in running)
@@ -106,7 +106,7 @@ class DemoCluster(Cluster):
         }
 
     def _make_realistic(self, path: str, data: Any) -> Any:
-        """Add what differs between nodes: fakepve gives all of them the same figures."""
+        """Give each node its own load and storage usage. In fakepve, all nodes are identical."""
         data = super()._make_realistic(path, data)
         match path.split("/"):
             case ["", "nodes", node, "status"]:
@@ -179,7 +179,7 @@ class DemoCluster(Cluster):
         storages["old-nas"] = shared | {"type": "cifs", "active": 0, "content": "images"}
 
     def _add_backups(self) -> None:
-        """Add a job that runs at 01:00, and its last two runs. VM 101 failed in the last one."""
+        """Add a daily 01:00 backup job and its last two runs. VM 101 failed in the latest run."""
         last_run = find_last_occurrence(1, 0, self.now - HOUR)  # a run takes less than an hour
         previous_run = find_last_occurrence(1, 0, last_run - HOUR)
         next_run = find_last_occurrence(1, 0, last_run + DAY + 2 * HOUR)
@@ -231,11 +231,12 @@ class DemoCluster(Cluster):
         serve_rrd_data(self, episodes | self._add_night_peak())
 
     def _add_night_peak(self) -> dict[str | int, list[Episode]]:
-        """Add a disk move from 03:30 to 04:00, and return the load that pve2 had meanwhile.
+        """Add a disk move from 03:30 to 04:00, and return RRD episodes for the load it caused.
 
-        The demo asks about the last period from 03:00 to 05:00 that has ended. Shortly before
-        05:00, that period may change while the demo runs, so both nights then get the peak. The
-        peak fills a half hour exactly, because RRD data older than a day has that resolution.
+        The demo asks about the most recent completed period from 03:00 to 05:00. If the demo starts
+        shortly before 05:00, that period can move to the next night while the demo runs. Between
+        04:00 and 05:00, both nights therefore get a peak. The peak fills a half hour exactly,
+        because RRD data older than a day has that resolution.
         """
         ends = {
             find_last_occurrence(4, 0, limit)

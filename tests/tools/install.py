@@ -15,7 +15,7 @@ PYTHON = str(PROJECT / ".venv" / ("Scripts/python.exe" if IS_WINDOWS else "bin/p
 
 
 def install_and_restart_in_venv() -> None:
-    """If the demo's packages are missing, install them in .venv and restart there."""
+    """If the demo's packages are missing, install them in .venv and restart with its Python."""
     if find_spec("fakepve"):
         return
     install_requirements("tests/requirements-demo.txt")

@@ -89,7 +89,7 @@ def build_rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation
 def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = False) -> Cluster:
     """Return a cluster that adds `latency` seconds to each request. Its last node is offline.
 
-    `with_rrd` adds full-size RRD data, and makes all machines run as that data says.
+    `with_rrd` adds full-size RRD data. All machines are then running, to match that data.
     """
     pve = FakePve()
     cluster = Cluster(pve)
@@ -100,7 +100,7 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
             guest.status = guest.qmpstatus = "running"
     pve.time_scale = 1.0 if latency else 0.0  # at 0, requests and tasks take no time
     pve.slow_network(latency)
-    vm_ids_by_node = {  # as `populate` distributes them
+    vm_ids_by_node = {  # as in `populate_large_cluster`
         name: tuple(range(100 + n, 100 + machines, nodes)) for n, name in enumerate(pve.nodes)
     }
 
@@ -141,9 +141,9 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
 def serve_in_subprocess(
     nodes: int, machines: int, latency: float, with_rrd: bool = False
 ) -> Iterator[dict[str, str]]:
-    """Serve the cluster, and yield the environment variables that point to it.
+    """Serve a large cluster, and yield the PROXMOX_* variables for connecting to it.
 
-    In its own process, the cluster does not share the GIL with the code that measures times.
+    A separate process keeps the cluster from competing with the benchmark for the GIL.
     """
     command = [sys.executable, "-m", __name__, json.dumps([nodes, machines, latency, with_rrd])]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.PIPE) as process:

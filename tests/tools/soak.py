@@ -53,7 +53,7 @@ class HangingNode:
         pve._answer = self._respond
 
     def recover(self) -> None:
-        """Respond to new requests again. Those that already hang still time out."""
+        """Respond to new requests again. Requests that are already hanging still time out."""
         self.hangs = False
 
     async def _respond(self, request: web.Request, *options: Any) -> web.Response:

@@ -1,4 +1,4 @@
-"""Test that responses are cached and shared between calls, without keeping stale problems."""
+"""Test that tool calls share cached responses, without still reporting a fixed problem."""
 
 import asyncio
 from dataclasses import replace
@@ -32,7 +32,10 @@ VERSION = Endpoint("version", cache_ttl=HANG_TIMEOUT)
 
 @pytest.fixture
 def release_nodes_response(cluster: Cluster, monkeypatch: Patch) -> Event:
-    """Limit requests to one thread, and block GET /nodes until the returned event is set."""
+    """Provide an event that must be set before GET /nodes is answered.
+
+    The client is limited to one request thread, so later requests queue behind that request.
+    """
     answered = Event()
 
     async def respond(_: web.Request) -> web.Response:

@@ -101,6 +101,8 @@ def other_node(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
 
 @pytest.fixture
 def connect(configured: dict[str, str]) -> Connect:
+    """Provide a function that creates a client for these URLs, or for the fake cluster."""
+
     def connect(*urls: str, verify: str = "") -> ProxmoxClient:
         changes = {"PROXMOX_URL": ",".join(urls), "PROXMOX_VERIFY_SSL": verify}
         changed = {name: value for name, value in changes.items() if value}
@@ -110,6 +112,7 @@ def connect(configured: dict[str, str]) -> Connect:
 
 
 def capture_request_error(client: ProxmoxClient, path: str = "nodes") -> ProxmoxError:
+    """Send a request that must fail, and return the error."""
     with pytest.raises(ProxmoxError) as caught:
         (client.api.post if path == START else client.api.get)(path)
     return caught.value
@@ -332,7 +335,7 @@ def test_a_power_action_is_polled_through_another_address_if_the_first_loses_quo
 def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
     cluster: Cluster, connect: Connect
 ) -> None:
-    """Three list calls have each requested the storages of 32 nodes."""
+    """The blocked threads simulate three tool calls, each awaiting the storages of 32 nodes."""
     cluster.pve.add_vm(100, "web")
     client, answered = connect(), Event()
     for _ in range(3 * 32):

@@ -48,6 +48,7 @@ class LongRunningServer:
         self.client = new_client()
 
     def change_to(self, *overrides):
+        """Reset the cluster to the healthy recording, with these overrides applied."""
         self.cluster.change_to(healthy_recording(*overrides))
 
     def call_all_lists(self):
@@ -55,7 +56,7 @@ class LongRunningServer:
             call(self.client)
 
     def assert_answers_like_a_fresh_server(self):
-        """Call each list on a new client and on this one, at the same virtual time."""
+        """Assert that each list equals the list from a new client at the same virtual time."""
         fresh_client = new_client()
         for name, call in LISTS.items():
             self.clock.now = start = math.ceil(self.clock.now)
@@ -69,7 +70,7 @@ class LongRunningServer:
 
 
 def set_disk_health(smart_status, seconds=0):
-    """Give pve1 one disk, and make its disks/list take this long."""
+    """Give pve1 one disk with this SMART status, and make GET disks/list take `seconds`."""
 
     def override(recorded):
         disks = [DISK | {"health": smart_status}]
@@ -79,7 +80,7 @@ def set_disk_health(smart_status, seconds=0):
 
 
 def power_off_pve3(seconds_ago):
-    """Respond as a real cluster did this long after pve3 lost power."""
+    """Use the responses that a real cluster gave `seconds_ago` seconds after pve3 lost power."""
 
     def override(recorded):
         for response in load_recording("9.2/node-dies")["after"]:

@@ -1,4 +1,4 @@
-"""Test which certificates are trusted, and that the advice for an untrusted one works."""
+"""Test which certificates are trusted, and that the fix suggested by a TLS error works."""
 
 import re
 import ssl

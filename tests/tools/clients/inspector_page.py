@@ -1,4 +1,7 @@
-"""Drive the MCP Inspector's web page in Chromium: list the tools and make the calls from stdin."""
+"""Use the MCP Inspector's web page in Chromium to list the tools and call them.
+
+The server command and the tool calls are read from stdin as JSON.
+"""
 
 import atexit
 import json

@@ -1,4 +1,7 @@
-"""List the tools and make the calls from stdin with version 1 of the Python SDK."""
+"""Use version 1 of the Python SDK to list the tools and call them.
+
+The server command and the tool calls are read from stdin as JSON.
+"""
 
 import asyncio
 import json

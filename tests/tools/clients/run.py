@@ -69,7 +69,7 @@ async def run_python_sdk_2() -> Answers:
 
 
 async def run_script(name: str) -> Answers:
-    """Run a script from this directory in the venv that has its extra dependencies."""
+    """Run a client script from this directory, in the temporary venv with its dependencies."""
     stdin = [SERVER, [call[:2] for call in CALLS]]
     answers: Answers = json.loads(
         await run_command("env/bin/python", str(HERE / name), stdin=stdin)
