@@ -125,9 +125,12 @@ def test_a_ca_file_can_be_mounted(docker_run_command: list[str], fakepve_cafile:
     assert "All checks passed." in run_docker(*docker_run_command[1:-1], *options, IMAGE, "--check")
 
 
+def test_the_image_does_not_run_as_root(project_dir):
+    assert run_docker("run", "--rm", "--entrypoint", "id", IMAGE, "-u") == ["10001"]
+
+
 def test_the_image_contains_only_the_source_and_its_requirements(project_dir: Path) -> None:
     run_entrypoint = ("run", "--rm", "--entrypoint")
-    assert run_docker(*run_entrypoint, "id", IMAGE, "-u") == ["10001"]
     files = run_docker(
         *run_entrypoint, "find", IMAGE, "/app", "-name", "__pycache__", "-prune", "-o", "-print"
     )
