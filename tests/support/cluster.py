@@ -22,7 +22,6 @@ TOKEN = "mcp@pve!t"
 SECRET = "0badc0de-5ec7-4e70-8e11-600dfe110w42"
 VARIABLE_SUFFIXES = ("URL", "USER", "TOKEN_ID", "TOKEN_SECRET", "VERIFY_SSL")
 SETTINGS = Settings(("https://pve.lan:8006",), "mcp@pve", "t", SECRET)
-REFUSING_URL = "https://127.0.0.1:1"
 
 Row = dict[str, Any]
 

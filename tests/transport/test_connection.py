@@ -21,7 +21,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.certificates import serve_with_certificate_files
-from tests.support.cluster import NO_COROSYNC, REFUSING_URL, Cluster, drop_connection
+from tests.support.cluster import NO_COROSYNC, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
 from tests.support.replay import Clock
@@ -119,7 +119,7 @@ def capture_request_error(client: ProxmoxClient, path: str = "nodes") -> Proxmox
 
 
 def test_each_connection_error_says_how_to_fix_it(
-    cluster: Cluster, connect: Connect, monkeypatch: Patch, tmp_path: Path
+    cluster: Cluster, connect: Connect, monkeypatch: Patch, tmp_path: Path, refusing_url: str
 ) -> None:
     errors = {}
     for title, (path, *answer) in ERROR_RESPONSES.items():
@@ -129,7 +129,7 @@ def test_each_connection_error_says_how_to_fix_it(
         with monkeypatch.context() as patch:
             patch.setattr("urllib3.util.connection.create_connection", Mock(side_effect=error))
             errors[title] = capture_request_error(connect("https://pve.lan"))
-    errors["a closed port"] = capture_request_error(connect(REFUSING_URL))
+    errors["a closed port"] = capture_request_error(connect(refusing_url))
     for title, handler in CLOSING_HANDLERS.items():
         with TCPServer(("127.0.0.1", 0), handler) as server:
             Thread(target=server.serve_forever).start()
@@ -141,7 +141,7 @@ def test_each_connection_error_says_how_to_fix_it(
         patch.setattr("src.client.READ_TIMEOUT", 0.2)
         cluster.raw = {"/nodes": hang}
         errors["an overloaded node"] = capture_request_error(connect())
-    monkeypatch.setenv("HTTPS_PROXY", REFUSING_URL)
+    monkeypatch.setenv("HTTPS_PROXY", refusing_url)
     errors["an unreachable proxy"] = capture_request_error(connect())
     monkeypatch.setenv("HTTPS_PROXY", "http://proxy.lan:312B")
     errors["a proxy with a letter in its port"] = capture_request_error(connect())
@@ -156,9 +156,9 @@ def test_each_connection_error_says_how_to_fix_it(
 
 @pytest.mark.parametrize("variable", ["ALL_PROXY", "all_proxy", "HTTPS_PROXY"])
 def test_the_error_for_a_socks_proxy_says_that_socks_is_not_supported(
-    cluster, connect, monkeypatch, variable
+    cluster, connect, monkeypatch, variable, refusing_url
 ):
-    monkeypatch.setenv(variable, "socks5://me:hunter2@127.0.0.1:1")
+    monkeypatch.setenv(variable, refusing_url.replace("https://", "socks5://me:hunter2@"))
     error = capture_request_error(connect(), START)
     assert error.cause.endswith("SOCKS proxies are not supported.")
     assert variable.upper() in error.advice
@@ -170,9 +170,9 @@ def test_the_error_for_a_socks_proxy_says_that_socks_is_not_supported(
 
 
 def test_the_no_proxy_variable_is_evaluated_for_each_address(
-    cluster: Cluster, connect: Connect, monkeypatch: Patch
+    cluster: Cluster, connect: Connect, monkeypatch: Patch, refusing_url: str
 ) -> None:
-    monkeypatch.setenv("HTTPS_PROXY", REFUSING_URL)
+    monkeypatch.setenv("HTTPS_PROXY", refusing_url)
     monkeypatch.setenv("NO_PROXY", "127.0.0.1")
     assert connect("https://pve.lan", cluster.pve.url).get_nodes()
     cluster.raw["/cluster/status"] = drop_connection
@@ -181,9 +181,9 @@ def test_the_no_proxy_variable_is_evaluated_for_each_address(
 
 
 def test_the_client_keeps_using_the_address_that_it_failed_over_to(
-    cluster: Cluster, other_node: Cluster, connect: Connect
+    cluster: Cluster, other_node: Cluster, connect: Connect, refusing_url: str
 ) -> None:
-    client = connect(REFUSING_URL, cluster.pve.url, other_node.pve.url)
+    client = connect(refusing_url, cluster.pve.url, other_node.pve.url)
     assert client.get_nodes()
     assert other_node.sent == []
     cluster.raw["/cluster/status"] = drop_connection
@@ -208,9 +208,9 @@ def test_a_post_is_sent_once_to_one_address(
 
 
 def test_a_post_that_could_not_connect_is_known_to_have_had_no_effect(
-    other_node: Cluster, connect: Connect
+    other_node: Cluster, connect: Connect, refusing_url: str
 ) -> None:
-    assert not capture_request_error(connect(REFUSING_URL, other_node.pve.url), START).lost
+    assert not capture_request_error(connect(refusing_url, other_node.pve.url), START).lost
     assert not capture_request_error(connect(verify="true"), START).lost
     assert other_node.sent == []
 
