@@ -1,0 +1,119 @@
+"""Choose and run the detail fetchers and the rules for the machines that list_machines shows."""
+
+from collections.abc import Callable
+from functools import partial
+
+from ..rules.base import Rule
+from ..rules.context import RuleContext
+from ..rules.registry import DETAILED_LIST_RULES, MACHINE_LIST_RULES, NODE_RULES
+from ..rules.runner import collect_endpoints, record_errors_as_unchecked, run_rules
+from ..transport.endpoints import NODE_STATUS
+from . import details as machine_details
+from .activity import fetch_activity
+from .filters import (
+    MAX_BULK_MACHINES,
+    MAX_DETAILED_MACHINES,
+)
+from .guest_details import fetch_guest_details
+from .not_checked import (
+    record_missing_privileges,
+    record_optional_timeouts,
+)
+from .reboot import fetch_reboot_impact_details
+from .sections import (
+    format_problems,
+)
+from .selection import Details, Selection
+from .usage import fetch_machine_usage
+
+Fetcher = Callable[[Selection], Details]
+
+DETAIL_FETCHERS: tuple[Fetcher, ...] = (
+    machine_details.fetch_stop_details,
+    machine_details.fetch_backup_details,
+    machine_details.fetch_free_memory,
+    fetch_guest_details,
+    machine_details.fetch_config_details,
+    machine_details.fetch_pending_changes,
+    machine_details.fetch_snapshot_details,
+)
+NO_DETAILS_HINT = (
+    f"Addresses, disks and backups are shown for lists of up to {MAX_DETAILED_MACHINES} machines. "
+    f"Pass details=true to get them for up to {MAX_BULK_MACHINES}."
+)
+TOO_LONG_HINT = (
+    f"Details and past usage are shown for up to {MAX_BULK_MACHINES} machines. Add a filter, such "
+    "as node, status, tag or pool."
+)
+
+
+def fetch_details(selection: Selection) -> Details:
+    """Run the fetchers and the rules concurrently, and merge their results in a fixed order."""
+    reader, rules = selection.reader, _choose_rules(selection)
+    online = _build_rule_context(selection).online
+    reader.prefetch(*collect_endpoints(rules), nodes=online)
+    details = Details()
+    is_bulk = selection.is_long and selection.is_detailed
+    if is_bulk:
+        reader.throttle.throttles_all_guest_requests = True
+        reader.throttle.shares_rrd_queue = True
+    if selection.is_detailed:
+        # For their boot times. The timeline of an unfiltered list covers every node.
+        reader.prefetch(NODE_STATUS, nodes=reader.online if selection.filters.is_empty else online)
+        machine_details.prefetch_details(selection)
+        details = run_fetcher(machine_details.fetch_live_states, selection)
+        selection = selection.with_details(details)  # everything else depends on the status
+    workers = [reader.api.submit(run_fetcher, f, selection) for f in _choose_fetchers(selection)]
+    details.problems += format_problems(run_rules(rules, _build_rule_context(selection)))
+    for worker in workers:
+        details.merge(worker.result())
+    if selection.is_detailed or selection.filters.wants_stopped or selection.period:
+        record_missing_privileges(reader, "/")
+    if is_bulk:
+        record_optional_timeouts(reader)
+    if selection.is_too_long_for_details and (selection.wants_details or selection.period):
+        details.notes.append(TOO_LONG_HINT)
+    elif not selection.is_detailed:
+        details.notes.append(NO_DETAILS_HINT)
+    return details
+
+
+def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
+    """Run a fetcher. If it fails, the list loses only its details and says so."""
+    with record_errors_as_unchecked(selection.reader, "some details"):
+        return fetcher(selection)
+    return Details()
+
+
+def _choose_fetchers(selection: Selection) -> list[Fetcher]:
+    fetchers: list[Fetcher] = [machine_details.fetch_load_details]
+    if selection.filters.node_to_reboot:
+        fetchers.append(fetch_reboot_impact_details)
+    if selection.is_detailed:
+        fetchers += DETAIL_FETCHERS
+    elif selection.filters.wants_stopped:
+        fetchers.append(machine_details.fetch_stop_details)
+    if selection.is_detailed or selection.period:
+        fetchers.append(fetch_activity)
+    if selection.period and not selection.is_too_long_for_details:
+        fetchers.append(partial(fetch_machine_usage, selection.period))
+    return fetchers
+
+
+def _choose_rules(selection: Selection) -> list[Rule]:
+    rules = [*MACHINE_LIST_RULES]
+    if selection.is_detailed:
+        rules += DETAILED_LIST_RULES
+    if selection.filters.node_to_reboot:
+        rules += NODE_RULES
+    return rules
+
+
+def _build_rule_context(selection: Selection) -> RuleContext:
+    """Return the scope of the rules: the listed machines, or a node with all its machines."""
+    reader, node = selection.reader, selection.filters.node_to_reboot
+    if node:
+        machines = [machine for machine in selection.all_machines if machine.node == node]
+        return RuleContext(reader, {node}, machines, history=selection.history)
+    nodes = {machine.node for machine in selection.shown} & reader.nodes.keys()
+    return RuleContext(reader, nodes, selection.shown, history=selection.history)

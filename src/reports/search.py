@@ -1,0 +1,72 @@
+"""Find the machines that match the filters of list_machines, and fetch their task history."""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from ..inventory.guest_agent import fetch_machines_with_address
+from ..inventory.machines import MACHINE_LISTS, fetch_machines, fetch_machines_with_tasks
+from ..models import Machine
+from ..tasks.history import fetch_history
+from ..text.period import Span
+from ..transport.endpoints import RESOURCES
+from ..transport.reader import ClusterReader
+from .filters import (
+    MAX_BULK_MACHINES,
+    MAX_DETAILED_MACHINES,
+    Filters,
+)
+from .guest_details import describe_missing_addresses
+from .selection import Selection
+
+
+def fetch_selection(
+    reader: ClusterReader, filters: Filters, period: Span | None, wants_details: bool
+) -> tuple[Selection, list[str]]:
+    """Fetch all machines and apply the filters. Also return notes on a search by address."""
+    machines = _fetch_all_machines(reader, filters.node)
+    on_node = [machine for machine in machines if filters.node in (None, machine.node)]
+    address_owners, notes = _fetch_address_matches(reader, filters, on_node)
+    shown_ids = address_owners | {machine.vm_id for machine in on_node if filters.match(machine)}
+    if period or (wants_details and len(shown_ids) <= MAX_BULK_MACHINES):
+        history = fetch_history(reader, reader.nodes)
+    else:
+        history = fetch_history(reader, _choose_full_history_nodes(reader, filters, len(shown_ids)))
+    machines = fetch_machines_with_tasks(reader, machines, history)
+    shown = [machine for machine in machines if machine.vm_id in shown_ids]
+    return Selection(reader, filters, machines, shown, history, period, wants_details), notes
+
+
+def _fetch_all_machines(reader: ClusterReader, node: str | None) -> list[Machine]:
+    """Return the cluster's machines. If a node is given, only its live status is requested."""
+    machines = fetch_machines(reader, [node] if node else reader.nodes)
+    error = reader.fetch_error(RESOURCES)
+    if error and not machines:
+        node_errors = (reader.fetch_error(MACHINE_LISTS["qemu"], name) for name in reader.online)
+        if any(node_errors):
+            raise error
+    return machines
+
+
+def _fetch_address_matches(
+    reader: ClusterReader, filters: Filters, machines: list[Machine]
+) -> tuple[set[int], list[str]]:
+    """If `name` is an address, return the IDs that have it, and notes on unknown addresses."""
+    other_filters = replace(filters, name=None)
+    candidates = [machine for machine in machines if other_filters.match(machine)]
+    owners, responses = fetch_machines_with_address(reader, candidates, filters.name)
+    notes = []
+    if responses:
+        unknown = [m for m in candidates if not isinstance(responses.get(m.vm_id), tuple)]
+        notes = describe_missing_addresses(unknown, responses)
+    return {machine.vm_id for machine in owners}, notes
+
+
+def _choose_full_history_nodes(
+    reader: ClusterReader, filters: Filters, matches: int
+) -> Collection[str]:
+    """Return the nodes whose full task list is needed."""
+    if matches <= MAX_DETAILED_MACHINES:
+        return reader.nodes  # a machine may have been on any node before
+    if filters.node:
+        return [filters.node]
+    return reader.nodes if filters.wants_stopped else ()
