@@ -10,19 +10,11 @@ from ..rules.runner import collect_endpoints, record_errors_as_unchecked, run_ru
 from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
-from .filters import (
-    MAX_BULK_MACHINES,
-    MAX_DETAILED_MACHINES,
-)
+from .filters import MAX_BULK_MACHINES, MAX_DETAILED_MACHINES
 from .guest_details import fetch_guest_details
-from .not_checked import (
-    record_missing_privileges,
-    record_optional_timeouts,
-)
+from .not_checked import record_missing_privileges, record_optional_timeouts
 from .reboot import fetch_reboot_impact_details
-from .sections import (
-    format_problems,
-)
+from .sections import format_problems
 from .selection import Details, Selection
 from .usage import fetch_machine_usage
 

@@ -6,6 +6,7 @@ from ..text.formatting import join_truncated
 from ..transport.endpoints import PERMISSIONS
 from ..transport.permissions import missing_privileges
 from ..transport.reader import ClusterReader
+from .sections import NOT_CHECKED, Section
 
 # If the token lacks the privilege on one of these paths, Proxmox omits rows without an error.
 HIDDEN_WITHOUT_PRIVILEGE = {
@@ -35,7 +36,7 @@ def format_not_checked(reader: ClusterReader) -> list[str]:
     ]
 
 
-def format_not_checked_advice(reader: ClusterReader) -> list[str]:
+def _collect_advice(reader: ClusterReader) -> list[str]:
     """Return each distinct piece of advice about the call's gaps."""
     advice = [gap.advice for gap in reader.gaps if gap.advice]
     if any(gap.timed_out for gap in reader.gaps):
@@ -43,11 +44,15 @@ def format_not_checked_advice(reader: ClusterReader) -> list[str]:
     return list(dict.fromkeys(advice))
 
 
+def build_not_checked_section(reader: ClusterReader) -> Section:
+    return Section(NOT_CHECKED, format_not_checked(reader) + _collect_advice(reader))
+
+
 def format_not_checked_note(reader: ClusterReader) -> list[str]:
     """Return the gaps and the advice as one note, for lists that have no `not_seen` field."""
     if not (gaps := format_not_checked(reader)):
         return []
-    return [" ".join([f"Not checked: {'; '.join(gaps)}.", *format_not_checked_advice(reader)])]
+    return [" ".join([f"Not checked: {'; '.join(gaps)}.", *_collect_advice(reader)])]
 
 
 def record_optional_timeouts(reader: ClusterReader) -> None:

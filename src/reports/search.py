@@ -10,11 +10,7 @@ from ..tasks.history import fetch_history
 from ..text.period import Span
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
-from .filters import (
-    MAX_BULK_MACHINES,
-    MAX_DETAILED_MACHINES,
-    Filters,
-)
+from .filters import MAX_BULK_MACHINES, MAX_DETAILED_MACHINES, Filters
 from .guest_details import describe_missing_addresses
 from .selection import Selection
 
