@@ -42,7 +42,8 @@ class Connection(HTTPAdapter):
     @property
     def now(self) -> float:
         """The current time on Proxmox's clock, in seconds since 1970."""
-        return parsedate_to_datetime(self.date).timestamp() if self.date else time.time()
+        date = self.date  # read once, because another thread can replace it with ""
+        return parsedate_to_datetime(date).timestamp() if date else time.time()
 
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # type: ignore[override]
         """Send a request if the allowlist permits it. Retry a GET once if the connection breaks."""

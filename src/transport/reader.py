@@ -69,9 +69,10 @@ class ClusterReader:
     @property
     def now(self) -> float:
         """Proxmox's time in seconds since 1970. It is fixed when the call first uses it."""
-        if self._now is None:
-            self._now = self.api.now
-        return self._now
+        with self._lock:
+            if self._now is None:
+                self._now = self.api.now
+            return self._now
 
     @property
     def times(self) -> TimeFormatter:
