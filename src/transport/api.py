@@ -67,9 +67,10 @@ class Api:
         self, endpoint: Endpoint[Any], url: str = "", pool: WorkerPool | None = None
     ) -> Request:
         """Start a GET in the background, or return the cached request if it is still valid."""
+        url = url or self.urls[0]
         send = partial(self._fetch, endpoint, url)
         start = partial(self._scheduler.submit, pool or self._threads, endpoint, send)
-        return self.cache.get_or_start(endpoint, start)
+        return self.cache.get_or_start(endpoint, url, start)
 
     def _fetch(self, endpoint: Endpoint[T], url: str) -> T:
         try:

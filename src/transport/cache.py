@@ -52,6 +52,7 @@ class Request(NamedTuple):
 @dataclass
 class _Entry:
     endpoint: Endpoint[Any]  # the endpoint of the call that stored the entry; it sets the lifetime
+    url: str  # the URL from PROXMOX_URL to which the request was sent
     request: Request
     monotonic_start: float
     wall_clock_start: float
@@ -110,17 +111,21 @@ class ResponseCache:
         self._entries: dict[CacheKey, _Entry] = {}
         self._lock = Lock()
 
-    def get_or_start(self, endpoint: Endpoint[Any], start: Callable[[], Future[Any]]) -> Request:
+    def get_or_start(
+        self, endpoint: Endpoint[Any], url: str, start: Callable[[], Future[Any]]
+    ) -> Request:
         """Return the cached request if it is still valid, otherwise the one that `start` sends."""
         if not endpoint.cache_ttl:
             return Request(start())
         max_age = endpoint.cache_ttl if endpoint.max_age is None else endpoint.max_age
         with self._lock:
             cached = self._entries.get(endpoint.key)
-            if cached and cached.age < min(cached.reusable_age, max_age):
+            is_fresh = cached and cached.age < min(cached.reusable_age, max_age)
+            # After a failover, a request to the previous URL may never get a response.
+            if cached and is_fresh and (cached.has_response or cached.url == url):
                 return cached.request
             request = Request(start(), cached.problem if cached else None)
-            entry = _Entry(endpoint, request, time.monotonic(), time.time())
+            entry = _Entry(endpoint, url, request, time.monotonic(), time.time())
             self._entries[endpoint.key] = entry
         request.response.add_done_callback(entry.record_duration)
         return request

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Collection
 from concurrent.futures import Future
 from datetime import UTC, timedelta, timezone, tzinfo
+from functools import partial
 from typing import NamedTuple, TypedDict
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
@@ -43,15 +44,18 @@ CLUSTER_ZONE: Endpoint[ClusterZone] = Endpoint("time zone", cache_ttl=Ttl.TIME_Z
 
 def request_time_zone(api: Api, url: str, nodes: Collection[str]) -> Future[ClusterZone]:
     """Start to determine the time zone, unless it is cached. No nodes means all online nodes."""
-    request = api.cache.get_or_start(CLUSTER_ZONE, lambda: api.submit(_fetch_zone, api, url, nodes))
-    return request.response
+    start = partial(api.submit, _fetch_zone, api, url, nodes)
+    return api.cache.get_or_start(CLUSTER_ZONE, url, start).response
 
 
 def _fetch_zone(api: Api, url: str, nodes: Collection[str]) -> ClusterZone:
     """Query the nodes concurrently. Raises ProxmoxError if none of them reports its zone."""
     deadline = time.monotonic() + NODE_TIME.timeout
     if not nodes:
-        nodes = [row["node"] for row in api.get(NODES.path, url) if row.get("status") != "offline"]
+        rows = wait_for_result(api.start_get(NODES, url).response, NODE_TIME.timeout)
+        if isinstance(rows, ProxmoxError):
+            raise rows
+        nodes = [row["node"] for row in rows if row.get("status") != "offline"]
     requests = {node: api.start_get(NODE_TIME.for_node(node), url) for node in sorted(nodes)}
     responses: dict[str, NodeTime] = {}
     errors = []

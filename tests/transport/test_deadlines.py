@@ -1,10 +1,16 @@
 """Test that hanging endpoints do not delay a call beyond its deadline."""
 
+from datetime import UTC
+
 import pytest
 
+from src.client import ProxmoxClient
+from src.settings import Settings
+from src.transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from src.transport.reader import ClusterReader
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch
-from tests.support.replay import ENVIRON
+from tests.support.replay import ENVIRON, Replay
 from tests.support.scenarios import healthy_scenario, infrastructure_scenario
 from tests.support.transcripts import run_scenario
 
@@ -27,3 +33,27 @@ def test_a_list_ends_after_ten_seconds_if_the_nodes_cannot_be_listed(
         answer, replay = run_scenario(scenario, monkeypatch)
         assert replay.clock.now < 12.1
         assert answer.text.startswith("Proxmox did not respond in time")
+
+
+def start_replay(monkeypatch, *overrides):
+    """Replay the healthy cluster with these overrides. Return a new Api and the replay."""
+    replay = Replay(healthy_scenario("", "list_machines", *overrides).recorded)
+    replay.start(monkeypatch)
+    return ProxmoxClient(Settings.parse(ENVIRON)).api, replay
+
+
+def test_a_call_waits_only_once_for_the_time_zone_if_the_node_list_hangs(monkeypatch):
+    api, replay = start_replay(monkeypatch, delay_response("/nodes", 60))
+    reader = ClusterReader(api)
+    assert [reader.times.zone for _ in range(3)] == [UTC] * 3
+    assert replay.clock.now <= DETAIL_TIMEOUT
+
+
+def test_a_call_after_failover_does_not_wait_for_a_request_to_the_previous_url(monkeypatch):
+    monkeypatch.setitem(ENVIRON, "PROXMOX_URL", "https://pve1.lan, https://pve2.lan")
+    api, replay = start_replay(monkeypatch, delay_response("/nodes", 60))
+    cached_nodes = Endpoint("nodes", cache_ttl=60)
+    ClusterReader(api).prefetch(cached_nodes)
+    api.prefer(api.urls[1])
+    delay_response("/nodes", 0)({"before": replay.before})
+    assert ClusterReader(api).fetch_error(cached_nodes) is None
