@@ -1,7 +1,7 @@
 """Run a tool call: load the settings, call the client in a thread, and render the result.
 
-The first call imports the client and the renderer. Importing them at start-up would add a quarter
-to the time that MCP clients wait for the list of tools, which needs neither.
+The client and the renderer are imported by the first tool call. Listing the tools needs neither
+module, and importing them at start-up would make the start 25% slower.
 """
 
 from __future__ import annotations
@@ -42,7 +42,10 @@ _client_lock = Lock()  # concurrent calls must share one client
 async def run_tool(
     call: Callable[[ProxmoxClient], Result], is_audited: bool = False
 ) -> CallToolResult:
-    """Run `call` in a thread, so that the server stays responsive. Raises ToolError if it fails."""
+    """Run `call` in a thread, so that the server stays responsive.
+
+    Raises ToolError if `call` fails.
+    """
     try:
         text, content = await anyio.to_thread.run_sync(
             _call_and_render, call, abandon_on_cancel=True, limiter=UNLIMITED_THREADS
@@ -79,7 +82,10 @@ def _call_and_render(call: Callable[[ProxmoxClient], Result]) -> Rendered:
 
 
 def create_progress_callback(ctx: Context) -> Progress:
-    """Return a callback for the thread of `run_tool`. Some clients give up without progress."""
+    """Return a function with which a worker thread sends MCP progress notifications.
+
+    Some MCP clients cancel a long tool call that reports no progress.
+    """
 
     def report_progress(elapsed: float, timeout: float, message: str) -> None:
         anyio.from_thread.run(ctx.report_progress, elapsed, timeout, message)
@@ -96,7 +102,7 @@ def current_client() -> ProxmoxClient:
 
 @lru_cache(maxsize=1)
 def client_for(settings: Settings) -> ProxmoxClient:
-    """Create a client, which is reused until the settings change."""
+    """Return the ProxmoxClient for these settings. It is reused until the settings change."""
     from .client import ProxmoxClient
 
     log_settings(settings)
@@ -105,6 +111,6 @@ def client_for(settings: Settings) -> ProxmoxClient:
 
 @lru_cache(maxsize=1)
 def log_settings(settings: Settings) -> None:
-    """Log the URLs in use, unless the same settings were the last ones logged."""
+    """Log the Proxmox URLs, once each time that the settings change."""
     warning = "" if settings.verify_ssl else " (the certificate is NOT verified)"
     log.info("Serving MCP over stdio for %s%s", ", ".join(settings.urls), warning)

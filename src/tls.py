@@ -80,9 +80,9 @@ def _parse_certificates(text: str) -> str:
 
 
 def _normalize_pem(text: str) -> str:
-    """Rebuild valid PEM from text that may lack its line breaks or its BEGIN and END lines.
+    """Rebuild valid PEM from a pasted certificate. Raises ValueError if that is impossible.
 
-    The text may also be a whole PEM file in base64. Raises ValueError if it cannot be decoded.
+    The text may lack its line breaks or its BEGIN and END lines, or be a base64-encoded PEM file.
     """
     bodies = re.findall(PEM_BLOCK, text) or [text]
     decoded = [b64decode(re.sub(r"\\[nr]|\s", "", body), validate=True) for body in bodies]

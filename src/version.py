@@ -11,8 +11,8 @@ SOURCE_DIR = Path(__file__).resolve().parent
 def _compute_version() -> str:
     """Return the release number with a checksum of the source and its requirements.
 
-    Users also install from the repository between releases, and pip and pipx do not upgrade a
-    package whose version is unchanged.
+    pip and pipx upgrade a package only if its version has changed. The checksum lets users who
+    install from the repository upgrade between releases.
     """
     if SOURCE_DIR.name != "src":  # installed: the version was computed at build time
         return metadata.version("mcp-proxmox")

@@ -29,7 +29,7 @@ class Audit:
     task: str = ""
 
     def write(self, outcome: str, task: str = "") -> None:
-        """Log an intermediate step. The caller must call `close` later."""
+        """Log an intermediate step of the action. Call `close` later to log the final outcome."""
         with _lock:
             self.task = task
             _open_audits.add(self)
@@ -53,7 +53,8 @@ _open_audits: set[Audit] = set()
 def close_all_and_exit() -> None:
     """Log a final line for each unfinished action, and exit the process.
 
-    The lock is held until the exit, so no other thread can log or send an action meanwhile.
+    The audit lock is held until the exit. Every action is logged before it is sent, so the lock
+    also keeps other threads from sending a new action.
     """
     with _lock:
         for audit in _open_audits:

@@ -89,9 +89,9 @@ def execute_power_action(
 
 
 def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRequest:
-    """Validate the action and build the request. Raises ProxmoxError if it cannot work.
+    """Validate the action and build its PowerRequest. Raises ProxmoxError if it cannot work.
 
-    If the same action is already in progress, the request gets the existing task.
+    If the same action is already in progress, the PowerRequest refers to the existing task.
     """
     try:
         machine, live_status = fetch_live_state(api, fetch_machine(api, vm_id, node))
@@ -124,7 +124,10 @@ def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRe
 
 
 def _describe_disk_idle_time(api: Api, live_status: Row) -> str:
-    """Describe when a VM last used a disk. In state io-error, that is when QEMU froze it."""
+    """Describe when a VM last accessed a disk.
+
+    For a VM in state io-error, this is the time at which QEMU froze the VM.
+    """
     disks = live_status.get("blockstat", {}).values()
     idle_seconds = [disk["idle_time_ns"] / 1e9 for disk in disks if "idle_time_ns" in disk]
     if not idle_seconds:
@@ -153,7 +156,11 @@ def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
 
 
 def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
-    """Return the machine's power task that is still running or is waiting for its follow-up."""
+    """Return the task of the power action that is in progress on the machine, if any.
+
+    A finished task also counts if Proxmox has yet to complete its action. For example, a VM's
+    reboot task ends before the VM starts again.
+    """
     tasks = fetch_power_tasks(api, machine)
     if running := [task for task in tasks if task.is_running]:
         return running[0]

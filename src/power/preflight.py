@@ -8,9 +8,9 @@ from .request import GRACEFUL_ACTIONS, PowerRequest, format_action
 
 
 def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
-    """Raise ProxmoxError because another power action is in progress.
+    """Raise ProxmoxError to refuse a request while `active_action` is in progress.
 
-    The exception is a forced stop, which may interrupt a shutdown or a reboot.
+    A forced stop is not refused if it interrupts a shutdown or a reboot.
     """
     machine = request.before
     is_interruptible = active_action in GRACEFUL_ACTIONS and machine.status != "stopped"

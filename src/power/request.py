@@ -1,4 +1,4 @@
-"""A power request, and the lookup of its machine and its tasks."""
+"""The PowerRequest class, and functions that fetch the target machine and its power tasks."""
 
 from dataclasses import dataclass, field
 
@@ -56,14 +56,19 @@ class PowerRequest:
 
     @property
     def needs_ha(self) -> bool:
-        """Whether the action depends on HA. A container's reboot does not: it restarts itself."""
+        """Whether HA has to carry out the action.
+
+        This is true for HA-managed machines, except for a container's reboot, which bypasses HA.
+        """
         return self.before.managed and (self.action != "reboot" or self.before.type == "qemu")
 
     def is_goal_reached(self, after: Machine, elapsed: float) -> bool:
-        """Whether the machine is in the requested state, `elapsed` seconds into the action.
+        """Whether the machine is in the requested state, `elapsed` seconds after the action began.
 
-        A running machine needs an uptime of at least a second, because a container that fails to
-        start briefly appears to run. After a reboot, the uptime must not exceed `elapsed`.
+        A container that fails to start briefly appears to run. A machine therefore counts as
+        running only with an uptime of at least a second.
+
+        A machine counts as rebooted only if its uptime is at most `elapsed`.
         """
         if after.status != self.goal or self.goal == "stopped":
             return after.status == self.goal
@@ -86,7 +91,7 @@ class PowerRequest:
         )
 
     def __str__(self) -> str:
-        """Return a noun phrase. Example: forced stop of VM 100 (web) on pve1."""
+        """Name the action and the machine. Example: forced stop of VM 100 (web) on pve1."""
         return f"{format_action(self.action)} of {self.before.label}"
 
 
@@ -142,7 +147,10 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
 
 
 def _explain_missing_machine(api: Api, vm_id: int) -> ProxmoxError:
-    """Return the error for an unlisted machine. Proxmox omits those that a token may not audit."""
+    """Return the error for a machine that /cluster/resources does not list.
+
+    The machine may still exist, because Proxmox hides machines that the token may not audit.
+    """
     cause, path = f"Machine {vm_id} was not found", f"/vms/{vm_id}"
     permissions = ClusterReader(api, DETAIL_TIMEOUT).fetch_dict(PERMISSIONS)
     if not has_privilege(permissions, path if path in permissions else "/vms", "VM.Audit"):

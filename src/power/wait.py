@@ -32,8 +32,11 @@ class TaskStatus(TypedDict, total=False):
 def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> PowerResult:
     """Poll until the task has ended and the machine is in the requested state.
 
-    A VM's reboot task ends when the guest is down, and an HA task when the request is queued.
-    Failures after that point show up in later tasks. `start_time` is a monotonic time.
+    Some tasks end before the action is complete: a VM's reboot task ends when the guest is down,
+    and an HA task ends when the request is queued. The machine's later tasks are therefore checked
+    for failures too.
+
+    `start_time` is the value of time.monotonic() when the action began.
     """
     machine = request.before
     exit_status = ""  # of the request's task; empty while it is running
@@ -69,7 +72,7 @@ def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> Powe
 def _fetch_progress(
     api: Api, request: PowerRequest, machine: Machine, exit_status: str
 ) -> tuple[Machine, str]:
-    """Return the machine's live state and the task's exit status, which is "" until it ends."""
+    """Return the machine's live state and the task's exit status ("" while the task is running)."""
     reader = ClusterReader(api)
     task_endpoint: Endpoint[TaskStatus] = Endpoint(f"{task_path(request.task)}/status", timeout=5.0)
     machine_endpoint = build_live_status_endpoint(machine)
@@ -113,7 +116,10 @@ def _explain_success(
 def _explain_unfinished(
     api: Api, request: PowerRequest, after: Machine, exit_status: str, follow_up_error: str
 ) -> PowerResult:
-    """Return the result after POWER_TIMEOUT. Raises ProxmoxError if the node is not responding."""
+    """Return the result of an action that has not finished within POWER_TIMEOUT.
+
+    Raises ProxmoxError if the machine's node is not responding.
+    """
     if after.status == "unknown":
         raise ProxmoxError(
             f"The {request} was sent, but the outcome is unknown: {after.node} is not reporting "

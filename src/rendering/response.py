@@ -1,6 +1,7 @@
-"""A tool's result as text and as structured content. Each of the two is complete on its own.
+"""Render a tool's result twice: as text and as structured content.
 
-Rows are dropped from both to stay below MAX_RESPONSE_CHARS: clients truncate or refuse more.
+Each form is complete, because some MCP clients show only one of them. Clients also truncate or
+refuse long results, so rows are dropped to keep each form below MAX_RESPONSE_CHARS.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -29,13 +30,14 @@ Rendered = tuple[str, dict[str, Any]]
 
 
 class Table(NamedTuple):
-    """How to show one of a result's lists of items."""
+    """How to render one list field of a result, such as its nodes or its machines."""
 
     field: str
     heading: str
     format_item: Callable[[Any], str]
     merge: Callable[[list[Any]], list[Any]] | None = None  # combines items that share a line
-    priority: Callable[[Any], Any] = lambda item: 0  # the lowest are dropped first, else the last
+    # Items with the lowest priority are dropped first. Among equal items, the last is dropped.
+    priority: Callable[[Any], Any] = lambda item: 0
 
 
 class Row(NamedTuple):
@@ -47,7 +49,11 @@ class Row(NamedTuple):
 
 
 def _rank_machine(machine: Machine) -> tuple[bool, bool, float]:
-    """Rank unusual machines above the others, then running above stopped, then by busy cores."""
+    """Return a sort key that decides which machines stay in a list that is too long.
+
+    Machines with problems, tasks or snapshots rank highest, then running machines. The number of
+    busy CPU cores breaks ties.
+    """
     disk = machine.fullest_disk
     fullness = disk.fullness if disk else share(machine.disk_used, machine.disk_total)
     problems = (machine.trouble, machine.lock, machine.start_error, machine.backup_error)
@@ -111,7 +117,10 @@ def _render_listing(result: Listing, tables: Sequence[Table], omission_hint: str
 
 
 def _fit_rows(table: Table, items: list[Any], room: int) -> tuple[list[Row], int]:
-    """Return the rows that fit into `room` characters, in their order, and the remaining room."""
+    """Return the rows that fit into `room` characters, and the number of characters left.
+
+    The rows keep their original order.
+    """
     fitting = {}
     by_priority = sorted(enumerate(items), key=lambda pair: table.priority(pair[1]), reverse=True)
     for position, item in by_priority:

@@ -1,4 +1,4 @@
-"""The text of one node, machine, storage or disk."""
+"""Format one node, machine, storage or disk as text."""
 
 from dataclasses import replace
 
@@ -18,7 +18,7 @@ from ..usage.figures import format_usage
 
 MACHINE_HEADER = "machine | node | status | CPU cores | memory | details"
 EMPTY_CELL = "-"
-# A node's line mentions these only from this fraction on.
+# A node's line mentions these values only if they reach these fractions.
 SIGNIFICANT_ZFS_CACHE = 0.1  # of its memory
 SIGNIFICANT_SWAP = 0.25  # of its swap space
 SIGNIFICANT_IO_WAIT = 0.05
@@ -90,7 +90,7 @@ def _format_status(machine: Machine) -> str:
 
 
 def _format_details_column(machine: Machine) -> str:
-    """Format the last column: whatever is known of a machine without further requests."""
+    """Format the last column of a machine's row: its lock, task, HA state, disks, tags and pool."""
     lock = machine.lock and f"locked ({machine.lock})"
     if machine.status == "stopped" and machine.lock == "suspended":
         lock = "hibernated, resumes when started"
@@ -100,7 +100,7 @@ def _format_details_column(machine: Machine) -> str:
     if machine.task:
         user = f" by {machine.task.user}" if machine.task.user else ""
         task = f"{machine.task.type}{user} running since {machine.task.since_time}"
-    waits = [f"for {what} {format_percent(part)}" for what, part in machine.waits.items()]
+    waits = [f"for {resource} {format_percent(ratio)}" for resource, ratio in machine.waits.items()]
     return join_present(
         machine.template and "template",
         lock,
@@ -194,7 +194,7 @@ def format_storage(storage: Storage) -> str:
 
 
 def merge_identical_storages(storages: list[Storage]) -> list[Storage]:
-    """Merge local storages whose rows would differ only in the node."""
+    """Merge local storages that are identical except for their node, so that they share a line."""
     merged: dict[str, Storage] = {}
     for storage in storages:
         key = format_storage(replace(storage, nodes=[]))

@@ -1,4 +1,4 @@
-"""A machine as structured content. The longer the list, the more its rows leave out."""
+"""Convert a machine to structured content. Longer lists omit more fields to save space."""
 
 from dataclasses import fields
 from typing import Any
@@ -31,7 +31,7 @@ MAX_MACHINES_WITH_ALL_PEAKS = 70  # a longer list has the CPU peak only, without
 
 
 def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
-    """Convert a machine to a dict without most fields that have their default value."""
+    """Convert a machine to a dict, omitting optional fields that have their default value."""
     is_long = list_length > MAX_MACHINES_WITH_ALL_FIELDS
     required = () if is_long else REQUIRED_ROW_FIELDS
     row = {
@@ -48,7 +48,7 @@ def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
 
 
 def _find_redundant_fields(machine: Machine) -> list[str]:
-    """Return the details that only repeat other fields of a machine."""
+    """Return the names of the fields that only repeat other fields of this machine."""
     keys = ["last_backup_time", "oldest_snapshot_time"]
     if machine.disks_on == " and ".join(machine.storages):  # none of them has a problem
         keys.append("disks_on")
@@ -59,7 +59,10 @@ def _find_redundant_fields(machine: Machine) -> list[str]:
 
 
 def _to_usage_row(usage: Usage, list_length: int) -> dict[str, Any]:
-    """Convert usage to a dict without most nulls."""
+    """Convert usage to a dict, omitting optional fields that are None.
+
+    Long lists also omit most peaks and their times.
+    """
     row = {
         key: value
         for key, value in vars(usage).items()

@@ -1,4 +1,4 @@
-"""The timeline of a machine list: the history of the listed machines, or of a destroyed one."""
+"""The event timeline of list_machines, for the listed machines or for a destroyed machine."""
 
 from collections.abc import Collection
 
@@ -26,7 +26,7 @@ def fetch_activity(selection: Selection) -> Details:
 
 
 def fetch_destroyed_machines(selection: Selection) -> Details:
-    """Fetch the history of the machines that the name filter matches but that no longer exist."""
+    """Fetch the history of destroyed machines that match the name filter."""
     reader, history, filters = selection.reader, selection.history, selection.filters
     if not filters.name:
         return Details()

@@ -71,7 +71,7 @@ def fetch_details(selection: Selection) -> Details:
 
 
 def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
-    """Run a fetcher. If it fails, the list loses only its details and says so."""
+    """Run a detail fetcher. If it raises an exception, report its details as not checked."""
     with record_errors_as_unchecked(selection.reader, "some details"):
         return fetcher(selection)
     return Details()
@@ -102,7 +102,11 @@ def _choose_rules(selection: Selection) -> list[Rule]:
 
 
 def _build_rule_context(selection: Selection) -> RuleContext:
-    """Return the scope of the rules: the listed machines, or a node with all its machines."""
+    """Return the nodes and machines for the rules to check.
+
+    These are the listed machines and their nodes. For a report on rebooting a node, they are that
+    node and all its machines.
+    """
     reader, node = selection.reader, selection.filters.node_to_reboot
     if node:
         machines = [machine for machine in selection.all_machines if machine.node == node]

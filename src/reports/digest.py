@@ -1,4 +1,7 @@
-"""A digest of the details in a long machine list. It also covers rows that do not fit."""
+"""Summarise the file systems, snapshots and storages of a long machine list.
+
+The summary includes the machines whose rows are omitted to limit the size of the answer.
+"""
 
 from collections import defaultdict
 
@@ -7,7 +10,7 @@ from ..text.formatting import format_percent, join_truncated, pluralize
 from ..text.sanitize import quote
 from ..usage.rankings import format_names_or_ids
 
-MIN_LISTED_FILE_SYSTEMS = 5  # and all others that are nearly full
+MIN_LISTED_FILE_SYSTEMS = 5  # more are listed if more are nearly full
 
 
 def describe_details(machines: list[Machine]) -> list[str]:

@@ -1,4 +1,4 @@
-"""The filters of list_machines, and notes about what they hide or may miss."""
+"""The filters of list_machines, and notes about machines that the filters leave out."""
 
 import re
 from collections.abc import Iterable
@@ -42,7 +42,7 @@ STATUS_SYNONYMS = {
 
 @dataclass(frozen=True)
 class Filters:
-    """The filter arguments of list_machines. None matches every machine."""
+    """The filter arguments of list_machines. A filter that is None matches every machine."""
 
     node: str | None = None
     status: str | None = None  # as returned by parse_status
@@ -52,7 +52,10 @@ class Filters:
 
     @property
     def node_to_reboot(self) -> str | None:
-        """The node, if the filters select everything that runs on it, as before a reboot."""
+        """The node for which to report the impact of a reboot, or None.
+
+        The impact is reported if the filters select all running machines of one node.
+        """
         wants_running = self.status in (None, "running")
         return self.node if wants_running and not (self.name or self.tag or self.pool) else None
 
@@ -65,7 +68,7 @@ class Filters:
         return self.status == "stopped"
 
     def match(self, machine: Machine) -> bool:
-        """Return True if a machine passes all filters. The node filter is not applied here."""
+        """Return True if a machine passes the status, name, tag and pool filters."""
         return (
             self.status in (None, machine.status)
             and self._passes_name_filter(machine)
@@ -136,7 +139,10 @@ def _extract_numbers(text: str) -> list[str]:
 
 
 def _is_same_tag(first: str, second: str) -> bool:
-    """Compare tags without punctuation, but keep 10.0.1.12 distinct from 10.0.11.2."""
+    """Compare two tags, ignoring case and punctuation.
+
+    Tags with different numbers, such as 10.0.1.12 and 10.0.11.2, are not the same.
+    """
     if normalize_name(first) != normalize_name(second):
         return False
     first_numbers, second_numbers = _extract_numbers(first), _extract_numbers(second)
@@ -145,7 +151,10 @@ def _is_same_tag(first: str, second: str) -> bool:
 
 
 def suggest_alternatives(filters: Filters, machines: list[Machine]) -> list[str]:
-    """For an empty result, say what each filter matches on its own, or suggest similar values."""
+    """Return hints for a search that found no machines.
+
+    For each filter, name the machines that match this filter alone, or suggest similar values.
+    """
     values_by_filter: dict[str, list[str | None]] = {
         "name": [machine.name for machine in machines],
         "tag": [tag for machine in machines for tag in machine.tags],
@@ -179,7 +188,7 @@ def _find_similar_names(wanted: str, names: Iterable[str | None]) -> list[str]:
 
 
 def describe_filter_caveats(filters: Filters, machines: list[Machine]) -> list[str]:
-    """Return notes about relevant machines that the filters hide or may have missed."""
+    """Return notes about machines that the filters left out but the user may be looking for."""
     candidates = [machine for machine in machines if filters.node in (None, machine.node)]
     notes = []
     if filters.status == "running":

@@ -1,4 +1,4 @@
-"""The details that only a guest knows: its IP addresses and the usage of its file systems."""
+"""Fetch the details that guests report: their IP addresses and file system usage."""
 
 from collections import defaultdict
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""The statement of the current time and time zone that every list makes."""
+"""Describe the cluster's current time and time zone, which every list includes."""
 
 from ..models import ProxmoxError
 from ..text.formatting import join_truncated

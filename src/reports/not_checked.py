@@ -1,4 +1,4 @@
-"""What a list could not check, and what to do about it."""
+"""Report the items that a list could not check, with advice."""
 
 from collections import defaultdict
 
@@ -21,7 +21,7 @@ TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check th
 
 
 def format_not_checked(reader: ClusterReader) -> list[str]:
-    """Format the call's gaps, with one line for all that share their reason and their nodes."""
+    """Format the unchecked items. Items with the same reason and nodes share one line."""
     nodes_by_gap: dict[tuple[str, str], set[str]] = defaultdict(set)
     for gap in reader.gaps:
         nodes_by_gap[gap.subject, gap.reason].update([gap.node] if gap.node else [])
@@ -37,7 +37,7 @@ def format_not_checked(reader: ClusterReader) -> list[str]:
 
 
 def _collect_advice(reader: ClusterReader) -> list[str]:
-    """Return each distinct piece of advice about the call's gaps."""
+    """Return the advice for the unchecked items, without duplicates."""
     advice = [gap.advice for gap in reader.gaps if gap.advice]
     if any(gap.timed_out for gap in reader.gaps):
         advice.append(TIMEOUT_ADVICE)
@@ -49,21 +49,21 @@ def build_not_checked_section(reader: ClusterReader) -> Section:
 
 
 def format_not_checked_note(reader: ClusterReader) -> list[str]:
-    """Return the gaps and the advice as one note, for lists that have no `not_seen` field."""
+    """Format the unchecked items and their advice as a single note for the structured content."""
     if not (gaps := format_not_checked(reader)):
         return []
     return [" ".join([f"Not checked: {'; '.join(gaps)}.", *_collect_advice(reader)])]
 
 
 def record_optional_timeouts(reader: ClusterReader) -> None:
-    """Record a gap for each node on which only optional requests timed out."""
+    """Report "some details" as not checked for each node where only optional requests timed out."""
     listed_nodes = {gap.node for gap in reader.gaps if gap.timed_out}
     for node in reader.timeouts.keys() - listed_nodes:
         reader.gaps.add("some details", reader.timeouts[node], node)
 
 
 def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
-    """Record a gap for each of these ACL paths on which the token lacks its audit privilege."""
+    """For each ACL path that the token may not audit, report the hidden data as not checked."""
     required = {path: HIDDEN_WITHOUT_PRIVILEGE[path][0] for path in paths}
     for path, privilege in missing_privileges(reader.fetch(PERMISSIONS), required).items():
         _, subject = HIDDEN_WITHOUT_PRIVILEGE[path]
@@ -71,7 +71,7 @@ def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
 
 
 def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:
-    """Say if a missing privilege on an ACL path is, or may be, why a list is empty."""
+    """Return a note if a list may be empty because the token lacks a privilege on an ACL path."""
     privilege, subject = HIDDEN_WITHOUT_PRIVILEGE[path]
     token, permissions = reader.settings.token_id, reader.fetch(PERMISSIONS)
     advice = "Grant it to both the user and the token."

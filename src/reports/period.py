@@ -1,4 +1,4 @@
-"""The period that a list covers if it is called with `since`."""
+"""Support for the `since` and `until` arguments of the lists."""
 
 from collections.abc import Collection
 from typing import Any
@@ -28,9 +28,9 @@ def open_period_reader(
     endpoints: Collection[Endpoint[Any]],
     only_node: str | None = None,
 ) -> tuple[ClusterReader, Span]:
-    """Open a reader and parse the period. `endpoints` are prefetched only if the period is valid.
+    """Open a ClusterReader, parse the period, and then prefetch `endpoints`.
 
-    Raises ProxmoxError if it is not.
+    Raises ProxmoxError if the period is invalid.
     """
     reader = open_reader(api, BULK_TIMEOUT, [VERSION])
     period = parse_period(since, until, reader.now, reader.times.zone)
@@ -65,7 +65,7 @@ def to_period(span: Span, resolution: int | None, times: TimeFormatter) -> Perio
 
 
 def build_period_section(period: Period, times: TimeFormatter) -> Section:
-    """State the period that was used, and how precise its usage figures are."""
+    """Build the section that states the period covered and the resolution of the usage data."""
     span = times.format_span(period.since, period.until)
     duration = format_duration(period.until - period.since)
     lines = [f"This answer covers {span} ({duration}). Problems and statuses are current."]

@@ -18,7 +18,11 @@ from .selection import Selection
 def fetch_selection(
     reader: ClusterReader, filters: Filters, period: Span | None, wants_details: bool
 ) -> tuple[Selection, list[str]]:
-    """Fetch all machines and apply the filters. Also return notes on a search by address."""
+    """Fetch all machines and apply the filters.
+
+    The second return value has notes for a search by IP or MAC address: they name the machines
+    whose addresses are unknown.
+    """
     machines = _fetch_all_machines(reader, filters.node)
     on_node = [machine for machine in machines if filters.node in (None, machine.node)]
     address_owners, notes = _fetch_address_matches(reader, filters, on_node)
@@ -33,7 +37,10 @@ def fetch_selection(
 
 
 def _fetch_all_machines(reader: ClusterReader, node: str | None) -> list[Machine]:
-    """Return the cluster's machines. If a node is given, only its live status is requested."""
+    """Return all machines of the cluster.
+
+    If `node` is given, the live status is requested only for the machines on that node.
+    """
     machines = fetch_machines(reader, [node] if node else reader.nodes)
     error = reader.fetch_error(RESOURCES)
     if error and not machines:
@@ -46,7 +53,10 @@ def _fetch_all_machines(reader: ClusterReader, node: str | None) -> list[Machine
 def _fetch_address_matches(
     reader: ClusterReader, filters: Filters, machines: list[Machine]
 ) -> tuple[set[int], list[str]]:
-    """If `name` is an address, return the IDs that have it, and notes on unknown addresses."""
+    """If the name filter is an IP or MAC address, return the IDs of the machines that have it.
+
+    The second return value has notes on the machines whose addresses are unknown.
+    """
     other_filters = replace(filters, name=None)
     candidates = [machine for machine in machines if other_filters.match(machine)]
     owners, responses = fetch_machines_with_address(reader, candidates, filters.name)
@@ -60,7 +70,7 @@ def _fetch_address_matches(
 def _choose_full_history_nodes(
     reader: ClusterReader, filters: Filters, matches: int
 ) -> Collection[str]:
-    """Return the nodes whose full task list is needed."""
+    """Return the nodes whose full task list is needed. `matches` counts the listed machines."""
     if matches <= MAX_DETAILED_MACHINES:
         return reader.nodes  # a machine may have been on any node before
     if filters.node:

@@ -20,9 +20,9 @@ class Section(NamedTuple):
 
 @dataclass(kw_only=True)
 class Layout:
-    """The sections that the text of a list shows before and after its rows.
+    """The sections that the text output of a list shows before and after its table.
 
-    The structured content omits the layout, because the model's own fields have the same lines.
+    The structured content omits these sections, because its other fields contain the same lines.
     """
 
     before_rows: list[Section] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""The machines of one list_machines call, and the details that workers find for them."""
+"""The machines that one list_machines call shows, and the details that are fetched for them."""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -14,7 +14,7 @@ from .filters import MAX_BULK_MACHINES, MAX_DETAILED_MACHINES, Filters
 
 @dataclass(kw_only=True)
 class Details:
-    """What a worker found: new values for fields of machines, and lines for the list's sections."""
+    """The result of a detail fetcher: new values for Machine fields, and lines for the report."""
 
     fields: dict[int, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
     problems: list[str] = field(default_factory=list)
@@ -32,7 +32,7 @@ class Details:
         self.fields[machine.vm_id].update(values)
 
     def merge(self, other: "Details") -> None:
-        """Add another worker's results after these."""
+        """Append the lines of `other`, and add its new values for Machine fields."""
         for vm_id, values in other.fields.items():
             self.fields[vm_id].update(values)
         self.problems += other.problems
@@ -46,7 +46,7 @@ class Details:
         self.resolution = self.resolution or other.resolution
 
     def apply_to(self, machines: Iterable[Machine]) -> list[Machine]:
-        """Return the machines, each replaced by an updated copy if it has new values."""
+        """Return the machines with the recorded field values. The originals are not modified."""
         return [
             replace(machine, **self.fields[machine.vm_id])
             if machine.vm_id in self.fields
@@ -57,7 +57,10 @@ class Details:
 
 @dataclass(frozen=True)
 class Selection:
-    """The machines that a list shows, and their context. Workers only read it."""
+    """The machines that list_machines shows, and the data that detail fetchers need.
+
+    The fetchers share one Selection between threads, and must not modify it.
+    """
 
     reader: ClusterReader
     filters: Filters
@@ -69,21 +72,21 @@ class Selection:
 
     @property
     def is_long(self) -> bool:
-        """Whether the list has details only on request."""
+        """Whether so many machines match that details are fetched only with details=true."""
         return len(self.shown) > MAX_DETAILED_MACHINES
 
     @property
     def is_too_long_for_details(self) -> bool:
-        """Whether the list has too many machines for any request per machine."""
+        """Whether so many machines match that neither details nor past usage are fetched."""
         return len(self.shown) > MAX_BULK_MACHINES
 
     @property
     def is_detailed(self) -> bool:
-        """Whether the list has the details that need requests per machine."""
+        """Whether the list includes details such as IP addresses, backups and snapshots."""
         return not self.is_long or (self.wants_details and not self.is_too_long_for_details)
 
     def with_details(self, details: Details) -> "Selection":
-        """Return a copy whose machines have these details."""
+        """Return a copy of the selection with the new field values applied to its machines."""
         return replace(
             self,
             all_machines=details.apply_to(self.all_machines),

@@ -1,4 +1,4 @@
-"""The usage that the lists show for a period."""
+"""Fetch the resource usage of nodes and machines in a past period."""
 
 from typing import NamedTuple
 
@@ -14,7 +14,7 @@ from .selection import Details, Selection
 
 
 class ClusterUsage(NamedTuple):
-    """The usage of each node by name, the sentences on their peaks, and the data's resolution."""
+    """The resource usage of all nodes in a past period, with sentences about the peaks."""
 
     nodes: dict[str, Usage]
     peaks: list[str]

@@ -9,14 +9,14 @@ BYTE_UNITS = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"))
 
 
 def join_truncated(names: Iterable[str], separator: str = ", ") -> str:
-    """Join the first ten names, and count the rest. Pass "; " to join clauses."""
+    """Join the first ten names, and count the rest. Example: "a, b, ..., j and 3 more"."""
     names = list(names)
     rest = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
     return separator.join(names[:MAX_NAMES]) + rest
 
 
 def join_present(*parts: object, separator: str = ", ") -> str:
-    """Join the non-empty strings, so that callers can pass `condition and text`."""
+    """Join the arguments that are non-empty strings, and skip all others, such as None or False."""
     return separator.join(part for part in parts if part and isinstance(part, str))
 
 
@@ -53,6 +53,6 @@ def format_duration(seconds: int) -> str:
 
 
 def format_percent(fraction: float) -> str:
-    """Format a fraction. Example: 62%. Only a fraction of at least 1 is shown as 100%."""
+    """Format a fraction as a percentage, such as 62%. A fraction below 1 never rounds to 100%."""
     percent = round(max(0.0, fraction) * 100)
     return f"{99 if percent == 100 and fraction < 1 else percent}%"

@@ -44,10 +44,13 @@ class _InvalidTimeError(Exception):
 
 
 def parse_period(since: str | None, until: str | None, now: float, zone: tzinfo) -> Span:
-    """Parse a period in the past. `until` defaults to now.
+    """Parse `since` and `until` into a period in the past. `until` defaults to now.
 
-    A date stands for the start of that day, but the same date twice for the whole day. Two clock
-    times stand for the most recent such period that has ended.
+    A date means the start of that day. If both arguments are the same date, the period is that
+    whole day.
+
+    If both arguments are clock times, such as 02:00 and 03:00, the period is the most recent one
+    that has already ended.
 
     Raises ProxmoxError, with the accepted forms and the current time, if the period is invalid.
     """
@@ -80,7 +83,7 @@ def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
 
 
 def _resolve_day_name(text: str, today: date) -> str:
-    """Replace "today" or "yesterday", alone or before a clock time, with its date."""
+    """Replace "today" or "yesterday" with the date, as in "yesterday 02:00"."""
     word, space, rest = text.partition(" ")
     if word.lower() not in DAYS_AGO or (rest and not CLOCK_TIME.fullmatch(rest)):
         return text
@@ -88,7 +91,7 @@ def _resolve_day_name(text: str, today: date) -> str:
 
 
 def _parse_argument(name: str, text: str, now: float, zone: tzinfo) -> float:
-    """Parse one argument into a time that is not after `now`."""
+    """Parse `since` or `until` into a timestamp. Raises _InvalidTimeError for a future time."""
     subject = f"{name} {quote(sanitize(text, 40))}"
     try:
         timestamp = _parse_time(text, now, zone)
@@ -134,7 +137,10 @@ def _find_last_occurrence(clock_time: time, now: float, zone: tzinfo) -> float:
 
 
 def _to_timestamp(local: datetime) -> float:
-    """Convert a local time, unless a change of daylight saving time skips or repeats it."""
+    """Convert a local time to a timestamp.
+
+    Raises _InvalidTimeError if a daylight saving change skips or repeats that time.
+    """
     first = local.timestamp()
     second = local.replace(fold=1).timestamp()
     if first > second:

@@ -1,4 +1,4 @@
-"""Make untrusted text safe to show to a model. Guests' owners control names, tags and logs."""
+"""Make untrusted text, such as guest names, tags and logs, safe to show to a language model."""
 
 import re
 
@@ -16,7 +16,7 @@ def sanitize(value: object, max_chars: int = 200) -> str:
 
 
 def shorten(line: str, max_chars: int) -> str:
-    """Cut the middle out of a long line. The end is kept because it often has the reason."""
+    """Cut the middle out of a long line, because an error message often ends with its cause."""
     if len(line) <= max_chars:
         return line
     tail = max_chars // 2
@@ -24,9 +24,10 @@ def shorten(line: str, max_chars: int) -> str:
 
 
 def quote(text: str) -> str:
-    """Put untrusted text in double quotes, and replace any that it contains.
+    """Wrap untrusted text in double quotes. Double quotes inside the text become single quotes.
 
-    Long names inside the text are shortened, because they could be instructions to the model.
+    Long single-quoted names in the text are shortened, because they could hide instructions to the
+    language model.
     """
     text = LONG_QUOTED_NAME.sub(lambda name: shorten(name[0], 40), text)
     return '"' + text.replace('"', "'") + '"'

@@ -10,9 +10,10 @@ WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")  # %a would depend 
 
 @dataclass(frozen=True)
 class TimeFormatter:
-    """Formats the times of one call in local time. Arguments are in seconds since 1970.
+    """Formats timestamps (seconds since 1970) in the cluster's local time.
 
-    Today's times have no day, those of the last six days a weekday, and all others a date.
+    A time from today is shown without a day. A time from the previous six days includes the
+    weekday. Any other time includes the date.
     """
 
     now: float
@@ -32,7 +33,7 @@ class TimeFormatter:
         return f"{self.format(time)} ({self._format_ages(time, time)})"
 
     def format_span(self, start: float, end: float, joiner: str = "to") -> str:
-        """Format two times, naming a common day only once. Example: Thu 09:00 to 12:00."""
+        """Format a start and an end time. Examples: Thu 09:00 to 12:00, Wed 23:00 to Thu 01:00."""
         if start // MINUTE == end // MINUTE:
             return self.format(start)
         if self.to_local(start).date() == self.to_local(end).date():
@@ -42,7 +43,7 @@ class TimeFormatter:
         return f"{days[0]} {first} {joiner} {days[1]} {last}"
 
     def format_range(self, times: Iterable[float]) -> str:
-        """Format the first and last of some past times. Example: 01:01 to 01:44 (7 h ago)."""
+        """Format the earliest and latest of `times`. Example: 01:01 to 01:44 (7 h ago)."""
         ordered = sorted(times)
         first, last = ordered[0], ordered[-1]
         return f"{self.format_span(first, last)} ({self._format_ages(first, last)})"
@@ -77,7 +78,7 @@ class TimeFormatter:
         return WEEKDAYS[day.weekday()] if 0 < days_ago < 7 else day.isoformat()
 
     def _format_clock(self, time: float) -> str:
-        """Return the time of day, with the zone if daylight saving time has changed since."""
+        """Format the time of day. Add the zone's name if its UTC offset differs from today's."""
         local = self.to_local(time)
         if local.utcoffset() == self.to_local(self.now).utcoffset():
             return f"{local:%H:%M}"

@@ -52,7 +52,7 @@ class Api:
         return self._connection.now
 
     def prefer(self, url: str) -> None:
-        """Send future requests to this URL from PROXMOX_URL."""
+        """Send future requests to `url`, which is one of the URLs in PROXMOX_URL."""
         self.urls[:] = sorted(self.urls, key=lambda other: other != url)
 
     def get(self, path: str, url: str = "") -> Any:

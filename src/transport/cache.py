@@ -1,4 +1,4 @@
-"""The responses that are reused between tool calls, and how long each of them is valid."""
+"""A cache for the API responses that are reused between tool calls, and their lifetimes."""
 
 import time
 from collections.abc import Callable
@@ -13,7 +13,7 @@ from .endpoint import DETAIL_TIMEOUT, CacheKey, Cost, Endpoint
 
 
 class Ttl:
-    """Every cache lifetime, in seconds. All other responses are requested again by each call."""
+    """The cache lifetime of each kind of response, in seconds. Other responses are not cached."""
 
     NODE_TASKS = 10  # newer tasks come from cluster/tasks, which is not cached
     GUEST_CONFIG = 10
@@ -21,14 +21,14 @@ class Ttl:
     LISTED_STORAGE_STATUS = 1  # list_storage wants fresher values
     CEPH_STATUS = 10
     MULTIPATH_STATUS = 10
-    GUEST_PRESSURE = 30  # in the overview; list_machines requests it each time
+    GUEST_PRESSURE = 30  # in list_infrastructure; list_machines requests it each time
     ZFS_POOLS = 30
     ZFS_POOL_DETAILS = MINUTE
     STOP_TIME = MINUTE  # when a machine stopped, according to its RRD data
     NODE_METRICS = MINUTE
     THIN_POOLS = 5 * MINUTE
     TIME_ZONE = 10 * MINUTE
-    START_AT_BOOT = 5 * MINUTE  # of the stopped machines that the overview mentions
+    START_AT_BOOT = 5 * MINUTE  # of the stopped machines that list_infrastructure mentions
     SERVICES = 10 * MINUTE
     REPLICATION_STATUS = 10 * MINUTE
     LISTED_DISKS = 10 * MINUTE  # in list_storage, and for a failing disk that is slow to query
@@ -43,7 +43,7 @@ class Ttl:
 
 
 class Request(NamedTuple):
-    """A request that has been started, possibly by an earlier call."""
+    """An API request that this tool call or an earlier one has started."""
 
     response: Future[Any]
     known_problem: Any = None  # the previous response, if it showed a problem
@@ -63,9 +63,10 @@ class _Entry:
 
     @property
     def age(self) -> float:
-        """Seconds since the request started, by whichever of two clocks has advanced more.
+        """Seconds since the request started.
 
-        The monotonic clock stops while a laptop sleeps, and the wall clock can be set back.
+        The monotonic clock stops while a laptop sleeps, and the wall clock can be set back. The age
+        is therefore measured with both clocks, and the larger value is used.
         """
         return max(time.monotonic() - self.monotonic_start, time.time() - self.wall_clock_start)
 
@@ -76,7 +77,7 @@ class _Entry:
 
     @property
     def problem(self) -> Any:
-        """The most recent response if it shows a problem, otherwise None."""
+        """The latest response if it reports a problem, such as a failing disk. Otherwise None."""
         if not self.has_response:
             return self.request.known_problem
         response = self.request.response.result()
@@ -84,7 +85,7 @@ class _Entry:
 
     @property
     def reusable_age(self) -> float:
-        """The age in seconds up to which the entry may be reused. 0 means not at all."""
+        """The maximum age in seconds at which the entry may be reused, or 0 if it may not be."""
         response = self.request.response
         wakes_disks = self.endpoint.cost is Cost.WAKES_DISKS
         if response.running():
@@ -101,10 +102,13 @@ class _Entry:
 
 
 class ResponseCache:
-    """A thread-safe cache of requests, so that a late response still serves the next call.
+    """A thread-safe cache of API requests, both finished and still running.
 
-    A response that shows a problem is requested again by the next call, so that a repair is
-    noticed at once. It remains available as `known_problem` until a newer response replaces it.
+    A response that arrives too late for one tool call can therefore serve the next call.
+
+    A response that reports a problem, such as a failed service, is not reused, so that the next
+    call notices a repair. Until a newer response arrives, the old response stays available as
+    `Request.known_problem`.
     """
 
     def __init__(self) -> None:
@@ -114,7 +118,7 @@ class ResponseCache:
     def get_or_start(
         self, endpoint: Endpoint[Any], url: str, start: Callable[[], Future[Any]]
     ) -> Request:
-        """Return the cached request if it is still valid, otherwise the one that `start` sends."""
+        """Return the cached request if it is valid. Otherwise call `start` to send a new one."""
         if not endpoint.cache_ttl:
             return Request(start())
         max_age = endpoint.cache_ttl if endpoint.max_age is None else endpoint.max_age
@@ -131,7 +135,7 @@ class ResponseCache:
         return request
 
     def invalidate(self, endpoint: Endpoint[Any]) -> None:
-        """Make the next call request this endpoint again."""
+        """Remove an endpoint's entry, so that the next tool call requests it again."""
         with self._lock:
             self._entries.pop(endpoint.key, None)
 

@@ -65,10 +65,10 @@ class Connection(HTTPAdapter):
         return response
 
     def _close_if_idle(self) -> None:
-        """Close the pooled sockets if Proxmox may have closed its end of them.
+        """Close the pooled sockets if they were idle for so long that Proxmox may have closed them.
 
-        In urllib3 2, HTTPAdapter.close() only drops the pools. Their sockets stay open for as long
-        as something refers to them, such as the traceback of an error.
+        HTTPAdapter.close() is not enough: in urllib3 2 it only drops the pools. A socket then stays
+        open for as long as any object, such as a traceback, refers to its pool.
         """
         with self._idle_lock:
             if time.time() - self._last_used > MAX_IDLE_TIME:
@@ -84,7 +84,7 @@ class Connection(HTTPAdapter):
         return super().proxy_manager_for(proxy, **options, ssl_context=self._tls_context)
 
     def cert_verify(self, *_: Any) -> None:
-        """Do nothing, because requests would add the public CAs to our TLS context."""
+        """Do nothing. The inherited method would add the public CAs to our TLS context."""
 
 
 def parse_node_from_path(path: str) -> str:

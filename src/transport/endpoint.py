@@ -15,7 +15,7 @@ DETAIL_TIMEOUT = 3.0  # for responses that only add detail to an answer
 
 
 class Cost(IntEnum):
-    """How long a request can block one of the three pvedaemon workers of a node."""
+    """How slow a request can be. While it runs, it blocks one of a node's 3 pvedaemon workers."""
 
     CHEAP = 0
     SLOW = 1  # seconds, if a storage is unreachable

@@ -13,7 +13,7 @@ Permissions = dict[str, dict[str, int]]  # by path and privilege: 1 if it propag
 
 
 class ResourceRow(TypedDict, total=False):
-    """A row of /cluster/resources. The rows of /nodes and of a node's guest lists are alike."""
+    """A row of /cluster/resources, /nodes, nodes/{node}/qemu or nodes/{node}/lxc."""
 
     id: str
     type: str  # node, qemu, lxc, storage, pool, sdn or network
@@ -101,7 +101,10 @@ QDeviceStatus = TypedDict(
 
 
 class ReplicationJob(TypedDict, total=False):
-    """A row of /cluster/replication. Only a node's own list has `error` and the times."""
+    """A replication job, from /cluster/replication or from nodes/{node}/replication.
+
+    Only the node's response includes `error` and the times.
+    """
 
     id: str
     guest: Number

@@ -98,7 +98,10 @@ TRUST_CA_ADVICE = (
 
 
 def error_from_exception(error: Exception, url: str, node: str, settings: Settings) -> ProxmoxError:
-    """Build the error for a request that got no response. It is `lost` if it may have arrived."""
+    """Build the ProxmoxError for a request that got no response.
+
+    The error's `lost` attribute is set if Proxmox may have received the request.
+    """
     causes = list(_walk_exception_chain(error))
     lost = not any(isinstance(cause, ERRORS_BEFORE_SENDING) for cause in causes)
     target = f"node {node} through {url}" if node and lost else url

@@ -40,9 +40,9 @@ def open_reader(
 
 
 def fail_over(api: Api) -> None:
-    """Switch to a node that has quorum, if PROXMOX_URL lists several.
+    """If PROXMOX_URL lists several URLs, switch to one whose node has quorum.
 
-    An isolated node reports all other nodes as offline.
+    Quorum matters because an isolated node wrongly reports all other nodes as offline.
     """
     if len(api.settings.urls) > 1:
         connect_to_quorate_node(api)
@@ -74,9 +74,10 @@ def connect_to_quorate_node(api: Api) -> bool:
 
 
 def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:
-    """Return the cluster's name and whether it has quorum, or (None, None) if standalone.
+    """Return the cluster's name and whether it has quorum, or (None, None) for a standalone host.
 
-    A cluster node without a running corosync looks standalone, but its HA status shows no quorum.
+    If corosync is not running, /cluster/status makes a cluster node look standalone. The HA status
+    then still reports the missing quorum, and the result is (None, False).
     """
     for row in reader.fetch_list(CLUSTER_STATUS):
         if row.get("type") == "cluster":

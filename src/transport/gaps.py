@@ -1,4 +1,4 @@
-"""What a call could not check, and why."""
+"""Record the gaps of a tool call: the items that it could not check, and why."""
 
 from collections.abc import Iterator
 from threading import Lock
@@ -8,7 +8,7 @@ from ..models import ProxmoxError
 
 
 class Gap(NamedTuple):
-    """Something that a call could not check."""
+    """An item that a tool call could not check, with the reason."""
 
     subject: str
     reason: str
@@ -18,7 +18,10 @@ class Gap(NamedTuple):
 
 
 class GapLog:
-    """The gaps of one call. It is a sorted set, so thread timing cannot change an answer."""
+    """The items that one tool call could not check.
+
+    Iteration is in sorted order, so that the answer does not depend on thread timing.
+    """
 
     def __init__(self) -> None:
         self._gaps: set[Gap] = set()

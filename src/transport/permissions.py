@@ -41,10 +41,11 @@ def has_privilege(permissions: Permissions, path: str, privilege: str) -> bool:
 
 
 def format_audit_grant_commands(permissions: Permissions, settings: Settings) -> list[str]:
-    """Return the commands that grant the missing read-only privileges.
+    """Return the pveum commands that grant the missing read-only privileges.
 
-    They grant PVEAuditor on /. If the token already has the privilege on /, a role on a lower path
-    overrides it, so the grant goes on that path.
+    The commands normally grant PVEAuditor on /. If the token has a privilege on / but lacks it on a
+    lower path, a role on the lower path is overriding it. PVEAuditor is then granted on the lower
+    path.
     """
     grants: dict[str, str] = {}
     for path, privilege in missing_privileges(permissions, AUDIT_PRIVILEGES).items():
@@ -74,10 +75,13 @@ def build_missing_privilege_error(path: str, privilege: str, settings: Settings)
 
 
 def format_grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
-    """Return the commands that grant each path's privilege to the token and to its user.
+    """Return the pveum commands that grant each path's privilege to the token and to its user.
 
-    A role on a path replaces inherited roles, so McpPower is always granted with PVEAuditor. A
-    user's own role replaces the roles of its groups, so a user who has the privilege is skipped.
+    A role on a path replaces inherited roles. The commands therefore grant the McpPower role
+    together with PVEAuditor, so that the token keeps read access.
+
+    A user's own role replaces the roles of the user's groups. The commands therefore do not change
+    a user who already has the privilege.
     """
     user, token = shlex.quote(settings.user), shlex.quote(settings.token_id)
     commands = []

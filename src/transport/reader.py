@@ -36,7 +36,9 @@ class PendingRequest(NamedTuple):
 
 
 class ClusterReader:
-    """Fetches responses for one call: from one address, before one deadline, each path once.
+    """Fetches the API responses for one tool call.
+
+    All requests go to the same URL and share one deadline. Each path is requested only once.
 
     `prefetch` starts requests in the background. Each `fetch` waits only for the response that it
     needs, so a hung request delays nothing else. The reader is thread-safe.
@@ -45,7 +47,7 @@ class ClusterReader:
         nodes: The rows of /nodes by name. Filled in by `open_reader`, otherwise empty.
         offline: The nodes that the cluster reports as offline. They are never queried.
         throttle: The queues that keep this call from overloading a node.
-        gaps: What could not be checked.
+        gaps: The items that could not be checked.
         timeouts: The first timeout of each node, including those of optional requests.
     """
 
@@ -68,7 +70,7 @@ class ClusterReader:
 
     @property
     def now(self) -> float:
-        """Proxmox's time in seconds since 1970. It is fixed when the call first uses it."""
+        """Proxmox's time in seconds since 1970. The value stays the same for the whole call."""
         with self._lock:
             if self._now is None:
                 self._now = self.api.now
@@ -76,7 +78,7 @@ class ClusterReader:
 
     @property
     def times(self) -> TimeFormatter:
-        """The formatter for all times in this call's answer. It uses UTC if the zone is unknown."""
+        """A TimeFormatter for the cluster's time zone, or for UTC if the zone is unknown."""
         zone = self.fetch_time_zone()
         return TimeFormatter(self.now, UTC if isinstance(zone, ProxmoxError) else zone.zone)
 
@@ -87,7 +89,7 @@ class ClusterReader:
 
     @property
     def reporting(self) -> set[str]:
-        """The nodes whose pvestatd broadcasts status. The cluster's data on others is stale."""
+        """The nodes whose pvestatd is sending status updates. Data about other nodes is stale."""
         return {name for name, row in self.nodes.items() if row.get("status") == "online"}
 
     def resolve_node(self, name: str) -> str:
@@ -105,9 +107,12 @@ class ClusterReader:
                 self._start(endpoint.for_node(node))
 
     def fetch(self, endpoint: Endpoint[T], node: str = "") -> T | ProxmoxError:
-        """Return the parsed response, or the error. An error is also recorded as a gap.
+        """Return the parsed response, or the error if the request fails.
 
-        After a timeout, an earlier response is returned instead if it showed a problem.
+        A failure is recorded as an unchecked item if the endpoint has a `gap_label`.
+
+        If the request times out and the previous cached response reported a problem, that response
+        is returned instead of the error.
         """
         endpoint, node = endpoint.for_node(node), node or parse_node_from_path(endpoint.path)
         is_offline = node in self.offline and not LOCAL_RRD_PATH.match(endpoint.path)
@@ -153,29 +158,33 @@ class ClusterReader:
     def fetch_boot_time(self, node: str) -> float:
         """Return when a node booted, in seconds since 1970, or 0 if that is unknown.
 
-        The node's own status is preferred: /nodes has the old uptime for 15 s after a boot.
+        The uptime comes from nodes/{node}/status if possible, because /nodes still reports the old
+        uptime for 15 s after a boot.
         """
         status = self.fetch_dict(BOOT_TIME, node)
         uptime = parse_int(status.get("uptime", self.nodes.get(node, {}).get("uptime")))
         return self.now - uptime if uptime else 0
 
     def prefetch_time_zone(self) -> Future[ClusterZone]:
-        """Start to determine the cluster's time zone, unless this call already has."""
+        """Start the lookup of the cluster's time zone in the background, once per tool call."""
         with self._lock:
             if self._time_zone is None:
                 self._time_zone = request_time_zone(self.api, self._url, self.online)
             return self._time_zone
 
     def fetch_time_zone(self) -> ClusterZone | ProxmoxError:
-        """Return the cluster's time zone, or why it is unknown."""
+        """Return the cluster's time zone, or the error if the lookup fails."""
         return wait_for_result(self.prefetch_time_zone(), DETAIL_TIMEOUT + GRACE_TIMEOUT)
 
     def invalidate(self, endpoint: Endpoint[Any], node: str = "") -> None:
-        """Make the next call request an endpoint again, because its response may change soon."""
+        """Remove an endpoint's response from the cache, so that the next call requests it again."""
         self.api.cache.invalidate(endpoint.for_node(node))
 
     def _start(self, endpoint: Endpoint[Any]) -> PendingRequest:
-        """Start a request unless this call already has. The first caller's timeout applies."""
+        """Start a request, or return the existing one if this reader has already started it.
+
+        An existing request keeps its original deadline.
+        """
         with self._lock:
             if endpoint.key not in self._requests:
                 now = time.monotonic()

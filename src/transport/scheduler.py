@@ -1,9 +1,11 @@
 """Keep cheap requests from queueing behind a slow one on the same node.
 
-A pvedaemon worker accepts all connections that are waiting, then serves them one after the other
-(`accept_connections` in pve-http-server). A cheap request that arrives together with a slow one
-can therefore time out, and make a healthy node look dead. Once a worker is busy it accepts no more
-connections, so it is enough that a slow request arrives alone.
+A pvedaemon worker accepts all waiting connections, then serves them one after the other
+(`accept_connections` in pve-http-server). A cheap request that arrives together with a slow one can
+therefore time out, and make a healthy node look dead.
+
+A busy worker accepts no more connections. The scheduler therefore only has to ensure that no cheap
+request arrives at the same moment as a slow one.
 """
 
 import time
@@ -42,7 +44,7 @@ class _ScheduledRequest:
 
 
 class Scheduler:
-    """Start requests in the background, on each node in the order of their cost."""
+    """Send requests in the background. On each node, cheap requests go before slow ones."""
 
     def __init__(self) -> None:
         self._requests: dict[Cost, list[_ScheduledRequest]] = {cost: [] for cost in Cost}
@@ -70,7 +72,7 @@ class Scheduler:
         return send()
 
     def _wait_for_cheaper_requests(self, request: _ScheduledRequest) -> None:
-        """Wait until every cheaper request has been answered, or at least accepted."""
+        """Wait until the node has accepted all cheaper requests, or until MAX_DELAY has passed."""
         deadline = time.monotonic() + MAX_DELAY
         cheaper = [cost for cost in Cost if cost < request.cost]
         while (remaining := deadline - time.monotonic()) > 0:
@@ -81,7 +83,7 @@ class Scheduler:
             wait(recent, min(remaining, POLL_INTERVAL))
 
     def _wait_for_slow_head_start(self, request: _ScheduledRequest) -> None:
-        """Wait if a slow request has only just been sent."""
+        """If a slow request was just sent to the same node, give it time to reach a worker."""
         for other, future in self._find_competing_requests(
             request, [Cost.SLOW, Cost.WAKES_DISKS]
         ).items():
@@ -91,7 +93,7 @@ class Scheduler:
     def _find_competing_requests(
         self, request: _ScheduledRequest, costs: list[Cost]
     ) -> dict[_ScheduledRequest, Future[Any]]:
-        """Return the unfinished requests of these costs that compete for the same workers."""
+        """Return the unfinished requests that have one of `costs` and go to the same node."""
         with self._lock:
             others = [other for cost in costs for other in self._requests[cost]]
         return {

@@ -19,7 +19,7 @@ GUEST_QUEUE_TIMEOUT = 10.0
 
 
 class Throttle:
-    """The request queues of one call. The caller must serialise access.
+    """The queues that limit one tool call's concurrent requests. Not thread-safe.
 
     Attributes:
         shares_rrd_queue: Send all requests for the RRD data of nodes and guests through one queue.

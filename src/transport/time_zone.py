@@ -1,4 +1,4 @@
-"""The cluster's time zone. Proxmox sets it per node, so the most common one is used."""
+"""Determine the cluster's time zone. Each node has its own setting, and the most common wins."""
 
 import time
 from collections import Counter
@@ -38,12 +38,16 @@ class ClusterZone(NamedTuple):
 
 
 NODE_TIME: Endpoint[NodeTime] = Endpoint("nodes/{node}/time", "node clocks", DETAIL_TIMEOUT)
-# Only a cache key. Caching the result, not each response, means that a hung node delays one call.
+# Never requested: this endpoint is only a cache key. The combined result of all nodes is cached, so
+# that a hung node delays only the first call.
 CLUSTER_ZONE: Endpoint[ClusterZone] = Endpoint("time zone", cache_ttl=Ttl.TIME_ZONE)
 
 
 def request_time_zone(api: Api, url: str, nodes: Collection[str]) -> Future[ClusterZone]:
-    """Start to determine the time zone, unless it is cached. No nodes means all online nodes."""
+    """Start to look up the time zone in the background, unless the result is cached.
+
+    If `nodes` is empty, all online nodes are queried.
+    """
     start = partial(api.submit, _fetch_zone, api, url, nodes)
     return api.cache.get_or_start(CLUSTER_ZONE, url, start).response
 
@@ -77,7 +81,10 @@ def _fetch_zone(api: Api, url: str, nodes: Collection[str]) -> ClusterZone:
 
 
 def _parse_zone(name: str, response: NodeTime) -> tzinfo:
-    """Look up a zone. Without a time zone database, as on Windows, use the node's offset."""
+    """Return the time zone with this name.
+
+    Without a time zone database, as on Windows, fall back to the node's current UTC offset.
+    """
     try:
         return ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError):

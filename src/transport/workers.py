@@ -1,7 +1,7 @@
-"""A thread pool that shrinks again.
+"""A thread pool whose idle threads exit.
 
-The threads of ThreadPoolExecutor never exit. One hung node would leave hundreds of them behind in
-a server that runs for weeks.
+The threads of ThreadPoolExecutor never exit. In a server that runs for weeks, one hung node would
+leave hundreds of idle threads behind.
 """
 
 from collections import deque
