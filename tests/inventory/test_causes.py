@@ -1,6 +1,6 @@
-"""Test that an answer explains why a machine is slow, frozen or stopped, or a node is full.
+"""Test that answers explain slow, frozen and stopped machines, and nodes with full memory.
 
-The "reboot" scenarios cover what rebooting a node would affect.
+The "reboot" scenarios test the description of what a reboot of a node would affect.
 """
 
 import pytest
@@ -21,7 +21,7 @@ from tests.support.transcripts import assert_golden, run_scenario
 
 
 def freeze_vms_with_io_errors(recorded: Row) -> None:
-    """Freeze one VM on a full thin pool, and another whose storage has free space again."""
+    """Give VMs 100 and 112 I/O errors. Only the storage of VM 100, a thin pool, is still full."""
     pool = {"type": "lvmthin", "active": 1, "used": 97, "total": 100}
     set_row("/nodes/pve1/storage", "storage", "fast", **pool)(recorded)
     for vm_id, storage_name in ((100, "fast"), (112, "local")):
@@ -103,7 +103,7 @@ WEB_VM, DB_VM, AGENT_VM = "qemu/100", "qemu/300", "qemu/112"
 
 
 def set_pressure_stall(**pressure: float) -> Override:
-    """Set VM 100's pressure stall percentages by resource. Example: io=40."""
+    """Set the percentage of time that VM 100 waits for CPU, I/O or memory. Example: io=40."""
     metrics = {f"pressure{what}some": percent for what, percent in pressure.items()}
     return set_row("/nodes/pve1/qemu", "vmid", 100, **metrics)
 
@@ -146,14 +146,17 @@ def fill_node_memory(recorded: Row) -> None:
 
 
 def build_slow_vm_scenario(title: str, *overrides: Override) -> Scenario:
-    """Return a scenario that lists VM 100 while it stalls, by default on I/O."""
+    """Return a scenario that lists VM 100 while the VM waits for I/O 40% of the time."""
     return healthy_scenario(
         title, "list_machines", set_pressure_stall(io=40), *overrides, name="web"
     )
 
 
 def add_running_restore(vm_id: int, storage: str) -> list[Override]:
-    """Add a running restore to a storage. The VM's config has no disks until it finishes."""
+    """Add a running task that restores a VM to `storage`.
+
+    Proxmox adds the disks to the VM's configuration only when the restore finishes.
+    """
     upid = f"UPID:pve1:{vm_id}:"
     fields = {"id": f"{vm_id}", "type": "qmrestore", "node": "pve1", "starttime": RECORDED_AT - 600}
     log = [
@@ -187,7 +190,7 @@ RECORDED_CONFIGS = {
 def use_recorded_config(
     machine: str, recorded: str, node: str = "pve1", is_on: bool = True
 ) -> Override:
-    """Give a machine the recorded configuration of the VMID `recorded`."""
+    """Give `machine` the configuration that was recorded for the VMID in `recorded`."""
     data = RECORDED_CONFIGS.get((recorded, 1)) or RECORDED_CONFIGS[recorded, 0]
     query = "?current=1" if is_on else ""
     return set_response(f"/nodes/{node}/{machine}/config{query}", data)
@@ -253,7 +256,10 @@ HA_RESOURCES = [
 
 
 def build_full_memory_scenario(title: str, cache: int | None, *overrides: Override) -> Scenario:
-    """Return a scenario for pve1 using 22 of 23.6 GiB. `cache` is the ZFS ARC size in GiB."""
+    """Return a scenario in which pve1 uses 22 of its 23.6 GiB of memory.
+
+    `cache` is the size of the ZFS ARC in GiB, or None if Proxmox does not report the size.
+    """
     arc = {} if cache is None else {"arcsize": cache << 30}
     return healthy_scenario(
         title,

@@ -1,4 +1,4 @@
-"""Test the forecast of when a storage will be full, and the report of what uses its space."""
+"""Test the forecast of when a storage will be full, and the list of machines that use its space."""
 
 from itertools import pairwise
 
@@ -25,7 +25,7 @@ TANK = {"node": "pve1", "plugintype": "zfspool", "content": "images,rootdir,back
 
 
 def add_tank_storage(percent: int) -> Override:
-    """Add the growing storage "tank" of the recorded history to pve1, `percent` full."""
+    """Add the storage "tank" to pve1, filled to `percent`. WEEK_OF_GROWTH has its RRD data."""
     total = 2000398934016
     used = total * percent // 100
 
@@ -41,9 +41,10 @@ def add_tank_storage(percent: int) -> Override:
 
 
 def add_disks_on_tank(*sizes: str) -> Override:
-    """Give VMs 100 and 112 a disk of these sizes on "tank", and another disk elsewhere.
+    """Give VMs 100, 112 and 101 disks on the storage "tank".
 
-    The stopped VM 101 also has a disk on "tank", an unused disk and a snapshot.
+    `sizes` are the disk sizes of VMs 100 and 112, which also have a disk on another storage. The
+    stopped VM 101 also has an unused disk and a snapshot.
     """
 
     def override(recorded: Row) -> None:

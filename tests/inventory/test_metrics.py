@@ -1,4 +1,4 @@
-"""Test which nodes cluster/metrics/export is asked to query when a machine waits for its disk."""
+"""Test which nodes are queried through cluster/metrics/export when a machine waits for disk I/O."""
 
 import pytest
 
@@ -13,7 +13,7 @@ NODE_LIST_UNSUPPORTED = set_response(ONE_NODE_PATH, None, 400, "Parameter verifi
 
 
 def set_write_rate(path, mib_per_second):
-    """Make `path` report that VM 112 writes at this rate."""
+    """Make the metrics endpoint `path` report that VM 112 writes to its disk at this rate."""
     counter = {"id": "qemu/112", "metric": "disk_write"}
     rows = [
         counter | {"timestamp": NOW + seconds, "value": seconds * mib_per_second << 20}
@@ -28,7 +28,10 @@ def keep_only_pve1(recorded):
 
 
 def list_waiting_vm(monkeypatch, *overrides):
-    """List VM 100 while it waits for its disk. The reported rate shows which path was used."""
+    """Return the text of list_machines for VM 100, which is waiting for disk I/O.
+
+    The text shows 111 MiB/s if only pve1 was queried, and 333 MiB/s if all nodes were queried.
+    """
     scenario = healthy_scenario(
         "",
         "list_machines",

@@ -1,4 +1,4 @@
-"""Test the cases in which a start does not warn about the node's memory or storages."""
+"""Test the cases in which a machine's start gets no warning about low memory or storage space."""
 
 import pytest
 

@@ -1,6 +1,7 @@
-"""Regression tests for states of a real cluster that are easy to misreport.
+"""Regression tests for situations on a real cluster that are easy to misreport.
 
-Each file in tests/recordings/states has Proxmox's responses and what really happened (`truth`).
+Each file in tests/recordings/states holds the API responses for one situation. Its `truth` field
+describes what really happened.
 """
 
 import json
@@ -18,7 +19,7 @@ STATE_NAMES = sorted(path.stem for path in RECORDINGS.glob("states/*.json"))
 
 
 def build_scenarios(state: Row) -> list[Scenario]:
-    """Return a scenario for each tool call of a recorded state."""
+    """Return a scenario for each tool call in one file from tests/recordings/states."""
     before = {f"/{response['path']}": response for response in state["api"]}
     newest = max(map(int, re.findall(r'"(?:start|end)time": (\d+)', json.dumps(before))))
     day = datetime.fromtimestamp(newest, UTC).date()

@@ -1,4 +1,4 @@
-"""Test that a machine's stop time is inferred from RRD data, to the resolution available."""
+"""Test that a machine's stop time is inferred from RRD data as precisely as the data allows."""
 
 import pytest
 from hypothesis import given
@@ -43,7 +43,7 @@ class FakeRrd:
         return end
 
     def _row(self, time: int, step: int) -> Row:
-        """Return an RRD row. It has metrics if the machine ran for half the step or more."""
+        """Return an RRD row, with metrics only if the machine ran for at least half the step."""
         ran = sum(max(0, min(time, end) - max(time - step, start)) for start, end in self.runs)
         return {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if ran >= step / 2 else {})
 

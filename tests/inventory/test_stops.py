@@ -1,6 +1,6 @@
-"""Test that the answers say machine stop times, and who or what stopped them.
+"""Test that the answers say when each machine stopped, and who or what stopped it.
 
-In the synthetic scenarios, each machine's name describes what happened to it.
+In the synthetic scenarios, each machine's name describes what happened to that machine.
 """
 
 from typing import Any
@@ -19,7 +19,7 @@ RRD_RESPONSES = load_recording("causes/rrd-stopped")["answers"]
 
 
 def list_recorded_tasks(node: str, until: int) -> list[Row]:
-    """Return a node's recorded tasks that started by `until`, latest end time first."""
+    """Return a node's recorded tasks that started no later than `until`, newest first."""
     rows = {
         entry["upid"]: entry
         for response in TASK_RESPONSES
@@ -31,7 +31,7 @@ def list_recorded_tasks(node: str, until: int) -> list[Row]:
 
 
 def use_recorded_rrd_data(vm_id: int, until: int) -> Override:
-    """Use a machine's recorded RRD data up to the time `until`."""
+    """Serve a machine's recorded RRD data, omitting the rows after the time `until`."""
     response = next(entry for entry in RRD_RESPONSES if f"/{vm_id}/" in entry["path"])
     rows = [entry for entry in response["data"] if entry["time"] <= until]
 
@@ -45,7 +45,7 @@ def use_recorded_rrd_data(vm_id: int, until: int) -> Override:
 def replace_machines_and_tasks(
     now: int, tasks: dict[str, list[Row]], machines: list[Row], **boot_times: int
 ) -> Override:
-    """Replace all machines and tasks of the cluster. Keywords set the nodes' boot times."""
+    """Replace all machines and tasks of the cluster. `boot_times` is keyed by node name."""
 
     def override(recorded: Row) -> None:
         before = recorded["before"]
@@ -75,7 +75,10 @@ def replace_machines_and_tasks(
 
 
 def build_stopped_machine_row(vm_id: int, name: str = "", node: str = "pve1", **fields: Any) -> Row:
-    """Return a stopped machine's row: a container if its ID is 201 or ends in 10-19, else a VM."""
+    """Return the resource row of a stopped machine.
+
+    The machine is a container if its ID is 201 or ends in 10 to 19. Otherwise it is a VM.
+    """
     kind = "lxc" if vm_id % 100 in range(10, 20) or vm_id == 201 else "qemu"
     identity = {"vmid": vm_id, "name": name or f"why{vm_id}", "type": kind, "node": node}
     return identity | {"status": "stopped"} | fields
@@ -127,7 +130,7 @@ START = AFTER_NOON - 5 * HOUR
 def build_task_row(
     kind: str, vm_id: int | str, minutes: float, status: str = "OK", **fields: Any
 ) -> Row:
-    """Return a one-minute task that began `minutes` after START."""
+    """Return the row of a task that starts `minutes` after START and takes one minute."""
     began = START + int(60 * minutes)
     upid = f"UPID:pve1:00001000:00001000:{began:08X}:{kind}:{vm_id}:root@pam:"
     times = {"starttime": began, "endtime": began + 60}
@@ -148,9 +151,10 @@ def add_rrd_data_until(vm_id: int, minutes: int, node: str = "pve1") -> Override
 
 
 def add_memory_peak(minutes: int, percent: int, cache: int | None = 0) -> Override:
-    """Set pve1's memory usage to `percent` until `minutes` after START, and to 40 % afterwards.
+    """Set pve1's memory usage to `percent` until `minutes` after START, and to 40% afterwards.
 
-    `cache` is the ZFS ARC's share in percent. Proxmox VE reports it only since version 9.
+    `cache` is the percentage of memory that the ZFS ARC uses. None simulates Proxmox VE 8, which
+    does not report the ARC.
     """
     zfs = {} if cache is None else {"arcsize": cache}
     rows = [
@@ -162,7 +166,10 @@ def add_memory_peak(minutes: int, percent: int, cache: int | None = 0) -> Overri
 
 
 def set_stopped_machines(names: dict[int, str], *tasks: Row, **boot_times: int) -> Override:
-    """Replace the cluster's machines with these stopped ones on pve1, and its tasks with these."""
+    """Make the cluster contain only the given tasks and some stopped machines on pve1.
+
+    `names` maps the ID of each machine to its name.
+    """
     return replace_machines_and_tasks(
         AFTER_NOON,
         {"pve1": [*tasks]},
@@ -172,7 +179,7 @@ def set_stopped_machines(names: dict[int, str], *tasks: Row, **boot_times: int) 
 
 
 def log_shutdowns_by_backup(*vm_ids: int) -> Override:
-    """Make the log of BACKUP_TASK say that it shut down these machines to back them up."""
+    """Make the log of BACKUP_TASK say that the backup shut down the machines with these IDs."""
     log = []
     for vm_id in vm_ids:
         log.append({"t": f"INFO: Starting Backup of VM {vm_id} (qemu)"})
@@ -412,12 +419,10 @@ SYNTHETIC_SCENARIOS = [
 
 
 def enable_onboot(vm_id: int) -> Override:
-    """Set `onboot` for a VM on pve1."""
     return set_response(f"/nodes/pve1/qemu/{vm_id}/config", {"onboot": 1})
 
 
 def add_running_task(kind: str, node: str, vm_id: int | str = "") -> Override:
-    """Add a running task."""
     task = {"type": kind, "node": node, "id": str(vm_id), "user": "root@pam"}
     return set_row("/cluster/tasks", "upid", f"{kind}:now", **task, starttime=AFTER_NOON - 60)
 

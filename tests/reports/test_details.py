@@ -1,4 +1,4 @@
-"""Test `details`, and the load that lists with many requests put on a cluster."""
+"""Test the `details` argument of list_machines, and the size and request limits of long lists."""
 
 import asyncio
 from collections import Counter
@@ -69,7 +69,10 @@ def test_details_that_time_out_are_not_reported_as_absent(monkeypatch):
 
 
 def track_concurrency(cluster, queue_of):
-    """Return a counter of the most requests that were open at once in each queue."""
+    """Start counting concurrent requests. Return a Counter of the maximum for each queue.
+
+    `queue_of` maps the segments of a request's path to the name of its queue.
+    """
     open_requests, most = Counter(), Counter()
     respond = cluster.pve._answer
 
@@ -96,6 +99,8 @@ def add_machines(cluster, count):
 
 
 def test_each_request_queue_has_at_most_two_concurrent_requests(cluster, call):
+    """Each node has its own queue for machine requests. All RRD requests share one more queue."""
+
     def queue_of(parts):
         if parts[-1] == "rrddata" and "storage" not in parts:
             return "rrddata"
@@ -127,7 +132,7 @@ def build_vm(vm_id, **fields):
 
 
 def render_machines(machines):
-    """Render machines beside as much other content as a busy period has."""
+    """Render a machine list with 5,000 characters of notes, and assert that it fits the limit."""
     text, data = render(Machines(summary="", notes=["x" * 5000], machines=machines))
     assert max(len(text), len(str(data))) <= MAX_RESPONSE_CHARS
     return text, data

@@ -37,7 +37,7 @@ NO_VM_MONITOR = "Permission check failed (/vms/100, VM.Monitor)"
 def build_file_system(
     mountpoint: str, percent: int, kind: str = "ext4", name: str = "", total: int = 100
 ) -> Row:
-    """Return a file system as a guest agent reports it. `total` is in GiB."""
+    """Return a file system row in the format of the QEMU guest agent. `total` is in GiB."""
     used = total * GIB * percent // 100
     sizes = {"total-bytes": total * GIB, "used-bytes": used}
     return {"name": name or mountpoint, "mountpoint": mountpoint, "type": kind} | sizes
@@ -140,7 +140,7 @@ def test_guest_addresses_and_disk_usage_are_reported(monkeypatch: Patch) -> None
 def test_an_address_search_leaves_at_most_two_hanging_requests_per_node(
     call: Call, cluster: Cluster, monkeypatch: Patch
 ) -> None:
-    """On each node, two guests respond at once and the next two hang until the search ends."""
+    """Setup: on each node, two guest agents respond, and the next two hang until the timeout."""
     populate_large_cluster(cluster.pve, 3, 90)  # the third node is offline
     requests, hanging = Counter[str](), Counter[str]()
     is_over = False

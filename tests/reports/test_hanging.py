@@ -55,7 +55,7 @@ PROBLEMS: tuple[Override, ...] = (  # every kind that triggers follow-up request
 
 
 class TrackedResponses(dict[str, Row]):
-    """Recorded responses that track which paths were requested."""
+    """A dict of recorded responses that remembers which paths were looked up."""
 
     paths: set[str]
 
@@ -65,7 +65,7 @@ class TrackedResponses(dict[str, Row]):
 
 
 def measure_call_duration(replay: Replay, method: str, **filters: str) -> float:
-    """Return the virtual seconds that a method takes on a new client."""
+    """Call a method of a new ProxmoxClient, and return its duration on the virtual clock."""
     replay.clock.now, replay.zero = 0.0, None
     calls.client_for.cache_clear()
     getattr(calls.current_client(), method)(**filters)

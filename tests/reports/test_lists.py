@@ -1,4 +1,4 @@
-"""Test the full text of the lists. Other golden files show only differences from this baseline."""
+"""Test the full text of the three lists. The other golden files show only differences from it."""
 
 from src.client import ProxmoxClient
 from src.settings import Settings

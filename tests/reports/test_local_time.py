@@ -1,4 +1,4 @@
-"""Test that lists use the cluster's time zone, and state it."""
+"""Test that the lists show times in the cluster's time zone and name that zone."""
 
 from datetime import datetime
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError

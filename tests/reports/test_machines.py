@@ -1,4 +1,4 @@
-"""Test that list_machines reports the machines, and what is unknown about them."""
+"""Test that list_machines reports the state of each machine, and says which data is missing."""
 
 from copy import deepcopy
 from dataclasses import fields
@@ -227,7 +227,7 @@ NODE_DIES = load_recording("9.2/node-dies")
 
 
 def copy_with_tag_on_vm_401(recorded: Row) -> Row:
-    """Return a copy in which /cluster/resources still has a tag for VM 401 on the dead node."""
+    """Return a copy of the recording in which VM 401, whose node is down, has the tag "prod"."""
     recorded = deepcopy(recorded)
     for response in recorded["after"]:
         for entry in response["data"] if response["path"] == "/cluster/resources" else []:
@@ -323,6 +323,7 @@ ANYTHING = st.none() | st.floats() | st.integers() | TEXT | st.sampled_from(["0.
 def test_arbitrary_api_values_are_parsed_into_a_valid_machine(
     kind: str, live: Row, cached: Row
 ) -> None:
+    """The machine must be formatted as a single line. Unknown metrics must be None instead of 0."""
     identity = {"vmid": 100, "node": "pve1", "type": kind, "status": "running"}
     machine = parse_machine(live | identity, cached | identity)
     assert format_machine(machine).isprintable()

@@ -18,7 +18,10 @@ CLUSTER_TASKS_PATH = "/cluster/tasks"
 
 
 def use_recorded_machines(*vm_ids: int) -> Override:
-    """Replace pve1's machines with these recorded ones, including configs and snapshots."""
+    """Replace pve1's machines with the recorded machines that have these IDs.
+
+    The recording includes the configuration and the snapshots of each machine.
+    """
 
     def override(recorded: Row) -> None:
         before = recorded["before"]
@@ -56,7 +59,7 @@ def build_running_task_row(vm_id: str, **fields: Any) -> Row:
 
 
 def add_pve3_join_tasks(*destroyed_ids: int) -> list[Override]:
-    """Add tasks showing that pve3 destroyed these VMs, then joined the cluster an hour ago."""
+    """Add tasks in which pve3 destroys the given VMs and then joins the cluster, an hour ago."""
     began = HEALTHY_NOW - HOUR
     kinds = {f"{vm_id}": "qmdestroy" for vm_id in destroyed_ids} | {"": "clusterjoin"}
     return [
@@ -70,7 +73,7 @@ def add_pve3_join_tasks(*destroyed_ids: int) -> list[Override]:
 
 
 def add_failed_migration(kind: str, minutes: int, error: str) -> Override:
-    """Add a task for VM 100 that failed `minutes` ago."""
+    """Add a migration task for VM 100 that failed `minutes` ago."""
     began = HEALTHY_NOW - 60 * minutes
     row = {"upid": f"UPID:pve1:{began}:{kind}:100:", "node": "pve1", "type": kind, "id": "100"}
     times = {"starttime": began, "endtime": began + 5}
@@ -79,7 +82,7 @@ def add_failed_migration(kind: str, minutes: int, error: str) -> Override:
 
 
 def add_ha_start(hours: int) -> Override:
-    """Add a start of the HA-managed VM 400, `hours` ago."""
+    """Add a task that started the HA-managed VM 400 `hours` ago."""
     began = HEALTHY_NOW - hours * HOUR
     row = {"upid": f"UPID:pve3:{began}", "node": "pve3", "type": "qmstart", "id": "400"}
     times = {"starttime": began, "endtime": began + 3}

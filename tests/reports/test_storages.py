@@ -34,7 +34,7 @@ SSDS_WITH_INVERTED_WEAROUT = (
 
 
 def set_five_ssds(changes: Iterable[Row]) -> Override:
-    """Give pve1 five healthy SSDs, each updated with one of these changes."""
+    """Give pve1 five SSDs. `changes` has one dict per SSD, which overrides the healthy defaults."""
     disk = {"type": "ssd", "size": 1 << 40, "health": "PASSED", "wearout": 98}
     names = [{"devpath": f"/dev/sd{letter}", "serial": f"SSD-{letter}"} for letter in "abcde"]
     rows = [disk | name | change for name, change in zip(names, changes, strict=True)]
@@ -96,6 +96,7 @@ def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
 def test_a_repeated_list_storage_call_does_not_query_the_disks_again(
     call: Call, sample_cluster: Cluster
 ) -> None:
+    """The SMART queries behind the disk list wake sleeping disks."""
     call(TOOL)
     call(TOOL)
     requests = [path for _, path in sample_cluster.sent if path.endswith("/disks/list")]
@@ -103,7 +104,7 @@ def test_a_repeated_list_storage_call_does_not_query_the_disks_again(
 
 
 def build_recorded_reader(name: str) -> ClusterReader:
-    """Return a view that serves the responses of a recorded two-node cluster."""
+    """Return a ClusterReader that serves the responses of a recorded two-node cluster."""
     responses = {
         answer["path"].strip("/"): answer["data"] for answer in load_recording(name)["answers"]
     }

@@ -149,7 +149,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
 
 
 def test_the_number_of_fetched_backup_logs_is_limited(monkeypatch: Patch) -> None:
-    """The nightly job has never backed up one machine, and a script runs a backup every hour."""
+    """Setup: 100 nightly backups of VM 100 failed, and another VM has 400 hourly backups."""
     paths: set[str] = set()
     get = Api.get
 
@@ -172,7 +172,7 @@ def test_the_number_of_fetched_backup_logs_is_limited(monkeypatch: Patch) -> Non
 
 
 def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> None:
-    """Proxmox returns only 100 runs of a schedule, from the requested start time."""
+    """The mock follows Proxmox, which lists only 100 scheduled runs from the requested start."""
     due, get = LAST_NIGHT - 17 * DAY, Replay._get
 
     def list_runs(self: Replay, path: str) -> Any:

@@ -65,7 +65,7 @@ DISTINCT_BACKUP_NAMES = (  # the recorded cases that lead to different answers
 
 
 def parse_job_options(case: Row) -> Row:
-    """Return the backup job options that select the same machines as a recorded task."""
+    """Return options for a backup job that selects the same machines as the recorded backup."""
     options = (case.get("post") or {}).get("body", {})
     if command := re.search(r"job: vzdump ([\d ]*)(.*)", " ".join(row["t"] for row in case["log"])):
         options = dict(re.findall(r"--(\S+) (\S+)", command[2])) | options
@@ -76,7 +76,10 @@ def parse_job_options(case: Row) -> Row:
 
 
 def build_recorded_backup_scenario(name: str) -> Scenario:
-    """Return a scenario one minute after a recorded backup, with a good one the night before."""
+    """Return a scenario set one minute after the recorded backup with this name.
+
+    The scenario also has a successful backup of every machine on the previous night.
+    """
     case = RECORDED_BACKUPS[name]
     began = case["row"]["starttime"]
     ended = case["row"].get("endtime") or began + 2
@@ -104,7 +107,7 @@ def test_recorded_backup_results_are_reported(monkeypatch: Patch) -> None:
 def build_recorded_cluster_scenario(
     title: str, name: str, *overrides: Override, machine_after_backup: int = 60
 ) -> Scenario:
-    """Return a scenario for a recorded cluster, with each of its jobs due once a day."""
+    """Return a scenario for the named recording, with each backup job scheduled once a day."""
     recorded: Row = {"before": {}}
     use_health_recording("dead-job")(
         recorded
@@ -171,7 +174,7 @@ LOCK_TIMEOUT_LOG = (
 
 
 def build_nightly_job_scenarios() -> list[Scenario]:
-    """Return scenarios for the morning after a job that was due at 20:00."""
+    """Return scenarios with different outcomes of a nightly backup job that was due at 20:00."""
 
     def morning(title: str, *overrides: Override) -> Scenario:
         return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
@@ -362,7 +365,7 @@ def build_nightly_job_scenarios() -> list[Scenario]:
 
 
 def hide_nas_from_token(recorded: Row) -> None:
-    """Limit the token's storage permissions to "local"."""
+    """Hide the storage "nas" by giving the token permissions only on the storage "local"."""
     permissions = response_for(recorded, "/access/permissions")["data"]
     permissions["/storage/local"] = permissions.pop("/storage")
     resources = recorded["before"]["/cluster/resources"]
@@ -370,7 +373,7 @@ def hide_nas_from_token(recorded: Row) -> None:
 
 
 def build_incomplete_data_scenarios() -> list[Scenario]:
-    """Return scenarios with incomplete data, which must not be reported as healthy."""
+    """Return scenarios in which missing data must prevent backups from being called healthy."""
     good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
 
     def morning(title: str, *overrides: Override) -> Scenario:
@@ -408,7 +411,7 @@ def build_incomplete_data_scenarios() -> list[Scenario]:
 
 
 def change_vm_id_102_to_902(recorded: Row) -> None:
-    """Change the VMID of "lab" from 102 to 902. The job still lists 102."""
+    """Change the VMID of the VM "lab" from 102 to 902, without updating the backup job."""
     for path in ("/cluster/resources", "/nodes/pve1/qemu"):
         resources = recorded["before"][path]
         other = {"id": "qemu/902", "vmid": 902}
@@ -418,7 +421,7 @@ def change_vm_id_102_to_902(recorded: Row) -> None:
 
 
 def build_typical_jobs_scenario() -> Scenario:
-    """Return a scenario with six recorded jobs, each of which has made its latest backups."""
+    """Return a scenario with six recorded backup jobs whose latest runs succeeded."""
     hours = {"21:00": 24, "mon..fri 06:30": 24, "sun 02:00": 168, "*/4:00": 4}
     hours |= {"22:00": 24, "23:00": 24}
     usual = use_health_recording("backup-jobs", "usual schedules")
@@ -448,7 +451,7 @@ def build_typical_jobs_scenario() -> Scenario:
 
 
 def build_job_coverage_scenarios() -> list[Scenario]:
-    """Return scenarios in which the jobs leave out machines or disks."""
+    """Return scenarios in which the backup jobs do not cover all machines or disks."""
     good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     disks = [
         {"id": "101:scsi0", "included": 1, "name": "local:101/vm-101-disk-0.raw"},
@@ -531,7 +534,10 @@ def add_vm_100_task(kind: str, node: str = "pve1") -> Override:
 def build_machine_after_backup_scenario(
     title: str, *overrides: Override, vm: str = "db", name: str = "db"
 ) -> Scenario:
-    """Return a scenario that lists machine `vm` after a backup whose log calls it `name`."""
+    """Return a scenario that lists the machine named `vm` on the morning after a backup.
+
+    `name` is the machine name that appears in the backup log.
+    """
     recorded = build_backup_recording(
         MORNING, add_backup_task(LAST_NIGHT, *PVE1_MACHINES, name=name), PVE2_BACKUP, *overrides
     )

@@ -1,4 +1,4 @@
-"""Test with real threads that the order of responses does not change what a list says."""
+"""Test, with real threads, that a list does not depend on the order in which responses arrive."""
 
 import asyncio
 import random

@@ -29,12 +29,18 @@ NODES_OK = {node: {"state": "ok", "time": 1} for node in ("pve1", "pve2", "pve3"
 
 
 def set_san_status(*rows: Row, **nodes: Row) -> Override:
-    """Set the SAN status: these LUNs, and per-node states that replace "ok"."""
+    """Make the SAN status endpoint return these LUN rows.
+
+    Each node's multipath state is "ok", unless a keyword argument gives the node another state.
+    """
     return set_response(SAN_STATUS_PATH, {"nodes": NODES_OK | nodes, "luns": list(rows)})
 
 
 def build_lun_row(**active: int) -> Row:
-    """Return a LUN with four expected paths per node. Keywords set a node's active paths."""
+    """Return the row of a LUN that should have four paths on each node.
+
+    A keyword argument sets the number of active paths on one node. Example: pve1=3.
+    """
     paths = {
         node: {"state": LUN_STATES[n], "paths-active": n, "paths-expected": 4, "paths-total": n}
         for node, n in (dict.fromkeys(NODES_OK, 4) | active).items()
@@ -44,7 +50,7 @@ def build_lun_row(**active: int) -> Row:
 
 
 def build_ssd_row(path: str, serial: str, **changes: Any) -> Row:
-    """Return the row of an SSD, healthy and unworn by default."""
+    """Return the disk list row of a healthy, new SSD, updated with `changes`."""
     fields = {"devpath": path, "serial": serial, "type": "ssd", "size": 1 << 40, "used": "LVM"}
     return fields | {"health": "PASSED", "wearout": 100} | changes
 
@@ -54,7 +60,7 @@ def set_disk_list(*rows: Row, node: str = "pve1") -> Override:
 
 
 def use_recorded_disk_list(state: str) -> Override:
-    """Use pve1's recorded disk list, without the delay of the slow recorded host."""
+    """Serve a recorded disk list for pve1 immediately, ignoring the recorded response time."""
 
     def override(recorded: Row) -> None:
         use_health_recording("disks", state)(recorded)
@@ -64,7 +70,7 @@ def use_recorded_disk_list(state: str) -> Override:
 
 
 def make_disk_list_hang(recorded: Row) -> None:
-    """Make pve1's disk list hang, as it does when smartctl hangs."""
+    """Make the request for pve1's disk list hang, which happens when smartctl hangs."""
     recorded["before"][DISK_LIST_PATH] = {"status": 200, "hangs": True}
 
 
@@ -162,7 +168,7 @@ def test_healthy_disks_and_luns_are_not_reported(monkeypatch: Patch, scenario: S
 def test_list_infrastructure_wakes_disks_at_most_once_in_six_hours(
     monkeypatch: Patch, overrides: tuple[Override, ...]
 ) -> None:
-    """This holds even if list_storage, whose cache lasts ten minutes, is called in between."""
+    """The six hours also apply if list_storage, with its ten-minute cache, is called meanwhile."""
     waking_tools: list[str] = []
     tool, get = "list_infrastructure", Api.get
 

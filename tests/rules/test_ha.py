@@ -22,23 +22,25 @@ HA_STATUS_PATH = "/cluster/ha/status/current"
 
 
 def set_clock_offset(node: str, seconds: int) -> Override:
-    """Set a node's clock `seconds` ahead of pve1's."""
+    """Set a node's clock `seconds` ahead of the recorded time of pve1."""
     return set_response(f"/nodes/{node}/time", {"time": 1797534019 + seconds})
 
 
 def set_ha_daemon_state(daemon: str, state: str) -> Override:
-    """Set the state that HA reports with a daemon's timestamp."""
+    """Set the state of an HA daemon, such as "lrm:pve2", in the HA status."""
     return set_row(HA_STATUS_PATH, "id", daemon, status=f"pve2 ({state}, Thu Dec 17 20:03:20 2026)")
 
 
 def remove_ha_resources(recorded: Row) -> None:
-    """Remove all resources from the HA status."""
     response = response_for(recorded, HA_STATUS_PATH)
     response["data"] = [entry for entry in response["data"] if entry["type"] != "service"]
 
 
 def stop_corosync(recorded: Row) -> None:
-    """Make pve1 list no other node, like a standalone host, but keep their guests' configs."""
+    """Simulate that corosync has stopped on pve1.
+
+    Like a standalone host, pve1 then lists no other nodes. It still lists the guests of all nodes.
+    """
     for path in ("/nodes", "/cluster/resources"):
         response = recorded["before"][path]
         response["data"] = [

@@ -8,7 +8,7 @@ from tests.support.transcripts import run_scenario
 
 
 def add_vm_400_task(kind, node, start, end=None):
-    """Add a task of VM 400, which HA manages on pve3. Without `end`, the task is running."""
+    """Add a task for the HA-managed VM 400. If `end` is None, the task is still running."""
     fields = {"upid": f"UPID:{node}:{start}:{kind}:400:", "node": node, "type": kind, "id": "400"}
     fields |= {"user": "root@pam", "starttime": start}
     return add_task(fields | ({"endtime": end, "status": "OK"} if end else {}), [])

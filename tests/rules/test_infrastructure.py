@@ -1,4 +1,4 @@
-"""Test that list_infrastructure reports the cluster's problems and what it could not check."""
+"""Test that list_infrastructure reports the cluster's problems and the checks that did not run."""
 
 from collections.abc import Iterator
 
@@ -39,7 +39,7 @@ def add_scenario(title: str, *overrides: Override) -> None:
 
 
 def keep_only_node_resources(recorded: Row) -> None:
-    """Remove the rows that a token without VM.Audit and Datastore.Audit does not receive."""
+    """Simulate a token without VM.Audit and Datastore.Audit, which sees only the node resources."""
     resources = recorded["before"]["/cluster/resources"]
     resources["data"] = [entry for entry in resources["data"] if entry["type"] == "node"]
     permissions = {path: {"Sys.Audit": 1} for path in ("/", "/access", "/nodes")}
@@ -47,7 +47,10 @@ def keep_only_node_resources(recorded: Row) -> None:
 
 
 def remove_pvestatd_metrics(recorded: Row) -> None:
-    """Remove the metrics that pvestatd reports. A node's first status response has 0 for CPU."""
+    """Remove the node metrics that pvestatd provides to /nodes.
+
+    Also set each node's CPU usage to 0, which Proxmox returns for the first status request.
+    """
     for entry in recorded["before"]["/nodes"]["data"]:
         node = entry["node"]
         entry.clear()

@@ -1,7 +1,7 @@
-"""Test that a missing response never hides a problem without saying so.
+"""Test that a failed request never silently hides a problem.
 
-Each scenario combines many problems. Every response that list_infrastructure requests is dropped in
-turn, and each problem must still be reported, or its subject must be listed in `not_seen`.
+Each scenario combines many problems. Each request of list_infrastructure is made to fail in turn.
+Every problem must then still be reported, or its subject must be listed in `not_seen`.
 """
 
 from typing import NamedTuple
@@ -32,7 +32,7 @@ FAULTY_RESPONSES = {
 
 
 class Problem(NamedTuple):
-    """A finding, identified by its severity, what it is about, and values from Proxmox."""
+    """A problem to simulate, with the severity, subjects and keywords of the expected finding."""
 
     severity: Severity
     about: tuple  # VM IDs, nodes and storages
@@ -263,7 +263,7 @@ SCENARIOS = {"nodes": NODE_PROBLEMS, "guests": GUEST_PROBLEMS, "backups": BACKUP
 
 
 class FaultyReplay(Replay):
-    """Replay a cluster that has these problems, and record which paths are requested."""
+    """A replay of a cluster with the given problems. It records requested paths and findings."""
 
     def __init__(self, problems):
         overrides = [override for problem in problems for override in problem.overrides]
@@ -285,7 +285,7 @@ class FaultyReplay(Replay):
         return super().start(monkeypatch)
 
     def fetch_overview(self, faults):
-        """Call list_infrastructure on a new client while `faults` replace some responses."""
+        """Call list_infrastructure on a new client. `faults` maps paths to failed responses."""
         responses = self.before
         self.before, self.clock.now = responses | faults, 0
         overview = build_client().get_overview()
@@ -298,7 +298,7 @@ def build_client():
 
 
 def find_reporting_rules(problems):
-    """Return the rule that reports each problem. A problem must match exactly one finding."""
+    """Return the rule that reports each problem, asserting that exactly one finding matches."""
     reader = open_reader(build_client().api, 10, [])
     context = RuleContext(reader, reader.nodes, full_history_nodes=reader.nodes)
     findings = [(rule, finding) for rule in ALL_RULES for finding in run_rules([rule], context)]
@@ -311,7 +311,7 @@ def find_reporting_rules(problems):
 
 
 def list_not_seen_labels(problem, rule):
-    """Return the names under which `not_seen` may say that a problem could not be checked."""
+    """Return the labels that may appear in `not_seen` when the problem could not be checked."""
     endpoints = (*rule.endpoints, RESOURCES)  # every rule gets its guests from cluster/resources
     return {problem.subject, rule.subject, *(endpoint.gap_label for endpoint in endpoints)} - {""}
 

@@ -24,7 +24,7 @@ def set_sdn_zone_status(status: str, node: str = "pve1") -> Override:
 
 
 def stop_service(name: str, **changes: str) -> Override:
-    """Make a service on pve1 enabled but not running."""
+    """Mark a service on pve1 as enabled but not running."""
     stopped = {"unit-state": "enabled", "active-state": "inactive", "state": "dead"}
     return set_row("/nodes/pve1/services", "service", name, **stopped | changes)
 
@@ -42,7 +42,7 @@ def set_load_averages(*averages: str) -> Override:
 
 
 def set_zfs_arc_size(size: int | None) -> Override:
-    """Set the size of pve1's ZFS ARC. Proxmox VE 8 does not report it."""
+    """Set the size of pve1's ZFS ARC in bytes. None omits the size, as Proxmox VE 8 does."""
     arc = {} if size is None else {"arcsize": size}
     return set_response(
         "/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW - 60} | arc, {"time": NOW}]

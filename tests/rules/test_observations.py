@@ -1,4 +1,4 @@
-"""Test what the overview mentions without raising an alarm."""
+"""Test the observations of list_infrastructure: facts that are mentioned but are not problems."""
 
 from tests.support.faults import PVE1_STATUS
 from tests.support.mcp_client import call_tool
@@ -39,6 +39,7 @@ def test_only_a_recent_shutdown_of_an_onboot_machine_is_mentioned(monkeypatch):
 
 
 def test_onboot_is_fetched_once_for_at_most_30_stopped_machines(monkeypatch):
+    """The machines beyond the limit must be listed as not checked."""
     paths, send = [], Replay.send
 
     def record_config_requests(self, request, *, timeout):

@@ -26,7 +26,7 @@ def fill_thin_pool_metadata(recorded: Row) -> None:
 
 
 def add_thin_pool_storage(recorded: Row) -> None:
-    """Also configure the thin pool "vmdata" as a storage, which the storage rule reports."""
+    """Add a storage on the thin pool "vmdata", so that the storage rule also checks that pool."""
     pool = next(
         entry for entry in recorded["before"][THIN_POOLS_PATH]["data"] if entry["lv"] == "vmdata"
     )
@@ -37,14 +37,14 @@ def add_thin_pool_storage(recorded: Row) -> None:
 
 
 def add_zfs_data_errors(recorded: Row) -> None:
-    """Give the pool "tank" data errors that are no longer attributed to any disk."""
+    """Give the ZFS pool "tank" data errors, while all of its disks show no errors."""
     response_for(recorded, TANK_DETAILS_PATH)["data"]["errors"] = (
         "3 data errors, use '-v' for a list"
     )
 
 
 def unplug_disk(recorded: Row) -> None:
-    """Remove the only disk of the pool "backup" while machines write to it."""
+    """Simulate that the only disk of the ZFS pool "backup" was unplugged during writes."""
     set_row("/nodes/pve1/disks/zfs", "name", "backup", health="SUSPENDED")(recorded)
     disk = {"name": "/dev/sde1", "leaf": 1, "state": "FAULTED", "write": 3}
     set_response(
@@ -61,7 +61,7 @@ def unplug_disk(recorded: Row) -> None:
 
 
 def add_spare_disk(state: str) -> Override:
-    """Add a spare disk to the pool tank, as zpool status shows it."""
+    """Add a spare disk to the ZFS pool "tank". `state` is the disk's state in `zpool status`."""
     spare = {"name": "/dev/sdg1", "state": state, "leaf": 1, "lvl": 2, "msg": ""}
     group = {"name": "spares", "leaf": 0, "lvl": 1, "msg": "", "children": [spare]}
     return lambda recorded: response_for(recorded, TANK_DETAILS_PATH)["data"]["children"].append(

@@ -1,4 +1,4 @@
-"""Test that a stuck backup is reported, and that a slow or first one is not mistaken for it."""
+"""Test that a stuck backup is reported, and that slow or first backups are not called stuck."""
 
 from tests.support.backup_nights import (
     LAST_NIGHT,
@@ -13,7 +13,7 @@ from tests.support.transcripts import run_scenario
 
 
 def add_running_backup(vm_id, *lines, waited=0):
-    """Add the nightly task. It has finished VM 100, and then started on another machine."""
+    """Add a running backup task that has finished VM 100 and is now backing up `vm_id`."""
     section = (
         f"INFO: Starting Backup of VM {vm_id} (qemu)",
         f"INFO: Backup started at {format_log_time(LAST_NIGHT + waited + 60)}",

@@ -1,4 +1,4 @@
-"""Test that unavailable storages, and the machines that they affect, are reported."""
+"""Test how unavailable, nearly full and shared ZFS storages are reported."""
 
 import pytest
 
@@ -18,7 +18,7 @@ from tests.support.transcripts import assert_golden, assert_no_findings, run_sce
 
 
 def fail_shared_storage(recorded: Row) -> None:
-    """Make a storage fail on all nodes, freezing the forty VMs that use it."""
+    """Make the storage "nas" fail on all nodes, and add forty VMs on it that have I/O errors."""
     for node in ("pve1", "pve2", "pve3"):
         fields = {"type": "storage", "storage": "nas", "node": node, "shared": 1}
         set_resource(f"storage/{node}/nas", status="unknown", **fields)(recorded)
@@ -32,7 +32,11 @@ def fail_shared_storage(recorded: Row) -> None:
 
 
 def add_nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
-    """Add an NFS storage. `status` is from /cluster/resources, `active` from each node's list."""
+    """Add the NFS storage "nas" to all nodes.
+
+    `status` is its status in /cluster/resources. `active` is its flag in each node's storage list,
+    and `seconds` is the response time of that list.
+    """
 
     def override(recorded: Row) -> None:
         for node in ("pve1", "pve2", "pve3"):
@@ -91,7 +95,7 @@ def set_zfs_datasets(**datasets: str) -> Override:
 
 
 def call_list_storage(monkeypatch: Patch, *overrides: Override) -> tuple[str, dict[str, Row]]:
-    """Return the text of list_storage, and pve1's storages by name."""
+    """Call list_storage. Return the answer's text and a dict of pve1's storages, keyed by name."""
     result, _ = run_scenario(healthy_scenario("", "list_storage", *overrides), monkeypatch)
     storages = [entry for entry in result.data["storages"] if entry["nodes"] == ["pve1"]]
     return result.text, {entry["storage"]: entry for entry in storages}

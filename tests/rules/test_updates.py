@@ -55,7 +55,7 @@ def test_update_problems_are_reported(monkeypatch: Patch) -> None:
 
 
 def test_a_newer_successful_apt_update_clears_the_warning_at_once(monkeypatch: Patch) -> None:
-    """The node's own task list is cached, so the newer task comes from /cluster/tasks."""
+    """The node's task list is cached, so the newer task must be taken from /cluster/tasks."""
     apt_update = {"type": "aptupdate", "node": "pve1", "endtime": NOW - DAY}
     failed = apt_update | {"upid": "UPID:pve1:1", "status": "command 'apt-get update' failed"}
     first, replay = run_scenario(

@@ -17,7 +17,7 @@ VM = Machine(vm_id=100, name="web", node="pve1", type="qemu", status="stopped")
 
 
 def build_task_row(kind, vm_id, began, ended=None, node="pve1", **fields):
-    """Return the row of a successful task, which takes one second unless `ended` is given."""
+    """Return the row of a successful task. By default, the task ends one second after `began`."""
     times = {"starttime": began, "endtime": began + 1 if ended is None else ended}
     task = {"upid": f"{kind}:{vm_id}:{began}", "type": kind, "id": str(vm_id), "node": node}
     return task | {"status": "OK", "user": "root@pam"} | times | fields

@@ -70,7 +70,7 @@ def build_log_rows(lines: list[str], vm_id: int | str) -> list[Row]:
 
 
 def format_quotation(lines: list[str], vm_id: int | str = "") -> str:
-    """Return the quotation that an answer has for these log lines."""
+    """Return these log lines in the form in which an answer quotes them."""
     text = " / ".join(lines).format(id=vm_id).replace('"', "'")
     return f'"{" ".join(text.split())}"'
 
@@ -84,9 +84,9 @@ def add_failed_task(task_type: str, vm_id: int | str, status: str, log: list[str
 
 
 def build_power_action_scenario(name: str, tool: str, log: list[str], status: str = "") -> Scenario:
-    """Return a recorded power action whose task has this log.
+    """Return a scenario for the named recording of a power action, with the task log replaced.
 
-    If `status` is given, the task fails with it after a second.
+    If `status` is given, the task fails with that exit status after one second.
     """
     recorded = load_recording(name)
     vm_id, node = recorded["action"]["vm_id"], recorded["action"]["node"]
@@ -121,7 +121,7 @@ def test_every_tool_quotes_the_cause_of_a_failed_start(monkeypatch: Patch, case:
 
 @pytest.mark.parametrize("case", FAILED_STARTS)
 def test_starts_that_fail_in_the_same_way_are_one_finding(monkeypatch: Patch, case: str) -> None:
-    """The ID 201 is also part of a line number in the log of the bind mount."""
+    """In the bind mount case, the line number 2201 must not be mistaken for the VMID 201."""
     task_type, status, log, _ = FAILED_STARTS[case]
     vm_ids = STOPPED_IDS[task_type]
     failures = [add_failed_task(task_type, vm_id, status, log) for vm_id in vm_ids]

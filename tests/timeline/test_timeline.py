@@ -1,6 +1,6 @@
-"""Tests of the timeline for sequences of tasks that the recorded states do not contain.
+"""Test the timeline with sequences of tasks that tests/recordings/states does not cover.
 
-All times are seconds after 18:00 UTC, about an hour before the call.
+Task times are given in seconds after START (18:00 UTC). The tools are called about an hour later.
 """
 
 import re
@@ -24,7 +24,7 @@ REBOOT_USER_NOTE = "Proxmox does not record who rebooted a node."
 def add_task_at(
     at, type_, id_="", user=ALICE, *, node="pve1", seconds=2, status="OK", log=(), uptime=10**6
 ):
-    """Add a task that started at `at`, when its node had been up for `uptime` seconds."""
+    """Add a task that starts `at` seconds after START. `uptime` is the node uptime in its UPID."""
     start = START + at
     upid = f"UPID:{node}:00000001:{uptime * 100:08X}:{start:08X}:{type_}:{id_}:{user}:"
     fields = {"upid": upid, "node": node, "type": type_, "id": str(id_), "user": user}
@@ -39,7 +39,7 @@ def set_boot_time(at, node="pve1"):
 
 
 def record_requests(monkeypatch):
-    """Return a list that receives the URL of each request."""
+    """Start recording requests. Return the list to which each request's URL is appended."""
     urls, send = [], Replay.send
 
     def record_and_send(replay, request, **options):
@@ -60,7 +60,7 @@ def call_on_healthy_cluster(monkeypatch):
 
 @pytest.fixture
 def fetch_timeline(call_on_healthy_cluster):
-    """Return the timeline's lines since START. Guests have been up for a month."""
+    """Provide a function that calls a tool and returns the text of each event since START."""
 
     def timeline_lines(*overrides, **arguments):
         guests = ("qemu/100", "qemu/300", "qemu/400", "lxc/402")

@@ -1,4 +1,4 @@
-"""Test on which node a machine is taken to have been at a time in the past."""
+"""Test how the task history is used to determine which node hosted a machine in the past."""
 
 import pytest
 
@@ -18,9 +18,10 @@ def build_task(task_type, node, start, end=None, status="OK"):
 
 
 def locate_machine_at_sample_times(tasks, node, known_since=None, **fields):
-    """Return the machine's node at each of SAMPLE_TIMES, with "?" for unknown.
+    """Return one letter for each of SAMPLE_TIMES: the machine's node, or "?" if that is unknown.
 
-    `known_since` has the start of each node's task history. A missing node's is unavailable.
+    `known_since` maps each node to the time at which its task history begins. For a node that is
+    not in `known_since`, the task history is unavailable.
     """
     indexes = {
         name: NodeTaskIndex({"100": [t for t in tasks if t.node == name]}, since)

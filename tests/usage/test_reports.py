@@ -1,4 +1,4 @@
-"""Test the lists with a period, on the virtual clock."""
+"""Test the usage and peaks that the lists report when called with `since` and `until`."""
 
 from statistics import fmean
 from urllib.parse import parse_qsl
@@ -69,7 +69,7 @@ def add_migration(vm_id, source, target, time):
 
 @pytest.fixture
 def call_list(monkeypatch):
-    """Call a tool on the healthy cluster. `call_list.paths` collects the requested paths."""
+    """Provide a function that calls a tool. Its `paths` attribute collects the requested paths."""
 
     def call(tool, *overrides, **arguments):
         return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
@@ -185,6 +185,7 @@ def test_a_call_without_a_period_requests_no_usage(call_list):
 def test_a_short_peak_is_found_at_every_rrd_resolution(
     call_list, version, since, timeframe, resolution
 ):
+    """The finest available timeframe must be used. Steps above a minute also need the maxima."""
     start = LAST_HOUR - (30 * MINUTE if since == "1h" else 10 * HOUR)
     spike = Episode(start, start + 6 * MINUTE, {"cpu": 0.9})
     queries = [f"timeframe={timeframe}", f"timeframe={timeframe}&cf=MAX"]

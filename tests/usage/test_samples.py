@@ -1,4 +1,4 @@
-"""Test the reduction of RRD rows to averages and peaks, and the detection of a node's peaks."""
+"""Test how averages and peaks are computed from RRD rows, and how a node's peaks are detected."""
 
 import pytest
 
@@ -15,7 +15,10 @@ RECORDED_RESPONSES = [
 
 
 def build_minute_rows(*values, field="cpu", **fixed):
-    """Return one row per minute. "off" stands for a stopped guest, and None for no data."""
+    """Return an RRD row for each value, one minute apart.
+
+    The value "off" means that the guest was stopped. None means that the row has no data.
+    """
     rows = []
     for minute, value in enumerate(values, 1):
         row = {} if value is None else {"maxcpu": 4}
