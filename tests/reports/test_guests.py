@@ -98,7 +98,7 @@ SCENARIOS = [
         status="running",
     ),
     build_list_machines_scenario(
-        "two have the address, a pod has it, and one is called so",
+        "an address belongs to two VMs and a pod, and is the name of another VM",
         set_guest_agent_data(100, [ETHERNET]),
         set_guest_agent_data(112, [ETHERNET]),
         set_response(INTERFACES_PATH.format("pve2", 300), {"result": KUBERNETES_INTERFACES}),
@@ -106,7 +106,7 @@ SCENARIOS = [
         name="10.0.0.12",
     ),
     build_list_machines_scenario(
-        "no guest tells the address, but it is in a configuration",
+        "no guest reports the address, but a configuration contains it",
         set_response(INTERFACES_PATH.format("pve1", 100), None, 403, NO_VM_MONITOR),
         set_response(
             "/nodes/pve1/lxc/201/config", {"net0": "name=eth0,ip=10.0.0.13/24,gw=10.0.0.1"}
@@ -114,15 +114,15 @@ SCENARIOS = [
         name="10.0.0.13",
     ),
     build_list_machines_scenario(
-        "a switch shows a MAC address",
+        "a MAC address in the notation of a network switch",
         set_response(
             "/nodes/pve1/qemu/106/config", {"net0": "virtio=BC:24:11:00:00:6A,bridge=vmbr0"}
         ),
         name="bc24.1100.006a",
     ),
-    build_list_machines_scenario("an address that nobody has", name="10.0.0.1"),
+    build_list_machines_scenario("no machine has the address", name="10.0.0.1"),
     build_list_machines_scenario(
-        "full: a disk that was grown, inside too, and one that never was",
+        "two file systems are full, and the disk of one was recently resized",
         set_vm_disks("qemu/100", "local"),
         set_vm_disks("qemu/112", "local"),
         add_task(RESIZE_TASK, []),

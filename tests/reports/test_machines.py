@@ -74,14 +74,14 @@ add_scenario("", status="paused", node="PVE2.example.com")
 add_scenario("", node="pve4")
 NO_RESOURCES = set_response("/cluster/resources", None, 500)
 GUEST_LIST_PATHS = [f"/nodes/pve{n}/{kind}" for n in (1, 2, 3) for kind in ("qemu", "lxc")]
-add_scenario("the cluster's own list fails", NO_RESOURCES)
+add_scenario("the request for /cluster/resources fails", NO_RESOURCES)
 add_scenario(
-    "all lists fail",
+    "all requests for machine lists fail",
     NO_RESOURCES,
     *(set_response(path, None, 500, "got timeout") for path in GUEST_LIST_PATHS),
 )
 add_scenario(
-    "guests tell",
+    "guest agents report addresses and file systems",
     set_guest_agent_data(
         100,
         [*DOCKER_INTERFACES, ETHERNET],
@@ -109,7 +109,7 @@ add_scenario(
     status="running",
 )
 add_scenario(
-    "agents are off",
+    "the guest agents are not running",
     fail_all_guest_agents("QEMU guest agent is not running", 3),
     status="running",
 )
@@ -118,7 +118,8 @@ for privilege in ("GuestAgent.Audit", "Monitor"):
         privilege, fail_all_guest_agents(PERMISSION_ERROR.format(privilege), 0, 403), name="web"
     )
 add_scenario(
-    "some have to wait",  # VM 100 as recorded in vm-stop; containers report strings
+    "some machines wait for CPU, disk or memory",
+    # The values of VM 100 are from the vm-stop recording. Containers report strings.
     set_row("/nodes/pve1/qemu", "vmid", 100, pressurecpusome=55.56, pressurecpufull=54.51),
     set_row("/nodes/pve1/lxc", "vmid", 200, pressureiosome="92.10", pressurememorysome="31.07"),
     set_row("/nodes/pve1/qemu", "vmid", 112, pressureiosome=24.99),
@@ -127,7 +128,7 @@ add_scenario(
     status="running",
 )
 add_scenario(
-    "a pool in a pool",
+    "a nested pool",
     set_resource("qemu/100", pool="lab/web"),
     set_resource("lxc/200", pool="Lab"),
     set_resource("qemu/300", pool="labor"),
@@ -139,7 +140,12 @@ ORPHANED_MACHINES = [
 ]
 add_scenario("a node was renamed", *ORPHANED_MACHINES, status="unknown")
 CT_220_IN_HA_RECOVERY = set_resource("lxc/220", hastate="recovery")
-add_scenario("HA manages one of them", *ORPHANED_MACHINES, CT_220_IN_HA_RECOVERY, status="unknown")
+add_scenario(
+    "a node was renamed, and HA manages one of its machines",
+    *ORPHANED_MACHINES,
+    CT_220_IN_HA_RECOVERY,
+    status="unknown",
+)
 SCENARIOS["9.2/lists"].append(
     healthy_scenario(
         "", "start_machine", *ORPHANED_MACHINES, CT_220_IN_HA_RECOVERY, vm_id=220, node="pve1"
@@ -173,7 +179,7 @@ OPEN_CONSOLE = set_row(
     "/cluster/tasks", "upid", "2", type="vncproxy", node="pve3", id="400", starttime=NOW - 60
 )
 add_scenario(
-    "HA migrates, and tasks run",
+    "the HA shutdown policy is migrate, and a backup is running",
     EQUAL_VOTES,
     set_ha_options(shutdown_policy="migrate"),
     RUNNING_BACKUP,
@@ -182,19 +188,19 @@ add_scenario(
     status="running",
 )
 add_scenario(
-    "the QDevice is lost",
+    "the QDevice is unreachable",
     use_health_recording("qdevice", "the QNetd host"),
     TWO_VOTERS,
     set_ha_options(),
     node="pve2",
 )
 add_scenario(
-    "no right to see votes",
+    "the token may not see the corosync votes",
     set_response("/cluster/config/nodes", None, 403, "Permission check failed (/, Sys.Audit)"),
     node="pve2",
 )
 add_scenario(
-    "pve2 is offline, so its tasks do not run any more",
+    "pve2 is offline, so its tasks are no longer running",
     EQUAL_VOTES,
     set_ha_options(),
     set_row("/nodes", "node", "pve2", status="offline"),
@@ -237,12 +243,40 @@ def copy_with_tag_on_vm_401(recorded: Row) -> Row:
 
 
 UNKNOWN_NAME_SCENARIOS = [
-    Scenario("a name that is not known any more", NODE_DIES, TOOL, {"name": "app2"}, 320),
-    Scenario("one that is known", NODE_DIES, TOOL, {"name": "app"}, 320),
-    Scenario("an id, which no other machine has", NODE_DIES, TOOL, {"name": "400"}, 320),
-    Scenario("a tag", NODE_DIES, TOOL, {"tag": "prod"}, 320),
-    Scenario("a tag on another node", NODE_DIES, TOOL, {"tag": "prod", "node": "pve1"}, 320),
-    Scenario("a tag that is known", copy_with_tag_on_vm_401(NODE_DIES), TOOL, {"tag": "prod"}, 320),
+    Scenario(
+        "the name belongs to a machine whose name is no longer available",
+        NODE_DIES,
+        TOOL,
+        {"name": "app2"},
+        320,
+    ),
+    Scenario(
+        "the name matches a machine whose name is available", NODE_DIES, TOOL, {"name": "app"}, 320
+    ),
+    Scenario(
+        "the filter is a VMID, so no other machine can match", NODE_DIES, TOOL, {"name": "400"}, 320
+    ),
+    Scenario(
+        "a tag filter, while the tags of some machines are unavailable",
+        NODE_DIES,
+        TOOL,
+        {"tag": "prod"},
+        320,
+    ),
+    Scenario(
+        "a tag filter that is limited to an online node",
+        NODE_DIES,
+        TOOL,
+        {"tag": "prod", "node": "pve1"},
+        320,
+    ),
+    Scenario(
+        "a tag filter that matches a machine on the offline node",
+        copy_with_tag_on_vm_401(NODE_DIES),
+        TOOL,
+        {"tag": "prod"},
+        320,
+    ),
 ]
 
 
@@ -261,7 +295,7 @@ def test_a_filtered_list_names_machines_with_unknown_data_that_might_also_match(
     "scenario",
     [
         healthy_scenario(
-            "a console is open, and another node makes a backup",
+            "a console is open, and a backup is running on another node",
             TOOL,
             OPEN_CONSOLE,
             BACKUP_ON_PVE1,

@@ -107,25 +107,25 @@ SCENARIOS = [
         update_vm_row(700, status="running"),
     ),
     build_short_list_scenario(
-        "a backup holds one lock, and nothing the other",
+        "a backup holds one lock, and another lock is stale",
         use_recorded_machines(705, 706),
         update_vm_row(705, lock="backup"),
         update_vm_row(706, lock="snapshot"),
         set_response(CLUSTER_TASKS_PATH, [build_running_task_row("")]),
     ),
     build_short_list_scenario(
-        "another machine is cloned to it",
+        "the VM is the target of a running clone",
         use_recorded_machines(706),
         update_vm_row(706, lock="clone"),
         set_response(CLUSTER_TASKS_PATH, [build_running_task_row("700", type="qmclone")]),
     ),
     build_short_list_scenario(
-        "one of its snapshots is not complete",
+        "a snapshot is incomplete",
         use_recorded_machines(706),
         set_row("/nodes/pve1/qemu/706/snapshot", "name", "later", snapstate="prepare"),
     ),
     build_short_list_scenario(
-        "that snapshot is being made",
+        "a snapshot is being created",
         use_recorded_machines(706),
         update_vm_row(706, lock="snapshot"),
         set_response(CLUSTER_TASKS_PATH, [build_running_task_row("706", type="qmsnapshot")]),
@@ -138,40 +138,45 @@ SCENARIOS = [
         name="201",
     ),
     build_short_list_scenario(
-        "a VM that hibernates is locked",
+        "a hibernated VM is locked",
         use_recorded_machines(706),
         update_vm_row(706, lock="suspended"),
     ),
     build_short_list_scenario(
-        "no right to see tasks",
+        "the token may not see tasks",
         use_recorded_machines(706),
         update_vm_row(706, lock="backup"),
         set_response(CLUSTER_TASKS_PATH, []),
     ),
     build_short_list_scenario(
-        "it froze a moment ago, and the cluster does not know yet",
+        "the VM has an I/O error that /cluster/resources does not show yet",
         set_response("/nodes/pve1/qemu/100/status/current", IO_ERROR_STATUS),
         name="web",
     ),
     build_short_list_scenario(
-        "HA has started it twice", add_ha_start(5), add_ha_start(1), name="app"
+        "HA has started the VM twice", add_ha_start(5), add_ha_start(1), name="app"
     ),
     build_short_list_scenario(
-        "it runs, but is sought among others", add_ha_start(5), name="400", status="stopped"
+        "the VM is running, but the filter selects stopped machines",
+        add_ha_start(5),
+        name="400",
+        status="stopped",
     ),
-    build_short_list_scenario("it was destroyed", destroy_vm_100, name="100"),
+    build_short_list_scenario("the VM was destroyed", destroy_vm_100, name="100"),
     build_short_list_scenario(
-        "a new node had another VM with its id", *add_pve3_join_tasks(105), name="105"
+        "a node had another VM with the same ID before it joined the cluster",
+        *add_pve3_join_tasks(105),
+        name="105",
     ),
     build_short_list_scenario(
-        "ZFS's cache takes memory that it needs",
+        "the ZFS cache uses memory that the stopped VM needs",
         set_resource("storage/pve1/local", plugintype="zfspool"),
         set_row("/nodes", "node", "pve1", mem=23 << 30),
         update_vm_row(105, maxmem=4 << 30),
         name="105",
     ),
     build_short_list_scenario(
-        "it could not be moved today, nor two days ago",
+        "migrations of the VM failed today and two days ago",
         add_failed_migration(
             "qmigrate", 10, "can't migrate local disk 'local:100/vm-100-disk-0.raw'"
         ),

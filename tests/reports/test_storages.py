@@ -45,20 +45,22 @@ HDD_PARTITION_PATH = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as th
 NFS = {"type": "nfs", "content": "images", "shared": 1}
 SCENARIOS["9.2/lists"] = [
     healthy_scenario(
-        "the cluster's own list fails", TOOL, set_response("/cluster/resources", None, 500)
+        "the request for /cluster/resources fails",
+        TOOL,
+        set_response("/cluster/resources", None, 500),
     ),
     healthy_scenario(
-        "one is for other nodes, another is dead on pve1",
+        "one storage is disabled on pve1, and another is inactive there",
         TOOL,
         set_row("/nodes/pve1/storage", "storage", "local", enabled=0, active=0),
         set_row("/nodes/pve1/storage", "storage", "nfs", **NFS, active=0),
         set_row("/nodes/pve2/storage", "storage", "nfs", **NFS, active=1, total=4 << 40),
     ),
     healthy_scenario(
-        "its disks are well", TOOL, use_health_recording("disks", "healthy (all real")
+        "the disks are healthy", TOOL, use_health_recording("disks", "healthy (all real")
     ),
     healthy_scenario(
-        "two of its disks fail, one is worn",
+        "two disks are failing, and one is worn out",
         TOOL,
         use_health_recording("disks", "played"),
         use_health_recording("lvmthin", "healthy, empty"),
@@ -69,12 +71,12 @@ SCENARIOS["9.2/lists"] = [
         ),
     ),
     healthy_scenario(
-        "what smartctl says of SAS disks, and where it cannot look",
+        "SMART results of SAS disks, and disks without SMART data",
         TOOL,
         set_five_ssds(SMART_RESULTS),
     ),
     healthy_scenario(
-        "SSDs whose wear counts up: new, used, at its end, never counted",
+        "SSDs with an inverted wear value: new, used, worn out and unreported",
         TOOL,
         set_five_ssds(SSDS_WITH_INVERTED_WEAROUT),
     ),
