@@ -16,7 +16,10 @@ def test_a_lock_without_a_running_task_is_stale_if_its_type_requires_a_task(lock
     task = Task("UPID:pve1:1", "qmstart", "OK", 1, 2, "pve1", "100", "root@pam")
     (result,) = fetch_machines_with_tasks(reader, [machine], TaskHistory([task]))
     assert result.lock_without_task == (lock in ("backup", "snapshot"))
-    fetch_machines_with_tasks(
-        reader, [machine], TaskHistory([])
-    )  # the token may lack permission to see tasks
-    assert not machine.lock_without_task
+
+
+def test_a_lock_is_not_called_stale_if_the_token_sees_no_tasks() -> None:
+    machine = Machine(vm_id=200, node="pve1", type="lxc", status="stopped", lock="backup")
+    reader = build_stub_reader({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
+    (result,) = fetch_machines_with_tasks(reader, [machine], TaskHistory([]))
+    assert not result.lock_without_task

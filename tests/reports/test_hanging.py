@@ -13,10 +13,9 @@ from tests.support.cluster import Cluster
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import Override, set_resource, set_response, set_row, set_vm_disks
 from tests.support.replay import Replay, Row
-from tests.support.scenarios import Scenario, healthy_recording
+from tests.support.scenarios import NOW, Scenario, healthy_recording
 from tests.support.transcripts import run_scenario
 
-RECORDED_AT = 1795699800  # when the healthy cluster was recorded
 HANGING_RESPONSE = {"status": 200, "hangs": True}
 # Each list's deadline in seconds. Every request started after it gets one more second.
 DEADLINES = {"get_overview": 10, "get_all_machines": 10, "get_all_storage": 31}
@@ -28,8 +27,8 @@ DETAIL_PATH, DETAIL_DEADLINE = (
 
 
 def build_task_row(kind: str, vm_id: int, status: str, ago: int) -> Row:
-    upid = f"UPID:pve1:0000C350:0A0B0C0D:{RECORDED_AT - ago:08X}:{kind}:{vm_id}:root@pam:"
-    times = {"starttime": RECORDED_AT - ago, "endtime": RECORDED_AT - ago + 2}
+    upid = f"UPID:pve1:0000C350:0A0B0C0D:{NOW - ago:08X}:{kind}:{vm_id}:root@pam:"
+    times = {"starttime": NOW - ago, "endtime": NOW - ago + 2}
     fields = {"type": kind, "id": str(vm_id), "node": "pve1", "user": "root@pam"}
     return {"upid": upid, "status": status} | fields | times
 

@@ -123,7 +123,7 @@ def test_separate_zfs_pools_with_equal_free_space_are_not_shown_as_sharing_it(
         add_local_storage("right", "zfspool", 0, 400),
         set_zfs_datasets(left="tank1", right="tank2"),
     )
-    assert "shares its free space" not in text
+    assert "on the same ZFS pool" not in text
 
 
 @pytest.mark.parametrize(
