@@ -420,7 +420,8 @@ SCENARIOS = {
         ),
         build_slow_vm_scenario(
             "the other VM has just restarted, which reset its counters",
-            *(*DISKS_ON_NAS, set_disk_rates(vm100=3, vm300=-180)),
+            *DISKS_ON_NAS,
+            set_disk_rates(vm100=3, vm300=-180),
         ),
         build_slow_vm_scenario(
             "the storage is local, and only a backup is using it",

@@ -97,7 +97,9 @@ SCENARIOS = [
     ),
     infrastructure_scenario(
         "the storage with the most free space is inactive on this node",
-        *(WEEK_OF_GROWTH, add_tank_storage(99), add_disks_on_tank("500G", "2T")),
+        WEEK_OF_GROWTH,
+        add_tank_storage(99),
+        add_disks_on_tank("500G", "2T"),
         set_row("/nodes/pve1/storage", "storage", "nas", **NAS, active=0),
         set_row(
             "/nodes/pve2/storage", "storage", "nas", **NAS, active=1, total=9 << 40, avail=8 << 40

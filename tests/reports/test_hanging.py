@@ -20,10 +20,8 @@ HANGING_RESPONSE = {"status": 200, "hangs": True}
 # Each list's deadline in seconds. Every request started after it gets one more second.
 DEADLINES = {"get_overview": 10, "get_all_machines": 10, "get_all_storage": 31}
 GRACE_SECONDS = 3
-DETAIL_PATH, DETAIL_DEADLINE = (
-    re.compile(r"/\d+/|/UPID|rrddata"),
-    6,
-)  # requests about a single machine, task or storage
+DETAIL_PATH = re.compile(r"/\d+/|/UPID|rrddata")  # a single machine, task or storage
+DETAIL_DEADLINE = 6
 
 
 def build_task_row(kind: str, vm_id: int, status: str, ago: int) -> Row:

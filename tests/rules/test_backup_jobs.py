@@ -5,35 +5,26 @@ from urllib.parse import parse_qsl
 
 from src.transport.api import Api
 from tests.support.backup_nights import (
+    GOOD_BACKUPS,
     JOB_START_LINE,
     LAST_NIGHT,
     MORNING,
-    NIGHTLY_JOB,
-    PREVIOUS_BACKUPS,
     PREVIOUS_NIGHT,
     PVE1_MACHINES,
     PVE2_BACKUP,
     STORAGE_DOWN,
     add_failed_backup,
     backup_scenario,
+    morning_scenario,
 )
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override
 from tests.support.replay import Replay
-from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 from tests.support.transcripts import assert_golden, run_scenario
 
 OFFSITE_OPTIONS = "--all 1 --storage offsite"
-GOOD_BACKUPS = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
 BEFORE_DST_END = 1792888200  # 2026-10-25 00:30 UTC, 30 minutes before European clocks go back
-
-
 BEFORE_DST_START = 1774745700  # 2026-03-29 00:55 UTC, 5 minutes before they go forward
-
-
-def build_morning_scenario(title: str, *overrides: Override) -> Scenario:
-    return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
 
 
 def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
@@ -46,15 +37,13 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
     )
     first = add_backup_job(LAST_NIGHT, vmid="100,101", id="dbs")
     second = add_backup_job(LAST_NIGHT + HOUR, vmid="101,200", id="web", schedule="22:00")
-    ids, others = "100 101 --storage nas", "101 200 --storage nas"
+    first_options, second_options = "100 101 --storage nas", "101 200 --storage nas"
     scenarios = [
-        build_morning_scenario(
+        morning_scenario(
             "the later of two jobs failed, and db was backed up manually to the other storage",
-            *(
-                offsite,
-                *GOOD_BACKUPS,
-                add_backup_task(PREVIOUS_NIGHT + HOUR, *PVE1_MACHINES, options=OFFSITE_OPTIONS),
-            ),
+            offsite,
+            *GOOD_BACKUPS,
+            add_backup_task(PREVIOUS_NIGHT + HOUR, *PVE1_MACHINES, options=OFFSITE_OPTIONS),
             add_backup_task(
                 LAST_NIGHT + HOUR,
                 *PVE1_MACHINES,
@@ -67,9 +56,10 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
                 LAST_NIGHT + 9 * HOUR, 100, options="100 --storage nas --node pve1", id="100"
             ),
         ),
-        build_morning_scenario(
+        morning_scenario(
             "one job's storage has been unreachable for a week",
-            *(offsite, *GOOD_BACKUPS),
+            offsite,
+            *GOOD_BACKUPS,
             *(
                 add_failed_backup(
                     LAST_NIGHT + HOUR - n * DAY, STORAGE_DOWN.replace("nas", "offsite"), node=node
@@ -78,13 +68,11 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
                 for node in ("pve1", "pve2")
             ),
         ),
-        build_morning_scenario(
+        morning_scenario(
             "a monthly job failed for one machine",
-            *(
-                monthly,
-                *GOOD_BACKUPS,
-                *(add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(20, 0, -1)),
-            ),
+            monthly,
+            *GOOD_BACKUPS,
+            *(add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(20, 0, -1)),
             add_backup_task(
                 due + 5, *PVE1_MACHINES, options="--all 1 --storage archive", _101="got timeout"
             ),
@@ -93,9 +81,10 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
         backup_scenario(
             "two jobs share a storage and a machine, and one job failed for that machine",
             MORNING,
-            *(first, second),
-            add_backup_task(LAST_NIGHT, 100, 101, options=ids, _101="got timeout"),
-            add_backup_task(LAST_NIGHT + HOUR, 101, 200, options=others),
+            first,
+            second,
+            add_backup_task(LAST_NIGHT, 100, 101, options=first_options, _101="got timeout"),
+            add_backup_task(LAST_NIGHT + HOUR, 101, 200, options=second_options),
         ),
         backup_scenario(
             "the job's storage was changed",
@@ -166,7 +155,7 @@ def test_the_number_of_fetched_backup_logs_is_limited(monkeypatch: Patch) -> Non
         add_backup_task(LAST_NIGHT - n * HOUR - 600, 102, options="102 --storage local")
         for n in range(400)
     )
-    result, _ = run_scenario(build_morning_scenario("", *nights, *hours, PVE2_BACKUP), monkeypatch)
+    result, _ = run_scenario(morning_scenario("", *nights, *hours, PVE2_BACKUP), monkeypatch)
     assert "VM 100 (db)" in result.text
     assert 0 < len(paths) <= 32
 

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from src.tasks.task import Task, parse_task
 from src.tasks.vzdump_log import parse_backup_log
 from tests.support.backup_nights import (
+    GOOD_BACKUPS,
     JOB_START_LINE,
     LAST_NIGHT,
     MORNING,
@@ -24,6 +25,7 @@ from tests.support.backup_nights import (
     backup_log_path,
     backup_scenario,
     build_backup_recording,
+    morning_scenario,
     set_raw_response,
 )
 from tests.support.mcp_client import Patch, call_tool
@@ -104,9 +106,7 @@ def test_recorded_backup_results_are_reported(monkeypatch: Patch) -> None:
     )
 
 
-def build_recorded_cluster_scenario(
-    title: str, name: str, *overrides: Override, machine_after_backup: int = 60
-) -> Scenario:
+def build_recorded_cluster_scenario(title: str, name: str) -> Scenario:
     """Return a scenario for the named recording, with each backup job scheduled once a day."""
     recorded: Row = {"before": {}}
     use_health_recording("dead-job")(
@@ -124,9 +124,7 @@ def build_recorded_cluster_scenario(
     for entry in recorded["before"]["/cluster/backup"]["data"]:
         runs = [{"timestamp": entry["next-run"] + n * DAY} for n in range(-15, 5)]
         set_response(SCHEDULE_PATH.format(entry["schedule"]), runs)(recorded)
-    for override in overrides:
-        override(recorded)
-    return Scenario(title, recorded, "list_infrastructure", {}, machine_after_backup)
+    return Scenario(title, recorded, "list_infrastructure", {}, at=60)
 
 
 def test_each_backup_job_is_evaluated_separately(monkeypatch: Patch) -> None:
@@ -175,20 +173,15 @@ LOCK_TIMEOUT_LOG = (
 
 def build_nightly_job_scenarios() -> list[Scenario]:
     """Return scenarios with different outcomes of a nightly backup job that was due at 20:00."""
-
-    def morning(title: str, *overrides: Override) -> Scenario:
-        return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
-
     mail = "INFO: Backup job finished successfully", f"ERROR: {MAIL_ERROR}", "TASK OK"
-    good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     return [
-        morning(
+        morning_scenario(
             "the backups succeeded, but the notification mail failed",
             *PREVIOUS_BACKUPS,
             add_backup_task(LAST_NIGHT, *PVE1_MACHINES, end=mail),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "two containers ran out of backup space, and a third has an unreadable file",
             *PREVIOUS_BACKUPS,
             add_backup_task(
@@ -196,7 +189,7 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             ),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "a hook script failed after all machines were backed up",
             *PREVIOUS_BACKUPS,
             add_backup_task(
@@ -204,15 +197,13 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             ),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "pruning fails for db, and protecting the backup fails for files",
-            *(
-                *PREVIOUS_BACKUPS,
-                add_backup_task(
-                    LAST_NIGHT, *PVE1_MACHINES, _100=PRUNE_ERROR_LOG, _101=PROTECT_ERROR_LOG
-                ),
-                PVE2_BACKUP,
+            *PREVIOUS_BACKUPS,
+            add_backup_task(
+                LAST_NIGHT, *PVE1_MACHINES, _100=PRUNE_ERROR_LOG, _101=PROTECT_ERROR_LOG
             ),
+            PVE2_BACKUP,
         ),
         backup_scenario(
             "a hook script failed after the only backup of a job",
@@ -222,53 +213,51 @@ def build_nightly_job_scenarios() -> list[Scenario]:
                 LAST_NIGHT, 100, options="100 --storage nas", id="100", _100=COPY_ERROR_LOG
             ),
         ),
-        morning(
+        morning_scenario(
             "a hook failed without output, before db's backup and after files' backup",
-            *(
-                *PREVIOUS_BACKUPS,
-                add_backup_task(
-                    LAST_NIGHT,
-                    *PVE1_MACHINES,
-                    _100=SILENT_HOOK_ERROR.format("start"),
-                    _101=SILENT_HOOK_ERROR.format("end"),
-                ),
+            *PREVIOUS_BACKUPS,
+            add_backup_task(
+                LAST_NIGHT,
+                *PVE1_MACHINES,
+                _100=SILENT_HOOK_ERROR.format("start"),
+                _101=SILENT_HOOK_ERROR.format("end"),
             ),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "the storage was unreachable",
             *PREVIOUS_BACKUPS,
             add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "the storage was unreachable, and db has been cloned since",
-            *(
-                *PREVIOUS_BACKUPS,
-                add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
-                PVE2_BACKUP,
-                add_vm_100_task("qmclone"),
-            ),
+            *PREVIOUS_BACKUPS,
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            PVE2_BACKUP,
+            add_vm_100_task("qmclone"),
             set_row("/cluster/resources", "id", "qemu/103", **CLONE),
             set_row("/nodes/pve1/qemu", "id", "qemu/103", **CLONE),
         ),
-        morning(
+        morning_scenario(
             "the storage is not enabled on pve1",
-            *(
-                *PREVIOUS_BACKUPS,
-                add_failed_backup(LAST_NIGHT, "storage 'nas' is not available on node 'pve1'"),
-                PVE2_BACKUP,
-            ),
+            *PREVIOUS_BACKUPS,
+            add_failed_backup(LAST_NIGHT, "storage 'nas' is not available on node 'pve1'"),
+            PVE2_BACKUP,
             set_response("/nodes/pve2/storage", [NAS]),
         ),
-        morning(
+        morning_scenario(
             "the storage was unreachable, and is active again",
-            *(*PREVIOUS_BACKUPS, add_failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
+            *PREVIOUS_BACKUPS,
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            PVE2_BACKUP,
             *(set_response(f"/nodes/{node}/storage", [NAS]) for node in ("pve1", "pve2")),
         ),
-        morning(
+        morning_scenario(
             "the storage is local to each node, and is inactive on pve1",
-            *(*PREVIOUS_BACKUPS, add_failed_backup(LAST_NIGHT, STORAGE_DOWN), PVE2_BACKUP),
+            *PREVIOUS_BACKUPS,
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            PVE2_BACKUP,
             set_response("/nodes/pve1/storage", [NAS | {"shared": 0, "active": 0}]),
             set_response("/nodes/pve2/storage", [NAS | {"shared": 0}]),
         ),
@@ -280,7 +269,7 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "the job timed out waiting for another backup",
             *PREVIOUS_BACKUPS,
             add_failed_backup(
@@ -288,7 +277,7 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             ),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "the power failed during the job's first machine",
             *PREVIOUS_BACKUPS,
             add_failed_backup(
@@ -299,41 +288,41 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             ),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "the job is still running on pve1",
             *PREVIOUS_BACKUPS,
             add_running_backup(LAST_NIGHT, 100, 101),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "the job has been running on pve1 for two nights",
             add_running_backup(PREVIOUS_NIGHT, 100, 101),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "pve2 was down when the job was due",
             *PREVIOUS_BACKUPS,
             add_backup_task(LAST_NIGHT, *PVE1_MACHINES),
         ),
-        morning(
+        morning_scenario(
             "the job waited three hours for another backup",
             *PREVIOUS_BACKUPS,
             add_backup_task(LAST_NIGHT, *PVE1_MACHINES, waited=3 * HOUR),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "CT 202 was created after the last run",
             add_backup_task(LAST_NIGHT, *PVE1_MACHINES[:-1]),
             PVE2_BACKUP,
         ),
-        morning("the job is new"),
-        morning(
+        morning_scenario("the job is new"),
+        morning_scenario(
             "db was on pve2 during the backup",
             *PREVIOUS_BACKUPS,
             add_backup_task(LAST_NIGHT, *PVE1_MACHINES[1:]),
             add_backup_task(LAST_NIGHT, 300, 100, node="pve2"),
         ),
-        morning(
+        morning_scenario(
             "a manual backup fixed a failure, and a manual backup of db to a USB stick failed",
             *PREVIOUS_BACKUPS,
             add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"),
@@ -347,9 +336,9 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             ),
             PVE2_BACKUP,
         ),
-        morning(
+        morning_scenario(
             "after a good job, two manual backups failed, one to an unreachable storage",
-            *good,
+            *GOOD_BACKUPS,
             add_failed_backup(MORNING - 2 * HOUR, STORAGE_DOWN.replace("nas", "usb")),
             add_backup_task(
                 MORNING - HOUR, 101, options="101 --storage nas", id="101", _101="no space"
@@ -359,7 +348,7 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             "the job's schedule was changed from 20:00 to 05:00",
             MORNING,
             add_backup_job(LAST_NIGHT + 9 * HOUR, all=1),
-            *good,
+            *GOOD_BACKUPS,
         ),
     ]
 
@@ -374,37 +363,35 @@ def hide_nas_from_token(recorded: Row) -> None:
 
 def build_incomplete_data_scenarios() -> list[Scenario]:
     """Return scenarios in which missing data must prevent backups from being called healthy."""
-    good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
-
-    def morning(title: str, *overrides: Override) -> Scenario:
-        return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
-
     return [
-        morning(
+        morning_scenario(
             "pve2 is offline, and HA has moved dns to pve1",
             *PREVIOUS_BACKUPS,
             add_backup_task(LAST_NIGHT, *PVE1_MACHINES),
             set_row("/nodes", "node", "pve2", status="offline", uptime=0),
             set_resource("qemu/300", node="pve1"),
         ),
-        morning(
+        morning_scenario(
             "the token may not list tasks",
             set_response("/access/permissions", {"/vms": {"VM.Audit": 1}}),
         ),
-        morning("the token may not see the backup storage", *good, hide_nas_from_token),
-        morning(
+        morning_scenario(
+            "the token may not see the backup storage", *GOOD_BACKUPS, hide_nas_from_token
+        ),
+        morning_scenario(
             "the request for a log times out",
-            *good,
+            *GOOD_BACKUPS,
             set_raw_response(backup_log_path(LAST_NIGHT), 200, data=[], seconds=20),
         ),
-        morning(
+        morning_scenario(
             "the request for the jobs fails",
-            *good,
+            *GOOD_BACKUPS,
             set_raw_response("/cluster/backup", 500, reason="got timeout"),
         ),
-        morning(
+        morning_scenario(
             "the schedule is unknown, and a machine without a good backup failed",
-            *(add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"), PVE2_BACKUP),
+            add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout"),
+            PVE2_BACKUP,
             set_raw_response(SCHEDULE_PATH.format("21:00"), 501, reason="Method not implemented"),
         ),
     ]
@@ -452,7 +439,6 @@ def build_typical_jobs_scenario() -> Scenario:
 
 def build_job_coverage_scenarios() -> list[Scenario]:
     """Return scenarios in which the backup jobs do not cover all machines or disks."""
-    good = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
     disks = [
         {"id": "101:scsi0", "included": 1, "name": "local:101/vm-101-disk-0.raw"},
         {"id": "101:scsi1", "included": 0, "name": "local:101/vm-101-disk-1.raw"},
@@ -472,11 +458,9 @@ def build_job_coverage_scenarios() -> list[Scenario]:
         backup_scenario(
             "a script backs up all machines except CT 202",
             MORNING,
-            *(
-                add_backup_task(LAST_NIGHT, *PVE1_MACHINES[:-1]),
-                PVE2_BACKUP,
-                use_health_recording("backup-jobs", "no jobs"),
-            ),
+            add_backup_task(LAST_NIGHT, *PVE1_MACHINES[:-1]),
+            PVE2_BACKUP,
+            use_health_recording("backup-jobs", "no jobs"),
         ),
         backup_scenario(
             "lab was restored as VM 902, and the job still has its old ID",
@@ -490,7 +474,7 @@ def build_job_coverage_scenarios() -> list[Scenario]:
             "disks are excluded",
             MORNING,
             add_backup_job(LAST_NIGHT, left_out=left_out, all=1),
-            *good,
+            *GOOD_BACKUPS,
         ),
     ]
 
@@ -674,8 +658,8 @@ def test_any_backup_log_can_be_parsed(lines: list[str], row: Row) -> None:
     finished = {
         vm_id for vm_id in PVE1_MACHINES if f"INFO: Finished Backup of VM {vm_id} ({{}}" in lines
     }
-    log_path = parse_backup_log(parse_task(row), [{"t": line} for line in lines])
-    for vm_id, result in log_path.results.items():
+    backup_log = parse_backup_log(parse_task(row), [{"t": line} for line in lines])
+    for vm_id, result in backup_log.results.items():
         assert result.error.isprintable()
         assert result.error or vm_id in finished
 

@@ -94,7 +94,9 @@ SCENARIOS = {
         infrastructure_scenario(
             "pve1 has lost contact with the other nodes",
             use_health_recording("no-quorum"),
-            *(set_row("/nodes", "node", "pve1", uptime=30 * DAY), PVE3_OFFLINE, NO_QUORUM),
+            set_row("/nodes", "node", "pve1", uptime=30 * DAY),
+            PVE3_OFFLINE,
+            NO_QUORUM,
             set_ha_daemon_state("lrm:pve1", LRM_DEAD),
         ),
         infrastructure_scenario("corosync is not running on pve1", stop_corosync),

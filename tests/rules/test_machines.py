@@ -23,7 +23,8 @@ SCENARIOS = {
         ),
         infrastructure_scenario(
             "the request for tasks fails",
-            *(set_resource("qemu/105", lock="snapshot"), set_resource("qemu/112", status="paused")),
+            set_resource("qemu/105", lock="snapshot"),
+            set_resource("qemu/112", status="paused"),
             set_response("/cluster/tasks", None, 500, "got timeout"),
         ),
     ],

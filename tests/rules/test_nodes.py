@@ -72,12 +72,10 @@ SCENARIOS = {
         infrastructure_scenario("pvestatd stopped five minutes ago", stop_pvestatd),
         infrastructure_scenario(
             "pvescheduler and pvestatd were stopped",
-            *(
-                use_health_recording("pvestatd-stopped"),
-                set_response("/cluster/tasks", []),
-                STANDALONE,
-                add_backup_storage("nas"),
-            ),
+            use_health_recording("pvestatd-stopped"),
+            set_response("/cluster/tasks", []),
+            STANDALONE,
+            add_backup_storage("nas"),
         ),
         infrastructure_scenario("the scheduler was stopped", stop_service("pvescheduler")),
     ],
@@ -85,7 +83,8 @@ SCENARIOS = {
         infrastructure_scenario("pve3 was reset", *PVE3_BOOTED),
         infrastructure_scenario(
             "pve3 was reset after a user's bulk shutdown",
-            *(*PVE3_BOOTED, add_finished_task("stopall", "", 12, "OK", "pve3")),
+            *PVE3_BOOTED,
+            add_finished_task("stopall", "", 12, "OK", "pve3"),
             set_row("/cluster/tasks", "type", "stopall", user="ops@pve"),
         ),
         infrastructure_scenario(

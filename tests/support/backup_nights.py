@@ -99,3 +99,9 @@ PREVIOUS_BACKUPS = (
 )
 PVE2_BACKUP = add_backup_task(LAST_NIGHT, 300, node="pve2")
 NIGHTLY_JOB = add_backup_job(LAST_NIGHT, all=1)
+GOOD_BACKUPS = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP)
+
+
+def morning_scenario(title: str, *overrides: Override) -> Scenario:
+    """Return a scenario that calls list_infrastructure on the morning after the nightly job."""
+    return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)

@@ -23,9 +23,11 @@ def build_task_row(kind, vm_id, began, ended=None, node="pve1", **fields):
     return task | {"status": "OK", "user": "root@pam"} | times | fields
 
 
-def build_history(recent=(), made=None, **lists):
+def build_history(recent=(), creation_times=None, **lists):
     return TaskHistory(
-        parse_tasks(list(recent)), {n: parse_task_index(r) for n, r in lists.items()}, made
+        parse_tasks(list(recent)),
+        {n: parse_task_index(r) for n, r in lists.items()},
+        creation_times,
     )
 
 
@@ -93,7 +95,9 @@ def test_a_backup_from_before_a_vm_id_was_reused_counts_only_for_a_restored_mach
 
 
 def test_a_clone_does_not_inherit_the_backups_of_a_restored_machine():
-    history = build_history(made={"100": 50.0}, pve1=[build_task_row("qmrestore", 100, 20)])
+    history = build_history(
+        creation_times={"100": 50.0}, pve1=[build_task_row("qmrestore", 100, 20)]
+    )
     assert not history.owns_backup(VM, "web", 10)
 
 

@@ -81,8 +81,13 @@ def test_a_spike_of_two_minutes_is_not_a_peak():
 
 
 def test_a_short_dip_does_not_split_a_peak():
-    rows = build_minute_rows(0.1, 0.9, 0.9, 0.5, 0.9, None, None, None, 0.9, 0.9, 0.9)
-    assert detect_peak_spans_in_minutes(rows) == [(1, 5), (8, 11)]
+    rows = build_minute_rows(0.1, 0.9, 0.9, 0.5, 0.9)
+    assert detect_peak_spans_in_minutes(rows) == [(1, 5)]
+
+
+def test_missing_rrd_data_splits_a_peak():
+    rows = build_minute_rows(0.9, 0.9, 0.9, None, None, None, 0.9, 0.9, 0.9)
+    assert detect_peak_spans_in_minutes(rows) == [(0, 3), (6, 9)]
 
 
 def test_a_moderate_half_hour_average_is_a_peak_only_if_far_above_the_usual_load():
