@@ -162,7 +162,7 @@ def test_the_number_of_fetched_backup_logs_is_limited(monkeypatch: Patch) -> Non
 
 def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> None:
     """The mock follows Proxmox, which lists only 100 scheduled runs from the requested start."""
-    due, get = LAST_NIGHT - 17 * DAY, Replay._get
+    due, get = LAST_NIGHT - 17 * DAY, Replay._look_up_get
 
     def list_runs(self: Replay, path: str) -> Any:
         if "schedule-analyze" not in path:
@@ -172,7 +172,7 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
         runs = [{"timestamp": first + n * 30 * DAY} for n in range(100)]
         return {"status": 200, "data": runs}, 0.0
 
-    monkeypatch.setattr(Replay, "_get", list_runs)
+    monkeypatch.setattr(Replay, "_look_up_get", list_runs)
     monkeypatch.setattr("tests.support.replay.IGNORED_PARAMS", ("limit", "since", "start-time"))
     monthly, good = (
         add_backup_job(due, 30 * DAY, all=1, schedule="monthly"),
