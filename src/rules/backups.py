@@ -137,7 +137,7 @@ def _summarize_outcomes(
         when = context.reader.times.when(*(outcome.last_good_time for outcome in group))
         text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
         others = _describe_outdated_counts(context, storage, outcomes, due)
-        text += f". Others: {others}." if others else "."
+        text += f"; {others}." if others else "."
         yield _build_outcome_finding(Severity.OK, text, group)
     for storage, group in never.items():
         names = join_truncated(outcome.machine.short for outcome in group)
