@@ -8,7 +8,7 @@ import pytest
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     Override,
-    response_for,
+    ensure_response,
     set_resource,
     set_response,
     set_row,
@@ -142,7 +142,7 @@ def add_shared_storage(storage: str) -> Override:
 
 def fill_node_memory(recorded: Row) -> None:
     set_row("/nodes", "node", "pve1", mem=22 << 30)(recorded)
-    response_for(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
+    ensure_response(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
 
 
 def build_slow_vm_scenario(title: str, *overrides: Override) -> Scenario:
@@ -214,7 +214,7 @@ def build_node_reboot_scenario(
 def remove_machines_from_pve3(recorded: Row) -> None:
     for path in ("/nodes/pve3/qemu", "/nodes/pve3/lxc"):
         set_response(path, [])(recorded)
-    resources = response_for(recorded, "/cluster/resources")
+    resources = ensure_response(recorded, "/cluster/resources")
     resources["data"] = [
         row for row in resources["data"] if row.get("node") != "pve3" or "vmid" not in row
     ]
@@ -222,7 +222,7 @@ def remove_machines_from_pve3(recorded: Row) -> None:
 
 def hide_storages_from_token(recorded: Row) -> None:
     set_response("/access/permissions", {"/": {"Sys.Audit": 1, "VM.Audit": 1}})(recorded)
-    resources = response_for(recorded, "/cluster/resources")
+    resources = ensure_response(recorded, "/cluster/resources")
     resources["data"] = [entry for entry in resources["data"] if entry["type"] != "storage"]
 
 

@@ -8,7 +8,7 @@ from src.inventory.stops import LastRun, StopWindow, fetch_stop_windows
 from src.models import Machine
 from src.tasks.task import Task
 from src.transport.endpoint import Endpoint
-from tests.support.random_values import QUICK
+from tests.support.random_values import HYPOTHESIS_SETTINGS
 from tests.support.replay import Row
 
 NOW = 1_798_034_700
@@ -49,7 +49,7 @@ class FakeRrd:
 
 
 @pytest.mark.parametrize("version", RRD_STEPS)
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(st.integers(0, 300 * DAY), st.integers(10 * MINUTE, 300 * DAY), st.booleans())
 def test_the_stop_time_is_accurate_to_one_rrd_step(
     version: str, ago: int, ran: int, backed_up: bool

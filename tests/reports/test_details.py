@@ -14,7 +14,7 @@ from src.rendering.response import MAX_RESPONSE_CHARS, render
 from src.reports.digest import describe_details
 from tests.support.overrides import (
     ETHERNET,
-    response_for,
+    ensure_response,
     set_guest_agent_data,
     set_response,
     set_vm_disks,
@@ -60,7 +60,7 @@ def test_a_list_with_details_shows_full_disks_old_snapshots_and_storages(monkeyp
 
 def test_details_that_time_out_are_not_reported_as_absent(monkeypatch):
     def hang(recorded):
-        response_for(recorded, "/nodes/pve1/qemu/101/snapshot")["hangs"] = True
+        ensure_response(recorded, "/nodes/pve1/qemu/101/snapshot")["hangs"] = True
 
     text = call_list_machines(monkeypatch, hang, details=True).text
     assert "Snapshots are unknown for 1 machine." in text

@@ -23,7 +23,7 @@ from tests.support.overrides import (
     set_vm_disks,
 )
 from tests.support.process import wait_for
-from tests.support.random_values import QUICK, TEXT
+from tests.support.random_values import HYPOTHESIS_SETTINGS, UNUSUAL_TEXT
 from tests.support.replay import Row
 from tests.support.scenarios import NOW, Scenario, healthy_scenario
 from tests.support.tasks import add_task
@@ -176,10 +176,12 @@ AGENT_ROWS = st.lists(
     | st.fixed_dictionaries(
         {},
         optional={
-            "name": TEXT,
-            "inet": AGENT_VALUES | TEXT,
-            "ip-addresses": st.lists(st.fixed_dictionaries({"ip-address": AGENT_VALUES | TEXT})),
-            "mountpoint": TEXT,
+            "name": UNUSUAL_TEXT,
+            "inet": AGENT_VALUES | UNUSUAL_TEXT,
+            "ip-addresses": st.lists(
+                st.fixed_dictionaries({"ip-address": AGENT_VALUES | UNUSUAL_TEXT})
+            ),
+            "mountpoint": UNUSUAL_TEXT,
             "used-bytes": AGENT_VALUES,
             "total-bytes": AGENT_VALUES,
         },
@@ -187,7 +189,7 @@ AGENT_ROWS = st.lists(
 )
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(AGENT_ROWS | AGENT_VALUES | st.fixed_dictionaries({"result": AGENT_ROWS | AGENT_VALUES}))
 def test_guest_agent_data_is_validated_and_truncated(response: Any) -> None:
     for address in parse_addresses(response):
@@ -198,7 +200,7 @@ def test_guest_agent_data_is_validated_and_truncated(response: Any) -> None:
         assert disk.total > 0
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(st.ip_addresses(network="10.0.0.0/8") | st.ip_addresses(network="2000::/3"))
 def test_an_ip_address_is_normalized_from_any_spelling(address: IPv4Address | IPv6Address) -> None:
     for spelling in (f"{address}", address.exploded.upper(), f"{address}%eth0/24"):

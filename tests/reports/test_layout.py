@@ -5,12 +5,14 @@ import pytest
 from src.models import Machine, Storage
 from src.rendering.rows import format_machine, format_storage
 from tests.support.cluster import GIB
-from tests.support.overrides import response_for, set_resource, set_response
+from tests.support.overrides import ensure_response, set_resource, set_response
 from tests.support.scenarios import NOW, healthy_scenario, infrastructure_scenario
-from tests.support.transcripts import HEALTHY, run_scenario
+from tests.support.transcripts import BASELINE_SCENARIOS, run_scenario
 
 
-@pytest.mark.parametrize("scenario", HEALTHY[1:-1], ids=lambda s: f"{s.tool} {s.arguments}")
+@pytest.mark.parametrize(
+    "scenario", BASELINE_SCENARIOS[1:-1], ids=lambda s: f"{s.tool} {s.arguments}"
+)
 def test_each_row_of_the_machine_table_has_as_many_columns_as_the_header(monkeypatch, scenario):
     table = run_scenario(scenario, monkeypatch)[0].text.split("\n\n")[1]
     _, header, *lines = table.splitlines()
@@ -33,9 +35,9 @@ def test_unknown_usage_is_not_shown_as_zero():
 
 def test_a_node_shows_zfs_cache_swap_and_io_wait_only_if_significant(monkeypatch):
     def under_pressure(recorded):
-        status = response_for(recorded, "/nodes/pve1/status")["data"]
+        status = ensure_response(recorded, "/nodes/pve1/status")["data"]
         status |= {"wait": 0.31, "swap": {"used": 4 * GIB, "total": 8 * GIB}}
-        response_for(recorded, "/nodes/pve2/status")["data"]["wait"] = 0.01
+        ensure_response(recorded, "/nodes/pve2/status")["data"]["wait"] = 0.01
 
     scenario = infrastructure_scenario(
         "",
@@ -53,7 +55,7 @@ def test_a_node_shows_zfs_cache_swap_and_io_wait_only_if_significant(monkeypatch
 
 
 def remove_all_machines(recorded):
-    resources = response_for(recorded, "/cluster/resources")
+    resources = ensure_response(recorded, "/cluster/resources")
     resources["data"] = [row for row in resources["data"] if "vmid" not in row]
     for path, response in recorded["before"].items():
         if path.endswith(("/qemu", "/lxc")):
@@ -85,7 +87,7 @@ def test_an_empty_list_names_a_privilege_that_may_be_missing(monkeypatch, permis
 
 def test_a_pool_filter_mentions_pool_audit_only_if_the_token_lacks_it(monkeypatch):
     def with_pool_audit(recorded):
-        response_for(recorded, "/access/permissions")["data"]["/pool"] = {"Pool.Audit": 1}
+        ensure_response(recorded, "/access/permissions")["data"]["/pool"] = {"Pool.Audit": 1}
 
     def text(*overrides):
         scenario = healthy_scenario("", "list_machines", *overrides, pool="lab")

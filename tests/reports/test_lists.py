@@ -7,7 +7,7 @@ from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Patch
 from tests.support.replay import load_recording
 from tests.support.scenarios import Scenario
-from tests.support.transcripts import HEALTHY, format_transcript_header, run_scenario
+from tests.support.transcripts import BASELINE_SCENARIOS, format_transcript_header, run_scenario
 
 NODE_DIES = load_recording("9.2/node-dies")
 DEGRADED_SCENARIOS = [
@@ -18,7 +18,7 @@ DEGRADED_SCENARIOS = [
 
 def test_the_full_text_of_each_list_matches_the_golden_file(monkeypatch: Patch) -> None:
     texts = []
-    for scenario in [*HEALTHY, *DEGRADED_SCENARIOS]:
+    for scenario in [*BASELINE_SCENARIOS, *DEGRADED_SCENARIOS]:
         answer, replay = run_scenario(scenario, monkeypatch)
         texts.append(
             "\n".join([*format_transcript_header(scenario, answer, replay), answer.text, ""])

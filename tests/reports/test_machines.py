@@ -21,14 +21,14 @@ from tests.support.overrides import (
     set_row,
     use_health_recording,
 )
-from tests.support.random_values import QUICK, TEXT
+from tests.support.random_values import HYPOTHESIS_SETTINGS, UNUSUAL_TEXT
 from tests.support.replay import Row, load_recording
-from tests.support.scenarios import NOW, Scenario, healthy_scenario, recorded_scenarios
+from tests.support.scenarios import NOW, Scenario, build_scenarios_by_recording, healthy_scenario
 from tests.support.tasks import HOUR
 from tests.support.transcripts import assert_golden, diff_from_baseline, run_scenario
 
 TOOL = "list_machines"
-SCENARIOS = recorded_scenarios(
+SCENARIOS = build_scenarios_by_recording(
     TOOL, "daemon-hung", "no-quorum", "9.2/lists", "9.2/lists-none", "9.2/node-dies"
 )
 
@@ -345,10 +345,12 @@ def test_reboot_impact_is_shown_only_if_all_running_machines_of_a_node_are_liste
 
 TEXT_FIELDS = ("name", "lock", "tags", "pool", "hastate", "qmpstatus")
 METRIC_FIELDS = ("cpu", "cpus", "mem", "maxmem", "disk", "maxdisk", "uptime", "pressureiosome")
-ANYTHING = st.none() | st.floats() | st.integers() | TEXT | st.sampled_from(["0.5", "U", "31"])
+ANYTHING = (
+    st.none() | st.floats() | st.integers() | UNUSUAL_TEXT | st.sampled_from(["0.5", "U", "31"])
+)
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(
     st.sampled_from(["qemu", "lxc"]),
     st.fixed_dictionaries({}, optional=dict.fromkeys((*TEXT_FIELDS, *METRIC_FIELDS), ANYTHING)),

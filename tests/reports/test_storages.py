@@ -11,11 +11,11 @@ from tests.support.cluster import Cluster, build_stub_reader
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import Override, set_response, set_row, use_health_recording
 from tests.support.replay import Row, load_recording
-from tests.support.scenarios import healthy_scenario, recorded_scenarios
+from tests.support.scenarios import build_scenarios_by_recording, healthy_scenario
 from tests.support.transcripts import assert_golden, run_scenario
 
 TOOL = "list_storage"
-SCENARIOS = recorded_scenarios(TOOL, "daemon-hung", "9.2/lists-none", "9.2/node-dies")
+SCENARIOS = build_scenarios_by_recording(TOOL, "daemon-hung", "9.2/lists-none", "9.2/node-dies")
 SCENARIOS["9.2/node-dies"] = SCENARIOS["9.2/node-dies"][:2]
 SMART_RESULTS = (
     {"health": "OK"},

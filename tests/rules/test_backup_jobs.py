@@ -8,11 +8,11 @@ from tests.support.backup_nights import (
     GOOD_BACKUPS,
     JOB_START_LINE,
     LAST_NIGHT,
-    MORNING,
     PREVIOUS_NIGHT,
     PVE1_MACHINES,
     PVE2_BACKUP,
-    STORAGE_DOWN,
+    STORAGE_DOWN_ERROR,
+    THIS_MORNING,
     add_failed_backup,
     backup_scenario,
     morning_scenario,
@@ -62,7 +62,9 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
             *GOOD_BACKUPS,
             *(
                 add_failed_backup(
-                    LAST_NIGHT + HOUR - n * DAY, STORAGE_DOWN.replace("nas", "offsite"), node=node
+                    LAST_NIGHT + HOUR - n * DAY,
+                    STORAGE_DOWN_ERROR.replace("nas", "offsite"),
+                    node=node,
                 )
                 for n in range(8)
                 for node in ("pve1", "pve2")
@@ -80,7 +82,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
         ),
         backup_scenario(
             "two jobs share a storage and a machine, and one job failed for that machine",
-            MORNING,
+            THIS_MORNING,
             first,
             second,
             add_backup_task(LAST_NIGHT, 100, 101, options=first_options, _101="got timeout"),
@@ -88,7 +90,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
         ),
         backup_scenario(
             "the job's storage was changed",
-            MORNING,
+            THIS_MORNING,
             add_backup_job(LAST_NIGHT, all=1, storage="new"),
             *GOOD_BACKUPS,
         ),
@@ -126,7 +128,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
         ),
         backup_scenario(
             "a backup failed after an earlier one had failed before logging its storage",
-            MORNING,
+            THIS_MORNING,
             add_backup_job(LAST_NIGHT, vmid="100"),
             add_failed_backup(LAST_NIGHT - 2 * HOUR, "got timeout", id="100"),
             add_backup_task(
@@ -179,7 +181,7 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
         add_backup_task(due, *PVE1_MACHINES),
     )
     result, _ = run_scenario(
-        backup_scenario("", MORNING, monthly, good, add_backup_task(due, 300, node="pve2")),
+        backup_scenario("", THIS_MORNING, monthly, good, add_backup_task(due, 300, node="pve2")),
         monkeypatch,
     )
     assert '7 of 7 machines were backed up to storage "nas" between 2026-11-30' in result.text

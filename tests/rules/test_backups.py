@@ -13,13 +13,13 @@ from tests.support.backup_nights import (
     GOOD_BACKUPS,
     JOB_START_LINE,
     LAST_NIGHT,
-    MORNING,
     NIGHTLY_JOB,
     PREVIOUS_BACKUPS,
     PREVIOUS_NIGHT,
     PVE1_MACHINES,
     PVE2_BACKUP,
-    STORAGE_DOWN,
+    STORAGE_DOWN_ERROR,
+    THIS_MORNING,
     add_failed_backup,
     add_running_backup,
     backup_log_path,
@@ -31,13 +31,13 @@ from tests.support.backup_nights import (
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import (
     Override,
-    response_for,
+    ensure_response,
     set_resource,
     set_response,
     set_row,
     use_health_recording,
 )
-from tests.support.random_values import QUICK, TEXT
+from tests.support.random_values import HYPOTHESIS_SETTINGS, UNUSUAL_TEXT
 from tests.support.replay import Row, load_recording
 from tests.support.scenarios import Scenario
 from tests.support.tasks import (
@@ -207,7 +207,7 @@ def build_nightly_job_scenarios() -> list[Scenario]:
         ),
         backup_scenario(
             "a hook script failed after the only backup of a job",
-            MORNING,
+            THIS_MORNING,
             add_backup_job(LAST_NIGHT, vmid="100"),
             add_backup_task(
                 LAST_NIGHT, 100, options="100 --storage nas", id="100", _100=COPY_ERROR_LOG
@@ -227,13 +227,13 @@ def build_nightly_job_scenarios() -> list[Scenario]:
         morning_scenario(
             "the storage was unreachable",
             *PREVIOUS_BACKUPS,
-            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR),
             PVE2_BACKUP,
         ),
         morning_scenario(
             "the storage was unreachable, and db has been cloned since",
             *PREVIOUS_BACKUPS,
-            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR),
             PVE2_BACKUP,
             add_vm_100_task("qmclone"),
             set_row("/cluster/resources", "id", "qemu/103", **CLONE),
@@ -249,14 +249,14 @@ def build_nightly_job_scenarios() -> list[Scenario]:
         morning_scenario(
             "the storage was unreachable, and is active again",
             *PREVIOUS_BACKUPS,
-            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR),
             PVE2_BACKUP,
             *(set_response(f"/nodes/{node}/storage", [NAS]) for node in ("pve1", "pve2")),
         ),
         morning_scenario(
             "the storage is local to each node, and is inactive on pve1",
             *PREVIOUS_BACKUPS,
-            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR),
             PVE2_BACKUP,
             set_response("/nodes/pve1/storage", [NAS | {"shared": 0, "active": 0}]),
             set_response("/nodes/pve2/storage", [NAS | {"shared": 0}]),
@@ -266,7 +266,7 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             LAST_NIGHT + 60,
             NIGHTLY_JOB,
             *PREVIOUS_BACKUPS,
-            add_failed_backup(LAST_NIGHT, STORAGE_DOWN),
+            add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR),
             PVE2_BACKUP,
         ),
         morning_scenario(
@@ -339,14 +339,14 @@ def build_nightly_job_scenarios() -> list[Scenario]:
         morning_scenario(
             "after a good job, two manual backups failed, one to an unreachable storage",
             *GOOD_BACKUPS,
-            add_failed_backup(MORNING - 2 * HOUR, STORAGE_DOWN.replace("nas", "usb")),
+            add_failed_backup(THIS_MORNING - 2 * HOUR, STORAGE_DOWN_ERROR.replace("nas", "usb")),
             add_backup_task(
-                MORNING - HOUR, 101, options="101 --storage nas", id="101", _101="no space"
+                THIS_MORNING - HOUR, 101, options="101 --storage nas", id="101", _101="no space"
             ),
         ),
         backup_scenario(
             "the job's schedule was changed from 20:00 to 05:00",
-            MORNING,
+            THIS_MORNING,
             add_backup_job(LAST_NIGHT + 9 * HOUR, all=1),
             *GOOD_BACKUPS,
         ),
@@ -355,7 +355,7 @@ def build_nightly_job_scenarios() -> list[Scenario]:
 
 def hide_nas_from_token(recorded: Row) -> None:
     """Hide the storage "nas" by giving the token permissions only on the storage "local"."""
-    permissions = response_for(recorded, "/access/permissions")["data"]
+    permissions = ensure_response(recorded, "/access/permissions")["data"]
     permissions["/storage/local"] = permissions.pop("/storage")
     resources = recorded["before"]["/cluster/resources"]
     resources["data"] = [entry for entry in resources["data"] if entry.get("storage") != "nas"]
@@ -453,18 +453,18 @@ def build_job_coverage_scenarios() -> list[Scenario]:
     return [
         build_typical_jobs_scenario(),
         backup_scenario(
-            "no jobs at all", MORNING, use_health_recording("backup-jobs", "no jobs at all")
+            "no jobs at all", THIS_MORNING, use_health_recording("backup-jobs", "no jobs at all")
         ),
         backup_scenario(
             "a script backs up all machines except CT 202",
-            MORNING,
+            THIS_MORNING,
             add_backup_task(LAST_NIGHT, *PVE1_MACHINES[:-1]),
             PVE2_BACKUP,
             use_health_recording("backup-jobs", "no jobs"),
         ),
         backup_scenario(
             "lab was restored as VM 902, and the job still has its old ID",
-            MORNING,
+            THIS_MORNING,
             add_backup_job(LAST_NIGHT, vmid="100,102", left_out=[gone]),
             add_backup_task(PREVIOUS_NIGHT, 100, 102),
             add_backup_task(LAST_NIGHT, 100, 102, _102="unable to find VM '102'"),
@@ -472,7 +472,7 @@ def build_job_coverage_scenarios() -> list[Scenario]:
         ),
         backup_scenario(
             "disks are excluded",
-            MORNING,
+            THIS_MORNING,
             add_backup_job(LAST_NIGHT, left_out=left_out, all=1),
             *GOOD_BACKUPS,
         ),
@@ -497,7 +497,7 @@ def test_a_disk_added_to_a_job_is_no_longer_reported_as_excluded(monkeypatch: Pa
     disk = {"id": "101:scsi1", "included": 0}
     left_out = [{"id": 101, "name": "files", "type": "qemu", "children": [disk]}]
     first, replay = run_scenario(
-        backup_scenario("", MORNING, add_backup_job(LAST_NIGHT, left_out=left_out, all=1)),
+        backup_scenario("", THIS_MORNING, add_backup_job(LAST_NIGHT, left_out=left_out, all=1)),
         monkeypatch,
     )
     assert "Backups exclude scsi1 of VM 101 (files)" in first.text
@@ -511,7 +511,7 @@ PVE2_OFFLINE = set_row("/nodes", "node", "pve2", status="offline", uptime=0)
 def add_vm_100_task(kind: str, node: str = "pve1") -> Override:
     """Add a task for VM 100, such as a restore or a migration, that ran two hours ago."""
     row = {"upid": f"UPID:{node}:{kind}:100:", "node": node, "type": kind, "id": "100"}
-    times = {"starttime": MORNING - 2 * HOUR, "endtime": MORNING - 2 * HOUR + 60}
+    times = {"starttime": THIS_MORNING - 2 * HOUR, "endtime": THIS_MORNING - 2 * HOUR + 60}
     return add_task(row | times | {"user": "root@pam", "status": "OK"}, [])
 
 
@@ -523,14 +523,17 @@ def build_machine_after_backup_scenario(
     `name` is the machine name that appears in the backup log.
     """
     recorded = build_backup_recording(
-        MORNING, add_backup_task(LAST_NIGHT, *PVE1_MACHINES, name=name), PVE2_BACKUP, *overrides
+        THIS_MORNING,
+        add_backup_task(LAST_NIGHT, *PVE1_MACHINES, name=name),
+        PVE2_BACKUP,
+        *overrides,
     )
     return Scenario(title, recorded, "list_machines", {"name": vm}, 0)
 
 
 def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch) -> None:
     failed = add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout", _201=NO_SPACE_LOG)
-    recorded = build_backup_recording(MORNING, *PREVIOUS_BACKUPS, failed)
+    recorded = build_backup_recording(THIS_MORNING, *PREVIOUS_BACKUPS, failed)
     evening = LAST_NIGHT + 23 * HOUR
     hours = (
         add_backup_task(evening - n * HOUR + 60, 100, 200, options="100 200")
@@ -540,23 +543,23 @@ def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch
     manual = add_backup_task(PREVIOUS_NIGHT, 101, options="101", id="101")
     others = (add_backup_task(LAST_NIGHT + n * HOUR, 100, options="100 102") for n in (1, 2))
     older = build_backup_recording(
-        MORNING, manual, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), *others
+        THIS_MORNING, manual, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), *others
     )
     left_out = build_recorded_backup_scenario("vm-running").recorded
     slow = build_backup_recording(
-        MORNING,
+        THIS_MORNING,
         *PREVIOUS_BACKUPS,
         set_raw_response(TASK_LIST_PATH.format("pve2"), 200, data=[], seconds=20),
     )
     pruned = build_backup_recording(
-        MORNING,
+        THIS_MORNING,
         add_backup_task(
             LAST_NIGHT, *PVE1_MACHINES, _100=f"{EFI_DISK_EXCLUDED_LINE}\n{PRUNE_ERROR_LOG}"
         ),
     )
     offsite = {"options": "--all 1 --storage usb", "_100": NO_SPACE_LOG}
     second = build_backup_recording(
-        MORNING,
+        THIS_MORNING,
         NIGHTLY_JOB,
         add_backup_job(LAST_NIGHT + HOUR, id="offsite", storage="usb", schedule="21:00", all=1),
         add_backup_task(LAST_NIGHT, *PVE1_MACHINES),
@@ -612,7 +615,7 @@ def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch
     assert_golden("backups/machines", scenarios, monkeypatch)
 
 
-LOG_TEXT = TEXT | st.sampled_from(
+LOG_TEXT = UNUSUAL_TEXT | st.sampled_from(
     [
         f"{word} of VM {vm_id} ({{}}"
         for word in ("Starting Backup", "Finished Backup")
@@ -626,7 +629,7 @@ TASK = Task(
 )
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(st.lists(st.tuples(st.booleans(), st.lists(LOG_TEXT)), max_size=6))
 def test_a_guest_cannot_forge_backup_results_in_the_log(backups: Any) -> None:
     """Proxmox logs a guest agent's errors line by line, each with the prefix ERROR."""
@@ -643,14 +646,14 @@ def test_a_guest_cannot_forge_backup_results_in_the_log(backups: Any) -> None:
     assert [(vm_id, result.error) for vm_id, result in results.items()] == expected
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(
     st.lists(st.builds("{}{}".format, st.sampled_from(["INFO: ", "ERROR: ", ""]), LOG_TEXT)),
     st.fixed_dictionaries(
         {
-            "id": st.sampled_from(["", "100"]) | TEXT,
-            "status": st.sampled_from(["OK", "job errors", " ", None]) | TEXT,
-            "endtime": st.sampled_from([LAST_NIGHT, str(LAST_NIGHT), None]) | TEXT,
+            "id": st.sampled_from(["", "100"]) | UNUSUAL_TEXT,
+            "status": st.sampled_from(["OK", "job errors", " ", None]) | UNUSUAL_TEXT,
+            "endtime": st.sampled_from([LAST_NIGHT, str(LAST_NIGHT), None]) | UNUSUAL_TEXT,
         }
     ),
 )
@@ -669,5 +672,5 @@ def test_a_failed_manual_backup_is_not_reported_after_the_next_job_succeeds(
 ) -> None:
     manual = add_failed_backup(LAST_NIGHT - HOUR, "unable to find command 'lvcreate'", id="100")
     overrides = NIGHTLY_JOB, manual, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP
-    result, _ = run_scenario(backup_scenario("", MORNING, *overrides), monkeypatch)
+    result, _ = run_scenario(backup_scenario("", THIS_MORNING, *overrides), monkeypatch)
     assert not result.data["attention"]

@@ -7,7 +7,7 @@ from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     Override,
     apply_to_all_nodes,
-    response_for,
+    ensure_response,
     set_resource,
     set_response,
     set_row,
@@ -32,7 +32,7 @@ def set_ha_daemon_state(daemon: str, state: str) -> Override:
 
 
 def remove_ha_resources(recorded: Row) -> None:
-    response = response_for(recorded, HA_STATUS_PATH)
+    response = ensure_response(recorded, HA_STATUS_PATH)
     response["data"] = [entry for entry in response["data"] if entry["type"] != "service"]
 
 

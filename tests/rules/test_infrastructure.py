@@ -12,15 +12,15 @@ from tests.support.overrides import Override, set_resource, set_response, set_ro
 from tests.support.replay import Row
 from tests.support.scenarios import (
     NOW,
+    build_scenarios_by_recording,
     healthy_scenario,
     infrastructure_scenario,
-    recorded_scenarios,
 )
 from tests.support.tasks import DAY
 from tests.support.transcripts import assert_golden, run_scenario
 
 TOOL = "list_infrastructure"
-SCENARIOS = recorded_scenarios(
+SCENARIOS = build_scenarios_by_recording(
     TOOL,
     "daemon-hung",
     "lists",

@@ -6,7 +6,7 @@ from tests.support.faults import PVE1_STATUS, PVE3_OFFLINE, STANDALONE, add_fini
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     Override,
-    response_for,
+    ensure_response,
     set_resource,
     set_response,
     set_row,
@@ -31,7 +31,7 @@ def stop_service(name: str, **changes: str) -> Override:
 
 def stop_pvestatd(recorded: Row) -> None:
     """Stop pvestatd on pve3: /nodes then lists the node without a status or metrics."""
-    nodes = response_for(recorded, "/nodes")
+    nodes = ensure_response(recorded, "/nodes")
     nodes["data"] = [entry for entry in nodes["data"] if entry["node"] != "pve3"]
     nodes["data"].append({"id": "node/pve3", "node": "pve3", "type": "node", "status": "unknown"})
 

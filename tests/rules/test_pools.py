@@ -5,7 +5,7 @@ import pytest
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     Override,
-    response_for,
+    ensure_response,
     set_response,
     set_row,
     use_health_recording,
@@ -38,7 +38,7 @@ def add_thin_pool_storage(recorded: Row) -> None:
 
 def add_zfs_data_errors(recorded: Row) -> None:
     """Give the ZFS pool "tank" data errors, while all of its disks show no errors."""
-    response_for(recorded, TANK_DETAILS_PATH)["data"]["errors"] = (
+    ensure_response(recorded, TANK_DETAILS_PATH)["data"]["errors"] = (
         "3 data errors, use '-v' for a list"
     )
 
@@ -64,7 +64,7 @@ def add_spare_disk(state: str) -> Override:
     """Add a spare disk to the ZFS pool "tank". `state` is the disk's state in `zpool status`."""
     spare = {"name": "/dev/sdg1", "state": state, "leaf": 1, "lvl": 2, "msg": ""}
     group = {"name": "spares", "leaf": 0, "lvl": 1, "msg": "", "children": [spare]}
-    return lambda recorded: response_for(recorded, TANK_DETAILS_PATH)["data"]["children"].append(
+    return lambda recorded: ensure_response(recorded, TANK_DETAILS_PATH)["data"]["children"].append(
         group
     )
 

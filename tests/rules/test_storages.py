@@ -5,7 +5,7 @@ import pytest
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     Override,
-    response_for,
+    ensure_response,
     set_resource,
     set_response,
     set_row,
@@ -46,7 +46,7 @@ def add_nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
             node_row = {"type": "nfs", "shared": 1, "enabled": 1, "active": active}
             node_row |= {"total": 4 << 40, "used": 1 << 40} if active else {}
             set_row(f"/nodes/{node}/storage", "storage", "nas", **node_row)(recorded)
-            response_for(recorded, f"/nodes/{node}/storage")["seconds"] = seconds
+            ensure_response(recorded, f"/nodes/{node}/storage")["seconds"] = seconds
 
     return override
 

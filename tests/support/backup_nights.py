@@ -19,7 +19,7 @@ MACHINE_NAMES = {
 NODE_BY_VM_ID = {300: "pve2"}
 LAST_NIGHT = 1797537600  # 2026-12-17 20:00 UTC, when the nightly job is due
 JOB_START_LINE = "INFO: starting new backup job: vzdump --all 1 --storage nas --quiet 1"
-STORAGE_DOWN = "could not activate storage 'nas': mount error: Host is down"
+STORAGE_DOWN_ERROR = "could not activate storage 'nas': mount error: Host is down"
 
 
 def build_backup_recording(now: int, *overrides: Override) -> Row:
@@ -91,7 +91,7 @@ def set_raw_response(path: str, status: int, **options: Any) -> Override:
 
 
 PREVIOUS_NIGHT = LAST_NIGHT - DAY
-MORNING = LAST_NIGHT + 12 * HOUR
+THIS_MORNING = LAST_NIGHT + 12 * HOUR
 PVE1_MACHINES = (100, 101, 102, 200, 201, 202)
 PREVIOUS_BACKUPS = (
     add_backup_task(PREVIOUS_NIGHT, *PVE1_MACHINES),
@@ -104,4 +104,4 @@ GOOD_BACKUPS = (*PREVIOUS_BACKUPS, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), 
 
 def morning_scenario(title: str, *overrides: Override) -> Scenario:
     """Return a scenario that calls list_infrastructure on the morning after the nightly job."""
-    return backup_scenario(title, MORNING, NIGHTLY_JOB, *overrides)
+    return backup_scenario(title, THIS_MORNING, NIGHTLY_JOB, *overrides)

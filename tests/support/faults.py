@@ -2,7 +2,7 @@
 
 from tests.support.overrides import (
     Override,
-    response_for,
+    ensure_response,
     set_response,
     set_row,
     use_health_recording,
@@ -15,7 +15,7 @@ DEFAULT_CERT, CUSTOM_CERT = "pve-ssl.pem", "pveproxy-ssl.pem"  # issued by Proxm
 
 def delay_response(path: str, seconds: int) -> Override:
     """Make the response for an API path take this many seconds."""
-    return lambda recorded: response_for(recorded, path).update(seconds=seconds)
+    return lambda recorded: ensure_response(recorded, path).update(seconds=seconds)
 
 
 def set_node_certificate(name: str, days: float, life: int = 365) -> Override:

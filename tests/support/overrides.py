@@ -15,7 +15,7 @@ Override = Callable[[Row], None]
 NODES = ("pve1", "pve2", "pve3")
 
 
-def response_for(recorded: Row, path: str) -> Row:
+def ensure_response(recorded: Row, path: str) -> Row:
     """Return the recording's response for a path, so that the caller can modify it.
 
     If the recording has no such response, the default of a healthy cluster is added first.
@@ -34,7 +34,7 @@ def set_row(path: str, key: str, value: Any, **changes: Any) -> Override:
     """
 
     def override(recorded: Row) -> None:
-        all_rows = response_for(recorded, path)["data"]
+        all_rows = ensure_response(recorded, path)["data"]
         rows = [entry for entry in all_rows if entry.get(key) == value]
         if not rows:
             all_rows.append({key: value} | changes)

@@ -26,7 +26,7 @@ MAX_READINGS_PER_ROW = 30  # a coarser row is computed from this many of its min
 NO_PRESSURE = {f"pressure{name}": 0 for name in ("iosome", "iofull", "memorysome", "memoryfull")}
 
 
-class Episode(NamedTuple):
+class UsageEpisode(NamedTuple):
     """A time span in which `values` replace the usual metrics. None means no data at all."""
 
     start: float
@@ -34,12 +34,14 @@ class Episode(NamedTuple):
     values: Row | None
 
 
-def stopped_episode(start: float, end: float = math.inf) -> Episode:
+def stopped_episode(start: float, end: float = math.inf) -> UsageEpisode:
     """Return an episode in which a guest is stopped."""
-    return Episode(start, end, {"cpu": None})
+    return UsageEpisode(start, end, {"cpu": None})
 
 
-def node_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2) -> Source:
+def build_node_metrics(
+    usage: Row, episodes: Sequence[UsageEpisode] = (), swing: float = 0.2
+) -> Source:
     """Return a function that gives a node's metrics at any time.
 
     `usage` is the node's row in /nodes. The load varies by the fraction `swing` during each day.
@@ -54,7 +56,9 @@ def node_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2
     return _build_source(fixed | NO_PRESSURE, load, episodes, swing)
 
 
-def guest_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.2) -> Source:
+def build_guest_metrics(
+    usage: Row, episodes: Sequence[UsageEpisode] = (), swing: float = 0.2
+) -> Source:
     """Return a function that gives a guest's metrics at any time.
 
     `usage` has the guest's `cpu`, `maxcpu`, `mem` and `maxmem`. Disk and network traffic are
@@ -75,7 +79,7 @@ def guest_source(usage: Row, episodes: Sequence[Episode] = (), swing: float = 0.
     return values_at
 
 
-def _build_source(fixed: Row, load: Row, episodes: Sequence[Episode], swing: float) -> Source:
+def _build_source(fixed: Row, load: Row, episodes: Sequence[UsageEpisode], swing: float) -> Source:
     def values_at(moment: int) -> Row:
         factor = 1 - swing * math.cos(
             2 * math.pi * (moment - 2 * HOUR) / DAY
@@ -125,7 +129,7 @@ def _consolidate(readings: list[Row], use_maximum: bool) -> Row:
 
 
 def serve_rrd_data(
-    cluster: Cluster, episodes: Mapping[str | int, Sequence[Episode]] | None = None
+    cluster: Cluster, episodes: Mapping[str | int, Sequence[UsageEpisode]] | None = None
 ) -> None:
     """Serve RRD data for every node and guest of a fake cluster, based on its current usage.
 
@@ -134,7 +138,7 @@ def serve_rrd_data(
     """
     pve, episodes = cluster.pve, episodes or {}
     sources = {
-        f"/nodes/{node}": node_source(cluster.node_usage(node), episodes.get(node, ()))
+        f"/nodes/{node}": build_node_metrics(cluster.node_usage(node), episodes.get(node, ()))
         for node in pve.nodes
     }
     for kind, guests in (("qemu", pve.vms), ("lxc", pve.cts)):
@@ -143,7 +147,7 @@ def serve_rrd_data(
             usage = {"cpu": 0.02, "mem": memory // 2} | guest.stats
             usage |= {"maxcpu": int(guest.config.get("cores", 1)), "maxmem": memory}
             default = [] if guest.status == "running" else [stopped_episode(0)]
-            source = guest_source(usage, episodes.get(guest.vmid, default))
+            source = build_guest_metrics(usage, episodes.get(guest.vmid, default))
             sources[f"/nodes/{guest.node}/{kind}/{guest.vmid}"] = source
     for path, source in sources.items():
         if f"{path}/rrddata" not in cluster.rows:

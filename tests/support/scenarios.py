@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, NamedTuple
 
-from tests.support.overrides import NODES, Override, response_for, set_resource, set_row
+from tests.support.overrides import NODES, Override, ensure_response, set_resource, set_row
 from tests.support.replay import Row, load_recording
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_shutdown_task
 
@@ -40,7 +40,7 @@ class Scenario(NamedTuple):
         return self.recording() if callable(self.recording) else self.recording
 
 
-def recorded_scenarios(tool: str, *names: str) -> dict[str, list[Scenario]]:
+def build_scenarios_by_recording(tool: str, *names: str) -> dict[str, list[Scenario]]:
     """Return scenarios that call `tool` against the named recordings, by recording name."""
     return {
         name: [
@@ -62,7 +62,7 @@ def healthy_recording(*overrides: Override) -> Row:
     for override in overrides:
         override(recorded)
     for node_row in recorded["before"]["/nodes"].get("data") or ():
-        if status := response_for(recorded, f"/nodes/{node_row['node']}/status").get("data"):
+        if status := ensure_response(recorded, f"/nodes/{node_row['node']}/status").get("data"):
             status["uptime"] = node_row.get("uptime")
     return recorded
 

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 from typing import Any
 
-from tests.support.overrides import Override, response_for, set_resource, set_response
+from tests.support.overrides import Override, ensure_response, set_resource, set_response
 from tests.support.replay import Row
 
 HOUR, DAY = 3600, 86_400
@@ -22,7 +22,7 @@ def add_backup_job(due: int, every: int = DAY, left_out: Any = (), **options: An
     row = DEFAULT_JOB | {"next-run": due + every} | options
 
     def override(recorded: Row) -> None:
-        response_for(recorded, "/cluster/backup")["data"].append(row)
+        ensure_response(recorded, "/cluster/backup")["data"].append(row)
         runs = [{"timestamp": due + n * every} for n in range(-15, 2)]
         set_response(SCHEDULE_PATH.format(row["schedule"]), runs)(recorded)
         volumes = f"/cluster/backup/{row['id']}/included_volumes"
@@ -43,10 +43,10 @@ def add_task(row: Row, log: list[Row]) -> Override:
     """Add a task with its log. The task is listed by its node and by /cluster/tasks."""
 
     def override(recorded: Row) -> None:
-        tasks = response_for(recorded, TASK_LIST_PATH.format(row["node"]))["data"]
+        tasks = ensure_response(recorded, TASK_LIST_PATH.format(row["node"]))["data"]
         tasks.append(row)
         tasks.sort(key=lambda task: -(task.get("endtime") or RUNNING_SORT_TIME))  # Proxmox's order
-        response_for(recorded, "/cluster/tasks")["data"].append(row)
+        ensure_response(recorded, "/cluster/tasks")["data"].append(row)
         set_response(f"/nodes/{row['node']}/tasks/{row['upid']}/log", log)(recorded)
 
     return override

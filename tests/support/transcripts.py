@@ -16,7 +16,7 @@ from tests.support.mcp_client import Answer, Patch, call_tool
 from tests.support.replay import Replay
 from tests.support.scenarios import Scenario, healthy_scenario
 
-HEALTHY = [
+BASELINE_SCENARIOS = [
     healthy_scenario("", "list_infrastructure"),
     healthy_scenario("", "list_machines"),
     healthy_scenario("", "list_machines", node="pve1", status="stopped"),
@@ -83,4 +83,6 @@ def format_transcript_header(scenario: Scenario, answer: Answer, replay: Replay)
 @cache
 def _get_baseline_differ() -> BaselineDiffer:
     with pytest.MonkeyPatch.context() as patch:
-        return BaselineDiffer(*(run_scenario(scenario, patch)[0] for scenario in HEALTHY))
+        return BaselineDiffer(
+            *(run_scenario(scenario, patch)[0] for scenario in BASELINE_SCENARIOS)
+        )

@@ -27,7 +27,7 @@ BROKEN_PIPE = "vma_queue_write: write error - Broken pipe"
 FSFREEZE_TIMEOUT = "ERROR: VM 100 qmp command 'guest-fsfreeze-freeze' failed - got timeout"
 SNAPSHOT_FAILED = "API Return-Code: 500. Message: Could not restore snapshot snap_1, because:"
 HOOK_FAILED = "hookscript error for 100 on pre-start: command 'hook.sh' failed: exit code 1"
-STORAGE_DOWN = "could not activate storage 'nas': mount error: Host is down"
+STORAGE_DOWN_ERROR = "could not activate storage 'nas': mount error: Host is down"
 LONG_STATUS = (
     f"refusing to restore: the backup is of another guest{350 * '.'} use 'allow-...' to allow it"
 )
@@ -233,9 +233,9 @@ LONG_STATUS = (
             id="a replication job",
         ),
         pytest.param(
-            STORAGE_DOWN,
+            STORAGE_DOWN_ERROR,
             ["ERROR: could not notify via target `mail-to-root`: could not send mail"],
-            STORAGE_DOWN,
+            STORAGE_DOWN_ERROR,
             id="a failed notification is not the cause",
         ),
         pytest.param(

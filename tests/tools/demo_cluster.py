@@ -15,7 +15,7 @@ from fakepve import FakePve
 
 from src.text.times import DAY, HOUR, MINUTE
 from tests.support.cluster import GIB, Cluster, Row
-from tests.support.rrd import MIB, Episode, serve_rrd_data, stopped_episode
+from tests.support.rrd import MIB, UsageEpisode, serve_rrd_data, stopped_episode
 
 
 class Guest(NamedTuple):
@@ -224,13 +224,13 @@ class DemoCluster(Cluster):
         self.pve.guest(108).qmpstatus = "paused"
         self.pve.guest(108).stats["cpu"] = 0
         episodes = {
-            "pve3": [Episode(self.now - 2 * DAY, math.inf, None)],
+            "pve3": [UsageEpisode(self.now - 2 * DAY, math.inf, None)],
             106: [stopped_episode(0, build_start), stopped_episode(build_stop)],
             201: [stopped_episode(self.now - 2 * HOUR)],
         }
         serve_rrd_data(self, episodes | self._add_night_peak())
 
-    def _add_night_peak(self) -> dict[str | int, list[Episode]]:
+    def _add_night_peak(self) -> dict[str | int, list[UsageEpisode]]:
         """Add a disk move from 03:30 to 04:00, and return RRD episodes for the load it caused.
 
         The demo asks about the most recent completed period from 03:00 to 05:00. If the demo starts
@@ -251,7 +251,7 @@ class DemoCluster(Cluster):
             101: {"cpu": 0.95},
             104: {"cpu": 0.3, "diskread": 68 * MIB, "diskwrite": MIB},
         }
-        return {key: [Episode(*span, load) for span in spans] for key, load in loads.items()}
+        return {key: [UsageEpisode(*span, load) for span in spans] for key, load in loads.items()}
 
     def _add_task(
         self,

@@ -16,7 +16,13 @@ from fakepve import FakePve
 
 from tests.support import healthy
 from tests.support.cluster import Cluster, populate_large_cluster, serve_cluster
-from tests.support.rrd import HOUR, Episode, build_rrd_rows, guest_source, node_source
+from tests.support.rrd import (
+    HOUR,
+    UsageEpisode,
+    build_guest_metrics,
+    build_node_metrics,
+    build_rrd_rows,
+)
 
 TASKS_PER_NODE = 1_200
 RECENT_TASKS_PER_NODE = 25  # also listed by cluster/tasks
@@ -35,7 +41,7 @@ NOW = int(time.time())
 USAGE = {"cpu": 0.2, "maxcpu": 4, "mem": 3 << 30, "maxmem": 4 << 30, "disk": 9 << 30}
 USAGE |= {"maxdisk": 94 << 30}
 PEAK_NODE = "pve01"
-PEAK = Episode(NOW - 18 * HOUR, NOW - 17 * HOUR, {"cpu": 0.97})
+PEAK = UsageEpisode(NOW - 18 * HOUR, NOW - 17 * HOUR, {"cpu": 0.97})
 FILE_SYSTEM = {"name": "sda1", "mountpoint": "/", "used-bytes": 9 << 30, "total-bytes": 32 << 30}
 AGENT_RESULTS = {
     "network-get-interfaces": [{"name": "ens18", "ip-addresses": [{"ip-address": "10.0.0.12"}]}],
@@ -79,7 +85,7 @@ def build_rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation
     A day has 1,440 rows and about 600 kB before compression.
     """
     episodes = [PEAK] if has_peak else []
-    source = (guest_source if is_guest else node_source)(USAGE, episodes)
+    source = (build_guest_metrics if is_guest else build_node_metrics)(USAGE, episodes)
     rows = build_rrd_rows(source, {"timeframe": timeframe, "cf": consolidation}, NOW)
     # Like Perl, write 15 significant digits and no spaces.
     rows = json.loads(json.dumps(rows), parse_float=lambda text: float(f"{float(text):.15g}"))

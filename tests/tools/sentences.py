@@ -20,7 +20,7 @@ from tests.support.cluster import (
     add_stop_history,
     serve_cluster,
 )
-from tests.support.rrd import Episode, serve_rrd_data, stopped_episode
+from tests.support.rrd import UsageEpisode, serve_rrd_data, stopped_episode
 from tests.tools.demo import build_client_config_entry, print_settings
 
 MACHINES = {  # by node and VMID: name and GiB of memory used; 0 means stopped
@@ -129,8 +129,8 @@ def add_night_peak(cluster: Cluster, now: int) -> None:
     end = start + 40 * MINUTE
     add_fakepve_task(cluster, "pve2", "qmmove:104", start, "ana@pve", seconds=end - start)
     episodes = {
-        "pve2": [Episode(start, end, {"cpu": 0.97, "iowait": 0.31})],
-        101: [Episode(start, end, {"cpu": 1.0})],
+        "pve2": [UsageEpisode(start, end, {"cpu": 0.97, "iowait": 0.31})],
+        101: [UsageEpisode(start, end, {"cpu": 1.0})],
         106: [stopped_episode(now - 25 * HOUR)],
         201: [stopped_episode(0, now - 9000), stopped_episode(now - 2 * HOUR)],
     }

@@ -10,7 +10,7 @@ import pytest
 from tests.support.backup_nights import add_running_backup
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.overrides import (
-    response_for,
+    ensure_response,
     set_resource,
     set_response,
     set_row,
@@ -74,7 +74,7 @@ def set_disk_health(smart_status, seconds=0):
 
     def override(recorded):
         disks = [DISK | {"health": smart_status}]
-        response_for(recorded, DISKS).update(data=disks, seconds=seconds)
+        ensure_response(recorded, DISKS).update(data=disks, seconds=seconds)
 
     return override
 
@@ -92,7 +92,7 @@ def power_off_pve3(seconds_ago):
 
 def make_pve2_hang(recorded):
     for path in ("qemu", "lxc", "storage", "disks/list", "disks/zfs", "services"):
-        response_for(recorded, f"/nodes/pve2/{path}").update(hangs=True)
+        ensure_response(recorded, f"/nodes/pve2/{path}").update(hangs=True)
 
 
 def make_replication_fail(recorded):

@@ -9,7 +9,7 @@ from operator import methodcaller
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.overrides import response_for
+from tests.support.overrides import ensure_response
 from tests.support.scenarios import healthy_recording
 from tests.support.tasks import DAY
 
@@ -19,7 +19,7 @@ DURATIONS = {"qemu": 0.2, "services": 0.2, "disks/zfs": 0.1, "storage": 0.1, "di
 
 def set_response_times(recorded):
     for path, seconds in DURATIONS.items():
-        response_for(recorded, f"/nodes/pve1/{path}").update(seconds=seconds)
+        ensure_response(recorded, f"/nodes/pve1/{path}").update(seconds=seconds)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from src.models import ProxmoxError
 from src.text.period import parse_period
-from tests.support.random_values import QUICK, TEXT
+from tests.support.random_values import HYPOTHESIS_SETTINGS, UNUSUAL_TEXT
 
 PARIS = ZoneInfo("Europe/Paris")
 HOUR, DAY = 3600, 86_400
@@ -113,7 +113,7 @@ def parse_period_or_return_error(since, until, now, zone):
 
 ARGUMENTS = st.one_of(
     st.none(),
-    TEXT,
+    UNUSUAL_TEXT,
     CLOCK_TIMES,
     st.text("0123456789:-+TZ .mhd"),
     st.dates().map(str),
@@ -123,7 +123,7 @@ ARGUMENTS = st.one_of(
 )
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(ARGUMENTS, ARGUMENTS, CURRENT_TIMES, ZONES)
 def test_any_input_gives_a_past_period_or_a_printable_error(since, until, now, zone):
     period = parse_period_or_return_error(since, until, now, zone)
@@ -133,7 +133,7 @@ def test_any_input_gives_a_past_period_or_a_printable_error(since, until, now, z
         assert 0 < period.start < period.end <= now
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(
     st.integers(1, 5000),
     st.sampled_from([("m", 60), ("h", HOUR), ("d", DAY)]),
@@ -145,14 +145,14 @@ def test_a_duration_does_not_depend_on_the_time_zone(count, unit, now, zone):
     assert parse_period(f"{count}{name}", None, now, zone) == (now - count * seconds, now)
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(st.integers(1, 400 * DAY), st.integers(-12 * 60, 14 * 60), CURRENT_TIMES, ZONES)
 def test_a_time_with_an_offset_does_not_depend_on_the_zone(age, offset, now, zone):
     text = datetime.fromtimestamp(now - age, timezone(timedelta(minutes=offset))).isoformat()
     assert parse_period(text, None, now, zone).start == now - age
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(st.integers(1, DAY), CURRENT_TIMES, ZONES)
 def test_a_local_time_is_accepted_unless_daylight_saving_makes_it_ambiguous(age, now, zone):
     def wall_clock(time):
@@ -167,7 +167,7 @@ def test_a_local_time_is_accepted_unless_daylight_saving_makes_it_ambiguous(age,
         assert parse_period(wall_clock(start), None, now, zone).start == start
 
 
-@QUICK
+@HYPOTHESIS_SETTINGS
 @given(CLOCK_TIMES, CLOCK_TIMES, CURRENT_TIMES, ZONES)
 def test_two_clock_times_select_the_most_recent_period_between_them(since, until, now, zone):
     assume(since != until)

@@ -6,14 +6,14 @@ from urllib.parse import parse_qsl
 import pytest
 
 from tests.support.golden import assert_golden_text
-from tests.support.overrides import response_for, set_resource, set_response, set_row
+from tests.support.overrides import ensure_response, set_resource, set_response, set_row
 from tests.support.replay import Replay, load_recording, normalize_path
 from tests.support.rrd import (
     MIB,
-    Episode,
+    UsageEpisode,
+    build_guest_metrics,
+    build_node_metrics,
     build_rrd_rows,
-    guest_source,
-    node_source,
     stopped_episode,
 )
 from tests.support.scenarios import NOW, healthy_scenario
@@ -44,12 +44,12 @@ def set_rrd_data(path, source, query="timeframe=hour", version=9):
 
 
 def set_node_rrd_data(node, *episodes, **options):
-    return set_rrd_data(node, node_source(NODE_METRICS, episodes, swing=0), **options)
+    return set_rrd_data(node, build_node_metrics(NODE_METRICS, episodes, swing=0), **options)
 
 
 def set_guest_rrd_data(path, *episodes, cpu=0.1, **options):
     return set_rrd_data(
-        path, guest_source(GUEST_METRICS | {"cpu": cpu}, episodes, swing=0), **options
+        path, build_guest_metrics(GUEST_METRICS | {"cpu": cpu}, episodes, swing=0), **options
     )
 
 
@@ -87,17 +87,17 @@ def get_machine_usage(result, vm_id):
     return next(m for m in result.data["machines"] if m["vm_id"] == vm_id).get("usage")
 
 
-BUSY_NODE = set_node_rrd_data("pve1", Episode(*PEAK_SPAN, {"cpu": 0.97, "iowait": 0.31}))
+BUSY_NODE = set_node_rrd_data("pve1", UsageEpisode(*PEAK_SPAN, {"cpu": 0.97, "iowait": 0.31}))
 BUSY_HOUR = (
     BUSY_NODE,
     set_node_rrd_data("pve2"),
-    set_node_rrd_data("pve3", Episode(*PEAK_SPAN, None)),
-    set_guest_rrd_data("pve1/qemu/100", Episode(*PEAK_SPAN, {"cpu": 1.0})),
+    set_node_rrd_data("pve3", UsageEpisode(*PEAK_SPAN, None)),
+    set_guest_rrd_data("pve1/qemu/100", UsageEpisode(*PEAK_SPAN, {"cpu": 1.0})),
     set_guest_rrd_data("pve1/qemu/103", cpu=0.01),
     set_guest_rrd_data("pve1/qemu/105", stopped_episode(0)),
     set_guest_rrd_data(
         "pve1/qemu/112",
-        Episode(*PEAK_SPAN, {"diskwrite": 80 * MIB}),
+        UsageEpisode(*PEAK_SPAN, {"diskwrite": 80 * MIB}),
         stopped_episode(0, PEAK_SPAN[0]),
     ),
     add_successful_task("qmmove", 112, "pve1", PEAK_SPAN[0] - 2 * HOUR, PEAK_SPAN[1]),
@@ -187,7 +187,7 @@ def test_a_short_peak_is_found_at_every_rrd_resolution(
 ):
     """The finest available timeframe must be used. Steps above a minute also need the maxima."""
     start = LAST_HOUR - (30 * MINUTE if since == "1h" else 10 * HOUR)
-    spike = Episode(start, start + 6 * MINUTE, {"cpu": 0.9})
+    spike = UsageEpisode(start, start + 6 * MINUTE, {"cpu": 0.9})
     queries = [f"timeframe={timeframe}", f"timeframe={timeframe}&cf=MAX"]
     responses = [
         set_guest_rrd_data("pve1/qemu/100", spike, query=q, version=version) for q in queries
@@ -217,7 +217,7 @@ def test_peaks_are_unknown_if_the_request_for_rrd_maxima_fails(call_list):
 def test_a_machine_with_mostly_missing_rrd_data_is_not_called_idle(call_list):
     result = call_list(
         "list_machines",
-        set_guest_rrd_data("pve1/qemu/100", Episode(*PEAK_SPAN, None), cpu=0.01),
+        set_guest_rrd_data("pve1/qemu/100", UsageEpisode(*PEAK_SPAN, None), cpu=0.01),
         since="1h",
     )
     assert get_machine_usage(result, 100)["cpu_average"] == 0.01
@@ -252,13 +252,15 @@ def test_the_usage_of_a_recorded_vm_matches_its_rrd_data(call_list):
 
 
 def test_a_container_without_disk_io_gets_a_caveat_about_zfs(call_list):
-    no_io = set_guest_rrd_data("pve1/lxc/200", Episode(0, NOW, {"diskread": 0, "diskwrite": 0}))
+    no_io = set_guest_rrd_data(
+        "pve1/lxc/200", UsageEpisode(0, NOW, {"diskread": 0, "diskwrite": 0})
+    )
     assert "containers on ZFS" in call_list("list_machines", no_io, name="200", since="1h").text
 
 
 def test_a_response_that_misses_the_deadline_is_listed_as_not_checked(call_list):
     def hang(recorded):
-        response_for(recorded, "/nodes/pve2/qemu/300/rrddata?timeframe=hour")["hangs"] = True
+        ensure_response(recorded, "/nodes/pve2/qemu/300/rrddata?timeframe=hour")["hangs"] = True
 
     result = call_list("list_machines", *BUSY_HOUR, hang, since="1h")
     assert get_machine_usage(result, 300) is None
@@ -281,7 +283,7 @@ def test_an_offline_node_has_the_usage_from_before_it_went_down(call_list):
 
 
 def test_a_peak_is_attributed_to_the_machines_that_were_on_the_node_at_the_time(call_list):
-    busy = Episode(*PEAK_SPAN, {"cpu": 1.0})
+    busy = UsageEpisode(*PEAK_SPAN, {"cpu": 1.0})
     (peak,) = call_list(
         "list_infrastructure",
         BUSY_NODE,
@@ -298,8 +300,8 @@ def test_a_peak_is_attributed_to_the_machines_that_were_on_the_node_at_the_time(
 def test_a_machine_migrated_during_a_peak_counts_only_after_its_arrival(call_list):
     arrival = PEAK_SPAN[0] + 20 * MINUTE
     loads = (
-        Episode(PEAK_SPAN[0], arrival, {"cpu": 1.0}),
-        Episode(arrival, PEAK_SPAN[1], {"cpu": 0.5}),
+        UsageEpisode(PEAK_SPAN[0], arrival, {"cpu": 1.0}),
+        UsageEpisode(arrival, PEAK_SPAN[1], {"cpu": 0.5}),
     )
     overrides = (
         set_guest_rrd_data("pve1/qemu/100", *loads),
@@ -313,7 +315,7 @@ def test_a_machine_migrated_during_a_peak_counts_only_after_its_arrival(call_lis
 def test_a_peak_is_not_attributed_to_a_machine_whose_node_was_unknown(call_list):
     (peak,) = call_list(
         "list_infrastructure",
-        set_node_rrd_data("pve3", Episode(*PEAK_SPAN, {"cpu": 0.9})),
+        set_node_rrd_data("pve3", UsageEpisode(*PEAK_SPAN, {"cpu": 0.9})),
         set_guest_rrd_data("pve3/qemu/400", cpu=1.0),
         add_successful_task("qmstart", 400, "pve3", NOW - 124, NOW - 122, "root@pam"),
         since="1h",
@@ -327,7 +329,7 @@ def test_a_peak_is_not_attributed_to_a_machine_whose_node_was_unknown(call_list)
     [
         (stopped_episode(0, NOW - 120), False),
         (stopped_episode(0, PEAK_SPAN[1] - 300), True),
-        (Episode(*PEAK_SPAN, None), True),
+        (UsageEpisode(*PEAK_SPAN, None), True),
     ],
 )
 def test_a_machine_that_was_stopped_throughout_a_peak_is_not_mentioned(
@@ -335,7 +337,7 @@ def test_a_machine_that_was_stopped_throughout_a_peak_is_not_mentioned(
 ):
     (peak,) = call_list(
         "list_infrastructure",
-        set_node_rrd_data("pve3", Episode(*PEAK_SPAN, {"cpu": 0.9})),
+        set_node_rrd_data("pve3", UsageEpisode(*PEAK_SPAN, {"cpu": 0.9})),
         set_guest_rrd_data("pve3/qemu/400", episode),
         add_successful_task("qmstart", 400, "pve3", NOW - 124, NOW - 122, "root@pam"),
         since="1h",
@@ -345,7 +347,7 @@ def test_a_machine_that_was_stopped_throughout_a_peak_is_not_mentioned(
 
 def test_peak_explanations_are_limited_to_3_peaks_and_60_requests(call_list):
     starts = range(PEAK_SPAN[0], PEAK_SPAN[1], 8 * MINUTE)
-    peaks = [Episode(start, start + 4 * MINUTE, {"cpu": 0.9}) for start in starts]
+    peaks = [UsageEpisode(start, start + 4 * MINUTE, {"cpu": 0.9}) for start in starts]
     fields = {"type": "qemu", "node": "pve1", "status": "running", "maxcpu": 2, "uptime": DAY}
     machines = [set_resource(f"qemu/{n}", vmid=n, **fields) for n in range(1000, 1070)]
     result = call_list(
