@@ -25,7 +25,7 @@ from .settings import Settings
 
 if TYPE_CHECKING:
     from .client import Progress, ProxmoxClient
-    from .rendering.response import Rendered, Result
+    from .rendering.response import RenderedResult, ToolResult
 
 INTERNAL_ERROR = (
     "The MCP server could not process a response from Proxmox. Its log has the details. If this "
@@ -40,7 +40,7 @@ _client_lock = Lock()  # concurrent calls must share one client
 
 
 async def run_tool(
-    call: Callable[[ProxmoxClient], Result], is_audited: bool = False
+    call: Callable[[ProxmoxClient], ToolResult], logs_own_errors: bool = False
 ) -> CallToolResult:
     """Run `call` in a thread, so that the server stays responsive.
 
@@ -51,7 +51,7 @@ async def run_tool(
             _call_and_render, call, abandon_on_cancel=True, limiter=UNLIMITED_THREADS
         )
     except ProxmoxError as error:
-        if not is_audited:  # otherwise the audit log already has the error
+        if not logs_own_errors:  # otherwise the audit log already has the error
             log.error("%s", error)
         raise ToolError(str(error)) from None
     except Exception:
@@ -70,15 +70,15 @@ async def run_power_tool(ctx: Context, vm_id: int, node: str, action: Action) ->
         )
 
     try:
-        return await run_tool(set_state, is_audited=True)
+        return await run_tool(set_state, logs_own_errors=True)
     finally:
         cancelled.set()  # the thread outlives a cancelled call, and must not send anything more
 
 
-def _call_and_render(call: Callable[[ProxmoxClient], Result]) -> Rendered:
+def _call_and_render(call: Callable[[ProxmoxClient], ToolResult]) -> RenderedResult:
     from .rendering.response import render
 
-    return render(call(current_client()))
+    return render(call(get_current_client()))
 
 
 def create_progress_callback(ctx: Context) -> Progress:
@@ -93,15 +93,15 @@ def create_progress_callback(ctx: Context) -> Progress:
     return report_progress
 
 
-def current_client() -> ProxmoxClient:
+def get_current_client() -> ProxmoxClient:
     """Return the client for the current settings, so that edits to .env need no restart."""
     settings = Settings.read()
     with _client_lock:
-        return client_for(settings)
+        return get_or_create_client(settings)
 
 
 @lru_cache(maxsize=1)
-def client_for(settings: Settings) -> ProxmoxClient:
+def get_or_create_client(settings: Settings) -> ProxmoxClient:
     """Return the ProxmoxClient for these settings. It is reused until the settings change."""
     from .client import ProxmoxClient
 

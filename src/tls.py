@@ -9,21 +9,22 @@ from pathlib import Path
 from .models import ProxmoxError
 from .text.sanitize import sanitize
 
-CA_BUNDLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # how companies add their own CAs
-CA_FILE = "/etc/pve/pve-root-ca.pem"
+CA_BUNDLE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # how companies add their own CAs
+PROXMOX_CA_FILE = "/etc/pve/pve-root-ca.pem"
 EXPORT_CA_STEPS = (
-    f"run echo PROXMOX_VERIFY_SSL=$(base64 -w0 {CA_FILE}) on a node and copy its output into "
-    "your settings"
+    f"run echo PROXMOX_VERIFY_SSL=$(base64 -w0 {PROXMOX_CA_FILE}) on a node and copy its output "
+    "into your settings"
 )
 RENEW_CA_STEPS = (
-    f"move {CA_FILE} out of the way on one node, then run pvecm updatecerts --force and "
+    f"move {PROXMOX_CA_FILE} out of the way on one node, then run pvecm updatecerts --force and "
     "systemctl reload-or-restart pveproxy on each node"
 )
 # A PEM file in base64, or the body of a certificate. With `docker --env-file` or single quotes,
 # line breaks arrive as a literal \n.
 BASE64_CERTIFICATE = r"(LS0t|MII)([A-Za-z0-9+/=\s]|\\[nr])*"
 PEM_BLOCK = r"(?s)-----BEGIN CERTIFICATE-----(.+?)-----END CERTIFICATE-----"
-UNDO_ESCAPES = str.maketrans(  # in .env, "C:\Users\bob\new.pem" gets a backspace and a newline
+# In .env, the path "C:\Users\bob\new.pem" gets a backspace and a newline.
+RESTORE_BACKSLASHES_TABLE = str.maketrans(
     {"\a": r"\a", "\b": r"\b", "\f": r"\f", "\n": r"\n", "\r": r"\r", "\t": r"\t", "\v": r"\v"}
 )
 UUID = r"[\da-fA-F]{8}(-[\da-fA-F]{4}){3}-[\da-fA-F]{12}"
@@ -43,7 +44,7 @@ def load_ca(value: str) -> str:
     if value.lower() in ("true", "false"):
         return ""
     if is_file_path(value):
-        return _load_ca_file(os.path.expanduser(value.translate(UNDO_ESCAPES)))
+        return _load_ca_file(os.path.expanduser(value.translate(RESTORE_BACKSLASHES_TABLE)))
     try:
         return _parse_certificates(value)
     except (OSError, ValueError):  # email programs wrap the long line
@@ -93,7 +94,7 @@ def _normalize_pem(text: str) -> str:
 
 def create_tls_context(ca: str, verify: bool, public_bundle: str) -> ssl.SSLContext:
     """Create an SSL context that trusts the certificates in `ca`, or by default the public CAs."""
-    bundles = [os.environ.get(name, "") for name in CA_BUNDLES]
+    bundles = [os.environ.get(name, "") for name in CA_BUNDLE_VARIABLES]
     default_bundle = next(filter(os.path.exists, bundles), public_bundle)
     try:
         if ca:
@@ -105,7 +106,7 @@ def create_tls_context(ca: str, verify: bool, public_bundle: str) -> ssl.SSLCont
     except OSError:
         raise ProxmoxError(
             f"The CA bundle {default_bundle} is unreadable or has no certificates",
-            f"Correct or unset the environment variable {' or '.join(CA_BUNDLES)}.",
+            f"Correct or unset the environment variable {' or '.join(CA_BUNDLE_VARIABLES)}.",
         ) from None
     # Strict mode, the default since Python 3.13, rejects the CAs that Proxmox created before 2026.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT

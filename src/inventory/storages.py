@@ -8,7 +8,7 @@ from ..text.times import DAY
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.endpoints import PERMISSIONS, RESOURCES
-from ..transport.permissions import missing_privileges
+from ..transport.permissions import find_missing_privileges
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool, parse_number, parse_rows
 from .parsing import StorageRow, parse_storage, parse_storage_resource
@@ -60,7 +60,7 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
 
 def probe_storages_hidden(reader: ClusterReader) -> bool:
     """Return True if the token lacks the privilege to see every storage."""
-    return bool(missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"}))
+    return bool(find_missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"}))
 
 
 def fetch_local_storage_names(reader: ClusterReader) -> set[str]:

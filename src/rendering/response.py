@@ -9,7 +9,7 @@ from dataclasses import fields
 from typing import Any, NamedTuple
 
 from ..models import FULL, Infrastructure, Machine, Machines, PowerResult, Storages, share
-from ..reports.filters import MAX_BULK_MACHINES
+from ..reports.filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
 from ..reports.sections import Layout, Section
 from ..text.formatting import join_present, pluralize
 from . import rows
@@ -24,9 +24,9 @@ FILTER_HINT = "Filter by node, status, name, tag or pool to see them."
 RANKED_FILTER_HINT = f"The least active machines were left out. {FILTER_HINT}"
 LAYOUT_FIELDS = {field.name for field in fields(Layout)}
 
-Listing = Infrastructure | Machines | Storages
-Result = Listing | PowerResult
-Rendered = tuple[str, dict[str, Any]]
+ListResult = Infrastructure | Machines | Storages
+ToolResult = ListResult | PowerResult
+RenderedResult = tuple[str, dict[str, Any]]
 
 
 class Table(NamedTuple):
@@ -63,29 +63,32 @@ def _rank_machine(machine: Machine) -> tuple[bool, bool, float]:
     return is_unusual or bool(machine.waits), has_run, (cpu or 0) * (machine.cpus or 1)
 
 
-NODES = Table("nodes", "Nodes", rows.format_node)
-MACHINES = Table("machines", f"Machines\n{rows.MACHINE_HEADER}", rows.format_machine)
-RANKED_MACHINES = MACHINES._replace(priority=_rank_machine)
-STORAGES = Table("storages", "Storages", rows.format_storage, rows.merge_identical_storages)
-DISKS = Table("disks", "Disks", rows.format_disk)
+NODE_TABLE = Table("nodes", "Nodes", rows.format_node)
+MACHINE_TABLE = Table("machines", f"Machines\n{rows.MACHINE_HEADER}", rows.format_machine)
+RANKED_MACHINE_TABLE = MACHINE_TABLE._replace(priority=_rank_machine)
+STORAGE_TABLE = Table("storages", "Storages", rows.format_storage, rows.merge_identical_storages)
+DISK_TABLE = Table("disks", "Disks", rows.format_disk)
 
 
-def render(result: Result) -> Rendered:
+def render(result: ToolResult) -> RenderedResult:
     """Return the text and the structured content of a result."""
     match result:
         case Infrastructure():
-            return _render_listing(result, [NODES])
-        case Machines() if result.total <= MAX_BULK_MACHINES:  # too long only with usage or details
-            return _render_listing(result, [RANKED_MACHINES], RANKED_FILTER_HINT)
+            return _render_list_result(result, [NODE_TABLE])
+        case Machines() if result.total <= MAX_MACHINES_WITH_REQUESTED_DETAILS:
+            # So few machines exceed the size limit only if their rows include usage or details.
+            return _render_list_result(result, [RANKED_MACHINE_TABLE], RANKED_FILTER_HINT)
         case Machines():
-            return _render_listing(result, [MACHINES], FILTER_HINT)
+            return _render_list_result(result, [MACHINE_TABLE], FILTER_HINT)
         case Storages():
-            return _render_listing(result, [STORAGES, DISKS])
+            return _render_list_result(result, [STORAGE_TABLE, DISK_TABLE])
         case PowerResult():
             return result.message, vars(result)
 
 
-def _render_listing(result: Listing, tables: Sequence[Table], omission_hint: str = "") -> Rendered:
+def _render_list_result(
+    result: ListResult, tables: Sequence[Table], omission_hint: str = ""
+) -> RenderedResult:
     """Render a list with as many rows as fit into both the text and the structured content."""
     layout = result if isinstance(result, Layout) else Layout()
     heading = f"{result.summary}.\nLocal time: {result.local_time}.\n{UNTRUSTED_DATA_NOTE}"
@@ -97,11 +100,11 @@ def _render_listing(result: Listing, tables: Sequence[Table], omission_hint: str
 
     text_chars = len("\n\n".join(before + after)) + RESERVED_TEXT_CHARS
     content_chars = len(str(content)) + RESERVED_CONTENT_CHARS  # JSON on the wire is shorter
-    room = MAX_RESPONSE_CHARS - max(text_chars, content_chars)
+    chars_left = MAX_RESPONSE_CHARS - max(text_chars, content_chars)
     blocks = []
     for table in tables:
         items = getattr(result, table.field)
-        shown, room = _fit_rows(table, items, room)
+        shown, chars_left = _fit_rows(table, items, chars_left)
         content[table.field] = [row.data for row in shown]
         content["not_shown"] += len(items) - len(shown)
         lines = [row.text for row in shown]
@@ -116,7 +119,7 @@ def _render_listing(result: Listing, tables: Sequence[Table], omission_hint: str
     return "\n\n".join(before + blocks + after), content
 
 
-def _fit_rows(table: Table, items: list[Any], room: int) -> tuple[list[Row], int]:
+def _fit_rows(table: Table, items: list[Any], chars_left: int) -> tuple[list[Row], int]:
     """Return the rows that fit into `room` characters, and the number of characters left.
 
     The rows keep their original order.
@@ -126,11 +129,11 @@ def _fit_rows(table: Table, items: list[Any], room: int) -> tuple[list[Row], int
     for position, item in by_priority:
         data = to_machine_row(item, len(items)) if isinstance(item, Machine) else vars(item)
         row = Row(item, table.format_item(item), data)
-        room -= max(len(row.text), len(str(row.data))) + len(", ")
-        if room < 0:
+        chars_left -= max(len(row.text), len(str(row.data))) + len(", ")
+        if chars_left < 0:
             break
         fitting[position] = row
-    return [fitting[position] for position in sorted(fitting)], room
+    return [fitting[position] for position in sorted(fitting)], chars_left
 
 
 def _format_sections(sections: Iterable[Section]) -> list[str]:

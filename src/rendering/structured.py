@@ -6,10 +6,8 @@ from typing import Any
 from ..models import Machine, Usage
 from ..usage.figures import MIN_FULL_COVERAGE
 
-MAX_MACHINES_WITH_ALL_FIELDS = (
-    50  # in a longer list, a machine omits default values and repeated information
-)
-REQUIRED_ROW_FIELDS = (  # programs expect these in every machine of a shorter list
+MAX_MACHINES_WITH_ALL_FIELDS = 50  # a longer list omits default values and repeated information
+REQUIRED_MACHINE_FIELDS = (  # programs expect these in every machine of a shorter list
     "name",
     "cpu",
     "cpus",
@@ -24,16 +22,14 @@ REQUIRED_ROW_FIELDS = (  # programs expect these in every machine of a shorter l
 MACHINE_DEFAULTS = {field.name: field.default for field in fields(Machine)}
 REQUIRED_USAGE_FIELDS = ("cpu_average", "cpu_peak")
 # With these limits, the rows of a list with a period fit into one answer.
-MAX_MACHINES_WITH_ALL_PEAK_TIMES = (
-    35  # a longer list has the time of the CPU peak only, and only as text
-)
+MAX_MACHINES_WITH_ALL_PEAK_TIMES = 35  # a longer list has only the CPU peak's time, as text
 MAX_MACHINES_WITH_ALL_PEAKS = 70  # a longer list has the CPU peak only, without its time
 
 
 def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
     """Convert a machine to a dict, omitting optional fields that have their default value."""
     is_long = list_length > MAX_MACHINES_WITH_ALL_FIELDS
-    required = () if is_long else REQUIRED_ROW_FIELDS
+    required = () if is_long else REQUIRED_MACHINE_FIELDS
     row = {
         key: value
         for key, value in vars(machine).items()

@@ -7,16 +7,16 @@ from ..timeline.build import fetch_destroyed_ids, fetch_timeline
 from .period import PERIOD_ACTIVITY, fetch_period_timeline
 from .selection import Details, Selection
 
-MAX_FULL_HISTORIES = 3  # the timeline of more machines covers only the last 24 hours
+MAX_MACHINES_WITH_FULL_HISTORY = 3  # the timeline of more machines covers only the last 24 hours
 MAX_RECENT_EVENTS = 5  # in the timeline of more machines
-CONFIG_NOTE = "Most configuration changes leave no task."
-FULL_HISTORY_NOTE = f"{CONFIG_NOTE} Older backup jobs are not listed."
+CONFIG_CHANGES_NOTE = "Most configuration changes leave no task."
+FULL_HISTORY_NOTE = f"{CONFIG_CHANGES_NOTE} Older backup jobs are not listed."
 
 
 def format_timeline_title(selection: Selection) -> str:
     if selection.period:
         return PERIOD_ACTIVITY
-    is_full_history = len(selection.shown) <= MAX_FULL_HISTORIES
+    is_full_history = len(selection.shown) <= MAX_MACHINES_WITH_FULL_HISTORY
     return "History" if is_full_history else "Recent activity (last 24 hours)"
 
 
@@ -37,7 +37,7 @@ def fetch_destroyed_machines(selection: Selection) -> Details:
     missing_ids = [vm_id for vm_id in dict.fromkeys(ids) if vm_id not in existing_ids]
     if not missing_ids:
         return Details()
-    missing_ids = missing_ids[:MAX_FULL_HISTORIES]
+    missing_ids = missing_ids[:MAX_MACHINES_WITH_FULL_HISTORY]
     details = _fetch_history(selection, missing_ids)
     details.notes += [
         f"Machine {vm_id} was not found, but the history shows its tasks." for vm_id in missing_ids
@@ -51,8 +51,8 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
     scope = None if selection.filters.is_empty else vm_ids
     if selection.period:
         timeline = fetch_period_timeline(reader, history, machines, selection.period, scope)
-        notes = [CONFIG_NOTE]
-    elif len(vm_ids) <= MAX_FULL_HISTORIES:
+        notes = [CONFIG_CHANGES_NOTE]
+    elif len(vm_ids) <= MAX_MACHINES_WITH_FULL_HISTORY:
         timeline = fetch_timeline(reader, history, machines, 0, reader.now, vm_ids=vm_ids)
         notes = [FULL_HISTORY_NOTE]
     else:
@@ -66,5 +66,5 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
             limit=MAX_RECENT_EVENTS,
             has_routine_backups=False,  # each row has the machine's last backup
         )
-        notes = [CONFIG_NOTE] if timeline.events else []
+        notes = [CONFIG_CHANGES_NOTE] if timeline.events else []
     return Details(timeline=timeline.events, activity=timeline.notes + notes)

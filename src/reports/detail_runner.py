@@ -10,7 +10,7 @@ from ..rules.runner import collect_endpoints, record_errors_as_unchecked, run_ru
 from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
-from .filters import MAX_BULK_MACHINES, MAX_DETAILED_MACHINES
+from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .guest_details import fetch_guest_details
 from .not_checked import record_missing_privileges, record_optional_timeouts
 from .reboot import fetch_reboot_impact_details
@@ -30,12 +30,13 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     machine_details.fetch_snapshot_details,
 )
 NO_DETAILS_HINT = (
-    f"Addresses, disks and backups are shown for lists of up to {MAX_DETAILED_MACHINES} machines. "
-    f"Pass details=true to get them for up to {MAX_BULK_MACHINES}."
+    "Addresses, disks and backups are shown for lists of up to "
+    f"{MAX_MACHINES_WITH_DEFAULT_DETAILS} machines. "
+    f"Pass details=true to get them for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS}."
 )
-TOO_LONG_HINT = (
-    f"Details and past usage are shown for up to {MAX_BULK_MACHINES} machines. Add a filter, such "
-    "as node, status, tag or pool."
+TOO_MANY_MACHINES_HINT = (
+    f"Details and past usage are shown for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS} machines. "
+    "Add a filter, such as node, status, tag or pool."
 )
 
 
@@ -45,7 +46,7 @@ def fetch_details(selection: Selection) -> Details:
     online = _build_rule_context(selection).online
     reader.prefetch(*collect_endpoints(rules), nodes=online)
     details = Details()
-    is_bulk = selection.is_long and selection.is_detailed
+    is_bulk = selection.has_many_machines and selection.is_detailed
     if is_bulk:
         reader.throttle.throttles_all_guest_requests = True
         reader.throttle.shares_rrd_queue = True
@@ -59,12 +60,12 @@ def fetch_details(selection: Selection) -> Details:
     details.problems += format_problems(run_rules(rules, _build_rule_context(selection)))
     for worker in workers:
         details.merge(worker.result())
-    if selection.is_detailed or selection.filters.wants_stopped or selection.period:
+    if selection.is_detailed or selection.filters.selects_stopped_machines or selection.period:
         record_missing_privileges(reader, "/")
     if is_bulk:
         record_optional_timeouts(reader)
-    if selection.is_too_long_for_details and (selection.wants_details or selection.period):
-        details.notes.append(TOO_LONG_HINT)
+    if selection.has_too_many_for_details and (selection.wants_details or selection.period):
+        details.notes.append(TOO_MANY_MACHINES_HINT)
     elif not selection.is_detailed:
         details.notes.append(NO_DETAILS_HINT)
     return details
@@ -78,16 +79,16 @@ def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
 
 
 def _choose_fetchers(selection: Selection) -> list[Fetcher]:
-    fetchers: list[Fetcher] = [machine_details.fetch_load_details]
+    fetchers: list[Fetcher] = [machine_details.fetch_load_explanations]
     if selection.filters.node_to_reboot:
         fetchers.append(fetch_reboot_impact_details)
     if selection.is_detailed:
         fetchers += DETAIL_FETCHERS
-    elif selection.filters.wants_stopped:
+    elif selection.filters.selects_stopped_machines:
         fetchers.append(machine_details.fetch_stop_details)
     if selection.is_detailed or selection.period:
         fetchers.append(fetch_activity)
-    if selection.period and not selection.is_too_long_for_details:
+    if selection.period and not selection.has_too_many_for_details:
         fetchers.append(partial(fetch_machine_usage, selection.period))
     return fetchers
 

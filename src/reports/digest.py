@@ -13,7 +13,7 @@ from ..usage.rankings import format_names_or_ids
 MIN_LISTED_FILE_SYSTEMS = 5  # more are listed if more are nearly full
 
 
-def describe_details(machines: list[Machine]) -> list[str]:
+def summarize_machine_details(machines: list[Machine]) -> list[str]:
     """Name the fullest file systems, the oldest snapshots, and the machines on each storage."""
     return [
         *_describe_file_systems(machines),
@@ -32,7 +32,9 @@ def _describe_file_systems(machines: list[Machine]) -> list[str]:
         for machine, disk in known[:count]
     )
     lines = [f"Fullest guest file systems: {fullest}."] if fullest else []
-    return lines + _describe_unknown("File system usage is", len(running) - len(known), "running ")
+    return lines + _describe_machines_without_data(
+        "File system usage is", len(running) - len(known), "running "
+    )
 
 
 def _find_fullest_file_system(machine: Machine) -> FileSystem | None:
@@ -46,7 +48,7 @@ def _describe_snapshots(machines: list[Machine]) -> list[str]:
     owners.sort(key=lambda machine: machine.oldest_snapshot or 0)
     oldest = join_truncated(f"{m.short} from {m.oldest_snapshot_time}" for m in owners)
     unknown_count = sum(machine.snapshots is None for machine in machines)
-    lines = _describe_unknown("Snapshots are", unknown_count)
+    lines = _describe_machines_without_data("Snapshots are", unknown_count)
     if oldest:
         return [f"Oldest snapshots: {oldest}.", *lines]
     return lines or ["No listed machine has a snapshot."]
@@ -62,8 +64,8 @@ def _describe_storages(machines: list[Machine]) -> list[str]:
         for storage, users in sorted(machines_by_storage.items())
     ]
     unknown_count = sum(machine.disks_on is None for machine in machines)
-    return lines + _describe_unknown("Storages are", unknown_count)
+    return lines + _describe_machines_without_data("Storages are", unknown_count)
 
 
-def _describe_unknown(subject: str, count: int, adjective: str = "") -> list[str]:
+def _describe_machines_without_data(subject: str, count: int, adjective: str = "") -> list[str]:
     return [f"{subject} unknown for {pluralize(count, f'{adjective}machine')}."] if count else []

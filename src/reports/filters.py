@@ -10,10 +10,11 @@ from ..models import RUN_STATES, Machine, ProxmoxError
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 
-MAX_DETAILED_MACHINES = 10  # longer lists omit the details that need requests per machine
-MAX_BULK_MACHINES = 100  # the limit for `details`, and for usage in a period
+MAX_MACHINES_WITH_DEFAULT_DETAILS = 10  # details need several requests per machine
+MAX_MACHINES_WITH_REQUESTED_DETAILS = 100  # the limit for `details`, and for usage in a period
 MAX_SUGGESTIONS = 5
-DROP_PUNCTUATION = str.maketrans("", "", " " + punctuation.replace("/", ""))  # / separates pools
+# The slash is kept, because it separates nested pools.
+REMOVE_PUNCTUATION_TABLE = str.maketrans("", "", " " + punctuation.replace("/", ""))
 IPV4_ADDRESS = re.compile(r"\d+(\.\d+){3}")
 
 # QEMU's RunState values, which Proxmox passes on as the status of a VM.
@@ -64,7 +65,7 @@ class Filters:
         return not any(vars(self).values())
 
     @property
-    def wants_stopped(self) -> bool:
+    def selects_stopped_machines(self) -> bool:
         return self.status == "stopped"
 
     def match(self, machine: Machine) -> bool:
@@ -131,7 +132,7 @@ def parse_status(text: str | None) -> str | None:
 
 def normalize_name(name: str | None) -> str:
     """Remove case, spaces and punctuation. Example: Home-Assistant* becomes homeassistant."""
-    return (name or "").lower().translate(DROP_PUNCTUATION)
+    return (name or "").lower().translate(REMOVE_PUNCTUATION_TABLE)
 
 
 def _extract_numbers(text: str) -> list[str]:

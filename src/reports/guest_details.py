@@ -13,7 +13,7 @@ from .selection import Details, Selection
 MAX_ADDRESSES = 10
 ROOT_MOUNTPOINTS = ("/", "C:\\")
 # File systems normally cover at least this much of a VM's disks. The rest is swap or reserved.
-MIN_FILE_SYSTEM_RATIO = 0.8
+MIN_FILE_SYSTEM_TO_DISK_RATIO = 0.8
 
 
 def fetch_guest_details(selection: Selection) -> Details:
@@ -53,7 +53,7 @@ def _explain_unused_disk_space(
     mounted_size = sum(file_system.total for file_system in mounted)
     tasks = selection.history.for_machine(vm)
     was_resized = any(task.type == "resize" and task.succeeded for task in tasks)
-    if not was_resized or mounted_size >= MIN_FILE_SYSTEM_RATIO * disk_size:
+    if not was_resized or mounted_size >= MIN_FILE_SYSTEM_TO_DISK_RATIO * disk_size:
         return []
     text = (
         f"{vm.short} had a disk enlarged, but {quote(fullest.mountpoint)} is still full: its file "

@@ -4,12 +4,12 @@ from collections import defaultdict
 
 from ..text.formatting import join_truncated
 from ..transport.endpoints import PERMISSIONS
-from ..transport.permissions import missing_privileges
+from ..transport.permissions import find_missing_privileges
 from ..transport.reader import ClusterReader
 from .sections import NOT_CHECKED, Section
 
 # If the token lacks the privilege on one of these paths, Proxmox omits rows without an error.
-HIDDEN_WITHOUT_PRIVILEGE = {
+PRIVILEGE_AND_HIDDEN_DATA_BY_PATH = {
     "/": ("Sys.Audit", "tasks and backups"),
     "/vms": ("VM.Audit", "machines"),
     "/storage": ("Datastore.Audit", "storages"),
@@ -64,19 +64,19 @@ def record_optional_timeouts(reader: ClusterReader) -> None:
 
 def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
     """For each ACL path that the token may not audit, report the hidden data as not checked."""
-    required = {path: HIDDEN_WITHOUT_PRIVILEGE[path][0] for path in paths}
-    for path, privilege in missing_privileges(reader.fetch(PERMISSIONS), required).items():
-        _, subject = HIDDEN_WITHOUT_PRIVILEGE[path]
+    required = {path: PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path][0] for path in paths}
+    for path, privilege in find_missing_privileges(reader.fetch(PERMISSIONS), required).items():
+        _, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
         reader.gaps.add(subject, f"the token needs {privilege} on {path}")
 
 
 def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:
     """Return a note if a list may be empty because the token lacks a privilege on an ACL path."""
-    privilege, subject = HIDDEN_WITHOUT_PRIVILEGE[path]
+    privilege, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
     token, permissions = reader.settings.token_id, reader.fetch(PERMISSIONS)
     advice = "Grant it to both the user and the token."
     if not isinstance(permissions, dict):
         return [f"If {subject} exist, the token {token} lacks {privilege} on {path}. {advice}"]
-    if missing_privileges(permissions, {path: privilege}):
+    if find_missing_privileges(permissions, {path: privilege}):
         return [f"The token {token} cannot see {subject}: it lacks {privilege} on {path}. {advice}"]
     return []

@@ -10,7 +10,7 @@ from ..text.period import Span, parse_period
 from ..text.times import MINUTE, TimeFormatter
 from ..timeline.build import Timeline, fetch_timeline
 from ..transport.api import Api
-from ..transport.endpoint import BULK_TIMEOUT, Endpoint
+from ..transport.endpoint import EXTENDED_LIST_TIMEOUT, Endpoint
 from ..transport.failover import open_reader
 from ..transport.reader import ClusterReader, matches_node_name
 from ..usage.timeframes import VERSION
@@ -18,7 +18,7 @@ from .sections import Section
 
 MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters
 PEAKS, PERIOD_ACTIVITY = "Peaks", "Activity in this period"
-NO_EVENTS = "No events are on record for this period."
+NO_EVENTS_NOTE = "No events are on record for this period."
 
 
 def open_period_reader(
@@ -32,7 +32,7 @@ def open_period_reader(
 
     Raises ProxmoxError if the period is invalid.
     """
-    reader = open_reader(api, BULK_TIMEOUT, [VERSION])
+    reader = open_reader(api, EXTENDED_LIST_TIMEOUT, [VERSION])
     period = parse_period(since, until, reader.now, reader.times.zone)
     reader.throttle.shares_rrd_queue = True
     nodes = [node for node in reader.online if not only_node or matches_node_name(node, only_node)]
@@ -51,10 +51,10 @@ def fetch_period_timeline(
     timeline = fetch_timeline(
         reader, history, machines, *period, vm_ids=vm_ids, limit=MAX_PERIOD_EVENTS
     )
-    return timeline if timeline.events else Timeline([], [NO_EVENTS, *timeline.notes])
+    return timeline if timeline.events else Timeline([], [NO_EVENTS_NOTE, *timeline.notes])
 
 
-def to_period(span: Span, resolution: int | None, times: TimeFormatter) -> Period:
+def build_period_model(span: Span, resolution: int | None, times: TimeFormatter) -> Period:
     return Period(
         since=int(span.start),
         since_time=times.format(span.start),

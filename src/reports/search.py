@@ -10,7 +10,7 @@ from ..tasks.history import fetch_history
 from ..text.period import Span
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
-from .filters import MAX_BULK_MACHINES, MAX_DETAILED_MACHINES, Filters
+from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS, Filters
 from .guest_details import describe_missing_addresses
 from .selection import Selection
 
@@ -27,10 +27,12 @@ def fetch_selection(
     on_node = [machine for machine in machines if filters.node in (None, machine.node)]
     address_owners, notes = _fetch_address_matches(reader, filters, on_node)
     shown_ids = address_owners | {machine.vm_id for machine in on_node if filters.match(machine)}
-    if period or (wants_details and len(shown_ids) <= MAX_BULK_MACHINES):
+    if period or (wants_details and len(shown_ids) <= MAX_MACHINES_WITH_REQUESTED_DETAILS):
         history = fetch_history(reader, reader.nodes)
     else:
-        history = fetch_history(reader, _choose_full_history_nodes(reader, filters, len(shown_ids)))
+        history = fetch_history(
+            reader, _choose_nodes_to_query_for_tasks(reader, filters, len(shown_ids))
+        )
     machines = fetch_machines_with_tasks(reader, machines, history)
     shown = [machine for machine in machines if machine.vm_id in shown_ids]
     return Selection(reader, filters, machines, shown, history, period, wants_details), notes
@@ -67,12 +69,12 @@ def _fetch_address_matches(
     return {machine.vm_id for machine in owners}, notes
 
 
-def _choose_full_history_nodes(
-    reader: ClusterReader, filters: Filters, matches: int
+def _choose_nodes_to_query_for_tasks(
+    reader: ClusterReader, filters: Filters, match_count: int
 ) -> Collection[str]:
     """Return the nodes whose full task list is needed. `matches` counts the listed machines."""
-    if matches <= MAX_DETAILED_MACHINES:
+    if match_count <= MAX_MACHINES_WITH_DEFAULT_DETAILS:
         return reader.nodes  # a machine may have been on any node before
     if filters.node:
         return [filters.node]
-    return reader.nodes if filters.wants_stopped else ()
+    return reader.nodes if filters.selects_stopped_machines else ()

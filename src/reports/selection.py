@@ -9,7 +9,7 @@ from ..models import Event, Machine
 from ..tasks.history import TaskHistory
 from ..text.period import Span
 from ..transport.reader import ClusterReader
-from .filters import MAX_BULK_MACHINES, MAX_DETAILED_MACHINES, Filters
+from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS, Filters
 
 
 @dataclass(kw_only=True)
@@ -71,19 +71,21 @@ class Selection:
     wants_details: bool = False
 
     @property
-    def is_long(self) -> bool:
+    def has_many_machines(self) -> bool:
         """Whether so many machines match that details are fetched only with details=true."""
-        return len(self.shown) > MAX_DETAILED_MACHINES
+        return len(self.shown) > MAX_MACHINES_WITH_DEFAULT_DETAILS
 
     @property
-    def is_too_long_for_details(self) -> bool:
+    def has_too_many_for_details(self) -> bool:
         """Whether so many machines match that neither details nor past usage are fetched."""
-        return len(self.shown) > MAX_BULK_MACHINES
+        return len(self.shown) > MAX_MACHINES_WITH_REQUESTED_DETAILS
 
     @property
     def is_detailed(self) -> bool:
         """Whether the list includes details such as IP addresses, backups and snapshots."""
-        return not self.is_long or (self.wants_details and not self.is_too_long_for_details)
+        return not self.has_many_machines or (
+            self.wants_details and not self.has_too_many_for_details
+        )
 
     def with_details(self, details: Details) -> "Selection":
         """Return a copy of the selection with the new field values applied to its machines."""

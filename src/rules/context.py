@@ -9,7 +9,7 @@ from ..models import Machine, Node
 from ..tasks.history import TaskHistory, fetch_history
 from ..transport.endpoints import PERMISSIONS
 from ..transport.failover import fetch_quorum
-from ..transport.permissions import missing_privileges
+from ..transport.permissions import find_missing_privileges
 from ..transport.reader import ClusterReader
 
 
@@ -85,7 +85,7 @@ class RuleContext:
 
         Without the privilege, Proxmox returns an empty task list instead of an error.
         """
-        return not missing_privileges(self.reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
+        return not find_missing_privileges(self.reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
 
     def covers(self, vm_id: object) -> bool:
         """Return True if the rules should report on the machine with this ID.

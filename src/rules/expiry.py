@@ -16,7 +16,7 @@ from ..transport.values import Number, parse_number, parse_rows
 from .base import Finding, Rule, Severity, Topic
 from .context import RuleContext
 
-CA_FILE = "pve-root-ca.pem"
+PROXMOX_CA_FILE = "pve-root-ca.pem"
 DEFAULT_CERTIFICATE_FILE = "pve-ssl.pem"
 CUSTOM_CERTIFICATE_FILE = "pveproxy-ssl.pem"  # if it exists, clients get it instead of the default
 CA_WARNING_PERIOD = 30 * DAY  # an administrator has to renew the CA
@@ -59,14 +59,14 @@ def check_certificates(context: RuleContext) -> Iterator[Finding]:
         rows = {row.get("filename"): row for row in reader.fetch_list(CERTIFICATES, node)}
         has_custom = CUSTOM_CERTIFICATE_FILE in rows
         for filename in (
-            CA_FILE,
+            PROXMOX_CA_FILE,
             CUSTOM_CERTIFICATE_FILE if has_custom else DEFAULT_CERTIFICATE_FILE,
         ):
             if expiry := _parse_imminent_expiry(rows.get(filename, {}), reader.now):
                 reader.invalidate(CERTIFICATES, node)
                 nodes_by_expiry[filename, _describe_expiry(expiry, reader.times)].append(node)
     for (filename, expires), nodes in nodes_by_expiry.items():
-        if filename == CA_FILE:
+        if filename == PROXMOX_CA_FILE:
             text = (
                 f"The Proxmox CA {expires}, and with it every certificate that it signed. "
                 f"To create a new CA, {RENEW_CA_STEPS}. Then give clients a copy."
@@ -85,7 +85,7 @@ def _parse_imminent_expiry(certificate: CertificateRow, now: float) -> float | N
     start = parse_number(certificate.get("notbefore")) or 0
     end = parse_number(certificate.get("notafter")) or 0
     period = min(RENEWAL_OVERDUE_PERIOD, RENEWAL_OVERDUE_RATIO * (end - start))
-    if certificate.get("filename") == CA_FILE:
+    if certificate.get("filename") == PROXMOX_CA_FILE:
         period = CA_WARNING_PERIOD
     return end if 0 < end < now + period else None
 

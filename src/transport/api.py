@@ -64,12 +64,12 @@ class Api:
         return self._request("post", path, self.urls[0], **params)
 
     def start_get(
-        self, endpoint: Endpoint[Any], url: str = "", pool: WorkerPool | None = None
+        self, endpoint: Endpoint[Any], url: str = "", thread_pool: WorkerPool | None = None
     ) -> Request:
         """Start a GET in the background, or return the cached request if it is still valid."""
         url = url or self.urls[0]
         send = partial(self._fetch, endpoint, url)
-        start = partial(self._scheduler.submit, pool or self._threads, endpoint, send)
+        start = partial(self._scheduler.submit, thread_pool or self._threads, endpoint, send)
         return self.cache.get_or_start(endpoint, url, start)
 
     def _fetch(self, endpoint: Endpoint[T], url: str) -> T:

@@ -76,7 +76,7 @@ class _Entry:
         return response.done() and not response.cancelled() and not response.exception()
 
     @property
-    def problem(self) -> Any:
+    def problem_response(self) -> Any:
         """The latest response if it reports a problem, such as a failing disk. Otherwise None."""
         if not self.has_response:
             return self.request.known_problem
@@ -84,7 +84,7 @@ class _Entry:
         return response if self.endpoint.shows_problem(response) else None
 
     @property
-    def reusable_age(self) -> float:
+    def max_reuse_age(self) -> float:
         """The maximum age in seconds at which the entry may be reused, or 0 if it may not be."""
         response = self.request.response
         wakes_disks = self.endpoint.cost is Cost.WAKES_DISKS
@@ -95,7 +95,7 @@ class _Entry:
         if error := response.exception():
             was_sent = isinstance(error, ProxmoxError) and error.lost
             return self.endpoint.cache_ttl if wakes_disks and was_sent else 0
-        if self.problem is None:
+        if self.problem_response is None:
             return self.endpoint.cache_ttl
         # A problem is checked again by the next call, unless the SMART query was slow.
         return Ttl.LISTED_DISKS if wakes_disks and self.duration > DETAIL_TIMEOUT else 0
@@ -124,11 +124,11 @@ class ResponseCache:
         max_age = endpoint.cache_ttl if endpoint.max_age is None else endpoint.max_age
         with self._lock:
             cached = self._entries.get(endpoint.key)
-            is_fresh = cached and cached.age < min(cached.reusable_age, max_age)
+            is_fresh = cached and cached.age < min(cached.max_reuse_age, max_age)
             # After a failover, a request to the previous URL may never get a response.
             if cached and is_fresh and (cached.has_response or cached.url == url):
                 return cached.request
-            request = Request(start(), cached.problem if cached else None)
+            request = Request(start(), cached.problem_response if cached else None)
             entry = _Entry(endpoint, url, request, time.monotonic(), time.time())
             self._entries[endpoint.key] = entry
         request.response.add_done_callback(entry.record_duration)
@@ -147,5 +147,5 @@ class ResponseCache:
                 for key, entry in self._entries.items()
                 if entry.age < entry.endpoint.cache_ttl
                 or not entry.request.response.done()
-                or entry.problem is not None
+                or entry.problem_response is not None
             }

@@ -10,7 +10,7 @@ T_co = TypeVar("T_co", covariant=True)
 CacheKey = tuple[str, object]
 
 LIST_TIMEOUT = 10.0
-BULK_TIMEOUT = 25.0  # for a list with a period or with `details`, which sends many more requests
+EXTENDED_LIST_TIMEOUT = 25.0  # a tool call with `since` or `details` sends many more requests
 DETAIL_TIMEOUT = 3.0  # for responses that only add detail to an answer
 
 

@@ -17,7 +17,7 @@ AUDIT_PRIVILEGES = {
 }
 
 
-def missing_privileges(
+def find_missing_privileges(
     permissions: Permissions | ProxmoxError, required: dict[str, str]
 ) -> dict[str, str]:
     """Return the required privileges that the token lacks, by path.
@@ -48,7 +48,7 @@ def format_audit_grant_commands(permissions: Permissions, settings: Settings) ->
     path.
     """
     grants: dict[str, str] = {}
-    for path, privilege in missing_privileges(permissions, AUDIT_PRIVILEGES).items():
+    for path, privilege in find_missing_privileges(permissions, AUDIT_PRIVILEGES).items():
         grants.setdefault(path if permissions.get("/", {}).get(privilege) else "/", privilege)
     return format_grant_commands(grants, settings)
 

@@ -16,7 +16,7 @@ from .connection import parse_node_from_path
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Endpoint
 from .endpoints import NODE_STATUS, ResourceRow
 from .gaps import GapLog
-from .throttle import LOCAL_RRD_PATH, Throttle
+from .throttle import LOCALLY_SERVED_RRD_PATH, Throttle
 from .time_zone import ClusterZone, request_time_zone
 from .values import parse_int
 
@@ -25,7 +25,7 @@ K = TypeVar("K")
 D = TypeVar("D", bound=Mapping[str, object])
 
 GRACE_TIMEOUT = 1.0  # seconds for a request that starts near or after the call's deadline
-BOOT_TIME = replace(NODE_STATUS, gap_label="", timeout=DETAIL_TIMEOUT)
+OPTIONAL_NODE_STATUS = replace(NODE_STATUS, gap_label="", timeout=DETAIL_TIMEOUT)
 
 
 class PendingRequest(NamedTuple):
@@ -104,7 +104,7 @@ class ClusterReader:
         online = [node for node in nodes if node not in self.offline]
         for endpoint in sorted(endpoints, key=lambda endpoint: endpoint.cost):
             for node in online if "{node}" in endpoint.path else [""]:
-                self._start(endpoint.for_node(node))
+                self._start_request(endpoint.for_node(node))
 
     def fetch(self, endpoint: Endpoint[T], node: str = "") -> T | ProxmoxError:
         """Return the parsed response, or the error if the request fails.
@@ -115,15 +115,15 @@ class ClusterReader:
         is returned instead of the error.
         """
         endpoint, node = endpoint.for_node(node), node or parse_node_from_path(endpoint.path)
-        is_offline = node in self.offline and not LOCAL_RRD_PATH.match(endpoint.path)
-        result = ProxmoxError("offline") if is_offline else self._wait(endpoint)
+        is_offline = node in self.offline and not LOCALLY_SERVED_RRD_PATH.match(endpoint.path)
+        result = ProxmoxError("offline") if is_offline else self._wait_for_response(endpoint)
         if not isinstance(result, ProxmoxError):
             return result
         if endpoint.gap_label:
             self.gaps.add(endpoint.gap_label, result, node)
         if result.lost:
             self.timeouts.setdefault(node, result)
-            return self._start(endpoint).request.known_problem or result
+            return self._start_request(endpoint).request.known_problem or result
         return result
 
     def fetch_many(self, endpoints: Mapping[K, Endpoint[T]]) -> dict[K, T | ProxmoxError]:
@@ -161,7 +161,7 @@ class ClusterReader:
         The uptime comes from nodes/{node}/status if possible, because /nodes still reports the old
         uptime for 15 s after a boot.
         """
-        status = self.fetch_dict(BOOT_TIME, node)
+        status = self.fetch_dict(OPTIONAL_NODE_STATUS, node)
         uptime = parse_int(status.get("uptime", self.nodes.get(node, {}).get("uptime")))
         return self.now - uptime if uptime else 0
 
@@ -180,7 +180,7 @@ class ClusterReader:
         """Remove an endpoint's response from the cache, so that the next call requests it again."""
         self.api.cache.invalidate(endpoint.for_node(node))
 
-    def _start(self, endpoint: Endpoint[Any]) -> PendingRequest:
+    def _start_request(self, endpoint: Endpoint[Any]) -> PendingRequest:
         """Start a request, or return the existing one if this reader has already started it.
 
         An existing request keeps its original deadline.
@@ -188,14 +188,14 @@ class ClusterReader:
         with self._lock:
             if endpoint.key not in self._requests:
                 now = time.monotonic()
-                pool, timeout = self.throttle.route(endpoint)
-                request = self.api.start_get(endpoint, self._url, pool)
+                thread_pool, timeout = self.throttle.choose_thread_pool_and_timeout(endpoint)
+                request = self.api.start_get(endpoint, self._url, thread_pool)
                 deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT))
                 self._requests[endpoint.key] = PendingRequest(request, deadline)
             return self._requests[endpoint.key]
 
-    def _wait(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
-        request, deadline = self._start(endpoint)
+    def _wait_for_response(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
+        request, deadline = self._start_request(endpoint)
         result: T | ProxmoxError = wait_for_result(request.response, deadline - time.monotonic())
         return result
 

@@ -21,10 +21,11 @@ from .workers import WorkerPool
 
 T = TypeVar("T")
 
-ACCEPT_TIME = 0.4  # seconds after which a worker has accepted a request, even if it is unanswered
-MAX_DELAY = 1.0  # so that a steady stream of cheap requests cannot hold up a slow one
+# After this time, a pvedaemon worker has accepted a request, even if it has not responded yet.
+WORKER_ACCEPT_SECONDS = 0.4
+MAX_SLOW_REQUEST_DELAY = 1.0  # so that a steady stream of cheap requests cannot hold up a slow one
 POLL_INTERVAL = 0.05
-HEAD_START = 0.1  # seconds for a slow request to reach its worker before the next one is sent
+PAUSE_AFTER_SLOW_REQUEST = 0.1  # seconds for the slow request to reach a pvedaemon worker
 
 
 @dataclass(eq=False)
@@ -50,10 +51,12 @@ class Scheduler:
         self._requests: dict[Cost, list[_ScheduledRequest]] = {cost: [] for cost in Cost}
         self._lock = Lock()
 
-    def submit(self, pool: WorkerPool, endpoint: Endpoint[Any], send: Callable[[], T]) -> Future[T]:
+    def submit(
+        self, thread_pool: WorkerPool, endpoint: Endpoint[Any], send: Callable[[], T]
+    ) -> Future[T]:
         """Call `send` in a thread of the pool when it is the request's turn."""
         request = _ScheduledRequest(parse_node_from_path(endpoint.path), endpoint.cost)
-        request.future = future = pool.submit(self._send_in_turn, request, send)
+        request.future = future = thread_pool.submit(self._wait_and_send, request, send)
         with self._lock:
             self._requests[request.cost].append(request)
         return future
@@ -64,31 +67,33 @@ class Scheduler:
             for requests in self._requests.values():
                 requests[:] = [r for r in requests if r.future and not r.future.done()]
 
-    def _send_in_turn(self, request: _ScheduledRequest, send: Callable[[], T]) -> T:
+    def _wait_and_send(self, request: _ScheduledRequest, send: Callable[[], T]) -> T:
         if request.cost is not Cost.CHEAP:
             self._wait_for_cheaper_requests(request)
-        self._wait_for_slow_head_start(request)
+        self._pause_after_slow_request(request)
         request.sent = time.monotonic()
         return send()
 
     def _wait_for_cheaper_requests(self, request: _ScheduledRequest) -> None:
-        """Wait until the node has accepted all cheaper requests, or until MAX_DELAY has passed."""
-        deadline = time.monotonic() + MAX_DELAY
+        """Wait until the node has accepted all cheaper requests, or until a time limit."""
+        deadline = time.monotonic() + MAX_SLOW_REQUEST_DELAY
         cheaper = [cost for cost in Cost if cost < request.cost]
         while (remaining := deadline - time.monotonic()) > 0:
             pending = self._find_competing_requests(request, cheaper)
-            recent = [future for other, future in pending.items() if other.age < ACCEPT_TIME]
+            recent = [
+                future for other, future in pending.items() if other.age < WORKER_ACCEPT_SECONDS
+            ]
             if not recent:
                 return
             wait(recent, min(remaining, POLL_INTERVAL))
 
-    def _wait_for_slow_head_start(self, request: _ScheduledRequest) -> None:
+    def _pause_after_slow_request(self, request: _ScheduledRequest) -> None:
         """If a slow request was just sent to the same node, give it time to reach a worker."""
         for other, future in self._find_competing_requests(
             request, [Cost.SLOW, Cost.WAKES_DISKS]
         ).items():
-            if other.sent is not None and 0 <= other.age < HEAD_START:
-                wait([future], HEAD_START - other.age)
+            if other.sent is not None and 0 <= other.age < PAUSE_AFTER_SLOW_REQUEST:
+                wait([future], PAUSE_AFTER_SLOW_REQUEST - other.age)
 
     def _find_competing_requests(
         self, request: _ScheduledRequest, costs: list[Cost]

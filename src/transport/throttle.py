@@ -10,9 +10,9 @@ from .workers import WorkerPool
 MAX_CONCURRENT_REQUESTS = 2  # leaves one of a node's three pvedaemon workers for other clients
 # The node that we connect to serves these itself, whichever node is in the path. A storage's RRD
 # data is different: it comes from the node in the path.
-LOCAL_RRD_PATH = re.compile(r"nodes/[^/]+/((qemu|lxc)/\d+/)?rrddata")
+LOCALLY_SERVED_RRD_PATH = re.compile(r"nodes/[^/]+/((qemu|lxc)/\d+/)?rrddata")
 GUEST_PATH = re.compile(r"nodes/[^/]+/(qemu|lxc)/\d+/")
-RRD_QUEUE = "/rrddata"  # the other queues have the names of nodes
+RRD_QUEUE_NAME = "/rrddata"  # the other queues have the names of nodes
 # A timeout includes the wait in a queue, so the requests in a long queue get at least these.
 RRD_QUEUE_TIMEOUT = 20.0
 GUEST_QUEUE_TIMEOUT = 10.0
@@ -29,24 +29,26 @@ class Throttle:
     def __init__(self) -> None:
         self.shares_rrd_queue = False
         self.throttles_all_guest_requests = False
-        self._pools: dict[str, WorkerPool] = {}
+        self._thread_pools: dict[str, WorkerPool] = {}
 
-    def route(self, endpoint: Endpoint[Any]) -> tuple[WorkerPool | None, float]:
+    def choose_thread_pool_and_timeout(
+        self, endpoint: Endpoint[Any]
+    ) -> tuple[WorkerPool | None, float]:
         """Return the pool for a request, or None if it is not throttled, and its timeout."""
         path, timeout = endpoint.path, endpoint.timeout
-        if self.shares_rrd_queue and LOCAL_RRD_PATH.match(path):
-            return self._get_or_create_pool(RRD_QUEUE), max(timeout, RRD_QUEUE_TIMEOUT)
+        if self.shares_rrd_queue and LOCALLY_SERVED_RRD_PATH.match(path):
+            return self._get_thread_pool(RRD_QUEUE_NAME), max(timeout, RRD_QUEUE_TIMEOUT)
         if self.throttles_all_guest_requests and (
             endpoint.throttle_per_node or GUEST_PATH.match(path)
         ):
-            return self._get_or_create_pool(parse_node_from_path(path)), max(
+            return self._get_thread_pool(parse_node_from_path(path)), max(
                 timeout, GUEST_QUEUE_TIMEOUT
             )
         if endpoint.throttle_per_node:
-            return self._get_or_create_pool(parse_node_from_path(path)), timeout
+            return self._get_thread_pool(parse_node_from_path(path)), timeout
         return None, timeout
 
-    def _get_or_create_pool(self, queue: str) -> WorkerPool:
-        if queue not in self._pools:
-            self._pools[queue] = WorkerPool(MAX_CONCURRENT_REQUESTS, idle_timeout=0)
-        return self._pools[queue]
+    def _get_thread_pool(self, queue: str) -> WorkerPool:
+        if queue not in self._thread_pools:
+            self._thread_pools[queue] = WorkerPool(MAX_CONCURRENT_REQUESTS, idle_timeout=0)
+        return self._thread_pools[queue]

@@ -11,7 +11,7 @@ from mcp import Client
 from src import server
 from src.models import FileSystem, Machine, Machines, Usage
 from src.rendering.response import MAX_RESPONSE_CHARS, render
-from src.reports.digest import describe_details
+from src.reports.digest import summarize_machine_details
 from tests.support.overrides import (
     ETHERNET,
     ensure_response,
@@ -180,7 +180,7 @@ def test_an_oversized_list_drops_stopped_and_idle_machines_first():
 
 def test_the_summary_of_details_names_every_guest_with_a_nearly_full_disk():
     machines = [build_vm(100 + n, disk_used=99 - n, disk_total=100) for n in range(20)]
-    fullest = describe_details(machines)[0]
+    fullest = summarize_machine_details(machines)[0]
     assert fullest.endswith('VM 109 (app-109) "/" 90%.')
     assert fullest.count("VM ") == 10
 

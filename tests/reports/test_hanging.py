@@ -64,8 +64,8 @@ class TrackedResponses(dict[str, Row]):
 def measure_call_duration(replay: Replay, method: str, **filters: str) -> float:
     """Call a method of a new ProxmoxClient, and return its duration on the virtual clock."""
     replay.clock.now, replay.zero = 0.0, None
-    calls.client_for.cache_clear()
-    getattr(calls.current_client(), method)(**filters)
+    calls.get_or_create_client.cache_clear()
+    getattr(calls.get_current_client(), method)(**filters)
     return replay.clock.now
 
 
@@ -150,8 +150,8 @@ def test_list_infrastructure_ignores_requests_pending_for_another_call(
     replay = Replay(healthy_recording(), 0)
     replay.before["/nodes/pve1/disks/list"] = HANGING_RESPONSE
     replay.start(monkeypatch)
-    calls.client_for.cache_clear()
-    calls.current_client().api.start_get(Endpoint("nodes/pve1/disks/list"))
+    calls.get_or_create_client.cache_clear()
+    calls.get_current_client().api.start_get(Endpoint("nodes/pve1/disks/list"))
     assert "some details" not in call_tool("list_infrastructure").text
 
 
@@ -171,5 +171,5 @@ def test_a_node_gets_at_most_two_concurrent_machine_requests(cluster: Cluster) -
     for vm_id in range(100, 110):
         cluster.pve.add_vm(vm_id, f"vm-{vm_id}")
         cluster.raw[f"/nodes/pve1/qemu/{vm_id}/config"] = config
-    calls.current_client().get_all_machines(node="pve1")
+    calls.get_current_client().get_all_machines(node="pve1")
     assert peak == 2  # a node has three API workers

@@ -44,7 +44,7 @@ def build_stub_reader(nodes: dict[str, Row], responses: dict[str, Any]) -> Clust
     reader = ClusterReader(ProxmoxClient(SETTINGS).api)
     reader.nodes = nodes
     reader.offline = {name for name, row in nodes.items() if row.get("status") == "offline"}
-    reader._wait = lambda source: responses.get(source.path)  # type: ignore[method-assign]
+    reader._wait_for_response = lambda endpoint: responses.get(endpoint.path)
     return reader
 
 

@@ -32,7 +32,7 @@ def run_scenario(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
     """Run a scenario with a new client. Return the answer and the replay that served it."""
     replay = Replay(scenario.recorded, scenario.at)
     replay.start(patch)
-    calls.client_for.cache_clear()
+    calls.get_or_create_client.cache_clear()
     answer = call_tool(scenario.tool, **scenario.arguments)
     assert not replay.unknown, (
         f"tests/support/healthy.py and the scenario lack {sorted(replay.unknown)}"

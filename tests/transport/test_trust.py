@@ -12,7 +12,7 @@ from requests.exceptions import SSLError
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
-from src.tls import CA_BUNDLES
+from src.tls import CA_BUNDLE_VARIABLES
 from src.transport.errors import error_from_exception
 from tests.support.certificates import PROXMOX_CA_SUBJECT, Certificate, serve_with_certificate
 from tests.support.cluster import SECRET, SETTINGS, build_environ
@@ -148,7 +148,7 @@ def test_the_proxmox_ca_is_trusted_despite_the_strict_checks_of_python_3_13(
         assert not fetch_tls_error(node.pve.url, PROXMOX_CA.pem)
 
 
-@pytest.mark.parametrize("variable", CA_BUNDLES)
+@pytest.mark.parametrize("variable", CA_BUNDLE_VARIABLES)
 def test_a_ca_bundle_from_the_environment_replaces_the_public_cas(
     monkeypatch: Patch, tmp_path: Path, variable: str
 ) -> None:
