@@ -69,9 +69,10 @@ def _format_usage(resource: Resource, amount: float) -> str:
 def explain_waits(
     reader: ClusterReader, machines: list[Machine], waiting: Collection[Machine]
 ) -> list[str]:
-    """Explain which resource each `waiting` machine waits for most, and what uses that resource.
+    """Name the resource (CPU, memory or disk) that slows each machine in `waiting` the most.
 
-    `machines` must contain all machines in the cluster.
+    The text also says what is using that resource. `machines` must contain all machines in the
+    cluster.
     """
     names_by_cause: dict[tuple[Resource, str], list[str]] = defaultdict(list)
     for machine in waiting:

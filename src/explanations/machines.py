@@ -28,8 +28,8 @@ def format_qemu_state(status: str) -> str:
 def format_unlock_advice(*machines: Machine) -> str:
     """Return advice on how to clear the stale locks of the given machines.
 
-    The locks in CREATION_LOCKS need different advice, so do not mix them with other locks in one
-    call.
+    Either all or none of the machines must have a lock from CREATION_LOCKS, because those locks
+    need different advice.
     """
     if machines[0].lock in CREATION_LOCKS:
         return "An interrupted clone or restore leaves an incomplete machine. Remove or restore it."
@@ -40,7 +40,7 @@ def format_unlock_advice(*machines: Machine) -> str:
 def describe_isolated_node(nodes: Iterable[str]) -> Problem:
     """Describe a node that has lost contact with its cluster.
 
-    `nodes` is the node list that the isolated node returned, which contains only its own name.
+    `nodes` contains only the name of that node, because an isolated node lists no other nodes.
     """
     name = join_truncated(nodes)
     return Problem(

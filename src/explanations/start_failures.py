@@ -37,10 +37,10 @@ def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
 
 
 def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) -> str:
-    """Describe the current state of the resource that a start task's error message mentions.
+    """Explain the error message `reason` of a failed start.
 
-    The resource may be memory, another machine, a storage, a disk or a directory. Returns "" if the
-    message mentions no such resource.
+    The message may mention memory, another machine, a storage, a disk or a directory. The result
+    describes the current state of that item, or is "" if the message mentions none.
     """
     if holder := DEVICE_HOLDER_PATTERN.search(reason):
         return _describe_device_holder(int(holder[1]), reader.fetch_list(RESOURCES))
@@ -86,7 +86,10 @@ def _describe_mentioned_volumes(config: GuestConfig, reason: str) -> str:
 
 
 def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> str:
-    """Return a sentence if the storage named in an error message is active again, otherwise ""."""
+    """Say that the storage named in the error message `reason` is active again.
+
+    Returns "" if the message names no storage, or if the storage is not active.
+    """
     match = STORAGE_NAME_PATTERN.search(reason)
     if not match:
         return ""

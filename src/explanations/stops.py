@@ -27,8 +27,9 @@ NO_STOP_TASK = "no stop task in Proxmox"
 def describe_stop(run: LastRun, stop: StopInfo, times: TimeFormatter) -> str:
     """Describe who or what stopped a machine, or return "" if that is unknown.
 
-    The text is meant to follow a colon, as in "Stopped on Mon at 20:03: shut down by ops@pve". It
-    does not name the machine, so that machines with the same cause can share a sentence.
+    The text omits the machine's name, so that one sentence can cover several machines.
+
+    Callers put the text after a colon. Example: shut down by ops@pve
     """
     clauses = [_describe_cause(stop)]
     if stop.node_memory_ratio >= FULL:

@@ -20,7 +20,7 @@ USAGE_TRENDS = {
 def format_usage_trend(storage: Storage) -> str:
     """Format a storage's usage trend. Example: usage is steady.
 
-    Returns "" if the storage has no trend, or has a forecast to show instead.
+    Returns "" if the trend is not set, or if the storage has a `full_in_days` forecast.
     """
     if storage.full_in_days is not None or not storage.usage_trend:
         return ""
@@ -57,15 +57,16 @@ def fetch_storage_problems(
 def explain_disk_storages(
     reader: ClusterReader, machines: Collection[Machine], configs: dict[int, GuestConfig]
 ) -> dict[int, str]:
-    """Name the storages that hold each machine's disks, with any problem of a storage, by vm_id.
+    """Name the storages that hold each machine's disks, by vm_id.
 
-    The nodes are queried directly, because /cluster/resources reports a storage as available for
-    five minutes after it was lost. Machines without an entry in `configs` are omitted.
+    A storage's problem follows its name in parentheses. Example: nas (not active) and local.
 
-    Example: nas (not active) and local.
+    Machines without an entry in `configs` are omitted.
     """
     if not machines:
         return {}
+    # Query the nodes directly: /cluster/resources shows a lost storage as available for five more
+    # minutes.
     problems = fetch_storage_problems(reader, {machine.node for machine in machines})
     descriptions = {}
     for machine in machines:

@@ -62,7 +62,7 @@ class BackupJob:
 
 
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
-    """Return all backup jobs. Each job's machine list is limited to the given `machines`."""
+    """Return all backup jobs. `BackupJob.machines` contains only machines from `machines`."""
     rows = reader.fetch_list(BACKUP_JOBS)
     paths = {path for row in rows for path in _build_schedule_paths(row)}
     endpoints = {
@@ -160,18 +160,16 @@ def fetch_backup_logs(
     machines: Collection[Machine],
     due: Collection[tuple[int, str]] = (),
 ) -> list[BackupLog]:
-    """Fetch backup logs, newest first, until a successful backup of each machine is found.
+    """Fetch enough backup logs to find each machine's last successful backup.
 
-    `due` lists the (vm_id, storage) pairs to find a backup for. If `due` is empty, a backup on any
-    storage is enough.
-
-    The latest log of each node and each machine is always fetched, so that manual backups are
-    reported too.
+    The logs are returned newest first. Pass (vm_id, storage) pairs as `due` to search for backups
+    on specific storages. By default, a backup on any storage ends the search for a machine.
     """
     tasks_by_vm_id = {
         machine.vm_id: [t for t in history.backups_of(machine) if t.node in history.indexes]
         for machine in machines
     }
+    # Always fetch the latest log of each node and machine, so that manual backups are reported too.
     latest_tasks = {
         (task.node, task.id): task for tasks in tasks_by_vm_id.values() for task in reversed(tasks)
     }
@@ -200,10 +198,8 @@ def fetch_backup_logs(
 def _keep_results_of_machines(
     log: BackupLog, machines: dict[int, Machine], history: TaskHistory
 ) -> BackupLog:
-    """Return a copy of a backup log that has only the results of the given machines.
-
-    A result is also dropped if it belongs to a deleted machine that had the same ID.
-    """
+    """Return a copy of a backup log that has only the results of the given machines."""
+    # A result may belong to a deleted machine that had the same ID.
     results = {
         vm_id: result
         for vm_id, result in log.results.items()

@@ -91,7 +91,7 @@ CEPH_NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
 
 
 def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
-    """Return the nodes' physical disks, sorted by SMART failures first and then by highest wear."""
+    """Return the nodes' physical disks. Disks that fail SMART come first, then the most worn."""
     disks = [parse_disk(node, row) for node, row in reader.fetch_node_rows(LISTED_DISKS, nodes)]
     disks.sort(
         key=lambda disk: (
@@ -119,15 +119,12 @@ def parse_disk(node: str, row: DiskRow) -> Disk:
 
 
 def _parse_wear(row: DiskRow) -> float | None:
-    """Return the fraction of an SSD's rated life that has been used, or None if unknown.
-
-    The result can exceed 1. Proxmox presents `wearout` as the percentage of life that remains, but
-    some SSD models report the percentage that has been used.
-    """
+    """Return the used fraction of an SSD's rated life, or None if unknown. It can exceed 1."""
     wearout = re.fullmatch(r"-?\d+(\.\d+)?", str(row.get("wearout")))  # "N/A" if unknown
     if not wearout:
         return None
     share = round(float(wearout[0]) / 100, 2)
+    # `wearout` is normally the percentage of life left, but some models report the percentage used.
     if row.get("type") == "ssd" and INVERTED_WEAROUT_MODELS.match(str(row.get("model"))):
         return share if share < 1 else None
     return round(1 - share, 2)
@@ -142,7 +139,7 @@ def is_failing(disk: Disk) -> bool:
 
 
 class ZfsPool(NamedTuple):
-    """A ZFS pool. `details` is the pool's full status, or the error if that request failed."""
+    """A ZFS pool. `details` holds the pool's full status, or the error from requesting it."""
 
     node: str
     name: str
@@ -199,11 +196,7 @@ class DiskGroup(NamedTuple):
 
 
 def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGroup | None:
-    """Return the ZFS pool or volume group that a disk belongs to, if any.
-
-    Pools and volume groups list each member disk either by device path, or by an ID that contains
-    the disk's serial number or WWN.
-    """
+    """Return the ZFS pool or LVM volume group that a disk belongs to, if any."""
     reader.prefetch(VOLUME_GROUPS, nodes=[node])
     members = {}
     for pool in fetch_zfs_pools(reader, [node]):
@@ -211,6 +204,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGro
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
         group = DiskGroup(DiskGroupKind.VOLUME_GROUP, sanitize(row.get("name")))
         members[group] = list(iter_leaf_devices(row))
+    # A member disk is listed by device path, or by an ID that contains its serial number or WWN.
     ids = {str(disk.get(key, "unknown")) for key in ("serial", "wwn")} - {"unknown"}
     disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
     for group, devices in members.items():
@@ -222,7 +216,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGro
 
 
 def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None:
-    """Return Ceph's status, the error if the request failed, or None if no node has Ceph."""
+    """Return Ceph's status, or None if no node has Ceph. A failed request returns its error."""
     status = reader.fetch(CEPH_STATUS)
     if isinstance(status, ProxmoxError) and CEPH_NOT_INSTALLED_PATTERN.search(status.detail):
         hosts = reader.fetch_dict(CEPH_HOSTS).get("node") or {}

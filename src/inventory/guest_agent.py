@@ -50,8 +50,8 @@ def fetch_machines_with_address(
 ) -> tuple[list[Machine], AddressResponses]:
     """Find the machines that have the IP or MAC address given in `text`.
 
-    Returns the matching machines, and the result of each request for a guest's IP addresses. No
-    request is sent if `text` is not an address.
+    Returns (matching machines, responses by vm_id). Each response holds a guest's IP addresses or
+    an error. No request is sent if `text` is not an address.
     """
     ip = parse_ip(text)
     address = ip or parse_mac(text)

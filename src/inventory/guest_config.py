@@ -80,7 +80,7 @@ class Volume(NamedTuple):
 
 
 class Device(NamedTuple):
-    """A device, disk or directory of a node that is passed through to a guest."""
+    """A host device, disk or directory that is passed through to a guest."""
 
     kind: DeviceKind
     name: str = ""
@@ -110,7 +110,7 @@ class GuestConfig(NamedTuple):
 
     @property
     def required_storages(self) -> set[str]:
-        """The storages that the machine needs in order to start, including those with its ISOs."""
+        """The storages that the machine needs in order to start, including ISO image storages."""
         return {volume.storage for volume in self.volumes if volume.kind is not VolumeKind.UNUSED}
 
     @property
@@ -124,8 +124,8 @@ def fetch_configs(
 ) -> dict[int, GuestConfig]:
     """Fetch the machines' configurations concurrently, and return them by vm_id.
 
-    A machine is omitted if its request fails. If `subject` is given, each failure is listed under
-    "Not checked" with `subject` as its label.
+    A machine is omitted if its request fails. Pass `subject` to show such failures under that label
+    in the "Not checked" section of the tool's result.
     """
     responses = reader.fetch_many(
         {machine.vm_id: build_config_endpoint(machine, subject) for machine in machines}

@@ -46,7 +46,10 @@ RESTORED_VOLUME_PATTERN = re.compile("new volume ID is '([^:]+):")  # a line in 
 
 
 class Resource(StrEnum):
-    """A node resource that machines compete for. The values are the keys of `Machine.waits`."""
+    """CPU, memory or disk I/O: a node resource that machines compete for.
+
+    The values are the keys of `Machine.waits`.
+    """
 
     CPU = "CPU"
     MEMORY = "memory"
@@ -75,10 +78,10 @@ def fetch_current_usage(reader: ClusterReader) -> dict[Resource, dict[int, float
 
 
 def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float]:
-    """Return how many bytes per second each machine currently reads and writes, by vm_id.
+    """Return each machine's current disk I/O rate in bytes per second, by vm_id.
 
-    Machines without metrics, such as containers on ZFS, are omitted. Pass `node` if only the
-    machines on that node matter.
+    The rate is the sum of reads and writes. A machine without metrics is omitted, for example a
+    container on ZFS. Pass `node` if only that node's machines are needed.
     """
     byte_counters: dict[int, dict[int, float]] = defaultdict(lambda: defaultdict(float))
     for row in _fetch_metrics(reader, node):
@@ -95,15 +98,12 @@ def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float
 
 
 def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample]:
-    """Fetch the latest metrics of one node, or of all nodes if `node` is None.
-
-    The `node-list` parameter limits the request to one node. Without it, one pveproxy worker
-    queries every node in turn, and waits up to 20 s for each node that hangs.
-
-    A standalone host rejects `node-list`, so the parameter is sent only in a cluster.
-    """
+    """Fetch the latest metrics of one node, or of all nodes if `node` is None."""
     path = METRICS_PATH.format(since=int(reader.now) - METRICS_WINDOW)
     endpoint: Endpoint[MetricsExport] = Endpoint(path, timeout=DETAIL_TIMEOUT)
+    # `node-list` limits the request to one node. Without it, one pveproxy worker queries every node
+    # in turn, and waits up to 20 s for each node that hangs. A standalone host rejects the
+    # parameter.
     if node and len(reader.nodes) > 1:
         filtered = replace(endpoint, path=f"{path}&node-list={node}")
         error = reader.fetch_error(filtered)
@@ -115,9 +115,10 @@ def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample
 def fetch_machines_sharing_storage(
     reader: ClusterReader, machines: list[Machine], waiting: Machine, rates: dict[int, float]
 ) -> tuple[list[str], list[Machine]]:
-    """Return the storages that the `waiting` machine uses, and the busy machines on those storages.
+    """Find the busy machines that use the same storages as the machine `waiting`.
 
-    A machine is busy if it has a running task or one of the highest disk I/O rates in `rates`.
+    Returns (storages of `waiting`, busy machines). A machine is busy if it has a running task, or
+    if its disk I/O rate is among the highest in `rates`.
     """
     busiest = sorted(rates, key=lambda vm_id: -rates[vm_id])[:MAX_BUSY_MACHINES]
     candidates = [m for m in machines if m.vm_id == waiting.vm_id or m.vm_id in busiest or m.task]

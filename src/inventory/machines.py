@@ -57,15 +57,15 @@ def fetch_machines_with_tasks(
 ) -> list[Machine]:
     """Return the machines with the fields `task` and `lock_without_task` filled in.
 
-    `task` is the oldest running task that has the machine's ID. If there is no such task but a
-    backup has locked the machine, `task` is the backup job that is running on the machine's node.
+    `task` is the machine's oldest running task.
     """
     tasks_by_id = {task.id: task for task in history.running}
     backup_jobs = {t.node: t for t in history.running if t.type == "vzdump" and not t.id}
     result = []
     for machine in machines:
         task = tasks_by_id.get(str(machine.vm_id))
-        # The backup of a container also creates and deletes a snapshot.
+        # A machine that is locked by a backup may have no task of its own, so use the node's
+        # running backup job. The backup of a container also creates and deletes a snapshot.
         if machine.lock == "backup" or (machine.type == "lxc" and machine.lock in SNAPSHOT_LOCKS):
             task = task or backup_jobs.get(machine.node)
         if task:

@@ -50,22 +50,23 @@ def fetch_cluster_members(reader: ClusterReader) -> dict[str, ClusterStatusRow]:
 
 
 def probe_unreachable(reader: ClusterReader, node: str) -> bool:
-    """Return True if a node did not answer its status request. An error response is an answer."""
+    """Return True if a node sent no response, not even an error, to a request for its status."""
     error = reader.fetch_error(NODE_STATUS, node) if node in reader.online else None
     return error is not None and (error.lost or error.status == 595)
 
 
 def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
-    """Return True if either pveproxy or pvedaemon does not respond on a node.
-
-    The request for the node's status tests pveproxy. The request for its ZFS pools tests pvedaemon.
-    """
+    """Return True if either pveproxy or pvedaemon does not respond on a node."""
+    # The request for ZFS pools tests pvedaemon. `probe_unreachable` tests pveproxy.
     error = reader.fetch_error(ZFS_POOLS, node)
     return probe_unreachable(reader, node) or bool(error and error.lost)
 
 
 def find_node_shutdown_task(node_tasks: Iterable[Task]) -> Task | None:
-    """Return a node's most recent task if it is the stopall of a node shutdown, otherwise None."""
+    """Return the stopall task that a node ran to shut down, or None.
+
+    Only the node's most recent task is considered.
+    """
     last = max(node_tasks, key=lambda task: task.start_time, default=None)
     return last if last and last.type == BULK_STOP_TYPE and last.user == ROOT_USER else None
 

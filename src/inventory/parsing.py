@@ -68,10 +68,9 @@ def parse_waits(row: GuestStatus) -> dict[str, float]:
 
 
 def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
-    """Merge a node's row of /nodes with its nodes/{node}/status response, given as `live`.
+    """Build a Node from its row in /nodes and its nodes/{node}/status response (`live`).
 
-    `live` takes precedence except for the CPU usage, because nodes/{node}/status reports 0 for
-    `cpu` and `wait` until the node has measured them.
+    Most values in `live` take precedence.
     """
     live = live or {}
     memory = live.get("memory") or {}
@@ -82,6 +81,7 @@ def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
     return Node(
         node=str(row["node"]),
         status=str(row.get("status") or "unknown"),
+        # `live` has 0 for `cpu` and `wait` until the node has measured them.
         cpu=parse_fraction(row.get("cpu", live.get("cpu") or None)),
         cpus=parse_int(row.get("maxcpu") or (live.get("cpuinfo") or {}).get("cpus")),
         memory_used=parse_int(memory.get("used", row.get("mem"))),
@@ -100,11 +100,9 @@ def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
 def parse_machine(
     live: GuestStatus | None, resource: ResourceRow, is_node_offline: bool = False
 ) -> Machine:
-    """Merge a machine's row of /cluster/resources with the `live` row from its node, if any.
-
-    If the node is offline, /cluster/resources is stale, so the machine's status becomes "unknown".
-    """
+    """Build a Machine from its row in /cluster/resources and its node's live status, if any."""
     row = cast(GuestStatus, {**resource, **(live or {})})
+    # /cluster/resources is stale for a machine on an offline node.
     status = "unknown" if is_node_offline else _parse_status(row, resource)
     is_running = status not in ("stopped", "unknown")
     # Proxmox knows how full a container's disk is, but not a VM's.

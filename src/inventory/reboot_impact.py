@@ -137,7 +137,7 @@ def fetch_predicted_reboot_outcomes(
 def _fetch_missing_storages(
     reader: ClusterReader, node: str, configs: GuestConfigs
 ) -> dict[int, set[str]]:
-    """Return the storages that each machine needs but that are unavailable on `node`, by vm_id."""
+    """Return each machine's required storages that are unavailable on `node`, by vm_id."""
     storages = [s for s in fetch_node_storages(reader, [node]) if s.nodes[0] == node]
     usable = {storage.storage for storage in storages if storage.active is not False}
     inactive = {storage.storage for storage in storages if storage.active is False}
@@ -167,7 +167,10 @@ def fetch_node_dependencies(
 
 
 def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
-    """Return the quorum votes as (votes left if `node` goes down, votes of `node`, total votes)."""
+    """Count the cluster's quorum votes, to predict the effect of shutting down `node`.
+
+    Returns (votes that would remain, votes of `node`, total votes).
+    """
     votes = {
         row["node"]: parse_int(row.get("quorum_votes", 1)) or 0
         for row in reader.fetch_list(COROSYNC_NODES)

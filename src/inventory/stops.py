@@ -32,7 +32,7 @@ NODE_RRD_DAY_MAX: Endpoint[list[RrdRow]] = Endpoint(
 
 
 class LastRun(NamedTuple):
-    """The task history of a stopped machine since it was last started."""
+    """A stopped machine's last start task, and the tasks that followed it."""
 
     machine: Machine
     node: str  # where it ran
@@ -81,7 +81,7 @@ class StopInfo(NamedTuple):
 
     @property
     def was_intended(self) -> bool:
-        """False if the machine is known to have stopped unintentionally, otherwise True."""
+        """True unless the stop is known to have been unintended."""
         if self.cause is StopCause.NO_STOP_TASK:  # the guest may have shut down after a timeout
             return bool(self.task and self.task.operation is Operation.SHUTDOWN)
         if self.cause is StopCause.IN_BULK:
@@ -130,8 +130,8 @@ def fetch_stops(
 ) -> dict[int, StopInfo]:
     """Return when and why each machine stopped, by vm_id.
 
-    `timeframes` names the RRD timeframes, such as "day", that may be fetched to estimate a stop
-    time.
+    Some stop times must be estimated from RRD data. `timeframes` lists the RRD timeframes that may
+    be fetched for such estimates. Example: ("hour", "day").
     """
     stops = {run.machine.vm_id: _fetch_stop_info_from_tasks(reader, run) for run in runs}
     uncertain_runs = [run for run in runs if not stops[run.machine.vm_id].is_certain]
@@ -149,11 +149,7 @@ def fetch_stops(
 
 
 def _fetch_stop_info_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo:
-    """Determine from the task history alone when and why a machine stopped.
-
-    The first successful stop task after the last start is taken as the cause, because later stop
-    tasks may have run on a machine that was already stopped.
-    """
+    """Determine when and why a machine stopped, using only the task history."""
     if run.start_task and run.start_task.operation in IDENTITY_CHANGES:
         is_restore = run.start_task.operation is Operation.RESTORE
         return StopInfo(StopCause.RESTORED if is_restore else StopCause.NEVER_RAN)
@@ -179,12 +175,13 @@ def _fetch_stop_info_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo
 
 
 def _rank_stop_tasks(run: LastRun) -> list[Task]:
-    """Return the tasks that may have stopped a machine, the most likely task first.
+    """Return the tasks that may have stopped a machine, with the most likely task first.
 
-    A snapshot rollback may leave the machine running if the snapshot includes memory. Stop tasks
-    that came after the last rollback are therefore ranked first.
+    An earlier stop task is more likely, because a later one may have found the machine stopped.
     """
     stops = [task for task in run.later_tasks if task.type in STOP_TYPES and task.succeeded]
+    # A rollback to a snapshot with memory may leave the machine running. The stop tasks after the
+    # last rollback therefore rank first.
     rollback_indexes = [i for i, task in enumerate(stops) if task.operation is Operation.ROLLBACK]
     split = rollback_indexes[-1] + 1 if rollback_indexes else 0
     rollbacks_last = sorted(stops[:split], key=lambda task: task.operation is Operation.ROLLBACK)
@@ -194,7 +191,7 @@ def _rank_stop_tasks(run: LastRun) -> list[Task]:
 def _fetch_stop_info_without_task(
     reader: ClusterReader, run: LastRun, window: StopWindow | None
 ) -> StopInfo:
-    """Determine why a machine is stopped although no successful stop task explains it."""
+    """Determine why a machine stopped, for a machine that has no successful stop task."""
     time = window.time if window else 0
     next_boot = (
         math.inf if run.node_boot_time == math.inf else _find_node_boot_after_stop(run, window)
@@ -256,14 +253,11 @@ def _fetch_backup_that_stopped(
 
 
 def _find_node_boot_after_stop(run: LastRun, window: StopWindow | None) -> float:
-    """Return the time at which the node booted right after the machine stopped, or 0 if it did not.
-
-    The node may have booted several times since the stop. The times of the earlier boots are taken
-    from their startall tasks.
-    """
+    """Return the time of the node boot directly after a machine's stop, or 0 if none."""
     if not window:
         return 0
     run_start = run.start_task.start_time if run.start_task else 0
+    # The node may have booted several times since the stop. Each boot left a "startall" task.
     bulk_starts = (task.start_time for task in run.later_tasks if task.type == "startall")
     # A "startall" task after the last boot is a user's bulk start.
     boots = [run.node_boot_time, *(time for time in bulk_starts if time < run.node_boot_time)]
@@ -277,8 +271,8 @@ def fetch_stop_windows(
 ) -> dict[int, StopWindow | None]:
     """Estimate from RRD data when each machine stopped, by vm_id.
 
-    A machine is omitted if its RRD data does not show the stop. The value is None if the request
-    failed.
+    A machine is omitted if its RRD data does not show the stop. A machine maps to None if the
+    request for its RRD data failed.
     """
     windows: dict[int, StopWindow | None] = {}
     for timeframe in timeframes:
@@ -346,11 +340,7 @@ def _parse_stop_window(run: LastRun, now: float, data: object) -> StopWindow | N
 def fetch_ha_restart_times(
     reader: ClusterReader, history: TaskHistory, machine: Machine
 ) -> list[int]:
-    """Return the times at which HA restarted a machine in the last 24 hours.
-
-    A start task counts as an HA restart if neither a stop task nor a node boot lies between it and
-    the previous start task.
-    """
+    """Return the times at which HA restarted a machine in the last 24 hours."""
     tasks = [task for task in history.since_creation(str(machine.vm_id)) if task.succeeded]
     starts = [task for task in tasks if task.type in ("qmstart", "vzstart")]
     stop_times = [task.start_time for task in tasks if task.type in STOP_TYPES]
@@ -358,6 +348,7 @@ def fetch_ha_restart_times(
     for previous, start in pairwise(starts):
         if start.start_time <= reader.now - DAY:
             continue
+        # Two starts with no stop task or node boot between them mean that HA restarted the machine.
         interruptions = (*stop_times, reader.fetch_boot_time(start.node))
         if not any(previous.start_time < time <= start.start_time for time in interruptions):
             restart_times.append(start.start_time)

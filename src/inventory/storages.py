@@ -34,11 +34,9 @@ STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 
 
 def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
-    """Return one Storage for each combination of a node and a storage that is enabled on it.
+    """Return one Storage per node for each storage that is enabled on that node.
 
-    The given `nodes` are queried directly. The data for other nodes comes from /cluster/resources,
-    which still shows a storage as available for five minutes after it is lost. An "available"
-    status from that source therefore leaves `Storage.active` as None.
+    The given `nodes` are queried directly. The data for other nodes comes from /cluster/resources.
     """
     live_rows = {
         (node, str(row["storage"])): row
@@ -52,6 +50,8 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
     for row in reader.fetch_list(CLUSTER_STORAGE):
         if row["type"] == "storage" and (row["node"], row["storage"]) not in live_rows:
             storage = parse_storage_resource(row)
+            # /cluster/resources shows a lost storage as "available" for five more minutes, so that
+            # status leaves `active` as None.
             if row.get("status") != "available" and row["node"] in reader.reporting:
                 storage.active = False
             storages.append(storage)
@@ -59,7 +59,7 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
 
 
 def probe_storages_hidden(reader: ClusterReader) -> bool:
-    """Return True if the token lacks the privilege to see every storage."""
+    """Return True if some storages may be invisible to the token, because it lacks a privilege."""
     return bool(find_missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"}))
 
 
@@ -77,7 +77,7 @@ def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
 def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
     """Return each shared storage once, and each local storage once per node.
 
-    For a shared storage, `Storage.nodes` first lists the nodes on which the storage is active.
+    In a shared storage's `nodes` list, the nodes where the storage is active come first.
     """
     storages = fetch_node_storages(reader, nodes)
     groups: dict[tuple[str, str], list[Storage]] = {}
@@ -121,16 +121,14 @@ def fetch_storages_with_forecasts(reader: ClusterReader, storages: list[Storage]
 
 
 def _classify_usage_trend(history: list[RrdRow], total: int) -> str:
-    """Classify a storage's usage history as "steady", "falling", "irregular" or "unknown".
-
-    This function is only for storages that have no forecast, so any growth counts as irregular.
-    """
+    """Classify a storage's usage history as "steady", "falling", "irregular" or "unknown"."""
     samples = _parse_usage_samples(history)
     if not samples or samples[-1][0] - samples[0][0] < DAY:
         return "unknown"
     change = samples[-1][1] - samples[0][1]
     if abs(change) <= STEADY_CHANGE_RATIO * total:
         return "steady"
+    # Only a storage without a forecast is classified, so any growth counts as irregular.
     return "falling" if change < 0 else "irregular"
 
 
@@ -157,10 +155,9 @@ def forecast_days_left(history: list[RrdRow], free: float) -> int | None:
 
 
 def _calculate_steady_growth_rate(samples: list[tuple[float, float]], days: int) -> float:
-    """Return a storage's growth in bytes per day over the last `days`, or 0 if it was not steady.
+    """Return a storage's growth in bytes per day over the last `days` days.
 
-    Growth is steady if 20% to 80% of it happened in the first half of the period. This test
-    excludes one-off jumps, such as the creation of a disk.
+    Returns 0 if the growth was not steady.
     """
     end = samples[-1][0] if samples else 0
     times = (end - days * DAY, end - days * DAY / 2, end)
@@ -170,6 +167,8 @@ def _calculate_steady_growth_rate(samples: list[tuple[float, float]], days: int)
     if first is None or midpoint is None or last is None:
         return 0
     growth = last - first
+    # Growth is steady if 20% to 80% of it happened in the first half of the period. This excludes
+    # one-off jumps, such as the creation of a disk.
     return growth / days if growth / 5 < midpoint - first < growth * 4 / 5 else 0
 
 

@@ -26,9 +26,7 @@ STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint("storage", timeout=DET
 def fetch_shared_free_space(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
     """Return the storages with the field `shares_free_space_with` filled in.
 
-    The storage configuration names the pool of a ZFS storage, but not the pool of a directory
-    storage. A directory storage is assumed to be on a pool if exactly one pool on its node has the
-    same amount of free space.
+    Storages share their free space if they are on the same ZFS pool.
     """
     candidates = [
         s for s in storages if s.type in ("zfspool", "dir") and s.available and not s.shared
@@ -42,6 +40,8 @@ def fetch_shared_free_space(reader: ClusterReader, storages: list[Storage]) -> l
         if storage.type == "zfspool":
             dataset = datasets.get(storage.storage)
             return str(dataset).partition("/")[0] if dataset else f"pool of {storage.storage}"
+        # A directory storage's configuration names no ZFS pool. Assume a pool if it is the only one
+        # on the node with the same amount of free space.
         pools = {find_pool(other) for other in zfs_storages if _has_same_free_space(storage, other)}
         return pools.pop() if len(pools) == 1 else None
 

@@ -72,7 +72,10 @@ def _check_machines_without_job(
 
 
 def _check_included_volumes(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
-    """Report excluded volumes, and backup jobs that refer to a deleted pool or machine."""
+    """Report the volumes that backup jobs exclude.
+
+    Also report each job that refers to a deleted pool or a deleted machine.
+    """
     reader = context.reader
     endpoints = {job.name: _build_included_volumes_endpoint(job) for job in jobs}
     excluded: dict[str, int] = {}  # a dict, because several jobs may exclude the same volume

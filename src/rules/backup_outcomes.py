@@ -34,7 +34,10 @@ class BackupOutcome(NamedTuple):
 
 
 def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
-    """For each machine and backup storage, find the enabled job that was due most recently."""
+    """Return the backup job that was due most recently for each (vm_id, storage) pair.
+
+    Disabled jobs are ignored.
+    """
     return {
         (machine.vm_id, job.storage): (job, machine)
         for job in sorted(jobs, key=lambda job: job.last_due)
@@ -85,10 +88,10 @@ def _find_unfinished_run(
     logs: list[BackupLog],
     last: BackupResult,
 ) -> BackupLog | None:
-    """Return the log of the job's latest run if that run still owes the machine a backup.
+    """Return the log of the job's latest run if that run has not backed up the machine.
 
-    Returns None if the machine has a backup result since the job was due, or may have been created
-    after the run.
+    Only a run that failed or may still be running counts. A machine that may have been created
+    after the run gives None.
     """
     if last.end_time >= job.last_due:
         return None
@@ -103,9 +106,9 @@ def _find_unfinished_run(
 
 
 def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:
-    """Return True if a log is from the job's latest run and does not show a successful end.
+    """Return True if a log belongs to the job's latest run, and that run may not have succeeded.
 
-    The task may have failed or still be running, or the request for the log may have failed.
+    The run may have failed, may still be running, or may have a log that could not be fetched.
     """
     delay = log.task.start_time - job.last_due
     return (
@@ -148,11 +151,12 @@ def find_failed_outcomes(
 
 
 def find_failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:
-    """Yield the logs of backup tasks that failed as a whole after the time `since`.
+    """Yield the logs of backup tasks that failed entirely after the time `since`.
 
-    Only the last task for each node and storage is considered. A task fails as a whole if, for
-    example, a hook script fails or the storage is unreachable.
+    Such a failure is not specific to one machine. Examples are a failed hook script and an
+    unreachable storage.
     """
+    # Only the last task for each node and storage is considered.
     last_by_storage = {(log.task.node, log.storage, log.task.id): log for log in reversed(logs)}
     last_jobs = {log.task.node: log for log in reversed(logs) if not log.task.id}
     for log in last_by_storage.values():

@@ -149,7 +149,10 @@ def _summarize_outcomes(
 def _describe_outdated_counts(
     context: RuleContext, storage: str, outcomes: list[BackupOutcome], due: DueBackups
 ) -> str:
-    """Count the machines without a current backup on a storage. Example: 1 failed, 2 missed."""
+    """Describe how many machines lack a current backup on a storage, by reason.
+
+    Example: 1 failed, 2 missed.
+    """
     outcomes_by_id = {o.machine.vm_id: o for o in outcomes if o.storage == storage}
     counts: Counter[str] = Counter()
     for (vm_id, due_storage), (_, machine) in due.items():
@@ -175,7 +178,7 @@ def _build_outcome_finding(severity: Severity, text: str, group: list[BackupOutc
 def _check_unscheduled_backups(
     machines: list[Machine], logs: list[BackupLog], times: TimeFormatter
 ) -> Iterator[Finding]:
-    """Report how many machines were backed up in the last week without a backup job.
+    """Report how many machines have a backup from the last week, although no job covers them.
 
     For example, a script may run vzdump directly.
     """

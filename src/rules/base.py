@@ -20,7 +20,7 @@ class Severity(IntEnum):
 
 
 class Topic(Enum):
-    """The area of the cluster that a rule examines."""
+    """The category of a health check rule, such as nodes, storage or backups."""
 
     QUORUM = auto()
     NODES = auto()

@@ -14,10 +14,9 @@ from ..transport.reader import ClusterReader
 
 
 class RuleContext:
-    """The nodes and machines that the rules examine during one tool call.
+    """The nodes and machines that the health check rules examine during one tool call.
 
-    A rule must not query or report on any other node or machine. The task history and the machine
-    list are fetched on first use, so a rule waits only for the data that it needs.
+    A rule must not query or report on any other node or machine.
     """
 
     def __init__(
@@ -29,15 +28,16 @@ class RuleContext:
         history: TaskHistory | None = None,
         full_history_nodes: Collection[str] = (),
     ) -> None:
-        """Create a context for `selected_machines`, or for the whole cluster if that is None.
+        """Create a rule context. Without `selected_machines`, the whole cluster is examined.
 
-        Pass `history` if the task history has already been fetched. Otherwise the history is
-        fetched on first use, and includes the full task list of each node in `full_history_nodes`.
+        `history` is the task history, if the caller has already fetched it. `full_history_nodes`
+        names the nodes whose full task list is fetched when `history` is None.
         """
         self.reader = reader
         self.node_names = node_names
         self.selected_machines = selected_machines
         self.full_history_nodes = full_history_nodes
+        # These are fetched on first use, so a rule waits only for the data that it needs.
         self._history = history
         self._machines: list[Machine] | None = None
         self._lock = RLock()
@@ -90,7 +90,7 @@ class RuleContext:
     def covers(self, vm_id: object) -> bool:
         """Return True if the rules should report on the machine with this ID.
 
-        A cluster-wide context covers every ID, including the IDs of deleted machines.
+        When the rules examine the whole cluster, the result is True even for a deleted machine.
         """
         if self.is_cluster_wide:
             return True

@@ -89,7 +89,9 @@ def _describe_disk_problem(disk: Disk) -> str:
 
 
 def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> str:
-    """Name the pool, storages and machines that use a disk. Return "" for an unused disk.
+    """Name the ZFS pool or volume group, the storages and the machines that use a disk.
+
+    Returns "" for an unused disk.
 
     Example: ZFS pool "tank", which holds storage "fast" with VM 100 (db), CT 201 (web)
     """

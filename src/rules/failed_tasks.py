@@ -41,14 +41,11 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
 
 
 def _should_report_failure(context: RuleContext, task: Task, machine: Machine | None) -> bool:
-    """Return True if `check_failed_tasks` should report the given failed task.
-
-    A failed backup is left to `check_backups`, provided that the node's task list is available.
-
-    If the task's machine does not exist, only a failed creation or restore is reported.
-    """
+    """Return True if a failed task should appear in the report of failed tasks."""
     if task.id.isdecimal() and not machine:
+        # The machine does not exist, so only a failed attempt to create it matters.
         return task.operation in (Operation.RESTORE, Operation.CREATE)
+    # `check_backups` reports failed backups, but only if the node's task list is available.
     return task.operation is not Operation.BACKUP or task.node not in context.history.indexes
 
 

@@ -68,9 +68,9 @@ def _report_if_healthy(
 
 
 def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> Iterator[Finding]:
-    """Report HA daemons with a bad status timestamp as either dead or affected by clock skew.
+    """Report the HA daemons whose status timestamp is too old or has drifted.
 
-    The nodes' clocks are compared to tell the two causes apart.
+    Either the daemon is dead or a node's clock is wrong. Comparing the nodes' clocks shows which.
     """
     reader = context.reader
     nodes = [node for node in context.online if not probe_booting(reader, context.history, node)]
@@ -95,9 +95,9 @@ def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> 
 
 
 def _fetch_clock_lags(reader: ClusterReader, nodes: list[str]) -> dict[str, int]:
-    """Return how many seconds each node's clock is behind the clock that is furthest ahead.
+    """Return each node's clock lag in seconds, relative to the node with the latest time.
 
-    Nodes whose time cannot be fetched are omitted.
+    A node is omitted if its time cannot be fetched.
     """
     reader.prefetch(NODE_TIME, nodes=nodes)
     clocks = {}

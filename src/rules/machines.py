@@ -67,10 +67,8 @@ def _probe_no_task_running(context: RuleContext, machine: Machine) -> bool:
 
 
 def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
-    """Report the machines whose root disk is nearly full.
-
-    The rule reports nothing for list_machines, whose table already shows each machine's disk usage.
-    """
+    """Report the machines whose root disk is nearly full."""
+    # The table of the list_machines tool already shows each machine's disk usage.
     if not context.is_cluster_wide:
         return
     if full := [machine for machine in context.machines if _get_disk_usage_ratio(machine) >= FULL]:

@@ -46,9 +46,9 @@ SERVICES: Endpoint[list[ServiceRow]] = Endpoint(
 
 
 class Outage(NamedTuple):
-    """A description of how a node is unavailable, with advice on what to do.
+    """A node's availability problem, such as being offline, with advice on how to fix it.
 
-    Nodes with equal Outage values are reported in one finding.
+    Nodes that have the same problem are reported in one finding.
     """
 
     severity: Severity
@@ -152,16 +152,13 @@ def _describe_high_loads(loads_by_node: dict[str, str]) -> str:
 
 
 def check_node_memory(context: RuleContext) -> Iterator[Finding]:
-    """Report the nodes that are low on memory, and what uses the memory.
-
-    In a cluster-wide check, the ZFS cache (ARC) counts as free memory, because it shrinks on
-    demand.
-    """
+    """Report the nodes that are low on memory, and what uses their memory."""
     limit = FULL if context.is_cluster_wide else MEMORY_NOTICE_RATIO
     nodes = [node for node in context.nodes if share(node.memory_used, node.memory_total) >= limit]
     arc_sizes = fetch_arc_sizes(context.reader, [node.node for node in nodes])
     for node in nodes:
         arc_size = arc_sizes[node.node]
+        # The ZFS cache (ARC) counts as free memory here, because it shrinks on demand.
         is_full = share((node.memory_used or 0) - (arc_size or 0), node.memory_total) >= FULL
         if is_full or not context.is_cluster_wide:
             # Before Proxmox VE 9 the ARC size is unknown, and may account for most of the usage.
@@ -228,19 +225,16 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
 
 
 def check_corosync(context: RuleContext) -> Iterator[Finding]:
-    """Report the cluster nodes on which the corosync service is disabled.
-
-    A standalone host is not reported, because it does not need corosync.
-
-    Nodes that are still booting are checked too. A node without corosync waits for quorum forever,
-    so it never finishes booting.
-    """
+    """Report the cluster nodes on which the corosync service is disabled."""
     reader = context.reader
+    # Booting nodes are checked too. Without corosync, a node waits for quorum forever, so it never
+    # finishes booting.
     nodes = [
         node
         for node, service in reader.fetch_node_rows(SERVICES, context.online)
         if service.get("service") == "corosync" and service.get("unit-state") == "disabled"
     ]
+    # `is_quorate` is None on a standalone host, which does not need corosync.
     if nodes and context.is_quorate is not None:
         for node in nodes:
             reader.invalidate(SERVICES, node)
@@ -253,15 +247,13 @@ def check_corosync(context: RuleContext) -> Iterator[Finding]:
 
 
 def _is_service_down(service: ServiceRow) -> bool:
-    """Return True if an enabled service has failed, or is a pve* service that is stopped.
-
-    Other enabled services may be stopped for a good reason. Examples are corosync on a standalone
-    host, and the unused one of two installed time daemons.
-    """
+    """Return True if an enabled service should be running but is not."""
     if not str(service.get("unit-state")).startswith("enabled"):
         return False
     if str(service.get("service")).startswith("pve"):
         return service.get("active-state") in ("failed", "inactive")
+    # Other services may be stopped for a good reason. A standalone host does not run corosync, and
+    # only one of two installed time daemons runs.
     return service.get("active-state") == "failed"
 
 

@@ -31,7 +31,7 @@ def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
 
 
 def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
-    """Run one rule. If the rule raises an exception, return the findings that it yielded before."""
+    """Run one rule and return its findings. An exception does not discard earlier findings."""
     findings: list[Finding] = []
     with record_errors_as_unchecked(context.reader, rule.subject):
         findings.extend(rule.check(context))
@@ -40,9 +40,9 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
 
 @contextmanager
 def record_errors_as_unchecked(reader: ClusterReader, subject: str) -> Iterator[None]:
-    """Catch any exception in the `with` block, and list `subject` as not checked.
+    """Catch any exception in the `with` block, so that the tool can still return its report.
 
-    The tool can then still return the rest of its report.
+    After an exception, the report shows `subject` in its "Not checked" section.
     """
     try:
         yield

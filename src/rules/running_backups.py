@@ -48,7 +48,7 @@ def check_running_backups(
 def _check_backup_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Finding:
     """Report a running backup task, with a warning if it started more than a day ago.
 
-    This check is the fallback for a task whose log does not show which machine is being backed up.
+    This check is used when the task's log does not show which machine is being backed up.
     """
     activity = "waiting for another backup" if is_waiting else "running"
     since = reader.times.format_with_age(task.start_time)
@@ -100,10 +100,7 @@ def _check_machine_backup_duration(
 
 
 def _fetch_elapsed_seconds(reader: ClusterReader, node: str, current: CurrentBackup) -> int | None:
-    """Return for how many seconds a backup task has been backing up its current machine.
-
-    Returns None if the duration is unknown.
-    """
+    """Return the seconds since a machine's running backup started, or None if unknown."""
     if current.local_start_time is None:
         return None
     if current.utc_offset is not None:
@@ -113,7 +110,7 @@ def _fetch_elapsed_seconds(reader: ClusterReader, node: str, current: CurrentBac
 
 
 def _is_progressing(current: CurrentBackup, elapsed: int | None) -> bool:
-    """Return True if a running backup has recently logged a new percentage."""
+    """Return True if a running backup has recently logged an increase in its percentage done."""
     if current.percent is None or elapsed is None:
         return False
     return elapsed - current.seconds_to_percent < MAX_PROGRESS_INTERVAL

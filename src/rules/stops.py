@@ -137,10 +137,10 @@ def _parse_onboot(config: object) -> bool:
 
 
 def _fetch_stopped_machines(context: RuleContext) -> list[Machine]:
-    """Return the stopped machines that nothing is about to start.
+    """Return the stopped machines that Proxmox is not about to start.
 
-    A machine is omitted if it is a template, HA manages it, it has a running task, or its node is
-    still booting.
+    Templates, HA-managed machines, machines with a running task and machines on a booting node are
+    omitted.
     """
     reader = context.reader
     booting = {node for node in context.online if probe_booting(reader, context.history, node)}

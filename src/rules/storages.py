@@ -55,7 +55,10 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
 
 
 def _find_full_root_disks(context: RuleContext) -> Iterator[Storage]:
-    """Yield each node's root file system that is nearly full, as a Storage with an empty `type`."""
+    """Yield a Storage for each node whose root file system is nearly full.
+
+    The `type` of each such Storage is empty.
+    """
     for name in context.online:
         node = parse_node(context.reader.nodes[name])
         root_disk = Storage(
@@ -109,11 +112,9 @@ def _holds_guest_disks(storage: Storage) -> bool:
 def _explain_largest_disks(
     reader: ClusterReader, machines: list[Machine], storages: set[str]
 ) -> list[str]:
-    """Name the largest guest disks and the unused guest disks on the given storages.
-
-    The sizes come from the machines' configurations. Proxmox shows actual disk usage and backup
-    files only to a token that has write access to the storage content.
-    """
+    """Name the largest guest disks and the unused guest disks on the given storages."""
+    # The sizes come from the configurations. To see actual disk usage and backup files, a token
+    # needs write access to the storage content.
     configs = fetch_configs(reader, machines)
     disks: list[tuple[int, Machine]] = []
     unused: list[str] = []

@@ -46,10 +46,7 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
 
 
 def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByName:
-    """Return a node's installed packages, by name.
-
-    Returns an empty dict if the cached package list is outdated because the node has been upgraded.
-    """
+    """Return a node's installed packages by name, or an empty dict if the response is outdated."""
     packages = {
         sanitize(row.get("Package"), 60): row
         for row in reader.fetch_list(PACKAGES, node.node)
@@ -58,6 +55,7 @@ def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByNa
     manager_version = str(packages.get("pve-manager", {}).get("ManagerVersion")).partition("/")[0]
     if not packages or not node.version or manager_version == node.version:
         return packages
+    # The node has been upgraded since its package list was cached.
     reader.invalidate(PACKAGES, node.node)
     return {}
 
