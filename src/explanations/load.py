@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from ..inventory.guest_config import fetch_configs
 from ..inventory.load import (
-    Resource,
+    NodeResource,
     fetch_current_usage,
     fetch_disk_rates,
     fetch_machines_sharing_storage,
@@ -19,15 +19,15 @@ from ..transport.values import parse_number
 
 MAX_TOP_CONSUMERS = 3
 MIN_REPORTED_USAGE = {
-    Resource.CPU: 0.1,  # cores
-    Resource.MEMORY: 1 << 30,  # bytes
-    Resource.DISK: 1 << 20,  # bytes per second
+    NodeResource.CPU: 0.1,  # cores
+    NodeResource.MEMORY: 1 << 30,  # bytes
+    NodeResource.DISK: 1 << 20,  # bytes per second
 }
 TOP_CONSUMER_LABELS = {
-    Resource.CPU: "Top CPU users",
+    NodeResource.CPU: "Top CPU users",
     # The node's value includes QEMU's overhead, whereas a VM's row shows the guest's value.
-    Resource.MEMORY: "Top memory users (as measured by the node)",
-    Resource.DISK: "Top disk users (average since start)",
+    NodeResource.MEMORY: "Top memory users (as measured by the node)",
+    NodeResource.DISK: "Top disk users (average since start)",
 }
 
 
@@ -46,7 +46,7 @@ def explain_busiest_machines(reader: ClusterReader, machines: Iterable[Machine])
 
 def _format_top_consumers(
     machines: Iterable[Machine],
-    resource: Resource,
+    resource: NodeResource,
     usage: Mapping[int, float],
     with_node: bool = False,
 ) -> str:
@@ -60,10 +60,10 @@ def _format_top_consumers(
     return ", ".join(entries)
 
 
-def _format_usage(resource: Resource, amount: float) -> str:
-    if resource is Resource.CPU:
+def _format_usage(resource: NodeResource, amount: float) -> str:
+    if resource is NodeResource.CPU:
         return f"{amount:.1f} cores" if amount >= 0.1 else "less than 0.1 cores"
-    return f"{format_bytes(amount)}/s" if resource is Resource.DISK else format_bytes(amount)
+    return f"{format_bytes(amount)}/s" if resource is NodeResource.DISK else format_bytes(amount)
 
 
 def explain_waits(
@@ -74,14 +74,14 @@ def explain_waits(
     The text also says what is using that resource. `machines` must contain all machines in the
     cluster.
     """
-    names_by_cause: dict[tuple[Resource, str], list[str]] = defaultdict(list)
+    names_by_cause: dict[tuple[NodeResource, str], list[str]] = defaultdict(list)
     for machine in waiting:
-        resource = Resource(next(iter(machine.waits)))
-        if resource is Resource.DISK:
+        resource = NodeResource(next(iter(machine.waits)))
+        if resource is NodeResource.DISK:
             sentences = _explain_disk_load(reader, machines, machine)
         else:
             sentences = _explain_node_load(reader, machines, machine.node, resource)
-        if resource is Resource.CPU:
+        if resource is NodeResource.CPU:
             config = fetch_configs(reader, [machine]).get(machine.vm_id)
             if config and config.cpu_limit:
                 sentences.insert(0, f"The configured CPU limit is {config.cpu_limit:g} cores.")
@@ -93,11 +93,11 @@ def explain_waits(
 
 
 def _explain_node_load(
-    reader: ClusterReader, machines: list[Machine], node: str, resource: Resource
+    reader: ClusterReader, machines: list[Machine], node: str, resource: NodeResource
 ) -> list[str]:
     """Describe a node's total CPU or memory usage, and how much of it the node's machines use."""
     row = reader.nodes.get(node, {})
-    if resource is Resource.CPU:
+    if resource is NodeResource.CPU:
         capacity = parse_number(row.get("maxcpu")) or 0
         node_usage = (parse_number(row.get("cpu")) or 0) * capacity
     else:
@@ -113,13 +113,13 @@ def _explain_node_load(
         return sentences
     sentences.append(_describe_machine_usage(measured, resource, usage))
     machine_usage = sum(usage[machine.vm_id] for machine in measured)
-    if resource is Resource.CPU and machine_usage < node_usage / 2:
+    if resource is NodeResource.CPU and machine_usage < node_usage / 2:
         sentences.append(f"Run top on {node} to see what uses the rest.")
     return sentences
 
 
 def _describe_machine_usage(
-    machines: list[Machine], resource: Resource, usage: Mapping[int, float]
+    machines: list[Machine], resource: NodeResource, usage: Mapping[int, float]
 ) -> str:
     """Describe the total usage of a resource by one node's machines, and name the top consumers."""
     total = _format_usage(resource, sum(usage.get(machine.vm_id, 0) for machine in machines))
@@ -139,7 +139,7 @@ def _explain_disk_load(
         return ["The storage of the disks is unknown."]
     noun = "storage" if len(storages) == 1 else "storages"
     sentences = [f"The disks are on {noun} {join_truncated(map(quote, storages))}."]
-    if top_consumers := _format_top_consumers(neighbours, Resource.DISK, rates):
+    if top_consumers := _format_top_consumers(neighbours, NodeResource.DISK, rates):
         sentences.append(f"Busiest machines on the same {noun}: {top_consumers}.")
     # The I/O of a backup or a clone does not appear in any machine's metrics.
     tasks = [f"{machine.task.type} of {machine.short}" for machine in neighbours if machine.task]
@@ -167,10 +167,10 @@ def explain_node_memory(
         text += ". The ZFS cache size is unknown."
     else:
         text += f", including {format_bytes(arc_size)} of ZFS cache."
-    usage = fetch_current_usage(reader)[Resource.MEMORY]
+    usage = fetch_current_usage(reader)[NodeResource.MEMORY]
     running = [machine for machine in machines if machine.node == node.node and machine.runs]
     if not running:
         return f"{text} No machine is running on {node.node}."
     if not any(machine.vm_id in usage for machine in running):
         return text  # the node reports no usage for its machines
-    return f"{text} {_describe_machine_usage(running, Resource.MEMORY, usage)}"
+    return f"{text} {_describe_machine_usage(running, NodeResource.MEMORY, usage)}"

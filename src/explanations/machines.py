@@ -10,7 +10,7 @@ from ..text.formatting import join_truncated
 PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
 
 
-class Problem(NamedTuple):
+class ProblemWithAdvice(NamedTuple):
     """A description of a problem and advice on how to fix it, each in complete sentences."""
 
     cause: str
@@ -37,13 +37,13 @@ def format_unlock_advice(*machines: Machine) -> str:
     return f"Check what the last task left unfinished, then run on the node: {', '.join(commands)}."
 
 
-def describe_isolated_node(nodes: Iterable[str]) -> Problem:
+def describe_isolated_node(nodes: Iterable[str]) -> ProblemWithAdvice:
     """Describe a node that has lost contact with its cluster.
 
     `nodes` contains only the name of that node, because an isolated node lists no other nodes.
     """
     name = join_truncated(nodes)
-    return Problem(
+    return ProblemWithAdvice(
         f"Node {name} is cut off from its cluster: it sees no other node and cannot start "
         "machines. The state of the other nodes is unknown.",
         f"Run systemctl status corosync on {name}. Do not move any machine's configuration file: "
@@ -51,19 +51,19 @@ def describe_isolated_node(nodes: Iterable[str]) -> Problem:
     )
 
 
-def describe_orphaned_machines(node: str, machines: list[Machine]) -> Problem:
+def describe_orphaned_machines(node: str, machines: list[Machine]) -> ProblemWithAdvice:
     """Describe machines whose configuration files belong to a node that has left the cluster."""
     unmanaged = [machine for machine in machines if not machine.managed]
     if not unmanaged:
         names = join_truncated(machine.short for machine in machines)
         cause = f"Node {node} is no longer in the cluster, and HA is moving {names} to another one."
-        return Problem(cause, "Check again in 3 minutes.")
+        return ProblemWithAdvice(cause, "Check again in 3 minutes.")
     names = join_truncated(machine.short for machine in unmanaged)
     files = join_truncated(
         f"/etc/pve/nodes/{node}/{KINDS[machine.type].folder}/{machine.vm_id}.conf"
         for machine in unmanaged
     )
-    return Problem(
+    return ProblemWithAdvice(
         f"Node {node} is no longer in the cluster, but still holds the configuration of {names}.",
         f"If {node} is permanently off or was renamed, move {files} to the matching directory "
         "of the node that has the disks. Do this as root on a node with quorum.",

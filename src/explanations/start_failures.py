@@ -20,7 +20,7 @@ DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
 # Failures of LXC itself, of which only its debug log has all details.
 LXC_FAILURE_PATTERN = re.compile(f"lxc|startup for container|another process|^{LXC_ERROR.pattern}")
-ASK_BEFORE_STOPPING = "Ask the user before stopping another machine."
+ASK_BEFORE_STOPPING_ADVICE = "Ask the user before stopping another machine."
 # The request is slow if any storage is inactive, so it gets a short timeout.
 SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)
 
@@ -43,10 +43,10 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
     describes the current state of that item, or is "" if the message mentions none.
     """
     if holder := DEVICE_HOLDER_PATTERN.search(reason):
-        return _describe_device_holder(int(holder[1]), reader.fetch_list(RESOURCES))
+        return _describe_vm_using_device(int(holder[1]), reader.fetch_list(RESOURCES))
     if "Cannot allocate memory" in reason:
         is_short, text = _compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
-        return f"{text} {ASK_BEFORE_STOPPING}" if is_short else text
+        return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
     config = fetch_configs(reader, [machine]).get(machine.vm_id)
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
         devices = config.devices if config else []
@@ -57,14 +57,14 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
     return f"{volumes} {explain_recovered_storage(reader, machine.node, reason)}".strip()
 
 
-def _describe_device_holder(vm_id: int, resources: list[ResourceRow]) -> str:
+def _describe_vm_using_device(vm_id: int, resources: list[ResourceRow]) -> str:
     """Describe the VM that was using a required PCI device. Returns "" if the VM is not found."""
     for row in resources:
         if row.get("type") in KINDS and int(row["vmid"]) == vm_id:
             holder = parse_machine(None, row)
             return (
                 f"{holder.label} was using the device and is now {holder.status}. "
-                f"{ASK_BEFORE_STOPPING}"
+                f"{ASK_BEFORE_STOPPING_ADVICE}"
             )
     return ""
 

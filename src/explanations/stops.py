@@ -9,7 +9,7 @@ from ..tasks.task_types import Operation
 from ..text.formatting import format_percent
 from ..text.times import TimeFormatter
 
-CAUSE_TEXTS = {
+STOP_CAUSE_TEXTS = {
     StopCause.NEVER_RAN: "has never run",
     StopCause.RESTORED: "not started since it was restored",
     StopCause.DURING_TASK: "a task is still running and may start the guest again",
@@ -49,7 +49,7 @@ def _describe_cause(stop: StopInfo) -> str:
     if task and stop.cause is StopCause.BY_TASK:
         return _describe_stop_task(task)
     if stop.cause is not StopCause.NO_STOP_TASK:
-        return CAUSE_TEXTS.get(stop.cause, "")
+        return STOP_CAUSE_TEXTS.get(stop.cause, "")
     if task and task.operation is Operation.BACKUP:
         return f"{NO_STOP_TASK}, but a backup by {task.user} had shut the guest down"
     if stop.node_boot_time:  # the machine may also have gone down with its node

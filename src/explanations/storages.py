@@ -9,7 +9,7 @@ from ..text.formatting import format_percent, pluralize
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool
 
-USAGE_TRENDS = {
+USAGE_TREND_TEXTS = {
     "steady": "usage is steady",
     "falling": "usage is falling",
     "irregular": "usage grew too irregularly for a forecast",
@@ -24,7 +24,7 @@ def format_usage_trend(storage: Storage) -> str:
     """
     if storage.full_in_days is not None or not storage.usage_trend:
         return ""
-    return USAGE_TRENDS[storage.usage_trend]
+    return USAGE_TREND_TEXTS[storage.usage_trend]
 
 
 def format_days_left(days: int) -> str:

@@ -189,13 +189,11 @@ def fetch_backup_logs(
             else:
                 del pending[vm_id, storage]
     machines_by_id = {machine.vm_id: machine for machine in machines}
-    filtered_logs = [
-        _keep_results_of_machines(log, machines_by_id, history) for log in logs.values()
-    ]
+    filtered_logs = [_filter_log_to_machines(log, machines_by_id, history) for log in logs.values()]
     return sorted(filtered_logs, key=lambda log: -log.task.start_time)
 
 
-def _keep_results_of_machines(
+def _filter_log_to_machines(
     log: BackupLog, machines: dict[int, Machine], history: TaskHistory
 ) -> BackupLog:
     """Return a copy of a backup log that has only the results of the given machines."""

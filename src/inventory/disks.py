@@ -65,17 +65,17 @@ UNREADABLE_SMART_STATES = ("SMART Disabled", "UNKNOWN!")  # Proxmox passes these
 # These SATA SSDs report the used share of their life as `wearout`. Some always report 100.
 INVERTED_WEAROUT_MODELS = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
 # smartctl wakes sleeping disks and takes 10 s for a disk that hangs. A late response is cached for
-# the next call. Only list_storage needs a recent response; the other tools use DISK_HEALTH.
-LISTED_DISKS: Endpoint[list[DiskRow]] = Endpoint(
+# the next call. Only list_storage needs a recent response; the other tools use CACHED_DISK_LIST.
+RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     "nodes/{node}/disks/list",
     "disk health",
     12.0,
     cache_ttl=Ttl.DISKS,
-    max_age=Ttl.LISTED_DISKS,
+    max_age=Ttl.RECENT_DISK_LIST,
     cost=Cost.WAKES_DISKS,
     shows_problem=lambda rows: any(is_failing(parse_disk("", row)) for row in parse_rows(rows)),
 )
-DISK_HEALTH = replace(LISTED_DISKS, timeout=DETAIL_TIMEOUT, max_age=None)
+CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
 ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS
 )
@@ -92,7 +92,7 @@ CEPH_NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
 
 def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
     """Return the nodes' physical disks. Disks that fail SMART come first, then the most worn."""
-    disks = [parse_disk(node, row) for node, row in reader.fetch_node_rows(LISTED_DISKS, nodes)]
+    disks = [parse_disk(node, row) for node, row in reader.fetch_node_rows(RECENT_DISK_LIST, nodes)]
     disks.sort(
         key=lambda disk: (
             disk.health in HEALTHY_SMART_STATES,

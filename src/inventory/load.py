@@ -45,7 +45,7 @@ MAX_BUSY_MACHINES = 20  # each costs one request for the machine's configuration
 RESTORED_VOLUME_PATTERN = re.compile("new volume ID is '([^:]+):")  # a line in a restore log
 
 
-class Resource(StrEnum):
+class NodeResource(StrEnum):
     """CPU, memory or disk I/O: a node resource that machines compete for.
 
     The values are the keys of `Machine.waits`.
@@ -56,13 +56,13 @@ class Resource(StrEnum):
     DISK = "disk"
 
 
-def fetch_current_usage(reader: ClusterReader) -> dict[Resource, dict[int, float]]:
+def fetch_current_usage(reader: ClusterReader) -> dict[NodeResource, dict[int, float]]:
     """Return the CPU, memory and disk usage of each running machine, by resource and vm_id.
 
     CPU usage is in cores, and memory usage is in bytes. Disk usage is in bytes per second, averaged
     over the machine's uptime.
     """
-    usage: dict[Resource, dict[int, float]] = {resource: {} for resource in Resource}
+    usage: dict[NodeResource, dict[int, float]] = {resource: {} for resource in NodeResource}
     for row in reader.fetch_list(RESOURCES):
         if row["type"] not in KINDS or not row.get("uptime"):
             continue
@@ -71,9 +71,9 @@ def fetch_current_usage(reader: ClusterReader) -> dict[Resource, dict[int, float
         bytes_read = parse_number(row.get("diskread")) or 0
         bytes_written = parse_number(row.get("diskwrite")) or 0
         uptime = parse_number(row["uptime"]) or 1
-        usage[Resource.CPU][vm_id] = cpu * (parse_number(row.get("maxcpu")) or 0)
-        usage[Resource.MEMORY][vm_id] = parse_number(row.get("memhost") or row.get("mem")) or 0
-        usage[Resource.DISK][vm_id] = (bytes_read + bytes_written) / uptime
+        usage[NodeResource.CPU][vm_id] = cpu * (parse_number(row.get("maxcpu")) or 0)
+        usage[NodeResource.MEMORY][vm_id] = parse_number(row.get("memhost") or row.get("mem")) or 0
+        usage[NodeResource.DISK][vm_id] = (bytes_read + bytes_written) / uptime
     return usage
 
 

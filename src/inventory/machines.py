@@ -19,7 +19,7 @@ from .nodes import probe_booting
 from .parsing import GuestStatus, parse_machine
 
 # The whole request fails if a machine migrates away while the node builds the list.
-MACHINE_LISTS: dict[str, Endpoint[list[GuestStatus]]] = {
+GUEST_LIST_ENDPOINTS: dict[str, Endpoint[list[GuestStatus]]] = {
     kind: Endpoint(f"nodes/{{node}}/{kind}", "live machine status", retry_on_500=True)
     for kind in KINDS
 }
@@ -28,18 +28,18 @@ LOCKS_HELD_WITHOUT_TASK = ("fstrim", "mounted", "suspended")  # pct fstrim, pct 
 CREATION_LOCKS = ("clone", "create")  # a restore also uses "create"
 
 
-def fetch_machines(reader: ClusterReader, live_on: Collection[str] = ()) -> list[Machine]:
+def fetch_machines(reader: ClusterReader, live_status_nodes: Collection[str] = ()) -> list[Machine]:
     """Return all machines, sorted by vm_id.
 
-    The nodes in `live_on` are queried for the live status of their machines. For other nodes, the
-    status comes from /cluster/resources.
+    The nodes in `live_status_nodes` are queried for the live status of their machines. For other
+    nodes, the status comes from /cluster/resources.
     """
     resources = {
         int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
     }
     live_rows: dict[int, GuestStatus] = {}
-    for kind, endpoint in MACHINE_LISTS.items():
-        for node, row in reader.fetch_node_rows(endpoint, live_on):
+    for kind, endpoint in GUEST_LIST_ENDPOINTS.items():
+        for node, row in reader.fetch_node_rows(endpoint, live_status_nodes):
             vm_id = int(row["vmid"])
             # A migrating machine may appear in the lists of both nodes.
             if vm_id not in live_rows or resources.get(vm_id, {}).get("node") == node:

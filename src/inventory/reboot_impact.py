@@ -12,7 +12,7 @@ from ..transport.endpoints import PERMISSIONS, QDEVICE, REPLICATION_JOBS, RESOUR
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, parse_bool, parse_int
 from .guest_config import Device, GuestConfig, VolumeKind
-from .storages import fetch_local_storage_names, fetch_node_storages, probe_storages_hidden
+from .storages import fetch_local_storage_names, fetch_node_storages, probe_lacks_storage_privilege
 
 
 class ClusterOptions(TypedDict, total=False):
@@ -142,7 +142,7 @@ def _fetch_missing_storages(
     usable = {storage.storage for storage in storages if storage.active is not False}
     inactive = {storage.storage for storage in storages if storage.active is False}
     # An empty list means that the request failed.
-    if not storages or probe_storages_hidden(reader):
+    if not storages or probe_lacks_storage_privilege(reader):
         return {vm_id: config.required_storages & inactive for vm_id, config in configs.items()}
     # The list is complete, so a storage that is not listed has been removed.
     return {vm_id: config.required_storages - usable for vm_id, config in configs.items()}

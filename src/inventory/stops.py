@@ -159,7 +159,7 @@ def _fetch_stop_info_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo
             for task in run.later_tasks
             if task.start_time <= stop.start_time <= (task.end_time or math.inf)
         ]
-        if stop.type == "qmshutdown" and _fetch_backup_that_stopped(
+        if stop.type == "qmshutdown" and _fetch_backup_that_stopped_machine(
             reader, concurrent_tasks, run.machine
         ):
             continue  # the backup started the VM again, without a task
@@ -214,7 +214,7 @@ def _fetch_stop_info_without_task(
         for task in concurrent_tasks:
             if task.failed and task.type in STOP_AND_START_TASK_TYPES:
                 return StopInfo(StopCause.BY_TASK, time, task)
-        if backup := _fetch_backup_that_stopped(reader, concurrent_tasks, run.machine):
+        if backup := _fetch_backup_that_stopped_machine(reader, concurrent_tasks, run.machine):
             return StopInfo(StopCause.NO_STOP_TASK, time, backup)
     failed_shutdowns = [
         task
@@ -244,7 +244,7 @@ def _fetch_node_memory_ratio(reader: ClusterReader, node: str, time: int) -> flo
     return max(ratios, default=0)
 
 
-def _fetch_backup_that_stopped(
+def _fetch_backup_that_stopped_machine(
     reader: ClusterReader, tasks: Iterable[Task], machine: Machine
 ) -> Task | None:
     """Return the backup task in `tasks` that shut the machine down, if any."""

@@ -58,7 +58,7 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
     return storages
 
 
-def probe_storages_hidden(reader: ClusterReader) -> bool:
+def probe_lacks_storage_privilege(reader: ClusterReader) -> bool:
     """Return True if some storages may be invisible to the token, because it lacks a privilege."""
     return bool(find_missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"}))
 

@@ -23,7 +23,9 @@ class StorageConfig(TypedDict, total=False):
 STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint("storage", timeout=DETAIL_TIMEOUT)
 
 
-def fetch_shared_free_space(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
+def fetch_storages_with_shared_free_space(
+    reader: ClusterReader, storages: list[Storage]
+) -> list[Storage]:
     """Return the storages with the field `shares_free_space_with` filled in.
 
     Storages share their free space if they are on the same ZFS pool.

@@ -5,7 +5,7 @@ from functools import partial
 
 from ..rules.base import Rule
 from ..rules.context import RuleContext
-from ..rules.registry import DETAILED_LIST_RULES, MACHINE_LIST_RULES, NODE_RULES
+from ..rules.registry import LIST_MACHINES_RULES, MACHINE_DETAILS_RULES, SINGLE_NODE_RULES
 from ..rules.runner import collect_endpoints, record_errors_as_unchecked, run_rules
 from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
@@ -94,11 +94,11 @@ def _choose_fetchers(selection: Selection) -> list[Fetcher]:
 
 
 def _choose_rules(selection: Selection) -> list[Rule]:
-    rules = [*MACHINE_LIST_RULES]
+    rules = [*LIST_MACHINES_RULES]
     if selection.is_detailed:
-        rules += DETAILED_LIST_RULES
+        rules += MACHINE_DETAILS_RULES
     if selection.filters.node_to_reboot:
-        rules += NODE_RULES
+        rules += SINGLE_NODE_RULES
     return rules
 
 

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from ..inventory.guest_agent import fetch_machines_with_address
-from ..inventory.machines import MACHINE_LISTS, fetch_machines, fetch_machines_with_tasks
+from ..inventory.machines import GUEST_LIST_ENDPOINTS, fetch_machines, fetch_machines_with_tasks
 from ..models import Machine
 from ..tasks.history import fetch_history
 from ..text.period import Span
@@ -46,7 +46,9 @@ def _fetch_all_machines(reader: ClusterReader, node: str | None) -> list[Machine
     machines = fetch_machines(reader, [node] if node else reader.nodes)
     error = reader.fetch_error(RESOURCES)
     if error and not machines:
-        node_errors = (reader.fetch_error(MACHINE_LISTS["qemu"], name) for name in reader.online)
+        node_errors = (
+            reader.fetch_error(GUEST_LIST_ENDPOINTS["qemu"], name) for name in reader.online
+        )
         if any(node_errors):
             raise error
     return machines

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TypedDict
 
 from ..inventory.backups import BACKUP_JOBS, BackupJob
-from ..inventory.storages import CLUSTER_STORAGE, probe_storages_hidden
+from ..inventory.storages import CLUSTER_STORAGE, probe_lacks_storage_privilege
 from ..models import KINDS, Machine, ProxmoxError
 from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
@@ -40,7 +40,7 @@ def check_backup_jobs(
         yield Finding(Severity.NOTICE, text)
     if (jobs or context.is_cluster_wide) and not context.reader.fetch_error(BACKUP_JOBS):
         yield from _check_machines_without_job(enabled_jobs, machines)
-    yield from _check_included_volumes(context, enabled_jobs)
+    yield from _check_job_contents(context, enabled_jobs)
 
 
 def _check_job_storages(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
@@ -48,7 +48,7 @@ def _check_job_storages(context: RuleContext, jobs: list[BackupJob]) -> Iterator
     reader = context.reader
     rows = reader.fetch_list(CLUSTER_STORAGE)
     storages = {row["storage"] for row in rows if row["type"] == "storage"}
-    if not storages or probe_storages_hidden(reader):
+    if not storages or probe_lacks_storage_privilege(reader):
         return
     for job in jobs:
         if job.storage not in storages:
@@ -71,7 +71,7 @@ def _check_machines_without_job(
         yield build_machine_finding(Severity.NOTICE, text, uncovered)
 
 
-def _check_included_volumes(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
+def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
     """Report the volumes that backup jobs exclude.
 
     Also report each job that refers to a deleted pool or a deleted machine.

@@ -29,7 +29,7 @@ from .backup_outcomes import (
     find_failed_outcomes,
     find_failed_task_logs,
 )
-from .base import Finding, Rule, Severity, Topic, build_machine_finding
+from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
 from .context import RuleContext
 from .running_backups import check_running_backups
 from .wording import inflect
@@ -136,7 +136,7 @@ def _summarize_outcomes(
         verb = inflect(group, "was", "were")
         when = context.reader.times.when(*(outcome.last_good_time for outcome in group))
         text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
-        others = _describe_outdated_counts(context, storage, outcomes, due)
+        others = _describe_outdated_backup_counts(context, storage, outcomes, due)
         text += f"; {others}." if others else "."
         yield _build_outcome_finding(Severity.OK, text, group)
     for storage, group in never.items():
@@ -146,7 +146,7 @@ def _summarize_outcomes(
         yield _build_outcome_finding(Severity.OK, text, group)
 
 
-def _describe_outdated_counts(
+def _describe_outdated_backup_counts(
     context: RuleContext, storage: str, outcomes: list[BackupOutcome], due: DueBackups
 ) -> str:
     """Describe how many machines lack a current backup on a storage, by reason.
@@ -199,4 +199,4 @@ def _check_unscheduled_backups(
 
 
 BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, NODE_STORAGE, CLUSTER_TASKS, NODE_TASKS)
-RULES = (Rule(Topic.BACKUPS, "backups", check_backups, BACKUP_ENDPOINTS),)
+RULES = (Rule(RuleCategory.BACKUPS, "backups", check_backups, BACKUP_ENDPOINTS),)

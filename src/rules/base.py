@@ -1,4 +1,4 @@
-"""The data types for health checks: Rule, Finding, Severity and Topic."""
+"""The data types for health checks: Rule, Finding, Severity and RuleCategory."""
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from enum import Enum, IntEnum, auto
@@ -19,7 +19,7 @@ class Severity(IntEnum):
     OK = 4  # something that administrators ask about was checked and is healthy
 
 
-class Topic(Enum):
+class RuleCategory(Enum):
     """The category of a health check rule, such as nodes, storage or backups."""
 
     QUORUM = auto()
@@ -44,7 +44,7 @@ class Finding(NamedTuple):
     vm_ids: Sequence[int] = ()
     nodes: Sequence[str] = ()
     storages: Sequence[str] = ()
-    topic: Topic | None = None  # filled in by `run_rules`
+    category: RuleCategory | None = None  # filled in by `run_rules`
 
 
 def build_machine_finding(
@@ -58,7 +58,7 @@ def build_machine_finding(
 class Rule(NamedTuple):
     """A health check for one kind of problem."""
 
-    topic: Topic
+    category: RuleCategory
     subject: str  # listed as not checked if `check` raises an exception
     check: Callable[[RuleContext], Iterator[Finding]]
     endpoints: tuple[Endpoint[Any], ...] = ()  # prefetched before any rule runs

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from typing import TypedDict
 
 from ..inventory.disks import (
+    CACHED_DISK_LIST,
     CEPH_HOSTS,
     CEPH_STATUS,
-    DISK_HEALTH,
     HEALTHY_SMART_STATES,
     ZFS_POOLS,
     CephStatus,
@@ -27,9 +27,9 @@ from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.values import Number, parse_bool, parse_int, parse_number, parse_rows
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
-from .wording import format_run_advice, inflect
+from .wording import format_command_advice, inflect
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
@@ -64,7 +64,7 @@ SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
 def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     """Report each failing or worn-out physical disk, with the storages and machines that use it."""
     failing: dict[object, tuple[Disk, DiskRow]] = {}
-    for node, row in context.reader.fetch_node_rows(DISK_HEALTH, context.online):
+    for node, row in context.reader.fetch_node_rows(CACHED_DISK_LIST, context.online):
         disk = parse_disk(node, row)
         if is_failing(disk):  # multipath lists a disk twice, with the same serial number
             failing.setdefault(disk.serial or (node, disk.device), (disk, row))
@@ -210,7 +210,7 @@ def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Fi
     if storage:
         name += f" of storage {quote(storage)}"
     states = join_truncated(f"{node} ({state})" for node, state in states_by_node.items())
-    advice = format_run_advice(list(states_by_node), "multipath -ll")
+    advice = format_command_advice(list(states_by_node), "multipath -ll")
     text = f"Multipath LUN {name} has lost paths on {states}. {advice}"
     is_down = storage and any(state in ALL_PATHS_LOST_STATES for state in states_by_node.values())
     severity = Severity.CRITICAL if is_down else Severity.WARNING
@@ -250,9 +250,9 @@ def _describe_ceph_problem(status: CephStatus | None) -> str:
 
 
 RULES = (
-    Rule(Topic.DISKS, "Ceph", check_ceph, (CEPH_STATUS, CEPH_HOSTS)),
-    Rule(Topic.DISKS, "ZFS pools", check_zfs_pools, (ZFS_POOLS,)),
-    Rule(Topic.DISKS, "thin pools", check_thin_pool_metadata, (THIN_POOLS,)),
-    Rule(Topic.DISKS, "multipath LUNs", check_multipath, (SAN_STATUS,)),
-    Rule(Topic.DISKS, "disk health", check_disk_health, (DISK_HEALTH,)),
+    Rule(RuleCategory.DISKS, "Ceph", check_ceph, (CEPH_STATUS, CEPH_HOSTS)),
+    Rule(RuleCategory.DISKS, "ZFS pools", check_zfs_pools, (ZFS_POOLS,)),
+    Rule(RuleCategory.DISKS, "thin pools", check_thin_pool_metadata, (THIN_POOLS,)),
+    Rule(RuleCategory.DISKS, "multipath LUNs", check_multipath, (SAN_STATUS,)),
+    Rule(RuleCategory.DISKS, "disk health", check_disk_health, (CACHED_DISK_LIST,)),
 )

@@ -13,7 +13,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Number, parse_number, parse_rows
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
 
 PROXMOX_CA_FILE = "pve-root-ca.pem"
@@ -136,6 +136,6 @@ def _fetch_user_and_token(reader: ClusterReader) -> tuple[UserRow, TokenRow]:
 
 
 RULES = (
-    Rule(Topic.EXPIRY, "certificates", check_certificates, (CERTIFICATES,)),
-    Rule(Topic.EXPIRY, "token expiry", check_token_expiry, (USERS,)),
+    Rule(RuleCategory.EXPIRY, "certificates", check_certificates, (CERTIFICATES,)),
+    Rule(RuleCategory.EXPIRY, "token expiry", check_token_expiry, (USERS,)),
 )

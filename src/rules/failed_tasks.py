@@ -14,7 +14,7 @@ from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 from ..text.times import DAY
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
 from .wording import inflect
 
@@ -69,7 +69,7 @@ def _explain_failure(
     sentences = [f"{subject} failed on {nodes} {when}: {quote(reason)}."]
     if last.operation is Operation.RESTORE:
         restored = [machines[id_] for id_ in ids if id_ in machines]
-        sentences.append(_explain_lost_disks(reader, restored))
+        sentences.append(_explain_machines_left_without_disks(reader, restored))
     elif last.type in START_TYPES and last.id in machines:
         if len(tasks) == 1:
             sentences.append(explain_start_error(reader, machines[last.id], reason))
@@ -85,7 +85,7 @@ def _format_task_target(id_: str, machines: Mapping[str, Machine]) -> str:
     return f"machine {id_}" if id_.isdecimal() else quote(sanitize(id_, 80))
 
 
-def _explain_lost_disks(reader: ClusterReader, machines: list[Machine]) -> str:
+def _explain_machines_left_without_disks(reader: ClusterReader, machines: list[Machine]) -> str:
     """Name the machines that a failed restore has left without any disk."""
     stopped = [machine for machine in machines if not machine.runs]
     configs = fetch_configs(reader, stopped)
@@ -100,4 +100,4 @@ def _explain_lost_disks(reader: ClusterReader, machines: list[Machine]) -> str:
     return f"{join_truncated(names)} {verb} no disks until a restore succeeds."
 
 
-RULES = (Rule(Topic.TASKS, "failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),)
+RULES = (Rule(RuleCategory.TASKS, "failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),)

@@ -10,9 +10,9 @@ from ..transport.endpoints import HA_STATUS, HaStatusRow
 from ..transport.reader import ClusterReader
 from ..transport.time_zone import NODE_TIME
 from ..transport.values import parse_bool, parse_int
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
-from .wording import format_run_advice
+from .wording import format_command_advice
 
 # HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.
 OLD_TIMESTAMP_MARKER = "old timestamp"  # in a daemon's status if the timestamp is over 30 s old
@@ -127,7 +127,9 @@ def _build_stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bo
         text += " A late clock looks the same, and the nodes' clocks could not be compared."
         commands += " and chronyc tracking"
     nodes = sorted({row["node"] for row in daemons})
-    return Finding(Severity.CRITICAL, f"{text} {format_run_advice(nodes, commands)}", nodes=nodes)
+    return Finding(
+        Severity.CRITICAL, f"{text} {format_command_advice(nodes, commands)}", nodes=nodes
+    )
 
 
-RULES = (Rule(Topic.HA, "HA", check_ha, (HA_STATUS,)),)
+RULES = (Rule(RuleCategory.HA, "HA", check_ha, (HA_STATUS,)),)

@@ -18,9 +18,9 @@ from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_percent
 from ..text.sanitize import quote
 from ..transport.endpoints import PERMISSIONS, RESOURCES
-from .base import Finding, Rule, Severity, Topic, build_machine_finding
+from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
 from .context import RuleContext
-from .wording import describe_with_details, inflect, join_machine_labels
+from .wording import describe_shared_problem, inflect, join_machine_labels
 
 
 def check_machine_states(context: RuleContext) -> Iterator[Finding]:
@@ -76,7 +76,7 @@ def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
         if len(full) == 1:
             text = f"The root disk of {full[0].label} is {usages[0]} full."
         else:
-            text = describe_with_details(
+            text = describe_shared_problem(
                 full, "have a nearly full root disk", (f"at {u}" for u in usages)
             )
         yield build_machine_finding(Severity.WARNING, text, full)
@@ -99,7 +99,7 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
             labels = join_machine_labels(group)
             text = f"{labels} {verb} locked {locks[0]}, but no task holds the {noun}."
         else:
-            text = describe_with_details(group, "are locked, but no task holds the locks", locks)
+            text = describe_shared_problem(group, "are locked, but no task holds the locks", locks)
         text += f" {format_unlock_advice(*group)}"
         yield build_machine_finding(Severity.NOTICE, text, group)
 
@@ -120,8 +120,13 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
 
 
 RULES = (
-    Rule(Topic.MACHINES, "machines", check_machine_states, (RESOURCES, CLUSTER_TASKS, PERMISSIONS)),
-    Rule(Topic.MACHINES, "machines", check_root_disk_usage),
-    Rule(Topic.MACHINES, "machines", check_orphaned_machines),
-    Rule(Topic.MACHINES, "machines", check_stale_locks, (CLUSTER_TASKS,)),
+    Rule(
+        RuleCategory.MACHINES,
+        "machines",
+        check_machine_states,
+        (RESOURCES, CLUSTER_TASKS, PERMISSIONS),
+    ),
+    Rule(RuleCategory.MACHINES, "machines", check_root_disk_usage),
+    Rule(RuleCategory.MACHINES, "machines", check_orphaned_machines),
+    Rule(RuleCategory.MACHINES, "machines", check_stale_locks, (CLUSTER_TASKS,)),
 )

@@ -24,9 +24,9 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool, parse_rows
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
-from .wording import format_run_advice, inflect
+from .wording import format_command_advice, inflect
 
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
@@ -45,7 +45,7 @@ SERVICES: Endpoint[list[ServiceRow]] = Endpoint(
 )
 
 
-class Outage(NamedTuple):
+class NodeOutage(NamedTuple):
     """A node's availability problem, such as being offline, with advice on how to fix it.
 
     Nodes that have the same problem are reported in one finding.
@@ -60,9 +60,9 @@ class Outage(NamedTuple):
 
 def check_node_availability(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes that are offline or that fail to answer some API requests."""
-    nodes_by_outage: dict[Outage, list[str]] = defaultdict(list)
+    nodes_by_outage: dict[NodeOutage, list[str]] = defaultdict(list)
     for node in context.nodes:
-        if outage := _fetch_outage(context.reader, node):
+        if outage := _fetch_node_outage(context.reader, node):
             nodes_by_outage[outage].append(node.node)
     for outage, nodes in nodes_by_outage.items():
         machines = [machine for machine in context.machines if machine.node in nodes]
@@ -75,11 +75,11 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
         if outage.is_member:
             text += _explain_forwarding_addresses(context.reader, nodes)
         vm_ids = [machine.vm_id for machine in machines]
-        advice = format_run_advice(nodes, outage.command) if outage.command else outage.advice
+        advice = format_command_advice(nodes, outage.command) if outage.command else outage.advice
         yield Finding(outage.severity, f"{text} {advice}", vm_ids, nodes)
 
 
-def _fetch_outage(reader: ClusterReader, node: Node) -> Outage | None:
+def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
     # The history omits an offline node's tasks that still appear to be running.
     tasks = reader.fetch_list(CLUSTER_TASKS)
     shutdown = find_node_shutdown_task(
@@ -88,26 +88,28 @@ def _fetch_outage(reader: ClusterReader, node: Node) -> Outage | None:
     is_down = node.status == "offline" or probe_unresponsive(reader, node.node)
     if is_down and shutdown and shutdown.start_time > reader.now - MAX_REBOOT_DURATION:
         advice = "Check again in a few minutes."
-        return Outage(Severity.NOTICE, "shutting down or rebooting", advice)
+        return NodeOutage(Severity.NOTICE, "shutting down or rebooting", advice)
     if node.status == "offline":
         if shutdown:
             problem = f"offline after a shutdown {reader.times.when(shutdown.start_time)}"
             advice = "If the shutdown was not intended, check power and console."
-            return Outage(Severity.CRITICAL, problem, advice)
-        return Outage(Severity.CRITICAL, "offline", "Check power, console and network.")
+            return NodeOutage(Severity.CRITICAL, problem, advice)
+        return NodeOutage(Severity.CRITICAL, "offline", "Check power, console and network.")
     error = reader.fetch_error(NODE_STATUS, node.node)
     if error and error.status == 596 and not error.lost:
         problem = f"rejected by the other nodes: {quote(error.detail)}"
-        return Outage(Severity.WARNING, problem, error.advice)
+        return NodeOutage(Severity.WARNING, problem, error.advice)
     if is_down:
         command = "systemctl status pveproxy pvedaemon"
         if node.online_in_cluster:
             problem = "online in the cluster, but not responding to API requests"
-            return Outage(Severity.CRITICAL, problem, command=command, is_member=True)
-        return Outage(Severity.CRITICAL, "not responding to some or all requests", command=command)
+            return NodeOutage(Severity.CRITICAL, problem, command=command, is_member=True)
+        return NodeOutage(
+            Severity.CRITICAL, "not responding to some or all requests", command=command
+        )
     if reader.nodes[node.node].get("status") == "unknown":
         problem = "not reporting machine and storage status"
-        return Outage(Severity.WARNING, problem, command="systemctl status pvestatd")
+        return NodeOutage(Severity.WARNING, problem, command="systemctl status pvestatd")
     return None
 
 
@@ -138,7 +140,7 @@ def check_node_load(context: RuleContext) -> Iterator[Finding]:
     if loads:
         machines = [machine for machine in context.machines if machine.node in loads]
         busiest = explain_busiest_machines(context.reader, machines)
-        cause = busiest[0] if busiest else format_run_advice(list(loads), "top")
+        cause = busiest[0] if busiest else format_command_advice(list(loads), "top")
         yield Finding(Severity.WARNING, f"{_describe_high_loads(loads)} {cause}", nodes=list(loads))
 
 
@@ -187,7 +189,7 @@ def check_shutdowns_and_crashes(context: RuleContext) -> Iterator[Finding]:
         last_boots = {boot.node: boot for boot in boots}
         has_rebooted = any(last_boots[boot.node] != boot for boot in crashes)
         command = "journalctl --list-boots" if has_rebooted else "journalctl -b -1 -e"
-        text += f" {format_run_advice(nodes, command)}"
+        text += f" {format_command_advice(nodes, command)}"
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
@@ -216,7 +218,7 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
         services_by_nodes[tuple(affected_nodes)].append(name)
     for nodes, names in services_by_nodes.items():
         noun, verb = inflect(names, "Service", "Services"), inflect(names, "is", "are")
-        advice = format_run_advice(nodes, f"systemctl status {' '.join(names)}")
+        advice = format_command_advice(nodes, f"systemctl status {' '.join(names)}")
         text = (
             f"{noun} {join_truncated(names)} {verb} enabled but not running on "
             f"{join_truncated(nodes)}. {advice}"
@@ -238,7 +240,7 @@ def check_corosync(context: RuleContext) -> Iterator[Finding]:
     if nodes and context.is_quorate is not None:
         for node in nodes:
             reader.invalidate(SERVICES, node)
-        advice = format_run_advice(nodes, "systemctl enable --now corosync")
+        advice = format_command_advice(nodes, "systemctl enable --now corosync")
         text = (
             f"Service corosync is disabled on {join_truncated(nodes)}. Without it, a node does not "
             f"join the cluster at boot. {advice}"
@@ -258,10 +260,17 @@ def _is_service_down(service: ServiceRow) -> bool:
 
 
 RULES = (
-    Rule(Topic.NODES, "nodes", check_node_availability, (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS)),
-    Rule(Topic.NODES, "node memory", check_node_memory, (NODE_STATUS,)),
-    Rule(Topic.NODES, "node load", check_node_load, (NODE_STATUS,)),
-    Rule(Topic.NODES, "node crashes", check_shutdowns_and_crashes, (CLUSTER_TASKS, NODE_TASKS)),
-    Rule(Topic.NODES, "services", check_services, (SERVICES,)),
-    Rule(Topic.QUORUM, "services", check_corosync, (SERVICES, CLUSTER_STATUS)),
+    Rule(
+        RuleCategory.NODES,
+        "nodes",
+        check_node_availability,
+        (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS),
+    ),
+    Rule(RuleCategory.NODES, "node memory", check_node_memory, (NODE_STATUS,)),
+    Rule(RuleCategory.NODES, "node load", check_node_load, (NODE_STATUS,)),
+    Rule(
+        RuleCategory.NODES, "node crashes", check_shutdowns_and_crashes, (CLUSTER_TASKS, NODE_TASKS)
+    ),
+    Rule(RuleCategory.NODES, "services", check_services, (SERVICES,)),
+    Rule(RuleCategory.QUORUM, "services", check_corosync, (SERVICES, CLUSTER_STATUS)),
 )

@@ -6,7 +6,7 @@ from ..explanations.machines import describe_isolated_node
 from ..text.sanitize import quote, sanitize
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, QDEVICE
 from ..transport.failover import fetch_quorum
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
 
 
@@ -30,4 +30,4 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, text)
 
 
-RULES = (Rule(Topic.QUORUM, "quorum", check_quorum, (CLUSTER_STATUS, HA_STATUS, QDEVICE)),)
+RULES = (Rule(RuleCategory.QUORUM, "quorum", check_quorum, (CLUSTER_STATUS, HA_STATUS, QDEVICE)),)

@@ -34,7 +34,7 @@ ALL_RULES = (
     *expiry.RULES,
     *updates.RULES,
 )
-MACHINE_LIST_RULES = machines.RULES  # every call of list_machines
-DETAILED_LIST_RULES = (*backups.RULES, *replication.RULES)  # list_machines with details
+LIST_MACHINES_RULES = machines.RULES  # every call of list_machines
+MACHINE_DETAILS_RULES = (*backups.RULES, *replication.RULES)  # list_machines with details
 STORAGE_RULES = (*storages.RULES, *disks.RULES)  # list_storage
-NODE_RULES = (*nodes.RULES, *STORAGE_RULES)  # list_machines for one node
+SINGLE_NODE_RULES = (*nodes.RULES, *STORAGE_RULES)  # list_machines for one node

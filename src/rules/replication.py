@@ -13,7 +13,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ..transport.values import parse_bool, parse_int, parse_rows
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
 from .wording import inflect
 
@@ -29,7 +29,7 @@ REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
 )
 
 
-class FailingJob(NamedTuple):
+class FailingReplicationJob(NamedTuple):
     job: ReplicationJob
     node: str
     reason: str
@@ -47,13 +47,13 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     if nodes and context.is_quorate is False:
         reader.gaps.add("replication", "the cluster has no quorum")
         return
-    failures_by_reason: dict[str, list[FailingJob]] = defaultdict(list)
+    failures_by_reason: dict[str, list[FailingReplicationJob]] = defaultdict(list)
     statuses = list(reader.fetch_node_rows(REPLICATION_STATUS, nodes))
     for node, job in statuses:
         if _is_failing(job) and context.covers(job.get("guest")):
             path = f"{REPLICATION_STATUS.for_node(node).path}/{job.get('id')}"
             reason = fetch_failure_reason(reader, path, job["error"])
-            failure = FailingJob(job, node, reason)
+            failure = FailingReplicationJob(job, node, reason)
             failures_by_reason[normalize_error(reason, job.get("guest"))].append(failure)
     for failures in failures_by_reason.values():
         yield _build_failure_finding(failures, machines, reader.times)
@@ -93,7 +93,7 @@ def _is_failing(job: ReplicationJob) -> bool:
 
 
 def _build_failure_finding(
-    failures: list[FailingJob], machines: Mapping[int, Machine], times: TimeFormatter
+    failures: list[FailingReplicationJob], machines: Mapping[int, Machine], times: TimeFormatter
 ) -> Finding:
     jobs = [_describe_failing_job(failure, machines, times) for failure in failures]
     reason = quote(failures[0].reason)
@@ -107,7 +107,7 @@ def _build_failure_finding(
 
 
 def _describe_failing_job(
-    failure: FailingJob, machines: Mapping[int, Machine], times: TimeFormatter
+    failure: FailingReplicationJob, machines: Mapping[int, Machine], times: TimeFormatter
 ) -> str:
     job = failure.job
     machine = machines.get(_parse_vm_id(job))
@@ -117,4 +117,4 @@ def _describe_failing_job(
     return f"{name} from {failure.node} to {sanitize(job.get('target'), 63)}, {sync}"
 
 
-RULES = (Rule(Topic.REPLICATION, "replication", check_replication, (REPLICATION_JOBS,)),)
+RULES = (Rule(RuleCategory.REPLICATION, "replication", check_replication, (REPLICATION_JOBS,)),)

@@ -35,7 +35,7 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
     findings: list[Finding] = []
     with record_errors_as_unchecked(context.reader, rule.subject):
         findings.extend(rule.check(context))
-    return [finding._replace(topic=rule.topic) for finding in findings]
+    return [finding._replace(category=rule.category) for finding in findings]
 
 
 @contextmanager

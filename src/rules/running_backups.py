@@ -19,10 +19,10 @@ from .wording import inflect
 
 # A machine's backup is overdue after this multiple of its last duration, plus the margin. The
 # margin also covers a daylight saving change, since the log has local times.
-OVERDUE_FACTOR = 4
+OVERDUE_DURATION_FACTOR = 4
 OVERDUE_MARGIN = HOUR
 MAX_PROGRESS_INTERVAL = 30 * MINUTE  # vzdump logs each further percent of a VM's backup
-STUCK_ADVICE = "It may be stuck. Check its task log."
+STUCK_BACKUP_ADVICE = "It may be stuck. Check its task log."
 
 
 def check_running_backups(
@@ -54,7 +54,7 @@ def _check_backup_task_age(reader: ClusterReader, task: Task, is_waiting: bool) 
     since = reader.times.format_with_age(task.start_time)
     text = f"A backup on {task.node} has been {activity} since {since}."
     if task.start_time < reader.now - DAY:
-        return Finding(Severity.WARNING, f"{text} {STUCK_ADVICE}", nodes=[task.node])
+        return Finding(Severity.WARNING, f"{text} {STUCK_BACKUP_ADVICE}", nodes=[task.node])
     return Finding(Severity.OK, text, nodes=[task.node])
 
 
@@ -78,7 +78,7 @@ def _check_machine_backup_duration(
     if (
         elapsed is not None
         and last_duration is not None
-        and elapsed > OVERDUE_FACTOR * last_duration + OVERDUE_MARGIN
+        and elapsed > OVERDUE_DURATION_FACTOR * last_duration + OVERDUE_MARGIN
     ):
         # A slow backup that progresses is normal after a VM has lost its dirty bitmap.
         severity = Severity.NOTICE if is_progressing else Severity.WARNING
@@ -88,14 +88,16 @@ def _check_machine_backup_duration(
         )
         sentences = [
             comparison,
-            f"It is progressing: {current.percent}% done." if is_progressing else STUCK_ADVICE,
+            f"It is progressing: {current.percent}% done."
+            if is_progressing
+            else STUCK_BACKUP_ADVICE,
             _describe_waiting_machines(log, machine, jobs),
         ]
         return build_machine_finding(severity, " ".join(filter(None, sentences)), [machine])
     since = reader.times.format_with_age(log.task.start_time)
     text = f"A backup on {log.task.node} has been running since {since} and is now at {position}."
     if log.task.start_time < reader.now - DAY and not is_progressing:
-        return build_machine_finding(Severity.WARNING, f"{text} {STUCK_ADVICE}", [machine])
+        return build_machine_finding(Severity.WARNING, f"{text} {STUCK_BACKUP_ADVICE}", [machine])
     return build_machine_finding(Severity.OK, text, [machine])
 
 

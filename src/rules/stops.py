@@ -24,9 +24,9 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool
-from .base import Finding, Rule, Severity, Topic, build_machine_finding
+from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
 from .context import RuleContext
-from .wording import describe_with_details, inflect, join_machine_labels
+from .wording import describe_shared_problem, inflect, join_machine_labels
 
 MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
 ONBOOT_CHECK_LABEL = "start at boot of stopped machines"
@@ -71,7 +71,7 @@ def _check_unexpected_stops(
         if len(set(stop_times)) == 1:
             text = f"{join_machine_labels(machines)} stopped {stop_times[0]}: {cause}."
         else:
-            text = f"{describe_with_details(machines, 'stopped', stop_times)} Cause: {cause}."
+            text = f"{describe_shared_problem(machines, 'stopped', stop_times)} Cause: {cause}."
         if starts_at_boot:
             text += f" {inflect(machines, 'It is', 'They are')} set to start at boot."
             yield build_machine_finding(Severity.WARNING, text, machines)
@@ -184,6 +184,6 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
 
 
 RULES = (
-    Rule(Topic.MACHINES, "unexpected stops", check_stopped_machines, (NODE_TASKS,)),
-    Rule(Topic.MACHINES, "HA restarts", check_ha_restarts, (NODE_TASKS,)),
+    Rule(RuleCategory.MACHINES, "unexpected stops", check_stopped_machines, (NODE_TASKS,)),
+    Rule(RuleCategory.MACHINES, "HA restarts", check_ha_restarts, (NODE_TASKS,)),
 )

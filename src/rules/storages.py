@@ -21,9 +21,9 @@ from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, Severity, Topic, build_machine_finding
+from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
 from .context import RuleContext
-from .wording import format_run_advice, inflect
+from .wording import format_command_advice, inflect
 
 GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
 FORECAST_WARNING_DAYS = 7
@@ -169,7 +169,7 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         yield from _check_machines_on_inactive_storages(context, inactive)
     elif nodes := [node for node in online if _probe_storage_list_timed_out(reader, node)]:
         text = f"The storage list timed out on {join_truncated(nodes)}, so a storage may be"
-        text += f" hanging. {format_run_advice(nodes, 'pvesm status')}"
+        text += f" hanging. {format_command_advice(nodes, 'pvesm status')}"
         yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
@@ -182,7 +182,7 @@ def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[s
         if task.node in nodes and any(error in str(task.status) for error in errors)
     ]
     if not failures:
-        return format_run_advice(nodes, "pvesm status")
+        return format_command_advice(nodes, "pvesm status")
     last = max(failures, key=lambda task: task.end_time)
     when = reader.times.when(last.end_time)
     return f"A task on {last.node} failed {when}: {quote(str(last.status))}."
@@ -225,6 +225,13 @@ def _check_machines_on_inactive_storages(
 
 
 RULES = (
-    Rule(Topic.STORAGE, "storage usage", check_storage_usage, (CLUSTER_STORAGE, NODE_STORAGE)),
-    Rule(Topic.STORAGE, "storage status", check_inactive_storages, (CLUSTER_STORAGE, NODE_STORAGE)),
+    Rule(
+        RuleCategory.STORAGE, "storage usage", check_storage_usage, (CLUSTER_STORAGE, NODE_STORAGE)
+    ),
+    Rule(
+        RuleCategory.STORAGE,
+        "storage status",
+        check_inactive_storages,
+        (CLUSTER_STORAGE, NODE_STORAGE),
+    ),
 )

@@ -13,7 +13,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import NODE_STATUS
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, Severity, Topic
+from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
 
 KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
@@ -120,4 +120,4 @@ def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.NOTICE, text, nodes=nodes)
 
 
-RULES = (Rule(Topic.UPDATES, "updates", check_updates, (PACKAGES, NODE_STATUS)),)
+RULES = (Rule(RuleCategory.UPDATES, "updates", check_updates, (PACKAGES, NODE_STATUS)),)

@@ -10,7 +10,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.endpoints import NODE_STATUS
 from ..transport.values import parse_rows
-from .base import Finding, Rule, Severity, Topic, build_machine_finding
+from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
 from .context import RuleContext
 from .wording import join_machine_labels
 
@@ -71,7 +71,7 @@ def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
 
 RULES = (
     Rule(
-        Topic.MACHINES,
+        RuleCategory.MACHINES,
         WAITS_CHECK_LABEL,
         check_resource_waits,
         (NODE_STATUS, *GUEST_WAIT_ENDPOINTS),

@@ -12,7 +12,7 @@ def inflect(items: Sized, singular: str, plural: str) -> str:
     return singular if len(items) == 1 else plural
 
 
-def format_run_advice(nodes: Sequence[str], command: str) -> str:
+def format_command_advice(nodes: Sequence[str], command: str) -> str:
     """Return a sentence that advises running a command. Example: Run pvesm status on pve1."""
     return f"Run {command} on {inflect(nodes, nodes[0], 'each affected node')}."
 
@@ -30,7 +30,9 @@ def join_machine_labels(machines: Sequence[Machine]) -> str:
     return " and ".join(groups)
 
 
-def describe_with_details(machines: Sequence[Machine], problem: str, details: Iterable[str]) -> str:
+def describe_shared_problem(
+    machines: Sequence[Machine], problem: str, details: Iterable[str]
+) -> str:
     """Describe a problem that several machines share, with one detail for each machine.
 
     Example: 2 machines on pve1 stopped: VM 100 (db) at 13:55, CT 200 (web) at 13:57.

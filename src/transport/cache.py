@@ -31,7 +31,7 @@ class Ttl:
     START_AT_BOOT = 5 * MINUTE  # of the stopped machines that list_infrastructure mentions
     SERVICES = 10 * MINUTE
     REPLICATION_STATUS = 10 * MINUTE
-    LISTED_DISKS = 10 * MINUTE  # in list_storage, and for a failing disk that is slow to query
+    RECENT_DISK_LIST = 10 * MINUTE  # in list_storage, and for a failing disk that is slow to query
     BACKUP_VOLUMES = HOUR
     CEPH_HOSTS = HOUR
     CERTIFICATES = HOUR
@@ -98,7 +98,7 @@ class _Entry:
         if self.problem_response is None:
             return self.endpoint.cache_ttl
         # A problem is checked again by the next call, unless the SMART query was slow.
-        return Ttl.LISTED_DISKS if wakes_disks and self.duration > DETAIL_TIMEOUT else 0
+        return Ttl.RECENT_DISK_LIST if wakes_disks and self.duration > DETAIL_TIMEOUT else 0
 
 
 class ResponseCache:

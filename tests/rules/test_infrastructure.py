@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from src.rules.base import Finding, Rule, Severity, Topic
+from src.rules.base import Finding, Rule, RuleCategory, Severity
 from src.rules.context import RuleContext
 from src.rules.registry import ALL_RULES
 from tests.support.mcp_client import Patch
@@ -126,7 +126,7 @@ def test_findings_are_kept_if_their_rule_later_raises_an_exception(monkeypatch: 
 
     monkeypatch.setattr(
         "src.reports.infrastructure.ALL_RULES",
-        [*ALL_RULES, Rule(Topic.NODES, "the rest", failing_rule)],
+        [*ALL_RULES, Rule(RuleCategory.NODES, "the rest", failing_rule)],
     )
     result, _ = run_scenario(infrastructure_scenario(""), monkeypatch)
     lines = result.data["attention"]

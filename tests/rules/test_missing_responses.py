@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from src.client import ProxmoxClient
-from src.rules.base import Severity, Topic
+from src.rules.base import RuleCategory, Severity
 from src.rules.context import RuleContext
 from src.rules.registry import ALL_RULES
 from src.rules.runner import run_rules
@@ -324,12 +324,14 @@ def test_every_rule_is_triggered_by_at_least_one_scenario(monkeypatch):
     assert not [rule.subject for rule in ALL_RULES if rule not in covered]
 
 
-def test_a_finding_has_the_topic_of_its_rule(monkeypatch):
+def test_a_finding_has_the_category_of_its_rule(monkeypatch):
     replay = FaultyReplay(BACKUP_PROBLEMS)
     replay.start(monkeypatch)
     replay.fetch_overview({})
-    topics = [next(filter(problem.matches, replay.findings)).topic for problem in BACKUP_PROBLEMS]
-    assert topics == [Topic.BACKUPS] * 4 + [Topic.REPLICATION]
+    categories = [
+        next(filter(problem.matches, replay.findings)).category for problem in BACKUP_PROBLEMS
+    ]
+    assert categories == [RuleCategory.BACKUPS] * 4 + [RuleCategory.REPLICATION]
 
 
 @pytest.mark.parametrize("fault", FAULTY_RESPONSES)

@@ -1,7 +1,7 @@
 """Test the phrases for several machines that share a finding."""
 
 from src.models import Machine
-from src.rules.wording import describe_with_details, join_machine_labels
+from src.rules.wording import describe_shared_problem, join_machine_labels
 
 
 def build_vms_on_nodes(*nodes):
@@ -26,7 +26,7 @@ def test_the_count_of_omitted_machines_names_a_node_only_if_all_machines_are_on_
 
 
 def test_itemize_names_the_node_of_each_machine_if_the_nodes_differ():
-    text = describe_with_details(
+    text = describe_shared_problem(
         build_vms_on_nodes("pve1", "pve2"), "stopped", ["at 13:55", "at 13:57"]
     )
     assert text == "2 machines stopped: VM 100 (a) on pve1 at 13:55, VM 101 (a) on pve2 at 13:57."
