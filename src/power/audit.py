@@ -51,11 +51,9 @@ _open_audits: set[Audit] = set()
 
 
 def close_all_and_exit() -> None:
-    """Log a final line for each unfinished action, and exit the process.
-
-    The audit lock is held until the exit. Every action is logged before it is sent, so the lock
-    also keeps other threads from sending a new action.
-    """
+    """Log a final audit line for each unfinished power action, and exit the process."""
+    # Hold the lock until the exit. Every action is logged before it is sent, so the lock also keeps
+    # other threads from sending a new action.
     with _lock:
         for audit in _open_audits:
             audit._log(EXITED_WHILE_WAITING if audit.task else EXITED_BEFORE_RESPONSE)

@@ -44,7 +44,7 @@ FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after such a tas
 
 
 class PendingOption(TypedDict, total=False):
-    """A row of {machine}/pending: a configuration option, and its change at the next start."""
+    """A row of {machine}/pending: a configuration option with its current and pending values."""
 
     key: str
     value: str | int
@@ -89,9 +89,10 @@ def execute_power_action(
 
 
 def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRequest:
-    """Validate the action and build its PowerRequest. Raises ProxmoxError if it cannot work.
+    """Validate a power action and build its PowerRequest.
 
-    If the same action is already in progress, the PowerRequest refers to the existing task.
+    If the same action is already in progress, the PowerRequest refers to the existing task. Raises
+    ProxmoxError if the action cannot work.
     """
     try:
         machine, live_status = fetch_live_state(api, fetch_machine(api, vm_id, node))
@@ -137,7 +138,7 @@ def _describe_disk_idle_time(api: Api, live_status: Row) -> str:
 
 
 def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
-    """Return notes on the pending changes that a start applies, and on resource shortages."""
+    """Return notes on starting a machine: pending configuration changes and resource shortages."""
     machine = request.before
     reader = ClusterReader(api, DETAIL_TIMEOUT)
     pending: Endpoint[list[PendingOption]] = Endpoint(f"{machine.path}/pending")
@@ -158,8 +159,8 @@ def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
 def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
     """Return the task of the power action that is in progress on the machine, if any.
 
-    A finished task also counts if Proxmox has yet to complete its action. For example, a VM's
-    reboot task ends before the VM starts again.
+    The task itself may already have ended. For example, a VM's reboot task ends before the VM
+    starts again.
     """
     tasks = fetch_power_tasks(api, machine)
     if running := [task for task in tasks if task.is_running]:

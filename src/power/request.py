@@ -56,23 +56,23 @@ class PowerRequest:
 
     @property
     def needs_ha(self) -> bool:
-        """Whether HA has to carry out the action.
+        """Whether HA carries out the action.
 
-        This is true for HA-managed machines, except for a container's reboot, which bypasses HA.
+        HA handles every action on an HA-managed machine, except for the reboot of a container.
         """
         return self.before.managed and (self.action != "reboot" or self.before.type == "qemu")
 
     def is_goal_reached(self, after: Machine, elapsed: float) -> bool:
-        """Whether the machine is in the requested state, `elapsed` seconds after the action began.
+        """Whether the machine has reached the requested state.
 
-        A container that fails to start briefly appears to run. A machine therefore counts as
-        running only with an uptime of at least a second.
-
-        A machine counts as rebooted only if its uptime is at most `elapsed`.
+        `after` is the machine's current state. `elapsed` is the number of seconds since the action
+        began.
         """
         if after.status != self.goal or self.goal == "stopped":
             return after.status == self.goal
         uptime = after.uptime or 0
+        # A container that fails to start appears to run for a moment, but has no uptime. After a
+        # reboot, the uptime must have begun during the action.
         return uptime > 0 and (self.action != "reboot" or uptime <= elapsed)
 
     def result(self, after: Machine, message: str, finished: bool = True) -> PowerResult:

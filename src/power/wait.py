@@ -92,7 +92,7 @@ def _fetch_progress(
 def _explain_success(
     api: Api, request: PowerRequest, after: Machine, exit_status: str, elapsed: float
 ) -> str:
-    """Return the message for a machine that has reached the requested state."""
+    """Return the message that reports a successful power action."""
     state = f"{after.label} is {after.status}"
     if request.action == "stop":
         sentences = [f"{state}: it was forced off."]

@@ -45,7 +45,7 @@ def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> st
 
 
 def needs_log(status: str) -> bool:
-    """Whether an exit status is too vague to explain a failure or warning without the log."""
+    """Whether an exit status lacks the cause of a failure or warning, so that the log is needed."""
     is_incomplete = GENERIC_ERROR.search(status) or ERROR_WITH_CONTEXT.search(status)
     return bool(is_incomplete) or is_success(status)
 
@@ -60,12 +60,12 @@ def _fetch_log(reader: ClusterReader, path: str) -> list[str]:
 
 
 def parse_failure_reason(status: str, log: list[str]) -> str:
-    """Return the exit status, or the cause from the log if the status is generic.
+    """Return the reason for a task's failure or warning, from its exit status or its log.
 
-    If no single line is certain to be the cause, return the few that could be, separated by " / ".
-    For a task that ended with warnings, return its log from the first warning on.
+    If several log lines could be the reason, they are joined with " / ".
     """
     if is_success(status):
+        # The task ended with warnings. Return its log from the first warning on.
         warnings = dropwhile(lambda line: not line.startswith("WARN"), log)
         text = " ".join(line for line in warnings if not line.startswith(("INFO", "TASK ")))
         return sanitize(text.removeprefix("WARN: ") or status, MAX_STATUS_CHARS)
@@ -100,22 +100,20 @@ def _parse_lxc_errors(log: list[str]) -> list[str]:
 
 
 def _parse_apt_errors(log: list[str]) -> list[str]:
-    """Return the downloads that failed in apt-get update, each with its reason, such as a 401.
-
-    apt's first error may be only a consequence, such as "The repository is no longer signed". If
-    apt's final summary lacks the reason, the reason is taken from the line after "Err:".
-    """
+    """Return the downloads that failed in apt-get update, each with its reason, such as a 401."""
     text = "\n".join(log)
+    # apt's first error may be only a consequence, such as "The repository is no longer signed". If
+    # the final summary lacks the reason, the line after "Err:" has it.
     summary_errors = re.findall(r"^[EW]: (Failed to fetch .+)", text, re.MULTILINE)
     return summary_errors or re.findall(r"^Err:\d+ (.+\n .+)", text, re.MULTILINE)
 
 
 def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
-    """Return the most specific log message before the first generic error, or "".
+    """Return the log message that best explains a failure, or "" if there is none.
 
-    A message from one of `programs` is preferred, then the first line marked as an error, then the
-    last message. A line that ends with a colon is joined with the next line.
+    Only the messages before the first generic error count. Messages from `programs` are preferred.
     """
+    # A line that ends with a colon continues on the next line.
     text = re.sub(r":\n+(ERROR: )?", ": ", "\n".join(log))
     program_message = first_error = last_message = ""
     for level, message in LOG_LINE.findall(text):
@@ -132,9 +130,9 @@ def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
 
 
 def normalize_error(reason: str, vm_id: object) -> str:
-    """Remove the machine's ID, and quoted names that contain it, from an error message.
+    """Remove the machine's ID from an error message, so that errors can be compared by cause.
 
-    Errors of different machines that have the same cause then compare equal.
+    Quoted names that contain the ID are removed too.
     """
     if not vm_id:
         return reason

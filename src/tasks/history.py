@@ -44,7 +44,7 @@ class NodeTaskIndex(NamedTuple):
         tasks: The tasks for each ID, newest first.
         complete_since: The end time of the oldest task, or 0 if the node has discarded no tasks.
         failed_ids: The IDs that have a failed task.
-        join_time: When the node joined the cluster. Earlier IDs belonged to other machines.
+        join_time: When the node joined the cluster. Older tasks belong to other machines.
     """
 
     tasks: dict[str, list[Task]]
@@ -94,10 +94,10 @@ class TaskHistory:
         indexes: Mapping[str, NodeTaskIndex] | None = None,
         creation_times: Mapping[str, float] | None = None,
     ) -> None:
-        """Merge each node's cached task list with the fresher rows of /cluster/tasks.
+        """Merge each node's cached task list with the newer rows of /cluster/tasks.
 
-        `creation_times` has the time at which each ID was created or restored. Proxmox VE reports
-        it since version 9.3.
+        `creation_times` maps machine IDs to the time of the machine's creation or restore. Proxmox
+        VE reports these times since version 9.3.
         """
         self.indexes = indexes or {}
         recent = sorted(recent, key=lambda task: -task.start_time)
@@ -117,9 +117,10 @@ class TaskHistory:
             self._recent[task.node].setdefault(task.id, []).append(task)
 
     def for_id(self, id_: str) -> list[Task]:
-        """Return the tasks of one machine or other task ID, sorted by end time.
+        """Return the tasks whose `id` field is `id_`, sorted by end time.
 
-        The starts and stops that a migration ran on its target node are omitted.
+        The ID is usually a machine's ID. The start and stop tasks that a migration ran on its
+        target node are omitted.
         """
         if id_ not in self._tasks_by_id:
             tasks = _drop_migration_subtasks(self.for_id_with_subtasks(id_))
@@ -128,7 +129,7 @@ class TaskHistory:
         return self._tasks_by_id[id_]
 
     def for_id_with_subtasks(self, id_: str) -> list[Task]:
-        """Return the tasks of one machine or other task ID, including migration subtasks."""
+        """Return the tasks whose `id` field is `id_`, including the subtasks of migrations."""
         nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
         nodes |= {node for node, index in self.indexes.items() if id_ in index.tasks}
         return [task for node in sorted(nodes) for task in self._merge_node_tasks(node, id_)]
@@ -175,7 +176,7 @@ class TaskHistory:
         return list(by_upid.values())
 
     def since_creation(self, id_: str) -> list[Task]:
-        """Return a machine's tasks by end time, starting with its creation or last restore."""
+        """Return a machine's tasks since its creation or last restore, sorted by end time."""
         if id_ not in self._tasks_since_creation:
             tasks = self.for_id(id_)
             resets = [
@@ -190,13 +191,13 @@ class TaskHistory:
         return self._tasks_since_creation[id_]
 
     def for_machine(self, machine: Machine) -> list[Task]:
-        """Return a machine's tasks since its creation or last restore, oldest first.
+        """Return the uninterrupted part of a machine's task history, oldest first.
 
-        Tasks on previous nodes are dropped if they predate the current node's oldest retained task,
-        because the history in between may be missing.
+        The result begins no earlier than the machine's creation or last restore.
         """
         since = self.indexes.get(machine.node, NodeTaskIndex({})).complete_since
         tasks = self.since_creation(str(machine.vm_id))
+        # The current node may have discarded tasks that followed an old task on another node.
         return [
             task for task in tasks if task.node == machine.node or not 0 < task.end_time < since
         ]
@@ -209,7 +210,7 @@ class TaskHistory:
 
     @cached_property
     def node_level_tasks(self) -> dict[str, list[Task]]:
-        """Each node's tasks that have no task ID, such as backup jobs, sorted by end time."""
+        """Each node's tasks that have an empty `id`, sorted by end time. Example: backup jobs."""
         by_node: dict[str, list[Task]] = defaultdict(list)
         for task in self.for_id(""):
             by_node[task.node].append(task)
@@ -229,7 +230,7 @@ class TaskHistory:
         return sorted(backups, key=lambda task: (-task.start_time, task.upid))
 
     def was_destroyed_at(self, machine: Machine, time: float) -> bool:
-        """Whether a machine had been destroyed before `time`, and had not been restored yet."""
+        """Whether a machine had been destroyed, and not yet restored, at `time`."""
         tasks = self.for_id(str(machine.vm_id))
         earlier = [task for task in tasks if task.succeeded and task.end_time <= time]
         return bool(earlier) and earlier[-1].operation is Operation.DESTROY
@@ -237,14 +238,14 @@ class TaskHistory:
     def owns_backup(self, machine: Machine, name: str, end_time: float) -> bool:
         """Whether a backup belongs to this machine and not to an earlier one with the same ID.
 
-        A backup that predates the machine counts only if the machine was restored and the names
-        match. `name` is the name in the backup's log, or empty if the log has none.
+        `name` is the machine name in the backup's log, or empty if the log has none.
         """
         id_ = str(machine.vm_id)
         first = next(iter(self.since_creation(id_)), None)
         origin = first if first and _changes_machine_identity(first) else None
         if end_time >= max(self._creation_times.get(id_, 0), origin.end_time if origin else 0):
             return True
+        # The backup is older than the machine. It can only belong to a restored machine.
         was_restored = origin is not None and origin.operation is Operation.RESTORE
         return was_restored and name in ("", machine.name)
 
@@ -294,7 +295,7 @@ def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHis
 
 
 def _probe_orphaned_task(reader: ClusterReader, task: Task) -> bool:
-    """Whether a task is only listed as running because its node went down during the task."""
+    """Whether a task that is listed as running was cut off when its node went down."""
     return task.node in reader.offline or task.start_time < reader.fetch_boot_time(task.node)
 
 
@@ -318,7 +319,7 @@ def find_unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> 
 
 
 def find_last_failed_start(tasks: Iterable[Task]) -> Task | None:
-    """Return a machine's last start task if it failed and the machine has not run since."""
+    """Return a machine's last start task if that start failed and the machine has not run since."""
     finished = [task for task in tasks if task.status]
     starts = [task for task in finished if task.type in START_TYPES]
     stops = [task for task in finished if task.type in STOP_TYPES and task.succeeded]

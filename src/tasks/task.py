@@ -118,7 +118,7 @@ def is_success(status: str) -> bool:
 
 
 def parse_task(row: TaskRow) -> Task:
-    """Parse a row of a task list, and sanitise `status`, which is the only free-text field."""
+    """Parse a row of a task list. The exit status is free text, so it is sanitised."""
     status = str(row.get("status") or "RUNNING")
     user = str(row.get("user") or "")
     if row.get("tokenid") and "!" not in user:  # a running task's user includes the token
@@ -141,5 +141,5 @@ def parse_log_lines(data: object) -> list[str]:
 
 
 def task_path(upid: str) -> str:
-    """Return a task's API path, which names the node that ran it. Other nodes do not know it."""
+    """Return the API path of a task. Only the node that ran the task can serve this path."""
     return f"nodes/{upid.split(':')[1]}/tasks/{upid}"

@@ -30,7 +30,7 @@ class Operation(Enum):
 
 
 class Rank(IntEnum):
-    """The importance of an event. A timeline with too many events omits the lowest rank first."""
+    """The importance of an event. A timeline that is too long omits the least important events."""
 
     ROUTINE = 0
     CHANGE = 1
@@ -39,14 +39,15 @@ class Rank(IntEnum):
 
 
 class TaskType(NamedTuple):
-    """The description of a task type.
+    """How to display the tasks of one Proxmox task type, and how important they are.
 
     Attributes:
         label: A noun, such as "disk move".
         phrase: An infinitive with {} for the task's subject, such as "move a disk of {}".
         past: The past tense of the phrase's first word.
         subject: What the task's ID names: MACHINE_SUBJECT, or a noun such as "disk".
-        detailed_phrase: Replaces `phrase` if the task's log names an {item}, such as a backup.
+        detailed_phrase: A variant of `phrase` with an {item} placeholder. The item is a name from
+            the task's log, such as the name of a backup file.
     """
 
     label: str
@@ -62,6 +63,7 @@ class TaskType(NamedTuple):
         return f"{self.past} {action.partition(' ')[2]}"
 
     def with_detailed_phrase(self, phrase: str) -> "TaskType":
+        """Return a copy that can also display an item from the task's log, such as a file name."""
         return self._replace(detailed_phrase=phrase)
 
 
@@ -73,7 +75,7 @@ ROUTINE, CHANGE, DISRUPTION, LOSS = Rank
 def _for_guest(
     label: str, phrase: str, past: str, rank: Rank, operation: Operation = Operation.OTHER
 ) -> TaskType:
-    """Return the TaskType of a task whose ID is the ID of a VM or container."""
+    """Return the TaskType for a task that acts on one VM or container."""
     return TaskType(label, phrase, past, rank, MACHINE_SUBJECT, operation)
 
 

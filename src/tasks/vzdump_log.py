@@ -113,7 +113,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
 
 
 def _parse_current_backup(section: list[str], utc_offset: int | None) -> CurrentBackup | None:
-    """Parse the current machine and its progress from the end of a running backup's log."""
+    """Parse which machine a running backup task is backing up, and how far it has got."""
     vm_id, _ = _parse_section_status(section)
     current = CurrentBackup(vm_id, None, utc_offset)
     for line in section:
@@ -126,10 +126,10 @@ def _parse_current_backup(section: list[str], utc_offset: int | None) -> Current
 
 
 def _parse_section_status(lines: list[str]) -> tuple[int, str]:
-    """Return the machine ID and the error message of one machine's section of the log.
+    """Parse the machine ID and the error message from the log lines of one machine's backup.
 
-    A failure line about another machine is ignored. A guest could have forged that line, because
-    the log also contains the error messages of the guest agent.
+    A failure line about another machine is ignored. The log includes errors from the guest agent,
+    so a guest could have forged that line.
     """
     vm_id, status = 0, ""
     for line in lines:

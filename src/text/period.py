@@ -129,7 +129,7 @@ def _find_start_of_day(day: date, zone: tzinfo) -> float:
 
 
 def _find_last_occurrence(clock_time: time, now: float, zone: tzinfo) -> float:
-    """Return the last time at which the local clock showed `clock_time`."""
+    """Return the most recent timestamp whose local time of day is `clock_time`."""
     local = datetime.combine(datetime.fromtimestamp(now, zone).date(), clock_time, zone)
     if local.timestamp() > now:
         local -= timedelta(days=1)

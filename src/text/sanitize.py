@@ -16,7 +16,10 @@ def sanitize(value: object, max_chars: int = 200) -> str:
 
 
 def shorten(line: str, max_chars: int) -> str:
-    """Cut the middle out of a long line, because an error message often ends with its cause."""
+    """Shorten a long line by removing its middle.
+
+    The end is kept, because an error message often ends with its cause.
+    """
     if len(line) <= max_chars:
         return line
     tail = max_chars // 2

@@ -1,4 +1,4 @@
-"""Formatting of points in time. No other module knows their format."""
+"""Formatting of timestamps. The date and time formats are defined only here."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -78,7 +78,10 @@ class TimeFormatter:
         return WEEKDAYS[day.weekday()] if 0 < days_ago < 7 else day.isoformat()
 
     def _format_clock(self, time: float) -> str:
-        """Format the time of day. Add the zone's name if its UTC offset differs from today's."""
+        """Format the time of day.
+
+        The time zone's name is added if the UTC offset at `time` differs from the current offset.
+        """
         local = self.to_local(time)
         if local.utcoffset() == self.to_local(self.now).utcoffset():
             return f"{local:%H:%M}"

@@ -136,7 +136,10 @@ def _format_location(phrases: Phrases, group: Group) -> str:
 
 
 def _format_storage(group: Group) -> str:
-    """Name the backups' target storage. Return "" for a named job or for differing storages."""
+    """Name the storage that the backups were written to.
+
+    Return "" if the backup job has a name, or if the backups used different storages.
+    """
     storages = {entry.backup.storage if entry.backup else "" for entry in group}
     if group[0].job or len(storages) > 1 or "" in storages:
         return ""

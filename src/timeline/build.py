@@ -33,7 +33,7 @@ DESTROY_TYPES = ("qmdestroy", "vzdestroy")
 
 
 class Timeline(NamedTuple):
-    """The events of a period, oldest first, with notes on what the list omits."""
+    """The events of a period, oldest first, and notes that say which events are missing."""
 
     events: list[Event]
     notes: list[str]
@@ -60,7 +60,7 @@ def fetch_timeline(
         machines: All machines of the cluster.
         start: The start of the period, or 0 for the whole history of `vm_ids`.
         vm_ids: The machines to report on. By default, the timeline covers the cluster.
-        limit: The maximum number of events. Important events may exceed it by a third.
+        limit: The maximum number of events. Important events may exceed the limit by a third.
         has_routine_backups: Whether to include the backup jobs that succeeded.
     """
     machines_by_id = {machine.vm_id: machine for machine in machines}
@@ -144,22 +144,23 @@ def _is_in_scope(scope: Scope, entry: Entry) -> bool:
 
 
 def _is_routine_backup(entry: Entry) -> bool:
-    """Whether an entry is a successful scheduled backup that the timeline can safely omit.
-
-    A backup with subtasks is not routine until its log confirms that it caused those subtasks.
-    """
+    """Whether an entry is a successful scheduled backup, which the timeline may omit."""
     is_successful_job = entry.is_backup_job and not (entry.failed or entry.is_running)
+    # The subtasks might be unrelated events. Only the backup's log shows whether it caused them.
     return is_successful_job and bool(entry.backup or not entry.subtasks)
 
 
 def _is_unconfirmed_backup(scope: Scope, entry: Entry) -> bool:
-    """Whether an entry is a successful backup that is not known to include a selected machine."""
+    """Whether a successful backup is not known to include any of the selected machines."""
     is_successful_backup = entry.type == "vzdump" and not (entry.failed or entry.is_running)
     return scope.vm_ids is not None and is_successful_backup and not entry.vm_ids
 
 
 def _detach_unrelated_backup_subtasks(entry: Entry) -> list[Entry]:
-    """Detach and return the subtasks that a backup did not cause, according to its log."""
+    """Detach and return the subtasks that were wrongly attributed to a backup.
+
+    The backup's log shows which subtasks the backup really caused.
+    """
     log = entry.backup
     if not log or not log.command:
         return []

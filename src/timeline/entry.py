@@ -12,7 +12,10 @@ from ..tasks.vzdump_log import BackupLog
 
 
 class Kind(Enum):
-    """The type of a timeline entry that has no Proxmox task type, such as a node's boot."""
+    """The type of an event that is inferred from other data, such as a node's boot.
+
+    Proxmox has no task type for these events.
+    """
 
     NODE_BOOT = auto()  # includes the shutdown before it
     NODE_SHUTDOWN = auto()  # the node has not booted since
@@ -34,7 +37,7 @@ class Entry:
     """One action on the timeline, with its task and subtasks. Times are in seconds since 1970.
 
     Attributes:
-        type: The type of `task`, or a Kind.
+        type: The type of `task`, or an InferredEventType.
         end_time: The current time if the action is still running.
         user: Who asked for the action, or None if nobody is known to have asked.
         is_managed: HA manages the machine now.

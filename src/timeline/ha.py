@@ -1,7 +1,7 @@
 """Detects the start tasks with which HA recovered or restarted a machine.
 
-HA runs its tasks as root@pam, so a task's user does not show whether HA started the task. The order
-of a machine's tasks is used as evidence instead.
+HA runs its tasks as root@pam, so they look like an administrator's tasks. This module recognises
+HA's tasks from the order of each machine's tasks.
 """
 
 from collections import defaultdict
@@ -39,7 +39,10 @@ def mark_ha_restarts(scope: Scope, entries: Iterable[Entry]) -> None:
 
 
 def _group_possible_ha_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]]:
-    """Return the starts of HA-managed machines that ran as root@pam without a request, by vm_id."""
+    """Return the machine starts that HA may have initiated, grouped by vm_id.
+
+    Such a start ran as root@pam on an HA-managed machine, and no user requested it from HA.
+    """
     starts = defaultdict(list)
     for entry in entries:
         is_root_start = entry.type in STARTS and entry.user == ROOT_USER and not entry.request
@@ -49,10 +52,10 @@ def _group_possible_ha_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]
 
 
 def find_ha_recoveries(history: TaskHistory, vm_id: int) -> dict[Task, str]:
-    """Map each start task with which HA recovered a machine to the node that the machine was on.
+    """Find the start tasks with which HA recovered a machine from a failed node.
 
-    A start counts as a recovery if the machine was last running on another node, and no task
-    stopped or migrated the machine in between.
+    The result maps each of these tasks to the failed node. A start counts as a recovery if the
+    machine was last running on another node and was not stopped or migrated since.
     """
     lost_nodes = {}
     running_on = ""  # empty if the machine was stopped or its node is unknown

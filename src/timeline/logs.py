@@ -35,9 +35,9 @@ class LogReader:
         self._budget = MAX_LOG_REQUESTS if scope.selected_machines else MAX_LOG_REQUESTS // 2
 
     def reserve(self, tasks: Iterable[Task], spare: int = 0) -> bool:
-        """Reserve one request for the log of each task, and return whether the limit allowed that.
+        """Count the logs of `tasks` against the request limit, and return True if they fit.
 
-        Nothing is reserved if fewer than `spare` requests would remain.
+        If fewer than `spare` requests would remain, count nothing and return False.
         """
         reserved = self._reserved.union(tasks)
         if len(reserved) + spare > self._budget:
@@ -73,10 +73,9 @@ class LogReader:
         ]
 
     def _list_candidate_clones(self, vm_id: int, clones: list[Task]) -> list[Task]:
-        """Return the clone tasks that may have created a machine, judging by their start time.
+        """Return the clone tasks that started at the right time to have created a machine.
 
-        Such a task started after the ID became free, and before the machine's first successful
-        task.
+        The right time is after the machine's ID became free and before its first successful task.
         """
         tasks = self._scope.machine_tasks[vm_id]
         first_use = next((task.start_time for task in tasks if task.succeeded), self._reader.now)
@@ -84,16 +83,17 @@ class LogReader:
         return [clone for clone in clones if release <= clone.start_time <= first_use]
 
     def fetch_details(self, groups: Iterable[list[Entry]]) -> None:
-        """Fetch task logs and add their details to the entries, as far as the request limit allows.
+        """Fetch task logs and add their details to the timeline entries.
 
-        Earlier groups have priority. A group gets either all of its logs or none, because entries
-        with different details would no longer share one line of the timeline.
+        The groups are handled in order, until the request limit is reached.
         """
         entries: dict[Task, Entry] = {}
         for group in groups:
             members = [*filter(_may_need_log, group), *_list_subtasks_with_unknown_target(group)]
             wanted = {entry.task: entry for entry in members if entry.task}
             counted = [task for task in wanted if not self._is_latest_backup_job(task)]
+            # Fetch all of a group's logs or none. Entries with different details would no longer
+            # share one line of the timeline.
             if not counted or self.reserve(counted, spare=LOG_REQUESTS_KEPT_FOR_NAMES):
                 entries |= wanted
         backups = [task for task in entries if task.type == "vzdump"]
@@ -107,7 +107,10 @@ class LogReader:
             _add_log_details(entries[task], task, lines)
 
     def fetch_backup_logs(self, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
-        """Return the logs of backup tasks, omitting unavailable logs. Call `reserve` first."""
+        """Fetch the logs of backup tasks. A log that cannot be fetched is omitted.
+
+        The caller must first count the tasks against the request limit with `reserve_requests`.
+        """
         logs = fetch_vzdump_logs(
             self._reader, self._keep_tasks_of_reachable_nodes(tasks), gap_label=""
         )

@@ -25,17 +25,16 @@ MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # disruptions and losses may exceed the limit 
 
 
 def group_and_limit_entries(entries: list[Entry], limit: int) -> tuple[list[Group], list[Group]]:
-    """Group entries into timeline lines, and return the groups to show and the groups to omit.
+    """Group entries into about `limit` timeline lines. Return the shown and the omitted groups.
 
-    `entries` must be sorted by time. The groups are returned with the most important first.
-    Repetitions in quick succession or at a fixed interval always share a line. If there are still
-    more than `limit` lines, other repetitions are merged too, starting with the least important.
+    `entries` must be sorted by time. Both results are sorted by importance, highest first.
     """
     by_action: dict[Hashable, Group] = defaultdict(list)
     for entry in entries:
         by_action[_build_action_key(entry)].append(entry)
     actions = sorted(by_action.values(), key=lambda action: (action[0].rank, -len(action)))
 
+    # Repetitions in quick succession or at a fixed interval always share a line.
     previous = _map_to_previous_entries(entries)
     lines = [
         _split_into_groups(action, previous)
@@ -46,6 +45,7 @@ def group_and_limit_entries(entries: list[Entry], limit: int) -> tuple[list[Grou
     line_counts = Counter[Rank]()
     for action, action_lines in zip(actions, lines, strict=True):
         line_counts[action[0].rank] += len(action_lines)
+    # While there are too many lines, merge the other repetitions, least important first.
     for position, action in enumerate(actions):
         if _needs_merging(action[0].rank, line_counts, limit):
             line_counts[action[0].rank] -= len(lines[position]) - 1
@@ -59,13 +59,11 @@ def group_and_limit_entries(entries: list[Entry], limit: int) -> tuple[list[Grou
 
 
 def _needs_merging(rank: Rank, line_counts: Counter[Rank], limit: int) -> bool:
-    """Whether all repetitions of an action of this rank must share one line to meet the limit.
-
-    Disruptions and losses are merged only if they would otherwise take up most of the lines.
-    """
+    """Whether to merge all repetitions of an action because the timeline has too many lines."""
     if line_counts.total() <= limit:
         return False
     competing_lines = sum(count for other, count in line_counts.items() if other >= rank)
+    # Important events are merged only if they would otherwise take up most of the lines.
     return rank < Rank.DISRUPTION or competing_lines > limit * MAX_IMPORTANT_LINE_SHARE
 
 
@@ -166,16 +164,13 @@ def _matches_series_interval(interval: int, elapsed: int) -> bool:
 
 
 def _group_into_bursts(entries: Group, previous: dict[Entry, Entry]) -> list[Group]:
-    """Group entries that follow each other within MAX_BURST_INTERVAL.
-
-    An entry starts a new group if joining the current one would show a machine's events out of
-    order.
-    """
+    """Group entries that are at most MAX_BURST_INTERVAL apart."""
     bursts: list[Group] = []
     for entry in entries:
         burst = bursts[-1] if bursts else []
         before = previous.get(entry)
         is_close = burst and entry.time - burst[-1].time <= MAX_BURST_INTERVAL
+        # An entry must not join a burst if the machine's events would then appear out of order.
         if is_close and (not before or before in burst or before.time < burst[0].time):
             burst.append(entry)
         else:

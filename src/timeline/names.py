@@ -1,4 +1,4 @@
-"""Finds the name that a machine had at the time of an event, even if it was destroyed since."""
+"""Finds the name that a machine had at the time of an event. The machine may no longer exist."""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -18,7 +18,10 @@ class MachineNames:
     """Formats machine names for the timeline, including machines whose ID was later reused."""
 
     def __init__(self, scope: Scope, tasks: Iterable[Task]) -> None:
-        """`tasks` must be sorted by time, and include every deletion since the oldest event."""
+        """Record when machines were destroyed.
+
+        `tasks` must be sorted by time. They must include every deletion since the timeline's start.
+        """
         self._scope = scope
         self._deletions: dict[int | None, list[Task]] = defaultdict(list)
         self._former_names: dict[Task, str] = {}
@@ -58,7 +61,7 @@ class MachineNames:
 def fetch_former_names(
     history: TaskHistory, deletions: Iterable[Task], logs: LogReader
 ) -> dict[Task, str]:
-    """Map each deletion task to the name of the destroyed machine, if a backup log has the name."""
+    """Look up the names of destroyed machines in backup logs. Return the names by deletion task."""
     backups = {deletion: _list_backups_before_deletion(history, deletion) for deletion in deletions}
     names: dict[Task, str] = {}
     for position in range(MAX_BACKUP_LOGS_PER_NAME):

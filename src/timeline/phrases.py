@@ -42,7 +42,7 @@ class Phrases:
     def format_machines(self, entries: list[Entry]) -> str:
         """List the machines of timeline entries by name.
 
-        If the action is less important than a disruption, a long list is replaced by its count.
+        For a minor action on many machines, return only the number of machines.
         """
         pairs = [(entry.vm_id, entry) for entry in entries if entry.vm_id]
         return (
@@ -52,12 +52,15 @@ class Phrases:
         )
 
     def format_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
-        """List machines by the name that each had at the time of the accompanying entry."""
+        """List machines by name, given pairs of a vm_id and a timeline entry.
+
+        Each machine gets the name that it had at the time of its entry.
+        """
         entries = dict(machines)
         return join_truncated(self._names.format(id_, entries[id_]) for id_ in sorted(entries))
 
     def format_names_or_count(self, machines: Iterable[tuple[int, Entry]]) -> str:
-        """List machines by name, or return only their count if it exceeds MAX_ROUTINE_NAMES."""
+        """List a few machines by name. For many machines, return only their number."""
         entries = dict(machines)
         if len(entries) > MAX_ROUTINE_NAMES:
             return pluralize(len(entries), "machine")
@@ -72,7 +75,10 @@ def format_nodes(group: Group) -> str:
 
 
 def format_migration_route(migrations: list[Entry]) -> str:
-    """Format the nodes of migrations, omitting ambiguous ones. Example: " from pve1 to pve2"."""
+    """Format the source and target nodes of migrations. Example: " from pve1 to pve2".
+
+    The source or the target is omitted if it is ambiguous.
+    """
     sources = {entry.node for entry in migrations}
     targets = sorted({entry.target_node for entry in migrations})
     source = f" from {migrations[0].node}" if len(sources) == 1 else ""

@@ -41,7 +41,10 @@ class Scope:
 
     @property
     def routine_events_start(self) -> float:
-        """The time before which a machine's timeline omits routine backup jobs and node boots."""
+        """The time of the oldest routine event to show in a machine's timeline.
+
+        Routine events are successful backup jobs and node boots.
+        """
         return self.start or self.reader.now - DAY
 
     @cached_property
@@ -92,10 +95,9 @@ class Scope:
         return [task for task in tasks if task.is_running or task.end_time >= time]
 
     def _may_concern_selection(self, task: Task, start_times: list[int]) -> bool:
-        """Whether a backup job or bulk action may be relevant to the selected machines.
+        """Whether a backup job or bulk action may have affected the selected machines.
 
-        An old, successful task of root@pam is relevant only if a selected machine had a task while
-        it ran. `start_times` are the sorted start times of the selected machines' tasks.
+        `start_times` are the sorted start times of the selected machines' tasks.
         """
         if (
             task.end_time >= self.routine_events_start
@@ -103,6 +105,8 @@ class Scope:
             or task.user != ROOT_USER
         ):
             return True
+        # An old, successful task of root@pam matters only if it overlaps the start of a selected
+        # machine's task.
         return bisect_left(start_times, task.start_time) < bisect_right(start_times, task.end_time)
 
 

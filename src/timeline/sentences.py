@@ -81,7 +81,7 @@ def _describe_task(phrases: Phrases, group: Group, task: Task) -> str:
 
 
 def _format_action(phrases: Phrases, group: Group, task: Task) -> str:
-    """Format an action as an infinitive. Example: migrate VM 200 (web) from pve1 to pve2."""
+    """Format an action as a verb phrase. Example: migrate VM 200 (web) from pve1 to pve2."""
     first, description = group[0], task.description
     items = dict.fromkeys(entry.details.item for entry in group)
     phrase = description.phrase

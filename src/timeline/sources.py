@@ -70,7 +70,7 @@ def fetch_node_entries(scope: Scope) -> list[Entry]:
 
 
 def fetch_stops_without_task(scope: Scope) -> Iterator[Entry]:
-    """Yield a timeline entry for each machine that is stopped although it has no stop task."""
+    """Yield a timeline entry for each machine that stopped without a stop task."""
     reader, history = scope.reader, scope.history
     stopped = [
         machine
@@ -90,10 +90,8 @@ def fetch_stops_without_task(scope: Scope) -> Iterator[Entry]:
 
 
 def _choose_rrd_timeframes(scope: Scope) -> tuple[str, ...]:
-    """Return the RRD timeframes in which to search for the time at which a machine stopped.
-
-    The reports request the same timeframes, so the responses are shared.
-    """
+    """Choose the RRD timeframes to search for the time at which a machine stopped."""
+    # The reports request the same timeframes, so no additional request is needed.
     if scope.vm_ids is not None:
         return RRD_TIMEFRAMES
     return ("day",) if scope.start >= scope.reader.now - DAY else RRD_TIMEFRAMES[1:]
@@ -111,9 +109,9 @@ def find_restarts_without_task(scope: Scope) -> Iterator[Entry]:
 
 
 def _is_restart_without_task(scope: Scope, machine: Machine, time: int) -> bool:
-    """Whether no task explains that a machine's uptime began at `time`.
+    """Whether a machine restarted at `time` without a Proxmox task.
 
-    That is the case if the last start task is clearly older, and no other task ran at that time.
+    The machine's last start task must be clearly older, and no other task may have run at `time`.
     """
     if machine.node not in scope.history.indexes:
         return False

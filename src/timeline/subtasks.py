@@ -44,10 +44,10 @@ class SubtaskRule(NamedTuple):
     """A rule that identifies the subtasks of one kind of parent action.
 
     Attributes:
-        after: A subtask starts while its parent runs, or up to this many seconds later.
-        before: A subtask may also start this many seconds before its parent.
-        single: A parent has at most one such subtask.
-        delegates: The parent is only a request to HA, and the subtask performs the action.
+        after: How many seconds after the end of its parent a subtask may start.
+        before: How many seconds before the start of its parent a subtask may start.
+        single: Whether a parent has at most one matching subtask.
+        delegates: Whether the parent is a request to HA that the subtask carries out.
     """
 
     parent_types: tuple[str | Kind, ...]
@@ -161,7 +161,7 @@ def _attach_matching_subtasks(
 
 
 def _choose_index_field(conditions: Match) -> str:
-    """Return the name of the Entry field by which to look up a parent's candidate subtasks."""
+    """Return the name of an Entry field that a subtask must share with its parent action."""
     if Match.SAME_MACHINE in conditions:
         return "vm_id"
     return "node" if Match.SAME_NODE in conditions else "user"

@@ -1,4 +1,4 @@
-"""Analyses the usage of nodes and machines in a period, and what ran during node load peaks."""
+"""Analyses the past resource usage of nodes and machines, and what ran during load peaks."""
 
 import math
 from collections.abc import Iterable, Mapping
@@ -31,7 +31,7 @@ class PeakContext(NamedTuple):
         unchecked: The machines that were on the node, but whose usage was not fetched.
         unlocated: The machines that may have been running on the node. The task history does not
             show where they were.
-        tasks: The tasks that were running on the node, the longest overlap_seconds first.
+        tasks: The tasks that were running on the node, sorted by their overlap with the peak.
         has_all_tasks: Whether the node's task history reaches back to the peak.
     """
 
@@ -45,7 +45,10 @@ class PeakContext(NamedTuple):
 
 @dataclass(frozen=True)
 class Analysis:
-    """The resource usage in a period of each node and machine whose RRD data could be fetched."""
+    """The resource usage of nodes and machines during one period.
+
+    A node or machine is omitted if its RRD data could not be fetched.
+    """
 
     nodes: dict[str, Summary]
     machines: dict[int, Summary]
@@ -62,7 +65,7 @@ class Analysis:
 def fetch_cluster_analysis(
     reader: ClusterReader, period: Span, history: TaskHistory, all_machines: list[Machine]
 ) -> Analysis:
-    """Return the resource usage and the load peaks of all nodes in a period."""
+    """Return every node's resource usage and load peaks during a period."""
     records = fetch_node_records(reader, period, reader.nodes)
     peaks = rank_peaks(record.peaks for record in records.values())
     contexts, _ = _fetch_peak_contexts(reader, period, history, all_machines, [], peaks)
@@ -101,10 +104,10 @@ def _fetch_peak_contexts(
     selected: list[Machine],
     ranked_peaks: list[Peak],
 ) -> tuple[list[PeakContext], dict[int, MachineRecord]]:
-    """Return the machines and tasks active during the top peaks, and the machines' usage records.
+    """Find out which machines and tasks were active during the most important load peaks.
 
-    The records also cover every `selected` machine, so that the caller need not request its RRD
-    data a second time.
+    Also return the usage records that were fetched, by vm_id. The records include every `selected`
+    machine, so the caller need not fetch them again.
     """
     peaks = sorted(ranked_peaks[:MAX_EXPLAINED_PEAKS], key=lambda peak: peak.span)
     machines = [machine for machine in all_machines if not machine.template] if peaks else selected
@@ -151,7 +154,7 @@ def _was_on_node(placements: list[Placement], peak: Peak) -> bool:
 
 
 def _may_have_been_on_node(machine: Machine, placements: list[Placement], peak: Peak) -> bool:
-    """Whether a machine whose node during a peak is unknown could have been on the peak's node."""
+    """Whether a machine's location during a load peak is unknown, but could be the peak's node."""
     if any(placement.span.overlap(*peak.span) for placement in placements):
         return False
     # A machine leaves a node with a migration task there, unless HA recovers it.
@@ -171,16 +174,14 @@ def _was_stopped_throughout(summary: Summary | None, peak: Peak) -> bool:
 def _choose_extra_machines(
     machines_on_node: list[list[Machine]], unlocated: list[list[Machine]], selected: list[Machine]
 ) -> list[Machine]:
-    """Choose the unselected machines whose RRD data to fetch in order to explain the peaks.
-
-    The peaks take turns choosing a machine, and prefer running machines with many cores. The
-    `unlocated` machines come last, because their data can at best show that they were stopped.
-    """
+    """Choose the additional machines whose RRD data is needed to explain the load peaks."""
+    # Take one machine for each peak in turn, preferring running machines with many cores.
     queues = [
         sorted(group, key=lambda m: (not m.runs, -(m.cpus or 0))) for group in machines_on_node
     ]
     in_turns = filter(None, chain.from_iterable(zip_longest(*queues)))
     selected_ids = {machine.vm_id for machine in selected}
+    # Unlocated machines come last: their data can at best show that they were stopped.
     extra = {m.vm_id: m for m in chain(in_turns, *unlocated) if m.vm_id not in selected_ids}
     return list(extra.values())[:MAX_EXTRA_MACHINES]
 

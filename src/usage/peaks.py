@@ -51,15 +51,15 @@ def detect_peaks(node: str, samples: Samples, summary: Summary) -> list[Peak]:
 
 
 def _choose_thresholds(summary: Summary) -> dict[Metric, float]:
-    """Return the value of each metric above which a node's load counts as a peak.
+    """Return, for each metric, the threshold above which a node's load counts as a peak.
 
-    RRD rows longer than a minute average out short peaks, so the thresholds are lowered for such
-    data. A lowered threshold is still at least halfway from the node's average to the normal one.
+    RRD rows longer than a minute average out short peaks, so such data gets lower thresholds.
     """
     thresholds = dict(PEAK_THRESHOLDS)
     for metric in (Metric.CPU, Metric.IO_WAIT):
         if summary.step > MINUTE and metric in summary.statistics:
             threshold = PEAK_THRESHOLDS[metric]
+            # Stay well above the node's average, or its normal load would count as a peak.
             halfway = (summary.statistics[metric].average + threshold) / 2
             thresholds[metric] = min(
                 threshold, max(halfway, COARSE_DATA_THRESHOLD_RATIO * threshold)

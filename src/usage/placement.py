@@ -1,8 +1,8 @@
-"""Infers from the task history on which node a machine was at a past time.
+"""Infers from the task history which node hosted a machine at a past time.
 
-A machine's RRD data follows the machine from node to node, and does not name the node. The tasks
-do: a task runs on the node that hosts the machine, and a node records a start task whenever a
-machine begins to run there. That includes live migrations and recoveries by HA.
+A machine's RRD data does not name the node, but its tasks do. A task runs on the node that hosts
+the machine. A node also records a start task whenever a machine begins to run there, even after a
+live migration or an HA recovery.
 """
 
 import math
@@ -102,7 +102,7 @@ def _infer_first_placement_start(
     nodes: Collection[str],
     now: float,
 ) -> float:
-    """Return the time since which a machine must have been on the first node known to host it."""
+    """Return the earliest time at which a machine was certainly on its first known node."""
     if first.is_start:
         # The start may be a recovery by HA, or part of a migration whose own task has expired.
         if machine.managed and len(nodes) > 1:

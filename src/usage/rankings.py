@@ -69,7 +69,7 @@ def _format_ranked_machine(machine: Machine, summary: Summary, metric: Metric) -
 def describe_idle(
     machines: list[Machine], summaries: Mapping[int, Summary], period: Span
 ) -> list[str]:
-    """Name the machines that were idle, and those that were stopped, for the whole period."""
+    """Name the machines that were idle or stopped for the whole period."""
     measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
     covered = [
         (machine, summary) for machine, summary in measured if _can_judge_idleness(summary, period)

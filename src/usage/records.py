@@ -1,4 +1,7 @@
-"""Fetches RRD data. Each response is summarised in its worker thread, and is never cached."""
+"""Fetches the RRD data of nodes and machines, and summarises it.
+
+The worker thread that receives a response also summarises it. Responses are never cached.
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -51,15 +54,15 @@ def fetch_machine_records(
     peaks: list[Peak],
     placements: Mapping[int, list[Placement]],
 ) -> dict[int, MachineRecord]:
-    """Return each machine's usage in a period and during the given peaks, by vm_id.
+    """Return the machines' usage during a period and during each load peak, by vm_id.
 
-    A machine is omitted if the request for its RRD data fails. The `extra` machines are needed only
-    to explain the peaks, so their records cover only the time from the first peak to the last.
+    A machine is omitted if the request for its RRD data fails.
     """
     parsers = {
         m.path: partial(_parse_machine_record, period, peaks, placements[m.vm_id]) for m in selected
     }
     if extra:
+        # The extra machines only explain the peaks, so the rest of the period is not needed.
         span = Span(min(peak.span.start for peak in peaks), max(peak.span.end for peak in peaks))
         parsers |= {
             m.path: partial(_parse_machine_record, span, peaks, placements[m.vm_id]) for m in extra
@@ -72,11 +75,12 @@ def fetch_machine_records(
 def fetch_exact_peaks(
     reader: ClusterReader, period: Span, summaries: Mapping[str, Summary]
 ) -> dict[str, Summary]:
-    """Return `summaries` with peak values at one-minute resolution, fetching maxima if necessary.
+    """Return a copy of `summaries` whose peak values have a resolution of one minute.
 
-    The keys are the API paths of nodes or machines. An RRD row longer than a minute is an average,
-    which hides short peaks. The maxima of such rows take a second request.
+    `summaries` is keyed by the API path of a node or machine.
     """
+    # An RRD row longer than a minute is an average, which hides short peaks. Fetching the maxima of
+    # such rows takes a second request.
     coarse_paths = [path for path, s in summaries.items() if s.statistics and not s.has_exact_peaks]
     parsers = dict.fromkeys(coarse_paths, partial(_parse_maxima, period))
     maxima = _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", "&cf=MAX")
@@ -127,9 +131,9 @@ def _parse_machine_record(
 
 
 def _clip_peak_to_placement(placements: list[Placement], peak: Peak) -> Span:
-    """Return the longest time span within a peak for which a machine was on the peak's node.
+    """Return the longest part of a load peak that a machine spent on the peak's node.
 
-    If the machine is not known to have been on that node, return the whole span of the peak.
+    If the machine is not known to have been on that node, return the whole peak.
     """
     start, end = peak.span
     overlaps = [

@@ -30,9 +30,10 @@ class Metric(StrEnum):
 
 
 class Samples(NamedTuple):
-    """The RRD rows of a period that contain data, oldest first, clipped to that period.
+    """The RRD rows that have data within a period, oldest first.
 
-    The values are stored by column, which is several times faster than an object for each row.
+    The first and last rows are clipped to the period. The values are stored by column, which is
+    several times faster than an object for each row.
     """
 
     starts: list[float]
@@ -56,7 +57,7 @@ class Statistic(NamedTuple):
 
 
 class Summary(NamedTuple):
-    """The average and peak of each metric of one node or machine, and how much time has data."""
+    """The average and the peak of each metric, for one node or machine."""
 
     statistics: dict[Metric, Statistic]
     measured_seconds: float
@@ -65,12 +66,15 @@ class Summary(NamedTuple):
     has_exact_peaks: bool  # the peaks are one-minute values, not averages of coarser rows
 
     def total(self, metric: Metric) -> float:
-        """Return a metric's average multiplied by the running time, or 0 if it is unknown."""
+        """Return a metric's average multiplied by the running time. Return 0 without data."""
         statistic = self.statistics.get(metric)
         return statistic.average * self.running_seconds if statistic else 0
 
     def with_maxima(self, maxima: "Summary") -> "Summary":
-        """Return a copy of this summary with the peaks of `maxima`, which summarises MAX rows."""
+        """Return a copy of this summary that takes its peak values from `maxima`.
+
+        `maxima` is the summary of the RRD data that was requested with cf=MAX.
+        """
         statistics = dict(self.statistics)
         for metric, statistic in self.statistics.items():
             maximum = maxima.statistics.get(metric)
@@ -82,7 +86,8 @@ class Summary(NamedTuple):
 def parse_samples(data: object, period: Span, combine: CombineValues = add) -> Samples:
     """Parse an RRD response into samples, keeping only the rows that have data within `period`.
 
-    `combine` merges read with write rates, and received with sent rates, into one value each.
+    `combine` turns the disk read and write rates into one value. It does the same for the incoming
+    and outgoing network rates.
     """
     rows: list[RrdRow] = [row for row in parse_rows(data) if isinstance(row.get("time"), int)]
     if not rows:
@@ -133,7 +138,7 @@ def _parse_columns(rows: list[RrdRow], combine: CombineValues) -> dict[Metric, C
 
 
 def _combine_columns(combine: CombineValues, first: Column, second: Column) -> Column:
-    """CombineValues two columns row by row. The result is unknown where either value is."""
+    """Combine two columns row by row. A row is None if either of its inputs is None."""
     pairs = zip(first, second, strict=True)
     return [None if a is None or b is None else combine(a, b) for a, b in pairs]
 

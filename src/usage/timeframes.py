@@ -27,7 +27,7 @@ TIMEFRAME_SECONDS_BEFORE_PVE_9 = {
 
 
 def fetch_timeframe(reader: ClusterReader, period: Span) -> str:
-    """Return the finest timeframe that reaches back to the start of a period."""
+    """Return the most detailed RRD timeframe that reaches back to the start of a period."""
     version = str(reader.fetch_dict(VERSION).get("version"))
     timeframes = (
         TIMEFRAME_SECONDS_BEFORE_PVE_9 if version.startswith(("7.", "8.")) else TIMEFRAME_SECONDS
