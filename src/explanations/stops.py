@@ -38,7 +38,7 @@ def describe_stop(run: LastRun, stop: StopInfo, times: TimeFormatter) -> str:
     if stop.node_boot_time == math.inf:
         clauses.append(f"{run.node} is offline")
     elif stop.node_boot_time:
-        clauses.append(f"{run.node} booted {times.when(stop.node_boot_time)}")
+        clauses.append(f"{run.node} booted {times.format_when(stop.node_boot_time)}")
     return "; ".join(clauses)
 
 

@@ -166,7 +166,7 @@ def fetch_backup_logs(
     on specific storages. By default, a backup on any storage ends the search for a machine.
     """
     tasks_by_vm_id = {
-        machine.vm_id: [t for t in history.backups_of(machine) if t.node in history.indexes]
+        machine.vm_id: [t for t in history.list_backup_tasks(machine) if t.node in history.indexes]
         for machine in machines
     }
     # Always fetch the latest log of each node and machine, so that manual backups are reported too.

@@ -126,7 +126,11 @@ def fetch_predicted_reboot_outcomes(
             continue
         elif onboot and missing[machine.vm_id]:
             outcomes[RebootOutcome.LACKS_STORAGE].append(machine)
-        elif onboot and not machine.runs and find_last_failed_start(history.for_machine(machine)):
+        elif (
+            onboot
+            and not machine.runs
+            and find_last_failed_start(history.list_machine_tasks(machine))
+        ):
             outcomes[RebootOutcome.MAY_FAIL].append(machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
             outcomes[outcome].append(machine)

@@ -12,7 +12,7 @@ from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from ..models import Machine, ProxmoxError
-from ..tasks.history import IDENTITY_CHANGES, START_TYPES, STOP_TYPES, TaskHistory
+from ..tasks.history import ID_REASSIGNING_OPERATIONS, START_TYPES, STOP_TYPES, TaskHistory
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
@@ -103,8 +103,10 @@ def fetch_last_runs(
     for machine in machines:
         start_task = None
         later_tasks: list[Task] = []
-        for task in history.for_machine(machine):
-            if task.succeeded and (task.type in START_TYPES or task.operation in IDENTITY_CHANGES):
+        for task in history.list_machine_tasks(machine):
+            if task.succeeded and (
+                task.type in START_TYPES or task.operation in ID_REASSIGNING_OPERATIONS
+            ):
                 start_task = task
                 later_tasks = []
             else:
@@ -119,7 +121,9 @@ def fetch_last_runs(
         boot_time = boot_times[node]
         # The boot time is 0 if the token lacks the privilege that is also needed to see tasks.
         has_full_history = boot_time > 0 and (bool(start_task) or is_history_complete)
-        later_tasks += history.node_tasks_since(node, start_task.start_time if start_task else 0)
+        later_tasks += history.list_node_tasks_since(
+            node, start_task.start_time if start_task else 0
+        )
         later_tasks.sort(key=lambda task: task.start_time)
         runs.append(LastRun(machine, node, start_task, later_tasks, boot_time, has_full_history))
     return runs
@@ -150,7 +154,7 @@ def fetch_stops(
 
 def _fetch_stop_info_from_tasks(reader: ClusterReader, run: LastRun) -> StopInfo:
     """Determine when and why a machine stopped, using only the task history."""
-    if run.start_task and run.start_task.operation in IDENTITY_CHANGES:
+    if run.start_task and run.start_task.operation in ID_REASSIGNING_OPERATIONS:
         is_restore = run.start_task.operation is Operation.RESTORE
         return StopInfo(StopCause.RESTORED if is_restore else StopCause.NEVER_RAN)
     for stop in _rank_stop_tasks(run):
@@ -341,7 +345,9 @@ def fetch_ha_restart_times(
     reader: ClusterReader, history: TaskHistory, machine: Machine
 ) -> list[int]:
     """Return the times at which HA restarted a machine in the last 24 hours."""
-    tasks = [task for task in history.since_creation(str(machine.vm_id)) if task.succeeded]
+    tasks = [
+        task for task in history.list_tasks_since_creation(str(machine.vm_id)) if task.succeeded
+    ]
     starts = [task for task in tasks if task.type in ("qmstart", "vzstart")]
     stop_times = [task.start_time for task in tasks if task.type in STOP_TYPES]
     restart_times = []

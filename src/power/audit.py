@@ -20,7 +20,7 @@ _lock = Lock()
 
 
 @dataclass(eq=False)
-class Audit:
+class PowerActionAudit:
     """Writes the audit log lines of one power action."""
 
     action: Action
@@ -47,7 +47,7 @@ class Audit:
         log.info("audit %s task=%s outcome=%s", subject, task, json.dumps(sanitize(outcome)))
 
 
-_open_audits: set[Audit] = set()
+_open_audits: set[PowerActionAudit] = set()
 
 
 def close_all_and_exit() -> None:

@@ -24,11 +24,11 @@ from ..transport.failover import connect_to_quorate_node
 from ..transport.reader import ClusterReader
 from ..transport.values import Row
 from .advice import advise_checking_later
-from .audit import Audit
+from .audit import PowerActionAudit
 from .preflight import refuse_if_busy, refuse_if_impossible
 from .request import (
     ACTION_BY_TASK_TYPE,
-    GOAL_BY_ACTION,
+    TARGET_STATUS_BY_ACTION,
     PowerRequest,
     fetch_live_state,
     fetch_machine,
@@ -61,7 +61,7 @@ def execute_power_action(
     fails, or if its outcome is unknown.
     """
     start_time = time.monotonic()
-    audit = Audit(action, vm_id, node)
+    audit = PowerActionAudit(action, vm_id, node)
     outcome = "unknown: an unexpected error occurred"
     try:
         request = _prepare_request(api, node, vm_id, action)
@@ -71,7 +71,7 @@ def execute_power_action(
             note = f"A {format_action(action)} was already in progress, so nothing was sent."
             result.message = f"{note} {result.message}"
         elif request.is_no_op:
-            result = request.result(request.before, _describe_nothing_to_do(request.before))
+            result = request.build_result(request.before, _describe_no_op(request.before))
         else:
             if cancelled():
                 raise ProxmoxError(f"The {request} was cancelled. Nothing was sent")
@@ -114,7 +114,7 @@ def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRe
                 f"The cluster has no quorum, so {machine.label} would shut down and stay off",
                 "Call list_infrastructure to see which nodes are missing.",
             )
-        if request.goal == "running":
+        if request.target_status == "running":
             request.notes = _explain_start_effects(api, request)
         return request
     except ProxmoxError as error:
@@ -134,7 +134,7 @@ def _describe_disk_idle_time(api: Api, live_status: Row) -> str:
     if not idle_seconds:
         return ""
     times = ClusterReader(api).times
-    return f"The last disk access was {times.when(times.now - min(idle_seconds))}."
+    return f"The last disk access was {times.format_when(times.now - min(idle_seconds))}."
 
 
 def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
@@ -171,11 +171,11 @@ def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
     if latest.status != "OK" or latest.type not in TASK_TYPES_WITH_FOLLOW_UP:
         return None
     is_recent = abs(api.now - latest.end_time) < FOLLOW_UP_WINDOW
-    goal = GOAL_BY_ACTION[ACTION_BY_TASK_TYPE[latest.type]]
-    return latest if is_recent and machine.status != goal else None
+    target_status = TARGET_STATUS_BY_ACTION[ACTION_BY_TASK_TYPE[latest.type]]
+    return latest if is_recent and machine.status != target_status else None
 
 
-def _describe_nothing_to_do(machine: Machine) -> str:
+def _describe_no_op(machine: Machine) -> str:
     message = f"{machine.label} is already {machine.status}. Nothing was sent."
     if machine.status == "stopped" and machine.ha in ("started", "migrate", "relocate"):
         message += " HA may start the machine again: Datacenter > HA says that it should run."

@@ -49,12 +49,12 @@ def refuse_if_impossible(request: PowerRequest, disk_idle_note: str) -> None:
 
 def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
     machine = request.before
-    if request.needs_ha and machine.ha == "error" and request.action == "reboot":
+    if request.is_handled_by_ha and machine.ha == "error" and request.action == "reboot":
         raise ProxmoxError(f"{machine.label} is in HA state error", HA_ERROR_ADVICE)
     if request.action == "reboot" and machine.ha in ("migrate", "relocate"):
         cause = f"HA is moving {machine.label} to another node"
         raise ProxmoxError(cause, advise_checking_later(machine.vm_id))
-    if request.needs_ha and machine.ha == "freeze":
+    if request.is_handled_by_ha and machine.ha == "freeze":
         raise ProxmoxError(
             f"{machine.label} is in HA state freeze: HA is disarmed or restarting, and would not "
             f"carry out the {format_action(request.action)}",

@@ -16,7 +16,7 @@ from ..transport.permissions import has_privilege
 from ..transport.reader import ClusterReader, build_unknown_node_error
 from ..transport.values import Row, parse_int
 
-GOAL_BY_ACTION: dict[Action, Goal] = {
+TARGET_STATUS_BY_ACTION: dict[Action, Goal] = {
     "start": "running",
     "stop": "stopped",
     "shutdown": "stopped",
@@ -24,7 +24,7 @@ GOAL_BY_ACTION: dict[Action, Goal] = {
 }
 GRACEFUL_ACTIONS = ("shutdown", "reboot")  # these need the guest's cooperation
 ACTION_BY_TASK_TYPE: dict[str, Action] = {
-    f"{kind.task}{action}": action for kind in KINDS.values() for action in GOAL_BY_ACTION
+    f"{kind.task}{action}": action for kind in KINDS.values() for action in TARGET_STATUS_BY_ACTION
 }
 ACTION_BY_TASK_TYPE |= {"hastart": "start", "hastop": "shutdown"}
 
@@ -47,35 +47,35 @@ class PowerRequest:
     was_in_progress: bool = False
 
     @property
-    def goal(self) -> Goal:
-        return GOAL_BY_ACTION[self.action]
+    def target_status(self) -> Goal:
+        return TARGET_STATUS_BY_ACTION[self.action]
 
     @property
     def is_no_op(self) -> bool:
-        return self.before.status == self.goal and self.action != "reboot"
+        return self.before.status == self.target_status and self.action != "reboot"
 
     @property
-    def needs_ha(self) -> bool:
+    def is_handled_by_ha(self) -> bool:
         """Whether HA carries out the action.
 
         HA handles every action on an HA-managed machine, except for the reboot of a container.
         """
         return self.before.managed and (self.action != "reboot" or self.before.type == "qemu")
 
-    def is_goal_reached(self, after: Machine, elapsed: float) -> bool:
+    def has_reached_target_status(self, after: Machine, elapsed: float) -> bool:
         """Whether the machine has reached the requested state.
 
         `after` is the machine's current state. `elapsed` is the number of seconds since the action
         began.
         """
-        if after.status != self.goal or self.goal == "stopped":
-            return after.status == self.goal
+        if after.status != self.target_status or self.target_status == "stopped":
+            return after.status == self.target_status
         uptime = after.uptime or 0
         # A container that fails to start appears to run for a moment, but has no uptime. After a
         # reboot, the uptime must have begun during the action.
         return uptime > 0 and (self.action != "reboot" or uptime <= elapsed)
 
-    def result(self, after: Machine, message: str, finished: bool = True) -> PowerResult:
+    def build_result(self, after: Machine, message: str, finished: bool = True) -> PowerResult:
         """Build the tool's result from the machine's state after the action."""
         return PowerResult(
             vm_id=after.vm_id,

@@ -9,7 +9,7 @@ from ..inventory.guest_agent import fetch_addresses
 from ..inventory.machines import build_live_status_endpoint, parse_live_status
 from ..models import Machine, PowerResult, ProxmoxError
 from ..tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
-from ..tasks.task import is_success, task_path
+from ..tasks.task import build_task_path, is_success
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote_proxmox, sanitize
 from ..transport.api import Api, wait_for_result
@@ -19,7 +19,7 @@ from .advice import advise_after_failure, describe_pending_outcome, describe_sta
 from .request import GRACEFUL_ACTIONS, PowerRequest, fetch_later_tasks, fetch_machine
 
 POWER_TIMEOUT = 45.0  # seconds; MCP clients commonly give up after 60
-SETTLE_TIME = 2.0  # seconds; a container that fails to start briefly appears to run
+FAILED_TASK_GRACE_SECONDS = 2.0  # seconds; a container that fails to start briefly appears to run
 
 
 class TaskStatus(TypedDict, total=False):
@@ -45,9 +45,9 @@ def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> Powe
     while True:
         machine, exit_status = _fetch_progress(api, request, machine, exit_status)
         elapsed = time.monotonic() - start_time
-        if exit_status and request.is_goal_reached(machine, elapsed):
+        if exit_status and request.has_reached_target_status(machine, elapsed):
             message = _explain_success(api, request, machine, exit_status, elapsed)
-            return request.result(machine, message)
+            return request.build_result(machine, message)
         if not exit_status:
             task_duration = elapsed
         elif not is_success(exit_status):
@@ -55,7 +55,7 @@ def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> Powe
             # more seconds to stop.
             later_tasks = fetch_later_tasks(api, machine, request.task)
             is_stopping = any(task.is_running for task in later_tasks)
-            if elapsed > task_duration + SETTLE_TIME and not is_stopping:
+            if elapsed > task_duration + FAILED_TASK_GRACE_SECONDS and not is_stopping:
                 raise _explain_failure(api, request, machine, exit_status, request.task)
         elif machine.managed or request.action == "reboot":
             later_tasks = fetch_later_tasks(api, machine, request.task)
@@ -74,7 +74,9 @@ def _fetch_progress(
 ) -> tuple[Machine, str]:
     """Return the machine's live state and the task's exit status ("" while the task is running)."""
     reader = ClusterReader(api)
-    task_endpoint: Endpoint[TaskStatus] = Endpoint(f"{task_path(request.task)}/status", timeout=5.0)
+    task_endpoint: Endpoint[TaskStatus] = Endpoint(
+        f"{build_task_path(request.task)}/status", timeout=5.0
+    )
     machine_endpoint = build_live_status_endpoint(machine)
     reader.prefetch(task_endpoint, machine_endpoint)
     task = reader.fetch_dict(task_endpoint)
@@ -108,7 +110,9 @@ def _explain_success(
         sentences.append("Services in the guest may still be starting.")
     sentences += request.notes
     if exit_status != "OK":
-        reason = fetch_failure_reason(ClusterReader(api), task_path(request.task), exit_status)
+        reason = fetch_failure_reason(
+            ClusterReader(api), build_task_path(request.task), exit_status
+        )
         sentences.append(f"{quote_proxmox(reason)}.")
     return " ".join(sentences)
 
@@ -134,10 +138,10 @@ def _explain_unfinished(
     elif not exit_status and after.type == "qemu" and request.action in GRACEFUL_ACTIONS:
         # The task fails only after 60 s, but logs at once if the guest agent is not running.
         reader = ClusterReader(api, DETAIL_TIMEOUT)
-        if log_tail := fetch_log_tail(reader, task_path(request.task)):
+        if log_tail := fetch_log_tail(reader, build_task_path(request.task)):
             message += f" {quote_proxmox(log_tail)}."
     outlook = describe_pending_outcome(request, after, task_has_ended=bool(exit_status))
-    return request.result(after, f"{message} {outlook}", finished=False)
+    return request.build_result(after, f"{message} {outlook}", finished=False)
 
 
 def _explain_failure(
@@ -145,11 +149,11 @@ def _explain_failure(
 ) -> ProxmoxError:
     """Return the error for a failed task, with the reason from its log and the next step."""
     reader = ClusterReader(api)
-    reason = fetch_failure_reason(reader, task_path(upid), exit_status)
+    reason = fetch_failure_reason(reader, build_task_path(upid), exit_status)
     explanation = ""
     if ":hastart:" in upid:  # the HA task does not log why the start failed
         explanation = explain_last_start_failure(reader, after)
-    elif request.goal == "running":
+    elif request.target_status == "running":
         explanation = explain_start_error(reader, after, reason)
     sentences = [f"The {request} failed. {quote_proxmox(reason)}.", explanation, *request.notes]
     advice = f"{describe_status(after)} {advise_after_failure(request, after, exit_status)}"

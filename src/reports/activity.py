@@ -3,7 +3,7 @@
 from collections.abc import Collection
 
 from ..text.times import DAY
-from ..timeline.build import fetch_destroyed_ids, fetch_timeline
+from ..timeline.build import fetch_destroyed_machine_ids, fetch_timeline
 from .period import PERIOD_ACTIVITY, fetch_period_timeline
 from .selection import Details, Selection
 
@@ -31,9 +31,11 @@ def fetch_destroyed_machines(selection: Selection) -> Details:
     if not filters.name:
         return Details()
     existing_ids = {machine.vm_id for machine in selection.all_machines}
-    ids = [int(word) for word in filters.name.split() if word.isdecimal() and history.for_id(word)]
+    ids = [
+        int(word) for word in filters.name.split() if word.isdecimal() and history.list_tasks(word)
+    ]
     if not ids and not any(map(filters.matches_name, (m.name for m in selection.all_machines))):
-        ids = fetch_destroyed_ids(reader, history, filters.matches_name)
+        ids = fetch_destroyed_machine_ids(reader, history, filters.matches_name)
     missing_ids = [vm_id for vm_id in dict.fromkeys(ids) if vm_id not in existing_ids]
     if not missing_ids:
         return Details()
@@ -64,7 +66,7 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
             reader.now,
             vm_ids=scope,
             limit=MAX_RECENT_EVENTS,
-            has_routine_backups=False,  # each row has the machine's last backup
+            include_routine_backups=False,  # each row has the machine's last backup
         )
         notes = [CONFIG_CHANGES_NOTE] if timeline.events else []
     return Details(timeline=timeline.events, activity=timeline.notes + notes)

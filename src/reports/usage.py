@@ -9,7 +9,7 @@ from ..text.period import Span
 from ..usage.analysis import fetch_cluster_analysis, fetch_machine_analysis
 from ..usage.figures import build_usage
 from ..usage.peak_sentences import describe_peaks
-from ..usage.rankings import describe_heaviest, describe_idle
+from ..usage.rankings import describe_busiest_machines, describe_idle_machines
 from .selection import Details, Selection
 
 
@@ -41,11 +41,11 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     machines = [machine for machine in selection.shown if not machine.template]
     analysis = fetch_machine_analysis(reader, period, selection.history, all_machines, machines)
     details = Details(
-        usage=describe_heaviest(machines, analysis.machines),
+        usage=describe_busiest_machines(machines, analysis.machines),
         peaks=describe_peaks(analysis, all_machines, reader.times),
         resolution=analysis.resolution,
     )
-    details.usage += describe_idle(machines, analysis.machines, period)
+    details.usage += describe_idle_machines(machines, analysis.machines, period)
     for machine in machines:
         if summary := analysis.machines.get(machine.vm_id):
             details.update(

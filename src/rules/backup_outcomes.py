@@ -126,9 +126,9 @@ def _may_be_new_clone(context: RuleContext, machine: Machine, since: float) -> b
 
     The answer is a guess, because Proxmox records a clone task under the ID of the source machine.
     """
-    if any(task.start_time < since for task in context.history.for_id(str(machine.vm_id))):
+    if any(task.start_time < since for task in context.history.list_tasks(str(machine.vm_id))):
         return False
-    return bool(context.history.active_since(since, CLONE_TYPES))
+    return bool(context.history.list_tasks_active_since(since, CLONE_TYPES))
 
 
 def find_failed_outcomes(

@@ -90,7 +90,7 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
     first = group[0]
     names = join_truncated(outcome.machine.short for outcome in group)
     target = _format_target_storage(first.storage)
-    when = times.when(*(outcome.last.end_time for outcome in group))
+    when = times.format_when(*(outcome.last.end_time for outcome in group))
     error = quote(first.last.error)
     if first.last.is_good:
         verb = inflect(group, "was", "were")
@@ -113,7 +113,7 @@ def _format_target_storage(storage: str) -> str:
 
 def _build_failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
     target = _format_target_storage(log.storage)
-    when = times.when(log.task.end_time)
+    when = times.format_when(log.task.end_time)
     text = f"A backup task{target} failed on {log.task.node} {when}: {quote(log.error)}."
     storages = [log.storage] if log.storage else []
     return Finding(Severity.WARNING, text, nodes=[log.task.node], storages=storages)
@@ -134,7 +134,7 @@ def _summarize_outcomes(
     for storage, group in good.items():
         count = f"{len(group)} of {pluralize(due_counts[storage], 'machine')}"
         verb = inflect(group, "was", "were")
-        when = context.reader.times.when(*(outcome.last_good_time for outcome in group))
+        when = context.reader.times.format_when(*(outcome.last_good_time for outcome in group))
         text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
         others = _describe_outdated_backup_counts(context, storage, outcomes, due)
         text += f"; {others}." if others else "."
@@ -192,7 +192,7 @@ def _check_unscheduled_backups(
     if end_times:
         count = f"{len(end_times)} of {pluralize(len(machines), 'machine')}"
         verb = inflect(end_times, "was", "were")
-        text = f"{count} {verb} backed up in the last week, {times.when(*end_times)}."
+        text = f"{count} {verb} backed up in the last week, {times.format_when(*end_times)}."
         if without_backup:
             text += f" No recent backup is known for {join_truncated(without_backup)}."
         yield build_machine_finding(Severity.OK, text, machines)

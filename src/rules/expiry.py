@@ -92,7 +92,7 @@ def _parse_imminent_expiry(certificate: CertificateRow, now: float) -> float | N
 
 def _describe_expiry(expiry: float, times: TimeFormatter) -> str:
     if expiry < times.now:
-        return f"expired {times.when(expiry)}"
+        return f"expired {times.format_when(expiry)}"
     return f"expires {times.format_moment(expiry)}"
 
 

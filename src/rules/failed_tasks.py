@@ -26,13 +26,15 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
         for id_ in sorted(context.history.failed_ids)
-        for task in find_unresolved_failures(context.history.since_creation(id_), machines.get(id_))
+        for task in find_unresolved_failures(
+            context.history.list_tasks_since_creation(id_), machines.get(id_)
+        )
         if task.end_time > reader.now - DAY
         and _should_report_failure(context, task, machines.get(id_))
     }
     tasks_by_cause: dict[tuple[Operation | str, str], list[Task]] = defaultdict(list)
     for task, reason in reasons.items():
-        tasks_by_cause[task.kind, normalize_error(reason.result(), task.id)].append(task)
+        tasks_by_cause[task.equivalence_key, normalize_error(reason.result(), task.id)].append(task)
     for tasks in tasks_by_cause.values():
         last = max(tasks, key=lambda task: task.end_time)
         text = _explain_failure(reader, tasks, last, reasons[last].result(), machines)
@@ -65,7 +67,7 @@ def _explain_failure(
     if names := join_truncated(_format_task_target(id_, machines) for id_ in ids):
         subject += f" of {names}"
     nodes = join_truncated(sorted({task.node for task in tasks}))
-    when = reader.times.when(*(task.end_time for task in tasks))
+    when = reader.times.format_when(*(task.end_time for task in tasks))
     sentences = [f"{subject} failed on {nodes} {when}: {quote(reason)}."]
     if last.operation is Operation.RESTORE:
         restored = [machines[id_] for id_ in ids if id_ in machines]

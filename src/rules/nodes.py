@@ -91,7 +91,7 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
         return NodeOutage(Severity.NOTICE, "shutting down or rebooting", advice)
     if node.status == "offline":
         if shutdown:
-            problem = f"offline after a shutdown {reader.times.when(shutdown.start_time)}"
+            problem = f"offline after a shutdown {reader.times.format_when(shutdown.start_time)}"
             advice = "If the shutdown was not intended, check power and console."
             return NodeOutage(Severity.CRITICAL, problem, advice)
         return NodeOutage(Severity.CRITICAL, "offline", "Check power, console and network.")
@@ -196,8 +196,8 @@ def check_shutdowns_and_crashes(context: RuleContext) -> Iterator[Finding]:
 def _describe_crashes(boots: list[Boot], times: TimeFormatter) -> str:
     evidence = "without a prior shutdown, as after a crash or power failure"
     if len(boots) == 1:
-        return f"Node {boots[0].node} booted {times.when(boots[0].time)} {evidence}."
-    boot_times = join_truncated(f"{boot.node} {times.when(boot.time)}" for boot in boots)
+        return f"Node {boots[0].node} booted {times.format_when(boots[0].time)} {evidence}."
+    boot_times = join_truncated(f"{boot.node} {times.format_when(boot.time)}" for boot in boots)
     return f"{len(boots)} nodes booted {evidence}: {boot_times}."
 
 

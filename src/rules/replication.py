@@ -80,7 +80,7 @@ def _report_if_healthy(
             "The only enabled replication job",
             f"All {len(last_syncs)} enabled replication jobs",
         )
-        text = f"{subject} synced successfully {times.when(*last_syncs)}."
+        text = f"{subject} synced successfully {times.format_when(*last_syncs)}."
         yield Finding(Severity.OK, text, sorted(set(map(_parse_vm_id, enabled_jobs))))
 
 
@@ -113,7 +113,7 @@ def _describe_failing_job(
     machine = machines.get(_parse_vm_id(job))
     name = machine.short if machine else f"machine {_parse_vm_id(job)}"
     last_sync = parse_int(job.get("last_sync"))
-    sync = f"last synced {times.when(last_sync)}" if last_sync else "never synced"
+    sync = f"last synced {times.format_when(last_sync)}" if last_sync else "never synced"
     return f"{name} from {failure.node} to {sanitize(job.get('target'), 63)}, {sync}"
 
 

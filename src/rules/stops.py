@@ -81,7 +81,7 @@ def _check_unexpected_stops(
 
 
 def _format_stop_time(stop: StopInfo, times: TimeFormatter) -> str:
-    return times.when(stop.time, is_estimate=stop.is_time_estimated)
+    return times.format_when(stop.time, is_estimate=stop.is_time_estimated)
 
 
 def _check_requested_stops(
@@ -106,7 +106,7 @@ def _check_requested_stops(
             machines_by_cause[cause].append(run.machine)
     for cause, machines in machines_by_cause.items():
         names = join_truncated(machine.short for machine in machines)
-        when = reader.times.when(*(stops[machine.vm_id].time for machine in machines))
+        when = reader.times.format_when(*(stops[machine.vm_id].time for machine in machines))
         verb = inflect(machines, "is", "are")
         text = f"{names} {verb} set to start at boot, but stopped {when}: {cause}."
         yield build_machine_finding(Severity.INFO, text, machines)
@@ -168,7 +168,7 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
                 recovered[lost_node].append((machine, task.start_time))
         if restarts:
             count = f" {len(restarts)} times" if len(restarts) > 1 else ""
-            descriptions.append(f"{machine.short}{count} {reader.times.when(*restarts)}")
+            descriptions.append(f"{machine.short}{count} {reader.times.format_when(*restarts)}")
             restarted.append(machine)
     if restarted:
         names = join_truncated(descriptions)
@@ -178,7 +178,7 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     for lost_node, starts in recovered.items():
         machines = list({machine.vm_id: machine for machine, _ in starts}.values())
         names = join_truncated(machine.short for machine in machines)
-        when = reader.times.when(*(time for _, time in starts))
+        when = reader.times.format_when(*(time for _, time in starts))
         text = f"HA recovered {names} {when} after losing node {lost_node}."
         yield build_machine_finding(Severity.WARNING, text, machines)
 

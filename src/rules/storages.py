@@ -184,7 +184,7 @@ def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[s
     if not failures:
         return format_command_advice(nodes, "pvesm status")
     last = max(failures, key=lambda task: task.end_time)
-    when = reader.times.when(last.end_time)
+    when = reader.times.format_when(last.end_time)
     return f"A task on {last.node} failed {when}: {quote(str(last.status))}."
 
 

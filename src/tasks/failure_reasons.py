@@ -40,11 +40,11 @@ def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> st
     The log at {path}/log is fetched only if the exit status does not give the reason.
     """
     exit_status = str(status)
-    log = _fetch_log(reader, path) if needs_log(exit_status) else []
+    log = _fetch_log(reader, path) if is_status_vague(exit_status) else []
     return parse_failure_reason(exit_status, log)
 
 
-def needs_log(status: str) -> bool:
+def is_status_vague(status: str) -> bool:
     """Whether an exit status lacks the cause of a failure or warning, so that the log is needed."""
     is_incomplete = GENERIC_ERROR.search(status) or ERROR_WITH_CONTEXT.search(status)
     return bool(is_incomplete) or is_success(status)

@@ -20,7 +20,7 @@ from .task_types import Operation
 
 CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")
 # After one of these operations, the ID belongs to a different machine.
-IDENTITY_CHANGES = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
+ID_REASSIGNING_OPERATIONS = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
 # What a migration runs on its target node.
 MIGRATION_SUBTASK_TYPES = ("qmstart", "qmstop", "vzstart")
 START_TYPES = ("qmstart", "vzstart", "qmresume", "vzreboot")  # leave a machine running
@@ -116,19 +116,19 @@ class TaskHistory:
         for task in recent:
             self._recent[task.node].setdefault(task.id, []).append(task)
 
-    def for_id(self, id_: str) -> list[Task]:
+    def list_tasks(self, id_: str) -> list[Task]:
         """Return the tasks whose `id` field is `id_`, sorted by end time.
 
         The ID is usually a machine's ID. The start and stop tasks that a migration ran on its
         target node are omitted.
         """
         if id_ not in self._tasks_by_id:
-            tasks = _drop_migration_subtasks(self.for_id_with_subtasks(id_))
+            tasks = _drop_migration_subtasks(self.list_tasks_with_subtasks(id_))
             tasks.sort(key=lambda task: (task.end_time or math.inf, task.start_time))
             self._tasks_by_id[id_] = tasks
         return self._tasks_by_id[id_]
 
-    def for_id_with_subtasks(self, id_: str) -> list[Task]:
+    def list_tasks_with_subtasks(self, id_: str) -> list[Task]:
         """Return the tasks whose `id` field is `id_`, including the subtasks of migrations."""
         nodes = {node for node, tasks in self._recent.items() if id_ in tasks}
         nodes |= {node for node, index in self.indexes.items() if id_ in index.tasks}
@@ -153,7 +153,7 @@ class TaskHistory:
             tasks.append(task if task.node == node else task._replace(node=node))
         return [task for task in tasks if task.start_time >= index.join_time]
 
-    def active_since(self, time: float, types: Collection[str] = ()) -> list[Task]:
+    def list_tasks_active_since(self, time: float, types: Collection[str] = ()) -> list[Task]:
         """Return the tasks that ended after `time` or are running, in no particular order.
 
         If `types` is given, only tasks of these types are returned.
@@ -175,12 +175,12 @@ class TaskHistory:
                     by_upid[task.upid] = task if task.node == node else task._replace(node=node)
         return list(by_upid.values())
 
-    def since_creation(self, id_: str) -> list[Task]:
+    def list_tasks_since_creation(self, id_: str) -> list[Task]:
         """Return a machine's tasks since its creation or last restore, sorted by end time."""
         if id_ not in self._tasks_since_creation:
-            tasks = self.for_id(id_)
+            tasks = self.list_tasks(id_)
             resets = [
-                position for position, task in enumerate(tasks) if _changes_machine_identity(task)
+                position for position, task in enumerate(tasks) if _reassigns_machine_id(task)
             ]
             created = self._creation_times.get(id_, 0)
             self._tasks_since_creation[id_] = [
@@ -190,13 +190,13 @@ class TaskHistory:
             ]
         return self._tasks_since_creation[id_]
 
-    def for_machine(self, machine: Machine) -> list[Task]:
+    def list_machine_tasks(self, machine: Machine) -> list[Task]:
         """Return the uninterrupted part of a machine's task history, oldest first.
 
         The result begins no earlier than the machine's creation or last restore.
         """
         since = self.indexes.get(machine.node, NodeTaskIndex({})).complete_since
-        tasks = self.since_creation(str(machine.vm_id))
+        tasks = self.list_tasks_since_creation(str(machine.vm_id))
         # The current node may have discarded tasks that followed an old task on another node.
         return [
             task for task in tasks if task.node == machine.node or not 0 < task.end_time < since
@@ -212,18 +212,18 @@ class TaskHistory:
     def node_level_tasks(self) -> dict[str, list[Task]]:
         """Each node's tasks that have an empty `id`, sorted by end time. Example: backup jobs."""
         by_node: dict[str, list[Task]] = defaultdict(list)
-        for task in self.for_id(""):
+        for task in self.list_tasks(""):
             by_node[task.node].append(task)
         return by_node
 
-    def node_tasks_since(self, node: str, time: float) -> list[Task]:
+    def list_node_tasks_since(self, node: str, time: float) -> list[Task]:
         """Return the node-level tasks, such as backup jobs, that were active after `time`."""
         tasks = self.node_level_tasks.get(node, [])
         return tasks[bisect_left(tasks, time, key=lambda task: task.end_time or math.inf) :]
 
-    def backups_of(self, machine: Machine) -> list[Task]:
+    def list_backup_tasks(self, machine: Machine) -> list[Task]:
         """Return the backup tasks that may have included a machine, newest first."""
-        tasks = list(self.for_id(str(machine.vm_id)))
+        tasks = list(self.list_tasks(str(machine.vm_id)))
         for node in {machine.node, *(task.node for task in tasks)}:
             tasks += self.node_level_tasks.get(node, ())
         backups = [task for task in tasks if task.type == "vzdump"]
@@ -231,7 +231,7 @@ class TaskHistory:
 
     def was_destroyed_at(self, machine: Machine, time: float) -> bool:
         """Whether a machine had been destroyed, and not yet restored, at `time`."""
-        tasks = self.for_id(str(machine.vm_id))
+        tasks = self.list_tasks(str(machine.vm_id))
         earlier = [task for task in tasks if task.succeeded and task.end_time <= time]
         return bool(earlier) and earlier[-1].operation is Operation.DESTROY
 
@@ -241,8 +241,8 @@ class TaskHistory:
         `name` is the machine name in the backup's log, or empty if the log has none.
         """
         id_ = str(machine.vm_id)
-        first = next(iter(self.since_creation(id_)), None)
-        origin = first if first and _changes_machine_identity(first) else None
+        first = next(iter(self.list_tasks_since_creation(id_)), None)
+        origin = first if first and _reassigns_machine_id(first) else None
         if end_time >= max(self._creation_times.get(id_, 0), origin.end_time if origin else 0):
             return True
         # The backup is older than the machine. It can only belong to a restored machine.
@@ -250,8 +250,8 @@ class TaskHistory:
         return was_restored and name in ("", machine.name)
 
 
-def _changes_machine_identity(task: Task) -> bool:
-    return task.operation in IDENTITY_CHANGES and task.succeeded
+def _reassigns_machine_id(task: Task) -> bool:
+    return task.operation in ID_REASSIGNING_OPERATIONS and task.succeeded
 
 
 def _drop_migration_subtasks(tasks: list[Task]) -> list[Task]:
@@ -310,7 +310,7 @@ def find_unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> 
         if task.type in STOP_TYPES and task.succeeded:  # a later stop supersedes a failed start
             failed.pop((Operation.START, ""), None)
         if REPORTED_FAILURE_TYPES.fullmatch(task.type):
-            key = (task.kind, "" if task.id else task.node)
+            key = (task.equivalence_key, "" if task.id else task.node)
             earlier = failed.pop(key, None)
             if task.failed and not (task.operation is Operation.START and machine and machine.runs):
                 # A lock left by the first failure makes retries fail, so report the first.

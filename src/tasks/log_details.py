@@ -19,7 +19,7 @@ DELETION_LINE = re.compile(r"^Removed volume '(.+)'", re.MULTILINE)
 UPLOAD_LINE = re.compile(r"^target file: (?:.*/)?(.+)", re.MULTILINE)
 # Captures the disk and the storage that it is moved from. The log does not name the target storage.
 DISK_MOVE_LINE = re.compile(r"^create full clone of drive (\w+) \(([\w.-]+):", re.MULTILINE)
-ITEM_PATTERNS = {
+ITEM_PATTERN_BY_TASK_TYPE = {
     "qmrestore": ARCHIVE_NAME,
     "vzrestore": ARCHIVE_NAME,
     "qmconfig": CONFIG_LINE,
@@ -28,7 +28,9 @@ ITEM_PATTERNS = {
 }
 CLONE_TYPES = ("qmclone", "vzclone")
 MIGRATION_TYPES = ("qmigrate", "vzmigrate", "hamigrate")
-TYPES_WITH_DETAILS = frozenset((*ITEM_PATTERNS, *CLONE_TYPES, *MIGRATION_TYPES, "qmmove"))
+TYPES_WITH_DETAILS = frozenset(
+    (*ITEM_PATTERN_BY_TASK_TYPE, *CLONE_TYPES, *MIGRATION_TYPES, "qmmove")
+)
 # Options whose values are free text, which may contain credentials.
 PRIVATE_OPTIONS = ("args", "cipassword", "description", "env", "sshkeys")
 PRIVATE_VALUE = re.compile(rf"(-(?:{'|'.join(PRIVATE_OPTIONS)})) .*")
@@ -59,7 +61,9 @@ def parse_log_details(task: Task, lines: list[str]) -> LogDetails:
     if task.type == "qmmove" and (match := DISK_MOVE_LINE.search(text)):
         disk, storage = (sanitize(name, MAX_DETAIL_CHARS) for name in match.groups())
         return details._replace(item=disk, source_storage=storage)
-    if task.type in ITEM_PATTERNS and (items := ITEM_PATTERNS[task.type].findall(text)):
+    if task.type in ITEM_PATTERN_BY_TASK_TYPE and (
+        items := ITEM_PATTERN_BY_TASK_TYPE[task.type].findall(text)
+    ):
         item = PRIVATE_VALUE.sub(r"\1 ...", items[0]) if task.type == "qmconfig" else items[0]
         return details._replace(item=sanitize(item, MAX_DETAIL_CHARS))
     return details

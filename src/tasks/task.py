@@ -69,19 +69,19 @@ class Task(NamedTuple):
         return OPERATION_BY_TYPE.get(self.type, Operation.OTHER)
 
     @property
-    def kind(self) -> Operation | str:
+    def equivalence_key(self) -> Operation | str:
         """A key that is equal for equivalent task types, such as qmstart, vzstart and hastart."""
         return OPERATION_BY_TYPE.get(self.type, self.type)
 
     @property
-    def description(self) -> TaskType:
+    def type_info(self) -> TaskType:
         """The display text and the importance of this task's type."""
         return look_up_task_type(self.type, self.id)
 
     @property
     def label(self) -> str:
         """The task type as a noun for display, such as "backup". Use `operation` in logic."""
-        return self.description.label
+        return self.type_info.label
 
     @property
     def vm_id(self) -> int | None:
@@ -89,7 +89,7 @@ class Task(NamedTuple):
         if not self.id:
             return None
         vm_id = parse_vm_id(self.id)
-        if vm_id is None or "@" in self.id or self.description.subject == MACHINE_SUBJECT:
+        if vm_id is None or "@" in self.id or self.type_info.subject == MACHINE_SUBJECT:
             return vm_id
         return None  # a pool or a storage may have a number as its name
 
@@ -140,6 +140,6 @@ def parse_log_lines(data: object) -> list[str]:
     return [str(row.get("t")) for row in parse_rows(data)]
 
 
-def task_path(upid: str) -> str:
+def build_task_path(upid: str) -> str:
     """Return the API path of a task. Only the node that ran the task can serve this path."""
     return f"nodes/{upid.split(':')[1]}/tasks/{upid}"

@@ -29,7 +29,7 @@ class Operation(Enum):
     OTHER = auto()
 
 
-class Rank(IntEnum):
+class Importance(IntEnum):
     """The importance of an event. A timeline that is too long omits the least important events."""
 
     ROUTINE = 0
@@ -46,37 +46,41 @@ class TaskType(NamedTuple):
         phrase: An infinitive with {} for the task's subject, such as "move a disk of {}".
         past: The past tense of the phrase's first word.
         subject: What the task's ID names: MACHINE_SUBJECT, or a noun such as "disk".
-        detailed_phrase: A variant of `phrase` with an {item} placeholder. The item is a name from
+        item_template: A variant of `phrase` with an {item} placeholder. The item is a name from
             the task's log, such as the name of a backup file.
     """
 
     label: str
     phrase: str
     past: str
-    rank: Rank
+    importance: Importance
     subject: str = ""
     operation: Operation = Operation.OTHER
-    detailed_phrase: str = ""
+    item_template: str = ""
 
-    def to_past(self, action: str) -> str:
+    def to_past_tense(self, action: str) -> str:
         """Put an action into the past tense. Example: "start VM 100" becomes "started VM 100"."""
         return f"{self.past} {action.partition(' ')[2]}"
 
-    def with_detailed_phrase(self, phrase: str) -> "TaskType":
+    def with_item_template(self, phrase: str) -> "TaskType":
         """Return a copy that can also display an item from the task's log, such as a file name."""
-        return self._replace(detailed_phrase=phrase)
+        return self._replace(item_template=phrase)
 
 
 MACHINE_SUBJECT = "machine"
 UNSAFE_TYPE_NAME_CHARS = re.compile(r"[^\w.-]")  # an unknown type becomes part of a format string
-ROUTINE, CHANGE, DISRUPTION, LOSS = Rank
+ROUTINE, CHANGE, DISRUPTION, LOSS = Importance
 
 
-def _for_guest(
-    label: str, phrase: str, past: str, rank: Rank, operation: Operation = Operation.OTHER
+def _define_guest_task(
+    label: str,
+    phrase: str,
+    past: str,
+    importance: Importance,
+    operation: Operation = Operation.OTHER,
 ) -> TaskType:
     """Return the TaskType for a task that acts on one VM or container."""
-    return TaskType(label, phrase, past, rank, MACHINE_SUBJECT, operation)
+    return TaskType(label, phrase, past, importance, MACHINE_SUBJECT, operation)
 
 
 def _define_creation_task(noun: str) -> TaskType:
@@ -90,71 +94,79 @@ def _define_removal_task(noun: str) -> TaskType:
 # A key lists the types that share a description. "type:id" applies to one task ID only.
 _TASK_TYPE_TABLE = {
     # Power
-    "qmstart vzstart hastart": _for_guest("start", "start {}", "started", ROUTINE, Operation.START),
-    "qmshutdown vzshutdown": _for_guest(
+    "qmstart vzstart hastart": _define_guest_task(
+        "start", "start {}", "started", ROUTINE, Operation.START
+    ),
+    "qmshutdown vzshutdown": _define_guest_task(
         "shutdown", "shut down {}", "shut", ROUTINE, Operation.SHUTDOWN
     ),
-    "qmstop vzstop": _for_guest(
+    "qmstop vzstop": _define_guest_task(
         "forced stop", "force-stop {}", "force-stopped", DISRUPTION, Operation.STOP
     ),
-    "hastop hashutdown": _for_guest(
+    "hastop hashutdown": _define_guest_task(
         "stop through HA", "stop {}", "stopped", ROUTINE, Operation.HA_STOP
     ),
-    "qmreboot vzreboot": _for_guest("reboot", "reboot {}", "rebooted", ROUTINE, Operation.REBOOT),
-    "qmreset": _for_guest("reset", "hard-reset {}", "hard-reset", DISRUPTION),
-    "qmpause vzsuspend": _for_guest("pause", "pause {}", "paused", ROUTINE),
-    "qmresume vzresume": _for_guest("resume", "resume {}", "resumed", ROUTINE),
-    "qmsuspend": _for_guest(
+    "qmreboot vzreboot": _define_guest_task(
+        "reboot", "reboot {}", "rebooted", ROUTINE, Operation.REBOOT
+    ),
+    "qmreset": _define_guest_task("reset", "hard-reset {}", "hard-reset", DISRUPTION),
+    "qmpause vzsuspend": _define_guest_task("pause", "pause {}", "paused", ROUTINE),
+    "qmresume vzresume": _define_guest_task("resume", "resume {}", "resumed", ROUTINE),
+    "qmsuspend": _define_guest_task(
         "hibernation", "hibernate {}", "hibernated", ROUTINE, Operation.HIBERNATE
     ),
     # Lifecycle
-    "qmcreate vzcreate": _for_guest("creation", "create {}", "created", CHANGE, Operation.CREATE),
-    "qmclone vzclone": _for_guest("clone", "clone {}", "cloned", CHANGE, Operation.CLONE),
-    "qmdestroy vzdestroy": _for_guest(
+    "qmcreate vzcreate": _define_guest_task(
+        "creation", "create {}", "created", CHANGE, Operation.CREATE
+    ),
+    "qmclone vzclone": _define_guest_task("clone", "clone {}", "cloned", CHANGE, Operation.CLONE),
+    "qmdestroy vzdestroy": _define_guest_task(
         "deletion", "destroy {}", "destroyed", LOSS, Operation.DESTROY
     ),
-    "qmtemplate vztemplate": _for_guest(
+    "qmtemplate vztemplate": _define_guest_task(
         "template conversion",
         "convert {} to a template",
         "converted",
         CHANGE,
         Operation.CONVERT_TO_TEMPLATE,
     ),
-    "qmigrate vzmigrate hamigrate": _for_guest(
+    "qmigrate vzmigrate hamigrate": _define_guest_task(
         "migration", "migrate {}", "migrated", CHANGE, Operation.MIGRATE
     ),
-    "qmtunnel vzmtunnel": _for_guest(
+    "qmtunnel vzmtunnel": _define_guest_task(
         "incoming migration", "receive {} from another cluster", "received", CHANGE
     ),
-    "qmconfig": _for_guest(
+    "qmconfig": _define_guest_task(
         "configuration change", "reconfigure {}", "reconfigured", CHANGE
-    ).with_detailed_phrase("reconfigure {} with {item}"),
+    ).with_item_template("reconfigure {} with {item}"),
     # Disks, snapshots and backups of a machine
-    "resize qmresize": _for_guest("disk resize", "resize a disk of {}", "resized", CHANGE),
-    "qmmove move_volume": _for_guest(
+    "resize qmresize": _define_guest_task("disk resize", "resize a disk of {}", "resized", CHANGE),
+    "qmmove move_volume": _define_guest_task(
         "disk move", "move a disk of {}", "moved", CHANGE
-    ).with_detailed_phrase("move disk {item} of {}"),
-    "qmsnapshot vzsnapshot": _for_guest(
+    ).with_item_template("move disk {item} of {}"),
+    "qmsnapshot vzsnapshot": _define_guest_task(
         "snapshot", "take a snapshot of {}", "took", ROUTINE, Operation.SNAPSHOT
     ),
-    "qmdelsnapshot vzdelsnapshot": _for_guest(
+    "qmdelsnapshot vzdelsnapshot": _define_guest_task(
         "snapshot removal",
         "delete a snapshot of {}",
         "deleted",
         DISRUPTION,
         Operation.DELETE_SNAPSHOT,
     ),
-    "qmrollback vzrollback": _for_guest(
+    "qmrollback vzrollback": _define_guest_task(
         "rollback", "roll back {} to a snapshot", "rolled", LOSS, Operation.ROLLBACK
     ),
-    "vzdump": _for_guest("backup", "back up {}", "backed", CHANGE, Operation.BACKUP),
-    "qmrestore vzrestore": _for_guest(
+    "vzdump": _define_guest_task("backup", "back up {}", "backed", CHANGE, Operation.BACKUP),
+    "qmrestore vzrestore": _define_guest_task(
         "restore", "restore {} from a backup", "restored", LOSS, Operation.RESTORE
-    ).with_detailed_phrase("restore {} from backup {item}"),
-    "vzmount": _for_guest("mount", "mount the file system of {}", "mounted", ROUTINE),
-    "vzumount": _for_guest("unmount", "unmount the file system of {}", "unmounted", ROUTINE),
-    "push_file": _for_guest("file copy", "copy a file into {}", "copied", ROUTINE),
-    "pull_file": _for_guest("file copy", "copy a file out of {}", "copied", ROUTINE),
+    ).with_item_template("restore {} from backup {item}"),
+    "vzmount": _define_guest_task("mount", "mount the file system of {}", "mounted", ROUTINE),
+    "vzumount": _define_guest_task(
+        "unmount", "unmount the file system of {}", "unmounted", ROUTINE
+    ),
+    "push_file": _define_guest_task("file copy", "copy a file into {}", "copied", ROUTINE),
+    "pull_file": _define_guest_task("file copy", "copy a file out of {}", "copied", ROUTINE),
     # Bulk actions
     "startall bulk-start": TaskType("bulk start", "start {}", "started", CHANGE),
     "stopall bulk-shutdown": TaskType("bulk shutdown", "shut down {}", "shut", CHANGE),
@@ -163,13 +175,13 @@ _TASK_TYPE_TABLE = {
     # Storage content. The ID is "104@usb" for a machine's volume, otherwise the storage.
     "imgdel": TaskType(
         "volume deletion", "delete a volume of {}", "deleted", LOSS, "storage"
-    ).with_detailed_phrase("delete {volume} {item} of {}"),
+    ).with_item_template("delete {volume} {item} of {}"),
     "imgdel:": TaskType("volume deletion", "erase a deleted volume", "erased", CHANGE),
     "unknownimgdel": TaskType("volume deletion", "delete an orphaned disk", "deleted", LOSS),
     "prunebackups": TaskType(
         "backup pruning", "prune the backups of {}", "pruned", LOSS, "storage"
     ),
-    "imgcopy": TaskType("upload", "upload a file", "uploaded", ROUTINE).with_detailed_phrase(
+    "imgcopy": TaskType("upload", "upload a file", "uploaded", ROUTINE).with_item_template(
         "upload {item}"
     ),
     "download": TaskType("download", "download {}", "downloaded", ROUTINE, "file"),

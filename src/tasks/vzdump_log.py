@@ -24,7 +24,7 @@ DURATION_LINE = re.compile(r"INFO: Finished Backup of VM \d+ \((\d{1,6}):(\d\d):
 # Only a VM's backup logs its progress. Example: INFO:  42% (43.0 GiB of 100.0 GiB) in 1h 3m 5s, ...
 PROGRESS_LINE = re.compile(r"INFO: +(\d{1,3})% \(.*?\) in ((?:\d{1,6}[dhm] )*\d{1,6}[dhms]),")
 SECONDS_BY_UNIT = {"d": DAY, "h": HOUR, "m": MINUTE, "s": 1}
-GOT_LOCK_LINE = "INFO: got global lock"  # logged only after waiting for another backup
+LOCK_ACQUIRED_LINE = "INFO: got global lock"  # logged only after waiting for another backup
 NAME_LINE = re.compile(r"INFO: (?:VM|CT) Name: (.*)")
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
@@ -98,7 +98,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     is_waiting = lines == ["INFO: trying to get global lock - waiting..."]
     error = "" if task.status == "job errors" else error
     command = next((match[1] for line in lines if (match := COMMAND_LINE.match(line))), "")
-    known_offset = None if GOT_LOCK_LINE in lines else offset
+    known_offset = None if LOCK_ACQUIRED_LINE in lines else offset
     current = _parse_current_backup(section, known_offset) if task.is_running else None
     return BackupLog(
         task,
@@ -170,7 +170,7 @@ def _infer_utc_offset(task: Task, lines: list[str]) -> int:
     times = [_parse_local_time(match) for line in lines if (match := TIMESTAMP_LINE.match(line))]
     if not times:
         return 0
-    if GOT_LOCK_LINE in lines and task.end_time:
+    if LOCK_ACQUIRED_LINE in lines and task.end_time:
         return task.end_time - times[-1]
     return task.start_time - times[0]
 

@@ -10,10 +10,10 @@ from .times import DAY, HOUR, MINUTE, TimeFormatter
 
 UNIT_SECONDS = {"m": MINUTE, "h": HOUR, "d": DAY, "w": 7 * DAY}  # by the unit's first letter
 # A capital M is not accepted, because it often means months.
-UNIT = r"m|(?ai:min(?:ute)?s?|h(?:ours?)?|d(?:ays?)?|w(?:eeks?)?)"
-DURATION_PART = re.compile(rf"([0-9]{{1,6}}(?:\.[0-9]{{1,3}})?) ?({UNIT})")
+DURATION_UNIT_PATTERN = r"m|(?ai:min(?:ute)?s?|h(?:ours?)?|d(?:ays?)?|w(?:eeks?)?)"
+DURATION_PART = re.compile(rf"([0-9]{{1,6}}(?:\.[0-9]{{1,3}})?) ?({DURATION_UNIT_PATTERN})")
 DURATION = re.compile(rf"(?:{DURATION_PART.pattern} ?)+(?:ago)?")
-DAYS_AGO = {"today": 0, "yesterday": 1}
+DAYS_AGO_BY_NAME = {"today": 0, "yesterday": 1}
 CLOCK_TIME = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(?::([0-5][0-9]))?")
 DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 DATE_TIME = re.compile(rf"({DATE.pattern})[T ]([0-9]{{1,2}})(:[0-9:.]{{2,}}(?:Z|[+-][0-9:]+)?)")
@@ -85,9 +85,9 @@ def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
 def _resolve_day_name(text: str, today: date) -> str:
     """Replace "today" or "yesterday" with the date, as in "yesterday 02:00"."""
     word, space, rest = text.partition(" ")
-    if word.lower() not in DAYS_AGO or (rest and not CLOCK_TIME.fullmatch(rest)):
+    if word.lower() not in DAYS_AGO_BY_NAME or (rest and not CLOCK_TIME.fullmatch(rest)):
         return text
-    return f"{today - timedelta(days=DAYS_AGO[word.lower()])}{space}{rest}"
+    return f"{today - timedelta(days=DAYS_AGO_BY_NAME[word.lower()])}{space}{rest}"
 
 
 def _parse_argument(name: str, text: str, now: float, zone: tzinfo) -> float:

@@ -54,7 +54,7 @@ class TimeFormatter:
         day = self._format_day(time)
         return f"on {day} {clock}" if day else clock
 
-    def when(self, *times: float, is_estimate: bool = False) -> str:
+    def format_when(self, *times: float, is_estimate: bool = False) -> str:
         """Say when something happened, as a phrase with its preposition and age.
 
         Examples: at 18:05 (2 h ago), on Thu at 23:41 (20 h ago), between 01:01 and 01:44 (7 h ago).

@@ -6,11 +6,11 @@ from typing import NamedTuple
 from ..tasks.failure_reasons import normalize_error
 from ..text.sanitize import quote, sanitize
 from .entry import Entry
-from .merging import Group
+from .merging import EntryGroup
 from .phrases import (
-    MAX_ROUTINE_NAMES,
+    MAX_NAMES_IN_ROUTINE_EVENT,
     STILL_RUNNING_SUFFIX,
-    Phrases,
+    NameFormatter,
     choose_was_or_were,
     format_error,
     format_nodes,
@@ -32,7 +32,7 @@ class MachineBackup(NamedTuple):
     error: str
 
 
-def describe_backups(phrases: Phrases, group: Group) -> str:
+def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
     """Describe a group of backup tasks. Example: Backup job "nightly": 7 of 7 succeeded."""
     first = group[0]
     results = [
@@ -42,29 +42,29 @@ def describe_backups(phrases: Phrases, group: Group) -> str:
         for vm_id, result in entry.backup.results.items()
     ]
     if not results or not all(entry.backup for entry in group):
-        return _describe_without_results(phrases, group)
+        return _describe_backups_without_results(formatter, group)
     # The backup rules do not count templates, and both counts appear in the same answer.
-    results = [r for r in results if r.error or r.vm_id not in phrases.template_ids] or results
+    results = [r for r in results if r.error or r.vm_id not in formatter.template_ids] or results
     failures = [result for result in results if not result.is_complete]
     machine_count = len({result.vm_id for result in results})
-    if machine_count <= MAX_ROUTINE_NAMES and len(failures) in (0, len(results)):
+    if machine_count <= MAX_NAMES_IN_ROUTINE_EVENT and len(failures) in (0, len(results)):
         verb = "failed to back up" if failures else "backed up"
-        actor = _format_job_or_user(phrases, first)
-        text = f"{actor} {verb} {_format_machine_names(phrases, results)}{_format_storage(group)}"
+        actor = _format_backup_initiator(formatter, first)
+        text = f"{actor} {verb} {_format_machine_names(formatter, results)}{_format_storage(group)}"
         if machine_count == 1:
             text += format_repeat_count(len(results))
         elif len(results) > machine_count:
             text += f" ({len(results)} backups)"
         text += _format_failure_reason(failures) + _format_stop_mode_note(group, machine_count)
     else:
-        text = _describe_totals(phrases, group, len(results) - len(failures), len(results))
+        text = _describe_success_count(formatter, group, len(results) - len(failures), len(results))
         text += _format_stop_mode_note(group, machine_count)
         if failures:
-            failed_names = _format_machine_names(phrases, failures)
+            failed_names = _format_machine_names(formatter, failures)
             text += f"; {failed_names} failed{_format_failure_reason(failures)}"
     if late_failures := [result for result in results if result.is_complete and result.error]:
         subject = (
-            "" if machine_count == 1 else f" for {_format_machine_names(phrases, late_failures)}"
+            "" if machine_count == 1 else f" for {_format_machine_names(formatter, late_failures)}"
         )
         text += f"; a step after the backup failed{subject}{_format_failure_reason(late_failures)}"
     if first.is_running:
@@ -74,10 +74,12 @@ def describe_backups(phrases: Phrases, group: Group) -> str:
     return text
 
 
-def _describe_totals(phrases: Phrases, group: Group, successes: int, total: int) -> str:
+def _describe_success_count(
+    formatter: NameFormatter, group: EntryGroup, successes: int, total: int
+) -> str:
     title, place, runs = (
-        _format_backup_title(phrases, group),
-        _format_location(phrases, group),
+        _format_backup_title(formatter, group),
+        _format_storage_and_nodes(formatter, group),
         _count_job_runs(group),
     )
     if runs == 1:
@@ -87,7 +89,7 @@ def _describe_totals(phrases: Phrases, group: Group, successes: int, total: int)
     )
 
 
-def _describe_without_results(phrases: Phrases, group: Group) -> str:
+def _describe_backups_without_results(formatter: NameFormatter, group: EntryGroup) -> str:
     """Describe backup tasks without per-machine results, for example because a log is missing."""
     first = group[0]
     error = format_task_error(group) if first.failed else ""
@@ -95,47 +97,50 @@ def _describe_without_results(phrases: Phrases, group: Group) -> str:
         verb = "failed to back up" if first.failed else "backed up"
         verb = "began to back up" if first.is_running else verb
         machines = (
-            f"{phrases.format_machines(group)}{_format_storage(group)}{format_repetitions(group)}"
+            f"{formatter.format_machines(group)}{_format_storage(group)}{format_repetitions(group)}"
         )
         state = STILL_RUNNING_SUFFIX if first.is_running else error
-        return f"{_format_job_or_user(phrases, first)} {verb} {machines}{state}"
-    title, place = _format_backup_title(phrases, group), _format_location(phrases, group)
+        return f"{_format_backup_initiator(formatter, first)} {verb} {machines}{state}"
+    title, place = (
+        _format_backup_title(formatter, group),
+        _format_storage_and_nodes(formatter, group),
+    )
     if first.is_running:
         return f"{title}{place} began{STILL_RUNNING_SUFFIX}"
     outcome = "failed" if first.failed else "succeeded"
     return f"{title}{place} {outcome}{format_repeat_count(_count_job_runs(group))}{error}"
 
 
-def _count_job_runs(group: Group) -> int:
+def _count_job_runs(group: EntryGroup) -> int:
     """Count how often a backup job ran. Each run creates one task on every node."""
     return max(Counter(entry.node for entry in group).values())
 
 
-def _format_machine_names(phrases: Phrases, results: list[MachineBackup]) -> str:
-    return phrases.format_names((result.vm_id, result.entry) for result in results)
+def _format_machine_names(formatter: NameFormatter, results: list[MachineBackup]) -> str:
+    return formatter.format_names((result.vm_id, result.entry) for result in results)
 
 
-def _format_job_or_user(phrases: Phrases, entry: Entry) -> str:
+def _format_backup_initiator(formatter: NameFormatter, entry: Entry) -> str:
     if not entry.is_backup_job:
-        return phrases.format_actor(entry)
+        return formatter.format_actor(entry)
     return f"Backup job {quote(entry.job)}" if entry.job else "A backup job"
 
 
-def _format_backup_title(phrases: Phrases, group: Group) -> str:
+def _format_backup_title(formatter: NameFormatter, group: EntryGroup) -> str:
     """Name a group of backups. Examples: Backup job "nightly", Manual backups by anna@pve."""
     first, is_single = group[0], _count_job_runs(group) == 1
     if not first.is_backup_job:
         noun = "A manual backup" if is_single else "Manual backups"
-        return f"{noun} by {phrases.format_actor(first)}"
-    return _format_job_or_user(phrases, first) if first.job or is_single else "Backup jobs"
+        return f"{noun} by {formatter.format_actor(first)}"
+    return _format_backup_initiator(formatter, first) if first.job or is_single else "Backup jobs"
 
 
-def _format_location(phrases: Phrases, group: Group) -> str:
+def _format_storage_and_nodes(formatter: NameFormatter, group: EntryGroup) -> str:
     """Format the target storage and, in a cluster, the nodes on which the backups ran."""
-    return _format_storage(group) + (f" on {format_nodes(group)}" if phrases.is_cluster else "")
+    return _format_storage(group) + (f" on {format_nodes(group)}" if formatter.is_cluster else "")
 
 
-def _format_storage(group: Group) -> str:
+def _format_storage(group: EntryGroup) -> str:
     """Name the storage that the backups were written to.
 
     Return "" if the backup job has a name, or if the backups used different storages.
@@ -146,7 +151,7 @@ def _format_storage(group: Group) -> str:
     return f" to storage {quote(sanitize(storages.pop(), 80))}"
 
 
-def _format_stop_mode_note(group: Group, machine_count: int) -> str:
+def _format_stop_mode_note(group: EntryGroup, machine_count: int) -> str:
     count = len({vm_id for entry in group if entry.backup for vm_id in entry.backup.stopped_ids})
     if not count:
         return ""

@@ -6,18 +6,18 @@ from typing import NamedTuple
 from ..models import Event, Machine
 from ..tasks.history import TaskHistory
 from ..tasks.task import Task
-from ..tasks.task_types import Rank
+from ..tasks.task_types import Importance
 from ..tasks.vzdump_log import BackupLog
 from ..text.formatting import join_truncated, pluralize
 from ..text.times import HOUR
 from ..transport.reader import ClusterReader
-from .entry import NODE_EVENT_KINDS, Entry
+from .entry import NODE_EVENT_TYPES, Entry
 from .ha import mark_ha_recoveries, mark_ha_restarts
 from .logs import LogReader
-from .merging import Group, group_and_limit_entries
+from .merging import EntryGroup, group_and_limit_entries
 from .names import MachineNames, fetch_former_names
-from .phrases import Phrases
-from .scope import Scope
+from .phrases import NameFormatter
+from .scope import TimelineScope
 from .sentences import describe_group
 from .sources import (
     build_task_entries,
@@ -52,7 +52,7 @@ def fetch_timeline(
     *,
     vm_ids: Collection[int] | None = None,
     limit: int = DEFAULT_MAX_EVENTS,
-    has_routine_backups: bool = True,
+    include_routine_backups: bool = True,
 ) -> Timeline:
     """Return the events that overlap a period. Times are in seconds since 1970.
 
@@ -61,16 +61,18 @@ def fetch_timeline(
         start: The start of the period, or 0 for the whole history of `vm_ids`.
         vm_ids: The machines to report on. By default, the timeline covers the cluster.
         limit: The maximum number of events. Important events may exceed the limit by a third.
-        has_routine_backups: Whether to include the backup jobs that succeeded.
+        include_routine_backups: Whether to include the backup jobs that succeeded.
     """
     machines_by_id = {machine.vm_id: machine for machine in machines}
-    scope = Scope(reader, history, machines_by_id, start, end, vm_ids, has_routine_backups)
+    scope = TimelineScope(
+        reader, history, machines_by_id, start, end, vm_ids, include_routine_backups
+    )
     logs = LogReader(scope)
     entries, tasks = _fetch_entries(scope, logs)
 
     # Fetch logs only for the entries within the limit. Their details can change the grouping.
     groups, omitted = group_and_limit_entries(entries, limit)
-    logs.fetch_details(groups)
+    logs.fetch_entry_details(groups)
     entries = [entry for group in groups for entry in group]
     entries += [
         subtask for entry in entries for subtask in _detach_unrelated_backup_subtasks(entry)
@@ -84,33 +86,37 @@ def fetch_timeline(
 
     names = MachineNames(scope, tasks)
     names.fetch_former_names(entries, logs)
-    phrases = Phrases(reader, names, {m.vm_id for m in scope.machines.values() if m.template})
+    formatter = NameFormatter(
+        reader, names, {m.vm_id for m in scope.machines.values() if m.template}
+    )
     groups.sort(key=lambda group: _get_time_sort_key(group[0]))
-    events = [_build_event(group, describe_group(phrases, group)) for group in groups]
+    events = [_build_event(group, describe_group(formatter, group)) for group in groups]
     return Timeline(events, _describe_omissions(scope, unlisted))
 
 
-def fetch_destroyed_ids(
+def fetch_destroyed_machine_ids(
     reader: ClusterReader, history: TaskHistory, matches: Callable[[str], bool]
 ) -> list[int]:
     """Return the IDs of the destroyed machines whose name satisfies `matches`, newest first.
 
     The name of a destroyed machine is only known from the logs of its backups.
     """
-    deletions = [task for task in history.active_since(0, DESTROY_TYPES) if task.succeeded]
+    deletions = [
+        task for task in history.list_tasks_active_since(0, DESTROY_TYPES) if task.succeeded
+    ]
     deletions.sort(key=lambda task: (task.start_time, task.upid), reverse=True)
-    logs = LogReader(Scope(reader, history, {}, 0, reader.now))
+    logs = LogReader(TimelineScope(reader, history, {}, 0, reader.now))
     names = fetch_former_names(history, deletions, logs)
     return [task.vm_id for task, name in names.items() if task.vm_id and matches(name)]
 
 
-def _fetch_entries(scope: Scope, logs: LogReader) -> tuple[list[Entry], list[Task]]:
+def _fetch_entries(scope: TimelineScope, logs: LogReader) -> tuple[list[Entry], list[Task]]:
     """Return the timeline entries of the period, and the tasks from which they were built."""
     node_entries = fetch_node_entries(scope)
     earliest = min([scope.start, *(entry.time for entry in node_entries)])
     tasks = {
-        *scope.tasks_since(earliest - RELATED_TASK_LOOKBACK),
-        *logs.fetch_creating_clone_tasks(),
+        *scope.list_relevant_tasks_since(earliest - RELATED_TASK_LOOKBACK),
+        *logs.fetch_clone_tasks_that_created_machines(),
     }
     ordered_tasks = sorted(tasks, key=lambda task: (task.start_time, task.upid))
     entries = node_entries + build_task_entries(scope, ordered_tasks)
@@ -122,22 +128,22 @@ def _fetch_entries(scope: Scope, logs: LogReader) -> tuple[list[Entry], list[Tas
     return sorted(entries, key=_get_time_sort_key), ordered_tasks
 
 
-def _is_in_scope(scope: Scope, entry: Entry) -> bool:
+def _is_in_scope(scope: TimelineScope, entry: Entry) -> bool:
     """Whether an entry overlaps the period and may concern the selected machines."""
     if entry.end_time < scope.start or (entry.time > scope.end and scope.end < scope.reader.now):
         return False  # a period that ends now includes tasks from a clock that is ahead
-    if not scope.has_routine_backups and _is_routine_backup(entry):
+    if not scope.include_routine_backups and _is_routine_backup(entry):
         return False
     if scope.vm_ids is None or entry.vm_id:
         return True
     if entry.end_time < min(scope.creation_times.values(), default=0):
         return False
-    is_recent = entry.end_time >= scope.routine_events_start
+    is_recent = entry.end_time >= scope.routine_event_cutoff
     if entry.type == "vzdump":
         if entry.backup:
             return bool(entry.vm_ids or (entry.backup.error and is_recent))
         return is_recent or entry.failed or not entry.is_backup_job
-    if entry.type in NODE_EVENT_KINDS and is_recent:
+    if entry.type in NODE_EVENT_TYPES and is_recent:
         nodes = {machine.node for machine in scope.selected_machines}
         return bool(entry.vm_ids) or entry.node in nodes
     return bool(entry.vm_ids)
@@ -150,7 +156,7 @@ def _is_routine_backup(entry: Entry) -> bool:
     return is_successful_job and bool(entry.backup or not entry.subtasks)
 
 
-def _is_unconfirmed_backup(scope: Scope, entry: Entry) -> bool:
+def _is_unconfirmed_backup(scope: TimelineScope, entry: Entry) -> bool:
     """Whether a successful backup is not known to include any of the selected machines."""
     is_successful_backup = entry.type == "vzdump" and not (entry.failed or entry.is_running)
     return scope.vm_ids is not None and is_successful_backup and not entry.vm_ids
@@ -181,7 +187,7 @@ def _get_time_sort_key(entry: Entry) -> tuple[int, str]:
     return entry.time, entry.task.upid if entry.task else ""
 
 
-def _build_event(group: Group, text: str) -> Event:
+def _build_event(group: EntryGroup, text: str) -> Event:
     first = group[0]
     is_running = any(entry.is_running for entry in group)
     return Event(
@@ -195,11 +201,11 @@ def _build_event(group: Group, text: str) -> Event:
     )
 
 
-def _describe_omissions(scope: Scope, unlisted: list[Entry]) -> list[str]:
+def _describe_omissions(scope: TimelineScope, unlisted: list[Entry]) -> list[str]:
     """Return notes on the events that exceeded the limit, and on incomplete task histories."""
     notes = []
     if unlisted:
-        important = sum(entry.rank >= Rank.DISRUPTION for entry in unlisted)
+        important = sum(entry.importance >= Importance.DISRUPTION for entry in unlisted)
         events = pluralize(len(unlisted), "more event" if important else "routine event")
         if important:
             events += f", including {important:,} failed or disruptive"

@@ -7,11 +7,11 @@ from enum import Enum, auto
 from ..inventory.boots import Boot
 from ..tasks.log_details import LogDetails
 from ..tasks.task import Task
-from ..tasks.task_types import Rank
+from ..tasks.task_types import Importance
 from ..tasks.vzdump_log import BackupLog
 
 
-class Kind(Enum):
+class InferredEvent(Enum):
     """The type of an event that is inferred from other data, such as a node's boot.
 
     Proxmox has no task type for these events.
@@ -28,8 +28,8 @@ class Kind(Enum):
 
 
 NO_DETAILS = LogDetails()
-NODE_EVENT_KINDS = (Kind.NODE_BOOT, Kind.NODE_SHUTDOWN)
-NODE_OUTAGE_KINDS = (*NODE_EVENT_KINDS, Kind.HA_RECOVERY)
+NODE_EVENT_TYPES = (InferredEvent.NODE_BOOT, InferredEvent.NODE_SHUTDOWN)
+NODE_OUTAGE_TYPES = (*NODE_EVENT_TYPES, InferredEvent.HA_RECOVERY)
 
 
 @dataclass(eq=False, slots=True)
@@ -37,7 +37,7 @@ class Entry:
     """One action on the timeline, with its task and subtasks. Times are in seconds since 1970.
 
     Attributes:
-        type: The type of `task`, or an InferredEventType.
+        type: The type of `task`, or an InferredEvent.
         end_time: The current time if the action is still running.
         user: Who asked for the action, or None if nobody is known to have asked.
         is_managed: HA manages the machine now.
@@ -50,7 +50,7 @@ class Entry:
         error: Why the task failed, in Proxmox's words.
     """
 
-    type: str | Kind
+    type: str | InferredEvent
     time: int
     end_time: int
     node: str
@@ -97,11 +97,11 @@ class Entry:
         return self.details.target_node or next(other_nodes, "")
 
     @property
-    def rank(self) -> Rank:
-        if self.task is None or isinstance(self.type, Kind):
-            return Rank.LOSS if self.type in NODE_OUTAGE_KINDS else Rank.DISRUPTION
-        rank = self.task.description.rank
-        return max(rank, Rank.DISRUPTION) if self.failed else rank
+    def importance(self) -> Importance:
+        if self.task is None or isinstance(self.type, InferredEvent):
+            return Importance.LOSS if self.type in NODE_OUTAGE_TYPES else Importance.DISRUPTION
+        importance = self.task.type_info.importance
+        return max(importance, Importance.DISRUPTION) if self.failed else importance
 
     @property
     def vm_ids(self) -> set[int]:

@@ -8,25 +8,25 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from ..inventory.stops import fetch_ha_restart_times
-from ..tasks.history import IDENTITY_CHANGES, STOP_TYPES, TaskHistory
+from ..tasks.history import ID_REASSIGNING_OPERATIONS, STOP_TYPES, TaskHistory
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
-from .entry import Entry, Kind
-from .scope import Scope
-from .subtasks import STARTS
+from .entry import Entry, InferredEvent
+from .scope import TimelineScope
+from .subtasks import START_TASK_TYPES
 
 
-def mark_ha_recoveries(scope: Scope, entries: Iterable[Entry]) -> None:
+def mark_ha_recoveries(scope: TimelineScope, entries: Iterable[Entry]) -> None:
     """Mark a start as an HA recovery if the HA-managed machine was last running on another node."""
     for vm_id, starts in _group_possible_ha_starts(entries).items():
         lost_nodes = find_ha_recoveries(scope.history, vm_id)
         for entry in starts:
             if entry.task in lost_nodes:
-                entry.type, entry.lost_node = Kind.HA_RECOVERY, lost_nodes[entry.task]
+                entry.type, entry.lost_node = InferredEvent.HA_RECOVERY, lost_nodes[entry.task]
                 entry.user, entry.by_ha = None, True
 
 
-def mark_ha_restarts(scope: Scope, entries: Iterable[Entry]) -> None:
+def mark_ha_restarts(scope: TimelineScope, entries: Iterable[Entry]) -> None:
     """Mark a start as an HA restart if the HA-managed machine had stopped without a stop task.
 
     Call this after `attach_subtasks`, which identifies the starts that users requested from HA.
@@ -35,7 +35,7 @@ def mark_ha_restarts(scope: Scope, entries: Iterable[Entry]) -> None:
         times = fetch_ha_restart_times(scope.reader, scope.history, scope.machines[vm_id])
         for entry in starts:
             if entry.time in times:
-                entry.type, entry.user, entry.by_ha = Kind.HA_RESTART, None, True
+                entry.type, entry.user, entry.by_ha = InferredEvent.HA_RESTART, None, True
 
 
 def _group_possible_ha_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]]:
@@ -45,7 +45,9 @@ def _group_possible_ha_starts(entries: Iterable[Entry]) -> dict[int, list[Entry]
     """
     starts = defaultdict(list)
     for entry in entries:
-        is_root_start = entry.type in STARTS and entry.user == ROOT_USER and not entry.request
+        is_root_start = (
+            entry.type in START_TASK_TYPES and entry.user == ROOT_USER and not entry.request
+        )
         if entry.is_managed and entry.vm_id and is_root_start and not entry.failed:
             starts[entry.vm_id].append(entry)
     return starts
@@ -60,7 +62,9 @@ def find_ha_recoveries(history: TaskHistory, vm_id: int) -> dict[Task, str]:
     lost_nodes = {}
     running_on = ""  # empty if the machine was stopped or its node is unknown
     migration: Task | None = None
-    for task in sorted(history.for_id_with_subtasks(str(vm_id)), key=lambda task: task.start_time):
+    for task in sorted(
+        history.list_tasks_with_subtasks(str(vm_id)), key=lambda task: task.start_time
+    ):
         if task.type == "hamigrate":
             continue
         if task.operation is Operation.MIGRATE:
@@ -68,12 +72,14 @@ def find_ha_recoveries(history: TaskHistory, vm_id: int) -> dict[Task, str]:
             if task.status != "migration aborted":  # any other migration may have moved it
                 running_on = ""
         elif migration and (migration.is_running or task.start_time <= migration.end_time):
-            if task.type in STARTS and migration.succeeded:
+            if task.type in START_TASK_TYPES and migration.succeeded:
                 running_on = task.node
-        elif task.type in STARTS and task.succeeded:
+        elif task.type in START_TASK_TYPES and task.succeeded:
             if running_on not in ("", task.node):
                 lost_nodes[task] = running_on
             running_on = task.node
-        elif task.succeeded and (task.type in STOP_TYPES or task.operation in IDENTITY_CHANGES):
+        elif task.succeeded and (
+            task.type in STOP_TYPES or task.operation in ID_REASSIGNING_OPERATIONS
+        ):
             running_on = ""
     return lost_nodes

@@ -4,20 +4,20 @@ from collections.abc import Iterable
 from itertools import zip_longest
 
 from ..inventory.backups import fetch_backup_job_name, fetch_vzdump_logs
-from ..tasks.failure_reasons import needs_log, parse_failure_reason
+from ..tasks.failure_reasons import is_status_vague, parse_failure_reason
 from ..tasks.log_details import CLONE_TYPES, TYPES_WITH_DETAILS, parse_log_details
 from ..tasks.task import ROOT_USER, Task, parse_log_lines
 from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from .entry import Entry, Kind
-from .scope import Scope
-from .subtasks import MIGRATIONS, STARTS, STOPS
+from .entry import Entry, InferredEvent
+from .scope import TimelineScope
+from .subtasks import MIGRATION_TASK_TYPES, START_TASK_TYPES, STOP_TASK_TYPES
 
 MAX_LOG_REQUESTS = 20  # per call
 MAX_CLONE_LOG_REQUESTS = 10  # to find the clones that created the selected machines
-LOG_REQUESTS_KEPT_FOR_NAMES = 2  # the names of destroyed machines are looked up last
+LOG_REQUESTS_FOR_DESTROYED_MACHINES = 2  # the names of destroyed machines are looked up last
 LOG_HEAD_LINES = 20
 
 
@@ -27,14 +27,14 @@ class LogReader:
     If a log cannot be fetched, the timeline still shows the event, but with fewer details.
     """
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: TimelineScope) -> None:
         self._scope = scope
         self._reader = scope.reader
         self._reserved: set[Task] = set()
         # A tool call about a destroyed machine uses two LogReaders, for its name and its history.
         self._budget = MAX_LOG_REQUESTS if scope.selected_machines else MAX_LOG_REQUESTS // 2
 
-    def reserve(self, tasks: Iterable[Task], spare: int = 0) -> bool:
+    def reserve_requests(self, tasks: Iterable[Task], spare: int = 0) -> bool:
         """Count the logs of `tasks` against the request limit, and return True if they fit.
 
         If fewer than `spare` requests would remain, count nothing and return False.
@@ -45,7 +45,7 @@ class LogReader:
         self._reserved = reserved
         return True
 
-    def fetch_creating_clone_tasks(self) -> list[Task]:
+    def fetch_clone_tasks_that_created_machines(self) -> list[Task]:
         """Return the clone tasks that created, or failed to create, a selected machine.
 
         A clone task is listed under the ID of the source machine. Only its log names the new
@@ -59,12 +59,12 @@ class LogReader:
         }
         if not uncreated:
             return []
-        clones = scope.history.active_since(scope.start, CLONE_TYPES)
+        clones = scope.history.list_tasks_active_since(scope.start, CLONE_TYPES)
         clones.sort(key=lambda task: (task.start_time, task.upid), reverse=True)
-        candidates = {vm_id: self._list_candidate_clones(vm_id, clones) for vm_id in uncreated}
+        candidates = {vm_id: self._list_candidate_clone_tasks(vm_id, clones) for vm_id in uncreated}
         nearest_first = [task for row in zip_longest(*candidates.values()) for task in row if task]
         tasks = list(dict.fromkeys(nearest_first))[:MAX_CLONE_LOG_REQUESTS]
-        if not self.reserve(tasks):
+        if not self.reserve_requests(tasks):
             return []
         return [
             task
@@ -72,7 +72,7 @@ class LogReader:
             if task in candidates.get(parse_log_details(task, lines).new_vm_id or 0, ())
         ]
 
-    def _list_candidate_clones(self, vm_id: int, clones: list[Task]) -> list[Task]:
+    def _list_candidate_clone_tasks(self, vm_id: int, clones: list[Task]) -> list[Task]:
         """Return the clone tasks that started at the right time to have created a machine.
 
         The right time is after the machine's ID became free and before its first successful task.
@@ -82,19 +82,21 @@ class LogReader:
         release = self._scope.creation_times[vm_id]
         return [clone for clone in clones if release <= clone.start_time <= first_use]
 
-    def fetch_details(self, groups: Iterable[list[Entry]]) -> None:
+    def fetch_entry_details(self, groups: Iterable[list[Entry]]) -> None:
         """Fetch task logs and add their details to the timeline entries.
 
         The groups are handled in order, until the request limit is reached.
         """
         entries: dict[Task, Entry] = {}
         for group in groups:
-            members = [*filter(_may_need_log, group), *_list_subtasks_with_unknown_target(group)]
+            members = [*filter(_may_need_log, group), *_list_migrations_with_unknown_target(group)]
             wanted = {entry.task: entry for entry in members if entry.task}
             counted = [task for task in wanted if not self._is_latest_backup_job(task)]
             # Fetch all of a group's logs or none. Entries with different details would no longer
             # share one line of the timeline.
-            if not counted or self.reserve(counted, spare=LOG_REQUESTS_KEPT_FOR_NAMES):
+            if not counted or self.reserve_requests(
+                counted, spare=LOG_REQUESTS_FOR_DESTROYED_MACHINES
+            ):
                 entries |= wanted
         backups = [task for task in entries if task.type == "vzdump"]
         others = [task for task in entries if task.type != "vzdump"]
@@ -160,19 +162,21 @@ def _may_need_log(entry: Entry) -> bool:
         entry.type == "vzdump"
         or entry.type in TYPES_WITH_DETAILS
         or entry.by_ha
-        or (may_be_ha and entry.type in (*STARTS, *STOPS))
-        or (entry.failed and needs_log(entry.error))
+        or (may_be_ha and entry.type in (*START_TASK_TYPES, *STOP_TASK_TYPES))
+        or (entry.failed and is_status_vague(entry.error))
     )
 
 
-def _list_subtasks_with_unknown_target(group: list[Entry]) -> list[Entry]:
+def _list_migrations_with_unknown_target(group: list[Entry]) -> list[Entry]:
     """Return the migrations within a bulk migration whose target node is not known yet.
 
     An offline migration runs no task on the target node, so only its log names that node.
     """
     subtasks = (subtask for entry in group for subtask in entry.subtasks)
     return [
-        subtask for subtask in subtasks if subtask.type in MIGRATIONS and not subtask.target_node
+        subtask
+        for subtask in subtasks
+        if subtask.type in MIGRATION_TASK_TYPES and not subtask.target_node
     ]
 
 
@@ -181,7 +185,7 @@ def _build_log_endpoint(task: Task) -> Endpoint[list[str]]:
 
     If the task failed and its exit status does not give the reason, the whole log is requested.
     """
-    limit = 0 if task.failed and needs_log(str(task.status)) else LOG_HEAD_LINES
+    limit = 0 if task.failed and is_status_vague(str(task.status)) else LOG_HEAD_LINES
     return Endpoint(
         f"{task.path}/log?limit={limit}",
         timeout=DETAIL_TIMEOUT,
@@ -197,5 +201,8 @@ def _add_log_details(entry: Entry, task: Task, lines: list[str]) -> None:
         entry.error = parse_failure_reason(str(task.status), lines)
     if entry.details.by_ha and not entry.request:
         entry.user, entry.by_ha = None, True
-    elif entry.details.by_ha is False and entry.type in (Kind.HA_RECOVERY, Kind.HA_RESTART):
+    elif entry.details.by_ha is False and entry.type in (
+        InferredEvent.HA_RECOVERY,
+        InferredEvent.HA_RESTART,
+    ):
         entry.type, entry.user, entry.by_ha = task.type, task.user, False

@@ -9,12 +9,12 @@ from collections.abc import Hashable, Iterable, Iterator
 from itertools import pairwise
 
 from ..tasks.failure_reasons import normalize_error
-from ..tasks.task_types import MACHINE_SUBJECT, Operation, Rank
+from ..tasks.task_types import MACHINE_SUBJECT, Importance, Operation
 from ..text.times import MINUTE
-from .entry import Entry, Kind
-from .subtasks import HA_REQUESTS
+from .entry import Entry, InferredEvent
+from .subtasks import HA_REQUEST_TYPES
 
-Group = list[Entry]  # the entries of one line, oldest first
+EntryGroup = list[Entry]  # the entries of one line, oldest first
 
 MAX_BURST_INTERVAL = 2 * MINUTE  # between consecutive entries of a burst
 MIN_SERIES_LENGTH = 3
@@ -24,50 +24,54 @@ MAX_IMPORTANT_LINE_SHARE = 2 / 3  # disruptions and losses are merged above this
 MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # disruptions and losses may exceed the limit by this factor
 
 
-def group_and_limit_entries(entries: list[Entry], limit: int) -> tuple[list[Group], list[Group]]:
+def group_and_limit_entries(
+    entries: list[Entry], limit: int
+) -> tuple[list[EntryGroup], list[EntryGroup]]:
     """Group entries into about `limit` timeline lines. Return the shown and the omitted groups.
 
     `entries` must be sorted by time. Both results are sorted by importance, highest first.
     """
-    by_action: dict[Hashable, Group] = defaultdict(list)
+    by_action: dict[Hashable, EntryGroup] = defaultdict(list)
     for entry in entries:
         by_action[_build_action_key(entry)].append(entry)
-    actions = sorted(by_action.values(), key=lambda action: (action[0].rank, -len(action)))
+    actions = sorted(by_action.values(), key=lambda action: (action[0].importance, -len(action)))
 
     # Repetitions in quick succession or at a fixed interval always share a line.
-    previous = _map_to_previous_entries(entries)
+    previous = _map_entries_to_predecessors(entries)
     lines = [
         _split_into_groups(action, previous)
         if len(action) <= MAX_UNMERGED_REPETITIONS
         else [action]
         for action in actions
     ]
-    line_counts = Counter[Rank]()
+    line_counts = Counter[Importance]()
     for action, action_lines in zip(actions, lines, strict=True):
-        line_counts[action[0].rank] += len(action_lines)
+        line_counts[action[0].importance] += len(action_lines)
     # While there are too many lines, merge the other repetitions, least important first.
     for position, action in enumerate(actions):
-        if _needs_merging(action[0].rank, line_counts, limit):
-            line_counts[action[0].rank] -= len(lines[position]) - 1
+        if _must_merge_repetitions(action[0].importance, line_counts, limit):
+            line_counts[action[0].importance] -= len(lines[position]) - 1
             lines[position] = [action]
 
     groups = [group for action_lines in lines for group in action_lines]
-    groups.sort(key=lambda group: (group[0].rank, group[-1].time), reverse=True)
-    important = sum(group[0].rank >= Rank.DISRUPTION for group in groups)
+    groups.sort(key=lambda group: (group[0].importance, group[-1].time), reverse=True)
+    important = sum(group[0].importance >= Importance.DISRUPTION for group in groups)
     count = max(limit, min(important, int(limit * MAX_LIMIT_OVERFLOW_RATIO)))
     return groups[:count], groups[count:]
 
 
-def _needs_merging(rank: Rank, line_counts: Counter[Rank], limit: int) -> bool:
+def _must_merge_repetitions(
+    importance: Importance, line_counts: Counter[Importance], limit: int
+) -> bool:
     """Whether to merge all repetitions of an action because the timeline has too many lines."""
     if line_counts.total() <= limit:
         return False
-    competing_lines = sum(count for other, count in line_counts.items() if other >= rank)
+    competing_lines = sum(count for other, count in line_counts.items() if other >= importance)
     # Important events are merged only if they would otherwise take up most of the lines.
-    return rank < Rank.DISRUPTION or competing_lines > limit * MAX_IMPORTANT_LINE_SHARE
+    return importance < Importance.DISRUPTION or competing_lines > limit * MAX_IMPORTANT_LINE_SHARE
 
 
-def find_regular_interval(group: Group) -> float | None:
+def find_regular_interval(group: EntryGroup) -> float | None:
     """Return the seconds between a group's entries if they are evenly spaced, otherwise None."""
     intervals = [later.time - earlier.time for earlier, later in pairwise(group)]
     if len(group) < MIN_SERIES_LENGTH or not all(
@@ -80,24 +84,28 @@ def find_regular_interval(group: Group) -> float | None:
 def _build_action_key(entry: Entry) -> Hashable:
     """Return a key that is equal for the same action by the same actor with the same outcome."""
     task, parent = entry.task, entry.parent
-    if task is None or isinstance(entry.type, Kind):
+    if task is None or isinstance(entry.type, InferredEvent):
         boot = entry.boot and (entry.boot.is_crash, bool(entry.boot.shutdown))
-        node = entry.node if entry.type in (Kind.HA_RECOVERY, Kind.STOP_WITH_NODE) else None
+        node = (
+            entry.node
+            if entry.type in (InferredEvent.HA_RECOVERY, InferredEvent.STOP_WITH_NODE)
+            else None
+        )
         return entry.type, boot, entry.lost_node, node, entry.is_running
-    description = task.description
+    type_info = task.type_info
     return (
-        description.label,
-        description.phrase,
+        type_info.label,
+        type_info.phrase,
         entry.user,
         entry.job,
         task.is_running,
-        task.type in HA_REQUESTS,
+        task.type in HA_REQUEST_TYPES,
         bool(entry.request),
         entry.error and normalize_error(entry.error, entry.vm_id),
         parent and (parent.type, parent.user, parent.node),
         # Names such as "sdb" only mean something together with their node.
-        entry.node if description.subject not in ("", MACHINE_SUBJECT) else None,
-        entry.vm_id if description.operation is Operation.CLONE else entry.vm_id is None,
+        entry.node if type_info.subject not in ("", MACHINE_SUBJECT) else None,
+        entry.vm_id if type_info.operation is Operation.CLONE else entry.vm_id is None,
     )
 
 
@@ -108,7 +116,7 @@ def _build_detail_key(entry: Entry) -> Hashable:
     return entry.details.item, entry.backup and entry.backup.storage
 
 
-def _map_to_previous_entries(entries: Iterable[Entry]) -> dict[Entry, Entry]:
+def _map_entries_to_predecessors(entries: Iterable[Entry]) -> dict[Entry, Entry]:
     """Map each entry to the previous entry about the same machine, disk or other subject."""
     latest: dict[Hashable, Entry] = {}
     previous = {}
@@ -120,9 +128,9 @@ def _map_to_previous_entries(entries: Iterable[Entry]) -> dict[Entry, Entry]:
     return previous
 
 
-def _split_into_groups(action: Group, previous: dict[Entry, Entry]) -> list[Group]:
+def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list[EntryGroup]:
     """Split the repetitions of one action into groups, each of which becomes one timeline line."""
-    by_detail: dict[Hashable, Group] = defaultdict(list)
+    by_detail: dict[Hashable, EntryGroup] = defaultdict(list)
     for entry in action:
         by_detail[_build_detail_key(entry)].append(entry)
     if action[0].is_backup_job and not action[0].failed:
@@ -135,9 +143,9 @@ def _split_into_groups(action: Group, previous: dict[Entry, Entry]) -> list[Grou
     return groups
 
 
-def _find_regular_series(entries: Group) -> Iterator[Group]:
+def _find_regular_series(entries: EntryGroup) -> Iterator[EntryGroup]:
     """Yield each run of entries that repeats at a fixed interval for one machine or resource."""
-    by_subject: dict[Hashable, Group] = defaultdict(list)
+    by_subject: dict[Hashable, EntryGroup] = defaultdict(list)
     for entry in entries:
         by_subject[entry.subject].append(entry)
     for repeats in by_subject.values():
@@ -163,9 +171,9 @@ def _matches_series_interval(interval: int, elapsed: int) -> bool:
     )
 
 
-def _group_into_bursts(entries: Group, previous: dict[Entry, Entry]) -> list[Group]:
+def _group_into_bursts(entries: EntryGroup, previous: dict[Entry, Entry]) -> list[EntryGroup]:
     """Group entries that are at most MAX_BURST_INTERVAL apart."""
-    bursts: list[Group] = []
+    bursts: list[EntryGroup] = []
     for entry in entries:
         burst = bursts[-1] if bursts else []
         before = previous.get(entry)

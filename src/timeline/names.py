@@ -3,12 +3,12 @@
 from collections import defaultdict
 from collections.abc import Iterable
 
-from ..tasks.history import IDENTITY_CHANGES, TaskHistory
+from ..tasks.history import ID_REASSIGNING_OPERATIONS, TaskHistory
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from .entry import Entry
 from .logs import LogReader
-from .scope import Scope
+from .scope import TimelineScope
 
 MAX_BACKUP_LOGS_PER_NAME = 2  # how many backup logs to search for the name of a destroyed machine
 NOUN_BY_TASK_PREFIX = {"qm": "VM", "vz": "CT"}  # by the prefix of a task type
@@ -17,7 +17,7 @@ NOUN_BY_TASK_PREFIX = {"qm": "VM", "vz": "CT"}  # by the prefix of a task type
 class MachineNames:
     """Formats machine names for the timeline, including machines whose ID was later reused."""
 
-    def __init__(self, scope: Scope, tasks: Iterable[Task]) -> None:
+    def __init__(self, scope: TimelineScope, tasks: Iterable[Task]) -> None:
         """Record when machines were destroyed.
 
         `tasks` must be sorted by time. They must include every deletion since the timeline's start.
@@ -44,7 +44,7 @@ class MachineNames:
         deletion = self._find_next_deletion(vm_id, entry.time)
         if not deletion and vm_id in self._scope.machines:
             return self._scope.machines[vm_id].short
-        tasks = [deletion, entry.task, *reversed(self._scope.history.for_id(str(vm_id)))]
+        tasks = [deletion, entry.task, *reversed(self._scope.history.list_tasks(str(vm_id)))]
         nouns = (
             NOUN_BY_TASK_PREFIX.get(task.type[:2])
             for task in tasks
@@ -68,7 +68,9 @@ def fetch_former_names(
         wanted = {
             deletion: tasks[position]
             for deletion, tasks in backups.items()
-            if deletion not in names and position < len(tasks) and logs.reserve([tasks[position]])
+            if deletion not in names
+            and position < len(tasks)
+            and logs.reserve_requests([tasks[position]])
         }
         backup_logs = logs.fetch_backup_logs(wanted.values())
         for deletion, backup in wanted.items():
@@ -81,8 +83,12 @@ def fetch_former_names(
 
 def _list_backups_before_deletion(history: TaskHistory, deletion: Task) -> list[Task]:
     """Return the backup tasks that may have included a destroyed machine, newest first."""
-    tasks = [task for task in history.for_id(deletion.id) if task.start_time < deletion.start_time]
-    resets = [t.start_time for t in tasks if t.operation in IDENTITY_CHANGES and t.succeeded]
+    tasks = [
+        task for task in history.list_tasks(deletion.id) if task.start_time < deletion.start_time
+    ]
+    resets = [
+        t.start_time for t in tasks if t.operation in ID_REASSIGNING_OPERATIONS and t.succeeded
+    ]
     created = max(resets, default=0)
     for node in {deletion.node, *(task.node for task in tasks)}:
         tasks += history.node_level_tasks.get(node, ())

@@ -2,23 +2,23 @@
 
 from collections.abc import Collection, Iterable, Sequence
 
-from ..tasks.task_types import Rank
+from ..tasks.task_types import Importance
 from ..text.formatting import format_duration, join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, HOUR, MINUTE
 from ..transport.reader import ClusterReader
 from .entry import Entry
-from .merging import Group, find_regular_interval
+from .merging import EntryGroup, find_regular_interval
 from .names import MachineNames
 
-MAX_ROUTINE_NAMES = 4  # a routine action on more machines or nodes only counts them
+MAX_NAMES_IN_ROUTINE_EVENT = 4  # a routine action on more machines or nodes only counts them
 MAX_ERROR_CHARS = 200
 PHRASE_BY_INTERVAL = {HOUR: "once an hour", DAY: "once a day", 7 * DAY: "once a week"}
 INTERVAL_PHRASE_TOLERANCE = 0.02
 STILL_RUNNING_SUFFIX = "; the task is still running"
 
 
-class Phrases:
+class NameFormatter:
     """Formats the names of users and machines for the sentences of one timeline."""
 
     def __init__(
@@ -47,7 +47,7 @@ class Phrases:
         pairs = [(entry.vm_id, entry) for entry in entries if entry.vm_id]
         return (
             self.format_names(pairs)
-            if entries[0].rank >= Rank.DISRUPTION
+            if entries[0].importance >= Importance.DISRUPTION
             else self.format_names_or_count(pairs)
         )
 
@@ -62,14 +62,14 @@ class Phrases:
     def format_names_or_count(self, machines: Iterable[tuple[int, Entry]]) -> str:
         """List a few machines by name. For many machines, return only their number."""
         entries = dict(machines)
-        if len(entries) > MAX_ROUTINE_NAMES:
+        if len(entries) > MAX_NAMES_IN_ROUTINE_EVENT:
             return pluralize(len(entries), "machine")
         return self.format_names(entries.items())
 
 
-def format_nodes(group: Group) -> str:
+def format_nodes(group: EntryGroup) -> str:
     nodes = sorted({entry.node for entry in group})
-    if len(nodes) > MAX_ROUTINE_NAMES and group[0].rank < Rank.DISRUPTION:
+    if len(nodes) > MAX_NAMES_IN_ROUTINE_EVENT and group[0].importance < Importance.DISRUPTION:
         return pluralize(len(nodes), "node")
     return join_truncated(nodes)
 
@@ -86,7 +86,7 @@ def format_migration_route(migrations: list[Entry]) -> str:
     return source + (f" to {join_truncated(targets)}" if is_unambiguous else "")
 
 
-def format_repetitions(group: Group) -> str:
+def format_repetitions(group: EntryGroup) -> str:
     """Say how often an action was repeated. Example: " 4 times, once an hour"."""
     subjects = {(entry.subject, entry.details.new_vm_id, entry.details.item) for entry in group}
     if len(subjects) == len(group):
@@ -115,7 +115,7 @@ def format_error(errors: Sequence[str]) -> str:
     return f"{label}: {quote(sanitize(errors[-1], MAX_ERROR_CHARS))}"
 
 
-def format_task_error(group: Group) -> str:
+def format_task_error(group: EntryGroup) -> str:
     return format_error([entry.error for entry in group])
 
 

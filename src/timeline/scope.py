@@ -15,14 +15,14 @@ from .subtasks import BULK_TYPES, CLUSTER_BULK_TYPES
 
 
 @dataclass(frozen=True)
-class Scope:
+class TimelineScope:
     """The period and the machines that a timeline covers. Times are in seconds since 1970.
 
     Attributes:
         machines: All machines of the cluster, by ID.
         start: The start of the period, or 0 for the whole history of the selected machines.
         vm_ids: The selected machines, which may have been destroyed. None selects the cluster.
-        has_routine_backups: Whether to include the backup jobs that succeeded.
+        include_routine_backups: Whether to include the backup jobs that succeeded.
     """
 
     reader: ClusterReader
@@ -31,7 +31,7 @@ class Scope:
     start: float
     end: float
     vm_ids: Collection[int] | None = None
-    has_routine_backups: bool = True
+    include_routine_backups: bool = True
 
     @property
     def selected_machines(self) -> list[Machine]:
@@ -40,7 +40,7 @@ class Scope:
         return [self.machines[vm_id] for vm_id in self.vm_ids if vm_id in self.machines]
 
     @property
-    def routine_events_start(self) -> float:
+    def routine_event_cutoff(self) -> float:
         """The time of the oldest routine event to show in a machine's timeline.
 
         Routine events are successful backup jobs and node boots.
@@ -62,7 +62,9 @@ class Scope:
         tasks: dict[int | None, list[Task]] = {vm_id: [] for vm_id in self.vm_ids or ()}
         for task_id in self.history.ids:
             if (vm_id := parse_vm_id(task_id)) in tasks:
-                tasks[vm_id] += (t for t in self.history.for_id_with_subtasks(task_id) if t.vm_id)
+                tasks[vm_id] += (
+                    t for t in self.history.list_tasks_with_subtasks(task_id) if t.vm_id
+                )
         return {
             vm_id: _drop_tasks_before_id_reuse(tasks[vm_id], exists=vm_id in self.machines)
             for vm_id in self.vm_ids or ()
@@ -75,32 +77,34 @@ class Scope:
         for vm_id, tasks in self.machine_tasks.items():
             earlier_deletions = [
                 task.end_time
-                for task in self.history.for_id(str(vm_id))
+                for task in self.history.list_tasks(str(vm_id))
                 if task.operation is Operation.DESTROY and task.succeeded and task not in tasks
             ]
             was_created = tasks and tasks[0].operation is Operation.CREATE
             times[vm_id] = tasks[0].start_time if was_created else max(earlier_deletions, default=0)
         return times
 
-    def tasks_since(self, time: float) -> list[Task]:
+    def list_relevant_tasks_since(self, time: float) -> list[Task]:
         """Return the tasks that were active after `time` and may concern the selected machines."""
         if self.vm_ids is None:
-            return self.history.active_since(time)
+            return self.history.list_tasks_active_since(time)
         tasks = [task for tasks in self.machine_tasks.values() for task in tasks]
         start_times = sorted(task.start_time for task in tasks)
         for node, node_tasks in self.history.node_level_tasks.items():
             types = ("vzdump", *BULK_TYPES) if node in self.nodes else CLUSTER_BULK_TYPES
             candidates = [task for task in node_tasks if task.type in types]
-            tasks += (task for task in candidates if self._may_concern_selection(task, start_times))
+            tasks += (
+                task for task in candidates if self._may_affect_selected_machines(task, start_times)
+            )
         return [task for task in tasks if task.is_running or task.end_time >= time]
 
-    def _may_concern_selection(self, task: Task, start_times: list[int]) -> bool:
+    def _may_affect_selected_machines(self, task: Task, start_times: list[int]) -> bool:
         """Whether a backup job or bulk action may have affected the selected machines.
 
         `start_times` are the sorted start times of the selected machines' tasks.
         """
         if (
-            task.end_time >= self.routine_events_start
+            task.end_time >= self.routine_event_cutoff
             or not task.succeeded
             or task.user != ROOT_USER
         ):

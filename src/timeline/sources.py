@@ -11,17 +11,17 @@ from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
 from ..transport.endpoints import NODE_STATUS
-from .entry import Entry, Kind
-from .scope import Scope
+from .entry import Entry, InferredEvent
+from .scope import TimelineScope
 
 UPTIME_TOLERANCE = 2 * MINUTE  # between a task and the start that a machine's uptime shows
-KIND_BY_STOP_CAUSE = {
-    StopCause.NO_STOP_TASK: Kind.STOP_WITHOUT_TASK,
-    StopCause.WITH_NODE: Kind.STOP_WITH_NODE,
+EVENT_TYPE_BY_STOP_CAUSE = {
+    StopCause.NO_STOP_TASK: InferredEvent.STOP_WITHOUT_TASK,
+    StopCause.WITH_NODE: InferredEvent.STOP_WITH_NODE,
 }
 
 
-def build_task_entries(scope: Scope, tasks: Iterable[Task]) -> list[Entry]:
+def build_task_entries(scope: TimelineScope, tasks: Iterable[Task]) -> list[Entry]:
     """Return an entry for each task, except for tasks that changed nothing."""
     managed = {machine.vm_id for machine in scope.machines.values() if machine.managed}
     now = int(scope.reader.now)
@@ -50,7 +50,7 @@ def _is_task_without_effect(task: Task) -> bool:
     return task.status is not None and task.status.endswith("already running")
 
 
-def fetch_node_entries(scope: Scope) -> list[Entry]:
+def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
     """Return timeline entries for node boots, and for shutdowns of nodes that are still down."""
     reader, history = scope.reader, scope.history
     now = int(reader.now)
@@ -59,17 +59,19 @@ def fetch_node_entries(scope: Scope) -> list[Entry]:
     for boot in fetch_boots(reader, history, scope.nodes, scope.start):
         time = boot.shutdown.start_time if boot.shutdown else int(boot.time)
         end_time = _get_end_time(boot.startup, now) if boot.startup else int(boot.time)
-        entries.append(Entry(Kind.NODE_BOOT, time, end_time, boot.node, boot=boot))
+        entries.append(Entry(InferredEvent.NODE_BOOT, time, end_time, boot.node, boot=boot))
     for node in scope.nodes:
         if node in reader.offline or probe_unreachable(reader, node):
             shutdown = find_node_shutdown_task(history.node_level_tasks.get(node, ()))
             if shutdown:
                 end_time = _get_end_time(shutdown, now)
-                entries.append(Entry(Kind.NODE_SHUTDOWN, shutdown.start_time, end_time, node))
+                entries.append(
+                    Entry(InferredEvent.NODE_SHUTDOWN, shutdown.start_time, end_time, node)
+                )
     return entries
 
 
-def fetch_stops_without_task(scope: Scope) -> Iterator[Entry]:
+def fetch_stops_without_task(scope: TimelineScope) -> Iterator[Entry]:
     """Yield a timeline entry for each machine that stopped without a stop task."""
     reader, history = scope.reader, scope.history
     stopped = [
@@ -83,13 +85,15 @@ def fetch_stops_without_task(scope: Scope) -> Iterator[Entry]:
     stops = fetch_stops(reader, runs, _choose_rrd_timeframes(scope))
     for run in runs:
         stop = stops[run.machine.vm_id]
-        if stop.time and stop.cause in KIND_BY_STOP_CAUSE:
+        if stop.time and stop.cause in EVENT_TYPE_BY_STOP_CAUSE:
             is_backup = stop.task and stop.task.operation is Operation.BACKUP
-            kind = Kind.STOP_BY_BACKUP if is_backup else KIND_BY_STOP_CAUSE[stop.cause]
-            yield Entry(kind, stop.time, stop.time, run.node, run.machine.vm_id)
+            event_type = (
+                InferredEvent.STOP_BY_BACKUP if is_backup else EVENT_TYPE_BY_STOP_CAUSE[stop.cause]
+            )
+            yield Entry(event_type, stop.time, stop.time, run.node, run.machine.vm_id)
 
 
-def _choose_rrd_timeframes(scope: Scope) -> tuple[str, ...]:
+def _choose_rrd_timeframes(scope: TimelineScope) -> tuple[str, ...]:
     """Choose the RRD timeframes to search for the time at which a machine stopped."""
     # The reports request the same timeframes, so no additional request is needed.
     if scope.vm_ids is not None:
@@ -97,7 +101,7 @@ def _choose_rrd_timeframes(scope: Scope) -> tuple[str, ...]:
     return ("day",) if scope.start >= scope.reader.now - DAY else RRD_TIMEFRAMES[1:]
 
 
-def find_restarts_without_task(scope: Scope) -> Iterator[Entry]:
+def find_restarts_without_task(scope: TimelineScope) -> Iterator[Entry]:
     """Yield a timeline entry for each machine whose uptime shows a restart that has no task."""
     reporting = scope.reader.reporting
     for machine in scope.selected_machines:
@@ -105,22 +109,24 @@ def find_restarts_without_task(scope: Scope) -> Iterator[Entry]:
         if machine.runs and is_current and machine.uptime:
             time = int(scope.reader.now - machine.uptime)
             if time >= scope.start and _is_restart_without_task(scope, machine, time):
-                yield Entry(Kind.RESTART_WITHOUT_TASK, time, time, machine.node, machine.vm_id)
+                yield Entry(
+                    InferredEvent.RESTART_WITHOUT_TASK, time, time, machine.node, machine.vm_id
+                )
 
 
-def _is_restart_without_task(scope: Scope, machine: Machine, time: int) -> bool:
+def _is_restart_without_task(scope: TimelineScope, machine: Machine, time: int) -> bool:
     """Whether a machine restarted at `time` without a Proxmox task.
 
     The machine's last start task must be clearly older, and no other task may have run at `time`.
     """
     if machine.node not in scope.history.indexes:
         return False
-    tasks = scope.history.for_machine(machine)
+    tasks = scope.history.list_machine_tasks(machine)
     starts = [task.start_time for task in tasks if task.type in START_TYPES and task.succeeded]
     if not starts or max(starts) > time - UPTIME_TOLERANCE:
         return False
     # A backup in stop mode restarts a machine without a task of its own.
-    node_tasks = scope.history.node_tasks_since(machine.node, time - UPTIME_TOLERANCE)
+    node_tasks = scope.history.list_node_tasks_since(machine.node, time - UPTIME_TOLERANCE)
     backups = [task for task in node_tasks if task.operation is Operation.BACKUP]
     return not any(
         task.start_time - UPTIME_TOLERANCE < time < (task.end_time or time) + UPTIME_TOLERANCE

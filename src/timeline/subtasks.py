@@ -14,21 +14,21 @@ from typing import NamedTuple
 
 from ..tasks.task import ROOT_USER
 from ..text.times import MINUTE
-from .entry import Entry, Kind
+from .entry import Entry, InferredEvent
 
-STARTS = ("qmstart", "vzstart")
-SHUTDOWNS = ("qmshutdown", "vzshutdown")
-STOPS = (*SHUTDOWNS, "qmstop", "vzstop")
-MIGRATIONS = ("qmigrate", "vzmigrate")
-CREATIONS = ("qmcreate", "vzcreate", "qmrestore", "vzrestore", "qmrollback", "vzrollback")
-HA_REQUESTS = ("hastart", "hastop", "hashutdown", "hamigrate")
+START_TASK_TYPES = ("qmstart", "vzstart")
+SHUTDOWN_TASK_TYPES = ("qmshutdown", "vzshutdown")
+STOP_TASK_TYPES = (*SHUTDOWN_TASK_TYPES, "qmstop", "vzstop")
+MIGRATION_TASK_TYPES = ("qmigrate", "vzmigrate")
+CREATION_TASK_TYPES = ("qmcreate", "vzcreate", "qmrestore", "vzrestore", "qmrollback", "vzrollback")
+HA_REQUEST_TYPES = ("hastart", "hastop", "hashutdown", "hamigrate")
 CLUSTER_BULK_TYPES = ("bulk-start", "bulk-shutdown", "bulk-suspend", "bulk-migrate")
 BULK_TYPES = ("startall", "stopall", "suspendall", "migrateall", *CLUSTER_BULK_TYPES)
-HA_DELAY = 10 * MINUTE  # HA usually reacts within 20 s, but runs only four actions at a time
+MAX_HA_DELAY = 10 * MINUTE  # HA usually reacts within 20 s, but runs only four actions at a time
 STOPALL_INTERRUPTED_STATUS = "broken pipe"  # how stopall often ends when its node shuts down
 
 
-class Match(Flag):
+class SubtaskCondition(Flag):
     """The conditions that a task must meet to count as a subtask of a given parent action."""
 
     SAME_MACHINE = auto()
@@ -50,56 +50,109 @@ class SubtaskRule(NamedTuple):
         delegates: Whether the parent is a request to HA that the subtask carries out.
     """
 
-    parent_types: tuple[str | Kind, ...]
+    parent_types: tuple[str | InferredEvent, ...]
     subtask_types: tuple[str, ...]
-    conditions: Match
+    conditions: SubtaskCondition
     after: int = 0
     before: int = 0
     single: bool = False
     delegates: bool = False
 
 
-FOLLOW_UP = Match.SAME_MACHINE | Match.BY_ROOT  # Proxmox runs the next step as root@pam
-ON_TARGET_NODE = FOLLOW_UP | Match.OTHER_NODE
-BY_ROOT_ON_NODE = Match.SAME_NODE | Match.BY_ROOT
-ON_NODE_BY_SAME_USER = Match.SAME_NODE | Match.SAME_USER
+# Proxmox runs the next step as root@pam
+BY_ROOT_ON_MACHINE = SubtaskCondition.SAME_MACHINE | SubtaskCondition.BY_ROOT
+BY_ROOT_ON_TARGET_NODE = BY_ROOT_ON_MACHINE | SubtaskCondition.OTHER_NODE
+BY_ROOT_ON_NODE = SubtaskCondition.SAME_NODE | SubtaskCondition.BY_ROOT
+ON_NODE_BY_SAME_USER = SubtaskCondition.SAME_NODE | SubtaskCondition.SAME_USER
 
 # The order matters: a migration must get its own subtasks before it joins a bulk migration.
 SUBTASK_RULES = (
     # A migration starts the machine on the target, and cleans up there if it fails.
-    SubtaskRule(MIGRATIONS, (*STARTS, "qmresume", "qmstop", "imgdel"), ON_TARGET_NODE),
+    SubtaskRule(
+        MIGRATION_TASK_TYPES,
+        (*START_TASK_TYPES, "qmresume", "qmstop", "imgdel"),
+        BY_ROOT_ON_TARGET_NODE,
+    ),
     # HA moves a container by shutting it down, migrating it and starting it.
-    SubtaskRule(("vzmigrate",), SHUTDOWNS, FOLLOW_UP | Match.MANAGED, before=MINUTE, single=True),
-    SubtaskRule(("vzmigrate",), STARTS, ON_TARGET_NODE | Match.MANAGED, after=30, single=True),
+    SubtaskRule(
+        ("vzmigrate",),
+        SHUTDOWN_TASK_TYPES,
+        BY_ROOT_ON_MACHINE | SubtaskCondition.MANAGED,
+        before=MINUTE,
+        single=True,
+    ),
+    SubtaskRule(
+        ("vzmigrate",),
+        START_TASK_TYPES,
+        BY_ROOT_ON_TARGET_NODE | SubtaskCondition.MANAGED,
+        after=30,
+        single=True,
+    ),
     # A request to HA ends at once. HA then carries it out as root.
-    SubtaskRule(("hastart",), STARTS, FOLLOW_UP, after=HA_DELAY, single=True, delegates=True),
-    SubtaskRule(("hastop",), STOPS, FOLLOW_UP, after=HA_DELAY, single=True, delegates=True),
-    SubtaskRule(("hamigrate",), MIGRATIONS, FOLLOW_UP, after=HA_DELAY, single=True, delegates=True),
+    SubtaskRule(
+        ("hastart",),
+        START_TASK_TYPES,
+        BY_ROOT_ON_MACHINE,
+        after=MAX_HA_DELAY,
+        single=True,
+        delegates=True,
+    ),
+    SubtaskRule(
+        ("hastop",),
+        STOP_TASK_TYPES,
+        BY_ROOT_ON_MACHINE,
+        after=MAX_HA_DELAY,
+        single=True,
+        delegates=True,
+    ),
+    SubtaskRule(
+        ("hamigrate",),
+        MIGRATION_TASK_TYPES,
+        BY_ROOT_ON_MACHINE,
+        after=MAX_HA_DELAY,
+        single=True,
+        delegates=True,
+    ),
     # The reboot task of a VM only shuts it down. Proxmox starts it again in another task.
-    SubtaskRule(("qmreboot",), ("qmstart", "hastart"), FOLLOW_UP, after=15, single=True),
+    SubtaskRule(("qmreboot",), ("qmstart", "hastart"), BY_ROOT_ON_MACHINE, after=15, single=True),
     # These actions have an option to start the machine afterwards.
-    SubtaskRule(CREATIONS, STARTS, Match.SAME_MACHINE | Match.SAME_USER, after=2, single=True),
+    SubtaskRule(
+        CREATION_TASK_TYPES,
+        START_TASK_TYPES,
+        SubtaskCondition.SAME_MACHINE | SubtaskCondition.SAME_USER,
+        after=2,
+        single=True,
+    ),
     # A backup in stop or suspend mode. Its log confirms these subtasks later.
     SubtaskRule(("vzdump",), ("qmshutdown", "qmstart", "qmpause", "qmresume"), BY_ROOT_ON_NODE),
     # A node stops and starts its machines itself, except for those that HA manages.
-    SubtaskRule((Kind.NODE_BOOT,), ("stopall", "startall", *STOPS, *STARTS), BY_ROOT_ON_NODE),
     SubtaskRule(
-        (Kind.NODE_BOOT,),
-        STARTS,
-        BY_ROOT_ON_NODE | Match.MANAGED | Match.FIRST_OF_TYPE,
+        (InferredEvent.NODE_BOOT,),
+        ("stopall", "startall", *STOP_TASK_TYPES, *START_TASK_TYPES),
+        BY_ROOT_ON_NODE,
+    ),
+    SubtaskRule(
+        (InferredEvent.NODE_BOOT,),
+        START_TASK_TYPES,
+        BY_ROOT_ON_NODE | SubtaskCondition.MANAGED | SubtaskCondition.FIRST_OF_TYPE,
         after=MINUTE,
     ),
-    SubtaskRule((Kind.NODE_SHUTDOWN,), ("stopall", *STOPS), BY_ROOT_ON_NODE, after=HA_DELAY),
+    SubtaskRule(
+        (InferredEvent.NODE_SHUTDOWN,),
+        ("stopall", *STOP_TASK_TYPES),
+        BY_ROOT_ON_NODE,
+        after=MAX_HA_DELAY,
+    ),
     # Bulk actions on one node, and on the whole cluster. A request to HA becomes a subtask only
     # once HA carries it out.
-    SubtaskRule(("startall",), STARTS, ON_NODE_BY_SAME_USER),
-    SubtaskRule(("stopall",), SHUTDOWNS, ON_NODE_BY_SAME_USER),
+    SubtaskRule(("startall",), START_TASK_TYPES, ON_NODE_BY_SAME_USER),
+    SubtaskRule(("stopall",), SHUTDOWN_TASK_TYPES, ON_NODE_BY_SAME_USER),
     SubtaskRule(("suspendall",), ("qmsuspend",), ON_NODE_BY_SAME_USER),
-    SubtaskRule(("migrateall",), MIGRATIONS, ON_NODE_BY_SAME_USER),
-    SubtaskRule(("bulk-start",), (*STARTS, "qmresume"), Match.SAME_USER),
-    SubtaskRule(("bulk-shutdown",), SHUTDOWNS, Match.SAME_USER),
-    SubtaskRule(("bulk-suspend",), ("qmsuspend", "qmpause"), Match.SAME_USER),
-    SubtaskRule(("bulk-migrate",), MIGRATIONS, Match.SAME_USER),
+    SubtaskRule(("migrateall",), MIGRATION_TASK_TYPES, ON_NODE_BY_SAME_USER),
+    SubtaskRule(("bulk-start",), (*START_TASK_TYPES, "qmresume"), SubtaskCondition.SAME_USER),
+    SubtaskRule(("bulk-shutdown",), SHUTDOWN_TASK_TYPES, SubtaskCondition.SAME_USER),
+    SubtaskRule(("bulk-suspend",), ("qmsuspend", "qmpause"), SubtaskCondition.SAME_USER),
+    SubtaskRule(("bulk-migrate",), MIGRATION_TASK_TYPES, SubtaskCondition.SAME_USER),
 )
 get_start_time = attrgetter("time")
 
@@ -109,7 +162,7 @@ def attach_subtasks(entries: list[Entry]) -> list[Entry]:
 
     A failed subtask is returned as well, because the timeline reports it on a separate line.
     """
-    by_type: dict[str | Kind, list[Entry]] = defaultdict(list)
+    by_type: dict[str | InferredEvent, list[Entry]] = defaultdict(list)
     for entry in entries:
         by_type[entry.type].append(entry)
     for rule in SUBTASK_RULES:
@@ -133,7 +186,7 @@ def attach_subtasks(entries: list[Entry]) -> list[Entry]:
 
 
 def _list_entries_without_parent(
-    by_type: dict[str | Kind, list[Entry]], types: Iterable[str | Kind]
+    by_type: dict[str | InferredEvent, list[Entry]], types: Iterable[str | InferredEvent]
 ) -> list[Entry]:
     """Return the entries of the given types that are not yet attached to a parent, oldest first."""
     entries = [e for type_ in types for e in by_type[type_] if e.type == type_ and not e.parent]
@@ -143,7 +196,7 @@ def _list_entries_without_parent(
 def _attach_matching_subtasks(
     rule: SubtaskRule, parents: list[Entry], subtasks: list[Entry]
 ) -> None:
-    shared_field = attrgetter(_choose_index_field(rule.conditions))
+    shared_field = attrgetter(_choose_subtask_lookup_field(rule.conditions))
     index: dict[object, list[Entry]] = defaultdict(list)
     for subtask in subtasks:
         index[shared_field(subtask)].append(subtask)
@@ -160,26 +213,26 @@ def _attach_matching_subtasks(
                     break
 
 
-def _choose_index_field(conditions: Match) -> str:
+def _choose_subtask_lookup_field(conditions: SubtaskCondition) -> str:
     """Return the name of an Entry field that a subtask must share with its parent action."""
-    if Match.SAME_MACHINE in conditions:
+    if SubtaskCondition.SAME_MACHINE in conditions:
         return "vm_id"
-    return "node" if Match.SAME_NODE in conditions else "user"
+    return "node" if SubtaskCondition.SAME_NODE in conditions else "user"
 
 
-def _meets_conditions(conditions: Match, parent: Entry, subtask: Entry) -> bool:
+def _meets_conditions(conditions: SubtaskCondition, parent: Entry, subtask: Entry) -> bool:
     """Whether a candidate subtask meets a rule's conditions for the given parent.
 
     SAME_MACHINE and SAME_NODE are not tested here: the caller looks up candidates by those fields.
     """
     return (
         parent.vm_id in (None, subtask.vm_id)
-        and (Match.OTHER_NODE not in conditions or subtask.node != parent.node)
-        and (Match.SAME_USER not in conditions or subtask.user == parent.user)
-        and (Match.BY_ROOT not in conditions or subtask.user == ROOT_USER)
-        and (Match.MANAGED not in conditions or subtask.is_managed)
+        and (SubtaskCondition.OTHER_NODE not in conditions or subtask.node != parent.node)
+        and (SubtaskCondition.SAME_USER not in conditions or subtask.user == parent.user)
+        and (SubtaskCondition.BY_ROOT not in conditions or subtask.user == ROOT_USER)
+        and (SubtaskCondition.MANAGED not in conditions or subtask.is_managed)
         and (
-            Match.FIRST_OF_TYPE not in conditions
+            SubtaskCondition.FIRST_OF_TYPE not in conditions
             or not any(_has_same_type_and_machine(subtask, other) for other in parent.subtasks)
         )
     )

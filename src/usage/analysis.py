@@ -15,7 +15,7 @@ from ..transport.reader import ClusterReader
 from .peaks import Peak, rank_peaks
 from .placement import Placement, list_placements
 from .records import MachineRecord, fetch_exact_peaks, fetch_machine_records, fetch_node_records
-from .samples import Summary
+from .samples import UsageSummary
 
 MAX_EXPLAINED_PEAKS = 3
 MAX_EXTRA_MACHINES = 60  # for machines that are only needed to explain peaks
@@ -36,7 +36,7 @@ class PeakContext(NamedTuple):
     """
 
     peak: Peak
-    loads: list[tuple[Machine, Summary]]
+    loads: list[tuple[Machine, UsageSummary]]
     unchecked: list[Machine]
     unlocated: list[Machine]
     tasks: list[Task]
@@ -44,14 +44,14 @@ class PeakContext(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Analysis:
+class UsageAnalysis:
     """The resource usage of nodes and machines during one period.
 
     A node or machine is omitted if its RRD data could not be fetched.
     """
 
-    nodes: dict[str, Summary]
-    machines: dict[int, Summary]
+    nodes: dict[str, UsageSummary]
+    machines: dict[int, UsageSummary]
     explained_peaks: list[PeakContext]
     other_peaks: list[Peak]
 
@@ -64,7 +64,7 @@ class Analysis:
 
 def fetch_cluster_analysis(
     reader: ClusterReader, period: Span, history: TaskHistory, all_machines: list[Machine]
-) -> Analysis:
+) -> UsageAnalysis:
     """Return every node's resource usage and load peaks during a period."""
     records = fetch_node_records(reader, period, reader.nodes)
     peaks = rank_peaks(record.peaks for record in records.values())
@@ -72,7 +72,7 @@ def fetch_cluster_analysis(
     by_path = {f"nodes/{node}": record.summary for node, record in records.items()}
     exact = fetch_exact_peaks(reader, period, by_path)
     nodes = {node: exact[f"nodes/{node}"] for node in records}
-    return Analysis(nodes, {}, contexts, peaks[MAX_EXPLAINED_PEAKS:])
+    return UsageAnalysis(nodes, {}, contexts, peaks[MAX_EXPLAINED_PEAKS:])
 
 
 def fetch_machine_analysis(
@@ -81,7 +81,7 @@ def fetch_machine_analysis(
     history: TaskHistory,
     all_machines: list[Machine],
     selected: list[Machine],
-) -> Analysis:
+) -> UsageAnalysis:
     """Return the selected machines' usage, and the load peaks of the nodes that hosted them."""
     nodes = {machine.node for machine in selected}
     for placements in _list_placements_by_machine(reader, history, selected).values():
@@ -93,7 +93,7 @@ def fetch_machine_analysis(
     exact = fetch_exact_peaks(reader, period, {m.path: records[m.vm_id].summary for m in measured})
     machines = {machine.vm_id: exact[machine.path] for machine in measured}
     node_summaries = {node: record.summary for node, record in node_records.items()}
-    return Analysis(node_summaries, machines, contexts, peaks[MAX_EXPLAINED_PEAKS:])
+    return UsageAnalysis(node_summaries, machines, contexts, peaks[MAX_EXPLAINED_PEAKS:])
 
 
 def _fetch_peak_contexts(
@@ -119,7 +119,7 @@ def _fetch_peak_contexts(
         [m for m in machines if _may_have_been_on_node(m, placements[m.vm_id], peak)]
         for peak in peaks
     ]
-    extra = _choose_extra_machines(machines_on_node, unlocated, selected)
+    extra = _choose_machines_to_explain_peaks(machines_on_node, unlocated, selected)
     records = fetch_machine_records(reader, period, selected, extra, peaks, placements)
     contexts = []
     for index, peak in enumerate(peaks):
@@ -164,14 +164,14 @@ def _may_have_been_on_node(machine: Machine, placements: list[Placement], peak: 
     )
 
 
-def _was_stopped_throughout(summary: Summary | None, peak: Peak) -> bool:
+def _was_stopped_throughout(summary: UsageSummary | None, peak: Peak) -> bool:
     """Whether a machine's RRD data shows that the machine was stopped for the whole peak."""
     if summary is None:
         return False
     return summary.measured_seconds >= peak.span.duration and not summary.running_seconds
 
 
-def _choose_extra_machines(
+def _choose_machines_to_explain_peaks(
     machines_on_node: list[list[Machine]], unlocated: list[list[Machine]], selected: list[Machine]
 ) -> list[Machine]:
     """Choose the additional machines whose RRD data is needed to explain the load peaks."""
@@ -201,7 +201,11 @@ def _list_tasks_during_peak(
         ]
         return task.operation is Operation.MIGRATE and (peak.node, task.end_time) in arrivals
 
-    tasks = [task for task in history.active_since(peak.span.start) if overlap_seconds(task)]
+    tasks = [
+        task for task in history.list_tasks_active_since(peak.span.start) if overlap_seconds(task)
+    ]
     tasks = [task for task in tasks if task.node == peak.node or is_incoming_migration(task)]
-    tasks = [task for task in tasks if task in history.for_id(task.id)]  # omit migration subtasks
+    tasks = [
+        task for task in tasks if task in history.list_tasks(task.id)
+    ]  # omit migration subtasks
     return sorted(tasks, key=lambda task: (-overlap_seconds(task), task.upid))

@@ -6,7 +6,7 @@ from ..models import Usage
 from ..text.formatting import format_bytes, format_percent, format_rate, join_present
 from ..text.period import Span
 from ..text.times import TimeFormatter
-from .samples import Metric, Summary
+from .samples import Metric, UsageSummary
 
 # The metrics of Usage. Their values are the prefixes of its fields.
 METRIC_LABELS = {
@@ -20,7 +20,9 @@ FRACTION_METRICS = (Metric.CPU, Metric.IO_WAIT, Metric.MEMORY_RATIO)
 MIN_FULL_COVERAGE = 0.95  # the newest RRD row is up to one step old, so some data is always missing
 
 
-def build_usage(summary: Summary, period: Span, times: TimeFormatter, is_machine: bool) -> Usage:
+def build_usage(
+    summary: UsageSummary, period: Span, times: TimeFormatter, is_machine: bool
+) -> Usage:
     """Convert an RRD summary into the public Usage model. Metrics without data are None."""
     fields: dict[str, Any] = {}
     for metric in METRIC_LABELS.keys() & summary.statistics.keys():

@@ -7,7 +7,7 @@ from ..models import Machine
 from ..tasks.task import Task
 from ..text.formatting import MAX_NAMES, format_duration, join_present, join_truncated, pluralize
 from ..text.times import TimeFormatter
-from .analysis import Analysis, PeakContext
+from .analysis import PeakContext, UsageAnalysis
 from .figures import format_value
 from .peaks import MIN_PEAK_DURATION, PEAK_THRESHOLDS
 from .samples import Metric
@@ -21,12 +21,14 @@ MACHINE_METRIC_BY_NODE_METRIC = {
     Metric.IO_WAIT: Metric.DISK,
     Metric.MEMORY_RATIO: Metric.MEMORY,
 }
-MIN_NOTABLE_LOADS = {Metric.CORES: 0.25, Metric.DISK: 1 << 20, Metric.MEMORY: 1 << 30}
+MIN_REPORTED_LOAD_BY_METRIC = {Metric.CORES: 0.25, Metric.DISK: 1 << 20, Metric.MEMORY: 1 << 30}
 MIN_SHARE_OF_BUSIEST = 0.1
 LOAD_SUFFIXES = {Metric.CORES: "", Metric.DISK: " of disk IO", Metric.MEMORY: " of memory"}
 
 
-def describe_peaks(analysis: Analysis, machines: list[Machine], times: TimeFormatter) -> list[str]:
+def describe_peaks(
+    analysis: UsageAnalysis, machines: list[Machine], times: TimeFormatter
+) -> list[str]:
     """Describe each of the most important load peaks in one line, and count the remaining peaks."""
     if not analysis.explained_peaks:
         return _describe_no_peaks(analysis)
@@ -40,7 +42,7 @@ def describe_peaks(analysis: Analysis, machines: list[Machine], times: TimeForma
     return lines
 
 
-def _describe_no_peaks(analysis: Analysis) -> list[str]:
+def _describe_no_peaks(analysis: UsageAnalysis) -> list[str]:
     nodes = [node for node, summary in analysis.nodes.items() if summary.statistics]
     if not nodes:
         return []
@@ -65,7 +67,7 @@ def _describe_peak(
     unchecked = pluralize(len(context.unchecked), "machine")
     return join_present(
         f"{peak.node}: {levels} from {times.format_span(*peak.span)} ({duration}).",
-        _describe_busiest_machines(context),
+        _describe_busiest_during_peak(context),
         _describe_tasks(context, machines),
         context.unchecked and f"Not checked: the load of {unchecked} on {peak.node}.",
         _describe_machines_with_unknown_node(context),
@@ -73,7 +75,7 @@ def _describe_peak(
     )
 
 
-def _describe_busiest_machines(context: PeakContext) -> str:
+def _describe_busiest_during_peak(context: PeakContext) -> str:
     """Name the machines that used the most of each resource that was high during a node's peak."""
     loads_by_name: dict[str, list[str]] = {}
     for node_metric in context.peak.levels:
@@ -85,7 +87,9 @@ def _describe_busiest_machines(context: PeakContext) -> str:
         ]
         loads.sort(key=lambda load: -load[0])
         for level, machine, summary in loads[:MAX_BUSIEST_MACHINES]:
-            if level >= max(MIN_NOTABLE_LOADS[metric], MIN_SHARE_OF_BUSIEST * loads[0][0]):
+            if level >= max(
+                MIN_REPORTED_LOAD_BY_METRIC[metric], MIN_SHARE_OF_BUSIEST * loads[0][0]
+            ):
                 is_partial = summary.measured_seconds < context.peak.span.duration
                 name = f"{machine.short}{' for part of that time' if is_partial else ''}"
                 text = format_value(metric, level) + LOAD_SUFFIXES[metric]

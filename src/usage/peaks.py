@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from ..text.period import Span
 from ..text.times import MINUTE
-from .samples import Metric, Samples, Summary, summarize
+from .samples import Metric, Samples, UsageSummary, summarize
 
 PEAK_THRESHOLDS = {Metric.CPU: 0.8, Metric.IO_WAIT: 0.15, Metric.MEMORY_RATIO: 0.9}
 COARSE_DATA_THRESHOLD_RATIO = 0.75
@@ -21,7 +21,7 @@ class Peak(NamedTuple):
     levels: dict[Metric, float]  # the average of each metric that was high in that span
 
     @property
-    def weight(self) -> float:
+    def importance(self) -> float:
         """A measure of importance that grows with the duration and the height of the peak."""
         heights = (level / PEAK_THRESHOLDS[metric] for metric, level in self.levels.items())
         return self.span.duration * sum(heights)
@@ -31,7 +31,7 @@ class Peak(NamedTuple):
         return self.levels.keys() == {Metric.MEMORY_RATIO}
 
 
-def detect_peaks(node: str, samples: Samples, summary: Summary) -> list[Peak]:
+def detect_peaks(node: str, samples: Samples, summary: UsageSummary) -> list[Peak]:
     """Return a node's load peaks, the most important first.
 
     If two peaks overlap in time, only the more important one is kept.
@@ -50,7 +50,7 @@ def detect_peaks(node: str, samples: Samples, summary: Summary) -> list[Peak]:
     return peaks
 
 
-def _choose_thresholds(summary: Summary) -> dict[Metric, float]:
+def _choose_thresholds(summary: UsageSummary) -> dict[Metric, float]:
     """Return, for each metric, the threshold above which a node's load counts as a peak.
 
     RRD rows longer than a minute average out short peaks, so such data gets lower thresholds.
@@ -84,7 +84,7 @@ def _measure_peak(
     node: str, samples: Samples, span: Span, thresholds: dict[Metric, float], trigger: Metric
 ) -> Peak:
     """Build a Peak for a span in which the `trigger` metric exceeded its threshold."""
-    statistics = summarize(samples.within(span)).statistics
+    statistics = summarize(samples.select_span(span)).statistics
     levels = {
         metric: statistics[metric].average
         for metric, threshold in thresholds.items()
@@ -98,13 +98,13 @@ def _get_importance_sort_key(peak: Peak) -> tuple[bool, float]:
 
     Peaks in memory usage alone come last, because memory usage often stays high for days.
     """
-    return peak.is_memory_only, -peak.weight
+    return peak.is_memory_only, -peak.importance
 
 
 def rank_peaks(peaks_by_node: Iterable[list[Peak]]) -> list[Peak]:
     """Sort the peaks of several nodes by importance, taking one peak from each node in turn."""
     ranked = [
-        ((peak.is_memory_only, position, -peak.weight, peak.node), peak)
+        ((peak.is_memory_only, position, -peak.importance, peak.node), peak)
         for peaks in peaks_by_node
         for position, peak in enumerate(peaks)
     ]

@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ..models import Machine
-from ..tasks.history import IDENTITY_CHANGES, TaskHistory
+from ..tasks.history import ID_REASSIGNING_OPERATIONS, TaskHistory
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.period import Span
@@ -61,7 +61,7 @@ def _list_known_locations(machine: Machine, history: TaskHistory) -> list[_Known
     locations = []
     for task in tasks:
         migration = next((m for m in migrations if _ran_on_migration_target(task, m)), None)
-        is_start = task.operation in (Operation.START, *IDENTITY_CHANGES)
+        is_start = task.operation in (Operation.START, *ID_REASSIGNING_OPERATIONS)
         if not migration:
             locations.append(_KnownLocation(task.start_time, task.node, is_start))
         elif migration.succeeded:  # the guest runs on the source until the migration ends
@@ -77,7 +77,7 @@ def _list_guest_tasks(machine: Machine, history: TaskHistory) -> list[Task]:
     # A backup task can be started on a node that does not have the machine.
     return [
         task
-        for task in history.for_id_with_subtasks(str(machine.vm_id))
+        for task in history.list_tasks_with_subtasks(str(machine.vm_id))
         if task.type.startswith(GUEST_TASK_PREFIXES) and task.operation is not Operation.BACKUP
     ]
 
@@ -107,15 +107,15 @@ def _infer_first_placement_start(
         # The start may be a recovery by HA, or part of a migration whose own task has expired.
         if machine.managed and len(nodes) > 1:
             return first.time
-        return max(_get_history_start(history, node) for node in nodes)
+        return max(_get_history_start_time(history, node) for node in nodes)
     # An arrival would have left a start task, and would have reset the uptime.
-    since = _get_history_start(history, first.node)
+    since = _get_history_start_time(history, first.node)
     if machine.uptime and first.node == machine.node:
         return min(since, now - machine.uptime)
     return since
 
 
-def _get_history_start(history: TaskHistory, node: str) -> float:
+def _get_history_start_time(history: TaskHistory, node: str) -> float:
     """Return the time from which all tasks of a node are known."""
     index = history.indexes.get(node)
     return index.complete_since if index and not history.is_empty else math.inf

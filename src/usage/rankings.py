@@ -6,7 +6,7 @@ from ..models import Machine
 from ..text.formatting import format_percent, format_rate, pluralize
 from ..text.period import Span
 from .figures import format_statistic
-from .samples import Metric, Summary
+from .samples import Metric, UsageSummary
 
 MAX_RANKED_MACHINES = 3
 MAX_NAMED_MACHINES = 25  # a longer list has only their IDs
@@ -17,7 +17,7 @@ RANKED_METRIC_LABELS = {
     Metric.NETWORK: "network",
 }
 # A machine with a lower peak is not ranked, because its figures would be shown as 0.
-MIN_RANKED_PEAKS = {
+MIN_PEAK_FOR_RANKING = {
     Metric.CORES: 0.05,
     Metric.MEMORY: 1024**2,
     Metric.DISK: 1024,
@@ -31,7 +31,9 @@ MIN_IDLE_RUNNING_SHARE = 0.9  # allows for reboots
 MIN_IDLE_COVERAGE = 0.8  # with less data, a machine may have been busy unnoticed
 
 
-def describe_heaviest(machines: list[Machine], summaries: Mapping[int, Summary]) -> list[str]:
+def describe_busiest_machines(
+    machines: list[Machine], summaries: Mapping[int, UsageSummary]
+) -> list[str]:
     """Name the machines that used the most CPU, memory, disk IO and network in the period."""
     measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
     lines = []
@@ -51,12 +53,12 @@ def describe_heaviest(machines: list[Machine], summaries: Mapping[int, Summary])
     return lines
 
 
-def _has_enough_usage_to_rank(summary: Summary, metric: Metric) -> bool:
+def _has_enough_usage_to_rank(summary: UsageSummary, metric: Metric) -> bool:
     statistic = summary.statistics.get(metric)
-    return statistic is not None and statistic.peak >= MIN_RANKED_PEAKS[metric]
+    return statistic is not None and statistic.peak >= MIN_PEAK_FOR_RANKING[metric]
 
 
-def _format_ranked_machine(machine: Machine, summary: Summary, metric: Metric) -> str:
+def _format_ranked_machine(machine: Machine, summary: UsageSummary, metric: Metric) -> str:
     statistic = summary.statistics[metric]
     peak = statistic.peak if summary.has_exact_peaks else None
     text = f"{machine.short} {format_statistic(metric, statistic.average, peak)}"
@@ -66,8 +68,8 @@ def _format_ranked_machine(machine: Machine, summary: Summary, metric: Metric) -
     return text
 
 
-def describe_idle(
-    machines: list[Machine], summaries: Mapping[int, Summary], period: Span
+def describe_idle_machines(
+    machines: list[Machine], summaries: Mapping[int, UsageSummary], period: Span
 ) -> list[str]:
     """Name the machines that were idle or stopped for the whole period."""
     measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
@@ -91,12 +93,12 @@ def describe_idle(
     return lines
 
 
-def _can_judge_idleness(summary: Summary, period: Span) -> bool:
+def _can_judge_idleness(summary: UsageSummary, period: Span) -> bool:
     has_peaks = summary.has_exact_peaks or not summary.running_seconds
     return has_peaks and summary.measured_seconds >= MIN_IDLE_COVERAGE * period.duration
 
 
-def _is_idle(summary: Summary) -> bool:
+def _is_idle(summary: UsageSummary) -> bool:
     limits = {
         Metric.CPU: MAX_IDLE_CPU_AVERAGE,
         Metric.CORES: MAX_IDLE_CORES,

@@ -14,7 +14,7 @@ from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
 from .peaks import Peak, detect_peaks
 from .placement import Placement
-from .samples import Summary, parse_samples, summarize
+from .samples import UsageSummary, parse_samples, summarize
 from .timeframes import fetch_timeframe
 
 T = TypeVar("T")
@@ -23,15 +23,15 @@ T = TypeVar("T")
 class NodeRecord(NamedTuple):
     """A node's resource usage and load peaks in a period, from its RRD data."""
 
-    summary: Summary
+    summary: UsageSummary
     peaks: list[Peak]
 
 
 class MachineRecord(NamedTuple):
     """A machine's resource usage in a whole period, and during each load peak of a node."""
 
-    summary: Summary
-    during_peaks: list[Summary]  # per peak, limited to the time on the peak's node
+    summary: UsageSummary
+    during_peaks: list[UsageSummary]  # per peak, limited to the time on the peak's node
 
 
 def fetch_node_records(
@@ -73,8 +73,8 @@ def fetch_machine_records(
 
 
 def fetch_exact_peaks(
-    reader: ClusterReader, period: Span, summaries: Mapping[str, Summary]
-) -> dict[str, Summary]:
+    reader: ClusterReader, period: Span, summaries: Mapping[str, UsageSummary]
+) -> dict[str, UsageSummary]:
     """Return a copy of `summaries` whose peak values have a resolution of one minute.
 
     `summaries` is keyed by the API path of a node or machine.
@@ -123,9 +123,9 @@ def _parse_machine_record(
     period: Span, peaks: list[Peak], placements: list[Placement], data: object
 ) -> MachineRecord:
     samples = parse_samples(data, period)
-    # A row that spans a migration mixes the load on two nodes, so `within` leaves it out.
+    # A row that spans a migration mixes the load on two nodes, so `select_span` leaves it out.
     during_peaks = [
-        summarize(samples.within(_clip_peak_to_placement(placements, peak))) for peak in peaks
+        summarize(samples.select_span(_clip_peak_to_placement(placements, peak))) for peak in peaks
     ]
     return MachineRecord(summarize(samples), during_peaks)
 
@@ -144,6 +144,6 @@ def _clip_peak_to_placement(placements: list[Placement], peak: Peak) -> Span:
     return max(overlaps, key=lambda span: span.duration, default=peak.span)
 
 
-def _parse_maxima(period: Span, data: object) -> Summary:
+def _parse_maxima(period: Span, data: object) -> UsageSummary:
     # The maxima of the two directions may be from different minutes, so their sum could overstate.
     return summarize(parse_samples(data, period, combine=max))

@@ -14,7 +14,7 @@ from ..text.times import MINUTE
 from ..transport.values import parse_number, parse_rows
 
 Column = list[float | None]
-CombineValues = Callable[[float, float], float]
+ValueCombiner = Callable[[float, float], float]
 
 
 class Metric(StrEnum):
@@ -41,7 +41,7 @@ class Samples(NamedTuple):
     values: dict[Metric, Column]  # all None in the rows in which a machine was stopped
     step: float  # the duration of the coarsest row, or 0 if there are no rows
 
-    def within(self, span: Span) -> "Samples":
+    def select_span(self, span: Span) -> "Samples":
         """Return the rows that lie completely within a span."""
         rows = slice(bisect_left(self.starts, span.start), bisect_right(self.ends, span.end))
         values = {metric: column[rows] for metric, column in self.values.items()}
@@ -56,7 +56,7 @@ class Statistic(NamedTuple):
     peak_time: float  # the start of the first row with that value
 
 
-class Summary(NamedTuple):
+class UsageSummary(NamedTuple):
     """The average and the peak of each metric, for one node or machine."""
 
     statistics: dict[Metric, Statistic]
@@ -70,7 +70,7 @@ class Summary(NamedTuple):
         statistic = self.statistics.get(metric)
         return statistic.average * self.running_seconds if statistic else 0
 
-    def with_maxima(self, maxima: "Summary") -> "Summary":
+    def with_maxima(self, maxima: "UsageSummary") -> "UsageSummary":
         """Return a copy of this summary that takes its peak values from `maxima`.
 
         `maxima` is the summary of the RRD data that was requested with cf=MAX.
@@ -83,7 +83,7 @@ class Summary(NamedTuple):
         return self._replace(statistics=statistics, has_exact_peaks=True)
 
 
-def parse_samples(data: object, period: Span, combine: CombineValues = add) -> Samples:
+def parse_samples(data: object, period: Span, combine: ValueCombiner = add) -> Samples:
     """Parse an RRD response into samples, keeping only the rows that have data within `period`.
 
     `combine` turns the disk read and write rates into one value. It does the same for the incoming
@@ -110,7 +110,7 @@ def parse_samples(data: object, period: Span, combine: CombineValues = add) -> S
     return Samples(starts, ends, _parse_columns(measured_rows, combine), step)
 
 
-def _parse_columns(rows: list[RrdRow], combine: CombineValues) -> dict[Metric, Column]:
+def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, Column]:
     def parse_column(name: str) -> Column:
         values = [row.get(name) for row in rows]
         return [v if v is None or isinstance(v, (float, int)) else parse_number(v) for v in values]
@@ -137,13 +137,13 @@ def _parse_columns(rows: list[RrdRow], combine: CombineValues) -> dict[Metric, C
     return columns
 
 
-def _combine_columns(combine: CombineValues, first: Column, second: Column) -> Column:
+def _combine_columns(combine: ValueCombiner, first: Column, second: Column) -> Column:
     """Combine two columns row by row. A row is None if either of its inputs is None."""
     pairs = zip(first, second, strict=True)
     return [None if a is None or b is None else combine(a, b) for a, b in pairs]
 
 
-def summarize(samples: Samples) -> Summary:
+def summarize(samples: Samples) -> UsageSummary:
     """Compute each metric's average and peak. Rows without a value do not count for the average."""
     durations = list(map(sub, samples.ends, samples.starts))
     statistics = {}
@@ -159,6 +159,6 @@ def summarize(samples: Samples) -> Summary:
         statistics[metric] = Statistic(average, peak, samples.starts[column.index(peak)])
         if metric is Metric.CPU:
             running_seconds = sum(weights)
-    return Summary(
+    return UsageSummary(
         statistics, sum(durations), running_seconds, samples.step, samples.step <= MINUTE
     )

@@ -93,8 +93,8 @@ def test_a_time_before_a_daylight_saving_change_is_shown_with_its_zone():
         parse_paris_time("2026-10-25 02:30"),
         parse_paris_time("2026-10-25 02:30", fold=1),
     )
-    assert times.when(first) == "at 02:30 CEST (8 h ago)"
-    assert times.when(second) == "at 02:30 (6 h ago)"
+    assert times.format_when(first) == "at 02:30 CEST (8 h ago)"
+    assert times.format_when(second) == "at 02:30 (6 h ago)"
     assert times.format_span(first, second) == "02:30 CEST to 02:30"
 
 
@@ -110,10 +110,10 @@ def test_a_time_before_a_daylight_saving_change_is_shown_with_its_zone():
 )
 def test_the_day_is_named_unless_it_is_today_in_local_time(age, expected):
     times = TimeFormatter(parse_paris_time("2026-12-25 00:30"), PARIS)
-    assert times.when(times.now - age) == expected
+    assert times.format_when(times.now - age) == expected
 
 
 def test_two_times_in_the_same_minute_are_shown_as_one_time():
     first = parse_paris_time("2026-12-25 01:01")
     times = TimeFormatter(first + 6.5 * HOUR + 20, PARIS)
-    assert times.when(first, first + 40) == "at 01:01 (6 h ago)"
+    assert times.format_when(first, first + 40) == "at 01:01 (6 h ago)"

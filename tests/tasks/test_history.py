@@ -32,7 +32,7 @@ def build_history(recent=(), creation_times=None, **lists):
 
 
 def list_task_types_of_vm(history):
-    return [task.type for task in history.for_machine(VM)]
+    return [task.type for task in history.list_machine_tasks(VM)]
 
 
 def test_a_machines_tasks_from_all_nodes_are_merged_in_order():
@@ -146,4 +146,4 @@ def test_backups_are_searched_on_every_node_that_hosted_the_machine():
     ]
     elsewhere = [build_task_row("vzdump", "", 40), build_task_row("vzdump", 101, 10)]
     history = build_history(pve1=[build_task_row("vzdump", "", 60)], pve2=moved, pve3=elsewhere)
-    assert [task.start_time for task in history.backups_of(VM)] == [60, 50, 20]
+    assert [task.start_time for task in history.list_backup_tasks(VM)] == [60, 50, 20]

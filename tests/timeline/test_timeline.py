@@ -212,7 +212,7 @@ def test_node_and_disk_tasks_are_described_in_sentences(fetch_timeline):
 
 def test_a_task_phrase_has_a_subject_placeholder_if_its_task_type_has_a_subject():
     for name, task_type in TASK_TYPES.items():
-        for phrase in filter(None, (task_type.phrase, task_type.detailed_phrase)):
+        for phrase in filter(None, (task_type.phrase, task_type.item_template)):
             action = phrase.format("SUBJECT", item="item", volume="volume", node="pve1")
             has_subject = bool(task_type.subject) or name in BULK_TYPES
             assert ("SUBJECT" in action) == has_subject, name
