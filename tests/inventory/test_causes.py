@@ -51,7 +51,7 @@ CONFLICTING_VM = {
 
 
 CT_201_MOUNTS = {"rootfs": "local:vm-201-disk-0,size=8G", "mp0": "/srv/gone,mp=/data"}
-ACTIVE_AGAIN_STORAGE = set_row(
+RECOVERED_STORAGE = set_row(
     "/nodes/pve1/storage", "storage", "nosuch", type="nfs", enabled=1, active=1
 )
 
@@ -60,14 +60,16 @@ def delay_storage_list(recorded: Row) -> None:
     recorded["before"]["/nodes/pve1/storage"]["seconds"] = 20
 
 
-def build_failed_boot_start_scenario(title: str, reason: str, *overrides: Override) -> Scenario:
+def build_failed_start_at_boot_scenario(title: str, reason: str, *overrides: Override) -> Scenario:
     """Return a list_infrastructure scenario after root@pam failed to start VM 102."""
     failed = next(entry for entry in START_TASKS if reason in entry["status"])
     start = add_task(failed | {"id": "102", "node": "pve1"}, [])
-    return infrastructure_scenario(title, set_time_to_minute_after(failed), start, *overrides)
+    return infrastructure_scenario(
+        title, set_clock_to_one_minute_after_task(failed), start, *overrides
+    )
 
 
-def set_time_to_minute_after(failed: Row) -> Override:
+def set_clock_to_one_minute_after_task(failed: Row) -> Override:
     """Set the current time to one minute after a failed task."""
     return lambda recorded: recorded.update(now=failed["endtime"] + 60)
 
@@ -90,7 +92,7 @@ def build_failed_start_scenario(
     return healthy_scenario(
         title or reason,
         "list_machines",
-        set_time_to_minute_after(failed),
+        set_clock_to_one_minute_after_task(failed),
         add_task(failed | {"id": vm_id, "node": "pve1"}, log[0] if log else []),
         set_response(f"/nodes/pve1/{machine}/config", config or VM_102_CONFIG),
         *overrides,
@@ -188,11 +190,11 @@ RECORDED_CONFIGS = {
 
 
 def use_recorded_config(
-    machine: str, recorded: str, node: str = "pve1", is_on: bool = True
+    machine: str, recorded: str, node: str = "pve1", is_running: bool = True
 ) -> Override:
     """Give `machine` the configuration that was recorded for the VMID in `recorded`."""
     data = RECORDED_CONFIGS.get((recorded, 1)) or RECORDED_CONFIGS[recorded, 0]
-    query = "?current=1" if is_on else ""
+    query = "?current=1" if is_running else ""
     return set_response(f"/nodes/{node}/{machine}/config{query}", data)
 
 
@@ -247,7 +249,7 @@ HA_GROUPS = [
 ]
 PG_DEGRADED = {"summary": {"message": "Degraded data redundancy: 65 pgs undersized"}}
 CEPH_DEGRADED = {"status": "HEALTH_WARN", "checks": {"PG_DEGRADED": PG_DEGRADED}}
-LAST_MAN_STANDING = {"State": "Connected", "Algorithm": "Last man standing"}
+LAST_MAN_STANDING_QDEVICE = {"State": "Connected", "Algorithm": "Last man standing"}
 HA_RESOURCES = [
     {"sid": "vm:400", "type": "vm", "state": "started", "group": "gpu"},
     {"sid": "ct:402", "type": "ct", "state": "started", "group": "any"},
@@ -255,12 +257,12 @@ HA_RESOURCES = [
 ]
 
 
-def build_full_memory_scenario(title: str, cache: int | None, *overrides: Override) -> Scenario:
+def build_full_memory_scenario(title: str, arc_gib: int | None, *overrides: Override) -> Scenario:
     """Return a scenario in which pve1 uses 22 of its 23.6 GiB of memory.
 
     `cache` is the size of the ZFS ARC in GiB, or None if Proxmox does not report the size.
     """
-    arc = {} if cache is None else {"arcsize": cache << 30}
+    arc = {} if arc_gib is None else {"arcsize": arc_gib << 30}
     return healthy_scenario(
         title,
         "list_machines",
@@ -315,13 +317,13 @@ SCENARIOS = {
             use_recorded_config("qemu/112", "705"),
             use_recorded_config("lxc/200", "714"),
             use_recorded_config("qemu/103", "706"),
-            use_recorded_config("qemu/101", "700", is_on=False),
-            use_recorded_config("qemu/102", "705", is_on=False),
-            use_recorded_config("qemu/104", "700", is_on=False),
+            use_recorded_config("qemu/101", "700", is_running=False),
+            use_recorded_config("qemu/102", "705", is_running=False),
+            use_recorded_config("qemu/104", "700", is_running=False),
             set_row("/nodes/pve1/qemu", "vmid", 104, lock="backup"),
-            use_recorded_config("qemu/106", "700", is_on=False),
+            use_recorded_config("qemu/106", "700", is_running=False),
             set_row("/nodes/pve1/qemu", "vmid", 106, lock="snapshot"),
-            use_recorded_config("qemu/107", "700", is_on=False),
+            use_recorded_config("qemu/107", "700", is_running=False),
             set_row("/nodes/pve1/qemu", "vmid", 107, lock="snapshot"),
             set_row("/cluster/tasks", "id", "107", **SNAPSHOT_TASK),
             set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
@@ -408,7 +410,7 @@ SCENARIOS = {
         build_node_reboot_scenario(
             "a QDevice keeps the last node quorate",
             "pve2",
-            set_response("/cluster/config/qdevice", LAST_MAN_STANDING),
+            set_response("/cluster/config/qdevice", LAST_MAN_STANDING_QDEVICE),
             set_row("/nodes", "node", "pve3", status="offline"),
         ),
     ],
@@ -507,13 +509,13 @@ SCENARIOS = {
         ),
         build_failed_start_scenario(
             "storage 'nosuch'",
-            ACTIVE_AGAIN_STORAGE,
+            RECOVERED_STORAGE,
             delay_storage_list,
             config={"scsi0": "nosuch:vm-102-disk-0,size=1G"},
             title="the node's storage list times out",
         ),
         build_failed_start_scenario("bridge", set_resource("qemu/102", hastate="error")),
-        build_failed_boot_start_scenario(
+        build_failed_start_at_boot_scenario(
             "a failed start at boot",
             "VMID '704'",
             set_row(*RESOURCES_BY_ID, "qemu/704", **CONFLICTING_VM),
@@ -522,7 +524,9 @@ SCENARIOS = {
 }
 
 
-def test_a_long_list_names_the_top_resource_consumers(monkeypatch: Patch) -> None:
+def test_the_top_resource_consumers_are_shown_if_many_machines_are_listed(
+    monkeypatch: Patch,
+) -> None:
     scenario = healthy_scenario(
         "",
         "list_machines",

@@ -19,9 +19,15 @@ from tests.support.transcripts import assert_golden, run_scenario
 
 DAY, GIB = 86_400, 1 << 30
 WEEK_OF_GROWTH = use_health_recording("storage-history", "a week")
-NAS = {"type": "nfs", "content": "images", "shared": 1, "enabled": 1}
-PBS = {"type": "pbs", "content": "backup", "active": 1, "total": 4 << 40, "used": 15 << 38}
-TANK = {"node": "pve1", "plugintype": "zfspool", "content": "images,rootdir,backup"}
+NAS_STORAGE_FIELDS = {"type": "nfs", "content": "images", "shared": 1, "enabled": 1}
+PBS_STORAGE_FIELDS = {
+    "type": "pbs",
+    "content": "backup",
+    "active": 1,
+    "total": 4 << 40,
+    "used": 15 << 38,
+}
+TANK_STORAGE_FIELDS = {"node": "pve1", "plugintype": "zfspool", "content": "images,rootdir,backup"}
 
 
 def add_tank_storage(percent: int) -> Override:
@@ -31,9 +37,14 @@ def add_tank_storage(percent: int) -> Override:
 
     def override(recorded: Row) -> None:
         cluster_row = {"type": "storage", "storage": "tank", "status": "available", "shared": 0}
-        cluster_row |= TANK | {"maxdisk": total, "disk": used}
+        cluster_row |= TANK_STORAGE_FIELDS | {"maxdisk": total, "disk": used}
         set_resource("storage/pve1/tank", **cluster_row)(recorded)
-        node_row = {"type": "zfspool", "content": TANK["content"], "enabled": 1, "active": 1}
+        node_row = {
+            "type": "zfspool",
+            "content": TANK_STORAGE_FIELDS["content"],
+            "enabled": 1,
+            "active": 1,
+        }
         node_row |= {"total": total, "used": used, "avail": total - used}
         set_row("/nodes/pve1/storage", "storage", "tank", **node_row)(recorded)
 
@@ -100,16 +111,22 @@ SCENARIOS = [
         WEEK_OF_GROWTH,
         add_tank_storage(99),
         add_disks_on_tank("500G", "2T"),
-        set_row("/nodes/pve1/storage", "storage", "nas", **NAS, active=0),
+        set_row("/nodes/pve1/storage", "storage", "nas", **NAS_STORAGE_FIELDS, active=0),
         set_row(
-            "/nodes/pve2/storage", "storage", "nas", **NAS, active=1, total=9 << 40, avail=8 << 40
+            "/nodes/pve2/storage",
+            "storage",
+            "nas",
+            **NAS_STORAGE_FIELDS,
+            active=1,
+            total=9 << 40,
+            avail=8 << 40,
         ),
     ),
     healthy_scenario("twelve storages are full", "list_storage", add_full_storages),
     healthy_scenario(
         "a Proxmox Backup Server is nearly full",
         "list_storage",
-        set_row("/nodes/pve1/storage", "storage", "pbs", **NAS | PBS),
+        set_row("/nodes/pve1/storage", "storage", "pbs", **NAS_STORAGE_FIELDS | PBS_STORAGE_FIELDS),
     ),
 ]
 

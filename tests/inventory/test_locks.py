@@ -10,7 +10,7 @@ from tests.support.cluster import build_stub_reader
 
 
 @pytest.mark.parametrize("lock", ["backup", "snapshot", "fstrim", "mounted", "suspended"])
-def test_a_lock_without_a_running_task_is_stale_if_its_type_requires_a_task(lock: str) -> None:
+def test_backup_and_snapshot_locks_are_stale_if_no_task_is_running(lock: str) -> None:
     machine = Machine(vm_id=200, node="pve1", type="lxc", status="stopped", lock=lock)
     reader = build_stub_reader({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
     task = Task("UPID:pve1:1", "qmstart", "OK", 1, 2, "pve1", "100", "root@pam")

@@ -27,7 +27,7 @@ def keep_only_pve1(recorded):
     nodes["data"] = [node for node in nodes["data"] if node["node"] == "pve1"]
 
 
-def list_waiting_vm(monkeypatch, *overrides):
+def fetch_text_for_vm_waiting_for_io(monkeypatch, *overrides):
     """Return the text of list_machines for VM 100, which is waiting for disk I/O.
 
     The text shows 111 MiB/s if only pve1 was queried, and 333 MiB/s if all nodes were queried.
@@ -46,7 +46,7 @@ def list_waiting_vm(monkeypatch, *overrides):
 
 
 def test_only_the_machines_node_is_queried_if_its_disks_are_local(monkeypatch):
-    assert "111.0 MiB/s" in list_waiting_vm(monkeypatch)
+    assert "111.0 MiB/s" in fetch_text_for_vm_waiting_for_io(monkeypatch)
 
 
 @pytest.mark.parametrize(
@@ -54,12 +54,14 @@ def test_only_the_machines_node_is_queried_if_its_disks_are_local(monkeypatch):
     [SHARED_STORAGE, keep_only_pve1, NODE_LIST_UNSUPPORTED],
     ids=["shared", "standalone", "before 9.0.8"],
 )
-def test_the_node_list_parameter_is_omitted_where_it_does_not_apply(monkeypatch, override):
-    assert "333.0 MiB/s" in list_waiting_vm(monkeypatch, override)
+def test_all_nodes_are_queried_if_a_filter_by_node_is_unsuitable_or_unsupported(
+    monkeypatch, override
+):
+    assert "333.0 MiB/s" in fetch_text_for_vm_waiting_for_io(monkeypatch, override)
 
 
 def test_the_other_nodes_are_not_queried_after_a_timeout(monkeypatch):
     def hang(recorded):
         recorded["before"][ONE_NODE_PATH]["hangs"] = True
 
-    assert "MiB/s" not in list_waiting_vm(monkeypatch, hang)
+    assert "MiB/s" not in fetch_text_for_vm_waiting_for_io(monkeypatch, hang)

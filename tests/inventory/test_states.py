@@ -33,6 +33,8 @@ def build_scenarios(state: Row) -> list[Scenario]:
 
 
 @pytest.mark.parametrize("name", STATE_NAMES)
-def test_the_lists_report_what_really_happened(monkeypatch: Patch, name: str) -> None:
+def test_the_tools_report_what_happened_on_the_recorded_cluster(
+    monkeypatch: Patch, name: str
+) -> None:
     state = load_recording(f"states/{name}")
     assert_golden(f"states/{name}", build_scenarios(state), monkeypatch, state["about"])

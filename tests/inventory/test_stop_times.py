@@ -39,10 +39,10 @@ class FakeRrd:
         step = self.steps[timeframe]
         last = NOW // step * step
         times = range(last - TIMEFRAMES[timeframe], last + 1, step)
-        end: StopWindow | None = source.parse([self._row(time, step) for time in times])
+        end: StopWindow | None = source.parse([self._build_row(time, step) for time in times])
         return end
 
-    def _row(self, time: int, step: int) -> Row:
+    def _build_row(self, time: int, step: int) -> Row:
         """Return an RRD row, with metrics only if the machine ran for at least half the step."""
         ran = sum(max(0, min(time, end) - max(time - step, start)) for start, end in self.runs)
         return {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if ran >= step / 2 else {})

@@ -84,7 +84,7 @@ def build_stopped_machine_row(vm_id: int, name: str = "", node: str = "pve1", **
     return identity | {"status": "stopped"} | fields
 
 
-def build_stopped_list_scenario(title: str, *overrides: Override) -> Scenario:
+def build_scenario_listing_stopped_machines(title: str, *overrides: Override) -> Scenario:
     return healthy_scenario(title, "list_machines", *overrides, status="stopped")
 
 
@@ -106,11 +106,11 @@ CLUSTER_AFTER_REBOOT = replace_machines_and_tasks(
     pve1=1_798_034_500,
 )
 RECORDED_SCENARIOS = [
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "stopped by a user, a token, the guest itself, a kill and a rollback", *CLUSTER_AT_NOON
     ),
-    build_stopped_list_scenario("stopped by a node shutdown", CLUSTER_AFTER_REBOOT),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines("stopped by a node shutdown", CLUSTER_AFTER_REBOOT),
+    build_scenario_listing_stopped_machines(
         "the node lost power",
         replace_machines_and_tasks(
             AFTER_POWER_CUT,
@@ -124,14 +124,14 @@ RECORDED_SCENARIOS = [
 
 
 HOUR = 3600
-START = AFTER_NOON - 5 * HOUR
+SCENARIO_START = AFTER_NOON - 5 * HOUR
 
 
 def build_task_row(
     kind: str, vm_id: int | str, minutes: float, status: str = "OK", **fields: Any
 ) -> Row:
     """Return the row of a task that starts `minutes` after START and takes one minute."""
-    began = START + int(60 * minutes)
+    began = SCENARIO_START + int(60 * minutes)
     upid = f"UPID:pve1:00001000:00001000:{began:08X}:{kind}:{vm_id}:root@pam:"
     times = {"starttime": began, "endtime": began + 60}
     identity = {"upid": upid, "node": "pve1", "type": kind, "id": str(vm_id), "user": "root@pam"}
@@ -141,8 +141,9 @@ def build_task_row(
 def add_rrd_data_until(vm_id: int, minutes: int, node: str = "pve1") -> Override:
     """Add RRD data showing that a machine ran until `minutes` after START."""
     rows = [
-        {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if time <= START + 60 * minutes else {})
-        for time in range(START - 12 * HOUR, AFTER_NOON, 60)
+        {"time": time, "maxcpu": 1}
+        | ({"cpu": 0.1} if time <= SCENARIO_START + 60 * minutes else {})
+        for time in range(SCENARIO_START - 12 * HOUR, AFTER_NOON, 60)
     ]
     return set_response(
         f"/nodes/{node}/{build_stopped_machine_row(vm_id)['type']}/{vm_id}/rrddata?timeframe=day",
@@ -150,17 +151,17 @@ def add_rrd_data_until(vm_id: int, minutes: int, node: str = "pve1") -> Override
     )
 
 
-def add_memory_peak(minutes: int, percent: int, cache: int | None = 0) -> Override:
+def add_memory_peak(minutes: int, percent: int, arc_percent: int | None = 0) -> Override:
     """Set pve1's memory usage to `percent` until `minutes` after START, and to 40% afterwards.
 
     `cache` is the percentage of memory that the ZFS ARC uses. None simulates Proxmox VE 8, which
     does not report the ARC.
     """
-    zfs = {} if cache is None else {"arcsize": cache}
+    zfs = {} if arc_percent is None else {"arcsize": arc_percent}
     rows = [
         {"time": time, "memtotal": 100, "memused": percent if time <= until else 40} | zfs
-        for until in [START + 60 * minutes]
-        for time in range(START, AFTER_NOON, 60)
+        for until in [SCENARIO_START + 60 * minutes]
+        for time in range(SCENARIO_START, AFTER_NOON, 60)
     ]
     return set_response("/nodes/pve1/rrddata?timeframe=day&cf=MAX", rows)
 
@@ -178,7 +179,7 @@ def set_stopped_machines(names: dict[int, str], *tasks: Row, **boot_times: int) 
     )
 
 
-def log_shutdowns_by_backup(*vm_ids: int) -> Override:
+def add_shutdowns_to_backup_log(*vm_ids: int) -> Override:
     """Make the log of BACKUP_TASK say that the backup shut down the machines with these IDs."""
     log = []
     for vm_id in vm_ids:
@@ -187,13 +188,13 @@ def log_shutdowns_by_backup(*vm_ids: int) -> Override:
     return set_response(f"/nodes/pve1/tasks/{BACKUP_TASK['upid']}/log", log)
 
 
-ADMIN: Row = {"user": "admin@pve"}
-TOKEN: Row = {"user": "mcp@pve", "tokenid": "mcp-token"}
+ADMIN_USER_FIELDS: Row = {"user": "admin@pve"}
+TOKEN_USER_FIELDS: Row = {"user": "mcp@pve", "tokenid": "mcp-token"}
 SHUTDOWN_TIMEOUT = "VM quit/powerdown failed - got timeout"
 CT_START_FAILED = "startup for container '111' failed"
-BACKUP_TASK = build_task_row("vzdump", "", 60, endtime=START + 70 * 60)
+BACKUP_TASK = build_task_row("vzdump", "", 60, endtime=SCENARIO_START + 70 * 60)
 SYNTHETIC_SCENARIOS = [
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "stopped by a task",
         set_stopped_machines(
             {
@@ -210,25 +211,31 @@ SYNTHETIC_SCENARIOS = [
             *(
                 build_task_row("qmshutdown", 100, 2),
                 build_task_row("qmstart", 100, 4),
-                build_task_row("qmstop", 100, 9, **TOKEN),
+                build_task_row("qmstop", 100, 9, **TOKEN_USER_FIELDS),
             ),
-            build_task_row("qmstop", 101, 0.5, **TOKEN),
-            *(BACKUP_TASK, build_task_row("qmshutdown", 102, 61, **ADMIN)),
-            *(build_task_row("hastop", 103, 60, **ADMIN), build_task_row("qmshutdown", 103, 61)),
-            build_task_row("qmsuspend", 104, 9, **TOKEN),
+            build_task_row("qmstop", 101, 0.5, **TOKEN_USER_FIELDS),
+            *(BACKUP_TASK, build_task_row("qmshutdown", 102, 61, **ADMIN_USER_FIELDS)),
             *(
-                build_task_row("qmreboot", 105, 9, **ADMIN),
+                build_task_row("hastop", 103, 60, **ADMIN_USER_FIELDS),
+                build_task_row("qmshutdown", 103, 61),
+            ),
+            build_task_row("qmsuspend", 104, 9, **TOKEN_USER_FIELDS),
+            *(
+                build_task_row("qmreboot", 105, 9, **ADMIN_USER_FIELDS),
                 build_task_row("qmstart", 105, 10, "no such bridge"),
             ),
-            *(build_task_row("qmrollback", 106, 60), build_task_row("qmstop", 106, 80, **TOKEN)),
             *(
-                build_task_row("qmshutdown", 107, 50, **ADMIN),
+                build_task_row("qmrollback", 106, 60),
+                build_task_row("qmstop", 106, 80, **TOKEN_USER_FIELDS),
+            ),
+            *(
+                build_task_row("qmshutdown", 107, 50, **ADMIN_USER_FIELDS),
                 build_task_row("qmrollback", 107, 60),
             ),
-            build_task_row("qmstop", 107, 80, **TOKEN),
+            build_task_row("qmstop", 107, 80, **TOKEN_USER_FIELDS),
         ),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "stopped without a stop task",
         set_stopped_machines(
             {
@@ -245,8 +252,8 @@ SYNTHETIC_SCENARIOS = [
             },
             *(build_task_row("qmstart", vm_id, 0) for vm_id in (100, 105, 108)),
             *(build_task_row("vzstart", vm_id, 0) for vm_id in (111, 112)),
-            build_task_row("qmshutdown", 100, 30, SHUTDOWN_TIMEOUT, **ADMIN),
-            build_task_row("vzreboot", 111, 30, CT_START_FAILED, **ADMIN),
+            build_task_row("qmshutdown", 100, 30, SHUTDOWN_TIMEOUT, **ADMIN_USER_FIELDS),
+            build_task_row("vzreboot", 111, 30, CT_START_FAILED, **ADMIN_USER_FIELDS),
             *(
                 BACKUP_TASK,
                 build_task_row("qmstart", 103, 60.5),
@@ -254,9 +261,15 @@ SYNTHETIC_SCENARIOS = [
             ),
             build_task_row("qmshutdown", 108, 63),
             build_task_row("qmstart", 104, -300),
-            *(build_task_row("qmstop", 105, 9), build_task_row("qmrestore", 105, 20, **ADMIN)),
-            *(build_task_row("qmstart", 106, -300), build_task_row("qmigrate", 106, 9, **ADMIN)),
-            pve1=START - HOUR,
+            *(
+                build_task_row("qmstop", 105, 9),
+                build_task_row("qmrestore", 105, 20, **ADMIN_USER_FIELDS),
+            ),
+            *(
+                build_task_row("qmstart", 106, -300),
+                build_task_row("qmigrate", 106, 9, **ADMIN_USER_FIELDS),
+            ),
+            pve1=SCENARIO_START - HOUR,
         ),
         *(
             add_rrd_data_until(100, 33),
@@ -266,38 +279,38 @@ SYNTHETIC_SCENARIOS = [
             add_rrd_data_until(104, -200),
         ),
         *(add_rrd_data_until(108, 63), add_rrd_data_until(109, -61)),
-        log_shutdowns_by_backup(103, 112),
+        add_shutdowns_to_backup_log(103, 112),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "no stop task, and the node's memory was full",
         set_stopped_machines({100: ""}, build_task_row("qmstart", 100, 0)),
-        *(add_rrd_data_until(100, 33), add_memory_peak(33, 97, cache=4)),
+        *(add_rrd_data_until(100, 33), add_memory_peak(33, 97, arc_percent=4)),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "no stop task, and the ZFS cache filled the memory",
         set_stopped_machines({100: ""}, build_task_row("qmstart", 100, 0)),
-        *(add_rrd_data_until(100, 33), add_memory_peak(33, 97, cache=30)),
+        *(add_rrd_data_until(100, 33), add_memory_peak(33, 97, arc_percent=30)),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "no stop task, and the ZFS cache size is unknown",
         set_stopped_machines({100: ""}, build_task_row("qmstart", 100, 0)),
-        *(add_rrd_data_until(100, 33), add_memory_peak(33, 97, cache=None)),
+        *(add_rrd_data_until(100, 33), add_memory_peak(33, 97, arc_percent=None)),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "no stop task, some minutes after the memory was full",
         set_stopped_machines({100: ""}, build_task_row("qmstart", 100, 0)),
         *(add_rrd_data_until(100, 33), add_memory_peak(30, 97)),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "no stop task, right after the node booted",
         set_stopped_machines(
             {100: ""},
-            build_task_row("qmstart", 100, -60.1, endtime=START - HOUR - 5),
-            pve1=START - HOUR - 10,
+            build_task_row("qmstart", 100, -60.1, endtime=SCENARIO_START - HOUR - 5),
+            pve1=SCENARIO_START - HOUR - 10,
         ),
         add_rrd_data_until(100, -60),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "HA moved the VM from an offline node, but could not start it",
         set_stopped_machines({100: ""}, build_task_row("qmstart", 100, 240, "no space")),
         set_row("/nodes", "node", "pve2", status="offline"),
@@ -309,7 +322,7 @@ SYNTHETIC_SCENARIOS = [
         ),
         add_rrd_data_until(100, 200),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "no stop task, long after a failed migration",
         replace_machines_and_tasks(
             AFTER_NOON,
@@ -319,26 +332,33 @@ SYNTHETIC_SCENARIOS = [
                     build_task_row("qmigrate", 100, 20, "migration aborted"),
                 ],
                 "pve2": [
-                    build_task_row("qmstart", 100, 20.1, node="pve2", endtime=START + 1210),
-                    build_task_row("qmstop", 100, 20.5, node="pve2", endtime=START + 1235),
+                    build_task_row(
+                        "qmstart", 100, 20.1, node="pve2", endtime=SCENARIO_START + 1210
+                    ),
+                    build_task_row("qmstop", 100, 20.5, node="pve2", endtime=SCENARIO_START + 1235),
                 ],
             },
             [build_stopped_machine_row(100)],
         ),
         add_rrd_data_until(100, 150),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "a migration stopped the container, which did not start on the target",
         replace_machines_and_tasks(
             AFTER_NOON,
             {
                 "pve1": [
                     build_task_row("vzstart", 110, 0),
-                    build_task_row("vzmigrate", 110, 20, "migration problems", **ADMIN),
+                    build_task_row("vzmigrate", 110, 20, "migration problems", **ADMIN_USER_FIELDS),
                 ],
                 "pve2": [
                     build_task_row(
-                        "vzstart", 110, 20.5, CT_START_FAILED, node="pve2", endtime=START + 1250
+                        "vzstart",
+                        110,
+                        20.5,
+                        CT_START_FAILED,
+                        node="pve2",
+                        endtime=SCENARIO_START + 1250,
                     )
                 ],
             },
@@ -346,22 +366,24 @@ SYNTHETIC_SCENARIOS = [
         ),
         add_rrd_data_until(110, 20, "pve2"),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "the guest shut down right after a successful migration",
         replace_machines_and_tasks(
             AFTER_NOON,
             {
                 "pve1": [
                     build_task_row("vzstart", 110, 0),
-                    build_task_row("vzmigrate", 110, 20, **ADMIN),
+                    build_task_row("vzmigrate", 110, 20, **ADMIN_USER_FIELDS),
                 ],
-                "pve2": [build_task_row("vzstart", 110, 20.5, node="pve2", endtime=START + 1250)],
+                "pve2": [
+                    build_task_row("vzstart", 110, 20.5, node="pve2", endtime=SCENARIO_START + 1250)
+                ],
             },
             [build_stopped_machine_row(110, node="pve2")],
         ),
         add_rrd_data_until(110, 21, "pve2"),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "the guest shut down after a redundant start, a minute before a bulk start",
         set_stopped_machines(
             {100: ""},
@@ -369,33 +391,37 @@ SYNTHETIC_SCENARIOS = [
                 build_task_row("qmstart", 100, 0),
                 build_task_row("qmstart", 100, 30, "VM 100 already running"),
             ),
-            build_task_row("startall", "", 61, **ADMIN),
+            build_task_row("startall", "", 61, **ADMIN_USER_FIELDS),
         ),
         add_rrd_data_until(100, 60),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "the guest shut down before a redundant forced stop",
         set_stopped_machines(
             {100: ""},
             *(
                 build_task_row("qmstart", 100, 0),
-                build_task_row("qmstop", 100, 99, endtime=START + 99 * 60, **ADMIN),
+                build_task_row(
+                    "qmstop", 100, 99, endtime=SCENARIO_START + 99 * 60, **ADMIN_USER_FIELDS
+                ),
             ),
         ),
         add_rrd_data_until(100, 30),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "a forced stop on a node whose clock is an hour ahead",
         set_stopped_machines(
             {100: ""},
             *(
                 build_task_row("qmstart", 100, 0),
-                build_task_row("qmstop", 100, 360, endtime=START + 21601, **ADMIN),
+                build_task_row(
+                    "qmstop", 100, 360, endtime=SCENARIO_START + 21601, **ADMIN_USER_FIELDS
+                ),
             ),
         ),
         add_rrd_data_until(100, 295),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "more than ten stopped machines",
         set_stopped_machines(
             {
@@ -405,12 +431,12 @@ SYNTHETIC_SCENARIOS = [
                 **dict.fromkeys(range(139, 142), "never-ran"),
             },
             *(build_task_row("qmstart", vm_id, 0) for vm_id in range(130, 136)),
-            *(build_task_row("qmstop", vm_id, 9, **TOKEN) for vm_id in range(130, 133)),
+            *(build_task_row("qmstop", vm_id, 9, **TOKEN_USER_FIELDS) for vm_id in range(130, 133)),
             *(build_task_row("qmstart", vm_id, 120) for vm_id in range(136, 139)),
-            pve1=START + HOUR,
+            pve1=SCENARIO_START + HOUR,
         ),
     ),
-    build_stopped_list_scenario(
+    build_scenario_listing_stopped_machines(
         "the token cannot see tasks",
         replace_machines_and_tasks(AFTER_NOON, {}, [build_stopped_machine_row(100)]),
         *(set_row("/nodes", "node", node, uptime=None) for node in ("pve1", "pve2", "pve3")),
@@ -443,11 +469,11 @@ INFRASTRUCTURE_SCENARIOS = [
                 104: "starts-now",
             },
             *(build_task_row("qmstart", vm_id, 0) for vm_id in (100, 101, 103, 104)),
-            build_task_row("qmstop", 100, 9, **TOKEN),
-            build_task_row("qmshutdown", 101, 60, SHUTDOWN_TIMEOUT, **ADMIN),
+            build_task_row("qmstop", 100, 9, **TOKEN_USER_FIELDS),
+            build_task_row("qmshutdown", 101, 60, SHUTDOWN_TIMEOUT, **ADMIN_USER_FIELDS),
             build_task_row("qmstart", 102, -9000),
             build_task_row("stopall", "", -65),
-            pve1=START - HOUR,
+            pve1=SCENARIO_START - HOUR,
         ),
         *(
             add_rrd_data_until(101, 62),
@@ -491,7 +517,7 @@ INFRASTRUCTURE_SCENARIOS = [
     ),
     infrastructure_scenario(
         "the token cannot see tasks, and the node booted today",
-        set_stopped_machines({100: "went-down-with-its-node-or-before"}, pve1=START),
+        set_stopped_machines({100: "went-down-with-its-node-or-before"}, pve1=SCENARIO_START),
         add_rrd_data_until(100, 0),
     ),
     infrastructure_scenario(

@@ -26,7 +26,7 @@ from tests.support.transcripts import run_scenario
 
 GIB = 1024**3
 FULL_DISK = {"name": "sda1", "mountpoint": "/var", "used-bytes": 95 * GIB, "total-bytes": 100 * GIB}
-NOTABLE_DETAILS = (
+FULL_DISK_AND_OLD_SNAPSHOT = (
     set_guest_agent_data(112, [ETHERNET], [FULL_DISK]),
     set_response("/nodes/pve1/qemu/101/snapshot", [{"name": "old", "snaptime": NOW - 200 * DAY}]),
     set_vm_disks("qemu/300", "nas-vm", node="pve2"),
@@ -37,13 +37,13 @@ def call_list_machines(patch, *overrides, **arguments):
     return run_scenario(healthy_scenario("", "list_machines", *overrides, **arguments), patch)[0]
 
 
-def test_a_long_list_without_details_suggests_the_details_parameter(monkeypatch):
+def test_the_details_argument_is_suggested_if_many_machines_are_listed(monkeypatch):
     assert "details=true" in call_list_machines(monkeypatch).text
     assert "details=true" not in call_list_machines(monkeypatch, details=True).text
 
 
-def test_a_list_with_details_shows_full_disks_old_snapshots_and_storages(monkeypatch):
-    result = call_list_machines(monkeypatch, *NOTABLE_DETAILS, details=True)
+def test_the_details_argument_adds_full_disks_old_snapshots_and_storages(monkeypatch):
+    result = call_list_machines(monkeypatch, *FULL_DISK_AND_OLD_SNAPSHOT, details=True)
     machines = {machine["vm_id"]: machine for machine in result.data["machines"]}
     assert len(machines) > 10
     assert machines[112]["fullest_disk"]["mountpoint"] == "/var"
@@ -58,7 +58,7 @@ def test_a_list_with_details_shows_full_disks_old_snapshots_and_storages(monkeyp
         assert any(note.startswith(line) for note in result.data["notes"])
 
 
-def test_details_that_time_out_are_not_reported_as_absent(monkeypatch):
+def test_snapshots_are_reported_as_unknown_if_their_request_times_out(monkeypatch):
     def hang(recorded):
         ensure_response(recorded, "/nodes/pve1/qemu/101/snapshot")["hangs"] = True
 
@@ -68,7 +68,7 @@ def test_details_that_time_out_are_not_reported_as_absent(monkeypatch):
     assert "some details on pve1: no response in time" in text
 
 
-def track_concurrency(cluster, queue_of):
+def track_concurrency(cluster, get_queue_name):
     """Start counting concurrent requests. Return a Counter of the maximum for each queue.
 
     `queue_of` maps the segments of a request's path to the name of its queue.
@@ -77,7 +77,7 @@ def track_concurrency(cluster, queue_of):
     respond = cluster.pve._answer
 
     async def tracked(request, *options) -> web.Response:
-        queue = queue_of(request.path.split("/")[3:])
+        queue = get_queue_name(request.path.split("/")[3:])
         open_requests[queue] += 1
         most[queue] = max(most[queue], open_requests[queue])
         await asyncio.sleep(0.002)
@@ -101,18 +101,18 @@ def add_machines(cluster, count):
 def test_each_request_queue_has_at_most_two_concurrent_requests(cluster, call):
     """Each node has its own queue for machine requests. All RRD requests share one more queue."""
 
-    def queue_of(parts):
+    def get_queue_name(parts):
         if parts[-1] == "rrddata" and "storage" not in parts:
             return "rrddata"
         return parts[1] if len(parts) > 4 and parts[2] == "qemu" else "other"
 
     add_machines(cluster, 14)
-    most = track_concurrency(cluster, queue_of)
+    most = track_concurrency(cluster, get_queue_name)
     assert not call("list_machines", since="10m", details=True).is_error
     assert {most[queue] for queue in ("pve1", "pve2", "rrddata")} <= {1, 2}
 
 
-def test_the_summary_of_details_includes_machines_whose_rows_were_dropped(
+def test_the_summary_still_covers_machines_that_were_dropped_to_fit_the_size_limit(
     cluster, call, monkeypatch
 ):
     limit = MAX_RESPONSE_CHARS // 8
@@ -154,7 +154,7 @@ def test_up_to_100_machines_with_usage_fit_within_the_size_limit(count, peak_fie
     assert text.count("memory average 3.0 GiB, peak 6.0 GiB at Thu 02:10") == count
 
 
-def test_a_long_list_omits_only_the_details_that_repeat_other_fields():
+def test_only_redundant_fields_are_omitted_from_an_answer_with_100_machines():
     root = {"disk_used": GIB, "disk_total": 9 * GIB, "storages": ("nas",), "last_backup": NOW}
     plain = {"fullest_disk": FileSystem("/", GIB, 9 * GIB), "disks_on": "nas"}
     notable = {"fullest_disk": FileSystem("/var", GIB, 2 * GIB), "disks_on": "nas (not active)"}
@@ -167,7 +167,7 @@ def test_a_long_list_omits_only_the_details_that_repeat_other_fields():
     assert last.keys() >= notable.keys()
 
 
-def test_an_oversized_list_drops_stopped_and_idle_machines_first():
+def test_stopped_and_idle_machines_are_dropped_first_from_an_oversized_answer():
     stopped = [build_vm(n, status="stopped", cpu=0) for n in range(100, 110)]
     idle = [build_vm(n, cpu=0.01) for n in range(200, 500)]
     notable = [build_vm(900, cpu=0.9), build_vm(901, status="stopped", cpu=0, lock="backup")]

@@ -37,7 +37,7 @@ VM_IDS_BY_NAME_FILTER = {
     "11": [],
     "10.0.0.110": [],
 }
-SUGGESTIONS = {
+SUGGESTIONS_BY_UNKNOWN_NAME = {
     "home asistant": "Similar names: home-assistant, HomeAssistant-test.",
     "the web server": "Similar names: web1, web2.example.com.",
     "the mail server": "Similar names: mailcow.",
@@ -52,9 +52,9 @@ def test_the_name_filter_accepts_common_spellings(name: str) -> None:
     ] == VM_IDS_BY_NAME_FILTER[name]
 
 
-@pytest.mark.parametrize("name", SUGGESTIONS)
+@pytest.mark.parametrize("name", SUGGESTIONS_BY_UNKNOWN_NAME)
 def test_an_unknown_name_suggests_the_nearest_names(name: str) -> None:
-    assert suggest_alternatives(Filters(name=name), MACHINES) == [SUGGESTIONS[name]]
+    assert suggest_alternatives(Filters(name=name), MACHINES) == [SUGGESTIONS_BY_UNKNOWN_NAME[name]]
 
 
 def test_tag_and_pool_filters_ignore_case_and_separators() -> None:
@@ -94,7 +94,7 @@ def test_an_ip_address_that_is_used_as_a_tag_is_found(filters, vm_ids):
     assert [machine.vm_id for machine in machines if filters.match(machine)] == vm_ids
 
 
-def test_a_vm_without_a_guest_agent_is_found_by_its_address_tag(call, cluster):
+def test_a_vm_without_a_guest_agent_is_found_by_an_ip_address_in_its_tags(call, cluster):
     cluster.pve.add_vm(100, "web", status="running", config={"tags": "10.0.1.12"})
     cluster.pve.add_vm(101, "db", status="running", config={"tags": "10.0.11.2"})
     for argument in ("name", "tag"):
@@ -111,7 +111,7 @@ def test_synonyms_of_a_status_are_accepted_in_any_case():
         assert parse_status(word) is None
 
 
-def test_a_qemu_state_is_accepted_as_a_status_filter_unchanged():
+def test_the_status_filter_accepts_qemu_state_names():
     for state in (*STATES, "unknown", "inmigrate", "finish-migrate"):
         assert parse_status(state.upper()) == state
 

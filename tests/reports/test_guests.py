@@ -137,7 +137,7 @@ def test_guest_addresses_and_disk_usage_are_reported(monkeypatch: Patch) -> None
     assert_golden("guests", SCENARIOS, monkeypatch)
 
 
-def test_an_address_search_leaves_at_most_two_hanging_requests_per_node(
+def test_a_search_by_ip_address_stops_querying_a_node_once_two_requests_hang(
     call: Call, cluster: Cluster, monkeypatch: Patch
 ) -> None:
     """Setup: on each node, two guest agents respond, and the next two hang until the timeout."""

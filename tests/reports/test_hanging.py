@@ -20,7 +20,7 @@ HANGING_RESPONSE = {"status": 200, "hangs": True}
 # Each list's deadline in seconds. Every request started after it gets one more second.
 DEADLINES = {"get_overview": 10, "get_all_machines": 10, "get_all_storage": 31}
 GRACE_SECONDS = 3
-DETAIL_PATH = re.compile(r"/\d+/|/UPID|rrddata")  # a single machine, task or storage
+DETAIL_PATH_PATTERN = re.compile(r"/\d+/|/UPID|rrddata")  # a single machine, task or storage
 DETAIL_DEADLINE = 6
 
 
@@ -33,7 +33,9 @@ def build_task_row(kind: str, vm_id: int, status: str, ago: int) -> Row:
 
 FAILED_START = build_task_row("qmstart", 102, "start failed: QEMU exited with code 1", 600)
 TASKS = [FAILED_START, build_task_row("qmstart", 101, "OK", 7200)]
-PROBLEMS: tuple[Override, ...] = (  # every kind that triggers follow-up requests
+PROBLEMS_WITH_FOLLOW_UP_REQUESTS: tuple[
+    Override, ...
+] = (  # every kind that triggers follow-up requests
     set_resource("qemu/112", status="io-error"),
     set_vm_disks("qemu/112", "fast"),
     set_vm_disks("qemu/100", "fast"),
@@ -79,10 +81,10 @@ def measure_call_duration(replay: Replay, method: str, **filters: str) -> float:
         ("get_all_storage", {}),
     ],
 )
-def test_a_list_meets_its_deadline_whichever_endpoint_hangs(
+def test_each_tool_meets_its_deadline_whichever_endpoint_hangs(
     monkeypatch: Patch, call: str, filters: Row
 ) -> None:
-    replay = Replay(healthy_recording(*PROBLEMS), 0)
+    replay = Replay(healthy_recording(*PROBLEMS_WITH_FOLLOW_UP_REQUESTS), 0)
     replay.before = responses = TrackedResponses(replay.before)
     responses.paths = set()
     replay.start(monkeypatch)
@@ -90,7 +92,7 @@ def test_a_list_meets_its_deadline_whichever_endpoint_hangs(
     paths = responses.paths - {"/nodes"}  # every list depends on /nodes
     kinds = {re.sub(r"\d+", "", path): path for path in sorted(paths)}
     limits = {
-        (path,): DETAIL_DEADLINE if DETAIL_PATH.search(path) else DEADLINES[call]
+        (path,): DETAIL_DEADLINE if DETAIL_PATH_PATTERN.search(path) else DEADLINES[call]
         for path in kinds.values()
     }
     for nodes in ("pve1", "pve2", "pve[23]"):
@@ -136,7 +138,7 @@ def test_nodes_with_full_memory_are_queried_concurrently(monkeypatch: Patch) -> 
 def test_list_infrastructure_reports_requests_that_timed_out(
     monkeypatch: Patch, path: str, subject: str
 ) -> None:
-    recorded = healthy_recording(*PROBLEMS)
+    recorded = healthy_recording(*PROBLEMS_WITH_FOLLOW_UP_REQUESTS)
     recorded["before"][f"/nodes/pve1/{path}"] = HANGING_RESPONSE
     result, _ = run_scenario(Scenario("", recorded, "list_infrastructure", {}, 0), monkeypatch)
     again = call_tool("list_infrastructure")  # while the first request still hangs
@@ -144,7 +146,7 @@ def test_list_infrastructure_reports_requests_that_timed_out(
         assert f"{subject} on pve1: no response in time" in text
 
 
-def test_list_infrastructure_ignores_requests_pending_for_another_call(
+def test_a_hanging_request_of_another_tool_call_is_not_reported_as_a_timeout(
     monkeypatch: Patch,
 ) -> None:
     replay = Replay(healthy_recording(), 0)

@@ -62,7 +62,7 @@ def remove_all_machines(recorded):
             response["data"] = []
 
 
-def test_an_empty_list_does_not_mention_vm_audit_if_the_token_has_it(monkeypatch):
+def test_an_answer_without_machines_does_not_blame_a_privilege_that_the_token_has(monkeypatch):
     result = run_scenario(healthy_scenario("", "list_machines", remove_all_machines), monkeypatch)[
         0
     ]
@@ -80,12 +80,14 @@ def test_an_empty_list_does_not_mention_vm_audit_if_the_token_has_it(monkeypatch
         (set_response("/access/permissions", None, 500, "failed"), "If machines exist, the token"),
     ],
 )
-def test_an_empty_list_names_a_privilege_that_may_be_missing(monkeypatch, permissions, expected):
+def test_an_answer_without_machines_mentions_a_privilege_that_may_be_missing(
+    monkeypatch, permissions, expected
+):
     scenario = healthy_scenario("", "list_machines", remove_all_machines, permissions)
     assert expected in run_scenario(scenario, monkeypatch)[0].text
 
 
-def test_a_pool_filter_mentions_pool_audit_only_if_the_token_lacks_it(monkeypatch):
+def test_the_pool_audit_privilege_is_mentioned_for_a_pool_filter_only_if_it_is_missing(monkeypatch):
     def with_pool_audit(recorded):
         ensure_response(recorded, "/access/permissions")["data"]["/pool"] = {"Pool.Audit": 1}
 

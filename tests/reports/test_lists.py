@@ -9,14 +9,14 @@ from tests.support.replay import load_recording
 from tests.support.scenarios import Scenario
 from tests.support.transcripts import BASELINE_SCENARIOS, format_transcript_header, run_scenario
 
-NODE_DIES = load_recording("9.2/node-dies")
+NODE_FAILURE_RECORDING = load_recording("9.2/node-dies")
 DEGRADED_SCENARIOS = [
-    Scenario("pve3 lost its power a minute ago", NODE_DIES, tool, {}, 70)
+    Scenario("pve3 lost its power a minute ago", NODE_FAILURE_RECORDING, tool, {}, 70)
     for tool in ("list_infrastructure", "list_machines", "list_storage")
 ]
 
 
-def test_the_full_text_of_each_list_matches_the_golden_file(monkeypatch: Patch) -> None:
+def test_the_full_text_of_each_read_only_tool_matches_the_golden_file(monkeypatch: Patch) -> None:
     texts = []
     for scenario in [*BASELINE_SCENARIOS, *DEGRADED_SCENARIOS]:
         answer, replay = run_scenario(scenario, monkeypatch)

@@ -31,14 +31,14 @@ ALL_NODES_IN_PARIS = [set_time_zone(node, "Europe/Paris") for node in NODES]
 
 
 @pytest.mark.parametrize("tool", LIST_TOOLS)
-def test_every_list_states_the_local_time_once(monkeypatch, tool):
+def test_each_read_only_tool_shows_the_local_time_once(monkeypatch, tool):
     result = call_on_healthy_cluster(monkeypatch, tool, *ALL_NODES_IN_PARIS)
     assert result.data["local_time"] == "Thu 2026-12-17 20:03 CET (Europe/Paris)"
     assert result.text.count(f"Local time: {result.data['local_time']}.") == 1
     assert "UTC" not in result.text
 
 
-def test_a_backup_is_dated_in_local_time(monkeypatch):
+def test_the_time_of_a_backup_is_shown_in_the_local_time_zone(monkeypatch):
     (machine,) = call_on_healthy_cluster(
         monkeypatch, "list_machines", *ALL_NODES_IN_PARIS, name="db"
     ).data["machines"]
@@ -54,7 +54,7 @@ def test_the_time_zone_of_most_nodes_is_used(monkeypatch):
     assert result.data["local_time"] == expected
 
 
-def test_a_local_zone_is_preferred_to_utc(monkeypatch):
+def test_another_time_zone_is_preferred_even_if_most_nodes_use_utc(monkeypatch):
     result = call_on_healthy_cluster(
         monkeypatch, "list_storage", set_time_zone("pve3", "Europe/Paris")
     )
@@ -108,7 +108,7 @@ def test_a_time_before_a_daylight_saving_change_is_shown_with_its_zone():
         (7 * DAY, "on 2026-12-18 at 00:30 (7 days ago)"),  # "Fri" would mean today
     ],
 )
-def test_the_day_is_named_unless_it_is_today_in_local_time(age, expected):
+def test_a_formatted_time_omits_the_day_only_for_the_current_local_day(age, expected):
     times = TimeFormatter(parse_paris_time("2026-12-25 00:30"), PARIS)
     assert times.format_when(times.now - age) == expected
 

@@ -168,7 +168,7 @@ def set_ha_options(**ha: str) -> Override:
 
 
 EQUAL_VOTES = set_corosync_votes(pve1="1", pve2="1", pve3="1")
-TWO_VOTERS = set_corosync_votes(pve1="1", pve2="1", pve3="0")
+PVE3_WITHOUT_VOTE = set_corosync_votes(pve1="1", pve2="1", pve3="0")
 RUNNING_BACKUP = set_row(
     "/cluster/tasks", "upid", "1", type="vzdump", node="pve3", id="", starttime=NOW - 60
 )
@@ -190,7 +190,7 @@ add_scenario(
 add_scenario(
     "the QDevice is unreachable",
     use_health_recording("qdevice", "the QNetd host"),
-    TWO_VOTERS,
+    PVE3_WITHOUT_VOTE,
     set_ha_options(),
     node="pve2",
 )
@@ -229,7 +229,7 @@ def keep_only_pve2(recorded: Row) -> None:
     set_response("/cluster/config/nodes", [])(recorded)
 
 
-NODE_DIES = load_recording("9.2/node-dies")
+NODE_FAILURE_RECORDING = load_recording("9.2/node-dies")
 
 
 def copy_with_tag_on_vm_401(recorded: Row) -> Row:
@@ -245,34 +245,42 @@ def copy_with_tag_on_vm_401(recorded: Row) -> Row:
 UNKNOWN_NAME_SCENARIOS = [
     Scenario(
         "the name belongs to a machine whose name is no longer available",
-        NODE_DIES,
+        NODE_FAILURE_RECORDING,
         TOOL,
         {"name": "app2"},
         320,
     ),
     Scenario(
-        "the name matches a machine whose name is available", NODE_DIES, TOOL, {"name": "app"}, 320
+        "the name matches a machine whose name is available",
+        NODE_FAILURE_RECORDING,
+        TOOL,
+        {"name": "app"},
+        320,
     ),
     Scenario(
-        "the filter is a VMID, so no other machine can match", NODE_DIES, TOOL, {"name": "400"}, 320
+        "the filter is a VMID, so no other machine can match",
+        NODE_FAILURE_RECORDING,
+        TOOL,
+        {"name": "400"},
+        320,
     ),
     Scenario(
         "a tag filter, while the tags of some machines are unavailable",
-        NODE_DIES,
+        NODE_FAILURE_RECORDING,
         TOOL,
         {"tag": "prod"},
         320,
     ),
     Scenario(
         "a tag filter that is limited to an online node",
-        NODE_DIES,
+        NODE_FAILURE_RECORDING,
         TOOL,
         {"tag": "prod", "node": "pve1"},
         320,
     ),
     Scenario(
         "a tag filter that matches a machine on the offline node",
-        copy_with_tag_on_vm_401(NODE_DIES),
+        copy_with_tag_on_vm_401(NODE_FAILURE_RECORDING),
         TOOL,
         {"tag": "prod"},
         320,
@@ -285,7 +293,7 @@ def test_machines_are_listed_with_their_state(monkeypatch: Patch, name: str) -> 
     assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
 
 
-def test_a_filtered_list_names_machines_with_unknown_data_that_might_also_match(
+def test_a_machine_with_missing_data_is_mentioned_as_a_possible_match_for_a_filter(
     monkeypatch: Patch,
 ) -> None:
     assert_golden(f"{TOOL}/unknown-names", UNKNOWN_NAME_SCENARIOS, monkeypatch, about="also match")
@@ -305,7 +313,7 @@ def test_a_filtered_list_names_machines_with_unknown_data_that_might_also_match(
             "a QDevice votes",
             TOOL,
             use_health_recording("qdevice", "healthy"),
-            TWO_VOTERS,
+            PVE3_WITHOUT_VOTE,
             node="pve2",
         ),
     ],
@@ -317,7 +325,7 @@ def test_conditions_that_do_not_affect_a_node_reboot_are_not_reported(
     assert not diff_from_baseline(scenario, monkeypatch)
 
 
-def test_a_list_of_one_machine_has_a_table_header(monkeypatch: Patch) -> None:
+def test_the_table_has_a_header_even_for_a_single_machine(monkeypatch: Patch) -> None:
     result, _ = run_scenario(healthy_scenario("", TOOL, name="db"), monkeypatch)
     assert f"{MACHINE_HEADER}\nVM " in result.text
 
@@ -345,7 +353,7 @@ def test_reboot_impact_is_shown_only_if_all_running_machines_of_a_node_are_liste
 
 TEXT_FIELDS = ("name", "lock", "tags", "pool", "hastate", "qmpstatus")
 METRIC_FIELDS = ("cpu", "cpus", "mem", "maxmem", "disk", "maxdisk", "uptime", "pressureiosome")
-ANYTHING = (
+ARBITRARY_API_VALUES = (
     st.none() | st.floats() | st.integers() | UNUSUAL_TEXT | st.sampled_from(["0.5", "U", "31"])
 )
 
@@ -353,8 +361,12 @@ ANYTHING = (
 @HYPOTHESIS_SETTINGS
 @given(
     st.sampled_from(["qemu", "lxc"]),
-    st.fixed_dictionaries({}, optional=dict.fromkeys((*TEXT_FIELDS, *METRIC_FIELDS), ANYTHING)),
-    st.fixed_dictionaries({}, optional=dict.fromkeys((*TEXT_FIELDS, *METRIC_FIELDS), ANYTHING)),
+    st.fixed_dictionaries(
+        {}, optional=dict.fromkeys((*TEXT_FIELDS, *METRIC_FIELDS), ARBITRARY_API_VALUES)
+    ),
+    st.fixed_dictionaries(
+        {}, optional=dict.fromkeys((*TEXT_FIELDS, *METRIC_FIELDS), ARBITRARY_API_VALUES)
+    ),
 )
 def test_arbitrary_api_values_are_parsed_into_a_valid_machine(
     kind: str, live: Row, cached: Row
@@ -378,7 +390,7 @@ def test_a_missing_privilege_is_named_if_it_hides_machines_or_tasks(monkeypatch:
     assert "machines: the token needs VM.Audit on /vms" in result.text
 
 
-def test_a_node_crash_is_reported_even_in_a_long_machine_list(monkeypatch: Patch) -> None:
+def test_a_node_crash_is_reported_even_if_many_machines_are_listed(monkeypatch: Patch) -> None:
     job = {"upid": "1", "type": "startall", "id": "", "node": "pve1", "user": "root@pam"}
     job |= {"status": "OK", "starttime": NOW - 80_000, "endtime": NOW - 79_000}
     crashed = set_row("/nodes", "node", "pve1", uptime=600)

@@ -48,7 +48,9 @@ def update_vm_row(vm_id: int, **changes: Any) -> Override:
     return set_row("/nodes/pve1/qemu", "vmid", vm_id, **changes)
 
 
-def build_short_list_scenario(title: str, *overrides: Override, **arguments: str) -> Scenario:
+def build_scenario_listing_few_machines(
+    title: str, *overrides: Override, **arguments: str
+) -> Scenario:
     return healthy_scenario(title, TOOL, *overrides, **({"name": "why"} | arguments))
 
 
@@ -81,7 +83,7 @@ def add_failed_migration(kind: str, minutes: int, error: str) -> Override:
     return add_task(row | times | {"user": "root@pam", "status": "migration aborted"}, log)
 
 
-def add_ha_start(hours: int) -> Override:
+def add_start_task_for_ha_vm(hours: int) -> Override:
     """Add a task that started the HA-managed VM 400 `hours` ago."""
     began = HEALTHY_NOW - hours * HOUR
     row = {"upid": f"UPID:pve3:{began}", "node": "pve3", "type": "qmstart", "id": "400"}
@@ -101,81 +103,84 @@ def destroy_vm_100(recorded: Row) -> None:
 
 IO_ERROR_STATUS = {"status": "running", "qmpstatus": "io-error"}
 SCENARIOS = [
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "disks, Start at boot and snapshots",
         use_recorded_machines(700, 705, 706, 714),
         update_vm_row(700, status="running"),
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "a backup holds one lock, and another lock is stale",
         use_recorded_machines(705, 706),
         update_vm_row(705, lock="backup"),
         update_vm_row(706, lock="snapshot"),
         set_response(CLUSTER_TASKS_PATH, [build_running_task_row("")]),
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "the VM is the target of a running clone",
         use_recorded_machines(706),
         update_vm_row(706, lock="clone"),
         set_response(CLUSTER_TASKS_PATH, [build_running_task_row("700", type="qmclone")]),
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "a snapshot is incomplete",
         use_recorded_machines(706),
         set_row("/nodes/pve1/qemu/706/snapshot", "name", "later", snapstate="prepare"),
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "a snapshot is being created",
         use_recorded_machines(706),
         update_vm_row(706, lock="snapshot"),
         set_response(CLUSTER_TASKS_PATH, [build_running_task_row("706", type="qmsnapshot")]),
         set_row("/nodes/pve1/qemu/706/snapshot", "name", "later", snapstate="prepare"),
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "the backup of a container removes its snapshot",
         set_row("/nodes/pve1/lxc", "vmid", 201, lock="snapshot-delete"),
         set_response(CLUSTER_TASKS_PATH, [build_running_task_row("")]),
         name="201",
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "a hibernated VM is locked",
         use_recorded_machines(706),
         update_vm_row(706, lock="suspended"),
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "the token may not see tasks",
         use_recorded_machines(706),
         update_vm_row(706, lock="backup"),
         set_response(CLUSTER_TASKS_PATH, []),
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "the VM has an I/O error that /cluster/resources does not show yet",
         set_response("/nodes/pve1/qemu/100/status/current", IO_ERROR_STATUS),
         name="web",
     ),
-    build_short_list_scenario(
-        "HA has started the VM twice", add_ha_start(5), add_ha_start(1), name="app"
+    build_scenario_listing_few_machines(
+        "HA has started the VM twice",
+        add_start_task_for_ha_vm(5),
+        add_start_task_for_ha_vm(1),
+        name="app",
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "the VM is running, but the filter selects stopped machines",
-        add_ha_start(5),
+        add_start_task_for_ha_vm(5),
         name="400",
         status="stopped",
     ),
-    build_short_list_scenario("the VM was destroyed", destroy_vm_100, name="100"),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines("the VM was destroyed", destroy_vm_100, name="100"),
+    build_scenario_listing_few_machines(
         "a node had another VM with the same ID before it joined the cluster",
         *add_pve3_join_tasks(105),
         name="105",
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "the ZFS cache uses memory that the stopped VM needs",
         set_resource("storage/pve1/local", plugintype="zfspool"),
         set_row("/nodes", "node", "pve1", mem=23 << 30),
         update_vm_row(105, maxmem=4 << 30),
         name="105",
     ),
-    build_short_list_scenario(
+    build_scenario_listing_few_machines(
         "migrations of the VM failed today and two days ago",
         add_failed_migration(
             "qmigrate", 10, "can't migrate local disk 'local:100/vm-100-disk-0.raw'"
@@ -186,7 +191,7 @@ SCENARIOS = [
 ]
 
 
-def test_a_short_list_includes_machine_details(monkeypatch: Patch) -> None:
+def test_details_are_included_if_few_machines_are_listed(monkeypatch: Patch) -> None:
     assert_golden("short-lists", SCENARIOS, monkeypatch)
 
 
@@ -199,9 +204,9 @@ def test_text_and_structured_content_give_the_age_of_the_oldest_snapshot(
     assert f"Snapshots: 2, the oldest from {machine['oldest_snapshot_time']}" in result.text
 
 
-def test_a_changed_onboot_option_shows_in_the_next_list(monkeypatch: Patch) -> None:
+def test_a_changed_onboot_option_is_shown_in_the_next_answer(monkeypatch: Patch) -> None:
     path = "/nodes/pve1/qemu/706/config"
-    scenario = build_short_list_scenario(
+    scenario = build_scenario_listing_few_machines(
         "", use_recorded_machines(706), set_response(path, {"onboot": 0})
     )
     result, replay = run_scenario(scenario, monkeypatch)
@@ -216,7 +221,7 @@ def test_a_malformed_detail_does_not_hide_the_other_details(monkeypatch: Patch) 
         "/nodes/pve1/qemu/706/snapshot", [{"name": "current"}, {"snapstate": "?"}]
     )
     result, _ = run_scenario(
-        build_short_list_scenario("", use_recorded_machines(706), malformed), monkeypatch
+        build_scenario_listing_few_machines("", use_recorded_machines(706), malformed), monkeypatch
     )
     assert "VM 706 (why706) |" in result.text
     assert "Disks on: local" in result.text

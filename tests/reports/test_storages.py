@@ -42,7 +42,7 @@ def set_five_ssds(changes: Iterable[Row]) -> Override:
 
 
 HDD_PARTITION_PATH = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
-NFS = {"type": "nfs", "content": "images", "shared": 1}
+NFS_STORAGE_FIELDS = {"type": "nfs", "content": "images", "shared": 1}
 SCENARIOS["9.2/lists"] = [
     healthy_scenario(
         "the request for /cluster/resources fails",
@@ -53,8 +53,10 @@ SCENARIOS["9.2/lists"] = [
         "one storage is disabled on pve1, and another is inactive there",
         TOOL,
         set_row("/nodes/pve1/storage", "storage", "local", enabled=0, active=0),
-        set_row("/nodes/pve1/storage", "storage", "nfs", **NFS, active=0),
-        set_row("/nodes/pve2/storage", "storage", "nfs", **NFS, active=1, total=4 << 40),
+        set_row("/nodes/pve1/storage", "storage", "nfs", **NFS_STORAGE_FIELDS, active=0),
+        set_row(
+            "/nodes/pve2/storage", "storage", "nfs", **NFS_STORAGE_FIELDS, active=1, total=4 << 40
+        ),
     ),
     healthy_scenario(
         "the disks are healthy", TOOL, use_health_recording("disks", "healthy (all real")
@@ -95,7 +97,7 @@ def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
     assert result.data["storages"][0]["storage"] == "tank"
 
 
-def test_a_repeated_list_storage_call_does_not_query_the_disks_again(
+def test_a_second_call_of_list_storage_does_not_query_the_disks_again(
     call: Call, sample_cluster: Cluster
 ) -> None:
     """The SMART queries behind the disk list wake sleeping disks."""

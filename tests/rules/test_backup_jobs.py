@@ -23,8 +23,8 @@ from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 from tests.support.transcripts import assert_golden, run_scenario
 
 OFFSITE_OPTIONS = "--all 1 --storage offsite"
-BEFORE_DST_END = 1792888200  # 2026-10-25 00:30 UTC, 30 minutes before European clocks go back
-BEFORE_DST_START = 1774745700  # 2026-03-29 00:55 UTC, 5 minutes before they go forward
+TIME_BEFORE_DST_END = 1792888200  # 2026-10-25 00:30 UTC, 30 minutes before European clocks go back
+TIME_BEFORE_DST_START = 1774745700  # 2026-03-29 00:55 UTC, 5 minutes before they go forward
 
 
 def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
@@ -96,10 +96,10 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
         ),
         backup_scenario(
             "daylight saving time ended during the backup",
-            BEFORE_DST_END + 8 * HOUR,
-            add_backup_job(BEFORE_DST_END, vmid="100"),
+            TIME_BEFORE_DST_END + 8 * HOUR,
+            add_backup_job(TIME_BEFORE_DST_END, vmid="100"),
             add_failed_backup(
-                BEFORE_DST_END,
+                TIME_BEFORE_DST_END,
                 "OK",
                 JOB_START_LINE,
                 "INFO: Starting Backup of VM 100 (qemu)",
@@ -107,15 +107,15 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
                 "INFO: Finished Backup of VM 100 (00:35:00)",
                 "INFO: Backup finished at 2026-10-25 02:05:00",
                 "TASK OK",
-                endtime=BEFORE_DST_END + 2101,
+                endtime=TIME_BEFORE_DST_END + 2101,
             ),
         ),
         backup_scenario(
             "daylight saving time began during the backup",
-            BEFORE_DST_START + 8 * HOUR,
-            add_backup_job(BEFORE_DST_START, vmid="100"),
+            TIME_BEFORE_DST_START + 8 * HOUR,
+            add_backup_job(TIME_BEFORE_DST_START, vmid="100"),
             add_failed_backup(
-                BEFORE_DST_START,
+                TIME_BEFORE_DST_START,
                 "OK",
                 JOB_START_LINE,
                 "INFO: Starting Backup of VM 100 (qemu)",
@@ -123,7 +123,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
                 "INFO: Finished Backup of VM 100 (00:10:00)",
                 "INFO: Backup finished at 2026-03-29 03:05:00",
                 "TASK OK",
-                endtime=BEFORE_DST_START + 601,
+                endtime=TIME_BEFORE_DST_START + 601,
             ),
         ),
         backup_scenario(

@@ -53,7 +53,7 @@ from tests.support.tasks import (
 from tests.support.transcripts import assert_golden, run_scenario
 
 RECORDED_BACKUPS = {row["case"]: row for row in load_recording("health/backups")["answers"]}
-DISTINCT_BACKUP_NAMES = (  # the recorded cases that lead to different answers
+BACKUP_CASES_WITH_DISTINCT_ANSWERS = (  # the recorded cases that lead to different answers
     "one-fails-among-good",
     "unknown-guest",
     "job-storage-away",
@@ -101,7 +101,7 @@ def build_recorded_backup_scenario(name: str) -> Scenario:
 def test_recorded_backup_results_are_reported(monkeypatch: Patch) -> None:
     assert_golden(
         "backups/recorded",
-        [build_recorded_backup_scenario(name) for name in DISTINCT_BACKUP_NAMES],
+        [build_recorded_backup_scenario(name) for name in BACKUP_CASES_WITH_DISTINCT_ANSWERS],
         monkeypatch,
     )
 
@@ -156,9 +156,11 @@ PRUNE_ERROR_LOG = (  # the token may add backups to the backup server, but not r
 EFI_DISK_EXCLUDED_LINE = (
     "INFO: exclude disk 'efidisk0' 'local:100/vm-100-disk-1.raw' (efidisk but no OMVF BIOS)"
 )
-NAS = {"storage": "nas", "type": "nfs", "shared": 1, "active": 1}
-CLONE = {"vmid": 103, "name": "db2", "type": "qemu", "node": "pve1", "status": "stopped"}
-SILENT_HOOK_ERROR = "command '/usr/local/bin/hook backup-{} snapshot 100' failed: exit code 3"
+NAS_STORAGE_ROW = {"storage": "nas", "type": "nfs", "shared": 1, "active": 1}
+CLONED_VM_ROW = {"vmid": 103, "name": "db2", "type": "qemu", "node": "pve1", "status": "stopped"}
+HOOK_ERROR_WITHOUT_OUTPUT = (
+    "command '/usr/local/bin/hook backup-{} snapshot 100' failed: exit code 3"
+)
 PROTECT_ERROR_LOG = "INFO: marking backup as protected\nunable to set protected flag - got timeout"
 COPY_ERROR_LOG = (  # from a hook script that copies the backup elsewhere
     "INFO: archive file size: 21MB\n"
@@ -219,8 +221,8 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             add_backup_task(
                 LAST_NIGHT,
                 *PVE1_MACHINES,
-                _100=SILENT_HOOK_ERROR.format("start"),
-                _101=SILENT_HOOK_ERROR.format("end"),
+                _100=HOOK_ERROR_WITHOUT_OUTPUT.format("start"),
+                _101=HOOK_ERROR_WITHOUT_OUTPUT.format("end"),
             ),
             PVE2_BACKUP,
         ),
@@ -236,30 +238,33 @@ def build_nightly_job_scenarios() -> list[Scenario]:
             add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR),
             PVE2_BACKUP,
             add_vm_100_task("qmclone"),
-            set_row("/cluster/resources", "id", "qemu/103", **CLONE),
-            set_row("/nodes/pve1/qemu", "id", "qemu/103", **CLONE),
+            set_row("/cluster/resources", "id", "qemu/103", **CLONED_VM_ROW),
+            set_row("/nodes/pve1/qemu", "id", "qemu/103", **CLONED_VM_ROW),
         ),
         morning_scenario(
             "the storage is not enabled on pve1",
             *PREVIOUS_BACKUPS,
             add_failed_backup(LAST_NIGHT, "storage 'nas' is not available on node 'pve1'"),
             PVE2_BACKUP,
-            set_response("/nodes/pve2/storage", [NAS]),
+            set_response("/nodes/pve2/storage", [NAS_STORAGE_ROW]),
         ),
         morning_scenario(
             "the storage was unreachable, and is active again",
             *PREVIOUS_BACKUPS,
             add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR),
             PVE2_BACKUP,
-            *(set_response(f"/nodes/{node}/storage", [NAS]) for node in ("pve1", "pve2")),
+            *(
+                set_response(f"/nodes/{node}/storage", [NAS_STORAGE_ROW])
+                for node in ("pve1", "pve2")
+            ),
         ),
         morning_scenario(
             "the storage is local to each node, and is inactive on pve1",
             *PREVIOUS_BACKUPS,
             add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR),
             PVE2_BACKUP,
-            set_response("/nodes/pve1/storage", [NAS | {"shared": 0, "active": 0}]),
-            set_response("/nodes/pve2/storage", [NAS | {"shared": 0}]),
+            set_response("/nodes/pve1/storage", [NAS_STORAGE_ROW | {"shared": 0, "active": 0}]),
+            set_response("/nodes/pve2/storage", [NAS_STORAGE_ROW | {"shared": 0}]),
         ),
         backup_scenario(
             "the storage is unreachable, and the job was due a minute ago",
@@ -531,7 +536,9 @@ def build_machine_after_backup_scenario(
     return Scenario(title, recorded, "list_machines", {"name": vm}, 0)
 
 
-def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch) -> None:
+def test_the_last_backup_of_each_machine_is_shown_if_few_machines_are_listed(
+    monkeypatch: Patch,
+) -> None:
     failed = add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _101="got timeout", _201=NO_SPACE_LOG)
     recorded = build_backup_recording(THIS_MORNING, *PREVIOUS_BACKUPS, failed)
     evening = LAST_NIGHT + 23 * HOUR
@@ -615,7 +622,7 @@ def test_a_short_machine_list_shows_each_machines_last_backup(monkeypatch: Patch
     assert_golden("backups/machines", scenarios, monkeypatch)
 
 
-LOG_TEXT = UNUSUAL_TEXT | st.sampled_from(
+LOG_LINE_STRATEGY = UNUSUAL_TEXT | st.sampled_from(
     [
         f"{word} of VM {vm_id} ({{}}"
         for word in ("Starting Backup", "Finished Backup")
@@ -624,13 +631,13 @@ LOG_TEXT = UNUSUAL_TEXT | st.sampled_from(
     + [f"Backup of VM {vm_id} failed - why" for vm_id in PVE1_MACHINES]
     + ["Backup finished at 2026-99-99 99:99:99", "Failed at 2026-12-17 21:00:00"]
 )
-TASK = Task(
+FAILED_BACKUP_TASK = Task(
     "UPID:pve1", "vzdump", "job errors", LAST_NIGHT, LAST_NIGHT + HOUR, "pve1", "", "root@pam"
 )
 
 
 @HYPOTHESIS_SETTINGS
-@given(st.lists(st.tuples(st.booleans(), st.lists(LOG_TEXT)), max_size=6))
+@given(st.lists(st.tuples(st.booleans(), st.lists(LOG_LINE_STRATEGY)), max_size=6))
 def test_a_guest_cannot_forge_backup_results_in_the_log(backups: Any) -> None:
     """Proxmox logs a guest agent's errors line by line, each with the prefix ERROR."""
     lines, expected = [], []
@@ -642,13 +649,15 @@ def test_a_guest_cannot_forge_backup_results_in_the_log(backups: Any) -> None:
         lines += [f"INFO: Starting Backup of VM {vm_id} (qemu)", *agent_lines, end]
         lines.append(f"INFO: {'Backup finished' if is_good else 'Failed'} at 2026-12-17 21:00:00")
         expected.append((vm_id, "" if is_good else "got timeout"))
-    results = parse_backup_log(TASK, [{"t": line} for line in lines]).results
+    results = parse_backup_log(FAILED_BACKUP_TASK, [{"t": line} for line in lines]).results
     assert [(vm_id, result.error) for vm_id, result in results.items()] == expected
 
 
 @HYPOTHESIS_SETTINGS
 @given(
-    st.lists(st.builds("{}{}".format, st.sampled_from(["INFO: ", "ERROR: ", ""]), LOG_TEXT)),
+    st.lists(
+        st.builds("{}{}".format, st.sampled_from(["INFO: ", "ERROR: ", ""]), LOG_LINE_STRATEGY)
+    ),
     st.fixed_dictionaries(
         {
             "id": st.sampled_from(["", "100"]) | UNUSUAL_TEXT,
@@ -657,7 +666,9 @@ def test_a_guest_cannot_forge_backup_results_in_the_log(backups: Any) -> None:
         }
     ),
 )
-def test_any_backup_log_can_be_parsed(lines: list[str], row: Row) -> None:
+def test_arbitrary_log_lines_are_parsed_into_valid_backup_results(
+    lines: list[str], row: Row
+) -> None:
     finished = {
         vm_id for vm_id in PVE1_MACHINES if f"INFO: Finished Backup of VM {vm_id} ({{}}" in lines
     }

@@ -35,7 +35,7 @@ def client_with_refused_requests(sample_cluster, configured):
     return ProxmoxClient(Settings.parse(configured))
 
 
-def test_repeated_list_infrastructure_calls_list_the_same_unchecked_items(
+def test_the_unchecked_items_are_the_same_in_every_call_of_list_infrastructure(
     client_with_refused_requests,
 ):
     answers = {
@@ -45,7 +45,7 @@ def test_repeated_list_infrastructure_calls_list_the_same_unchecked_items(
     assert all(subject in str(answers) for subject in ("backup jobs", "services", "thin pools"))
 
 
-def test_repeated_list_machines_calls_have_the_same_notes(client_with_refused_requests):
+def test_the_notes_are_the_same_in_every_call_of_list_machines(client_with_refused_requests):
     answers = {
         tuple(client_with_refused_requests.get_all_machines(name="db").notes)
         for _ in range(CALL_COUNT)

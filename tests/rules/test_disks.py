@@ -25,7 +25,7 @@ NO_MULTIPATH = {"state": "unavailable", "error": "multipath-tools is not install
 LUN_STATES = ("failed", "degraded", "degraded", "degraded", "optimal")  # by number of active paths
 UNKNOWN_LUN = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "unknown"}}}
 MISSING_LUN = {"wwid": "3600a098000f2", "nodes": {"pve2": {"state": "missing"}}}
-NODES_OK = {node: {"state": "ok", "time": 1} for node in ("pve1", "pve2", "pve3")}
+HEALTHY_MULTIPATH_STATES = {node: {"state": "ok", "time": 1} for node in ("pve1", "pve2", "pve3")}
 
 
 def set_san_status(*rows: Row, **nodes: Row) -> Override:
@@ -33,7 +33,9 @@ def set_san_status(*rows: Row, **nodes: Row) -> Override:
 
     Each node's multipath state is "ok", unless a keyword argument gives the node another state.
     """
-    return set_response(SAN_STATUS_PATH, {"nodes": NODES_OK | nodes, "luns": list(rows)})
+    return set_response(
+        SAN_STATUS_PATH, {"nodes": HEALTHY_MULTIPATH_STATES | nodes, "luns": list(rows)}
+    )
 
 
 def build_lun_row(**active: int) -> Row:
@@ -43,7 +45,7 @@ def build_lun_row(**active: int) -> Row:
     """
     paths = {
         node: {"state": LUN_STATES[n], "paths-active": n, "paths-expected": 4, "paths-total": n}
-        for node, n in (dict.fromkeys(NODES_OK, 4) | active).items()
+        for node, n in (dict.fromkeys(HEALTHY_MULTIPATH_STATES, 4) | active).items()
     }
     fields = {"wwid": "3600a098000f1", "name": "mpatha", "used-by-storage": "san"}
     return fields | {"nodes": paths}
@@ -84,12 +86,12 @@ STORAGES = set_response(
     ],
 )
 HDD_PARTITION_PATH = "/dev/disk/by-id/ata-EXAMPLE-HDD-2T_HDD0001-part3"  # as the installer names it
-PARTITION = {"name": HDD_PARTITION_PATH, "leaf": 1, "state": "ONLINE"}
+ZFS_PARTITION_ROW = {"name": HDD_PARTITION_PATH, "leaf": 1, "state": "ONLINE"}
 FAILING_DISKS = (
     use_recorded_disk_list("played"),
     use_health_recording("lvmthin", "healthy, empty"),
     set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="ONLINE"),
-    set_response("/nodes/pve1/disks/zfs/rpool", {"children": [PARTITION]}),
+    set_response("/nodes/pve1/disks/zfs/rpool", {"children": [ZFS_PARTITION_ROW]}),
     STORAGES,
     set_vm_disks("qemu/100", "fast"),
     set_vm_disks("qemu/103", "local-zfs", "fast"),

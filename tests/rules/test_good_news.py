@@ -24,13 +24,13 @@ def add_replication_job(**changes):
     )
 
 
-def fetch_good_news_about(monkeypatch, feature, *overrides):
+def fetch_good_news_lines(monkeypatch, feature, *overrides):
     lines = run_scenario(infrastructure_scenario("", *overrides), monkeypatch)[0].data["good_news"]
     return [line for line in lines if feature in line]
 
 
-def test_each_healthy_feature_gets_one_line_of_good_news(monkeypatch):
-    lines = fetch_good_news_about(monkeypatch, "", HEALTHY_ZFS_POOLS, *add_replication_job())
+def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
+    lines = fetch_good_news_lines(monkeypatch, "", HEALTHY_ZFS_POOLS, *add_replication_job())
     assert [line for line in lines if "backed up" not in line] == [
         "HA is active and manages 4 machines without errors.",
         "Ceph reports HEALTH_OK.",
@@ -70,4 +70,4 @@ CASES_WITHOUT_GOOD_NEWS = {
 @pytest.mark.parametrize("case", CASES_WITHOUT_GOOD_NEWS)
 def test_an_unused_unchecked_or_failing_feature_is_not_reported_as_healthy(monkeypatch, case):
     feature = case.split()[0]
-    assert not fetch_good_news_about(monkeypatch, feature, *CASES_WITHOUT_GOOD_NEWS[case])
+    assert not fetch_good_news_lines(monkeypatch, feature, *CASES_WITHOUT_GOOD_NEWS[case])

@@ -158,7 +158,7 @@ def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scen
 
 
 @pytest.mark.parametrize("node", ["pve1", "pve2"], ids=["the answering node", "the late node"])
-def test_a_dead_ha_daemon_warning_suggests_clock_skew_if_a_node_time_is_unavailable(
+def test_the_warning_about_a_dead_ha_daemon_mentions_clock_skew_if_a_clock_is_unreadable(
     monkeypatch: Patch, node: str
 ) -> None:
     late = *(set_clock_offset(name, -95) for name in ("pve2", "pve3")), set_clock_offset("pve1", 0)

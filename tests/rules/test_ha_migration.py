@@ -25,7 +25,7 @@ def fetch_findings(monkeypatch, *tasks):
 
 
 @pytest.mark.parametrize("end", [None, NOW - 10], ids=["running", "finished"])
-def test_the_start_on_the_target_of_a_migration_is_not_a_restart(monkeypatch, end):
+def test_the_start_task_of_a_live_migration_is_not_reported_as_a_restart(monkeypatch, end):
     migration = add_vm_400_task("qmigrate", "pve3", NOW - 60, end)
     assert not fetch_findings(monkeypatch, migration, START_ON_TARGET_NODE)
 

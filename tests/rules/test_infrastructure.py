@@ -64,11 +64,11 @@ CEPH_WARNING = {
     "checks": {"OSD_DOWN": {"summary": {"message": "1 osds down"}}},
 }
 HA_STATUS_PATH = "/cluster/ha/status/current"
-NEARLY_FULL = {"used": 9 << 30, "total": 10 << 30}
-FULL_NODE = {
-    "memory": NEARLY_FULL,
-    "swap": NEARLY_FULL,
-    "rootfs": NEARLY_FULL,
+NEARLY_FULL_USAGE = {"used": 9 << 30, "total": 10 << 30}
+FULL_NODE_STATUS = {
+    "memory": NEARLY_FULL_USAGE,
+    "swap": NEARLY_FULL_USAGE,
+    "rootfs": NEARLY_FULL_USAGE,
     "pveversion": "pve-manager/9.1.2/9d43",
 }
 add_scenario(
@@ -83,7 +83,7 @@ add_scenario(
         status="pve2 (old timestamp - dead?, Thu Nov 26 13:00:00 2026)",
     ),
     set_response("/cluster/ceph/status", {"health": CEPH_WARNING}),
-    set_response("/nodes/pve1/status", FULL_NODE),
+    set_response("/nodes/pve1/status", FULL_NODE_STATUS),
     set_resource("qemu/103", status="paused"),  # paused by a running task
     set_row("/cluster/tasks", "upid", "1", id="103", node="pve1", type="qmsuspend", starttime=NOW),
     set_resource("qemu/104", lock="backup"),  # locked by a running task

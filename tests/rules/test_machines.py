@@ -13,7 +13,7 @@ def set_running_task(kind: str, vm_id: int) -> Override:
     return set_response("/cluster/tasks", [started | {"upid": "UPID:pve1:1"}])
 
 
-SHUT_DOWN_IN_BACKUP = set_resource("qemu/100", status="shutdown", lock="backup")
+VM_SHUT_DOWN_DURING_BACKUP = set_resource("qemu/100", status="shutdown", lock="backup")
 SCENARIOS = {
     "locks": [
         infrastructure_scenario(
@@ -43,7 +43,7 @@ SCENARIOS = {
         ),
         infrastructure_scenario(
             "a guest has shut down during its backup",
-            SHUT_DOWN_IN_BACKUP,
+            VM_SHUT_DOWN_DURING_BACKUP,
             set_running_task("vzdump", 100),
         ),
     ],

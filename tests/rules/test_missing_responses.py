@@ -51,7 +51,7 @@ class Problem(NamedTuple):
         return any(map(self.matches, findings))
 
 
-def add_task_seconds_ago(kind, vm_id, age, status="OK", node="pve1"):
+def add_finished_task_with_age(kind, vm_id, age, status="OK", node="pve1"):
     """Add a task that ran `age` seconds ago."""
     fields = {"upid": f"UPID:{node}:{NOW - age}:{kind}:{vm_id}:", "node": node, "type": kind}
     fields |= {"id": str(vm_id), "user": "root@pam", "status": status}
@@ -76,41 +76,53 @@ def set_pve2_lrm_status(status):
     return set_row(HA_STATUS_PATH, "id", "lrm:pve2", type="lrm", node="pve2", status=status)
 
 
-HA_SERVICE = set_row(HA_STATUS_PATH, "id", "service:vm:100", type="service")
-QUORATE = set_response("/cluster/status", [{"type": "cluster", "name": "lab", "quorate": 1}])
+VM_100_MANAGED_BY_HA = set_row(HA_STATUS_PATH, "id", "service:vm:100", type="service")
+QUORATE_CLUSTER = set_response(
+    "/cluster/status", [{"type": "cluster", "name": "lab", "quorate": 1}]
+)
 FULL_MEMORY = (
     update_node_status("pve1", memory={"used": 95 * GIB, "total": 100 * GIB}),
     set_response("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW, "arcsize": GIB}]),
 )
 HIGH_LOAD = update_node_status("pve1", loadavg=["77", "77", "77"], cpuinfo={"cpus": 2})
-CRASH = (
+NODE_CRASH = (
     set_row("/nodes", "node", "pve2", uptime=HOUR),
     update_node_status("pve2", uptime=HOUR),
-    add_task_seconds_ago("startall", "", 9 * DAY, node="pve2"),
-    add_task_seconds_ago("startall", "", HOUR - 30, node="pve2"),
+    add_finished_task_with_age("startall", "", 9 * DAY, node="pve2"),
+    add_finished_task_with_age("startall", "", HOUR - 30, node="pve2"),
 )
 FAILED_SERVICE = {"service": "pvescheduler", "unit-state": "enabled", "active-state": "failed"}
-COROSYNC_OFF = {"service": "corosync", "unit-state": "disabled"}
-QDEVICE = {"State": "Connect failed", "QNetd host": "qnetd.lan:5403"}
-CEPH_HEALTH = {"status": "HEALTH_WARN", "checks": {"OSD": {"summary": {"message": "1 osds down"}}}}
+DISABLED_COROSYNC_ROW = {"service": "corosync", "unit-state": "disabled"}
+DISCONNECTED_QDEVICE = {"State": "Connect failed", "QNetd host": "qnetd.lan:5403"}
+CEPH_HEALTH_WARNING = {
+    "status": "HEALTH_WARN",
+    "checks": {"OSD": {"summary": {"message": "1 osds down"}}},
+}
 CEPH_ON_PVE2 = (
     set_response("/cluster/ceph/status", None, 500, "binary not installed: /usr/bin/ceph-mon"),
     set_response("/cluster/ceph/metadata?scope=versions", {"node": {"pve2": {}}}),
-    set_response("/nodes/pve2/ceph/status", {"health": CEPH_HEALTH}),
+    set_response("/nodes/pve2/ceph/status", {"health": CEPH_HEALTH_WARNING}),
 )
 DAMAGED_POOL = (
     set_row("/nodes/pve1/disks/zfs", "name", "tank", health="ONLINE"),
     set_response("/nodes/pve1/disks/zfs/tank", {"errors": "3 data errors"}),
 )
-THIN_POOL = {"vg": "pve", "lv": "thindata", "metadata_used": 9, "metadata_size": 10}
-LUN = {"name": "mpatha", "nodes": {"pve1": {"state": "degraded"}}}
+THIN_POOL_LOW_ON_METADATA = {"vg": "pve", "lv": "thindata", "metadata_used": 9, "metadata_size": 10}
+DEGRADED_LUN = {"name": "mpatha", "nodes": {"pve1": {"state": "degraded"}}}
 FAILING_DISK = {"devpath": "/dev/sdx", "health": "FAILED!"}
 BROKEN_ZONE = set_resource(
     "network/evpn", type="network", network="evpn", node="pve1", status="error"
 )
-CERTIFICATE = {"filename": "pve-ssl.pem", "notbefore": NOW - 365 * DAY, "notafter": NOW + DAY}
-USER = {"userid": "mcp@pve", "tokens": [{"tokenid": "mcp-token", "expire": NOW + DAY}]}
-VERSIONS = (
+EXPIRING_CERTIFICATE = {
+    "filename": "pve-ssl.pem",
+    "notbefore": NOW - 365 * DAY,
+    "notafter": NOW + DAY,
+}
+USER_WITH_EXPIRING_TOKEN = {
+    "userid": "mcp@pve",
+    "tokens": [{"tokenid": "mcp-token", "expire": NOW + DAY}],
+}
+INSTALLED_VERSIONS = (
     update_node_status("pve1", pveversion="pve-manager/9.2.11/0", kversion="Linux 6.17.4-2-pve #1"),
     add_installed_package("pve-manager", ManagerVersion="9.2.11/0"),
 )
@@ -121,10 +133,12 @@ def build_problem(severity, about, keywords, *overrides, subject=""):
 
 
 NODE_PROBLEMS = [
-    build_problem("WARNING", [], ["qnetd.lan"], set_response("/cluster/config/qdevice", QDEVICE)),
+    build_problem(
+        "WARNING", [], ["qnetd.lan"], set_response("/cluster/config/qdevice", DISCONNECTED_QDEVICE)
+    ),
     build_problem("WARNING", ["pve1"], ["95"], *FULL_MEMORY, subject="cache"),
     build_problem("WARNING", ["pve1"], ["77"], HIGH_LOAD),
-    build_problem("WARNING", ["pve2"], ["journalctl -b"], *CRASH),
+    build_problem("WARNING", ["pve2"], ["journalctl -b"], *NODE_CRASH),
     build_problem(
         "WARNING",
         ["pve1"],
@@ -132,38 +146,53 @@ NODE_PROBLEMS = [
         set_response("/nodes/pve1/services", [FAILED_SERVICE]),
     ),
     build_problem(
-        "WARNING", ["pve2"], ["corosync"], set_response("/nodes/pve2/services", [COROSYNC_OFF])
+        "WARNING",
+        ["pve2"],
+        ["corosync"],
+        set_response("/nodes/pve2/services", [DISABLED_COROSYNC_ROW]),
     ),
     build_problem(
         "CRITICAL",
         ["pve2"],
         ["pve-ha-lrm"],
-        HA_SERVICE,
+        VM_100_MANAGED_BY_HA,
         set_pve2_lrm_status("old timestamp - dead?"),
     ),
     build_problem("WARNING", [], ["Ceph"], *CEPH_ON_PVE2),
     build_problem("WARNING", ["pve1"], ["tank", "3 data errors"], *DAMAGED_POOL, subject="tank"),
     build_problem(
-        "WARNING", ["pve1"], ["thindata"], set_response("/nodes/pve1/disks/lvmthin", [THIN_POOL])
+        "WARNING",
+        ["pve1"],
+        ["thindata"],
+        set_response("/nodes/pve1/disks/lvmthin", [THIN_POOL_LOW_ON_METADATA]),
     ),
     build_problem(
-        "WARNING", ["pve1"], ["mpatha"], set_response("/cluster/san/status", {"luns": [LUN]})
+        "WARNING",
+        ["pve1"],
+        ["mpatha"],
+        set_response("/cluster/san/status", {"luns": [DEGRADED_LUN]}),
     ),
     build_problem(
         "WARNING", ["pve1"], ["/dev/sdx"], set_response("/nodes/pve1/disks/list", [FAILING_DISK])
     ),
     build_problem("WARNING", ["pve1"], ["evpn"], BROKEN_ZONE),
     build_problem(
-        "WARNING", ["pve1"], ["ACME"], set_response("/nodes/pve1/certificates/info", [CERTIFICATE])
+        "WARNING",
+        ["pve1"],
+        ["ACME"],
+        set_response("/nodes/pve1/certificates/info", [EXPIRING_CERTIFICATE]),
     ),
     build_problem(
-        "NOTICE", [], ["pveum user token modify"], set_response("/access/users?full=1", [USER])
+        "NOTICE",
+        [],
+        ["pveum user token modify"],
+        set_response("/access/users?full=1", [USER_WITH_EXPIRING_TOKEN]),
     ),
     build_problem(
         "NOTICE",
         ["pve1"],
         ["qemu-server"],
-        *VERSIONS,
+        *INSTALLED_VERSIONS,
         add_installed_package("qemu-server", Version="2"),
     ),
     build_problem(
@@ -176,24 +205,24 @@ NODE_PROBLEMS = [
         "NOTICE",
         ["pve1"],
         ["401 Unauthorized"],
-        add_task_seconds_ago("aptupdate", "", 60, "401 Unauthorized"),
+        add_finished_task_with_age("aptupdate", "", 60, "401 Unauthorized"),
     ),
 ]
 
 # VM 102 ran until an hour ago.
-RRD_DATA = [
+STOPPED_VM_RRD_DATA = [
     {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if time <= NOW - HOUR else {})
     for time in range(NOW - 2 * HOUR, NOW, 600)
 ]
-STOPPED_ITSELF = (
+VM_STOPPED_WITHOUT_TASK = (
     set_resource("qemu/102", status="stopped"),
-    add_task_seconds_ago("qmstart", 102, 3 * DAY),
-    set_response("/nodes/pve1/qemu/102/rrddata?timeframe=day", RRD_DATA),
+    add_finished_task_with_age("qmstart", 102, 3 * DAY),
+    set_response("/nodes/pve1/qemu/102/rrddata?timeframe=day", STOPPED_VM_RRD_DATA),
 )
-RESTARTED_BY_HA = (
+VM_RESTARTED_BY_HA = (
     set_resource("qemu/300", hastate="started"),
-    add_task_seconds_ago("vzstart", 300, 3 * DAY, node="pve2"),
-    add_task_seconds_ago("vzstart", 300, HOUR, node="pve2"),
+    add_finished_task_with_age("vzstart", 300, 3 * DAY, node="pve2"),
+    add_finished_task_with_age("vzstart", 300, HOUR, node="pve2"),
 )
 STORAGE_GROWTH_ROWS = [
     {"time": NOW - days * DAY, "used": (80 - 5 * days) * GIB} for days in range(7, -1, -1)
@@ -204,21 +233,21 @@ GROWING_STORAGE = (
 )
 VM_ON_REMOVED_NODE = {"vmid": 900, "type": "qemu", "node": "pve9", "status": "unknown"}
 LATE_CLOCK = (
-    HA_SERVICE,
+    VM_100_MANAGED_BY_HA,
     set_pve2_lrm_status("old timestamp - dead?"),
     set_response("/nodes/pve1/time", {"time": NOW}),
     set_response("/nodes/pve2/time", {"time": NOW - 95}),
 )
-DISK_WAIT = set_row("/nodes/pve1/lxc", "vmid", 202, pressureiosome="61.00")
+CONTAINER_WAITING_FOR_DISK_IO = set_row("/nodes/pve1/lxc", "vmid", 202, pressureiosome="61.00")
 GUEST_PROBLEMS = [
-    build_problem("INFO", [202], ["61%"], DISK_WAIT),
+    build_problem("INFO", [202], ["61%"], CONTAINER_WAITING_FOR_DISK_IO),
     build_problem("CRITICAL", ["pve3"], [], set_row("/nodes", "node", "pve3", status="offline")),
     build_problem("CRITICAL", [101], ["io-error"], set_resource("qemu/101", status="io-error")),
     build_problem("WARNING", [200], ["96"], set_resource("qemu/200", disk=96, maxdisk=100)),
     build_problem("WARNING", [900], ["900.conf"], set_resource("qemu/900", **VM_ON_REMOVED_NODE)),
     build_problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
-    build_problem("WARNING", [102], [], *STOPPED_ITSELF, subject="stop"),
-    build_problem("WARNING", [300], [], *RESTARTED_BY_HA),
+    build_problem("WARNING", [102], [], *VM_STOPPED_WITHOUT_TASK, subject="stop"),
+    build_problem("WARNING", [300], [], *VM_RESTARTED_BY_HA),
     build_problem("WARNING", ["pve2"], ["chronyc"], *LATE_CLOCK, subject="clock"),
     build_problem("WARNING", ["usbdisk"], [], set_storage_status("usbdisk", used=99, total=100)),
     build_problem("WARNING", ["archive"], [], *GROWING_STORAGE, subject="forecast"),
@@ -227,7 +256,10 @@ GUEST_PROBLEMS = [
         "CRITICAL", [100, "filer"], [], set_vm_disks("qemu/100", "filer"), subject="storage"
     ),
     build_problem(
-        "WARNING", [202], ["no space"], add_task_seconds_ago("vzsnapshot", 202, HOUR, "no space")
+        "WARNING",
+        [202],
+        ["no space"],
+        add_finished_task_with_age("vzsnapshot", 202, HOUR, "no space"),
     ),
 ]
 
@@ -262,12 +294,12 @@ BACKUP_PROBLEMS = [
 SCENARIOS = {"nodes": NODE_PROBLEMS, "guests": GUEST_PROBLEMS, "backups": BACKUP_PROBLEMS}
 
 
-class FaultyReplay(Replay):
+class ProblemClusterReplay(Replay):
     """A replay of a cluster with the given problems. It records requested paths and findings."""
 
     def __init__(self, problems):
         overrides = [override for problem in problems for override in problem.overrides]
-        super().__init__(build_backup_recording(NOW, QUORATE, *overrides), at=0)
+        super().__init__(build_backup_recording(NOW, QUORATE_CLUSTER, *overrides), at=0)
         self.requested = set()
         self.findings = []  # of the last overview
 
@@ -284,7 +316,7 @@ class FaultyReplay(Replay):
         monkeypatch.setattr("src.reports.infrastructure.run_rules", record_findings)
         return super().start(monkeypatch)
 
-    def fetch_overview(self, faults):
+    def call_list_infrastructure(self, faults):
         """Call list_infrastructure on a new client. `faults` maps paths to failed responses."""
         responses = self.before
         self.before, self.clock.now = responses | faults, 0
@@ -310,7 +342,7 @@ def find_reporting_rules(problems):
     return rules
 
 
-def list_not_seen_labels(problem, rule):
+def collect_labels_for_unchecked_problem(problem, rule):
     """Return the labels that may appear in `not_seen` when the problem could not be checked."""
     endpoints = (*rule.endpoints, RESOURCES)  # every rule gets its guests from cluster/resources
     return {problem.subject, rule.subject, *(endpoint.gap_label for endpoint in endpoints)} - {""}
@@ -319,15 +351,15 @@ def list_not_seen_labels(problem, rule):
 def test_every_rule_is_triggered_by_at_least_one_scenario(monkeypatch):
     covered = []
     for problems in SCENARIOS.values():
-        FaultyReplay(problems).start(monkeypatch)
+        ProblemClusterReplay(problems).start(monkeypatch)
         covered += find_reporting_rules(problems)
     assert not [rule.subject for rule in ALL_RULES if rule not in covered]
 
 
 def test_a_finding_has_the_category_of_its_rule(monkeypatch):
-    replay = FaultyReplay(BACKUP_PROBLEMS)
+    replay = ProblemClusterReplay(BACKUP_PROBLEMS)
     replay.start(monkeypatch)
-    replay.fetch_overview({})
+    replay.call_list_infrastructure({})
     categories = [
         next(filter(problem.matches, replay.findings)).category for problem in BACKUP_PROBLEMS
     ]
@@ -338,18 +370,21 @@ def test_a_finding_has_the_category_of_its_rule(monkeypatch):
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_problem_is_reported_or_listed_as_not_checked(monkeypatch, caplog, scenario, fault):
     problems = SCENARIOS[scenario]
-    replay = FaultyReplay(problems)
+    replay = ProblemClusterReplay(problems)
     replay.start(monkeypatch)
-    complete = replay.fetch_overview({})
+    complete = replay.call_list_infrastructure({})
     assert all(problem.is_reported(replay.findings) for problem in problems)
     rules = find_reporting_rules(problems)
 
     hidden = []
     for path in sorted(replay.requested - {"/nodes"}):  # without /nodes, the call fails
-        overview = replay.fetch_overview({path: FAULTY_RESPONSES[fault]})
+        overview = replay.call_list_infrastructure({path: FAULTY_RESPONSES[fault]})
         not_seen = " ".join(set(overview.not_seen) - set(complete.not_seen))
         for problem, rule in zip(problems, rules, strict=True):
-            is_listed = any(subject in not_seen for subject in list_not_seen_labels(problem, rule))
+            is_listed = any(
+                subject in not_seen
+                for subject in collect_labels_for_unchecked_problem(problem, rule)
+            )
             if not (problem.is_reported(replay.findings) or is_listed):
                 hidden.append(f"{path} hides {problem[:3]}; not seen: {not_seen}")
     assert not hidden, "\n".join(hidden)
@@ -361,19 +396,23 @@ def test_a_problem_is_reported_or_listed_as_not_checked(monkeypatch, caplog, sce
 def test_updates_and_dead_ha_daemons_are_reported_if_node_status_is_unavailable(
     monkeypatch, node, fault
 ):
-    replay = FaultyReplay(NODE_PROBLEMS)
+    replay = ProblemClusterReplay(NODE_PROBLEMS)
     replay.start(monkeypatch)
     attention = " ".join(
-        replay.fetch_overview({f"/nodes/{node}/status": FAULTY_RESPONSES[fault]}).attention
+        replay.call_list_infrastructure(
+            {f"/nodes/{node}/status": FAULTY_RESPONSES[fault]}
+        ).attention
     )
     assert "qemu-server" in attention
     assert "pve-ha-lrm" in attention
 
 
 def test_a_failed_backup_job_is_reported_if_its_schedule_is_unavailable(monkeypatch):
-    replay = FaultyReplay(BACKUP_PROBLEMS)
+    replay = ProblemClusterReplay(BACKUP_PROBLEMS)
     replay.start(monkeypatch)
-    overview = replay.fetch_overview({SCHEDULE_PATH.format("22:00"): FAULTY_RESPONSES["timeout"]})
+    overview = replay.call_list_infrastructure(
+        {SCHEDULE_PATH.format("22:00"): FAULTY_RESPONSES["timeout"]}
+    )
     assert "lvcreate" in " ".join(overview.attention)
 
 

@@ -56,7 +56,7 @@ def add_healthy_zfs_pool(recorded: Row) -> None:
 
 FULL_MEMORY = set_response("/nodes/pve1/status", {"memory": {"used": 95 << 30, "total": 100 << 30}})
 CHRONY_FAILED = set_row("/nodes/pve1/services", "service", "chrony", **{"active-state": "failed"})
-PVE3_BOOTED = (
+RECENT_BOOT_OF_PVE3 = (
     set_row("/nodes", "node", "pve3", uptime=600),
     add_finished_task("startall", "", 9, "OK", "pve3"),
 )
@@ -80,16 +80,16 @@ SCENARIOS = {
         infrastructure_scenario("the scheduler was stopped", stop_service("pvescheduler")),
     ],
     "boots": [
-        infrastructure_scenario("pve3 was reset", *PVE3_BOOTED),
+        infrastructure_scenario("pve3 was reset", *RECENT_BOOT_OF_PVE3),
         infrastructure_scenario(
             "pve3 was reset after a user's bulk shutdown",
-            *PVE3_BOOTED,
+            *RECENT_BOOT_OF_PVE3,
             add_finished_task("stopall", "", 12, "OK", "pve3"),
             set_row("/cluster/tasks", "type", "stopall", user="ops@pve"),
         ),
         infrastructure_scenario(
             "pve3 was rebooted",
-            *PVE3_BOOTED,
+            *RECENT_BOOT_OF_PVE3,
             add_finished_task("stopall", "", 12, "broken pipe", "pve3"),
         ),
         infrastructure_scenario(
@@ -202,7 +202,9 @@ def test_an_unreachable_cluster_member_is_not_counted_as_offline(monkeypatch: Pa
     assert "requests for pve2 to 10.99.0.2." in data["attention"][0]
 
 
-def test_a_node_that_corosync_has_lost_is_not_counted_as_online(monkeypatch: Patch) -> None:
+def test_a_node_that_corosync_reports_as_offline_is_not_counted_as_online(
+    monkeypatch: Patch,
+) -> None:
     timeout = set_response("/nodes/pve2/status", None, 595, "Connection timed out")
     lost = set_row("/cluster/status", "name", "pve2", online=0)
     data = run_scenario(infrastructure_scenario("", timeout, lost), monkeypatch)[0].data

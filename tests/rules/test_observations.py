@@ -38,7 +38,7 @@ def test_only_a_recent_shutdown_of_an_onboot_machine_is_mentioned(monkeypatch):
     assert not data["attention"]
 
 
-def test_onboot_is_fetched_once_for_at_most_30_stopped_machines(monkeypatch):
+def test_the_onboot_option_is_fetched_for_at_most_30_stopped_machines(monkeypatch):
     """The machines beyond the limit must be listed as not checked."""
     paths, send = [], Replay.send
 

@@ -6,7 +6,7 @@ from tests.support.overrides import set_response, set_row
 from tests.support.scenarios import healthy_scenario
 from tests.support.transcripts import run_scenario
 
-CLONE = {"name": "clone", "type": "qemu", "node": "pve1", "status": "stopped"}
+CLONED_VM_ROW = {"name": "clone", "type": "qemu", "node": "pve1", "status": "stopped"}
 
 
 @pytest.mark.parametrize(
@@ -18,8 +18,8 @@ def test_only_a_missing_rrd_file_shows_that_a_clone_has_never_run(
     scenario = healthy_scenario(
         "",
         "list_machines",
-        set_row("/cluster/resources", "id", "qemu/500", vmid=500, **CLONE),
-        set_row("/nodes/pve1/qemu", "vmid", 500, **CLONE),
+        set_row("/cluster/resources", "id", "qemu/500", vmid=500, **CLONED_VM_ROW),
+        set_row("/nodes/pve1/qemu", "vmid", 500, **CLONED_VM_ROW),
         set_response("/nodes/pve1/qemu/500/rrddata?timeframe=hour", None, 500, error),
         name="clone",
     )

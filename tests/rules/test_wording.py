@@ -11,12 +11,12 @@ def build_vms_on_nodes(*nodes):
     ]
 
 
-def test_a_list_of_machine_labels_names_each_node_once():
+def test_joined_machine_labels_mention_each_node_once():
     text = join_machine_labels(build_vms_on_nodes("pve1", "pve2", "pve1"))
     assert text == "VM 100 (a), VM 102 (a) on pve1 and VM 101 (a) on pve2"
 
 
-def test_the_count_of_omitted_machines_names_a_node_only_if_all_machines_are_on_it():
+def test_truncated_machine_labels_end_with_a_node_only_if_all_machines_share_that_node():
     assert join_machine_labels(build_vms_on_nodes(*["pve1"] * 12)).endswith(
         "VM 109 (a) and 2 more on pve1"
     )
@@ -25,7 +25,7 @@ def test_the_count_of_omitted_machines_names_a_node_only_if_all_machines_are_on_
     )
 
 
-def test_itemize_names_the_node_of_each_machine_if_the_nodes_differ():
+def test_a_finding_about_machines_on_different_nodes_gives_the_node_of_each_machine():
     text = describe_shared_problem(
         build_vms_on_nodes("pve1", "pve2"), "stopped", ["at 13:55", "at 13:57"]
     )

@@ -85,7 +85,7 @@ def test_tasks_before_the_creation_time_reported_by_proxmox_are_dropped():
         ),
     ],
 )
-def test_a_backup_from_before_a_vm_id_was_reused_counts_only_for_a_restored_machine(
+def test_a_machine_with_a_reused_vm_id_inherits_older_backups_only_if_it_was_restored(
     reset_types, name, is_own
 ):
     rows = [build_task_row(task_type, 100, 20 + n) for n, task_type in enumerate(reset_types)]
@@ -94,14 +94,14 @@ def test_a_backup_from_before_a_vm_id_was_reused_counts_only_for_a_restored_mach
     assert history.owns_backup(VM, name, 30)
 
 
-def test_a_clone_does_not_inherit_the_backups_of_a_restored_machine():
+def test_a_clone_does_not_inherit_backups_from_a_restored_machine_that_had_its_vm_id():
     history = build_history(
         creation_times={"100": 50.0}, pve1=[build_task_row("qmrestore", 100, 20)]
     )
     assert not history.owns_backup(VM, "web", 10)
 
 
-def test_the_cluster_task_list_updates_a_nodes_cached_list():
+def test_the_cached_tasks_of_a_node_are_updated_from_the_cluster_task_list():
     running = {"status": "RUNNING", "endtime": None}
     node_tasks = [
         build_task_row("qmbackup", 100, 20, **running),
@@ -128,7 +128,7 @@ def test_tasks_of_an_offline_node_come_from_the_cluster_task_list():
     assert not history.running
 
 
-def test_tasks_from_a_previous_node_are_dropped_if_newer_tasks_may_be_missing():
+def test_tasks_from_a_machines_former_node_are_dropped_if_newer_tasks_may_be_missing():
     pve2_tasks = [build_task_row("qmigrate", 100, 30), build_task_row("qmshutdown", 100, 20)]
     for number, expected in (
         (MIN_RETAINED_TASKS, ["qmshutdown", "qmigrate"]),
@@ -138,7 +138,7 @@ def test_tasks_from_a_previous_node_are_dropped_if_newer_tasks_may_be_missing():
         assert list_task_types_of_vm(build_history(pve1=recent, pve2=pve2_tasks)) == expected
 
 
-def test_backups_are_searched_on_every_node_that_hosted_the_machine():
+def test_the_backups_of_a_machine_are_collected_from_every_node_that_hosted_it():
     moved = [
         build_task_row("vzdump", "", 50),
         build_task_row("qmigrate", 100, 30),

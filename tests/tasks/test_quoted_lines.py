@@ -36,7 +36,9 @@ HOOK_FAILED = (
     "hookscript error for {id} on pre-start: command '/var/lib/vz/snippets/hook.pl {id} pre-start' "
     "failed: exit code 255"
 )
-NO_AGENT = "QEMU Guest Agent is not running - VM {id} qga command 'guest-ping' failed - got timeout"
+NO_AGENT_ERROR = (
+    "QEMU Guest Agent is not running - VM {id} qga command 'guest-ping' failed - got timeout"
+)
 SHUTDOWN_FAILED = "VM quit/powerdown failed - got timeout"
 
 # The task type, the exit status, the log, and the lines that must be quoted.
@@ -170,55 +172,66 @@ def test_only_the_end_of_a_long_hook_script_output_is_quoted(monkeypatch: Patch)
 
 def test_a_failed_shutdown_quotes_that_the_guest_agent_is_not_running(monkeypatch: Patch) -> None:
     stop = build_power_action_scenario(
-        "vm-shutdown-ignored", "stop_machine", [NO_AGENT], SHUTDOWN_FAILED
+        "vm-shutdown-ignored", "stop_machine", [NO_AGENT_ERROR], SHUTDOWN_FAILED
     )
     result, _ = run_scenario(stop, monkeypatch)
-    assert format_quotation([NO_AGENT, SHUTDOWN_FAILED], 101) in result.text
-    failure = add_failed_task("qmshutdown", 100, SHUTDOWN_FAILED, [NO_AGENT])
+    assert format_quotation([NO_AGENT_ERROR, SHUTDOWN_FAILED], 101) in result.text
+    failure = add_failed_task("qmshutdown", 100, SHUTDOWN_FAILED, [NO_AGENT_ERROR])
     for scenario in (
         healthy_scenario("", "list_machines", failure, name="100"),
         infrastructure_scenario("", failure),
     ):
         assert (
-            format_quotation([NO_AGENT, SHUTDOWN_FAILED], 100)
+            format_quotation([NO_AGENT_ERROR, SHUTDOWN_FAILED], 100)
             in run_scenario(scenario, monkeypatch)[0].text
         )
 
 
 def test_a_pending_shutdown_quotes_that_the_guest_agent_is_not_running(monkeypatch: Patch) -> None:
     result, _ = run_scenario(
-        build_power_action_scenario("vm-shutdown-ignored", "stop_machine", [NO_AGENT]), monkeypatch
+        build_power_action_scenario("vm-shutdown-ignored", "stop_machine", [NO_AGENT_ERROR]),
+        monkeypatch,
     )
     assert not result.data["finished"]
-    assert format_quotation([NO_AGENT], 101) in result.data["message"]
+    assert format_quotation([NO_AGENT_ERROR], 101) in result.data["message"]
 
 
 REPOSITORY = "https://enterprise.proxmox.com/debian/pve"
-UNAUTHORIZED = "  401  Unauthorized [IP: 192.0.2.7 443]"
+HTTP_401_ERROR = "  401  Unauthorized [IP: 192.0.2.7 443]"
 APT_DOWNLOADS = [
     "starting apt-get update",
     "Hit:1 http://deb.debian.org/debian bookworm InRelease",
     f"Err:2 {REPOSITORY} bookworm InRelease",
-    UNAUTHORIZED,
+    HTTP_401_ERROR,
     "Reading package lists...",
 ]
-NOT_SIGNED = f"E: The repository '{REPOSITORY} bookworm InRelease' is no longer signed."
-PVE_FAILED = f"Failed to fetch {REPOSITORY}/dists/bookworm/InRelease{UNAUTHORIZED}"
-CEPH_FAILED = PVE_FAILED.replace("/pve/", "/ceph-quincy/")
+UNSIGNED_REPOSITORY_ERROR = (
+    f"E: The repository '{REPOSITORY} bookworm InRelease' is no longer signed."
+)
+PVE_REPOSITORY_ERROR = f"Failed to fetch {REPOSITORY}/dists/bookworm/InRelease{HTTP_401_ERROR}"
+CEPH_REPOSITORY_ERROR = PVE_REPOSITORY_ERROR.replace("/pve/", "/ceph-quincy/")
 
 
 @pytest.mark.parametrize(
     ("summary", "expected"),
     [
-        pytest.param([NOT_SIGNED, f"E: {PVE_FAILED}"], [PVE_FAILED], id="the 401 comes second"),
         pytest.param(
-            [f"E: {CEPH_FAILED}", NOT_SIGNED, f"E: {PVE_FAILED}"],
-            [CEPH_FAILED, PVE_FAILED],
+            [UNSIGNED_REPOSITORY_ERROR, f"E: {PVE_REPOSITORY_ERROR}"],
+            [PVE_REPOSITORY_ERROR],
+            id="the 401 comes second",
+        ),
+        pytest.param(
+            [
+                f"E: {CEPH_REPOSITORY_ERROR}",
+                UNSIGNED_REPOSITORY_ERROR,
+                f"E: {PVE_REPOSITORY_ERROR}",
+            ],
+            [CEPH_REPOSITORY_ERROR, PVE_REPOSITORY_ERROR],
             id="two repositories fail",
         ),
         pytest.param(
-            [NOT_SIGNED],
-            [f"{REPOSITORY} bookworm InRelease{UNAUTHORIZED}"],
+            [UNSIGNED_REPOSITORY_ERROR],
+            [f"{REPOSITORY} bookworm InRelease{HTTP_401_ERROR}"],
             id="the summary omits the 401",
         ),
     ],

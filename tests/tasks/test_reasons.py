@@ -4,7 +4,7 @@ import pytest
 
 from src.tasks.failure_reasons import normalize_error, parse_failure_reason
 
-TIME = "2026-12-24 01:00:04 "
+LOG_TIME = "2026-12-24 01:00:04 "
 LOCAL_DISK_ERROR = (
     "can't migrate local disk 'local:101/vm-101-disk-0.raw': can't live migrate attached local "
     "disks without with-local-disks option"
@@ -95,10 +95,10 @@ LONG_STATUS = (
         pytest.param(
             "migration aborted",
             [
-                f"{TIME}starting migration of VM 101 to node 'pve2' (10.0.0.2)",
-                f"{TIME}{LOCAL_DISK_ERROR}",
-                f"{TIME}ERROR: Problem found while scanning volumes - check log",
-                f"{TIME}aborting phase 1 - cleanup resources",
+                f"{LOG_TIME}starting migration of VM 101 to node 'pve2' (10.0.0.2)",
+                f"{LOG_TIME}{LOCAL_DISK_ERROR}",
+                f"{LOG_TIME}ERROR: Problem found while scanning volumes - check log",
+                f"{LOG_TIME}aborting phase 1 - cleanup resources",
             ],
             LOCAL_DISK_ERROR,
             id="a migration that was aborted",
@@ -106,11 +106,14 @@ LONG_STATUS = (
         pytest.param(
             "migration aborted",
             [
-                f"{TIME}volume 'tank/vm-140-cloudinit' already exists",
-                f"{TIME}command 'zfs send -Rpv -- tank/vm-140-cloudinit' failed: got signal 13",
+                f"{LOG_TIME}volume 'tank/vm-140-cloudinit' already exists",
+                f"{LOG_TIME}command 'zfs send -Rpv -- tank/vm-140-cloudinit' failed: got signal 13",
                 "send/receive failed, cleaning up snapshot(s)..",
-                f"{TIME}ERROR: storage migration failed - command 'pvesm' failed: exit code 255",
-                f"{TIME}aborting phase 1 - cleanup resources",
+                (
+                    f"{LOG_TIME}ERROR: storage migration failed - command 'pvesm' "
+                    "failed: exit code 255"
+                ),
+                f"{LOG_TIME}aborting phase 1 - cleanup resources",
             ],
             "volume 'tank/vm-140-cloudinit' already exists",
             id="a disk that already exists on the target",
@@ -118,8 +121,8 @@ LONG_STATUS = (
         pytest.param(
             "migration aborted",
             [
-                f"{TIME}ERROR: no export formats for 'san:vm-1-disk-0' - check storage plugin",
-                f"{TIME}aborting phase 1 - cleanup resources",
+                f"{LOG_TIME}ERROR: no export formats for 'san:vm-1-disk-0' - check storage plugin",
+                f"{LOG_TIME}aborting phase 1 - cleanup resources",
             ],
             "no export formats for 'san:vm-1-disk-0' - check storage plugin",
             id="a line marked ERROR",
@@ -128,7 +131,7 @@ LONG_STATUS = (
             "migration aborted",
             [
                 "Host key verification failed.",
-                f"{TIME}ERROR: migration aborted (duration 00:00:00): Can't connect to pve2",
+                f"{LOG_TIME}ERROR: migration aborted (duration 00:00:00): Can't connect to pve2",
             ],
             "Can't connect to pve2",
             id="a migration that did not begin",
@@ -136,10 +139,10 @@ LONG_STATUS = (
         pytest.param(
             "migration problems",
             [
-                f"{TIME}migration status: active (transferred 1.2 GiB of 4.0 GiB)",
-                f"{TIME}migration status error: failed - Input/output error",
-                f"{TIME}ERROR: online migrate failure - aborting",
-                f"{TIME}ERROR: migration finished with problems (duration 00:01:10)",
+                f"{LOG_TIME}migration status: active (transferred 1.2 GiB of 4.0 GiB)",
+                f"{LOG_TIME}migration status error: failed - Input/output error",
+                f"{LOG_TIME}ERROR: online migrate failure - aborting",
+                f"{LOG_TIME}ERROR: migration finished with problems (duration 00:01:10)",
             ],
             "migration status error: failed - Input/output error",
             id="a migration that failed midway",
@@ -225,9 +228,9 @@ LONG_STATUS = (
         pytest.param(
             SSH_FAILED,
             [
-                f"{TIME}100-0: start replication job",
-                f"{TIME}100-0: ssh: connect to host 10.0.0.2 port 22: No route to host",
-                f"{TIME}100-0: end replication job with error: {SSH_FAILED}",
+                f"{LOG_TIME}100-0: start replication job",
+                f"{LOG_TIME}100-0: ssh: connect to host 10.0.0.2 port 22: No route to host",
+                f"{LOG_TIME}100-0: end replication job with error: {SSH_FAILED}",
             ],
             "ssh: connect to host 10.0.0.2 port 22: No route to host",
             id="a replication job",
@@ -272,8 +275,8 @@ def test_the_cause_of_a_failure_is_extracted_from_the_log(status, log, reason):
         pytest.param(
             SSH_FAILED,
             [
-                f"{TIME}100-0: start replication job",
-                f"{TIME}100-0: volumes => tank:vm-100-disk-0",
+                f"{LOG_TIME}100-0: start replication job",
+                f"{LOG_TIME}100-0: volumes => tank:vm-100-disk-0",
             ],
             SSH_FAILED,
             id="the log of a later run",
@@ -297,7 +300,7 @@ def test_a_log_without_the_final_error_line_still_gives_a_reason(status, log, re
     assert parse_failure_reason(status, log) == reason
 
 
-def test_errors_that_differ_only_in_the_machine_are_grouped():
+def test_the_same_error_for_different_machines_is_normalized_to_the_same_text():
     assert normalize_error("VM 100 is locked", 100) == normalize_error("VM 101 is locked", "101")
     missing_volume = "volume '{0}:vm-{1}-disk-0' does not exist"
     assert normalize_error(missing_volume.format("nas", 100), 100) == normalize_error(

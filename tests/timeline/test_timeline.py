@@ -94,7 +94,7 @@ def test_a_reboot_soon_after_a_crash_is_a_separate_event(call_on_healthy_cluster
     assert "at 18:00" in crash
 
 
-def test_bulk_actions_by_root_without_a_boot_are_not_a_reboot(fetch_timeline):
+def test_a_bulk_shutdown_and_start_are_not_shown_as_a_reboot_unless_the_node_booted(fetch_timeline):
     assert fetch_timeline(
         add_task_at(0, "stopall", user=ROOT, seconds=10),
         add_task_at(1, "qmshutdown", 100, ROOT),
@@ -210,7 +210,7 @@ def test_node_and_disk_tasks_are_described_in_sentences(fetch_timeline):
     ]
 
 
-def test_a_task_phrase_has_a_subject_placeholder_if_its_task_type_has_a_subject():
+def test_the_sentence_template_of_a_task_type_has_a_placeholder_for_the_affected_object():
     for name, task_type in TASK_TYPES.items():
         for phrase in filter(None, (task_type.phrase, task_type.item_template)):
             action = phrase.format("SUBJECT", item="item", volume="volume", node="pve1")
@@ -231,7 +231,9 @@ def test_the_values_of_free_text_config_options_are_not_shown(call_on_healthy_cl
     assert "Pending until the next start: description changed, net1 removed" in result.text
 
 
-def test_routine_events_are_dropped_before_deletions_and_resolved_failures(call_on_healthy_cluster):
+def test_a_truncated_timeline_keeps_deletions_and_resolved_failures_over_routine_events(
+    call_on_healthy_cluster,
+):
     routine = [add_task_at(100 + n * 50, "qmsnapshot", 100, f"user{n}@pve") for n in range(30)]
     done = call_on_healthy_cluster(
         add_task_at(0, "qmdestroy", 555),
@@ -303,7 +305,7 @@ def test_a_bulk_migration_is_not_shown_as_done_before_ha_has_finished_it(fetch_t
     )
 
 
-def test_a_bulk_migration_names_the_target_of_stopped_machines(fetch_timeline):
+def test_a_bulk_migration_of_stopped_machines_is_shown_with_its_target_node(fetch_timeline):
     assert fetch_timeline(
         add_task_at(0, "migrateall", seconds=30),
         add_task_at(
@@ -340,7 +342,9 @@ def test_a_backup_is_complete_even_if_pruning_fails(fetch_timeline):
     ]
 
 
-def test_a_stop_for_a_failed_backup_is_not_called_temporary(fetch_timeline):
+def test_a_failed_stop_mode_backup_does_not_imply_that_the_machine_was_started_again(
+    fetch_timeline,
+):
     (line,) = fetch_timeline(
         add_backup_task(START, 100, _100="INFO: stopping virtual guest\nno space")
     )
@@ -357,7 +361,7 @@ def test_a_machines_timeline_has_only_the_backups_of_that_machine(call_on_health
     assert backups == ['Mon 18:00 alice@pve backed up VM 100 (web) to storage "nas".']
 
 
-def test_a_list_of_several_machines_has_only_the_important_events(call_on_healthy_cluster):
+def test_only_important_events_are_shown_if_several_machines_are_listed(call_on_healthy_cluster):
     routine = [add_task_at(100 + n * 50, "qmsnapshot", 100, f"user{n}@pve") for n in range(10)]
     result = call_on_healthy_cluster(
         add_task_at(0, "qmrollback", 100),

@@ -111,7 +111,7 @@ def parse_period_or_return_error(since, until, now, zone):
         return str(error)
 
 
-ARGUMENTS = st.one_of(
+TIME_ARGUMENT_STRATEGY = st.one_of(
     st.none(),
     UNUSUAL_TEXT,
     CLOCK_TIMES,
@@ -124,7 +124,7 @@ ARGUMENTS = st.one_of(
 
 
 @HYPOTHESIS_SETTINGS
-@given(ARGUMENTS, ARGUMENTS, CURRENT_TIMES, ZONES)
+@given(TIME_ARGUMENT_STRATEGY, TIME_ARGUMENT_STRATEGY, CURRENT_TIMES, ZONES)
 def test_any_input_gives_a_past_period_or_a_printable_error(since, until, now, zone):
     period = parse_period_or_return_error(since, until, now, zone)
     if isinstance(period, str):

@@ -71,11 +71,11 @@ def test_the_node_of_an_ha_machine_is_unknown_before_its_first_known_start():
     assert locate_machine_at_sample_times(tasks, "b", ha="started") == "??bb"
 
 
-def test_the_node_before_a_start_is_unknown_if_a_task_list_is_unavailable():
+def test_the_former_node_of_a_machine_is_unknown_if_the_tasks_of_one_node_are_unavailable():
     assert locate_machine_at_sample_times(LIVE_MIGRATION, "b", {"b": 0, "c": 0}) == "?bbb"
 
 
-def test_uptime_shows_the_node_of_a_machine_before_the_task_history_begins():
+def test_uptime_is_used_to_locate_a_machine_at_times_that_the_task_history_does_not_cover():
     known_since = dict.fromkeys(NODES, 300)
     assert locate_machine_at_sample_times([], "b", known_since) == "???b"
     assert locate_machine_at_sample_times([], "b", known_since, uptime=NOW - 100) == "?bbb"

@@ -68,7 +68,7 @@ def add_migration(vm_id, source, target, time):
 
 
 @pytest.fixture
-def call_list(monkeypatch):
+def call_and_track(monkeypatch):
     """Provide a function that calls a tool. Its `paths` attribute collects the requested paths."""
 
     def call(tool, *overrides, **arguments):
@@ -88,7 +88,7 @@ def get_machine_usage(result, vm_id):
 
 
 BUSY_NODE = set_node_rrd_data("pve1", UsageEpisode(*PEAK_SPAN, {"cpu": 0.97, "iowait": 0.31}))
-BUSY_HOUR = (
+BUSY_HOUR_OVERRIDES = (
     BUSY_NODE,
     set_node_rrd_data("pve2"),
     set_node_rrd_data("pve3", UsageEpisode(*PEAK_SPAN, None)),
@@ -113,16 +113,18 @@ BUSY_HOUR = (
         ("one-machine", "list_machines", {"name": "pausable"}),
     ],
 )
-def test_the_answers_for_a_busy_hour_match_the_golden_files(call_list, name, tool, filters):
-    result = call_list(tool, *BUSY_HOUR, since="1h", **filters)
+def test_the_answers_for_a_busy_hour_match_the_golden_files(call_and_track, name, tool, filters):
+    result = call_and_track(tool, *BUSY_HOUR_OVERRIDES, since="1h", **filters)
     assert_golden_text(f"usage/{name}", f"{result.text}\n")
 
 
-def test_the_structured_content_has_the_period_the_usage_and_the_peaks(call_list):
-    result = call_list("list_infrastructure", *BUSY_HOUR, since="18:00", until="19:00")
+def test_the_structured_content_has_the_period_the_usage_and_the_peaks(call_and_track):
+    result = call_and_track(
+        "list_infrastructure", *BUSY_HOUR_OVERRIDES, since="18:00", until="19:00"
+    )
     period = result.data["period"]
     assert (period["since"], period["until"]) == (LAST_HOUR - HOUR, LAST_HOUR)
-    result = call_list("list_infrastructure", *BUSY_HOUR, since="1h")
+    result = call_and_track("list_infrastructure", *BUSY_HOUR_OVERRIDES, since="1h")
     usage = result.data["nodes"][0]["usage"]
     assert (usage["cpu_peak"], usage["cpu_peak_at"], usage["io_wait_peak"]) == (
         0.97,
@@ -135,17 +137,17 @@ def test_the_structured_content_has_the_period_the_usage_and_the_peaks(call_list
     assert result.data["notes"][1].startswith("This answer covers")
 
 
-def test_the_timeline_has_only_the_tasks_that_overlap_the_period(call_list):
+def test_the_timeline_has_only_the_tasks_that_overlap_the_period(call_and_track):
     tasks = [
         add_successful_task("qmsnapshot", vm_id, "pve1", NOW - start * HOUR, NOW - end * HOUR)
         for vm_id, start, end in ((100, 60, 59), (103, 55, 49), (112, 45, 44), (105, 30, 29))
     ]
     for tool in ("list_infrastructure", "list_machines"):
-        events = call_list(tool, *tasks, since="50h", until="40h").data["timeline"]
+        events = call_and_track(tool, *tasks, since="50h", until="40h").data["timeline"]
         assert [event["vm_ids"] for event in events] == [[103], [112]]
 
 
-def test_the_timeline_of_a_busy_week_is_truncated_with_a_note(call_list):
+def test_the_timeline_of_a_busy_week_is_truncated_with_a_note(call_and_track):
     types = ("qmsnapshot", "qmdelsnapshot", "qmmove", "qmconfig", "qmdestroy")
     tasks = [
         add_successful_task(
@@ -153,23 +155,23 @@ def test_the_timeline_of_a_busy_week_is_truncated_with_a_note(call_list):
         )
         for n in range(1, 160)
     ]
-    result = call_list("list_infrastructure", *tasks, since="7d")
+    result = call_and_track("list_infrastructure", *tasks, since="7d")
     assert len(result.text) < 6000
     assert "Not listed:" in result.text
 
 
-def test_an_invalid_period_is_refused_before_any_heavy_request(call_list):
+def test_an_invalid_period_is_refused_before_tasks_or_rrd_data_are_requested(call_and_track):
     for tool in ("list_infrastructure", "list_machines"):
-        result = call_list(tool, since="last night, around 2")
+        result = call_and_track(tool, since="last night, around 2")
         assert result.is_error
         assert "90m, 24h, 7d" in result.text
         assert "current time is Thu 2026-12-17 19:03 UTC" in result.text
-    assert all(path.endswith(("/nodes", "/time", "/version")) for path in call_list.paths)
+    assert all(path.endswith(("/nodes", "/time", "/version")) for path in call_and_track.paths)
 
 
-def test_a_call_without_a_period_requests_no_usage(call_list):
-    assert call_list("list_machines", *BUSY_HOUR).data["period"] is None
-    assert not [path for path in call_list.paths if "rrddata" in path or "version" in path]
+def test_no_rrd_data_is_requested_if_no_period_is_given(call_and_track):
+    assert call_and_track("list_machines", *BUSY_HOUR_OVERRIDES).data["period"] is None
+    assert not [path for path in call_and_track.paths if "rrddata" in path or "version" in path]
 
 
 @pytest.mark.parametrize(
@@ -183,7 +185,7 @@ def test_a_call_without_a_period_requests_no_usage(call_list):
     ],
 )
 def test_a_short_peak_is_found_at_every_rrd_resolution(
-    call_list, version, since, timeframe, resolution
+    call_and_track, version, since, timeframe, resolution
 ):
     """The finest available timeframe must be used. Steps above a minute also need the maxima."""
     start = LAST_HOUR - (30 * MINUTE if since == "1h" else 10 * HOUR)
@@ -193,19 +195,19 @@ def test_a_short_peak_is_found_at_every_rrd_resolution(
         set_guest_rrd_data("pve1/qemu/100", spike, query=q, version=version) for q in queries
     ]
     version_response = set_response("/version", {"version": f"{version}.4.1"})
-    result = call_list("list_machines", *responses, version_response, name="web", since=since)
+    result = call_and_track("list_machines", *responses, version_response, name="web", since=since)
     assert result.data["period"]["resolution"] == resolution
     assert get_machine_usage(result, 100)["cpu_peak"] == 0.9
-    sent = [path.partition("?")[2] for path in call_list.paths if "/100/rrddata" in path]
+    sent = [path.partition("?")[2] for path in call_and_track.paths if "/100/rrddata" in path]
     assert sent == queries[: 1 if resolution == MINUTE else 2]
 
 
-def test_peaks_are_unknown_if_the_request_for_rrd_maxima_fails(call_list):
+def test_peaks_are_unknown_if_the_request_for_rrd_maxima_fails(call_and_track):
     averages = set_guest_rrd_data("pve1/qemu/100", cpu=0.01, query="timeframe=week")
     failure = set_response(
         "/nodes/pve1/qemu/100/rrddata?cf=MAX&timeframe=week", None, 500, "failed"
     )
-    result = call_list("list_machines", averages, failure, name="web", since="7d")
+    result = call_and_track("list_machines", averages, failure, name="web", since="7d")
     assert (
         get_machine_usage(result, 100)["cpu_average"],
         get_machine_usage(result, 100)["cpu_peak"],
@@ -214,8 +216,8 @@ def test_peaks_are_unknown_if_the_request_for_rrd_maxima_fails(call_list):
     assert "Idle throughout" not in result.text
 
 
-def test_a_machine_with_mostly_missing_rrd_data_is_not_called_idle(call_list):
-    result = call_list(
+def test_a_machine_with_mostly_missing_rrd_data_is_not_called_idle(call_and_track):
+    result = call_and_track(
         "list_machines",
         set_guest_rrd_data("pve1/qemu/100", UsageEpisode(*PEAK_SPAN, None), cpu=0.01),
         since="1h",
@@ -225,21 +227,23 @@ def test_a_machine_with_mostly_missing_rrd_data_is_not_called_idle(call_list):
     assert "Idle throughout" not in result.text
 
 
-def test_a_machine_that_was_mostly_stopped_is_not_called_idle(call_list):
+def test_a_machine_that_was_mostly_stopped_is_not_called_idle(call_and_track):
     history = set_guest_rrd_data("pve1/qemu/100", stopped_episode(0, PEAK_SPAN[1]), cpu=0.01)
-    result = call_list("list_machines", history, set_node_rrd_data("pve1"), name="web", since="1h")
+    result = call_and_track(
+        "list_machines", history, set_node_rrd_data("pve1"), name="web", since="1h"
+    )
     assert get_machine_usage(result, 100)["running_share"] == pytest.approx(13 / 60, abs=0.01)
     assert "Idle throughout: none." in result.text
     assert "The data of pve1 shows no peak above 80% CPU or 15% IO wait" in result.text
 
 
-def test_the_usage_of_a_recorded_vm_matches_its_rrd_data(call_list):
+def test_the_usage_of_a_recorded_vm_matches_its_rrd_data(call_and_track):
     responses = load_recording("causes/rrd-stopped")["answers"]
     rows = next(r["data"] for r in responses if r["path"] == "/nodes/pve1/qemu/702/rrddata")
     shift = LAST_HOUR - rows[-1]["time"]
     rows = [recorded | {"time": recorded["time"] + shift} for recorded in rows]
     history = set_response("/nodes/pve1/qemu/100/rrddata?timeframe=hour", rows)
-    usage = get_machine_usage(call_list("list_machines", history, name="web", since="1h"), 100)
+    usage = get_machine_usage(call_and_track("list_machines", history, name="web", since="1h"), 100)
     running = [recorded for recorded in rows if "cpu" in recorded]
     measured = [recorded for recorded in rows if "maxcpu" in recorded]
     busiest = max(running, key=lambda recorded: recorded["cpu"])
@@ -251,40 +255,42 @@ def test_the_usage_of_a_recorded_vm_matches_its_rrd_data(call_list):
     assert "disk_average" not in usage  # the VM had no disk
 
 
-def test_a_container_without_disk_io_gets_a_caveat_about_zfs(call_list):
+def test_zero_disk_io_of_a_container_is_shown_with_a_note_about_zfs(call_and_track):
     no_io = set_guest_rrd_data(
         "pve1/lxc/200", UsageEpisode(0, NOW, {"diskread": 0, "diskwrite": 0})
     )
-    assert "containers on ZFS" in call_list("list_machines", no_io, name="200", since="1h").text
+    assert (
+        "containers on ZFS" in call_and_track("list_machines", no_io, name="200", since="1h").text
+    )
 
 
-def test_a_response_that_misses_the_deadline_is_listed_as_not_checked(call_list):
+def test_a_response_that_misses_the_deadline_is_listed_as_not_checked(call_and_track):
     def hang(recorded):
         ensure_response(recorded, "/nodes/pve2/qemu/300/rrddata?timeframe=hour")["hangs"] = True
 
-    result = call_list("list_machines", *BUSY_HOUR, hang, since="1h")
+    result = call_and_track("list_machines", *BUSY_HOUR_OVERRIDES, hang, since="1h")
     assert get_machine_usage(result, 300) is None
     assert get_machine_usage(result, 100)["cpu_peak"] == 1
     assert "past usage of machines on pve2: no response in time" in result.text
 
 
-def test_a_machine_without_an_rrd_file_is_not_listed_as_unchecked(call_list):
+def test_a_machine_without_an_rrd_file_is_not_listed_as_unchecked(call_and_track):
     error = set_response("/nodes/pve1/qemu/106/rrddata?timeframe=hour", None, 500, "No such file")
-    result = call_list("list_machines", error, name="spare", since="1h")
+    result = call_and_track("list_machines", error, name="spare", since="1h")
     assert get_machine_usage(result, 106) == {"cpu_average": None, "cpu_peak": None, "coverage": 0}
     assert "past usage" not in result.text
 
 
-def test_an_offline_node_has_the_usage_from_before_it_went_down(call_list):
+def test_an_offline_node_has_the_usage_from_before_it_went_down(call_and_track):
     offline = set_row("/nodes", "node", "pve1", status="offline")
-    result = call_list("list_infrastructure", *BUSY_HOUR, offline, since="1h")
+    result = call_and_track("list_infrastructure", *BUSY_HOUR_OVERRIDES, offline, since="1h")
     assert result.data["nodes"][0]["usage"]["cpu_peak"] == 0.97
     assert "The task history of pve1 is incomplete" in result.data["peaks"][0]
 
 
-def test_a_peak_is_attributed_to_the_machines_that_were_on_the_node_at_the_time(call_list):
+def test_a_peak_is_attributed_to_the_machines_that_were_on_the_node_at_the_time(call_and_track):
     busy = UsageEpisode(*PEAK_SPAN, {"cpu": 1.0})
-    (peak,) = call_list(
+    (peak,) = call_and_track(
         "list_infrastructure",
         BUSY_NODE,
         set_guest_rrd_data("pve1/qemu/100", busy),
@@ -297,7 +303,9 @@ def test_a_peak_is_attributed_to_the_machines_that_were_on_the_node_at_the_time(
     assert "VM 100" not in peak
 
 
-def test_a_machine_migrated_during_a_peak_counts_only_after_its_arrival(call_list):
+def test_a_migrated_machine_contributes_to_a_nodes_peak_only_after_arriving_on_that_node(
+    call_and_track,
+):
     arrival = PEAK_SPAN[0] + 20 * MINUTE
     loads = (
         UsageEpisode(PEAK_SPAN[0], arrival, {"cpu": 1.0}),
@@ -307,13 +315,13 @@ def test_a_machine_migrated_during_a_peak_counts_only_after_its_arrival(call_lis
         set_guest_rrd_data("pve1/qemu/100", *loads),
         add_migration(100, "pve2", "pve1", arrival),
     )
-    (peak,) = call_list("list_infrastructure", BUSY_NODE, *overrides, since="1h").data["peaks"]
+    (peak,) = call_and_track("list_infrastructure", BUSY_NODE, *overrides, since="1h").data["peaks"]
     assert "VM 100 (web) for part of that time, 4.0 cores" in peak
     assert "Running: migration of VM 100 (web) by anna@pve." in peak
 
 
-def test_a_peak_is_not_attributed_to_a_machine_whose_node_was_unknown(call_list):
-    (peak,) = call_list(
+def test_a_peak_is_not_attributed_to_a_machine_whose_node_was_unknown(call_and_track):
+    (peak,) = call_and_track(
         "list_infrastructure",
         set_node_rrd_data("pve3", UsageEpisode(*PEAK_SPAN, {"cpu": 0.9})),
         set_guest_rrd_data("pve3/qemu/400", cpu=1.0),
@@ -333,9 +341,9 @@ def test_a_peak_is_not_attributed_to_a_machine_whose_node_was_unknown(call_list)
     ],
 )
 def test_a_machine_that_was_stopped_throughout_a_peak_is_not_mentioned(
-    call_list, episode, is_named
+    call_and_track, episode, is_named
 ):
-    (peak,) = call_list(
+    (peak,) = call_and_track(
         "list_infrastructure",
         set_node_rrd_data("pve3", UsageEpisode(*PEAK_SPAN, {"cpu": 0.9})),
         set_guest_rrd_data("pve3/qemu/400", episode),
@@ -345,41 +353,45 @@ def test_a_machine_that_was_stopped_throughout_a_peak_is_not_mentioned(
     assert ("VM 400" in peak) == is_named
 
 
-def test_peak_explanations_are_limited_to_3_peaks_and_60_requests(call_list):
+def test_peak_explanations_are_limited_to_3_peaks_and_60_requests(call_and_track):
     starts = range(PEAK_SPAN[0], PEAK_SPAN[1], 8 * MINUTE)
     peaks = [UsageEpisode(start, start + 4 * MINUTE, {"cpu": 0.9}) for start in starts]
     fields = {"type": "qemu", "node": "pve1", "status": "running", "maxcpu": 2, "uptime": DAY}
     machines = [set_resource(f"qemu/{n}", vmid=n, **fields) for n in range(1000, 1070)]
-    result = call_list(
+    result = call_and_track(
         "list_infrastructure", set_node_rrd_data("pve1", *peaks), *machines, since="1h"
     )
     *explained, rest = result.data["peaks"]
     assert len(explained) == 3
     assert rest.startswith("Not explained: 2 more peaks (2 on pve1)")
     assert (
-        len([path for path in call_list.paths if "/qemu/" in path and "timeframe=hour" in path])
+        len(
+            [path for path in call_and_track.paths if "/qemu/" in path and "timeframe=hour" in path]
+        )
         == 60
     )
     assert "Not checked: the load of 23 machines on pve1." in explained[0]
 
 
-def test_above_100_machines_a_filter_is_required_for_usage_and_details(call_list):
+def test_usage_and_details_require_a_filter_if_there_are_more_than_100_machines(call_and_track):
     fields = {"type": "qemu", "node": "pve2", "status": "running"}
     machines = [set_resource(f"qemu/{n}", vmid=n, **fields) for n in range(1000, 1090)]
     for arguments in ({"since": "1h"}, {"details": True}):
-        assert "Add a filter" in call_list("list_machines", *machines, **arguments).text
-    assert not [path for path in call_list.paths if "/qemu/10" in path]
+        assert "Add a filter" in call_and_track("list_machines", *machines, **arguments).text
+    assert not [path for path in call_and_track.paths if "/qemu/10" in path]
 
 
-def test_constant_usage_is_shown_as_steady_without_a_peak(call_list):
-    lines = call_list("list_infrastructure", *BUSY_HOUR, since="1h").text.splitlines()
+def test_constant_usage_is_shown_as_steady_without_a_peak(call_and_track):
+    lines = call_and_track(
+        "list_infrastructure", *BUSY_HOUR_OVERRIDES, since="1h"
+    ).text.splitlines()
     usage = next(line for line in lines if line.startswith("- pve2: CPU"))
     assert "CPU steady at 20%; IO wait steady at 0%;" in usage
     assert "peak" not in usage
 
 
-def test_idle_machines_are_not_ranked_as_the_heaviest_cpu_users(call_list):
+def test_idle_machines_are_not_ranked_as_the_heaviest_cpu_users(call_and_track):
     histories = [set_guest_rrd_data(f"pve1/qemu/{vm_id}", cpu=0.0001) for vm_id in (100, 103)]
-    text = call_list("list_machines", *histories, since="1h").text
+    text = call_and_track("list_machines", *histories, since="1h").text
     assert "Heaviest memory use" in text
     assert "Heaviest CPU use" not in text

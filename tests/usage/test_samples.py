@@ -42,7 +42,7 @@ def test_an_rrd_row_is_weighted_by_its_overlap_with_the_period():
     assert summary.statistics[Metric.CPU] == (pytest.approx(0.2), 0.4, 120)
 
 
-def test_rows_from_before_an_upgrade_are_weighted_by_their_longer_step():
+def test_rrd_rows_from_before_a_proxmox_upgrade_are_weighted_by_their_longer_interval():
     old = [{"time": time, "cpu": 0.5} for time in (1800, 3600)]
     new = [{"time": time, "cpu": 0.0} for time in range(3000, 7260, 60)]
     summary = summarize(parse_samples(old + new, UNLIMITED_SPAN))
@@ -72,30 +72,32 @@ def detect_peaks_in_rows(rows, node="pve1"):
     return detect_peaks(node, samples, summarize(samples))
 
 
-def detect_peak_spans_in_minutes(rows):
+def detect_start_and_end_minutes_of_peaks(rows):
     return [(peak.span.start / 60, peak.span.end / 60) for peak in detect_peaks_in_rows(rows)]
 
 
 def test_a_spike_of_two_minutes_is_not_a_peak():
-    assert not detect_peak_spans_in_minutes(build_minute_rows(0.1, 1, 1, 0.1))
+    assert not detect_start_and_end_minutes_of_peaks(build_minute_rows(0.1, 1, 1, 0.1))
 
 
 def test_a_short_dip_does_not_split_a_peak():
     rows = build_minute_rows(0.1, 0.9, 0.9, 0.5, 0.9)
-    assert detect_peak_spans_in_minutes(rows) == [(1, 5)]
+    assert detect_start_and_end_minutes_of_peaks(rows) == [(1, 5)]
 
 
 def test_missing_rrd_data_splits_a_peak():
     rows = build_minute_rows(0.9, 0.9, 0.9, None, None, None, 0.9, 0.9, 0.9)
-    assert detect_peak_spans_in_minutes(rows) == [(0, 3), (6, 9)]
+    assert detect_start_and_end_minutes_of_peaks(rows) == [(0, 3), (6, 9)]
 
 
-def test_a_moderate_half_hour_average_is_a_peak_only_if_far_above_the_usual_load():
+def test_moderate_load_in_half_hourly_data_is_a_peak_only_if_it_far_exceeds_the_usual_load():
     def half_hours(*values):
         return [row | {"time": row["time"] * 30} for row in build_minute_rows(*values)]
 
-    assert detect_peak_spans_in_minutes(half_hours(0.2, 0.2, 0.7, 0.7, 0.2, 0.2)) == [(60, 120)]
-    assert not detect_peak_spans_in_minutes(half_hours(0.65, 0.65, 0.7, 0.7, 0.65, 0.65))
+    assert detect_start_and_end_minutes_of_peaks(half_hours(0.2, 0.2, 0.7, 0.7, 0.2, 0.2)) == [
+        (60, 120)
+    ]
+    assert not detect_start_and_end_minutes_of_peaks(half_hours(0.65, 0.65, 0.7, 0.7, 0.65, 0.65))
 
 
 def test_high_cpu_and_io_wait_at_the_same_time_are_one_peak():
@@ -109,7 +111,7 @@ def test_high_cpu_and_io_wait_at_the_same_time_are_one_peak():
 def test_full_memory_is_a_peak_only_if_the_zfs_cache_is_known_to_be_small(arc, is_peak):
     assert (
         bool(
-            detect_peak_spans_in_minutes(
+            detect_start_and_end_minutes_of_peaks(
                 build_minute_rows(*[95] * 5, field="memused", memtotal=100, **arc)
             )
         )
@@ -117,7 +119,7 @@ def test_full_memory_is_a_peak_only_if_the_zfs_cache_is_known_to_be_small(arc, i
     )
 
 
-def test_the_top_peak_of_each_node_is_ranked_before_any_second_peak():
+def test_the_highest_peak_of_every_node_is_ranked_before_the_remaining_peaks():
     nightly = build_minute_rows(*([1] * 9 + [0] * 5) * 3)
     once = build_minute_rows(0.9, 0.9, 0.9)
     ranked = rank_peaks([detect_peaks_in_rows(nightly), detect_peaks_in_rows(once, "pve2")])
