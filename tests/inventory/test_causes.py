@@ -1,6 +1,6 @@
-"""Test that answers explain slow, frozen and stopped machines, and nodes with full memory.
+"""Test that answers explain why a machine is slow, frozen or stopped, or a node's memory is full.
 
-The "reboot" scenarios test the description of what a reboot of a node would affect.
+The "reboot" scenarios test how an answer describes the impact of rebooting a node.
 """
 
 import pytest
@@ -21,7 +21,7 @@ from tests.support.transcripts import assert_golden, run_scenario
 
 
 def freeze_vms_with_io_errors(recorded: Row) -> None:
-    """Give VMs 100 and 112 I/O errors. Only the storage of VM 100, a thin pool, is still full."""
+    """Give VMs 100 and 112 I/O errors. VM 100 is on a full thin pool. VM 112 has free storage."""
     pool = {"type": "lvmthin", "active": 1, "used": 97, "total": 100}
     set_row("/nodes/pve1/storage", "storage", "fast", **pool)(recorded)
     for vm_id, storage_name in ((100, "fast"), (112, "local")):
@@ -61,7 +61,7 @@ def delay_storage_list(recorded: Row) -> None:
 
 
 def build_failed_start_at_boot_scenario(title: str, reason: str, *overrides: Override) -> Scenario:
-    """Return a list_infrastructure scenario after root@pam failed to start VM 102."""
+    """Return a list_infrastructure scenario in which root@pam has just failed to start VM 102."""
     failed = next(entry for entry in START_TASKS if reason in entry["status"])
     start = add_task(failed | {"id": "102", "node": "pve1"}, [])
     return infrastructure_scenario(
@@ -70,7 +70,7 @@ def build_failed_start_at_boot_scenario(title: str, reason: str, *overrides: Ove
 
 
 def set_clock_to_one_minute_after_task(failed: Row) -> Override:
-    """Set the current time to one minute after a failed task."""
+    """Set the current time to one minute after the end of the task `failed`."""
     return lambda recorded: recorded.update(now=failed["endtime"] + 60)
 
 
@@ -192,7 +192,7 @@ RECORDED_CONFIGS = {
 def use_recorded_config(
     machine: str, recorded: str, node: str = "pve1", is_running: bool = True
 ) -> Override:
-    """Give `machine` the configuration that was recorded for the VMID in `recorded`."""
+    """Give `machine` a recorded configuration. `recorded` is the VMID in the recording."""
     data = RECORDED_CONFIGS.get((recorded, 1)) or RECORDED_CONFIGS[recorded, 0]
     query = "?current=1" if is_running else ""
     return set_response(f"/nodes/{node}/{machine}/config{query}", data)
@@ -260,7 +260,7 @@ HA_RESOURCES = [
 def build_full_memory_scenario(title: str, arc_gib: int | None, *overrides: Override) -> Scenario:
     """Return a scenario in which pve1 uses 22 of its 23.6 GiB of memory.
 
-    `cache` is the size of the ZFS ARC in GiB, or None if Proxmox does not report the size.
+    `arc_gib` is the size of the ZFS ARC, or None if Proxmox does not report the size.
     """
     arc = {} if arc_gib is None else {"arcsize": arc_gib << 30}
     return healthy_scenario(

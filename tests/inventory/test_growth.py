@@ -54,8 +54,8 @@ def add_tank_storage(percent: int) -> Override:
 def add_disks_on_tank(*sizes: str) -> Override:
     """Give VMs 100, 112 and 101 disks on the storage "tank".
 
-    `sizes` are the disk sizes of VMs 100 and 112, which also have a disk on another storage. The
-    stopped VM 101 also has an unused disk and a snapshot.
+    `sizes` are the disk sizes of VMs 100 and 112. Both VMs have a second disk on another storage.
+    VM 101 is stopped, and has an unused disk and a snapshot.
     """
 
     def override(recorded: Row) -> None:
@@ -168,7 +168,7 @@ def test_only_steady_growth_is_a_trend(rows: int) -> None:
 
 
 def test_a_sudden_rise_is_not_a_trend() -> None:
-    """Examples: a disk created an hour ago, or a running backup."""
+    """Storage usage can rise suddenly when a disk is created or a backup is running."""
     jumped = build_usage_history(10, 10, 10, 10, 10, 10, 10, 10)
     for point in jumped[-2:]:
         point["used"] = 80 * GIB

@@ -43,7 +43,7 @@ class FakeRrd:
         return end
 
     def _build_row(self, time: int, step: int) -> Row:
-        """Return an RRD row, with metrics only if the machine ran for at least half the step."""
+        """Return an RRD row. The row has metrics if the machine ran for at least half of `step`."""
         ran = sum(max(0, min(time, end) - max(time - step, start)) for start, end in self.runs)
         return {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if ran >= step / 2 else {})
 

@@ -75,10 +75,8 @@ def replace_machines_and_tasks(
 
 
 def build_stopped_machine_row(vm_id: int, name: str = "", node: str = "pve1", **fields: Any) -> Row:
-    """Return the resource row of a stopped machine.
-
-    The machine is a container if its ID is 201 or ends in 10 to 19. Otherwise it is a VM.
-    """
+    """Return the /cluster/resources row of a stopped VM or container."""
+    # Containers have the ID 201, or an ID whose last two digits are 10 to 19.
     kind = "lxc" if vm_id % 100 in range(10, 20) or vm_id == 201 else "qemu"
     identity = {"vmid": vm_id, "name": name or f"why{vm_id}", "type": kind, "node": node}
     return identity | {"status": "stopped"} | fields
@@ -130,7 +128,7 @@ SCENARIO_START = AFTER_NOON - 5 * HOUR
 def build_task_row(
     kind: str, vm_id: int | str, minutes: float, status: str = "OK", **fields: Any
 ) -> Row:
-    """Return the row of a task that starts `minutes` after START and takes one minute."""
+    """Return the row of a one-minute task that starts `minutes` minutes after SCENARIO_START."""
     began = SCENARIO_START + int(60 * minutes)
     upid = f"UPID:pve1:00001000:00001000:{began:08X}:{kind}:{vm_id}:root@pam:"
     times = {"starttime": began, "endtime": began + 60}
@@ -139,7 +137,7 @@ def build_task_row(
 
 
 def add_rrd_data_until(vm_id: int, minutes: int, node: str = "pve1") -> Override:
-    """Add RRD data showing that a machine ran until `minutes` after START."""
+    """Add RRD data showing that a machine ran until `minutes` minutes after SCENARIO_START."""
     rows = [
         {"time": time, "maxcpu": 1}
         | ({"cpu": 0.1} if time <= SCENARIO_START + 60 * minutes else {})
@@ -152,9 +150,9 @@ def add_rrd_data_until(vm_id: int, minutes: int, node: str = "pve1") -> Override
 
 
 def add_memory_peak(minutes: int, percent: int, arc_percent: int | None = 0) -> Override:
-    """Set pve1's memory usage to `percent` until `minutes` after START, and to 40% afterwards.
+    """Set pve1's memory usage to `percent` for the first `minutes` minutes, and then to 40%.
 
-    `cache` is the percentage of memory that the ZFS ARC uses. None simulates Proxmox VE 8, which
+    `arc_percent` is the share of memory that the ZFS ARC uses. None simulates Proxmox VE 8, which
     does not report the ARC.
     """
     zfs = {} if arc_percent is None else {"arcsize": arc_percent}
@@ -167,9 +165,9 @@ def add_memory_peak(minutes: int, percent: int, arc_percent: int | None = 0) -> 
 
 
 def set_stopped_machines(names: dict[int, str], *tasks: Row, **boot_times: int) -> Override:
-    """Make the cluster contain only the given tasks and some stopped machines on pve1.
+    """Replace the cluster's machines with stopped machines on pve1, and its tasks with `tasks`.
 
-    `names` maps the ID of each machine to its name.
+    `names` maps the ID of each new machine to its name.
     """
     return replace_machines_and_tasks(
         AFTER_NOON,

@@ -1,4 +1,4 @@
-"""Test the `details` argument of list_machines, and the size and request limits of long lists."""
+"""Test the `details` argument of list_machines, and the limits on answer size and requests."""
 
 import asyncio
 from collections import Counter
@@ -69,9 +69,9 @@ def test_snapshots_are_reported_as_unknown_if_their_request_times_out(monkeypatc
 
 
 def track_concurrency(cluster, get_queue_name):
-    """Start counting concurrent requests. Return a Counter of the maximum for each queue.
+    """Start counting concurrent requests. Return a Counter of the highest count in each queue.
 
-    `queue_of` maps the segments of a request's path to the name of its queue.
+    `get_queue_name` takes the segments of a request's path and returns the request's queue.
     """
     open_requests, most = Counter(), Counter()
     respond = cluster.pve._answer
@@ -99,7 +99,7 @@ def add_machines(cluster, count):
 
 
 def test_each_request_queue_has_at_most_two_concurrent_requests(cluster, call):
-    """Each node has its own queue for machine requests. All RRD requests share one more queue."""
+    """Each node has a queue for requests about its machines. RRD requests have a separate queue."""
 
     def get_queue_name(parts):
         if parts[-1] == "rrddata" and "storage" not in parts:
@@ -132,7 +132,7 @@ def build_vm(vm_id, **fields):
 
 
 def render_machines(machines):
-    """Render a machine list with 5,000 characters of notes, and assert that it fits the limit."""
+    """Render `machines` and 5,000 characters of notes. Assert that the answer is not too large."""
     text, data = render(Machines(summary="", notes=["x" * 5000], machines=machines))
     assert max(len(text), len(str(data))) <= MAX_RESPONSE_CHARS
     return text, data

@@ -140,7 +140,7 @@ def test_guest_addresses_and_disk_usage_are_reported(monkeypatch: Patch) -> None
 def test_a_search_by_ip_address_stops_querying_a_node_once_two_requests_hang(
     call: Call, cluster: Cluster, monkeypatch: Patch
 ) -> None:
-    """Setup: on each node, two guest agents respond, and the next two hang until the timeout."""
+    """On each node, the first two guest agents respond. All later guest agents hang."""
     populate_large_cluster(cluster.pve, 3, 90)  # the third node is offline
     requests, hanging = Counter[str](), Counter[str]()
     is_over = False

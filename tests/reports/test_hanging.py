@@ -1,4 +1,4 @@
-"""Test that a hanging endpoint never delays a list for long, and that no list overloads a node."""
+"""Test that the read-only tools do not wait long for a hanging endpoint or overload a node."""
 
 import asyncio
 import re

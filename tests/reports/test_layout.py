@@ -1,4 +1,4 @@
-"""Test the layout of the lists' text, and the details that their rows show."""
+"""Test the text layout of the read-only tools, and the values in their table rows."""
 
 import pytest
 

@@ -1,4 +1,7 @@
-"""Test the full text of the three lists. The other golden files show only differences from it."""
+"""Test the full text of list_infrastructure, list_machines and list_storage.
+
+The other golden files show only how an answer differs from this text.
+"""
 
 from src.client import ProxmoxClient
 from src.settings import Settings

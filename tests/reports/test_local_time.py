@@ -1,4 +1,4 @@
-"""Test that the lists show times in the cluster's time zone and name that zone."""
+"""Test that answers show times in the cluster's time zone, and say which zone that is."""
 
 from datetime import datetime
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError

@@ -233,7 +233,7 @@ NODE_FAILURE_RECORDING = load_recording("9.2/node-dies")
 
 
 def copy_with_tag_on_vm_401(recorded: Row) -> Row:
-    """Return a copy of the recording in which VM 401, whose node is down, has the tag "prod"."""
+    """Return a copy of the recording in which VM 401 has the tag "prod". The VM's node is down."""
     recorded = deepcopy(recorded)
     for response in recorded["after"]:
         for entry in response["data"] if response["path"] == "/cluster/resources" else []:

@@ -1,4 +1,7 @@
-"""Test the details that only short lists include: storages, onboot, snapshots and lock holders."""
+"""Test the extra details that list_machines shows when it returns at most ten machines.
+
+The details include storages, the onboot option, snapshots and the tasks that hold locks.
+"""
 
 from typing import Any
 from urllib.parse import urlencode
@@ -18,7 +21,7 @@ CLUSTER_TASKS_PATH = "/cluster/tasks"
 
 
 def use_recorded_machines(*vm_ids: int) -> Override:
-    """Replace pve1's machines with the recorded machines that have these IDs.
+    """Replace pve1's machines with the recorded machines that have the given IDs.
 
     The recording includes the configuration and the snapshots of each machine.
     """
@@ -61,7 +64,7 @@ def build_running_task_row(vm_id: str, **fields: Any) -> Row:
 
 
 def add_pve3_join_tasks(*destroyed_ids: int) -> list[Override]:
-    """Add tasks in which pve3 destroys the given VMs and then joins the cluster, an hour ago."""
+    """Add tasks from an hour ago: pve3 destroyed the given VMs, and then joined the cluster."""
     began = HEALTHY_NOW - HOUR
     kinds = {f"{vm_id}": "qmdestroy" for vm_id in destroyed_ids} | {"": "clusterjoin"}
     return [
@@ -75,7 +78,7 @@ def add_pve3_join_tasks(*destroyed_ids: int) -> list[Override]:
 
 
 def add_failed_migration(kind: str, minutes: int, error: str) -> Override:
-    """Add a migration task for VM 100 that failed `minutes` ago."""
+    """Add a failed task that tried to migrate VM 100. The task started `minutes` minutes ago."""
     began = HEALTHY_NOW - 60 * minutes
     row = {"upid": f"UPID:pve1:{began}:{kind}:100:", "node": "pve1", "type": kind, "id": "100"}
     times = {"starttime": began, "endtime": began + 5}
@@ -84,7 +87,7 @@ def add_failed_migration(kind: str, minutes: int, error: str) -> Override:
 
 
 def add_start_task_for_ha_vm(hours: int) -> Override:
-    """Add a task that started the HA-managed VM 400 `hours` ago."""
+    """Add a start task for the HA-managed VM 400. The task ran `hours` hours ago."""
     began = HEALTHY_NOW - hours * HOUR
     row = {"upid": f"UPID:pve3:{began}", "node": "pve3", "type": "qmstart", "id": "400"}
     times = {"starttime": began, "endtime": began + 3}

@@ -100,7 +100,7 @@ def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
 def test_a_second_call_of_list_storage_does_not_query_the_disks_again(
     call: Call, sample_cluster: Cluster
 ) -> None:
-    """The SMART queries behind the disk list wake sleeping disks."""
+    """To list the disks, Proxmox runs SMART queries, which wake sleeping disks."""
     call(TOOL)
     call(TOOL)
     requests = [path for _, path in sample_cluster.sent if path.endswith("/disks/list")]

@@ -140,7 +140,7 @@ def test_backups_are_evaluated_per_storage(monkeypatch: Patch) -> None:
 
 
 def test_the_number_of_fetched_backup_logs_is_limited(monkeypatch: Patch) -> None:
-    """Setup: 100 nightly backups of VM 100 failed, and another VM has 400 hourly backups."""
+    """The cluster has 100 failed nightly backups of VM 100 and 400 hourly backups of VM 102."""
     paths: set[str] = set()
     get = Api.get
 
@@ -163,7 +163,7 @@ def test_the_number_of_fetched_backup_logs_is_limited(monkeypatch: Patch) -> Non
 
 
 def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> None:
-    """The mock follows Proxmox, which lists only 100 scheduled runs from the requested start."""
+    """Like Proxmox, the mocked schedule endpoint returns only 100 runs after `starttime`."""
     due, get = LAST_NIGHT - 17 * DAY, Replay._look_up_get
 
     def list_runs(self: Replay, path: str) -> Any:

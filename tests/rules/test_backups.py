@@ -78,9 +78,9 @@ def parse_job_options(case: Row) -> Row:
 
 
 def build_recorded_backup_scenario(name: str) -> Scenario:
-    """Return a scenario set one minute after the recorded backup with this name.
+    """Return a scenario that takes place one minute after the recorded backup `name` ended.
 
-    The scenario also has a successful backup of every machine on the previous night.
+    In the scenario, every machine also has a successful backup from the previous night.
     """
     case = RECORDED_BACKUPS[name]
     began = case["row"]["starttime"]
@@ -367,7 +367,7 @@ def hide_nas_from_token(recorded: Row) -> None:
 
 
 def build_incomplete_data_scenarios() -> list[Scenario]:
-    """Return scenarios in which missing data must prevent backups from being called healthy."""
+    """Return scenarios with missing data. Their answers must not call the backups healthy."""
     return [
         morning_scenario(
             "pve2 is offline, and HA has moved dns to pve1",
@@ -443,7 +443,7 @@ def build_typical_jobs_scenario() -> Scenario:
 
 
 def build_job_coverage_scenarios() -> list[Scenario]:
-    """Return scenarios in which the backup jobs do not cover all machines or disks."""
+    """Return scenarios in which some machines or disks are not in any backup job."""
     disks = [
         {"id": "101:scsi0", "included": 1, "name": "local:101/vm-101-disk-0.raw"},
         {"id": "101:scsi1", "included": 0, "name": "local:101/vm-101-disk-1.raw"},
@@ -514,7 +514,7 @@ PVE2_OFFLINE = set_row("/nodes", "node", "pve2", status="offline", uptime=0)
 
 
 def add_vm_100_task(kind: str, node: str = "pve1") -> Override:
-    """Add a task for VM 100, such as a restore or a migration, that ran two hours ago."""
+    """Add a task that ran for VM 100 two hours ago. `kind` is the task type, such as qmrestore."""
     row = {"upid": f"UPID:{node}:{kind}:100:", "node": node, "type": kind, "id": "100"}
     times = {"starttime": THIS_MORNING - 2 * HOUR, "endtime": THIS_MORNING - 2 * HOUR + 60}
     return add_task(row | times | {"user": "root@pam", "status": "OK"}, [])
@@ -523,9 +523,9 @@ def add_vm_100_task(kind: str, node: str = "pve1") -> Override:
 def build_machine_after_backup_scenario(
     title: str, *overrides: Override, vm: str = "db", name: str = "db"
 ) -> Scenario:
-    """Return a scenario that lists the machine named `vm` on the morning after a backup.
+    """Return a scenario that calls list_machines on the morning after a backup.
 
-    `name` is the machine name that appears in the backup log.
+    `vm` is the name filter. `name` is the machine name that appears in the backup log.
     """
     recorded = build_backup_recording(
         THIS_MORNING,
@@ -639,7 +639,7 @@ FAILED_BACKUP_TASK = Task(
 @HYPOTHESIS_SETTINGS
 @given(st.lists(st.tuples(st.booleans(), st.lists(LOG_LINE_STRATEGY)), max_size=6))
 def test_a_guest_cannot_forge_backup_results_in_the_log(backups: Any) -> None:
-    """Proxmox logs a guest agent's errors line by line, each with the prefix ERROR."""
+    """A guest agent's errors appear in the backup log. Proxmox prefixes each line with ERROR."""
     lines, expected = [], []
     for vm_id, (is_good, words) in zip(PVE1_MACHINES, backups, strict=False):
         agent_lines = [f"ERROR: {line}" for text in words for line in text.split("\n")]

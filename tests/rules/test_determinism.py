@@ -1,4 +1,4 @@
-"""Test, with real threads, that a list does not depend on the order in which responses arrive."""
+"""Test that answers do not depend on the order of API responses. The tests use real threads."""
 
 import asyncio
 import random

@@ -29,9 +29,9 @@ HEALTHY_MULTIPATH_STATES = {node: {"state": "ok", "time": 1} for node in ("pve1"
 
 
 def set_san_status(*rows: Row, **nodes: Row) -> Override:
-    """Make the SAN status endpoint return these LUN rows.
+    """Make the SAN status endpoint return the given LUN rows.
 
-    Each node's multipath state is "ok", unless a keyword argument gives the node another state.
+    A keyword argument sets the multipath state of one node. The default state is "ok".
     """
     return set_response(
         SAN_STATUS_PATH, {"nodes": HEALTHY_MULTIPATH_STATES | nodes, "luns": list(rows)}
@@ -170,7 +170,10 @@ def test_healthy_disks_and_luns_are_not_reported(monkeypatch: Patch, scenario: S
 def test_list_infrastructure_wakes_disks_at_most_once_in_six_hours(
     monkeypatch: Patch, overrides: tuple[Override, ...]
 ) -> None:
-    """The six hours also apply if list_storage, with its ten-minute cache, is called meanwhile."""
+    """list_storage caches the disk list for only ten minutes.
+
+    Calling list_storage must not make list_infrastructure query the disks more often.
+    """
     waking_tools: list[str] = []
     tool, get = "list_infrastructure", Api.get
 

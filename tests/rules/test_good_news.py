@@ -1,4 +1,4 @@
-"""Test that a feature is called healthy only if it is in use and was completely checked."""
+"""Test that a feature such as HA is reported as healthy only if it is used and fully checked."""
 
 import pytest
 
@@ -25,6 +25,7 @@ def add_replication_job(**changes):
 
 
 def fetch_good_news_lines(monkeypatch, feature, *overrides):
+    """Call list_infrastructure, and return the lines of `good_news` that contain `feature`."""
     lines = run_scenario(infrastructure_scenario("", *overrides), monkeypatch)[0].data["good_news"]
     return [line for line in lines if feature in line]
 

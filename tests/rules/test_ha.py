@@ -39,7 +39,7 @@ def remove_ha_resources(recorded: Row) -> None:
 def stop_corosync(recorded: Row) -> None:
     """Simulate that corosync has stopped on pve1.
 
-    Like a standalone host, pve1 then lists no other nodes. It still lists the guests of all nodes.
+    The API then returns pve1 as the only node, but still returns the guests of all nodes.
     """
     for path in ("/nodes", "/cluster/resources"):
         response = recorded["before"][path]

@@ -47,14 +47,12 @@ def keep_only_node_resources(recorded: Row) -> None:
 
 
 def remove_pvestatd_metrics(recorded: Row) -> None:
-    """Remove the node metrics that pvestatd provides to /nodes.
-
-    Also set each node's CPU usage to 0, which Proxmox returns for the first status request.
-    """
+    """Simulate that pvestatd provides no node metrics, so that /nodes has only the node names."""
     for entry in recorded["before"]["/nodes"]["data"]:
         node = entry["node"]
         entry.clear()
         entry |= {"node": node, "type": "node", "status": "unknown"}
+        # Proxmox reports a CPU usage of 0 for the first status request.
         recorded["before"][f"/nodes/{node}/status"]["data"]["cpu"] = 0
 
 

@@ -52,7 +52,7 @@ class Problem(NamedTuple):
 
 
 def add_finished_task_with_age(kind, vm_id, age, status="OK", node="pve1"):
-    """Add a task that ran `age` seconds ago."""
+    """Add a finished task that started `age` seconds ago."""
     fields = {"upid": f"UPID:{node}:{NOW - age}:{kind}:{vm_id}:", "node": node, "type": kind}
     fields |= {"id": str(vm_id), "user": "root@pam", "status": status}
     return add_task(fields | {"starttime": NOW - age, "endtime": NOW - age + 2}, [])
@@ -295,13 +295,16 @@ SCENARIOS = {"nodes": NODE_PROBLEMS, "guests": GUEST_PROBLEMS, "backups": BACKUP
 
 
 class ProblemClusterReplay(Replay):
-    """A replay of a cluster with the given problems. It records requested paths and findings."""
+    """A simulated cluster that has the given problems.
+
+    The object records the requested API paths and the findings of list_infrastructure.
+    """
 
     def __init__(self, problems):
         overrides = [override for problem in problems for override in problem.overrides]
         super().__init__(build_backup_recording(NOW, QUORATE_CLUSTER, *overrides), at=0)
         self.requested = set()
-        self.findings = []  # of the last overview
+        self.findings = []  # of the last list_infrastructure call
 
     def send(self, request, *, timeout):
         url = urlsplit(request.url)
@@ -330,7 +333,7 @@ def build_client():
 
 
 def find_reporting_rules(problems):
-    """Return the rule that reports each problem, asserting that exactly one finding matches."""
+    """Return the rule that reports each problem. Assert that each problem has one finding."""
     reader = open_reader(build_client().api, 10, [])
     context = RuleContext(reader, reader.nodes, full_history_nodes=reader.nodes)
     findings = [(rule, finding) for rule in ALL_RULES for finding in run_rules([rule], context)]
@@ -343,7 +346,7 @@ def find_reporting_rules(problems):
 
 
 def collect_labels_for_unchecked_problem(problem, rule):
-    """Return the labels that may appear in `not_seen` when the problem could not be checked."""
+    """Return the labels that an answer may use in `not_seen` if `rule` cannot check `problem`."""
     endpoints = (*rule.endpoints, RESOURCES)  # every rule gets its guests from cluster/resources
     return {problem.subject, rule.subject, *(endpoint.gap_label for endpoint in endpoints)} - {""}
 

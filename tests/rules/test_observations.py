@@ -39,7 +39,7 @@ def test_only_a_recent_shutdown_of_an_onboot_machine_is_mentioned(monkeypatch):
 
 
 def test_the_onboot_option_is_fetched_for_at_most_30_stopped_machines(monkeypatch):
-    """The machines beyond the limit must be listed as not checked."""
+    """The other machines are reported as not checked. A second call fetches no configuration."""
     paths, send = [], Replay.send
 
     def record_config_requests(self, request, *, timeout):

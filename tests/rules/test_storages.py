@@ -18,7 +18,7 @@ from tests.support.transcripts import assert_golden, assert_no_findings, run_sce
 
 
 def fail_shared_storage(recorded: Row) -> None:
-    """Make the storage "nas" fail on all nodes, and add forty VMs on it that have I/O errors."""
+    """Make the storage "nas" fail on all nodes. Add forty VMs with I/O errors on that storage."""
     for node in ("pve1", "pve2", "pve3"):
         fields = {"type": "storage", "storage": "nas", "node": node, "shared": 1}
         set_resource(f"storage/{node}/nas", status="unknown", **fields)(recorded)
@@ -34,8 +34,9 @@ def fail_shared_storage(recorded: Row) -> None:
 def add_nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
     """Add the NFS storage "nas" to all nodes.
 
-    `status` is its status in /cluster/resources. `active` is its flag in each node's storage list,
-    and `seconds` is the response time of that list.
+    `status` is the storage's status in /cluster/resources.
+    `active` is the storage's flag in /nodes/{node}/storage.
+    `seconds` is the response time of /nodes/{node}/storage.
     """
 
     def override(recorded: Row) -> None:

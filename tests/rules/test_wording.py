@@ -1,4 +1,4 @@
-"""Test the phrases for several machines that share a finding."""
+"""Test the wording of a finding that affects several machines."""
 
 from src.models import Machine
 from src.rules.wording import describe_shared_problem, join_machine_labels

@@ -86,7 +86,7 @@ def add_failed_task(task_type: str, vm_id: int | str, status: str, log: list[str
 
 
 def build_power_action_scenario(name: str, tool: str, log: list[str], status: str = "") -> Scenario:
-    """Return a scenario for the named recording of a power action, with the task log replaced.
+    """Return a scenario that replays the recorded power action `name` with `log` as its task log.
 
     If `status` is given, the task fails with that exit status after one second.
     """
@@ -123,7 +123,7 @@ def test_every_tool_quotes_the_cause_of_a_failed_start(monkeypatch: Patch, case:
 
 @pytest.mark.parametrize("case", FAILED_STARTS)
 def test_starts_that_fail_in_the_same_way_are_one_finding(monkeypatch: Patch, case: str) -> None:
-    """In the bind mount case, the line number 2201 must not be mistaken for the VMID 201."""
+    """One log contains the line number 2201, which must not be mistaken for the VMID 201."""
     task_type, status, log, _ = FAILED_STARTS[case]
     vm_ids = STOPPED_IDS[task_type]
     failures = [add_failed_task(task_type, vm_id, status, log) for vm_id in vm_ids]

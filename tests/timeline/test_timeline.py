@@ -1,4 +1,4 @@
-"""Test the timeline with sequences of tasks that tests/recordings/states does not cover.
+"""Test the timeline of events, using task sequences that no recording of a real cluster contains.
 
 Task times are given in seconds after START (18:00 UTC). The tools are called about an hour later.
 """
@@ -24,7 +24,10 @@ REBOOT_USER_NOTE = "Proxmox does not record who rebooted a node."
 def add_task_at(
     at, type_, id_="", user=ALICE, *, node="pve1", seconds=2, status="OK", log=(), uptime=10**6
 ):
-    """Add a task that starts `at` seconds after START. `uptime` is the node uptime in its UPID."""
+    """Add a task that starts `at` seconds after START (18:00 UTC).
+
+    `uptime` is the node's uptime, which Proxmox encodes in the task's UPID.
+    """
     start = START + at
     upid = f"UPID:{node}:00000001:{uptime * 100:08X}:{start:08X}:{type_}:{id_}:{user}:"
     fields = {"upid": upid, "node": node, "type": type_, "id": str(id_), "user": user}

@@ -18,10 +18,10 @@ def build_task(task_type, node, start, end=None, status="OK"):
 
 
 def locate_machine_at_sample_times(tasks, node, known_since=None, **fields):
-    """Return one letter for each of SAMPLE_TIMES: the machine's node, or "?" if that is unknown.
+    """Return a string that shows which node hosted the machine at each of SAMPLE_TIMES.
 
-    `known_since` maps each node to the time at which its task history begins. For a node that is
-    not in `known_since`, the task history is unavailable.
+    Each character is a one-letter node name, or "?" for an unknown node. `known_since` maps each
+    node to the start of its task history. Omit a node to make its history unavailable.
     """
     indexes = {
         name: NodeTaskIndex({"100": [t for t in tasks if t.node == name]}, since)

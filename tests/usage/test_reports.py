@@ -1,4 +1,4 @@
-"""Test the usage and peaks that the lists report when called with `since` and `until`."""
+"""Test the usage and peaks that the tools report when they are called with `since` and `until`."""
 
 from statistics import fmean
 from urllib.parse import parse_qsl
@@ -69,7 +69,7 @@ def add_migration(vm_id, source, target, time):
 
 @pytest.fixture
 def call_and_track(monkeypatch):
-    """Provide a function that calls a tool. Its `paths` attribute collects the requested paths."""
+    """Provide a function that calls a tool and appends the requested API paths to its `paths`."""
 
     def call(tool, *overrides, **arguments):
         return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
@@ -187,7 +187,10 @@ def test_no_rrd_data_is_requested_if_no_period_is_given(call_and_track):
 def test_a_short_peak_is_found_at_every_rrd_resolution(
     call_and_track, version, since, timeframe, resolution
 ):
-    """The finest available timeframe must be used. Steps above a minute also need the maxima."""
+    """The tool must request the finest RRD timeframe that covers the period.
+
+    If the rows are more than a minute apart, the tool must also request the maximum values.
+    """
     start = LAST_HOUR - (30 * MINUTE if since == "1h" else 10 * HOUR)
     spike = UsageEpisode(start, start + 6 * MINUTE, {"cpu": 0.9})
     queries = [f"timeframe={timeframe}", f"timeframe={timeframe}&cf=MAX"]
