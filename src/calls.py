@@ -42,7 +42,7 @@ _client_lock = Lock()  # concurrent calls must share one client
 async def run_tool(
     call: Callable[[ProxmoxClient], ToolResult], logs_own_errors: bool = False
 ) -> CallToolResult:
-    """Run `call` in a thread, so that the server stays responsive.
+    """Run a tool's client call in a thread, so that the server stays responsive.
 
     Raises ToolError if `call` fails.
     """
@@ -82,7 +82,7 @@ def _call_and_render(call: Callable[[ProxmoxClient], ToolResult]) -> RenderedRes
 
 
 def create_progress_callback(ctx: Context) -> Progress:
-    """Return a function with which a worker thread sends MCP progress notifications.
+    """Return a callback that sends MCP progress notifications from a worker thread.
 
     Some MCP clients cancel a long tool call that reports no progress.
     """
@@ -94,7 +94,7 @@ def create_progress_callback(ctx: Context) -> Progress:
 
 
 def get_current_client() -> ProxmoxClient:
-    """Return the client for the current settings, so that edits to .env need no restart."""
+    """Reload the settings and return their ProxmoxClient. Editing .env thus needs no restart."""
     settings = Settings.read()
     with _client_lock:
         return get_or_create_client(settings)
@@ -102,7 +102,7 @@ def get_current_client() -> ProxmoxClient:
 
 @lru_cache(maxsize=1)
 def get_or_create_client(settings: Settings) -> ProxmoxClient:
-    """Return the ProxmoxClient for these settings. It is reused until the settings change."""
+    """Return the ProxmoxClient for `settings`. The client is reused until the settings change."""
     from .client import ProxmoxClient
 
     log_settings(settings)

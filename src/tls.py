@@ -37,9 +37,10 @@ def is_file_path(value: str) -> bool:
 
 
 def load_ca(value: str) -> str:
-    """Return the PEM certificates for a value of PROXMOX_VERIFY_SSL, or "" for true and false.
+    """Return the PEM certificates that a PROXMOX_VERIFY_SSL value contains or points to.
 
-    Raises ValueError with a message for the user if the value is invalid.
+    Return an empty string if the value is "true" or "false". Raises ValueError with a message for
+    the user if the value is invalid.
     """
     if value.lower() in ("true", "false"):
         return ""
@@ -55,7 +56,7 @@ def load_ca(value: str) -> str:
 
 
 def _load_ca_file(path: str) -> str:
-    """Return the certificates in a PEM or DER file as PEM. Raises ValueError with advice."""
+    """Read a PEM or DER file, and return its certificates as PEM. Raises ValueError on failure."""
     try:
         content = Path(path).read_bytes()
         if content.startswith(b"\x30\x82"):  # DER, which Windows exports

@@ -30,7 +30,7 @@ RenderedResult = tuple[str, dict[str, Any]]
 
 
 class Table(NamedTuple):
-    """How to render one list field of a result, such as its nodes or its machines."""
+    """Describes how to render one list-valued field of a result, such as `nodes` or `machines`."""
 
     field: str
     heading: str
@@ -41,7 +41,7 @@ class Table(NamedTuple):
 
 
 class Row(NamedTuple):
-    """An item of a table, as text and as structured content."""
+    """One node, machine, storage or disk, rendered both as text and as structured content."""
 
     item: Any
     text: str
@@ -49,10 +49,10 @@ class Row(NamedTuple):
 
 
 def _rank_machine(machine: Machine) -> tuple[bool, bool, float]:
-    """Return a sort key that decides which machines stay in a list that is too long.
+    """Return a machine's priority. The lowest priorities are omitted from an oversized answer.
 
-    Machines with problems, tasks or snapshots rank highest, then running machines. The number of
-    busy CPU cores breaks ties.
+    Machines with problems, tasks or snapshots have the highest priority. Running machines come
+    next. Within each group, machines that use more CPU cores come first.
     """
     disk = machine.fullest_disk
     fullness = disk.fullness if disk else share(machine.disk_used, machine.disk_total)
@@ -89,7 +89,7 @@ def render(result: ToolResult) -> RenderedResult:
 def _render_list_result(
     result: ListResult, tables: Sequence[Table], omission_hint: str = ""
 ) -> RenderedResult:
-    """Render a list with as many rows as fit into both the text and the structured content."""
+    """Render a list tool's result, omitting the rows that would exceed the size limit."""
     layout = result if isinstance(result, Layout) else Layout()
     heading = f"{result.summary}.\nLocal time: {result.local_time}.\n{UNTRUSTED_DATA_NOTE}"
     before = [heading, *_format_sections(layout.before_rows)]
@@ -120,7 +120,7 @@ def _render_list_result(
 
 
 def _fit_rows(table: Table, items: list[Any], chars_left: int) -> tuple[list[Row], int]:
-    """Return the rows that fit into `room` characters, and the number of characters left.
+    """Return the rows that fit into `chars_left` characters, and the unused character count.
 
     The rows keep their original order.
     """

@@ -194,7 +194,7 @@ def format_storage(storage: Storage) -> str:
 
 
 def merge_identical_storages(storages: list[Storage]) -> list[Storage]:
-    """Merge local storages that are identical except for their node, so that they share a line."""
+    """Merge local storages that differ only in their node, so that one line describes them."""
     merged: dict[str, Storage] = {}
     for storage in storages:
         key = format_storage(replace(storage, nodes=[]))
@@ -216,7 +216,7 @@ def format_disk(disk: Disk) -> str:
 
 
 def _format_row(*cells: object) -> str:
-    """Join the cells of a table row. A cell that is not a string, or is empty, becomes a dash."""
+    """Join the cells of a table row. Empty cells and non-string values are shown as a dash."""
     texts = (cell if cell and isinstance(cell, str) else EMPTY_CELL for cell in cells)
     return " | ".join(text.replace("|", "/") for text in texts)
 

@@ -1,4 +1,4 @@
-"""Convert a machine to structured content. Longer lists omit more fields to save space."""
+"""Convert a machine to structured content. Large results omit some fields to save space."""
 
 from dataclasses import fields
 from typing import Any
@@ -27,7 +27,7 @@ MAX_MACHINES_WITH_ALL_PEAKS = 70  # a longer list has the CPU peak only, without
 
 
 def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
-    """Convert a machine to a dict, omitting optional fields that have their default value."""
+    """Convert a machine to a dict. Optional fields are omitted if they have the default value."""
     is_long = list_length > MAX_MACHINES_WITH_ALL_FIELDS
     required = () if is_long else REQUIRED_MACHINE_FIELDS
     row = {
@@ -55,9 +55,9 @@ def _find_redundant_fields(machine: Machine) -> list[str]:
 
 
 def _to_usage_row(usage: Usage, list_length: int) -> dict[str, Any]:
-    """Convert usage to a dict, omitting optional fields that are None.
+    """Convert usage to a dict. Optional fields are omitted if they are None.
 
-    Long lists also omit most peaks and their times.
+    If the result has many machines, most peak values and peak times are omitted too.
     """
     row = {
         key: value

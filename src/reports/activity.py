@@ -1,4 +1,4 @@
-"""The event timeline of list_machines, for the listed machines or for a destroyed machine."""
+"""Build the event timeline that list_machines shows for existing or destroyed machines."""
 
 from collections.abc import Collection
 

@@ -1,4 +1,7 @@
-"""Choose and run the detail fetchers and the rules for the machines that list_machines shows."""
+"""Run the detail fetchers and the health rules for the machines that list_machines shows.
+
+A detail fetcher is a function that fetches one kind of extra data, such as backups or snapshots.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -41,7 +44,10 @@ TOO_MANY_MACHINES_HINT = (
 
 
 def fetch_details(selection: Selection) -> Details:
-    """Run the fetchers and the rules concurrently, and merge their results in a fixed order."""
+    """Run the detail fetchers and the health rules concurrently, and merge their results.
+
+    The results are always merged in the same order.
+    """
     reader, rules = selection.reader, _choose_rules(selection)
     online = _build_rule_context(selection).online
     reader.prefetch(*collect_endpoints(rules), nodes=online)
@@ -72,7 +78,7 @@ def fetch_details(selection: Selection) -> Details:
 
 
 def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
-    """Run a detail fetcher. If it raises an exception, report its details as not checked."""
+    """Run a function that fetches machine details. Record an exception as an unchecked item."""
     with record_errors_as_unchecked(selection.reader, "some details"):
         return fetcher(selection)
     return Details()
@@ -103,10 +109,10 @@ def _choose_rules(selection: Selection) -> list[Rule]:
 
 
 def _build_rule_context(selection: Selection) -> RuleContext:
-    """Return the nodes and machines for the rules to check.
+    """Return the nodes and machines that the health rules should check.
 
-    These are the listed machines and their nodes. For a report on rebooting a node, they are that
-    node and all its machines.
+    Normally, the rules check the listed machines and their nodes. If the answer describes the
+    impact of a node reboot, they check that node and all its machines.
     """
     reader, node = selection.reader, selection.filters.node_to_reboot
     if node:

@@ -1,6 +1,6 @@
-"""Summarise the file systems, snapshots and storages of a long machine list.
+"""Summarise the file systems, snapshots and storages when list_machines shows many machines.
 
-The summary includes the machines whose rows are omitted to limit the size of the answer.
+The summary covers all matching machines, even if the size limit removes some from the table.
 """
 
 from collections import defaultdict

@@ -53,9 +53,9 @@ class Filters:
 
     @property
     def node_to_reboot(self) -> str | None:
-        """The node for which to report the impact of a reboot, or None.
+        """The node whose reboot impact list_machines should describe, or None.
 
-        The impact is reported if the filters select all running machines of one node.
+        The value is a node only if the filters select all running machines of that node.
         """
         wants_running = self.status in (None, "running")
         return self.node if wants_running and not (self.name or self.tag or self.pool) else None
@@ -131,7 +131,10 @@ def parse_status(text: str | None) -> str | None:
 
 
 def normalize_name(name: str | None) -> str:
-    """Remove case, spaces and punctuation. Example: Home-Assistant* becomes homeassistant."""
+    """Lowercase a name, and remove its spaces and punctuation.
+
+    Example: Home-Assistant* becomes homeassistant.
+    """
     return (name or "").lower().translate(REMOVE_PUNCTUATION_TABLE)
 
 
@@ -154,7 +157,8 @@ def _is_same_tag(first: str, second: str) -> bool:
 def suggest_alternatives(filters: Filters, machines: list[Machine]) -> list[str]:
     """Return hints for a search that found no machines.
 
-    For each filter, name the machines that match this filter alone, or suggest similar values.
+    Each filter is tried on its own, and the hint names the matching machines. If there are none,
+    the hint suggests similar values.
     """
     values_by_filter: dict[str, list[str | None]] = {
         "name": [machine.name for machine in machines],
@@ -179,7 +183,7 @@ def suggest_alternatives(filters: Filters, machines: list[Machine]) -> list[str]
 
 
 def _find_similar_names(wanted: str, names: Iterable[str | None]) -> list[str]:
-    """Return the names that contain or resemble a word of `wanted`, ignoring their domains."""
+    """Return the names that resemble a word in `wanted`. A name's domain suffix is ignored."""
     names_by_key = {normalize_name(name.partition(".")[0]): name for name in names if name}
     keys: list[str] = []
     for word in map(normalize_name, wanted.split()):
@@ -189,7 +193,7 @@ def _find_similar_names(wanted: str, names: Iterable[str | None]) -> list[str]:
 
 
 def describe_filter_caveats(filters: Filters, machines: list[Machine]) -> list[str]:
-    """Return notes about machines that the filters left out but the user may be looking for."""
+    """Return notes about machines that do not match the filters but may still be relevant."""
     candidates = [machine for machine in machines if filters.node in (None, machine.node)]
     notes = []
     if filters.status == "running":

@@ -47,7 +47,7 @@ def fetch_guest_details(selection: Selection) -> Details:
 def _explain_unused_disk_space(
     selection: Selection, vm: Machine, fullest: FileSystem, mounted: list[FileSystem]
 ) -> list[str]:
-    """Say if a VM's virtual disk was resized but the guest's file system was not."""
+    """Return a warning if a VM's virtual disk was enlarged but its file system was not."""
     config = fetch_configs(selection.reader, [vm]).get(vm.vm_id)
     disk_size = sum(disk.size or 0 for disk in config.disks) if config else 0
     mounted_size = sum(file_system.total for file_system in mounted)

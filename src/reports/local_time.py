@@ -1,4 +1,4 @@
-"""Describe the cluster's current time and time zone, which every list includes."""
+"""Describe the cluster's current time and time zone for the output of the list tools."""
 
 from ..models import ProxmoxError
 from ..text.formatting import join_truncated

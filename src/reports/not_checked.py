@@ -1,4 +1,4 @@
-"""Report the items that a list could not check, with advice."""
+"""Report the items that a list tool could not check, and advise the user what to do."""
 
 from collections import defaultdict
 
@@ -49,21 +49,24 @@ def build_not_checked_section(reader: ClusterReader) -> Section:
 
 
 def format_not_checked_note(reader: ClusterReader) -> list[str]:
-    """Format the unchecked items and their advice as a single note for the structured content."""
+    """Combine the unchecked items and the advice into one note for the structured content."""
     if not (gaps := format_not_checked(reader)):
         return []
     return [" ".join([f"Not checked: {'; '.join(gaps)}.", *_collect_advice(reader)])]
 
 
 def record_optional_timeouts(reader: ClusterReader) -> None:
-    """Report "some details" as not checked for each node where only optional requests timed out."""
+    """Record an unchecked item for each node on which an optional request timed out.
+
+    A node is skipped if a timeout is already recorded for it.
+    """
     listed_nodes = {gap.node for gap in reader.gaps if gap.timed_out}
     for node in reader.timeouts.keys() - listed_nodes:
         reader.gaps.add("some details", reader.timeouts[node], node)
 
 
 def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
-    """For each ACL path that the token may not audit, report the hidden data as not checked."""
+    """Record an unchecked item for each ACL path on which the token lacks the audit privilege."""
     required = {path: PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path][0] for path in paths}
     for path, privilege in find_missing_privileges(reader.fetch(PERMISSIONS), required).items():
         _, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
@@ -71,7 +74,7 @@ def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
 
 
 def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:
-    """Return a note if a list may be empty because the token lacks a privilege on an ACL path."""
+    """Return a note if a missing privilege on the ACL path may be why a result is empty."""
     privilege, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
     token, permissions = reader.settings.token_id, reader.fetch(PERMISSIONS)
     advice = "Grant it to both the user and the token."

@@ -1,4 +1,4 @@
-"""Support for the `since` and `until` arguments of the lists."""
+"""Support for the `since` and `until` arguments of list_infrastructure and list_machines."""
 
 from collections.abc import Collection
 from typing import Any
@@ -47,7 +47,7 @@ def fetch_period_timeline(
     period: Span,
     vm_ids: Collection[int] | None = None,
 ) -> Timeline:
-    """Return the events of a period, or a note that none are on record."""
+    """Return the timeline of a period. If the period has no events, a note says so."""
     timeline = fetch_timeline(
         reader, history, machines, *period, vm_ids=vm_ids, limit=MAX_PERIOD_EVENTS
     )
@@ -65,7 +65,7 @@ def build_period_model(span: Span, resolution: int | None, times: TimeFormatter)
 
 
 def build_period_section(period: Period, times: TimeFormatter) -> Section:
-    """Build the section that states the period covered and the resolution of the usage data."""
+    """Build the "Period" section, which gives the time range and the resolution of usage data."""
     span = times.format_span(period.since, period.until)
     duration = format_duration(period.until - period.since)
     lines = [f"This answer covers {span} ({duration}). Problems and statuses are current."]

@@ -18,10 +18,9 @@ from .selection import Selection
 def fetch_selection(
     reader: ClusterReader, filters: Filters, period: Span | None, wants_details: bool
 ) -> tuple[Selection, list[str]]:
-    """Fetch all machines and apply the filters.
+    """Fetch all machines and apply the filters. Return the Selection and a list of notes.
 
-    The second return value has notes for a search by IP or MAC address: they name the machines
-    whose addresses are unknown.
+    After a search by IP or MAC address, the notes name the machines whose addresses are unknown.
     """
     machines = _fetch_all_machines(reader, filters.node)
     on_node = [machine for machine in machines if filters.node in (None, machine.node)]
@@ -57,9 +56,9 @@ def _fetch_all_machines(reader: ClusterReader, node: str | None) -> list[Machine
 def _fetch_address_matches(
     reader: ClusterReader, filters: Filters, machines: list[Machine]
 ) -> tuple[set[int], list[str]]:
-    """If the name filter is an IP or MAC address, return the IDs of the machines that have it.
+    """Find the machines that have the IP or MAC address given in the name filter.
 
-    The second return value has notes on the machines whose addresses are unknown.
+    Return their IDs, and notes that name the machines whose addresses are unknown.
     """
     other_filters = replace(filters, name=None)
     candidates = [machine for machine in machines if other_filters.match(machine)]
@@ -74,7 +73,7 @@ def _fetch_address_matches(
 def _choose_nodes_to_query_for_tasks(
     reader: ClusterReader, filters: Filters, match_count: int
 ) -> Collection[str]:
-    """Return the nodes whose full task list is needed. `matches` counts the listed machines."""
+    """Return the nodes from which list_machines must fetch the full task history."""
     if match_count <= MAX_MACHINES_WITH_DEFAULT_DETAILS:
         return reader.nodes  # a machine may have been on any node before
     if filters.node:

@@ -1,4 +1,4 @@
-"""The titled sections into which a list's sentences are grouped."""
+"""Titled sections, such as "Problems" and "Notes", in the text output of the list tools."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -20,9 +20,9 @@ class Section(NamedTuple):
 
 @dataclass(kw_only=True)
 class Layout:
-    """The sections that the text output of a list shows before and after its table.
+    """The sections that appear before and after the table in a list tool's text output.
 
-    The structured content omits these sections, because its other fields contain the same lines.
+    The structured content omits the sections, because it has the same lines in other fields.
     """
 
     before_rows: list[Section] = field(default_factory=list)
@@ -39,5 +39,5 @@ def format_problems(findings: Iterable[Finding]) -> list[str]:
 
 
 def flatten_sections(sections: Iterable[Section]) -> list[str]:
-    """Return the lines of all sections, as the `notes` of the structured content."""
+    """Join the lines of all sections into one list, for the `notes` of the structured content."""
     return [line for section in sections for line in section.lines]

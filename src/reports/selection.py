@@ -14,7 +14,7 @@ from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUES
 
 @dataclass(kw_only=True)
 class Details:
-    """The result of a detail fetcher: new values for Machine fields, and lines for the report."""
+    """Extra data for list_machines: new values for Machine fields, and lines for the report."""
 
     fields: dict[int, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
     problems: list[str] = field(default_factory=list)
@@ -46,7 +46,7 @@ class Details:
         self.resolution = self.resolution or other.resolution
 
     def apply_to(self, machines: Iterable[Machine]) -> list[Machine]:
-        """Return the machines with the recorded field values. The originals are not modified."""
+        """Return the machines with the new field values, without modifying the originals."""
         return [
             replace(machine, **self.fields[machine.vm_id])
             if machine.vm_id in self.fields
@@ -57,9 +57,9 @@ class Details:
 
 @dataclass(frozen=True)
 class Selection:
-    """The machines that list_machines shows, and the data that detail fetchers need.
+    """The machines that list_machines shows, and the context needed to fetch their details.
 
-    The fetchers share one Selection between threads, and must not modify it.
+    Several threads share one Selection, so it must not be modified.
     """
 
     reader: ClusterReader
@@ -72,23 +72,23 @@ class Selection:
 
     @property
     def has_many_machines(self) -> bool:
-        """Whether so many machines match that details are fetched only with details=true."""
+        """Whether too many machines match for their details to be fetched by default."""
         return len(self.shown) > MAX_MACHINES_WITH_DEFAULT_DETAILS
 
     @property
     def has_too_many_for_details(self) -> bool:
-        """Whether so many machines match that neither details nor past usage are fetched."""
+        """Whether too many machines match to fetch details or past usage, even on request."""
         return len(self.shown) > MAX_MACHINES_WITH_REQUESTED_DETAILS
 
     @property
     def is_detailed(self) -> bool:
-        """Whether the list includes details such as IP addresses, backups and snapshots."""
+        """Whether the answer includes details such as IP addresses, backups and snapshots."""
         return not self.has_many_machines or (
             self.wants_details and not self.has_too_many_for_details
         )
 
     def with_details(self, details: Details) -> "Selection":
-        """Return a copy of the selection with the new field values applied to its machines."""
+        """Return a copy of the selection whose machines have the field values from `details`."""
         return replace(
             self,
             all_machines=details.apply_to(self.all_machines),

@@ -1,4 +1,4 @@
-"""Fetch the resource usage of nodes and machines in a past period."""
+"""Fetch the past resource usage of nodes and machines."""
 
 from typing import NamedTuple
 
@@ -14,7 +14,7 @@ from .selection import Details, Selection
 
 
 class ClusterUsage(NamedTuple):
-    """The resource usage of all nodes in a past period, with sentences about the peaks."""
+    """Each node's resource usage during a past period, and sentences that describe the peaks."""
 
     nodes: dict[str, Usage]
     peaks: list[str]
@@ -36,7 +36,10 @@ def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
 
 
 def fetch_machine_usage(period: Span, selection: Selection) -> Details:
-    """Fetch the usage of the listed machines, rank them, and explain the peaks of their nodes."""
+    """Fetch the past usage of the listed machines, and rank the machines by usage.
+
+    Also explain the usage peaks of the nodes that host these machines.
+    """
     reader, all_machines = selection.reader, selection.all_machines
     machines = [machine for machine in selection.shown if not machine.template]
     analysis = fetch_machine_analysis(reader, period, selection.history, all_machines, machines)

@@ -66,7 +66,7 @@ class Api:
     def start_get(
         self, endpoint: Endpoint[Any], url: str = "", thread_pool: WorkerPool | None = None
     ) -> Request:
-        """Start a GET in the background, or return the cached request if it is still valid."""
+        """Start a GET request in the background, unless a valid result is in the cache."""
         url = url or self.urls[0]
         send = partial(self._fetch, endpoint, url)
         start = partial(self._scheduler.submit, thread_pool or self._threads, endpoint, send)
@@ -82,7 +82,7 @@ class Api:
         return endpoint.parse(data)
 
     def clean_up(self) -> None:
-        """Release expired responses and finished requests."""
+        """Remove expired responses from the cache, and finished requests from the scheduler."""
         self.cache.evict_expired()
         self._scheduler.discard_finished()
 

@@ -13,7 +13,7 @@ from .endpoint import DETAIL_TIMEOUT, CacheKey, Cost, Endpoint
 
 
 class Ttl:
-    """The cache lifetime of each kind of response, in seconds. Other responses are not cached."""
+    """How many seconds each kind of response stays in the cache. Unlisted kinds are not cached."""
 
     NODE_TASKS = 10  # newer tasks come from cluster/tasks, which is not cached
     GUEST_CONFIG = 10
@@ -43,10 +43,10 @@ class Ttl:
 
 
 class Request(NamedTuple):
-    """An API request that this tool call or an earlier one has started."""
+    """An API request that has been started. Its `response` may still be pending."""
 
     response: Future[Any]
-    known_problem: Any = None  # the previous response, if it showed a problem
+    known_problem: Any = None  # the previous response if it showed a problem; used after a timeout
 
 
 @dataclass
@@ -102,13 +102,12 @@ class _Entry:
 
 
 class ResponseCache:
-    """A thread-safe cache of API requests, both finished and still running.
+    """A thread-safe cache of API responses, including those that are still pending.
 
-    A response that arrives too late for one tool call can therefore serve the next call.
+    A response that arrives too late for one tool call can serve the next tool call.
 
-    A response that reports a problem, such as a failed service, is not reused, so that the next
-    call notices a repair. Until a newer response arrives, the old response stays available as
-    `Request.known_problem`.
+    A response that reports a problem, such as a failed service, is not reused. The next tool call
+    therefore notices if the problem has been fixed.
     """
 
     def __init__(self) -> None:
@@ -118,7 +117,7 @@ class ResponseCache:
     def get_or_start(
         self, endpoint: Endpoint[Any], url: str, start: Callable[[], Future[Any]]
     ) -> Request:
-        """Return the cached request if it is valid. Otherwise call `start` to send a new one."""
+        """Reuse the endpoint's cache entry if valid. Otherwise call `start` to send a request."""
         if not endpoint.cache_ttl:
             return Request(start())
         max_age = endpoint.cache_ttl if endpoint.max_age is None else endpoint.max_age
@@ -135,12 +134,12 @@ class ResponseCache:
         return request
 
     def invalidate(self, endpoint: Endpoint[Any]) -> None:
-        """Remove an endpoint's entry, so that the next tool call requests it again."""
+        """Remove an endpoint's cache entry, so that the next tool call sends a new request."""
         with self._lock:
             self._entries.pop(endpoint.key, None)
 
     def evict_expired(self) -> None:
-        """Remove the entries that no call can use any more."""
+        """Remove the cache entries that no tool call can use any more."""
         with self._lock:
             self._entries = {
                 key: entry

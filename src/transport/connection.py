@@ -1,4 +1,4 @@
-"""The HTTP adapter that all requests pass through, with the allowlist and the timeouts."""
+"""The HTTP adapter for all requests. It enforces the request allowlist and the timeouts."""
 
 import re
 import time
@@ -28,7 +28,7 @@ ALLOWED_REQUESTS = re.compile(
 
 
 class Connection(HTTPAdapter):
-    """A thread-safe HTTP adapter that allows only GET, and POST to the four power actions."""
+    """A thread-safe HTTP adapter that permits only GET requests and the four power actions."""
 
     def __init__(self, settings: Settings) -> None:
         self.date = ""  # the Date header of the latest response
@@ -65,10 +65,10 @@ class Connection(HTTPAdapter):
         return response
 
     def _close_if_idle(self) -> None:
-        """Close the pooled sockets if they were idle for so long that Proxmox may have closed them.
+        """Close the keep-alive sockets after a long idle time, as Proxmox may have dropped them.
 
-        HTTPAdapter.close() is not enough: in urllib3 2 it only drops the pools. A socket then stays
-        open for as long as any object, such as a traceback, refers to its pool.
+        HTTPAdapter.close() is not enough: in urllib3 2 it only discards the connection pools. A
+        socket then stays open while any object, such as a traceback, refers to its pool.
         """
         with self._idle_lock:
             if time.time() - self._last_used > MAX_IDLE_TIME:
@@ -84,7 +84,7 @@ class Connection(HTTPAdapter):
         return super().proxy_manager_for(proxy, **options, ssl_context=self._tls_context)
 
     def cert_verify(self, *_: Any) -> None:
-        """Do nothing. The inherited method would add the public CAs to our TLS context."""
+        """Do nothing, so that HTTPAdapter does not add the public CAs to our TLS context."""
 
 
 def parse_node_from_path(path: str) -> str:

@@ -15,7 +15,7 @@ DETAIL_TIMEOUT = 3.0  # for responses that only add detail to an answer
 
 
 class Cost(IntEnum):
-    """How slow a request can be. While it runs, it blocks one of a node's 3 pvedaemon workers."""
+    """How slow a request can be. Each request occupies one of a node's three pvedaemon workers."""
 
     CHEAP = 0
     SLOW = 1  # seconds, if a storage is unreachable
@@ -28,15 +28,16 @@ class Endpoint(Generic[T_co]):
 
     Attributes:
         path: The API path. `{node}` is a placeholder for a node's name.
-        gap_label: What to list as not checked if the request fails. Empty means do not list it.
+        gap_label: The name to show under "Not checked" if the request fails. If the label is empty,
+            the request is optional.
         timeout: Seconds to wait for the response.
-        cache_ttl: Seconds for which later calls may reuse the parsed response.
-        max_age: A lower age limit, for a caller that needs a fresher response.
+        cache_ttl: Seconds for which later tool calls may reuse the parsed response.
+        max_age: The maximum age of a cached response, if cache_ttl is too long for this caller.
         cost: Slow requests are sent after the cheap ones.
         throttle_per_node: Send only a few such requests to a node at a time.
         retry_on_500: Send the request once more after an HTTP 500.
         parse: Converts the JSON data. It runs in the worker thread, before caching.
-        shows_problem: Whether a response shows a problem. See ResponseCache for the effect.
+        shows_problem: Tests whether a response shows a problem. Such a response is not reused.
     """
 
     path: str

@@ -1,4 +1,4 @@
-"""Choose which URL in PROXMOX_URL a call uses, preferring a node that has quorum."""
+"""Choose which URL in PROXMOX_URL a tool call uses, preferring a node that has quorum."""
 
 from collections.abc import Collection
 from typing import Any
@@ -49,9 +49,10 @@ def fail_over(api: Api) -> None:
 
 
 def connect_to_quorate_node(api: Api) -> bool:
-    """Switch to the first URL whose node has quorum, or else to the first one that responds.
+    """Switch to the first URL whose node has quorum, and return True.
 
-    Return False if no node has quorum. Raises ProxmoxError if no URL responds.
+    If no node has quorum, switch to the first URL that responds, and return False. Raises
+    ProxmoxError if no URL responds.
     """
     urls_without_quorum = []
     failures = []
@@ -74,14 +75,15 @@ def connect_to_quorate_node(api: Api) -> bool:
 
 
 def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:
-    """Return the cluster's name and whether it has quorum, or (None, None) for a standalone host.
+    """Return the cluster's name and whether the cluster has quorum.
 
-    If corosync is not running, /cluster/status makes a cluster node look standalone. The HA status
-    then still reports the missing quorum, and the result is (None, False).
+    Both values are None for a standalone host. The name is also None if corosync is not running.
     """
     for row in reader.fetch_list(CLUSTER_STATUS):
         if row.get("type") == "cluster":
             return parse_text(row.get("name")), parse_bool(row.get("quorate"))
+    # Without corosync, /cluster/status makes a cluster node look standalone. The HA status still
+    # reports the missing quorum.
     if any(row.get("quorate") == 0 for row in reader.fetch_list(HA_STATUS)):
         return None, False
     return None, None

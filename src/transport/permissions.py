@@ -20,9 +20,9 @@ AUDIT_PRIVILEGES = {
 def find_missing_privileges(
     permissions: Permissions | ProxmoxError, required: dict[str, str]
 ) -> dict[str, str]:
-    """Return the required privileges that the token lacks, by path.
+    """Return the required privileges that the token lacks, by ACL path.
 
-    Without an audit privilege, Proxmox silently omits rows instead of returning an error.
+    If the token lacks an audit privilege, Proxmox omits rows instead of returning an error.
     """
     if not isinstance(permissions, dict):
         return {}  # the token's privileges are unknown
@@ -41,14 +41,11 @@ def has_privilege(permissions: Permissions, path: str, privilege: str) -> bool:
 
 
 def format_audit_grant_commands(permissions: Permissions, settings: Settings) -> list[str]:
-    """Return the pveum commands that grant the missing read-only privileges.
-
-    The commands normally grant PVEAuditor on /. If the token has a privilege on / but lacks it on a
-    lower path, a role on the lower path is overriding it. PVEAuditor is then granted on the lower
-    path.
-    """
+    """Return the pveum commands that grant the missing read-only privileges."""
     grants: dict[str, str] = {}
     for path, privilege in find_missing_privileges(permissions, AUDIT_PRIVILEGES).items():
+        # A grant on / is normally enough. If the token already has the privilege on /, a role on
+        # the lower path overrides it, so the grant must go on the lower path.
         grants.setdefault(path if permissions.get("/", {}).get(privilege) else "/", privilege)
     return format_grant_commands(grants, settings)
 
@@ -75,22 +72,21 @@ def build_missing_privilege_error(path: str, privilege: str, settings: Settings)
 
 
 def format_grant_commands(privileges: dict[str, str], settings: Settings) -> list[str]:
-    """Return the pveum commands that grant each path's privilege to the token and to its user.
+    """Return the pveum commands that grant privileges to the token and to its user.
 
-    A role on a path replaces inherited roles. The commands therefore grant the McpPower role
-    together with PVEAuditor, so that the token keeps read access.
-
-    A user's own role replaces the roles of the user's groups. The commands therefore do not change
-    a user who already has the privilege.
+    `privileges` maps each ACL path to the privilege that is needed on that path.
     """
     user, token = shlex.quote(settings.user), shlex.quote(settings.token_id)
     commands = []
     for path, privilege in privileges.items():
+        # A role on a path replaces inherited roles. PVEAuditor is therefore always granted, so that
+        # the token keeps read access.
         roles = "PVEAuditor"
         if privilege == POWER_PRIVILEGE:
             roles += ",McpPower"
             commands.append(f"pveum role add McpPower --privs {POWER_PRIVILEGE}")
-        # pveum marks a propagating privilege with an asterisk.
+        # A user's own role replaces the roles of the user's groups, so a user who already has the
+        # privilege is left unchanged. pveum marks a propagating privilege with an asterisk.
         user_check = f"pveum user permissions {user} --path {path} | grep -qF '{privilege} (*)'"
         commands += [
             f"pveum acl modify {path} --tokens {token} --roles {roles}",

@@ -29,7 +29,7 @@ OPTIONAL_NODE_STATUS = replace(NODE_STATUS, gap_label="", timeout=DETAIL_TIMEOUT
 
 
 class PendingRequest(NamedTuple):
-    """A request, and the monotonic time at which this call stops waiting for it."""
+    """A request, and the monotonic time at which the tool call stops waiting for the response."""
 
     request: Request
     deadline: float
@@ -46,9 +46,9 @@ class ClusterReader:
     Attributes:
         nodes: The rows of /nodes by name. Filled in by `open_reader`, otherwise empty.
         offline: The nodes that the cluster reports as offline. They are never queried.
-        throttle: The queues that keep this call from overloading a node.
+        throttle: The queues that keep this tool call from overloading a node.
         gaps: The items that could not be checked.
-        timeouts: The first timeout of each node, including those of optional requests.
+        timeouts: The first timeout error of each node, even if the request was optional.
     """
 
     def __init__(self, api: Api, timeout: float = LIST_TIMEOUT, url: str = "") -> None:
@@ -70,7 +70,7 @@ class ClusterReader:
 
     @property
     def now(self) -> float:
-        """Proxmox's time in seconds since 1970. The value stays the same for the whole call."""
+        """Proxmox's time in seconds since 1970. The value is constant during a tool call."""
         with self._lock:
             if self._now is None:
                 self._now = self.api.now
@@ -93,7 +93,7 @@ class ClusterReader:
         return {name for name, row in self.nodes.items() if row.get("status") == "online"}
 
     def resolve_node(self, name: str) -> str:
-        """Return the node that a user means by `name`. Raises ProxmoxError if there is none."""
+        """Return the exact node name for a user's input. Raises ProxmoxError if none matches."""
         for node in self.nodes:
             if matches_node_name(node, name):
                 return node
@@ -109,10 +109,7 @@ class ClusterReader:
     def fetch(self, endpoint: Endpoint[T], node: str = "") -> T | ProxmoxError:
         """Return the parsed response, or the error if the request fails.
 
-        A failure is recorded as an unchecked item if the endpoint has a `gap_label`.
-
-        If the request times out and the previous cached response reported a problem, that response
-        is returned instead of the error.
+        If the endpoint has a `gap_label`, a failure is also recorded as an unchecked item.
         """
         endpoint, node = endpoint.for_node(node), node or parse_node_from_path(endpoint.path)
         is_offline = node in self.offline and not LOCALLY_SERVED_RRD_PATH.match(endpoint.path)
@@ -123,6 +120,7 @@ class ClusterReader:
             self.gaps.add(endpoint.gap_label, result, node)
         if result.lost:
             self.timeouts.setdefault(node, result)
+            # A timeout must not hide a problem that the previous cached response reported.
             return self._start_request(endpoint).request.known_problem or result
         return result
 
@@ -132,12 +130,12 @@ class ClusterReader:
         return {key: self.fetch(endpoint) for key, endpoint in endpoints.items()}
 
     def fetch_dict(self, endpoint: Endpoint[D], node: str = "") -> D:
-        """Return a response that is an object, or an empty one if the request fails."""
+        """Fetch an endpoint that returns a JSON object. Return {} if the request fails."""
         result = self.fetch(endpoint, node)
         return cast(D, result if isinstance(result, dict) else {})
 
     def fetch_list(self, endpoint: Endpoint[list[T]], node: str = "") -> list[T]:
-        """Return a response that is a list, or an empty one if the request fails."""
+        """Fetch an endpoint that returns a JSON array. Return [] if the request fails."""
         result = self.fetch(endpoint, node)
         return result if isinstance(result, list) else []
 
@@ -177,7 +175,7 @@ class ClusterReader:
         return wait_for_result(self.prefetch_time_zone(), DETAIL_TIMEOUT + GRACE_TIMEOUT)
 
     def invalidate(self, endpoint: Endpoint[Any], node: str = "") -> None:
-        """Remove an endpoint's response from the cache, so that the next call requests it again."""
+        """Remove an endpoint's cached response, so that the next tool call sends a new request."""
         self.api.cache.invalidate(endpoint.for_node(node))
 
     def _start_request(self, endpoint: Endpoint[Any]) -> PendingRequest:

@@ -54,7 +54,7 @@ class Scheduler:
     def submit(
         self, thread_pool: WorkerPool, endpoint: Endpoint[Any], send: Callable[[], T]
     ) -> Future[T]:
-        """Call `send` in a thread of the pool when it is the request's turn."""
+        """Call `send` in a worker thread, after any delay that the request's cost requires."""
         request = _ScheduledRequest(parse_node_from_path(endpoint.path), endpoint.cost)
         request.future = future = thread_pool.submit(self._wait_and_send, request, send)
         with self._lock:
@@ -75,7 +75,7 @@ class Scheduler:
         return send()
 
     def _wait_for_cheaper_requests(self, request: _ScheduledRequest) -> None:
-        """Wait until the node has accepted all cheaper requests, or until a time limit."""
+        """Wait a limited time for the node to accept all requests that have a lower cost."""
         deadline = time.monotonic() + MAX_SLOW_REQUEST_DELAY
         cheaper = [cost for cost in Cost if cost < request.cost]
         while (remaining := deadline - time.monotonic()) > 0:
@@ -88,7 +88,7 @@ class Scheduler:
             wait(recent, min(remaining, POLL_INTERVAL))
 
     def _pause_after_slow_request(self, request: _ScheduledRequest) -> None:
-        """If a slow request was just sent to the same node, give it time to reach a worker."""
+        """Pause briefly if a slow request was just sent to the same node."""
         for other, future in self._find_competing_requests(
             request, [Cost.SLOW, Cost.WAKES_DISKS]
         ).items():
@@ -98,7 +98,7 @@ class Scheduler:
     def _find_competing_requests(
         self, request: _ScheduledRequest, costs: list[Cost]
     ) -> dict[_ScheduledRequest, Future[Any]]:
-        """Return the unfinished requests that have one of `costs` and go to the same node."""
+        """Return the unfinished requests to the same node whose cost is in `costs`."""
         with self._lock:
             others = [other for cost in costs for other in self._requests[cost]]
         return {

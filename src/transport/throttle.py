@@ -1,4 +1,4 @@
-"""Limit how many requests about individual machines one call sends at a time."""
+"""Limit the number of concurrent per-machine requests in one tool call."""
 
 import re
 from typing import Any
@@ -34,7 +34,10 @@ class Throttle:
     def choose_thread_pool_and_timeout(
         self, endpoint: Endpoint[Any]
     ) -> tuple[WorkerPool | None, float]:
-        """Return the pool for a request, or None if it is not throttled, and its timeout."""
+        """Return the thread pool and the timeout for a request.
+
+        The thread pool is None if the request is not throttled.
+        """
         path, timeout = endpoint.path, endpoint.timeout
         if self.shares_rrd_queue and LOCALLY_SERVED_RRD_PATH.match(path):
             return self._get_thread_pool(RRD_QUEUE_NAME), max(timeout, RRD_QUEUE_TIMEOUT)

@@ -1,4 +1,4 @@
-"""Determine the cluster's time zone. Each node has its own setting, and the most common wins."""
+"""Determine the cluster's time zone, which is the most common time zone among its nodes."""
 
 import time
 from collections import Counter
