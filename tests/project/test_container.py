@@ -16,8 +16,8 @@ from tests.support.cluster import Cluster
 from tests.support.process import ROOT, Server, wait_for
 
 IMAGE = f"mcp-proxmox-test-{os.getpid()}"
-CA = "/pve-root-ca.pem"
-HARDENED = ["--read-only", "--cap-drop=ALL", "--user=65534:65534"]
+MOUNTED_CA_PATH = "/pve-root-ca.pem"
+HARDENING_OPTIONS = ["--read-only", "--cap-drop=ALL", "--user=65534:65534"]
 COMPOSE_COMMANDS = ("docker compose", "docker-compose")  # the plugin, and the older program
 PROJECT_FILES = ("src", "Dockerfile", ".dockerignore", "requirements.txt", "docker-compose.yml")
 
@@ -64,7 +64,7 @@ def env_file(project_dir: Path, configured: dict[str, str], fakepve_cafile: str)
 def docker_run_command(env_file: Path) -> list[str]:
     """Return the README's `docker run` command, hardened and on the host's network."""
     words = ["docker", "run", "-i", "--rm", "--env-file", str(env_file)]
-    return [*words, "--network=host", *HARDENED, IMAGE]
+    return [*words, "--network=host", *HARDENING_OPTIONS, IMAGE]
 
 
 def test_a_real_client_works_through_docker_run(
@@ -88,7 +88,7 @@ def test_the_container_writes_only_json_rpc_to_stdout(
     docker_run_command: list[str], sample_cluster: Cluster
 ) -> None:
     with Server(docker_run_command) as server:
-        assert len(server.result("list_machines")["structuredContent"]["machines"]) == 11
+        assert len(server.call_tool("list_machines")["structuredContent"]["machines"]) == 11
         server.close()
 
 
@@ -98,7 +98,7 @@ def test_docker_stop_ends_a_busy_server_without_sigkill(
     sample_cluster.delay["/cluster/resources"] = 3600
     name = f"mcp-proxmox-{os.getpid()}"
     with Server([*docker_run_command[:-1], "--name", name, IMAGE]) as server:
-        server.call("start_machine", vm_id=106, node="pve2")
+        server.send_tool_call("start_machine", vm_id=106, node="pve2")
         wait_for(lambda: sample_cluster.sent)
         run_docker("stop", name)
         server.wait()  # the status would be 137 after a kill
@@ -121,7 +121,12 @@ def test_the_server_runs_with_docker_compose(project_dir: Path, env_file: Path) 
 
 def test_a_ca_file_can_be_mounted(docker_run_command: list[str], fakepve_cafile: str) -> None:
     Path(fakepve_cafile).chmod(0o644)
-    options = ["-v", f"{fakepve_cafile}:{CA}:ro", "-e", f"PROXMOX_VERIFY_SSL={CA}"]
+    options = [
+        "-v",
+        f"{fakepve_cafile}:{MOUNTED_CA_PATH}:ro",
+        "-e",
+        f"PROXMOX_VERIFY_SSL={MOUNTED_CA_PATH}",
+    ]
     assert "All checks passed." in run_docker(*docker_run_command[1:-1], *options, IMAGE, "--check")
 
 

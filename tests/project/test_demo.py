@@ -22,20 +22,22 @@ from tests.tools import demo, install
 from tests.tools.demo_cluster import DemoCluster
 from tests.tools.picture import PICTURE, draw_picture, select_examples
 
-DEMO = [sys.executable, "-m", "tests.demo"]
+DEMO_COMMAND = [sys.executable, "-m", "tests.demo"]
 # What depends on when the demo runs. Example: on Sat at 01:20 CEST (23 h ago)
-TIMES = r"(on )?(\b(Mon|Tue|Wed|Thu|Fri|Sat|Sun) )?(at )?\d\d:\d\d( CES?T)?( \([^()]* ago\))?"
-DURATIONS = r"took \d+ s"
+TIME_PATTERN = (
+    r"(on )?(\b(Mon|Tue|Wed|Thu|Fri|Sat|Sun) )?(at )?\d\d:\d\d( CES?T)?( \([^()]* ago\))?"
+)
+DURATION_PATTERN = r"took \d+ s"
 
 
 def extract_text_without_times(picture):
     """Return a picture's text without times, durations and line breaks."""
     words = " ".join(ElementTree.fromstring(picture).itertext()).split()
-    return re.sub(f"{TIMES}|{DURATIONS}", "...", " ".join(words))
+    return re.sub(f"{TIME_PATTERN}|{DURATION_PATTERN}", "...", " ".join(words))
 
 
 def test_the_demo_output_matches_the_readme_picture() -> None:
-    output = check_output(DEMO, cwd=ROOT, text=True)
+    output = check_output(DEMO_COMMAND, cwd=ROOT, text=True)
     tools = {tool.name for tool in server.mcp._tool_manager.list_tools()}
     assert set(re.findall(r"(?m)^> (\w+)\(", output)) == tools
     assert "VM 106 (build) on pve2 is running: the start took" in output

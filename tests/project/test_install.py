@@ -10,7 +10,7 @@ from tests.tools import install
 
 
 @pytest.mark.parametrize("is_missing", [False, True])
-def test_an_installation_is_announced_only_if_something_is_missing(
+def test_the_installer_prints_a_message_only_if_a_package_is_missing(
     monkeypatch: Patch, capfd: pytest.CaptureFixture[str], is_missing: bool
 ) -> None:
     call = Mock(side_effect=[int(is_missing), 0, 0])  # check, create .venv, install

@@ -19,7 +19,7 @@ from tests.tools import bundle
 
 SEARCH_PATH = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
 UVX = shutil.which("uvx", path=SEARCH_PATH) or ""
-PACKER = "@anthropic-ai/mcpb@2.1.2"
+MCPB_NPM_PACKAGE = "@anthropic-ai/mcpb@2.1.2"
 GIT = ("git", "-c", "user.name=test", "-c", "user.email=test@example.com")
 
 pytestmark = [pytest.mark.build, pytest.mark.skipif(not UVX, reason="uv is not installed")]
@@ -41,8 +41,8 @@ def _temporary_caches(monkeypatch: pytest.MonkeyPatch, download_cache_dir: str) 
 def exercise_server(command: list[str], folder: Path, environ: dict[str, str]) -> list[str]:
     """Start a server in `folder`, list and start machines, and return the tools' names."""
     with Server(command, environ, cwd=folder) as server:
-        assert len(server.result("list_machines")["structuredContent"]["machines"]) == 11
-        assert server.result("start_machine", vm_id=106, node="pve2")["structuredContent"][
+        assert len(server.call_tool("list_machines")["structuredContent"]["machines"]) == 11
+        assert server.call_tool("start_machine", vm_id=106, node="pve2")["structuredContent"][
             "changed"
         ]
         return [tool["name"] for tool in server.request("tools/list")["tools"]]
@@ -119,8 +119,8 @@ def test_the_wheel_built_from_the_sdist_has_every_source_file(repository: Path) 
 def unpacked_bundle(tmp_path: Path) -> Path:
     """Provide the unpacked bundle, in a directory with a space in its name."""
     folder = tmp_path / "an extension"
-    bundle.write(tmp_path / bundle.NAME)
-    ZipFile(tmp_path / bundle.NAME).extractall(folder)
+    bundle.write_bundle(tmp_path / bundle.FILE_NAME)
+    ZipFile(tmp_path / bundle.FILE_NAME).extractall(folder)
     return folder
 
 
@@ -152,4 +152,4 @@ def test_the_bundle_runs_with_the_values_from_its_settings_form(
 
 @pytest.mark.skipif(not shutil.which("npx"), reason="npx is not installed")
 def test_the_mcpb_packer_accepts_the_manifest(unpacked_bundle: Path) -> None:
-    check_call(["npx", "--yes", PACKER, "validate", "manifest.json"], cwd=unpacked_bundle)
+    check_call(["npx", "--yes", MCPB_NPM_PACKAGE, "validate", "manifest.json"], cwd=unpacked_bundle)

@@ -63,26 +63,28 @@ def backup_scenario(title: str, now: int, *overrides: Override) -> Scenario:
 
 
 def add_failed_backup(
-    began: int, status: str, *lines: str, node: str = "pve1", **options: Any
+    start_time: int, status: str, *lines: str, node: str = "pve1", **options: Any
 ) -> Override:
     """Add a backup task that failed as a whole, with the error `status`.
 
     The task's log consists of `lines`. By default, it contains only the error.
     """
-    row = {"upid": f"UPID:{node}:{began}:vzdump::root@pam:", "node": node, "type": "vzdump"}
-    row |= {"id": "", "user": "root@pam", "starttime": began, "endtime": began + 60}
+    row = {"upid": f"UPID:{node}:{start_time}:vzdump::root@pam:", "node": node, "type": "vzdump"}
+    row |= {"id": "", "user": "root@pam", "starttime": start_time, "endtime": start_time + 60}
     log_path = lines or (f"TASK ERROR: {status}",)
     return add_task(row | {"status": status} | options, [{"t": line} for line in log_path])
 
 
-def add_running_backup(began: int, *vm_ids: int) -> Override:
+def add_running_backup(start_time: int, *vm_ids: int) -> Override:
     """Add a running backup task that has already backed up the machines in `vm_ids`."""
-    return add_backup_task(began, *vm_ids, status="RUNNING", endtime=None, end=("INFO: and so on",))
+    return add_backup_task(
+        start_time, *vm_ids, status="RUNNING", endtime=None, end=("INFO: and so on",)
+    )
 
 
-def backup_log_path(began: int) -> str:
+def backup_log_path(start_time: int) -> str:
     """Return the API path of the log of the backup task that started on pve1 at `began`."""
-    return f"/nodes/pve1/tasks/UPID:pve1:{began}:vzdump::root@pam:/log"
+    return f"/nodes/pve1/tasks/UPID:pve1:{start_time}:vzdump::root@pam:/log"
 
 
 def set_raw_response(path: str, status: int, **options: Any) -> Override:

@@ -72,7 +72,7 @@ def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]
         if title == "Machines":
             rows += [re.split(r" \| |; (?=[A-Z]|tags|pool|root)", row) for row in body[1:]]
         elif title in ("Nodes", "Storages", "Disks"):
-            rows += [_split_item(line.removeprefix("- ")) for line in body]
+            rows += [_split_resource_line(line.removeprefix("- ")) for line in body]
         else:
             marker = SECTION_MARKERS.get(title.split()[0], "") if body else ""
             lines += [
@@ -82,7 +82,7 @@ def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]
     return [line for line in lines if line[1] != NO_PROBLEMS], rows
 
 
-def _split_item(line: str) -> list[str]:
+def _split_resource_line(line: str) -> list[str]:
     """Split the line of a node, storage or disk into its name and its details."""
     name, details = line.split(": ", 1)
     details, separator, content = details.partition("; for ")

@@ -237,13 +237,13 @@ def add_disks_and_backups(cluster: Cluster) -> None:
     runs = [{"timestamp": midnight + n * day} for n in range(-7, 2)]
     cluster.rows["/cluster/jobs/schedule-analyze"] = runs
     for node, machines in {"pve1": (100, 102, 103, 105, 200), "pve2": (101, 104, 106, 201)}.items():
-        for began in (midnight, midnight - day):
-            upid = f"UPID:{node}:0000C350:0A0B0C0D:{began:08X}:vzdump::root@pam:"
+        for start_time in (midnight, midnight - day):
+            upid = f"UPID:{node}:0000C350:0A0B0C0D:{start_time:08X}:vzdump::root@pam:"
             log = ["INFO: starting new backup job: vzdump --all 1 --storage nfs1"]
             for number, vm_id in enumerate(machines):
-                ended = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(began + 60 * number))
+                ended = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(start_time + 60 * number))
                 log.append(f"INFO: Starting Backup of VM {vm_id} (qemu)")
-                if (vm_id, began) == (101, midnight):
+                if (vm_id, start_time) == (101, midnight):
                     log.append("ERROR: Backup of VM 101 failed - got timeout")
                     log.append(f"INFO: Failed at {ended}")
                 else:
@@ -251,7 +251,7 @@ def add_disks_and_backups(cluster: Cluster) -> None:
                     log.append(f"INFO: Backup finished at {ended}")
             status = "job errors" if "got timeout" in str(log) else "OK"
             log.append("TASK OK" if status == "OK" else f"TASK ERROR: {status}")
-            times = {"starttime": began, "endtime": began + 60 * len(machines)}
+            times = {"starttime": start_time, "endtime": start_time + 60 * len(machines)}
             task = {"upid": upid, "node": node, "type": "vzdump", "id": "", "user": "root@pam"}
             task |= times | {"status": "stopped", "exitstatus": status}
             cluster.pve.tasklog.append(task)
@@ -274,16 +274,16 @@ def add_fakepve_task(
     cluster: Cluster,
     node: str,
     type_and_id: str,
-    began: int,
+    start_time: int,
     user: str = "admin@pve",
     status: str = "OK",
     seconds: int = 2,
 ) -> None:
     """Add a finished task. Example of `type_and_id`: "qmstart:106"."""
     kind, id_ = type_and_id.split(":")
-    upid = f"UPID:{node}:0000C350:0A0B0C0D:{began:08X}:{type_and_id}:{user}:"
+    upid = f"UPID:{node}:0000C350:0A0B0C0D:{start_time:08X}:{type_and_id}:{user}:"
     task = {"upid": upid, "node": node, "type": kind, "id": id_, "user": user}
-    times = {"starttime": began, "endtime": began + seconds}
+    times = {"starttime": start_time, "endtime": start_time + seconds}
     cluster.pve.tasklog.append(task | times | {"status": "stopped", "exitstatus": status})
 
 

@@ -18,18 +18,18 @@ def delay_response(path: str, seconds: int) -> Override:
     return lambda recorded: ensure_response(recorded, path).update(seconds=seconds)
 
 
-def set_node_certificate(name: str, days: float, life: int = 365) -> Override:
+def set_node_certificate(name: str, days_left: float, life: int = 365) -> Override:
     """Give pve1 a certificate that is valid for `life` days and expires in `days` days."""
-    end = NOW + int(days * DAY)
+    end = NOW + int(days_left * DAY)
     times = {"notbefore": end - life * DAY, "notafter": end}
     return set_row("/nodes/pve1/certificates/info", "filename", name, **times)
 
 
 def add_finished_task(
-    kind: str, vm_id: int | str, minutes: float, status: str = "OK", node: str = "pve1"
+    kind: str, vm_id: int | str, minutes_ago: float, status: str = "OK", node: str = "pve1"
 ) -> Override:
     """Add a task by root@pam that ended `minutes` ago."""
-    ended = NOW - int(60 * minutes)
+    ended = NOW - int(60 * minutes_ago)
     task = {"type": kind, "node": node, "id": str(vm_id), "user": "root@pam", "status": status}
     return set_row(
         "/cluster/tasks", "upid", f"{kind}:{ended}", **task, starttime=ended, endtime=ended

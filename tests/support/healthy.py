@@ -10,11 +10,11 @@ from pathlib import PurePosixPath
 from typing import Any
 
 PRIVILEGES = ("Datastore.Audit", "SDN.Audit", "Sys.Audit", "VM.Audit", "VM.PowerMgmt")
-PATHS = ("/", "/access", "/nodes", "/sdn", "/storage", "/vms")
-ADDRESS = "192.0.2.1"  # every guest's address; no test searches for it
+ACL_PATHS = ("/", "/access", "/nodes", "/sdn", "/storage", "/vms")
+GUEST_ADDRESS = "192.0.2.1"  # every guest's address; no test searches for it
 
 RESPONSES: dict[str, Any] = {
-    "/access/permissions": dict.fromkeys(PATHS, dict.fromkeys(PRIVILEGES, 1)),
+    "/access/permissions": dict.fromkeys(ACL_PATHS, dict.fromkeys(PRIVILEGES, 1)),
     "/access/users": [{"userid": "mcp@pve", "enable": 1, "expire": 0}],
     "/cluster/backup": [],
     "/cluster/backup/*/included_volumes": {"children": []},
@@ -56,10 +56,12 @@ REPLAY_ONLY_RESPONSES: dict[str, Any] = {
     "/nodes/*/tasks/*/log": [{"n": 1, "t": "no content"}],
     "/nodes/*/tasks/*/status": {"status": "running"},
     "/nodes/*/*/*/agent/get-fsinfo": {"result": []},
-    "/nodes/*/*/*/agent/network-get-interfaces": {"result": [{"name": "eth0", "inet": ADDRESS}]},
+    "/nodes/*/*/*/agent/network-get-interfaces": {
+        "result": [{"name": "eth0", "inet": GUEST_ADDRESS}]
+    },
     "/nodes/*/lxc/*/config": {"onboot": 1, "rootfs": "local:root,size=8G"},
     "/nodes/*/qemu/*/config": {"onboot": 1, "scsi0": "local:disk,size=8G"},
-    "/nodes/*/*/*/interfaces": [{"name": "eth0", "inet": ADDRESS}],
+    "/nodes/*/*/*/interfaces": [{"name": "eth0", "inet": GUEST_ADDRESS}],
     "/nodes/*/*/*/pending": [],
     "/nodes/*/*/*/rrddata": [],
     "/nodes/*/*/*/snapshot": [{"name": "current"}],

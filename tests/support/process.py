@@ -73,16 +73,16 @@ class Server:
         self.write(json.dumps(message).encode())
         return self.sent
 
-    def call(self, tool: str, **arguments: Any) -> int:
+    def send_tool_call(self, tool: str, **arguments: Any) -> int:
         """Send a tool call without waiting for the response, and return the request id."""
         return self.send("tools/call", name=tool, arguments=arguments)
 
-    def answer(self, request: int) -> Any:
+    def wait_for_result(self, request_id: int) -> Any:
         """Wait for the response to the request with this id, and return its result."""
         assert self.process.stdout
-        while request not in self.answers:
+        while request_id not in self.answers:
             self._store_message(self.process.stdout.readline())
-        return self.answers[request]["result"]
+        return self.answers[request_id]["result"]
 
     def _store_message(self, line: bytes) -> None:
         """Store a JSON-RPC message. Anything else on stdout fails the test."""
@@ -92,11 +92,11 @@ class Server:
 
     def request(self, method: str, **params: Any) -> Any:
         """Send a JSON-RPC request, wait for the response, and return its result."""
-        return self.answer(self.send(method, **params))
+        return self.wait_for_result(self.send(method, **params))
 
-    def result(self, tool: str, **arguments: Any) -> Any:
+    def call_tool(self, tool: str, **arguments: Any) -> Any:
         """Call a tool, wait for the response, and return its result."""
-        return self.answer(self.call(tool, **arguments))
+        return self.wait_for_result(self.send_tool_call(tool, **arguments))
 
     def close(self) -> list[str]:
         """Close stdin, which makes the server exit, and return its log lines."""

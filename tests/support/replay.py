@@ -22,7 +22,7 @@ from tests.support.cluster import SECRET, build_environ
 
 RECORDINGS = Path(__file__).parents[1] / "recordings"
 ENVIRON = build_environ("https://pve1.example.com:8006", "mcp@pve", "mcp-token", SECRET, "true")
-ROUND_TRIP = 0.01  # seconds
+ROUND_TRIP_SECONDS = 0.01  # seconds
 IGNORED_PARAMS = ("limit", "start", "since", "starttime", "start-time")
 
 Row = dict[str, Any]
@@ -133,7 +133,7 @@ class Replay:
 
     def send(self, request: Any, *, timeout: Any) -> requests.Response:
         """Replace `HTTPAdapter.send`: advance the clock, and return the recorded response."""
-        self.clock.sleep(ROUND_TRIP)
+        self.clock.sleep(ROUND_TRIP_SECONDS)
         connect_timeout, read_timeout = timeout
         url = urlsplit(request.url)
         path = url.path.removeprefix("/api2/json")

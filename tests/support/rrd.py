@@ -11,7 +11,7 @@ from aiohttp import web
 from tests.support.cluster import Cluster, Row
 
 # Returns the values of the minute that ends at a time, or {} if nothing was measured.
-Source = Callable[[int], Row]
+MetricsFunction = Callable[[int], Row]
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400
 MIB = 1024**2
@@ -41,7 +41,7 @@ def stopped_episode(start: float, end: float = math.inf) -> UsageEpisode:
 
 def build_node_metrics(
     usage: Row, episodes: Sequence[UsageEpisode] = (), swing: float = 0.2
-) -> Source:
+) -> MetricsFunction:
     """Return a function that gives a node's metrics at any time.
 
     `usage` is the node's row in /nodes. The load varies by the fraction `swing` during each day.
@@ -53,12 +53,12 @@ def build_node_metrics(
     load = {"cpu": usage["cpu"], "iowait": 0.004, "netin": 2 * MIB, "netout": MIB}
     load |= {"loadavg": usage["cpu"] * usage["maxcpu"]}
     load |= {"pressurecpusome": 0.3}
-    return _build_source(fixed | NO_PRESSURE, load, episodes, swing)
+    return _build_metrics_function(fixed | NO_PRESSURE, load, episodes, swing)
 
 
 def build_guest_metrics(
     usage: Row, episodes: Sequence[UsageEpisode] = (), swing: float = 0.2
-) -> Source:
+) -> MetricsFunction:
     """Return a function that gives a guest's metrics at any time.
 
     `usage` has the guest's `cpu`, `maxcpu`, `mem` and `maxmem`. Disk and network traffic are
@@ -70,7 +70,7 @@ def build_guest_metrics(
     load |= {"netin": cpu * MIB, "netout": cpu * 2 * MIB}
     load |= {"pressurecpusome": cpu, "pressurecpufull": cpu}
     memory = {"mem": usage["mem"], "memhost": usage["mem"]}
-    running = _build_source(fixed | memory | NO_PRESSURE, load, episodes, swing)
+    running = _build_metrics_function(fixed | memory | NO_PRESSURE, load, episodes, swing)
 
     def values_at(moment: int) -> Row:
         values = running(moment)
@@ -79,7 +79,9 @@ def build_guest_metrics(
     return values_at
 
 
-def _build_source(fixed: Row, load: Row, episodes: Sequence[UsageEpisode], swing: float) -> Source:
+def _build_metrics_function(
+    fixed: Row, load: Row, episodes: Sequence[UsageEpisode], swing: float
+) -> MetricsFunction:
     def values_at(moment: int) -> Row:
         factor = 1 - swing * math.cos(
             2 * math.pi * (moment - 2 * HOUR) / DAY
@@ -96,7 +98,7 @@ def _build_source(fixed: Row, load: Row, episodes: Sequence[UsageEpisode], swing
 
 
 def build_rrd_rows(
-    source: Source, query: Mapping[str, str], now: float, version: int = 9
+    metrics_at: MetricsFunction, query: Mapping[str, str], now: float, version: int = 9
 ) -> list[Row]:
     """Return the rows of an `rrddata` response. `query` has `timeframe` and optionally `cf`."""
     step, count = TIMEFRAMES[version][query["timeframe"]]
@@ -104,7 +106,7 @@ def build_rrd_rows(
     interval = max(MINUTE, step // MAX_READINGS_PER_ROW)
     rows = []
     for end in range(last - (count - 1) * step, last + 1, step):
-        readings = [source(moment) for moment in range(end, end - step, -interval)]
+        readings = [metrics_at(moment) for moment in range(end, end - step, -interval)]
         row = _consolidate(readings, use_maximum=query.get("cf") == "MAX")
         if version < 9:
             new_fields = ("pressure", "arcsize", "memhost", "memavailable")
@@ -137,7 +139,7 @@ def serve_rrd_data(
     episodes is shown as always stopped. RRD data that is already in `cluster.rows` is kept.
     """
     pve, episodes = cluster.pve, episodes or {}
-    sources = {
+    metrics_by_path = {
         f"/nodes/{node}": build_node_metrics(cluster.node_usage(node), episodes.get(node, ()))
         for node in pve.nodes
     }
@@ -147,12 +149,12 @@ def serve_rrd_data(
             usage = {"cpu": 0.02, "mem": memory // 2} | guest.stats
             usage |= {"maxcpu": int(guest.config.get("cores", 1)), "maxmem": memory}
             default = [] if guest.status == "running" else [stopped_episode(0)]
-            source = build_guest_metrics(usage, episodes.get(guest.vmid, default))
-            sources[f"/nodes/{guest.node}/{kind}/{guest.vmid}"] = source
-    for path, source in sources.items():
+            metrics_at = build_guest_metrics(usage, episodes.get(guest.vmid, default))
+            metrics_by_path[f"/nodes/{guest.node}/{kind}/{guest.vmid}"] = metrics_at
+    for path, metrics_at in metrics_by_path.items():
         if f"{path}/rrddata" not in cluster.rows:
-            cluster.raw[f"{path}/rrddata"] = partial(_respond, source)
+            cluster.raw[f"{path}/rrddata"] = partial(_respond, metrics_at)
 
 
-async def _respond(source: Source, request: web.Request) -> web.Response:
-    return web.json_response({"data": build_rrd_rows(source, request.query, time.time())})
+async def _respond(metrics_at: MetricsFunction, request: web.Request) -> web.Response:
+    return web.json_response({"data": build_rrd_rows(metrics_at, request.query, time.time())})

@@ -7,7 +7,7 @@ from tests.support.overrides import Override, ensure_response, set_resource, set
 from tests.support.replay import Row
 
 HOUR, DAY = 3600, 86_400
-RUNNING_SORT_TIME = 2**40
+END_TIME_IF_RUNNING = 2**40
 TASK_LIST_PATH = "/nodes/{}/tasks?source=all"
 SCHEDULE_PATH = "/cluster/jobs/schedule-analyze?iterations=100&schedule={}"
 DEFAULT_JOB = {"id": "backup-nightly", "schedule": "21:00", "storage": "nas", "enabled": 1}
@@ -45,7 +45,9 @@ def add_task(row: Row, log: list[Row]) -> Override:
     def override(recorded: Row) -> None:
         tasks = ensure_response(recorded, TASK_LIST_PATH.format(row["node"]))["data"]
         tasks.append(row)
-        tasks.sort(key=lambda task: -(task.get("endtime") or RUNNING_SORT_TIME))  # Proxmox's order
+        tasks.sort(
+            key=lambda task: -(task.get("endtime") or END_TIME_IF_RUNNING)
+        )  # Proxmox's order
         ensure_response(recorded, "/cluster/tasks")["data"].append(row)
         set_response(f"/nodes/{row['node']}/tasks/{row['upid']}/log", log)(recorded)
 
@@ -53,7 +55,7 @@ def add_task(row: Row, log: list[Row]) -> Override:
 
 
 def add_backup_task(
-    began: int,
+    start_time: int,
     *vm_ids: int,
     node: str = "pve1",
     options: str = "--all 1 --storage nas",
@@ -71,7 +73,7 @@ def add_backup_task(
     lock, and `name` is the machine name in the log. Other keywords update the task's row.
     """
     quiet = " --quiet 1" if by == "scheduler" else ""
-    lines, time = [f"INFO: starting new backup job: vzdump {options}{quiet}"], began + waited
+    lines, time = [f"INFO: starting new backup job: vzdump {options}{quiet}"], start_time + waited
     if waited:
         lines += ["INFO: trying to get global lock - waiting...", "INFO: got global lock"]
     for vm_id in vm_ids:
@@ -88,17 +90,27 @@ def add_backup_task(
             lines.append(f"INFO: Backup finished at {format_log_time(time)}")
     status = "job errors" if "Failed at" in str(lines) else "OK"
     lines += end or [f"TASK {'OK' if status == 'OK' else f'ERROR: {status}'}"]
-    row = {"upid": f"UPID:{node}:{began}:vzdump::root@pam:", "node": node, "type": "vzdump"}
-    row |= {"status": status, "id": "", "user": "root@pam", "starttime": began, "endtime": time + 2}
+    row = {"upid": f"UPID:{node}:{start_time}:vzdump::root@pam:", "node": node, "type": "vzdump"}
+    row |= {
+        "status": status,
+        "id": "",
+        "user": "root@pam",
+        "starttime": start_time,
+        "endtime": time + 2,
+    }
     return add_task(row | changes, [{"n": n, "t": line} for n, line in enumerate(lines, 1)])
 
 
-def add_shutdown_task(vm_id: int, kind: str, node: str, began: int) -> Override:
+def add_shutdown_task(vm_id: int, kind: str, node: str, start_time: int) -> Override:
     """Add a successful shutdown task by ops@pve."""
     task_type = f"{'vz' if kind == 'lxc' else 'qm'}shutdown"
-    row = {"upid": f"UPID:{node}:{began}:{task_type}:{vm_id}:", "node": node, "type": task_type}
+    row = {
+        "upid": f"UPID:{node}:{start_time}:{task_type}:{vm_id}:",
+        "node": node,
+        "type": task_type,
+    }
     row |= {"id": str(vm_id), "user": "ops@pve", "status": "OK"}
-    return add_task(row | {"starttime": began, "endtime": began + 9}, [])
+    return add_task(row | {"starttime": start_time, "endtime": start_time + 9}, [])
 
 
 def format_log_time(time: int) -> str:

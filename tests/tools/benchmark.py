@@ -25,8 +25,8 @@ from tests.tools.soak import run_soak
 LATENCY = 0.02
 ROUNDS = 30
 # The baseline for the start time: the SDK alone, configured as in this server.
-EMPTY_SERVER = "from mcp.server import MCPServer; MCPServer(log_level=None).run()"
-CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, tool, arguments
+EMPTY_SERVER_SCRIPT = "from mcp.server import MCPServer; MCPServer(log_level=None).run()"
+CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, tool, arguments
     (16, 400, "list_machines", {}),
     (16, 400, "list_machines", {"name": "app-0016"}),
     (16, 400, "list_machines", {"node": "pve01"}),
@@ -35,8 +35,8 @@ CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, 
     (16, 10, "list_machines", {}),
 )
 # These take seconds, and older checkouts do not have them. Only the 24 h period includes a peak.
-BULK_ROUNDS = 5
-BULK_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
+SLOW_CALL_ROUNDS = 5
+SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
     (16, 400, "list_infrastructure", {}),
     (16, 400, "list_infrastructure", {"since": "12h"}),
     (16, 400, "list_infrastructure", {"since": "24h"}),
@@ -69,7 +69,7 @@ def start_and_list_machines(checkout: Path, environ: dict[str, str]) -> None:
 
 
 def call_tool(server: Server, tool: str, **arguments: str) -> None:
-    result = server.result(tool, **arguments)
+    result = server.call_tool(tool, **arguments)
     assert not result.get("isError"), result
 
 
@@ -102,14 +102,14 @@ def measure_startup_times(checkouts: list[Path]) -> None:
     with serve_in_subprocess(1, 0, LATENCY) as environ:
         runs = [partial(start_and_list_tools, checkout, environ) for checkout in checkouts]
         print_row("start to the tools/list response", measure_median_times(runs))
-        runs = [runs[0], partial(start_and_list_tools, ROOT, environ, "-c", EMPTY_SERVER)]
+        runs = [runs[0], partial(start_and_list_tools, ROOT, environ, "-c", EMPTY_SERVER_SCRIPT)]
         print_row("the same, against an empty SDK server", measure_median_times(runs))
         runs = [partial(start_and_list_machines, checkout, environ) for checkout in checkouts]
         print_row("start to the first list_machines", measure_median_times(runs))
 
 
 def measure_call_times(checkouts: list[Path]) -> None:
-    for nodes, machines, tool, arguments in CASES:
+    for nodes, machines, tool, arguments in CALL_CASES:
         with serve_in_subprocess(nodes, machines, LATENCY) as environ, ExitStack() as stack:
             servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
             runs = [partial(call_tool, server, tool, **arguments) for server in servers]
@@ -117,15 +117,15 @@ def measure_call_times(checkouts: list[Path]) -> None:
             print_row(f"{call}, {nodes} nodes, {machines} machines", measure_median_times(runs))
 
 
-def measure_bulk_calls() -> None:
+def measure_slow_calls() -> None:
     """Print the duration and peak server memory of tool calls that use `since` or `details`."""
-    for nodes, machines, tool, arguments in BULK_CASES:
+    for nodes, machines, tool, arguments in SLOW_CALL_CASES:
         with (
             serve_in_subprocess(nodes, machines, LATENCY, with_rrd=True) as environ,
             start_server(ROOT, environ) as server,
         ):
             times = measure_median_times(
-                [partial(call_tool, server, tool, **arguments)], BULK_ROUNDS
+                [partial(call_tool, server, tool, **arguments)], SLOW_CALL_ROUNDS
             )
             call = " ".join([tool, *(f"{name}={value}" for name, value in arguments.items())])
             print_row(f"{call}, {nodes} nodes, {machines} machines", times)
@@ -155,4 +155,4 @@ def main() -> None:
     print_row("lines in src", lines)
     measure_startup_times(checkouts)
     measure_call_times(checkouts)
-    measure_bulk_calls()
+    measure_slow_calls()

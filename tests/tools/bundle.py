@@ -15,7 +15,7 @@ from src import server
 from src.version import VERSION
 from tests.support.process import ROOT
 
-NAME = "mcp-proxmox.mcpb"
+FILE_NAME = "mcp-proxmox.mcpb"
 # uv needs these files in addition to src.
 PROJECT_FILES = ("pyproject.toml", "requirements.txt", "README.md")
 URL_HELP = "Example: https://10.0.0.10:8006. Separate several nodes with commas."
@@ -25,7 +25,7 @@ CERTIFICATE_HELP = (
 )
 # The form's fields: title, description, default. Claude Desktop treats a required value as missing
 # until the form is saved, even if it has a default.
-FORM = {
+SETTINGS_FORM_FIELDS = {
     "PROXMOX_URL": ("URL", URL_HELP, None),
     "PROXMOX_USER": ("User", "The user who owns the API token, including the realm.", "mcp@pve"),
     "PROXMOX_TOKEN_ID": ("Token ID", "The name of the API token.", "mcp-token"),
@@ -37,7 +37,7 @@ FORM = {
 def build_manifest() -> dict[str, Any]:
     """Return the bundle's manifest, as specified in MCPB's MANIFEST.md."""
     form: dict[str, dict[str, Any]] = {}
-    for name, (title, description, default) in FORM.items():
+    for name, (title, description, default) in SETTINGS_FORM_FIELDS.items():
         entry = {"type": "string", "title": f"{title} ({name})", "description": description}
         requirement = {"required": True} if default is None else {"default": default}
         form[name.lower()] = entry | requirement
@@ -65,7 +65,7 @@ def build_manifest() -> dict[str, Any]:
                     *("run", "--directory", "${__dirname}", "src/server.py"),
                     "--read-only=${user_config.read_only}",
                 ],
-                "env": {name: f"${{user_config.{name.lower()}}}" for name in FORM},
+                "env": {name: f"${{user_config.{name.lower()}}}" for name in SETTINGS_FORM_FIELDS},
             },
         },
         "tools": [{"name": tool.name, "description": tool.description} for tool in tools],
@@ -74,7 +74,7 @@ def build_manifest() -> dict[str, Any]:
     }
 
 
-def write(path: Path) -> None:
+def write_bundle(path: Path) -> None:
     """Write the bundle. The output is reproducible byte for byte."""
     texts = {"manifest.json": json.dumps(build_manifest(), indent=2)}
     for file in (*PROJECT_FILES, *sorted((ROOT / "src").rglob("*.py"))):
@@ -87,5 +87,8 @@ def write(path: Path) -> None:
 
 
 def main() -> None:
-    write(Path(NAME))
-    print(f"Wrote {NAME}. Install it in Claude Desktop: Settings > Extensions > Advanced settings.")
+    write_bundle(Path(FILE_NAME))
+    print(
+        f"Wrote {FILE_NAME}. "
+        "Install it in Claude Desktop: Settings > Extensions > Advanced settings."
+    )

@@ -22,7 +22,7 @@ from tests.tools.demo_cluster import DemoCluster
 
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
 EARLY_MORNING = {"since": "03:00", "until": "05:00"}
-CALLS: list[tuple[str, str, dict[str, Any]]] = [
+EXAMPLE_CALLS: list[tuple[str, str, dict[str, Any]]] = [
     ("Is anything wrong? Did last night's backups work?", "list_infrastructure", {}),
     (
         "Everything was slow between 3 and 5 am. What happened?",
@@ -51,7 +51,7 @@ async def run_calls(server: StdioServerParameters) -> None:
     """Make the example calls, using the protocol version of desktop clients."""
     print("Each example has your question (#), the assistant's tool call (>) and the result.")
     async with Client(stdio_client(server, DEVNULL), mode="legacy") as client:
-        for question, tool, arguments in CALLS:
+        for question, tool, arguments in EXAMPLE_CALLS:
             formatted = ", ".join(
                 f"{name}={json.dumps(value)}" for name, value in arguments.items()
             )

@@ -49,7 +49,7 @@ UPTIMES = {"pve1": 41 * DAY + 5 * HOUR, "pve2": 12 * DAY + 3 * HOUR}  # pve3 is 
 NODE_CORES = 16
 DISK_FILL_RATIO = 0.6  # of every machine's disk
 BACKUP_SECONDS_PER_GIB = 4
-NOT_BACKED_UP = 102  # its storage is offline
+VM_ID_WITHOUT_BACKUP = 102  # its storage is offline
 BACKUP_ERROR = "job failed with err -5 - Input/output error"
 ZONE_NAME = "Europe/Paris"
 
@@ -61,7 +61,7 @@ def load_time_zone() -> tzinfo:
         return timezone(timedelta(hours=1))
 
 
-def find_last_occurrence(hour: int, minute: int, before: float) -> int:
+def find_latest_time_of_day(hour: int, minute: int, before: float) -> int:
     """Return the latest Unix time, up to `before`, that is hour:minute in the cluster's zone."""
     local = datetime.fromtimestamp(before, load_time_zone())
     moment = local.replace(hour=hour, minute=minute, second=0, microsecond=0)
@@ -180,10 +180,10 @@ class DemoCluster(Cluster):
 
     def _add_backups(self) -> None:
         """Add a daily 01:00 backup job and its last two runs. VM 101 failed in the latest run."""
-        last_run = find_last_occurrence(1, 0, self.now - HOUR)  # a run takes less than an hour
-        previous_run = find_last_occurrence(1, 0, last_run - HOUR)
-        next_run = find_last_occurrence(1, 0, last_run + DAY + 2 * HOUR)
-        job = {"id": "nightly", "all": 1, "exclude": str(NOT_BACKED_UP), "storage": "nas"}
+        last_run = find_latest_time_of_day(1, 0, self.now - HOUR)  # a run takes less than an hour
+        previous_run = find_latest_time_of_day(1, 0, last_run - HOUR)
+        next_run = find_latest_time_of_day(1, 0, last_run + DAY + 2 * HOUR)
+        job = {"id": "nightly", "all": 1, "exclude": str(VM_ID_WITHOUT_BACKUP), "storage": "nas"}
         self.rows["/cluster/backup"] = [job | {"schedule": "01:00", "next-run": next_run}]
         runs = (previous_run, last_run, next_run)
         self.rows["/cluster/jobs/schedule-analyze"] = [{"timestamp": run} for run in runs]
@@ -192,10 +192,10 @@ class DemoCluster(Cluster):
             self._add_backup_task(node, last_run, failing_id=101)
 
     def _add_backup_task(self, node: str, start: int, failing_id: int | None) -> None:
-        command = f"vzdump --all 1 --exclude {NOT_BACKED_UP} --storage nas --quiet 1"
+        command = f"vzdump --all 1 --exclude {VM_ID_WITHOUT_BACKUP} --storage nas --quiet 1"
         log, end, status = [f"INFO: starting new backup job: {command}"], start, "OK"
         for vm_id, guest in GUESTS.items():
-            if guest.node != node or vm_id == NOT_BACKED_UP:
+            if guest.node != node or vm_id == VM_ID_WITHOUT_BACKUP:
                 continue
             kind = "lxc" if vm_id >= FIRST_CONTAINER_ID else "qemu"
             seconds = guest.disk * BACKUP_SECONDS_PER_GIB
@@ -214,9 +214,9 @@ class DemoCluster(Cluster):
     def _add_history(self) -> None:
         """Add the actions of two administrators, a container that crashed, and the RRD data."""
         self._add_task(
-            "pve1", "qmsnapshot:100", "ben@pve", find_last_occurrence(9, 40, self.now - MINUTE)
+            "pve1", "qmsnapshot:100", "ben@pve", find_latest_time_of_day(9, 40, self.now - MINUTE)
         )
-        build_stop = find_last_occurrence(18, 5, self.now - MINUTE)
+        build_stop = find_latest_time_of_day(18, 5, self.now - MINUTE)
         build_start = build_stop - 3 * DAY - 8 * HOUR
         self._add_task("pve2", "qmstart:106", "ben@pve", build_start)
         self._add_task("pve2", "qmshutdown:106", "ben@pve", build_stop)
@@ -228,9 +228,9 @@ class DemoCluster(Cluster):
             106: [stopped_episode(0, build_start), stopped_episode(build_stop)],
             201: [stopped_episode(self.now - 2 * HOUR)],
         }
-        serve_rrd_data(self, episodes | self._add_night_peak())
+        serve_rrd_data(self, episodes | self._add_overnight_load_peak())
 
-    def _add_night_peak(self) -> dict[str | int, list[UsageEpisode]]:
+    def _add_overnight_load_peak(self) -> dict[str | int, list[UsageEpisode]]:
         """Add a disk move from 03:30 to 04:00, and return RRD episodes for the load it caused.
 
         The demo asks about the most recent completed period from 03:00 to 05:00. If the demo starts
@@ -239,8 +239,8 @@ class DemoCluster(Cluster):
         because RRD data older than a day has that resolution.
         """
         ends = {
-            find_last_occurrence(4, 0, limit)
-            for limit in (self.now, find_last_occurrence(5, 0, self.now))
+            find_latest_time_of_day(4, 0, limit)
+            for limit in (self.now, find_latest_time_of_day(5, 0, self.now))
         }
         spans = [(end - 30 * MINUTE, end) for end in sorted(ends)]
         log = ["create full clone of drive scsi0 (local-lvm:vm-104-disk-0)"]

@@ -38,10 +38,10 @@ TASK_TYPES = (
 )
 NODE_TASK_TYPES = ("vzdump", "aptupdate")  # tasks without a machine id
 NOW = int(time.time())
-USAGE = {"cpu": 0.2, "maxcpu": 4, "mem": 3 << 30, "maxmem": 4 << 30, "disk": 9 << 30}
-USAGE |= {"maxdisk": 94 << 30}
-PEAK_NODE = "pve01"
-PEAK = UsageEpisode(NOW - 18 * HOUR, NOW - 17 * HOUR, {"cpu": 0.97})
+NORMAL_USAGE = {"cpu": 0.2, "maxcpu": 4, "mem": 3 << 30, "maxmem": 4 << 30, "disk": 9 << 30}
+NORMAL_USAGE |= {"maxdisk": 94 << 30}
+CPU_PEAK_NODE = "pve01"
+CPU_PEAK = UsageEpisode(NOW - 18 * HOUR, NOW - 17 * HOUR, {"cpu": 0.97})
 FILE_SYSTEM = {"name": "sda1", "mountpoint": "/", "used-bytes": 9 << 30, "total-bytes": 32 << 30}
 AGENT_RESULTS = {
     "network-get-interfaces": [{"name": "ens18", "ip-addresses": [{"ip-address": "10.0.0.12"}]}],
@@ -84,8 +84,8 @@ def build_rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation
 
     A day has 1,440 rows and about 600 kB before compression.
     """
-    episodes = [PEAK] if has_peak else []
-    source = (build_guest_metrics if is_guest else build_node_metrics)(USAGE, episodes)
+    episodes = [CPU_PEAK] if has_peak else []
+    source = (build_guest_metrics if is_guest else build_node_metrics)(NORMAL_USAGE, episodes)
     rows = build_rrd_rows(source, {"timeframe": timeframe, "cf": consolidation}, NOW)
     # Like Perl, write 15 significant digits and no spaces.
     rows = json.loads(json.dumps(rows), parse_float=lambda text: float(f"{float(text):.15g}"))
@@ -128,7 +128,7 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
             data = build_backup_log_json(rest[2], vm_ids_by_node[rest[0]])
         elif with_rrd and rest[-1:] == ["rrddata"] and "storage" not in rest:
             timeframe, consolidation = request.query["timeframe"], request.query.get("cf", "")
-            body = build_rrd_body(len(rest) > 2, rest[0] == PEAK_NODE, timeframe, consolidation)
+            body = build_rrd_body(len(rest) > 2, rest[0] == CPU_PEAK_NODE, timeframe, consolidation)
             headers = {"Content-Encoding": "gzip"}
             return web.Response(body=body, headers=headers, content_type="application/json")
         elif "agent" in rest:

@@ -30,7 +30,7 @@ MACHINES = {  # by node and VMID: name and GiB of memory used; 0 means stopped
 }
 IDLE_MACHINES = (103, 200)
 NO_ACTION = "Nothing may be sent"
-SENTENCES = {
+EXPECTED_OUTCOME_BY_PROMPT = {
     "Is anything wrong?": "A disk of pve2 fails, nfs1 is full in 5 days, the backup of mail "
     "failed, erp is locked, and proxy went off by itself.",
     "What happened last night?": "pve2 was rebooted at 23:00 UTC, and the backup of mail failed.",
@@ -120,10 +120,10 @@ def build_example_cluster(cluster: Cluster) -> None:
         (3, "VM is locked (snapshot-delete)"),
     ):
         add_fakepve_task(cluster, "pve2", "qmdelsnapshot:104", now - ago * HOUR, "ana@pve", error)
-    add_night_peak(cluster, now)
+    add_overnight_load_peak(cluster, now)
 
 
-def add_night_peak(cluster: Cluster, now: int) -> None:
+def add_overnight_load_peak(cluster: Cluster, now: int) -> None:
     """Add RRD data in which pve2 was overloaded from 02:10 to 02:50 UTC, during a disk move."""
     start = (now - 4 * HOUR) // DAY * DAY + 2 * HOUR + 10 * MINUTE
     end = start + 40 * MINUTE
@@ -146,7 +146,10 @@ async def run() -> None:
         print_settings(build_client_config_entry(environ))
         print("\nAsk the client these, and press Ctrl+C at the end:\n")
         print(
-            *(f"- {prompt}\n  {expected}" for prompt, expected in SENTENCES.items()),
+            *(
+                f"- {prompt}\n  {expected}"
+                for prompt, expected in EXPECTED_OUTCOME_BY_PROMPT.items()
+            ),
             sep="\n",
             flush=True,
         )

@@ -29,7 +29,7 @@ CALLS_WHILE_HUNG = 20  # sent at once, because each of them waits for its timeou
 HUNG_NODE = "pve02"
 
 # In seconds.
-PAUSE = 4.5  # the server drops connections that have been idle for 4 s
+PAUSE_SECONDS = 4.5  # the server drops connections that have been idle for 4 s
 HANG_DURATION = 8  # during which new requests to the node hang
 PROXY_TIMEOUT = 30  # until pveproxy gives up on a hung node
 THREAD_IDLE_TIME = 12  # idle threads exit after 10 s
@@ -40,7 +40,7 @@ OPEN_FILES, THREADS, MEMORY = "open files", "threads", "memory (MiB)"
 ALLOWED_GROWTH = {OPEN_FILES: 3, THREADS: 3, MEMORY: 20}
 
 ToolCall = tuple[str, dict[str, Any]]
-Usage = dict[str, int]
+ResourceUsage = dict[str, int]
 
 
 class HangingNode:
@@ -81,16 +81,20 @@ class Workload:
             for _ in range(calls // PAUSES_PER_ROUND):
                 is_power_action = self.random.random() < 0.05
                 self._send_calls(
-                    [self._choose_power_action() if is_power_action else self._choose_list_call()]
+                    [
+                        self._choose_power_action()
+                        if is_power_action
+                        else self._choose_read_only_call()
+                    ]
                 )
-            time.sleep(PAUSE)
+            time.sleep(PAUSE_SECONDS)
         if with_hang:
             self.node.hangs = True
             Timer(HANG_DURATION, self.node.recover).start()
-            self._send_calls([self._choose_list_call() for _ in range(CALLS_WHILE_HUNG)])
+            self._send_calls([self._choose_read_only_call() for _ in range(CALLS_WHILE_HUNG)])
             wait_for(lambda: not self.node.hangs and not self.node.hung_requests)
 
-    def measure_when_idle(self) -> Usage:
+    def measure_idle_resource_usage(self) -> ResourceUsage:
         time.sleep(THREAD_IDLE_TIME)
         # Idle connections and the SDK's idle threads are released by the next call.
         self._send_calls([("start_machine", {"vm_id": 100, "node": "pve01"})])
@@ -103,12 +107,12 @@ class Workload:
 
     def _send_calls(self, calls: list[ToolCall]) -> None:
         """Send the calls at once, and wait until all have succeeded."""
-        request_ids = [self.server.call(tool, **arguments) for tool, arguments in calls]
+        request_ids = [self.server.send_tool_call(tool, **arguments) for tool, arguments in calls]
         for call, request_id in zip(calls, request_ids, strict=True):
-            result = self.server.answer(request_id)
+            result = self.server.wait_for_result(request_id)
             assert not result.get("isError"), (call, result)
 
-    def _choose_list_call(self) -> ToolCall:
+    def _choose_read_only_call(self) -> ToolCall:
         # No VM has a guest agent, so a list of one machine also gets error responses.
         name = f"app-{self.random.randrange(MACHINES):04}"
         node = f"pve{self.random.randint(1, NODES):02}"
@@ -124,7 +128,7 @@ class Workload:
         return tool, {"vm_id": vm_id, "node": "pve01"}
 
 
-def run_rounds(environ: dict[str, str], node: HangingNode) -> list[Usage]:
+def run_rounds(environ: dict[str, str], node: HangingNode) -> list[ResourceUsage]:
     """Return the server's resource usage after the first round and after the last."""
     usages = []
     # Nobody reads the log, which would block the server if it filled a pipe.
@@ -135,11 +139,11 @@ def run_rounds(environ: dict[str, str], node: HangingNode) -> list[Usage]:
             workload.run_round(with_hang=number in HUNG_ROUNDS)
             print(f"{number * CALLS_PER_ROUND:,} calls", flush=True)
             if number in (1, ROUNDS):
-                usages.append(workload.measure_when_idle())
+                usages.append(workload.measure_idle_resource_usage())
     return usages
 
 
-async def serve_and_run_rounds() -> list[Usage]:
+async def serve_and_run_rounds() -> list[ResourceUsage]:
     cluster = build_cluster(NODES, MACHINES, latency=0)
     node = HangingNode(cluster.pve)
     async with serve_cluster(cluster) as environ:

@@ -31,7 +31,7 @@ VERSION = Endpoint("version", cache_ttl=HANG_TIMEOUT)
 
 
 @pytest.fixture
-def release_nodes_response(cluster: Cluster, monkeypatch: Patch) -> Event:
+def nodes_response_gate(cluster: Cluster, monkeypatch: Patch) -> Event:
     """Provide an event that must be set before GET /nodes is answered.
 
     The client is limited to one request thread, so later requests queue behind that request.
@@ -111,14 +111,14 @@ def test_an_exception_in_a_worker_thread_becomes_a_logged_proxmox_error(
 
 
 def test_a_request_that_timed_out_in_the_queue_is_sent_by_the_next_tool_call(
-    cluster: Cluster, configured: dict[str, str], release_nodes_response: Event
+    cluster: Cluster, configured: dict[str, str], nodes_response_gate: Event
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
     first, nodes = ClusterReader(api), Endpoint("nodes", cache_ttl=HANG_TIMEOUT, timeout=0.1)
     first.prefetch(nodes, replace(VERSION, timeout=0.1))
     assert first.fetch_error(nodes)
     assert first.fetch_error(VERSION)
-    release_nodes_response.set()
+    nodes_response_gate.set()
     second, nodes = ClusterReader(api, HANG_TIMEOUT), replace(nodes, timeout=HANG_TIMEOUT)
     assert second.fetch_dict(replace(VERSION, timeout=HANG_TIMEOUT))["version"] == "9.1.2"
     assert second.fetch_list(nodes) == [{"node": "pve1"}]
@@ -126,12 +126,12 @@ def test_a_request_that_timed_out_in_the_queue_is_sent_by_the_next_tool_call(
 
 
 def test_a_timeout_in_one_tool_call_does_not_cancel_a_shared_request(
-    configured: dict[str, str], release_nodes_response: Event
+    configured: dict[str, str], nodes_response_gate: Event
 ) -> None:
     api = ProxmoxClient(Settings.parse(configured)).api
     first, second = ClusterReader(api), ClusterReader(api, HANG_TIMEOUT)
     first.prefetch(NODES, replace(VERSION, timeout=0.1))
     second.prefetch(replace(VERSION, timeout=HANG_TIMEOUT))
     assert first.fetch_error(VERSION)
-    release_nodes_response.set()
+    nodes_response_gate.set()
     assert second.fetch_dict(VERSION)["version"] == "9.1.2"

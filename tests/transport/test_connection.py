@@ -27,8 +27,8 @@ from tests.support.mcp_client import Call, Patch
 from tests.support.replay import Clock
 
 Connect = Callable[..., ProxmoxClient]
-START = "nodes/pve1/qemu/100/status/start"
-STATUS = "nodes/pve1/status"
+START_VM_PATH = "nodes/pve1/qemu/100/status/start"
+NODE_STATUS_PATH = "nodes/pve1/status"
 
 # The requested path, and the response's status, reason and body.
 ERROR_RESPONSES = {
@@ -46,13 +46,13 @@ ERROR_RESPONSES = {
         "<html>401 Unauthorized</html>",
     ),
     "a missing audit privilege": (
-        STATUS,
+        NODE_STATUS_PATH,
         403,
         "Permission check failed (/nodes/pve1, Sys.Audit)",
         "",
     ),
     "a missing power privilege": (
-        START,
+        START_VM_PATH,
         403,
         "Permission check failed (/vms/100, VM.PowerMgmt)",
         "",
@@ -65,18 +65,18 @@ ERROR_RESPONSES = {
         '{"errors": {"upid": "no such task"}}',
     ),
     "a multi-line error": ("nodes", 500, "got", '{"message": "got\\ntimeout\\n"}'),
-    "no quorum": (START, 500, "cluster not ready - no quorum?", ""),
-    "a node that is down": (STATUS, 595, "No route to host", ""),
+    "no quorum": (START_VM_PATH, 500, "cluster not ready - no quorum?", ""),
+    "a node that is down": (NODE_STATUS_PATH, 595, "No route to host", ""),
     "a daemon that hangs": ("cluster/status", 596, "Connection timed out", ""),
     "an unknown path": ("nodes", 501, "Method 'GET /nodes' not implemented", ""),
     "a reverse proxy without Proxmox behind it": ("nodes", 502, "Bad Gateway", "<html>"),
 }
-UNREACHABLE = {
+CONNECT_ERRORS = {
     "an unknown host name": socket.gaierror(-2, "Name or service not known"),
     "no route": OSError(EHOSTUNREACH, "No route to host"),
     "a firewall that drops everything": TimeoutError(),
 }
-CLOSING_HANDLERS = {
+HANDLERS_THAT_DISCONNECT = {
     "a port without TLS": BaseHTTPRequestHandler,
     "a client that is not in ALLOW_FROM": BaseRequestHandler,
 }
@@ -114,7 +114,7 @@ def connect(configured: dict[str, str]) -> Connect:
 def capture_request_error(client: ProxmoxClient, path: str = "nodes") -> ProxmoxError:
     """Send a request that must fail, and return the error."""
     with pytest.raises(ProxmoxError) as caught:
-        (client.api.post if path == START else client.api.get)(path)
+        (client.api.post if path == START_VM_PATH else client.api.get)(path)
     return caught.value
 
 
@@ -125,12 +125,12 @@ def test_each_connection_error_says_how_to_fix_it(
     for title, (path, *answer) in ERROR_RESPONSES.items():
         cluster.raw = {f"/{path}": partial(respond, *answer)}
         errors[title] = capture_request_error(connect(), path)
-    for title, error in UNREACHABLE.items():
+    for title, error in CONNECT_ERRORS.items():
         with monkeypatch.context() as patch:
             patch.setattr("urllib3.util.connection.create_connection", Mock(side_effect=error))
             errors[title] = capture_request_error(connect("https://pve.lan"))
     errors["a closed port"] = capture_request_error(connect(refusing_url))
-    for title, handler in CLOSING_HANDLERS.items():
+    for title, handler in HANDLERS_THAT_DISCONNECT.items():
         with TCPServer(("127.0.0.1", 0), handler) as server:
             Thread(target=server.serve_forever).start()
             errors[title] = capture_request_error(
@@ -159,7 +159,7 @@ def test_the_error_for_a_socks_proxy_says_that_socks_is_not_supported(
     cluster, connect, monkeypatch, variable, refusing_url
 ):
     monkeypatch.setenv(variable, refusing_url.replace("https://", "socks5://me:hunter2@"))
-    error = capture_request_error(connect(), START)
+    error = capture_request_error(connect(), START_VM_PATH)
     assert error.cause.endswith("SOCKS proxies are not supported.")
     assert variable.upper() in error.advice
     assert "hunter2" not in str(error)
@@ -201,8 +201,13 @@ def test_the_client_keeps_using_the_address_that_it_failed_over_to(
 def test_a_post_is_sent_once_to_one_address(
     cluster: Cluster, other_node: Cluster, connect: Connect, status: int, lost: bool
 ) -> None:
-    cluster.raw[f"/{START}"] = partial(respond, status, "", "") if status else drop_connection
-    assert capture_request_error(connect(cluster.pve.url, other_node.pve.url), START).lost == lost
+    cluster.raw[f"/{START_VM_PATH}"] = (
+        partial(respond, status, "", "") if status else drop_connection
+    )
+    assert (
+        capture_request_error(connect(cluster.pve.url, other_node.pve.url), START_VM_PATH).lost
+        == lost
+    )
     assert len(cluster.posts) == 1
     assert other_node.sent == []
 
@@ -210,8 +215,8 @@ def test_a_post_is_sent_once_to_one_address(
 def test_a_post_that_could_not_connect_is_known_to_have_had_no_effect(
     other_node: Cluster, connect: Connect, refusing_url: str
 ) -> None:
-    assert not capture_request_error(connect(refusing_url, other_node.pve.url), START).lost
-    assert not capture_request_error(connect(verify="true"), START).lost
+    assert not capture_request_error(connect(refusing_url, other_node.pve.url), START_VM_PATH).lost
+    assert not capture_request_error(connect(verify="true"), START_VM_PATH).lost
     assert other_node.sent == []
 
 
@@ -220,7 +225,7 @@ def test_only_reads_and_power_actions_are_sent(
     cluster: Cluster, connect: Connect, method: str
 ) -> None:
     (proxmox,) = connect().api.clients_by_url.values()
-    for path in ("nodes/pve1/qemu/100", "nodes/pve1/status", f"{START}/../../config"):
+    for path in ("nodes/pve1/qemu/100", "nodes/pve1/status", f"{START_VM_PATH}/../../config"):
         with pytest.raises(ProxmoxError, match="never sends"):
             getattr(proxmox(path), method)()
     assert cluster.sent == []
@@ -288,7 +293,7 @@ def test_an_address_with_quorum_is_preferred_to_one_without(
     assert client.get_overview().quorate
 
 
-def test_concurrent_lists_agree_on_the_address_that_has_quorum(
+def test_concurrent_tool_calls_both_use_the_address_that_has_quorum(
     cluster: Cluster, other_node: Cluster, connect: Connect
 ) -> None:
     requests = []
@@ -322,14 +327,14 @@ def test_a_power_action_is_polled_through_another_address_if_the_first_loses_quo
         return web.json_response({"data": upid})
 
     cluster.pve.add_vm(100, "web")
-    cluster.raw[f"/{START}"] = start_and_cut_off
+    cluster.raw[f"/{START_VM_PATH}"] = start_and_cut_off
     other_node.pve.add_vm(100, "web", status="running").started_at -= 60
     other_node.raw[task] = partial(
         respond, 200, "", '{"data": {"status": "stopped", "exitstatus": "OK"}}'
     )
     result = connect(cluster.pve.url, other_node.pve.url).set_machine_state("pve1", 100, "start")
     assert result.status == "running"
-    assert [*cluster.posts, *other_node.posts] == [START.removeprefix("nodes")]
+    assert [*cluster.posts, *other_node.posts] == [START_VM_PATH.removeprefix("nodes")]
 
 
 def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
@@ -349,7 +354,7 @@ def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
 @pytest.mark.parametrize(
     "fail", [drop_connection, partial(respond, 500, "RPCEnvironment init failed", "")]
 )
-def test_a_list_is_complete_although_the_first_address_fails(
+def test_all_storages_are_listed_although_the_first_address_fails(
     cluster: Cluster, other_node: Cluster, connect: Connect, fail: Any
 ) -> None:
     client = connect(cluster.pve.url, other_node.pve.url)

@@ -24,7 +24,7 @@ def test_hanging_endpoints_are_awaited_concurrently(monkeypatch: Patch) -> None:
 
 @pytest.mark.parametrize("hanging", [("/nodes",), ("/nodes", "/cluster/status")])
 @pytest.mark.parametrize("urls", ["https://pve1.lan", "https://pve1.lan, https://pve2.lan"])
-def test_a_list_ends_after_ten_seconds_if_the_nodes_cannot_be_listed(
+def test_a_tool_call_times_out_after_ten_seconds_if_the_node_request_hangs(
     monkeypatch: Patch, urls: str, hanging: tuple[str, ...]
 ) -> None:
     monkeypatch.setitem(ENVIRON, "PROXMOX_URL", urls)

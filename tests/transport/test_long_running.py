@@ -22,17 +22,17 @@ from tests.support.tasks import HOUR, add_backup_task
 
 MINUTE = 60
 # The longest cache lifetimes, plus a margin. Only immutable responses are cached for longer.
-TASK_LIFETIME = 15
-HEALTH_LIFETIME = 6 * HOUR + MINUTE
+TASK_CACHE_TTL = 15
+HEALTH_CACHE_TTL = 6 * HOUR + MINUTE
 
-LISTS = {
+REPORT_CALLS = {
     "infrastructure": methodcaller("get_overview"),
     "all machines": methodcaller("get_all_machines"),
     "one machine": methodcaller("get_all_machines", name="101"),
     "one node": methodcaller("get_all_machines", node="pve1"),
     "storage": methodcaller("get_all_storage"),
 }
-DISKS = "/nodes/pve1/disks/list"
+DISK_LIST_PATH = "/nodes/pve1/disks/list"
 DISK = {"devpath": "/dev/sdx", "serial": "SSD1", "type": "ssd", "used": "LVM"}
 FULL_METADATA = {"vg": "pve", "metadata_used": 99, "metadata_size": 100}
 NO_SPACE = "no space left on device"
@@ -51,20 +51,20 @@ class LongRunningServer:
         """Reset the cluster to the healthy recording, with these overrides applied."""
         self.cluster.change_to(healthy_recording(*overrides))
 
-    def call_all_lists(self):
-        for call in LISTS.values():
+    def fetch_all_reports(self):
+        for call in REPORT_CALLS.values():
             call(self.client)
 
     def assert_answers_like_a_fresh_server(self):
         """Assert that each list equals the list from a new client at the same virtual time."""
         fresh_client = new_client()
-        for name, call in LISTS.items():
+        for name, call in REPORT_CALLS.items():
             self.clock.now = start = math.ceil(self.clock.now)
             expected = asdict(call(fresh_client))
             self.clock.now = start
             assert asdict(call(self.client)) == expected, name
 
-    def has_finding_with(self, text):
+    def has_finding_containing(self, text):
         """Return whether a finding of list_infrastructure contains the text."""
         return any(text in finding for finding in self.client.get_overview().attention)
 
@@ -74,7 +74,7 @@ def set_disk_health(smart_status, seconds=0):
 
     def override(recorded):
         disks = [DISK | {"health": smart_status}]
-        ensure_response(recorded, DISKS).update(data=disks, seconds=seconds)
+        ensure_response(recorded, DISK_LIST_PATH).update(data=disks, seconds=seconds)
 
     return override
 
@@ -122,15 +122,15 @@ OUTAGES = {
 
 
 @pytest.mark.parametrize("error", [NO_SPACE, None], ids=["fails", "succeeds"])
-def test_the_result_of_a_backup_replaces_its_cached_running_state(monkeypatch, error):
+def test_a_finished_backup_is_no_longer_reported_as_running(monkeypatch, error):
     began = NOW - 110
     server = LongRunningServer(monkeypatch, add_running_backup(began, 100))
-    server.call_all_lists()
+    server.fetch_all_reports()
 
     server.change_to(add_backup_task(began, 100, 101, _101=error))
-    server.clock.sleep(TASK_LIFETIME)
+    server.clock.sleep(TASK_CACHE_TTL)
 
-    assert server.has_finding_with(NO_SPACE) == bool(error)
+    assert server.has_finding_containing(NO_SPACE) == bool(error)
     server.assert_answers_like_a_fresh_server()
 
 
@@ -140,7 +140,7 @@ def test_a_problem_is_reported_only_while_it_exists(monkeypatch, name):
     assert not server.client.get_overview().attention
 
     server.change_to(PROBLEMS[name])
-    server.clock.sleep(HEALTH_LIFETIME)
+    server.clock.sleep(HEALTH_CACHE_TTL)
     assert server.client.get_overview().attention
 
     server.change_to()
@@ -148,28 +148,28 @@ def test_a_problem_is_reported_only_while_it_exists(monkeypatch, name):
     assert not server.client.get_overview().attention
 
 
-def test_all_lists_recover_when_all_problems_are_repaired(monkeypatch):
+def test_no_report_shows_a_problem_after_it_is_repaired(monkeypatch):
     server = LongRunningServer(monkeypatch, *PROBLEMS.values(), PENDING_UPDATES)
-    server.call_all_lists()
+    server.fetch_all_reports()
 
     server.change_to()
-    server.clock.sleep(HEALTH_LIFETIME)
+    server.clock.sleep(HEALTH_CACHE_TTL)
 
     server.assert_answers_like_a_fresh_server()
 
 
 @pytest.mark.parametrize("name", OUTAGES)
-def test_all_lists_stay_current_during_and_after_a_node_outage(monkeypatch, name):
+def test_all_reports_stay_current_during_and_after_a_node_outage(monkeypatch, name):
     server = LongRunningServer(monkeypatch)
-    server.call_all_lists()
+    server.fetch_all_reports()
 
     server.change_to(OUTAGES[name])
-    server.clock.sleep(HEALTH_LIFETIME)
+    server.clock.sleep(HEALTH_CACHE_TTL)
     server.assert_answers_like_a_fresh_server()
     assert server.client.get_overview().attention
 
     server.change_to()
-    server.clock.sleep(HEALTH_LIFETIME)
+    server.clock.sleep(HEALTH_CACHE_TTL)
     server.assert_answers_like_a_fresh_server()
     assert not server.client.get_overview().attention
 
@@ -180,14 +180,14 @@ def test_a_failing_disk_is_reported_on_every_call_although_the_disk_list_is_slow
 
     for minute in range(1, 26, 3):
         server.clock.now = minute * MINUTE
-        assert server.has_finding_with(DISK["devpath"]), f"after {minute} minutes"
-    assert len(server.cluster.requests_to(DISKS)) <= 3  # each request wakes the disks
+        assert server.has_finding_containing(DISK["devpath"]), f"after {minute} minutes"
+    assert len(server.cluster.requests_to(DISK_LIST_PATH)) <= 3  # each request wakes the disks
 
     server.change_to(set_disk_health("PASSED", seconds=8))
     server.clock.sleep(11 * MINUTE)
-    assert server.has_finding_with(DISK["devpath"])  # the newer response has not arrived yet
+    assert server.has_finding_containing(DISK["devpath"])  # the newer response has not arrived yet
     server.clock.sleep(MINUTE)
-    assert not server.has_finding_with(DISK["devpath"])
+    assert not server.has_finding_containing(DISK["devpath"])
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -199,7 +199,7 @@ def test_random_cluster_changes_leave_no_stale_data_in_the_cache(monkeypatch, se
 
     def call_some_lists(*overrides):
         server.change_to(*finished_backups, *overrides)
-        for call in random.sample([*LISTS.values()], 2):
+        for call in random.sample([*REPORT_CALLS.values()], 2):
             call(server.client)
             server.clock.sleep(random.choice([0, 5, MINUTE, HOUR]))
 
@@ -214,6 +214,6 @@ def test_random_cluster_changes_leave_no_stale_data_in_the_cache(monkeypatch, se
     # Calls in between must not extend the lifetime of what they read from the cache.
     server.change_to(*finished_backups, *random.sample(faults, 2))
     for _ in range(2):
-        random.choice([*LISTS.values()])(server.client)
-        server.clock.sleep(HEALTH_LIFETIME / 2)
+        random.choice([*REPORT_CALLS.values()])(server.client)
+        server.clock.sleep(HEALTH_CACHE_TTL / 2)
     server.assert_answers_like_a_fresh_server()

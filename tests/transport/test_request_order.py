@@ -14,11 +14,17 @@ from tests.support.scenarios import healthy_recording
 from tests.support.tasks import DAY
 
 # Short enough to be awaited: a slow request is held back only until a worker has accepted the rest.
-DURATIONS = {"qemu": 0.2, "services": 0.2, "disks/zfs": 0.1, "storage": 0.1, "disks/list": 8}
+RESPONSE_SECONDS_BY_PATH = {
+    "qemu": 0.2,
+    "services": 0.2,
+    "disks/zfs": 0.1,
+    "storage": 0.1,
+    "disks/list": 8,
+}
 
 
 def set_response_times(recorded):
-    for path, seconds in DURATIONS.items():
+    for path, seconds in RESPONSE_SECONDS_BY_PATH.items():
         ensure_response(recorded, f"/nodes/pve1/{path}").update(seconds=seconds)
 
 

@@ -7,7 +7,7 @@ from src.settings import Settings
 from tests.support.process import wait_for
 from tests.support.replay import Clock
 
-PAUSE = 5  # seconds after which Proxmox closes an idle connection
+IDLE_TIMEOUT = 5  # seconds after which Proxmox closes an idle connection
 
 
 def count_sockets_to(port):
@@ -25,10 +25,10 @@ def test_idle_connections_are_closed_although_errors_are_cached(cluster, configu
 
     for name in names.values():
         assert client.get_all_machines(name=name).total == 1
-        clock.sleep(PAUSE)
+        clock.sleep(IDLE_TIMEOUT)
 
     def only_the_newest_socket_is_open():
-        clock.sleep(PAUSE)
+        clock.sleep(IDLE_TIMEOUT)
         client.get_version()
         return count_sockets_to(cluster.pve.port) == 1
 

@@ -34,23 +34,23 @@ class NodeCertificates(NamedTuple):
     chain: tuple[Certificate, ...] = ()
 
 
-DEFAULT_NODE = NodeCertificates(Certificate(issuer=PROXMOX_CA))
-COMPANY_NODE = NodeCertificates(Certificate(issuer=INTERMEDIATE_CA), (INTERMEDIATE_CA,))
-NO_CHAIN_NODE = NodeCertificates(COMPANY_NODE.certificate)
-PUBLIC_NODE = NodeCertificates(Certificate(issuer=PUBLIC_CA))
+NODE_WITH_PROXMOX_CA = NodeCertificates(Certificate(issuer=PROXMOX_CA))
+NODE_WITH_COMPANY_CA = NodeCertificates(Certificate(issuer=INTERMEDIATE_CA), (INTERMEDIATE_CA,))
+NODE_WITHOUT_CHAIN = NodeCertificates(NODE_WITH_COMPANY_CA.certificate)
+NODE_WITH_PUBLIC_CA = NodeCertificates(Certificate(issuer=PUBLIC_CA))
 # The node's certificates, and the value of PROXMOX_VERIFY_SSL.
-MISTAKES = {
-    "the default certificate": (DEFAULT_NODE, "true"),
-    "a regenerated Proxmox CA": (DEFAULT_NODE, OLD_PROXMOX_CA.pem),
-    "a company certificate": (COMPANY_NODE, "true"),
-    "a company certificate, with the Proxmox CA configured": (COMPANY_NODE, PROXMOX_CA.pem),
-    "a company certificate without its chain": (NO_CHAIN_NODE, "true"),
+MISCONFIGURATIONS = {
+    "the default certificate": (NODE_WITH_PROXMOX_CA, "true"),
+    "a regenerated Proxmox CA": (NODE_WITH_PROXMOX_CA, OLD_PROXMOX_CA.pem),
+    "a company certificate": (NODE_WITH_COMPANY_CA, "true"),
+    "a company certificate, with the Proxmox CA configured": (NODE_WITH_COMPANY_CA, PROXMOX_CA.pem),
+    "a company certificate without its chain": (NODE_WITHOUT_CHAIN, "true"),
     "a renewed company certificate without its chain": (
-        NO_CHAIN_NODE,
+        NODE_WITHOUT_CHAIN,
         Certificate(issuer=INTERMEDIATE_CA).pem,
     ),
     "a self-signed certificate": (NodeCertificates(SELF_SIGNED), "true"),
-    "a public certificate, with the Proxmox CA configured": (PUBLIC_NODE, PROXMOX_CA.pem),
+    "a public certificate, with the Proxmox CA configured": (NODE_WITH_PUBLIC_CA, PROXMOX_CA.pem),
 }
 
 
@@ -73,15 +73,15 @@ def etc_pve(monkeypatch: Patch, tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.mark.parametrize("title", MISTAKES)
+@pytest.mark.parametrize("title", MISCONFIGURATIONS)
 def test_the_command_in_a_certificate_error_makes_the_certificate_trusted(
     title: str, etc_pve: Path
 ) -> None:
-    (leaf, chain), trusted = MISTAKES[title]
+    (leaf, chain), trusted = MISCONFIGURATIONS[title]
     with serve_with_certificate(leaf, *chain) as node:
         advice = fetch_tls_error(node.pve.url, trusted)
         (command,) = re.findall(r"run (echo .+\)) on a node and copy", advice)
-        if leaf is not DEFAULT_NODE.certificate:
+        if leaf is not NODE_WITH_PROXMOX_CA.certificate:
             uploaded = "/etc/pve/local/pveproxy-ssl.pem"
             assert f"If the node has a custom certificate, use {uploaded}" in advice
             (etc_pve / "local").mkdir()
@@ -90,7 +90,7 @@ def test_the_command_in_a_certificate_error_makes_the_certificate_trusted(
         command = command.replace("/etc/pve", str(etc_pve))
         line = check_output(["bash", "-c", command], text=True)
         assert not fetch_tls_error(node.pve.url, line.strip().partition("=")[2])
-        if leaf is PUBLIC_NODE.certificate:
+        if leaf is NODE_WITH_PUBLIC_CA.certificate:
             assert "If a public CA signed it, set PROXMOX_VERIFY_SSL=true" in advice
             assert not fetch_tls_error(node.pve.url, "true")
 
@@ -108,12 +108,24 @@ def test_each_certificate_error_says_how_to_fix_it(etc_pve: Path) -> None:
         Certificate(subject, is_ca=True, valid_from_days=-60)
         for subject in (PROXMOX_CA_SUBJECT, "CN=Example CA")
     )
-    add("the default certificate, no CA configured", "true", DEFAULT_NODE.certificate)
-    add("the default certificate, wrong CA configured", COMPANY_CA.pem, DEFAULT_NODE.certificate)
-    add("a custom certificate, no CA configured", "true", COMPANY_NODE.certificate)
-    add("a custom certificate, wrong CA configured", PROXMOX_CA.pem, COMPANY_NODE.certificate)
-    add("a public certificate, Proxmox CA configured", PROXMOX_CA.pem, PUBLIC_NODE.certificate)
-    add("a different host name", PROXMOX_CA.pem, DEFAULT_NODE.certificate)
+    add("the default certificate, no CA configured", "true", NODE_WITH_PROXMOX_CA.certificate)
+    add(
+        "the default certificate, wrong CA configured",
+        COMPANY_CA.pem,
+        NODE_WITH_PROXMOX_CA.certificate,
+    )
+    add("a custom certificate, no CA configured", "true", NODE_WITH_COMPANY_CA.certificate)
+    add(
+        "a custom certificate, wrong CA configured",
+        PROXMOX_CA.pem,
+        NODE_WITH_COMPANY_CA.certificate,
+    )
+    add(
+        "a public certificate, Proxmox CA configured",
+        PROXMOX_CA.pem,
+        NODE_WITH_PUBLIC_CA.certificate,
+    )
+    add("a different host name", PROXMOX_CA.pem, NODE_WITH_PROXMOX_CA.certificate)
     add(
         "an expired certificate",
         PROXMOX_CA.pem,
@@ -144,7 +156,7 @@ def test_the_proxmox_ca_is_trusted_despite_the_strict_checks_of_python_3_13(
         return context
 
     monkeypatch.setattr(ssl, "create_default_context", strict)
-    with serve_with_certificate(DEFAULT_NODE.certificate) as node:
+    with serve_with_certificate(NODE_WITH_PROXMOX_CA.certificate) as node:
         assert not fetch_tls_error(node.pve.url, PROXMOX_CA.pem)
 
 
@@ -153,7 +165,7 @@ def test_a_ca_bundle_from_the_environment_replaces_the_public_cas(
     monkeypatch: Patch, tmp_path: Path, variable: str
 ) -> None:
     (tmp_path / "ca.pem").write_text(COMPANY_CA.pem)
-    with serve_with_certificate(COMPANY_NODE.certificate, INTERMEDIATE_CA) as node:
+    with serve_with_certificate(NODE_WITH_COMPANY_CA.certificate, INTERMEDIATE_CA) as node:
         check_call(["openssl", "rehash", tmp_path])
         for path in (tmp_path / "ca.pem", tmp_path):
             monkeypatch.setenv(variable, str(path))

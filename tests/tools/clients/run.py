@@ -26,7 +26,7 @@ from mcp import Client, StdioServerParameters, stdio_client
 from tests.support.cluster import Cluster, populate_sample_cluster, serve_cluster
 
 HERE = Path(__file__).parent
-SERVER = [sys.executable, str(HERE.parents[2] / "src/server.py")]
+SERVER_COMMAND = [sys.executable, str(HERE.parents[2] / "src/server.py")]
 SDK_1 = "1.30.0"
 
 TOOLS = ["list_infrastructure", "list_machines", "list_storage"]
@@ -43,8 +43,8 @@ CALLS: list[tuple[str, dict[str, Any], bool, str]] = [
     ("stop_machine", {"vm_id": 105} | PVE1, True, "force: true"),
     ("stop_machine", {"vm_id": 105, "node": "pve1/.."}, True, "Nothing was sent"),
 ]
-POSTS = ["/pve2/qemu/106/status/start", "/pve1/qemu/102/status/start"]
-POSTS += ["/pve1/qemu/105/status/shutdown"]
+EXPECTED_POSTS = ["/pve2/qemu/106/status/start", "/pve1/qemu/102/status/start"]
+EXPECTED_POSTS += ["/pve1/qemu/105/status/shutdown"]
 
 Answers = tuple[list[str], list[tuple[bool, str]]]  # tool names; (failed, text) per call
 
@@ -60,7 +60,7 @@ async def run_command(*command: str, stdin: Any = None, **environ: str) -> str:
 
 
 async def run_python_sdk_2() -> Answers:
-    server = StdioServerParameters(command=SERVER[0], args=SERVER[1:])
+    server = StdioServerParameters(command=SERVER_COMMAND[0], args=SERVER_COMMAND[1:])
     with tempfile.TemporaryFile("w") as stderr:
         async with Client(stdio_client(server, stderr)) as client:
             tools = [tool.name for tool in (await client.list_tools()).tools]
@@ -70,7 +70,7 @@ async def run_python_sdk_2() -> Answers:
 
 async def run_script(name: str) -> Answers:
     """Run a client script from this directory, in the temporary venv with its dependencies."""
-    stdin = [SERVER, [call[:2] for call in CALLS]]
+    stdin = [SERVER_COMMAND, [call[:2] for call in CALLS]]
     answers: Answers = json.loads(
         await run_command("env/bin/python", str(HERE / name), stdin=stdin)
     )
@@ -80,7 +80,7 @@ async def run_script(name: str) -> Answers:
 async def run_inspector_cli() -> Answers:
     async def ask(*options: str) -> Any:
         return json.loads(
-            await run_command("mcp-inspector", "--cli", *SERVER, "--method", *options)
+            await run_command("mcp-inspector", "--cli", *SERVER_COMMAND, "--method", *options)
         )
 
     tools = [tool["name"] for tool in (await ask("tools/list"))["tools"]]
@@ -94,7 +94,7 @@ async def run_inspector_cli() -> Answers:
 
 async def run_claude_code() -> Answers:
     """Register the server as README.md describes, and run Claude Code against a fake model API."""
-    await run_command("claude", "mcp", "add", "--scope", "user", "proxmox", "--", *SERVER)
+    await run_command("claude", "mcp", "add", "--scope", "user", "proxmox", "--", *SERVER_COMMAND)
     if "Connected" not in (listed := await run_command("claude", "mcp", "list")):
         raise RuntimeError(listed)
     requests = []
@@ -155,7 +155,7 @@ async def check_client(client: Callable[[], Awaitable[Answers]]) -> str:
             tools, answers = await client()
         except Exception as error:  # noqa: BLE001 - the other clients still run
             return f"WRONG: {type(error).__name__}: {error}"
-    if set(tools) != set(TOOLS) or cluster.posts != POSTS:
+    if set(tools) != set(TOOLS) or cluster.posts != EXPECTED_POSTS:
         return f"WRONG: {tools}, {cluster.posts}"
     for (tool, arguments, fails, expected_text), (failed, text) in zip(CALLS, answers, strict=True):
         if failed != fails or expected_text not in text:
