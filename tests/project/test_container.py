@@ -36,7 +36,7 @@ def run_docker(*arguments: str) -> list[str]:
 
 @pytest.fixture(scope="session")
 def project_dir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """Provide a copy of the project, and build the image from it for the test session.
+    """Provide a copy of the project, and build the Docker image from that copy.
 
     Only the owner can read the copied files, as in a checkout made with a strict umask.
     """
@@ -62,7 +62,7 @@ def env_file(project_dir: Path, configured: dict[str, str], fakepve_cafile: str)
 
 @pytest.fixture
 def docker_run_command(env_file: Path) -> list[str]:
-    """Return the README's `docker run` command, hardened and on the host's network."""
+    """Return the README's `docker run` command, plus host networking and security options."""
     words = ["docker", "run", "-i", "--rm", "--env-file", str(env_file)]
     return [*words, "--network=host", *HARDENING_OPTIONS, IMAGE]
 

@@ -1,4 +1,4 @@
-"""Test the demo, which is the README's first command, in the test environment."""
+"""Test `python -m tests.demo`, which is the first command in the README."""
 
 import re
 import sys

@@ -39,7 +39,7 @@ def _temporary_caches(monkeypatch: pytest.MonkeyPatch, download_cache_dir: str) 
 
 
 def exercise_server(command: list[str], folder: Path, environ: dict[str, str]) -> list[str]:
-    """Start a server in `folder`, list and start machines, and return the tools' names."""
+    """Run a server in `folder`, call list_machines and start_machine, and return all tool names."""
     with Server(command, environ, cwd=folder) as server:
         assert len(server.call_tool("list_machines")["structuredContent"]["machines"]) == 11
         assert server.call_tool("start_machine", vm_id=106, node="pve2")["structuredContent"][

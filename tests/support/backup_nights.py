@@ -23,9 +23,10 @@ STORAGE_DOWN_ERROR = "could not activate storage 'nas': mount error: Host is dow
 
 
 def build_backup_recording(now: int, *overrides: Override) -> Row:
-    """Return a recording of two nodes and seven machines at time `now`, with these overrides.
+    """Build a recording of a cluster with two nodes and seven machines, and apply the overrides.
 
-    The cluster resembles the one in tests/recordings/health, and has no backups by default.
+    `now` is the Unix time of the recording. The cluster has no backups unless an override adds
+    them. It resembles the cluster in tests/recordings/health.
     """
     recorded: Row = {"before": {}, "now": now}
     resources = [
@@ -58,16 +59,16 @@ def build_backup_recording(now: int, *overrides: Override) -> Row:
 
 
 def backup_scenario(title: str, now: int, *overrides: Override) -> Scenario:
-    """Return a scenario that calls list_infrastructure on `build_backup_recording`'s cluster."""
+    """Return a list_infrastructure scenario for the two-node cluster of the backup tests."""
     return Scenario(title, build_backup_recording(now, *overrides), "list_infrastructure", {}, 0)
 
 
 def add_failed_backup(
     start_time: int, status: str, *lines: str, node: str = "pve1", **options: Any
 ) -> Override:
-    """Add a backup task that failed as a whole, with the error `status`.
+    """Add a backup task that failed as a whole. `status` is its error message.
 
-    The task's log consists of `lines`. By default, it contains only the error.
+    `lines` is the task log. The default log contains only the error.
     """
     row = {"upid": f"UPID:{node}:{start_time}:vzdump::root@pam:", "node": node, "type": "vzdump"}
     row |= {"id": "", "user": "root@pam", "starttime": start_time, "endtime": start_time + 60}
@@ -83,12 +84,12 @@ def add_running_backup(start_time: int, *vm_ids: int) -> Override:
 
 
 def backup_log_path(start_time: int) -> str:
-    """Return the API path of the log of the backup task that started on pve1 at `began`."""
+    """Return the API path of a backup task's log. The task started on pve1 at `start_time`."""
     return f"/nodes/pve1/tasks/UPID:pve1:{start_time}:vzdump::root@pam:/log"
 
 
 def set_raw_response(path: str, status: int, **options: Any) -> Override:
-    """Replace the recording's entry for a path with this HTTP status and these fields."""
+    """Set the recorded response for a path. `options` are stored unchanged, such as `body`."""
     return lambda recorded: recorded["before"].update({path: {"status": status} | options})
 
 

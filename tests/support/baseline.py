@@ -62,7 +62,11 @@ class BaselineDiffer:
 
 
 def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]]:
-    """Split an answer into (marker, text) pairs for its lines, and cell lists for its rows."""
+    """Split a tool's answer into text lines and table rows.
+
+    Each line is a (marker, text) pair. The marker stands for the line's severity or section. Each
+    row is a list of cells.
+    """
     text = answer.text.replace(QUOTE_PREFIX, "")
     if "summary" not in (answer.data or {}):
         return [("ERROR: " if answer.is_error else "", text)], []
@@ -83,7 +87,7 @@ def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]
 
 
 def _split_resource_line(line: str) -> list[str]:
-    """Split the line of a node, storage or disk into its name and its details."""
+    """Split a line that describes a node, storage or disk into the name and the details."""
     name, details = line.split(": ", 1)
     details, separator, content = details.partition("; for ")
     return [name, *details.split(", "), *([f"for {content}"] if separator else [])]

@@ -20,10 +20,10 @@ LOOPBACK_SAN = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1
 
 
 class Certificate:
-    """A certificate and key for 127.0.0.1 or for a CA. It is self-signed if it has no issuer.
+    """A test certificate with its private key, for either 127.0.0.1 or a CA.
 
-    Like Proxmox's certificates, it has no keyUsage. It becomes valid `valid_from_days` days from
-    now and lasts 30 days.
+    Without an issuer, the certificate is self-signed. It is valid for 30 days, starting
+    `valid_from_days` days from now. Like Proxmox's certificates, it has no keyUsage extension.
     """
 
     def __init__(

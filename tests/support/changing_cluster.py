@@ -19,7 +19,10 @@ class Exchange(NamedTuple):
 
 
 class ChangingCluster(Replay):
-    """A replayed cluster whose recording can be swapped. It logs requests in `exchanges`."""
+    """A fake cluster that replays a recording. A test can switch to another recording later.
+
+    `exchanges` lists the requests received.
+    """
 
     def __init__(self, recorded: Row) -> None:
         super().__init__(recorded, at=0)

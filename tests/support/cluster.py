@@ -33,7 +33,10 @@ NO_COROSYNC: dict[str, list[Row]] = {
 
 
 def build_environ(*values: str) -> dict[str, str]:
-    """Map the values to PROXMOX_URL, _USER, _TOKEN_ID, _TOKEN_SECRET and _VERIFY_SSL, in order."""
+    """Return PROXMOX_* environment variables with these values.
+
+    The order is URL, USER, TOKEN_ID, TOKEN_SECRET, VERIFY_SSL.
+    """
     return {
         f"PROXMOX_{name}": value for name, value in zip(VARIABLE_SUFFIXES, values, strict=False)
     }
@@ -49,11 +52,12 @@ def build_stub_reader(nodes: dict[str, Row], responses: dict[str, Any]) -> Clust
 
 
 class Cluster:
-    """A FakePve with an API token, realistic responses, and per-test overrides.
+    """A fake Proxmox cluster, based on fakepve, whose responses a test can override.
 
-    Three dicts are keyed by API path: `rows` replaces the data from healthy.RESPONSES or fakepve,
-    `raw` holds handlers that return a whole response, and `delay` holds seconds to wait first.
-    `sent` lists the requests received, including their query strings.
+    - `rows` maps an API path to the data to return.
+    - `raw` maps an API path to a handler that builds the whole HTTP response.
+    - `delay` maps an API path to the seconds to wait before responding.
+    - `sent` lists the requests received, including their query strings.
     """
 
     def __init__(self, pve: FakePve) -> None:
@@ -259,7 +263,7 @@ def add_disks_and_backups(cluster: Cluster) -> None:
 
 
 def add_stop_history(cluster: Cluster) -> None:
-    """Add past stops to the sample cluster: an admin stopped VM 106; CT 201 stopped itself."""
+    """Add the history of two stopped guests: an admin stopped VM 106; CT 201 stopped itself."""
     now = int(time.time())
     add_fakepve_task(cluster, "pve2", "qmstart:106", now - 900_000)
     add_fakepve_task(cluster, "pve2", "qmshutdown:106", now - 90_000)

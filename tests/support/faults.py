@@ -19,7 +19,10 @@ def delay_response(path: str, seconds: int) -> Override:
 
 
 def set_node_certificate(name: str, days_left: float, life: int = 365) -> Override:
-    """Give pve1 a certificate that is valid for `life` days and expires in `days` days."""
+    """Give pve1 a certificate that expires in `days_left` days.
+
+    `name` is the file name. `life` is the total validity period in days.
+    """
     end = NOW + int(days_left * DAY)
     times = {"notbefore": end - life * DAY, "notafter": end}
     return set_row("/nodes/pve1/certificates/info", "filename", name, **times)
@@ -28,7 +31,7 @@ def set_node_certificate(name: str, days_left: float, life: int = 365) -> Overri
 def add_finished_task(
     kind: str, vm_id: int | str, minutes_ago: float, status: str = "OK", node: str = "pve1"
 ) -> Override:
-    """Add a task by root@pam that ended `minutes` ago."""
+    """Add a task of root@pam that ended `minutes_ago` minutes ago. `kind` is the task type."""
     ended = NOW - int(60 * minutes_ago)
     task = {"type": kind, "node": node, "id": str(vm_id), "user": "root@pam", "status": status}
     return set_row(

@@ -70,7 +70,7 @@ REPLAY_ONLY_RESPONSES: dict[str, Any] = {
 
 
 def find_response(path: str, *tables: dict[str, Any]) -> Any:
-    """Return a copy of the response data for `path`, or None if none of the tables has any."""
+    """Return a copy of the default response data for `path`, or None if there is no default."""
     pattern = _find_pattern(path)
     return next((deepcopy(table[pattern]) for table in tables if pattern in table), None)
 

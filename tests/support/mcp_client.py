@@ -39,9 +39,9 @@ def _get_output_validator(tool: str) -> Any:
 def call_tool(tool: str, mode: str = "legacy", /, **arguments: Any) -> Answer:
     """Call a tool of the in-process server through a real MCP client.
 
-    `mode` selects the protocol version; desktop clients use "legacy". The imports are deferred
-    because they take a second, which would delay pytest's other workers.
+    `mode` selects the protocol version. Desktop clients use "legacy".
     """
+    # These imports take a second. At module level, they would delay pytest's other workers.
     from mcp import Client
 
     from src import server

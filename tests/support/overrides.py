@@ -16,9 +16,9 @@ NODES = ("pve1", "pve2", "pve3")
 
 
 def ensure_response(recorded: Row, path: str) -> Row:
-    """Return the recording's response for a path, so that the caller can modify it.
+    """Return the recording's response for a path, so that the caller can modify the response.
 
-    If the recording has no such response, the default of a healthy cluster is added first.
+    A missing response is first added, with the default data of a healthy cluster.
     """
     data = healthy.find_response(
         path.partition("?")[0], healthy.RESPONSES, healthy.REPLAY_ONLY_RESPONSES
@@ -60,13 +60,14 @@ def set_resource(name: str, **changes: Any) -> Override:
 
 
 def use_health_recording(name: str, state: str = "") -> Override:
-    """Copy responses from tests/recordings/health/NAME.json into the recording.
+    """Return an override that copies responses from tests/recordings/health/NAME.json.
 
-    That file labels each response with the cluster's condition at the time, such as "failing".
-    A response is copied if its label starts with `state` and it was sent to the PVEAuditor token.
+    Each response in that file has a label for the cluster's condition, such as "failing". `state`
+    selects the labels that start with this text.
     """
 
     def override(recorded: Row) -> None:
+        # Use only the responses that the PVEAuditor token received.
         responses = [
             entry
             for entry in load_recording(f"health/{name}")["answers"]
@@ -82,7 +83,7 @@ def use_health_recording(name: str, state: str = "") -> Override:
 
 
 def apply_to_all_nodes(path: str, override: Override) -> Override:
-    """Apply an override for pve1, then copy /nodes/pve1/PATH's response to the other nodes."""
+    """Extend an override for pve1 to all nodes. `path` is relative to /nodes/pve1/."""
 
     def override_all(recorded: Row) -> None:
         override(recorded)
@@ -94,7 +95,7 @@ def apply_to_all_nodes(path: str, override: Override) -> Override:
 
 
 def set_guest_agent_data(vm_id: int, interfaces: Any, disks: Any = ()) -> Override:
-    """Set the interfaces and file systems that the guest agent of a VM on pve1 reports."""
+    """Set the interfaces and file systems that a VM's guest agent reports. The VM is on pve1."""
 
     def override(recorded: Row) -> None:
         agent = f"/nodes/pve1/qemu/{vm_id}/agent"

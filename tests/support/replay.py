@@ -36,8 +36,8 @@ def load_recording(name: str) -> Row:
 class Clock:
     """A virtual clock that replaces the `time` module, thread pools and `futures.wait`.
 
-    A submitted function runs immediately, and the clock is then rewound. Its future counts as
-    done once the clock reaches the time at which the function returned.
+    The clock simulates threads. `submit` runs a function immediately, notes the end time, and
+    rewinds the clock. The future is done when the clock reaches that end time.
     """
 
     def __init__(self, started: float) -> None:
@@ -87,11 +87,13 @@ class Clock:
 
 
 class Replay:
-    """Respond to requests as the recorded cluster did.
+    """A fake cluster that responds to requests from a recording.
 
-    A recording has the responses from before an event, and timed responses from after the event.
-    By default, the event is the client's POST. If `at` is given, the client's first request is
-    instead placed `at` seconds after the event. `posts` lists the POSTs that the client sent.
+    A recording covers one event, such as a VM start or a node failure. It holds the responses from
+    before and after that event. By default, the client's POST triggers the event. If `at` is given,
+    the event happened `at` seconds before the client's first request.
+
+    `posts` lists the POSTs that the client sent.
     """
 
     def __init__(self, recorded: Row, at: float | None = None) -> None:
@@ -165,7 +167,7 @@ class Replay:
         return {"status": 501, "reason": "not recorded"}
 
     def _look_up_get(self, path: str) -> tuple[Row, float]:
-        """Return the response to a GET at the current virtual time, and its age in seconds."""
+        """Return the recorded response to a GET, and the virtual seconds since it was recorded."""
         now = None if self.zero is None else self.clock.monotonic() - self.zero
         if path not in self.before:  # fall back to the response without a type filter
             path = path.partition("?type=")[0]
@@ -234,11 +236,9 @@ class Replay:
 def _send_through_adapter(
     session: ProxmoxHttpSession, method: str, url: str, *, params: Row | None, data: Row | None
 ) -> requests.Response:
-    """Pass a request directly to the session's adapter.
-
-    This skips the request preparation in proxmoxer and requests, which would take longer than the
-    rest of the tool call. test_connection.py covers that preparation with real requests.
-    """
+    """Pass a request directly to the session's HTTP adapter, to make the tests faster."""
+    # The proxmoxer and requests libraries take longer to prepare a request than the rest of the
+    # tool call takes. test_connection.py covers that preparation with real requests.
     url = f"{url}?{urlencode(params)}" if params else url
     body = {name: str(value) for name, value in (data or {}).items()}
     request = SimpleNamespace(method=method, url=url, body=body)
@@ -258,7 +258,7 @@ def _infer_start_time(recorded: Row) -> int:
 
 
 def _advance_uptime(row: Any, seconds: int, stale_nodes: set[str]) -> Any:
-    """Return the row with `seconds` added to its uptime, unless its node no longer reports."""
+    """Add `seconds` to the uptime in a response row. Rows from `stale_nodes` stay unchanged."""
     if not isinstance(row, dict) or (row.get("uptime") or 0) <= 0 or row.get("node") in stale_nodes:
         return row
     return row | {"uptime": row["uptime"] + seconds}

@@ -27,7 +27,10 @@ NO_PRESSURE = {f"pressure{name}": 0 for name in ("iosome", "iofull", "memorysome
 
 
 class UsageEpisode(NamedTuple):
-    """A time span in which `values` replace the usual metrics. None means no data at all."""
+    """A time span with unusual metrics for a node or guest.
+
+    `values` holds the metrics that differ. If `values` is None, the time span has no RRD data.
+    """
 
     start: float
     end: float
@@ -35,16 +38,17 @@ class UsageEpisode(NamedTuple):
 
 
 def stopped_episode(start: float, end: float = math.inf) -> UsageEpisode:
-    """Return an episode in which a guest is stopped."""
+    """Return a time span in which the RRD data shows a guest as stopped."""
     return UsageEpisode(start, end, {"cpu": None})
 
 
 def build_node_metrics(
     usage: Row, episodes: Sequence[UsageEpisode] = (), swing: float = 0.2
 ) -> MetricsFunction:
-    """Return a function that gives a node's metrics at any time.
+    """Return a function that maps a Unix time to a node's metrics.
 
-    `usage` is the node's row in /nodes. The load varies by the fraction `swing` during each day.
+    `usage` is the node's row in /nodes. `swing` is the daily variation of the load: 0.2 means 20%
+    up and down.
     """
     fixed = {"maxcpu": usage["maxcpu"], "memtotal": usage["maxmem"], "memused": usage["mem"]}
     fixed |= {"memavailable": usage["maxmem"] - usage["mem"], "arcsize": 0}
@@ -133,10 +137,10 @@ def _consolidate(readings: list[Row], use_maximum: bool) -> Row:
 def serve_rrd_data(
     cluster: Cluster, episodes: Mapping[str | int, Sequence[UsageEpisode]] | None = None
 ) -> None:
-    """Serve RRD data for every node and guest of a fake cluster, based on its current usage.
+    """Make a fake cluster serve RRD data for every node and guest.
 
-    `episodes` lists periods with different usage, by node name or VMID. A stopped guest without
-    episodes is shown as always stopped. RRD data that is already in `cluster.rows` is kept.
+    The data follows the current usage of each node or guest. `episodes` maps a node name or VMID to
+    time spans with different usage. RRD data that is already in `cluster.rows` is kept.
     """
     pve, episodes = cluster.pve, episodes or {}
     metrics_by_path = {
@@ -148,6 +152,7 @@ def serve_rrd_data(
             memory = int(guest.config.get("memory", 512)) * MIB
             usage = {"cpu": 0.02, "mem": memory // 2} | guest.stats
             usage |= {"maxcpu": int(guest.config.get("cores", 1)), "maxmem": memory}
+            # A stopped guest without episodes has always been stopped.
             default = [] if guest.status == "running" else [stopped_episode(0)]
             metrics_at = build_guest_metrics(usage, episodes.get(guest.vmid, default))
             metrics_by_path[f"/nodes/{guest.node}/{kind}/{guest.vmid}"] = metrics_at

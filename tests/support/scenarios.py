@@ -22,10 +22,10 @@ CALL_TIMES: dict[str, tuple[int, ...]] = {  # seconds into a recording at which 
 
 
 class Scenario(NamedTuple):
-    """One tool call against a replayed recording.
+    """One tool call against a replayed recording of a cluster.
 
-    `recording` may be a factory function, so that each test worker builds only the recordings that
-    it replays. `at` is the time of the call, in seconds after the recorded event.
+    `recording` is a recording, or a function that builds one when needed. `at` is the time of the
+    tool call, in seconds after the recorded event, such as a node failure.
     """
 
     title: str
@@ -41,7 +41,7 @@ class Scenario(NamedTuple):
 
 
 def build_scenarios_by_recording(tool: str, *names: str) -> dict[str, list[Scenario]]:
-    """Return scenarios that call `tool` against the named recordings, by recording name."""
+    """Map each recording name to the scenarios that call `tool` against that recording."""
     return {
         name: [
             Scenario(f"after {at} s" if at else "", partial(load_recording, name), tool, {}, at)
@@ -76,8 +76,7 @@ def infrastructure_scenario(title: str, *overrides: Override) -> Scenario:
 def _build_healthy_json() -> str:
     """Return the healthy cluster's recording as JSON.
 
-    The basis is the "9.2/lists" recording, with its problems removed. Backup and shutdown tasks
-    are added, because Proxmox no longer listed them when the recording was made.
+    This is the "9.2/lists" recording with its problems removed.
     """
     recorded = load_recording("9.2/lists")
     recorded["now"] = NOW
@@ -92,6 +91,7 @@ def _build_healthy_json() -> str:
     for kind, vm_id in (("qemu", 104), ("qemu", 108), ("lxc", 204)):
         set_resource(f"{kind}/{vm_id}", lock=None)(recorded)
         set_row(f"/nodes/pve1/{kind}", "vmid", vm_id, lock=None)(recorded)
+    # The backup and shutdown tasks were no longer listed when the recording was made.
     for node in NODES:
         set_row("/nodes", "node", node, uptime=30 * DAY)(recorded)
         before[f"/nodes/{node}/status"]["data"]["loadavg"] = ["0.52", "0.40", "0.31"]

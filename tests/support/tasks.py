@@ -16,8 +16,9 @@ DEFAULT_JOB = {"id": "backup-nightly", "schedule": "21:00", "storage": "nas", "e
 def add_backup_job(due: int, every: int = DAY, left_out: Any = (), **options: Any) -> Override:
     """Add a scheduled backup job and its storage.
 
-    The job was last due at time `due`, and repeats at intervals of `every` seconds. `left_out`
-    becomes the guest list of the job's included_volumes response.
+    - `due` is the Unix time of the last scheduled run.
+    - `every` is the interval between runs, in seconds.
+    - `left_out` is the guest list in the job's included_volumes response.
     """
     row = DEFAULT_JOB | {"next-run": due + every} | options
 
@@ -40,7 +41,7 @@ def add_backup_storage(name: str) -> Override:
 
 
 def add_task(row: Row, log: list[Row]) -> Override:
-    """Add a task with its log. The task is listed by its node and by /cluster/tasks."""
+    """Add a task and its log. The task appears in the node's task list and in /cluster/tasks."""
 
     def override(recorded: Row) -> None:
         tasks = ensure_response(recorded, TASK_LIST_PATH.format(row["node"]))["data"]
@@ -65,12 +66,13 @@ def add_backup_task(
     name: str = "",
     **changes: Any,
 ) -> Override:
-    """Add a vzdump task that backs up the machines in `vm_ids`, taking a minute for each.
+    """Add a vzdump task that backs up the machines in `vm_ids`. Each backup takes a minute.
 
-    A keyword such as `_101="no space"` makes the backup of machine 101 fail with that error. If
-    the value has several lines, the last line is the error and the others are logged before it.
-    `end` replaces the last lines of the log, `waited` is the time spent waiting for the global
-    lock, and `name` is the machine name in the log. Other keywords update the task's row.
+    - `end` replaces the last lines of the log.
+    - `waited` is the number of seconds spent waiting for the global lock.
+    - `name` is the machine name in the log.
+    - A keyword such as `_101="no space"` makes the backup of machine 101 fail with that error.
+    - Other keywords set fields of the task.
     """
     quiet = " --quiet 1" if by == "scheduler" else ""
     lines, time = [f"INFO: starting new backup job: vzdump {options}{quiet}"], start_time + waited
@@ -82,6 +84,7 @@ def add_backup_task(
         lines += [f"INFO: VM Name: {name}"] if name else []
         time += 60
         if error := changes.pop(f"_{vm_id}", None):
+            # Only the last line is the error. Earlier lines are ordinary log lines.
             *before, error = error.split("\n")
             lines += [*before, f"ERROR: Backup of VM {vm_id} failed - {error}"]
             lines.append(f"INFO: Failed at {format_log_time(time)}")

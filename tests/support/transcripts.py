@@ -46,7 +46,7 @@ def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
 
 
 def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
-    """Assert that a scenario reports no problem and no unchecked item."""
+    """Assert that a scenario's answer reports no problems and has no "Not checked" entries."""
     lines = diff_from_baseline(scenario, patch)
     assert not [line for line in lines if not line.startswith((ACTIVITY_MARKER, "+ ", "i "))]
 
@@ -65,7 +65,10 @@ def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str
 
 
 def format_transcript_header(scenario: Scenario, answer: Answer, replay: Replay) -> list[str]:
-    """Return a transcript's header: the title, the call, its POSTs, duration and outcome."""
+    """Return the lines that precede an answer in a golden file.
+
+    They show the scenario's title, the tool call, the POSTs sent, the duration and the outcome.
+    """
     arguments = ", ".join(f"{k}={json.dumps(v)}" for k, v in scenario.arguments.items())
     lines = [f"# {scenario.title}"] if scenario.title else []
     lines.append(f"> {scenario.tool}({arguments})")

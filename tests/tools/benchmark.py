@@ -47,9 +47,9 @@ SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
 
 
 def start_server(checkout: Path, environ: dict[str, str], *python_args: str) -> Server:
-    """Start the server of a checkout, in that checkout's virtual environment if it has one.
+    """Start the server from a git checkout. Use the checkout's virtual environment, if any.
 
-    If `python_args` are given, they replace `-m src.server` on the command line.
+    `python_args` replace `-m src.server` on the command line.
     """
     venv_python = checkout / ".venv/bin/python"
     python = str(venv_python) if venv_python.exists() else sys.executable
@@ -133,7 +133,10 @@ def measure_slow_calls() -> None:
 
 
 def read_peak_memory(pid: int) -> int:
-    """Return a process's peak resident memory in bytes. Outside Linux, return the current use."""
+    """Return a process's peak resident memory in bytes.
+
+    Only Linux reports the peak. On other systems, return the current resident memory.
+    """
     status = Path(f"/proc/{pid}/status")
     if status.exists() and (match := re.search(r"VmHWM:\s+(\d+) kB", status.read_text())):
         return int(match[1]) * 1024

@@ -1,7 +1,7 @@
 """Demonstrate the server without a Proxmox cluster: `python3 -m tests.demo`.
 
-The demo starts a fake cluster and launches the server as a desktop client would. It prints example
-questions, the tool call that an assistant makes for each, and the answer.
+The demo starts a fake cluster and launches the server as a desktop client would. For each example
+question, it prints the question, the tool call and the answer.
 """
 
 import asyncio

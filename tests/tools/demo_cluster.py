@@ -62,7 +62,7 @@ def load_time_zone() -> tzinfo:
 
 
 def find_latest_time_of_day(hour: int, minute: int, before: float) -> int:
-    """Return the latest Unix time, up to `before`, that is hour:minute in the cluster's zone."""
+    """Return the last Unix time, up to `before`, at which the cluster's clock read hour:minute."""
     local = datetime.fromtimestamp(before, load_time_zone())
     moment = local.replace(hour=hour, minute=minute, second=0, microsecond=0)
     return int((moment if moment <= local else moment - timedelta(days=1)).timestamp())
@@ -75,7 +75,10 @@ def compute_used_space(storage: str, node: str | None = None) -> int:
 
 
 class DemoCluster(Cluster):
-    """Three nodes, one of them offline. Past events are placed relative to the current time."""
+    """The demo's fake cluster, with two online nodes and one offline node.
+
+    The times of past events are relative to the current time.
+    """
 
     def __init__(self) -> None:
         super().__init__(FakePve())
@@ -231,17 +234,15 @@ class DemoCluster(Cluster):
         serve_rrd_data(self, episodes | self._add_overnight_load_peak())
 
     def _add_overnight_load_peak(self) -> dict[str | int, list[UsageEpisode]]:
-        """Add a disk move from 03:30 to 04:00, and return RRD episodes for the load it caused.
-
-        The demo asks about the most recent completed period from 03:00 to 05:00. If the demo starts
-        shortly before 05:00, that period can move to the next night while the demo runs. Between
-        04:00 and 05:00, both nights therefore get a peak. The peak fills a half hour exactly,
-        because RRD data older than a day has that resolution.
-        """
+        """Add a disk move from 03:30 to 04:00, and return the high load to show in the RRD data."""
+        # The demo asks about the last completed period from 03:00 to 05:00. At 05:00, that period
+        # moves to the next night, possibly while the demo runs. Between 04:00 and 05:00, both
+        # nights therefore get a peak.
         ends = {
             find_latest_time_of_day(4, 0, limit)
             for limit in (self.now, find_latest_time_of_day(5, 0, self.now))
         }
+        # The peak lasts a half hour, which is the resolution of RRD data older than a day.
         spans = [(end - 30 * MINUTE, end) for end in sorted(ends)]
         log = ["create full clone of drive scsi0 (local-lvm:vm-104-disk-0)"]
         for start, end in spans:

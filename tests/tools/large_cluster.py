@@ -80,7 +80,7 @@ def build_backup_log_json(upid: str, vm_ids: tuple[int, ...]) -> str:
 
 @cache
 def build_rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation: str) -> bytes:
-    """Return a full-size `rrddata` response, compressed with gzip as by pveproxy.
+    """Return a full-size `rrddata` response body. Like pveproxy, compress it with gzip.
 
     A day has 1,440 rows and about 600 kB before compression.
     """

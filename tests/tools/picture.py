@@ -54,7 +54,7 @@ def select_examples(demo: str) -> list[Example]:
 
 
 def draw_text(label: str, lines: list[str], top: int) -> list[str]:
-    """Return one SVG row for each wrapped line, with the label in front of the first."""
+    """Wrap the lines, and return them as SVG text elements. `label` precedes the first line."""
     rows = []
     for line in lines:
         indent = "  " if line.startswith("- ") else ""

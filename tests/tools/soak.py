@@ -1,8 +1,8 @@
 """Check that a long-running server leaks no files, threads or memory.
 
-The server gets 2,000 mixed calls over stdio, in ten rounds. Each round has pauses in which the
-connections go idle, and a node hangs at the end of the first round and of the last. Resource usage
-is measured after these two rounds, once the hung requests have timed out.
+The server gets 2,000 mixed tool calls over stdio, in ten rounds. Pauses in each round let the
+connections go idle. The first and the last round end with a hung node. Resource usage is measured
+after each of these two rounds, once the hung requests have timed out.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Test that tool calls share cached responses, without still reporting a fixed problem."""
+"""Test that tool calls share cached responses but do not report outdated problems."""
 
 import asyncio
 from dataclasses import replace
@@ -32,9 +32,9 @@ VERSION = Endpoint("version", cache_ttl=HANG_TIMEOUT)
 
 @pytest.fixture
 def nodes_response_gate(cluster: Cluster, monkeypatch: Patch) -> Event:
-    """Provide an event that must be set before GET /nodes is answered.
+    """Block GET /nodes, and provide the threading.Event that unblocks it.
 
-    The client is limited to one request thread, so later requests queue behind that request.
+    The client gets only one request thread, so later requests queue behind GET /nodes.
     """
     answered = Event()
 

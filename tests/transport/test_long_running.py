@@ -39,7 +39,7 @@ NO_SPACE = "no space left on device"
 
 
 class LongRunningServer:
-    """One client that keeps its cache while the cluster changes."""
+    """Simulate a long-running server with one ProxmoxClient that keeps its cache."""
 
     def __init__(self, monkeypatch, *overrides):
         self.cluster = ChangingCluster(healthy_recording(*overrides))
@@ -56,7 +56,7 @@ class LongRunningServer:
             call(self.client)
 
     def assert_answers_like_a_fresh_server(self):
-        """Assert that each list equals the list from a new client at the same virtual time."""
+        """Assert that this client returns the same reports as a new client with an empty cache."""
         fresh_client = new_client()
         for name, call in REPORT_CALLS.items():
             self.clock.now = start = math.ceil(self.clock.now)

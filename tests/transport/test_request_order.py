@@ -1,7 +1,7 @@
-"""Test that a slow request cannot delay the cheap requests to the same node.
+"""Test that a slow request cannot delay the fast requests to the same node.
 
-A pvedaemon worker accepts all waiting connections and serves them in turn, so requests that
-arrive together wait for the slowest of them.
+A pvedaemon worker accepts all waiting connections and serves them one by one. Requests that arrive
+together therefore wait for the slowest request.
 """
 
 from operator import methodcaller

@@ -19,7 +19,7 @@ server, calls = json.load(sys.stdin)
 
 
 def call(page: Page, tool: str, arguments: dict[str, Any]) -> tuple[bool, str]:
-    """Fill in and submit a tool's form. Return whether the call failed, and its text."""
+    """Call a tool through its Inspector form. Return an error flag and the answer's text."""
     for name in ("list_storage", tool):  # a form keeps its values until another tool is chosen
         page.get_by_role("button", name=name).click()
     for name, value in arguments.items():

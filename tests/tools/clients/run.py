@@ -50,7 +50,8 @@ Answers = tuple[list[str], list[tuple[bool, str]]]  # tool names; (failed, text)
 
 
 async def run_command(*command: str, stdin: Any = None, **environ: str) -> str:
-    """Run a client with the current directory as HOME, without inheriting any API keys."""
+    """Run an MCP client's command in a minimal environment, and return its stdout."""
+    # The client must not see the API keys or the home directory of the user.
     environ |= {"PATH": f"node_modules/.bin:{os.environ['PATH']}", "HOME": os.getcwd()}
     options: Any = {"input": json.dumps(stdin), "capture_output": True, "text": True}
     process = await asyncio.to_thread(subprocess.run, command, env=environ, timeout=300, **options)
@@ -69,7 +70,7 @@ async def run_python_sdk_2() -> Answers:
 
 
 async def run_script(name: str) -> Answers:
-    """Run a client script from this directory, in the temporary venv with its dependencies."""
+    """Run a client script from this directory, using the Python of the temporary venv."""
     stdin = [SERVER_COMMAND, [call[:2] for call in CALLS]]
     answers: Answers = json.loads(
         await run_command("env/bin/python", str(HERE / name), stdin=stdin)
@@ -120,7 +121,7 @@ async def run_claude_code() -> Answers:
 
 
 def format_model_stream(calls: list[Any]) -> str:
-    """Return the event stream of Anthropic's API for a reply that makes all these calls."""
+    """Format a model reply that makes these tool calls, as an event stream of Anthropic's API."""
     message = {"role": "assistant", "content": [], "usage": {"input_tokens": 1}}
     events: list[dict[str, Any]] = [{"type": "message_start", "message": message}]
     for index, (tool, arguments, *_) in enumerate(calls):
