@@ -19,7 +19,8 @@ from .advice import advise_after_failure, describe_pending_outcome, describe_sta
 from .request import GRACEFUL_ACTIONS, PowerRequest, fetch_later_tasks, fetch_machine
 
 POWER_TIMEOUT = 45.0  # seconds; MCP clients commonly give up after 60
-FAILED_TASK_GRACE_SECONDS = 2.0  # seconds; a container that fails to start briefly appears to run
+# A container whose start has failed briefly appears to run, so its status needs time to settle.
+FAILED_TASK_GRACE_SECONDS = 2.0
 
 
 class TaskStatus(TypedDict, total=False):

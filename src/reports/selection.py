@@ -77,7 +77,7 @@ class Selection:
 
     @property
     def has_too_many_for_details(self) -> bool:
-        """Whether too many machines match to fetch details or past usage, even on request."""
+        """Whether the selection exceeds the limit for `details` and for past usage."""
         return len(self.shown) > MAX_MACHINES_WITH_REQUESTED_DETAILS
 
     @property

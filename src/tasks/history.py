@@ -140,7 +140,7 @@ class TaskHistory:
         return set().union(*self._recent.values(), *(i.tasks for i in self.indexes.values()))
 
     def _merge_node_tasks(self, node: str, id_: str) -> list[Task]:
-        """Return a node's tasks for one task ID, from the node's task list and /cluster/tasks."""
+        """Merge a node's own task list with /cluster/tasks, for one VMID or other subject."""
         index = self.indexes.get(node, NodeTaskIndex({}))
         indexed = index.tasks.get(id_, [])
         recent = self._recent.get(node, {}).get(id_, [])

@@ -33,7 +33,7 @@ TYPES_WITH_DETAILS = frozenset(
 )
 # Options whose values are free text, which may contain credentials.
 PRIVATE_OPTIONS = ("args", "cipassword", "description", "env", "sshkeys")
-PRIVATE_VALUE = re.compile(rf"(-(?:{'|'.join(PRIVATE_OPTIONS)})) .*")
+SENSITIVE_OPTION_PATTERN = re.compile(rf"(-(?:{'|'.join(PRIVATE_OPTIONS)})) .*")
 
 
 class LogDetails(NamedTuple):
@@ -64,6 +64,10 @@ def parse_log_details(task: Task, lines: list[str]) -> LogDetails:
     if task.type in ITEM_PATTERN_BY_TASK_TYPE and (
         items := ITEM_PATTERN_BY_TASK_TYPE[task.type].findall(text)
     ):
-        item = PRIVATE_VALUE.sub(r"\1 ...", items[0]) if task.type == "qmconfig" else items[0]
+        item = (
+            SENSITIVE_OPTION_PATTERN.sub(r"\1 ...", items[0])
+            if task.type == "qmconfig"
+            else items[0]
+        )
         return details._replace(item=sanitize(item, MAX_DETAIL_CHARS))
     return details

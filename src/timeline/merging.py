@@ -109,7 +109,7 @@ def _build_action_key(entry: Entry) -> Hashable:
     )
 
 
-def _build_detail_key(entry: Entry) -> Hashable:
+def _build_route_or_item_key(entry: Entry) -> Hashable:
     """Return a key for an entry's details, such as a migration's nodes or a backup's storage."""
     if entry.task and entry.task.operation is Operation.MIGRATE:
         return entry.node, entry.target_node
@@ -132,7 +132,7 @@ def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list
     """Split the repetitions of one action into groups, each of which becomes one timeline line."""
     by_detail: dict[Hashable, EntryGroup] = defaultdict(list)
     for entry in action:
-        by_detail[_build_detail_key(entry)].append(entry)
+        by_detail[_build_route_or_item_key(entry)].append(entry)
     if action[0].is_backup_job and not action[0].failed:
         return list(by_detail.values())
     groups = []

@@ -70,7 +70,7 @@ class Api:
         url = url or self.urls[0]
         send = partial(self._fetch, endpoint, url)
         start = partial(self._scheduler.submit, thread_pool or self._threads, endpoint, send)
-        return self.cache.get_or_start(endpoint, url, start)
+        return self.cache.get_or_send_request(endpoint, url, start)
 
     def _fetch(self, endpoint: Endpoint[T], url: str) -> T:
         try:

@@ -114,12 +114,12 @@ class ResponseCache:
         self._entries: dict[CacheKey, _Entry] = {}
         self._lock = Lock()
 
-    def get_or_start(
-        self, endpoint: Endpoint[Any], url: str, start: Callable[[], Future[Any]]
+    def get_or_send_request(
+        self, endpoint: Endpoint[Any], url: str, send: Callable[[], Future[Any]]
     ) -> Request:
-        """Reuse the endpoint's cache entry if valid. Otherwise call `start` to send a request."""
+        """Reuse the endpoint's cache entry if valid. Otherwise call `send` to start a request."""
         if not endpoint.cache_ttl:
-            return Request(start())
+            return Request(send())
         max_age = endpoint.cache_ttl if endpoint.max_age is None else endpoint.max_age
         with self._lock:
             cached = self._entries.get(endpoint.key)
@@ -127,7 +127,7 @@ class ResponseCache:
             # After a failover, a request to the previous URL may never get a response.
             if cached and is_fresh and (cached.has_response or cached.url == url):
                 return cached.request
-            request = Request(start(), cached.problem_response if cached else None)
+            request = Request(send(), cached.problem_response if cached else None)
             entry = _Entry(endpoint, url, request, time.monotonic(), time.time())
             self._entries[endpoint.key] = entry
         request.response.add_done_callback(entry.record_duration)

@@ -49,7 +49,7 @@ def request_time_zone(api: Api, url: str, nodes: Collection[str]) -> Future[Clus
     If `nodes` is empty, all online nodes are queried.
     """
     start = partial(api.submit, _fetch_zone, api, url, nodes)
-    return api.cache.get_or_start(CLUSTER_ZONE, url, start).response
+    return api.cache.get_or_send_request(CLUSTER_ZONE, url, start).response
 
 
 def _fetch_zone(api: Api, url: str, nodes: Collection[str]) -> ClusterZone:

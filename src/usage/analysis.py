@@ -154,7 +154,7 @@ def _was_on_node(placements: list[Placement], peak: Peak) -> bool:
 
 
 def _may_have_been_on_node(machine: Machine, placements: list[Placement], peak: Peak) -> bool:
-    """Whether a machine's location during a load peak is unknown, but could be the peak's node."""
+    """Whether the task history leaves open that a machine was on a node during its load peak."""
     if any(placement.span.overlap(*peak.span) for placement in placements):
         return False
     # A machine leaves a node with a migration task there, unless HA recovers it.

@@ -163,7 +163,7 @@ def test_the_number_of_fetched_backup_logs_is_limited(monkeypatch: Patch) -> Non
 
 
 def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> None:
-    """Like Proxmox, the mocked schedule endpoint returns only 100 runs after `starttime`."""
+    """The previous run must be found although Proxmox lists only 100 runs per request."""
     due, get = LAST_NIGHT - 17 * DAY, Replay._look_up_get
 
     def list_runs(self: Replay, path: str) -> Any:

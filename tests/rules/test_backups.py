@@ -1,4 +1,4 @@
-"""Test that the answers show whether last night's backups succeeded."""
+"""Test that tool results show whether last night's backups succeeded."""
 
 import re
 from typing import Any

@@ -170,10 +170,7 @@ def test_healthy_disks_and_luns_are_not_reported(monkeypatch: Patch, scenario: S
 def test_list_infrastructure_wakes_disks_at_most_once_in_six_hours(
     monkeypatch: Patch, overrides: tuple[Override, ...]
 ) -> None:
-    """list_storage caches the disk list for only ten minutes.
-
-    Calling list_storage must not make list_infrastructure query the disks more often.
-    """
+    """This also holds if list_storage refreshes the shared disk cache in between."""
     waking_tools: list[str] = []
     tool, get = "list_infrastructure", Api.get
 

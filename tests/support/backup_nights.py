@@ -72,8 +72,8 @@ def add_failed_backup(
     """
     row = {"upid": f"UPID:{node}:{start_time}:vzdump::root@pam:", "node": node, "type": "vzdump"}
     row |= {"id": "", "user": "root@pam", "starttime": start_time, "endtime": start_time + 60}
-    log_path = lines or (f"TASK ERROR: {status}",)
-    return add_task(row | {"status": status} | options, [{"t": line} for line in log_path])
+    log_lines = lines or (f"TASK ERROR: {status}",)
+    return add_task(row | {"status": status} | options, [{"t": line} for line in log_lines])
 
 
 def add_running_backup(start_time: int, *vm_ids: int) -> Override:

@@ -32,7 +32,7 @@ SECTION_MARKERS = {  # by the first word of the title
 
 
 class BaselineDiffer:
-    """Compare answers with a baseline of answers for a healthy cluster."""
+    """Compare a tool result with the results for a healthy cluster."""
 
     def __init__(self, *healthy: Answer) -> None:
         self.sentences: set[str] = set()

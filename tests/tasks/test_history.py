@@ -72,7 +72,7 @@ def test_tasks_before_the_creation_time_reported_by_proxmox_are_dropped():
 
 
 @pytest.mark.parametrize(
-    ("reset_types", "name", "is_own"),
+    ("reset_types", "name", "inherits_backup"),
     [
         pytest.param([], "old", True, id="it was renamed"),
         pytest.param(["qmdestroy"], "web", False, id="a clone has the id of a destroyed one"),
@@ -86,11 +86,11 @@ def test_tasks_before_the_creation_time_reported_by_proxmox_are_dropped():
     ],
 )
 def test_a_machine_with_a_reused_vm_id_inherits_older_backups_only_if_it_was_restored(
-    reset_types, name, is_own
+    reset_types, name, inherits_backup
 ):
     rows = [build_task_row(task_type, 100, 20 + n) for n, task_type in enumerate(reset_types)]
     history = build_history(pve1=rows[::-1])
-    assert history.owns_backup(VM, name, 10) == is_own
+    assert history.owns_backup(VM, name, 10) == inherits_backup
     assert history.owns_backup(VM, name, 30)
 
 

@@ -75,7 +75,7 @@ def build_manifest() -> dict[str, Any]:
 
 
 def write_bundle(path: Path) -> None:
-    """Write the bundle. The output is reproducible byte for byte."""
+    """Write the .mcpb bundle for Claude Desktop. The file is reproducible byte for byte."""
     texts = {"manifest.json": json.dumps(build_manifest(), indent=2)}
     for file in (*PROJECT_FILES, *sorted((ROOT / "src").rglob("*.py"))):
         texts[(ROOT / file).relative_to(ROOT).as_posix()] = (ROOT / file).read_text("utf-8")

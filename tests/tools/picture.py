@@ -72,7 +72,7 @@ def draw_text(label: str, lines: list[str], top: int) -> list[str]:
 
 
 def draw_picture(examples: list[Example]) -> str:
-    """Return the examples as an SVG document."""
+    """Draw the demo's questions, tool calls and results as an SVG document."""
     elements, y = [], GAP // 2
     for question, call, result in examples:
         for label, lines in (("you", [question]), ("tool call", [call]), ("result", result)):

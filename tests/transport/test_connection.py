@@ -212,7 +212,7 @@ def test_a_post_is_sent_once_to_one_address(
     assert other_node.sent == []
 
 
-def test_a_post_that_could_not_connect_is_known_to_have_had_no_effect(
+def test_a_power_request_that_could_not_connect_is_reported_as_not_sent(
     other_node: Cluster, connect: Connect, refusing_url: str
 ) -> None:
     assert not capture_request_error(connect(refusing_url, other_node.pve.url), START_VM_PATH).lost
