@@ -2,6 +2,7 @@
 
 import pytest
 
+from src.inventory.parsing import parse_storage_resource
 from src.models import Machine, Storage
 from src.rendering.rows import format_machine, format_storage
 from tests.support.cluster import GIB
@@ -97,3 +98,19 @@ def test_the_pool_audit_privilege_is_mentioned_for_a_pool_filter_only_if_it_is_m
 
     assert "lacks Pool.Audit on /pool" in text()
     assert "Pool.Audit" not in text(with_pool_audit)
+
+
+def test_the_absence_of_snapshots_is_stated_only_if_it_is_known_for_every_machine(monkeypatch):
+    def is_stated(*overrides):
+        scenario = healthy_scenario("", "list_machines", *overrides, node="pve2")
+        return "No listed machine has a snapshot." in run_scenario(scenario, monkeypatch)[0].text
+
+    path = "/nodes/pve2/qemu/300/snapshot"
+    assert is_stated()
+    assert not is_stated(set_response(path, [{"name": "old", "snaptime": NOW}]))
+    assert not is_stated(set_response(path, None, 500, "got timeout"))
+
+
+def test_a_storage_that_the_cluster_has_not_measured_has_unknown_usage():
+    row = {"storage": "nas", "node": "pve1", "status": "available", "maxdisk": GIB, "disk": 0}
+    assert parse_storage_resource(row).used is None

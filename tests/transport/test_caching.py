@@ -1,6 +1,8 @@
 """Test that tool calls share cached responses but do not report outdated problems."""
 
 import asyncio
+import weakref
+from concurrent.futures import Future
 from dataclasses import replace
 from threading import Event
 
@@ -11,6 +13,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from src.transport.api import wait_for_result
+from src.transport.cache import ResponseCache
 from src.transport.endpoint import Endpoint
 from src.transport.endpoints import NODES
 from src.transport.reader import ClusterReader
@@ -24,6 +27,7 @@ from tests.support.faults import (
 from tests.support.mcp_client import Call, Patch, call_tool
 from tests.support.overrides import set_row, use_health_recording
 from tests.support.process import HANG_TIMEOUT
+from tests.support.replay import Clock
 from tests.support.scenarios import infrastructure_scenario
 from tests.support.transcripts import run_scenario
 
@@ -135,3 +139,20 @@ def test_a_timeout_in_one_tool_call_does_not_cancel_a_shared_request(
     assert first.fetch_error(VERSION)
     nodes_response_gate.set()
     assert second.fetch_dict(VERSION)["version"] == "9.1.2"
+
+
+def test_a_response_is_released_once_its_lifetime_has_passed(monkeypatch: Patch) -> None:
+    clock, cache = Clock(0), ResponseCache()
+    monkeypatch.setattr("src.transport.cache.time", clock)
+
+    def respond():
+        response = Future()
+        response.set_result({"version": "9.1.2"})
+        return response
+
+    response = weakref.ref(cache.get_or_send_request(VERSION, "", respond).response)
+    cache.evict_expired()
+    assert response() is not None
+    clock.sleep(VERSION.cache_ttl)
+    cache.evict_expired()
+    assert response() is None

@@ -18,7 +18,7 @@ from tests.support.overrides import (
 )
 from tests.support.replay import load_recording
 from tests.support.scenarios import NOW, healthy_recording
-from tests.support.tasks import HOUR, add_backup_task
+from tests.support.tasks import DAY, HOUR, add_backup_task
 
 MINUTE = 60
 # The longest cache lifetimes, plus a margin. Only immutable responses are cached for longer.
@@ -217,3 +217,18 @@ def test_random_cluster_changes_leave_no_stale_data_in_the_cache(monkeypatch, se
         random.choice([*REPORT_CALLS.values()])(server.client)
         server.clock.sleep(HEALTH_CACHE_TTL / 2)
     server.assert_answers_like_a_fresh_server()
+
+
+def test_a_failing_disk_is_still_reported_after_its_cache_entry_has_expired(monkeypatch):
+    server = LongRunningServer(monkeypatch, set_disk_health("FAILED!", seconds=8))
+    server.client.get_overview()  # does not wait for the disks
+    server.clock.sleep(DAY)
+    assert server.has_finding_containing(DISK["devpath"])
+
+
+def test_cache_entries_expire_while_the_computer_sleeps(monkeypatch):
+    server = LongRunningServer(monkeypatch, set_disk_health("PASSED"))
+    assert not server.has_finding_containing(DISK["devpath"])
+    server.change_to(set_disk_health("FAILED!"))
+    server.clock.started += DAY  # the wall clock advances, but the monotonic clock does not
+    assert server.has_finding_containing(DISK["devpath"])

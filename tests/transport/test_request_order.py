@@ -8,6 +8,9 @@ from operator import methodcaller
 
 import pytest
 
+from src.inventory.disks import CACHED_DISK_LIST, ZFS_POOLS
+from src.transport.reader import ClusterReader
+from src.transport.scheduler import PAUSE_AFTER_SLOW_REQUEST
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.overrides import ensure_response
 from tests.support.scenarios import healthy_recording
@@ -53,3 +56,17 @@ def test_requests_to_a_node_are_sent_from_cheapest_to_slowest(monkeypatch, call,
 
         cluster.exchanges.clear()
         cluster.clock.sleep(DAY)
+
+
+def test_a_cheap_request_is_not_sent_at_the_same_moment_as_a_slow_one(monkeypatch):
+    cluster = ChangingCluster(healthy_recording(set_response_times))
+    cluster.start(monkeypatch)
+    reader = ClusterReader(new_client().api)
+    reader.prefetch(CACHED_DISK_LIST, nodes=["pve1"])
+    reader.prefetch(ZFS_POOLS, nodes=["pve1", "pve2"])
+
+    (disks,) = cluster.requests_to("/nodes/pve1/disks/list")
+    (same_node,) = cluster.requests_to("/nodes/pve1/disks/zfs")
+    (other_node,) = cluster.requests_to("/nodes/pve2/disks/zfs")
+    assert same_node.sent - disks.sent == pytest.approx(PAUSE_AFTER_SLOW_REQUEST)
+    assert other_node.sent == disks.sent
