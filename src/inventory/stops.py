@@ -12,7 +12,12 @@ from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from ..models import Machine, ProxmoxError
-from ..tasks.history import ID_REASSIGNING_OPERATIONS, START_TYPES, STOP_TYPES, TaskHistory
+from ..tasks.history import (
+    ID_REASSIGNING_OPERATIONS,
+    TYPES_LEAVING_MACHINE_RUNNING,
+    TYPES_LEAVING_MACHINE_STOPPED,
+    TaskHistory,
+)
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
@@ -105,7 +110,8 @@ def fetch_last_runs(
         later_tasks: list[Task] = []
         for task in history.list_machine_tasks(machine):
             if task.succeeded and (
-                task.type in START_TYPES or task.operation in ID_REASSIGNING_OPERATIONS
+                task.type in TYPES_LEAVING_MACHINE_RUNNING
+                or task.operation in ID_REASSIGNING_OPERATIONS
             ):
                 start_task = task
                 later_tasks = []
@@ -113,7 +119,9 @@ def fetch_last_runs(
                 later_tasks.append(task)
         # A migrated machine keeps running without a start task on its new node. If it changed
         # nodes without a migration, HA moved it after it stopped.
-        while_running = takewhile(lambda t: t.type not in STOP_TYPES or t.failed, later_tasks)
+        while_running = takewhile(
+            lambda t: t.type not in TYPES_LEAVING_MACHINE_STOPPED or t.failed, later_tasks
+        )
         has_migrated = any(t.operation is Operation.MIGRATE and t.succeeded for t in while_running)
         node = machine.node if has_migrated or not start_task else start_task.node
         if node not in boot_times:
@@ -183,7 +191,11 @@ def _rank_stop_tasks(run: LastRun) -> list[Task]:
 
     An earlier stop task is more likely, because a later one may have found the machine stopped.
     """
-    stops = [task for task in run.later_tasks if task.type in STOP_TYPES and task.succeeded]
+    stops = [
+        task
+        for task in run.later_tasks
+        if task.type in TYPES_LEAVING_MACHINE_STOPPED and task.succeeded
+    ]
     # A rollback to a snapshot with memory may leave the machine running. The stop tasks after the
     # last rollback therefore rank first.
     rollback_indexes = [i for i, task in enumerate(stops) if task.operation is Operation.ROLLBACK]
@@ -349,7 +361,7 @@ def fetch_ha_restart_times(
         task for task in history.list_tasks_since_creation(str(machine.vm_id)) if task.succeeded
     ]
     starts = [task for task in tasks if task.type in ("qmstart", "vzstart")]
-    stop_times = [task.start_time for task in tasks if task.type in STOP_TYPES]
+    stop_times = [task.start_time for task in tasks if task.type in TYPES_LEAVING_MACHINE_STOPPED]
     restart_times = []
     for previous, start in pairwise(starts):
         if start.start_time <= reader.now - DAY:

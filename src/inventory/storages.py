@@ -74,6 +74,13 @@ def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
     return {row["storage"] for row in reader.fetch_list(RESOURCES) if parse_bool(row.get("shared"))}
 
 
+def fetch_zfs_node_names(reader: ClusterReader) -> set[str]:
+    """Return the names of the nodes that have a ZFS storage."""
+    return {
+        row["node"] for row in reader.fetch_list(RESOURCES) if row.get("plugintype") == "zfspool"
+    }
+
+
 def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
     """Return each shared storage once, and each local storage once per node.
 

@@ -7,7 +7,12 @@ from ..explanations.start_failures import explain_recovered_storage, explain_sta
 from ..inventory.guest_config import fetch_configs
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
-from ..tasks.history import CLUSTER_TASKS, NODE_TASKS, START_TYPES, find_unresolved_failures
+from ..tasks.history import (
+    CLUSTER_TASKS,
+    NODE_TASKS,
+    TYPES_LEAVING_MACHINE_RUNNING,
+    find_unresolved_failures,
+)
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.formatting import join_truncated
@@ -72,7 +77,7 @@ def _explain_failure(
     if last.operation is Operation.RESTORE:
         restored = [machines[id_] for id_ in ids if id_ in machines]
         sentences.append(_explain_machines_left_without_disks(reader, restored))
-    elif last.type in START_TYPES and last.id in machines:
+    elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.id in machines:
         if len(tasks) == 1:
             sentences.append(explain_start_error(reader, machines[last.id], reason))
         else:  # only the storage's state applies to all of the machines

@@ -23,8 +23,8 @@ CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell"
 ID_REASSIGNING_OPERATIONS = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
 # What a migration runs on its target node.
 MIGRATION_SUBTASK_TYPES = ("qmstart", "qmstop", "vzstart")
-START_TYPES = ("qmstart", "vzstart", "qmresume", "vzreboot")  # leave a machine running
-STOP_TYPES = (  # leave a machine stopped
+TYPES_LEAVING_MACHINE_RUNNING = ("qmstart", "vzstart", "qmresume", "vzreboot")
+TYPES_LEAVING_MACHINE_STOPPED = (
     *("qmshutdown", "vzshutdown", "qmstop", "vzstop", "hastop", "qmreboot", "qmsuspend"),
     *("qmrollback", "vzrollback"),
 )
@@ -307,7 +307,9 @@ def find_unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> 
     """
     failed: dict[tuple[Operation | str, str], Task] = {}
     for task in tasks:
-        if task.type in STOP_TYPES and task.succeeded:  # a later stop supersedes a failed start
+        if (
+            task.type in TYPES_LEAVING_MACHINE_STOPPED and task.succeeded
+        ):  # a later stop supersedes a failed start
             failed.pop((Operation.START, ""), None)
         if REPORTED_FAILURE_TYPES.fullmatch(task.type):
             key = (task.equivalence_key, "" if task.id else task.node)
@@ -321,8 +323,10 @@ def find_unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> 
 def find_last_failed_start(tasks: Iterable[Task]) -> Task | None:
     """Return a machine's last start task if that start failed and the machine has not run since."""
     finished = [task for task in tasks if task.status]
-    starts = [task for task in finished if task.type in START_TYPES]
-    stops = [task for task in finished if task.type in STOP_TYPES and task.succeeded]
+    starts = [task for task in finished if task.type in TYPES_LEAVING_MACHINE_RUNNING]
+    stops = [
+        task for task in finished if task.type in TYPES_LEAVING_MACHINE_STOPPED and task.succeeded
+    ]
     last = max(starts + stops, key=lambda task: task.start_time, default=None)
     return last if last and last.failed else None
 

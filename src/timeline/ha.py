@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from ..inventory.stops import fetch_ha_restart_times
-from ..tasks.history import ID_REASSIGNING_OPERATIONS, STOP_TYPES, TaskHistory
+from ..tasks.history import ID_REASSIGNING_OPERATIONS, TYPES_LEAVING_MACHINE_STOPPED, TaskHistory
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
 from .entry import Entry, InferredEvent
@@ -79,7 +79,8 @@ def find_ha_recoveries(history: TaskHistory, vm_id: int) -> dict[Task, str]:
                 lost_nodes[task] = running_on
             running_on = task.node
         elif task.succeeded and (
-            task.type in STOP_TYPES or task.operation in ID_REASSIGNING_OPERATIONS
+            task.type in TYPES_LEAVING_MACHINE_STOPPED
+            or task.operation in ID_REASSIGNING_OPERATIONS
         ):
             running_on = ""
     return lost_nodes

@@ -6,7 +6,7 @@ from ..inventory.boots import fetch_boots
 from ..inventory.nodes import find_node_shutdown_task, probe_booting, probe_unreachable
 from ..inventory.stops import RRD_TIMEFRAMES, StopCause, fetch_last_runs, fetch_stops
 from ..models import Machine
-from ..tasks.history import START_TYPES
+from ..tasks.history import TYPES_LEAVING_MACHINE_RUNNING
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
@@ -122,7 +122,11 @@ def _is_restart_without_task(scope: TimelineScope, machine: Machine, time: int) 
     if machine.node not in scope.history.indexes:
         return False
     tasks = scope.history.list_machine_tasks(machine)
-    starts = [task.start_time for task in tasks if task.type in START_TYPES and task.succeeded]
+    starts = [
+        task.start_time
+        for task in tasks
+        if task.type in TYPES_LEAVING_MACHINE_RUNNING and task.succeeded
+    ]
     if not starts or max(starts) > time - UPTIME_TOLERANCE:
         return False
     # A backup in stop mode restarts a machine without a task of its own.

@@ -3,6 +3,7 @@
 import pytest
 
 from src.tasks.failure_reasons import normalize_error, parse_failure_reason
+from tests.support.backup_nights import STORAGE_DOWN_ERROR
 
 LOG_TIME = "2026-12-24 01:00:04 "
 LOCAL_DISK_ERROR = (
@@ -27,7 +28,6 @@ BROKEN_PIPE = "vma_queue_write: write error - Broken pipe"
 FSFREEZE_TIMEOUT = "ERROR: VM 100 qmp command 'guest-fsfreeze-freeze' failed - got timeout"
 SNAPSHOT_FAILED = "API Return-Code: 500. Message: Could not restore snapshot snap_1, because:"
 HOOK_FAILED = "hookscript error for 100 on pre-start: command 'hook.sh' failed: exit code 1"
-STORAGE_DOWN_ERROR = "could not activate storage 'nas': mount error: Host is down"
 LONG_STATUS = (
     f"refusing to restore: the backup is of another guest{350 * '.'} use 'allow-...' to allow it"
 )
