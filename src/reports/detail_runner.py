@@ -16,6 +16,7 @@ from .activity import fetch_activity
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .guest_details import fetch_guest_details
 from .not_checked import record_missing_privileges, record_optional_timeouts
+from .past_details import fetch_backup_details, fetch_stop_details
 from .reboot import fetch_reboot_impact_details
 from .sections import format_problems
 from .selection import Details, Selection
@@ -24,8 +25,8 @@ from .usage import fetch_machine_usage
 Fetcher = Callable[[Selection], Details]
 
 DETAIL_FETCHERS: tuple[Fetcher, ...] = (
-    machine_details.fetch_stop_details,
-    machine_details.fetch_backup_details,
+    fetch_stop_details,
+    fetch_backup_details,
     machine_details.fetch_free_memory,
     fetch_guest_details,
     machine_details.fetch_config_details,
@@ -91,7 +92,7 @@ def _choose_fetchers(selection: Selection) -> list[Fetcher]:
     if selection.is_detailed:
         fetchers += DETAIL_FETCHERS
     elif selection.filters.selects_stopped_machines:
-        fetchers.append(machine_details.fetch_stop_details)
+        fetchers.append(fetch_stop_details)
     if selection.is_detailed or selection.period:
         fetchers.append(fetch_activity)
     if selection.period and not selection.has_too_many_for_details:
