@@ -1,0 +1,42 @@
+"""Scenarios for the recordings in tests/recordings/periods, which include RRD data."""
+
+import json
+from datetime import datetime
+from typing import Any
+
+from tests.support.replay import RECORDINGS, Row, load_recording
+from tests.support.scenarios import Scenario
+
+PERIOD_NAMES = sorted(path.stem for path in RECORDINGS.glob("periods/*.json"))
+
+
+def build_period_scenarios(name: str) -> list[Scenario]:
+    """Return a scenario for each tool call of a recording."""
+    state = load_recording(f"periods/{name}")
+    scenarios = []
+    for position, answer in enumerate(state["answers"]):
+        before = {
+            f"/{response['path']}": _expand_rrd(response)
+            for response in state["api"]
+            if response["answer"] <= position
+        }
+        now = datetime.fromisoformat(f"{answer['day']}T{answer['at']}Z").timestamp()
+        tool, _, arguments = answer["call"].partition(" ")
+        recorded = {"before": before, "now": int(now)}
+        scenarios.append(Scenario(state["truth"], recorded, tool, json.loads(arguments or "{}"), 0))
+    return scenarios
+
+
+def build_other_call(scenario: Scenario, tool: str, **arguments: Any) -> Scenario:
+    """Return a scenario that makes another call in the same state of the cluster."""
+    return scenario._replace(tool=tool, arguments=arguments)
+
+
+def _expand_rrd(response: Row) -> Row:
+    if "rrd" not in response:
+        return response
+    fields, rows = response["rrd"]["fields"], []
+    for first_time, step, count, *values in response["rrd"]["runs"]:
+        row = {key: value for key, value in zip(fields, values, strict=True) if value is not None}
+        rows += [{"time": first_time + n * step} | row for n in range(count)]
+    return {"status": 200, "data": rows}
