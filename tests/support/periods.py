@@ -37,6 +37,7 @@ def _expand_rrd(response: Row) -> Row:
         return response
     fields, rows = response["rrd"]["fields"], []
     for first_time, step, count, *values in response["rrd"]["runs"]:
-        row = {key: value for key, value in zip(fields, values, strict=True) if value is not None}
+        pairs = zip(fields, values, strict=False)  # a run without data has no values
+        row = {key: value for key, value in pairs if value is not None}
         rows += [{"time": first_time + n * step} | row for n in range(count)]
     return {"status": 200, "data": rows}
