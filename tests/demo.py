@@ -2,6 +2,7 @@
 
 import sys
 from argparse import ArgumentParser
+from datetime import datetime
 
 from tests.tools.install import install_and_restart_in_venv
 
@@ -10,10 +11,16 @@ if __name__ == "__main__":
     parser.add_argument(
         "--serve", action="store_true", help="keep the fake cluster up, to try any client"
     )
+    parser.add_argument(
+        "--at",
+        type=datetime.fromisoformat,
+        metavar="TIME",
+        help="start the fake cluster's clock at this time, such as 2026-12-22T09:30+01:00",
+    )
     options = parser.parse_args()
     install_and_restart_in_venv()
     print("Starting a fake Proxmox cluster ...", file=sys.stderr)
 
     from tests.tools.demo import main  # needs the packages that were just installed
 
-    main(options.serve)
+    main(options.serve, options.at)

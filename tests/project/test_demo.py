@@ -20,20 +20,13 @@ from tests.support.mcp_client import Patch
 from tests.support.process import ROOT
 from tests.tools import demo, install
 from tests.tools.demo_cluster import DemoCluster
-from tests.tools.picture import PICTURE, draw_picture, select_examples
-
-DEMO_COMMAND = [sys.executable, "-m", "tests.demo"]
-# What depends on when the demo runs. Example: on Sat at 01:20 CEST (23 h ago)
-TIME_PATTERN = (
-    r"(on )?(\b(Mon|Tue|Wed|Thu|Fri|Sat|Sun) )?(at )?\d\d:\d\d( CES?T)?( \([^()]* ago\))?"
-)
-DURATION_PATTERN = r"took \d+ s"
+from tests.tools.picture import DEMO_COMMAND, PICTURE, draw_picture, select_examples
 
 
-def extract_text_without_times(picture):
-    """Return a picture's text without times, durations and line breaks."""
+def extract_text_without_durations(picture):
+    """Return a picture's text without line breaks and durations, which depend on the CPU."""
     words = " ".join(ElementTree.fromstring(picture).itertext()).split()
-    return re.sub(f"{TIME_PATTERN}|{DURATION_PATTERN}", "...", " ".join(words))
+    return re.sub(r"took \d+ s", "...", " ".join(words))
 
 
 def test_the_demo_output_matches_the_readme_picture() -> None:
@@ -42,8 +35,8 @@ def test_the_demo_output_matches_the_readme_picture() -> None:
     assert set(re.findall(r"(?m)^> (\w+)\(", output)) == tools
     assert "VM 106 (build) on pve2 is running: the start took" in output
     assert "Running: disk move of VM 104 (erp) by anna@pve." in output
-    expected = extract_text_without_times(draw_picture(select_examples(output)))
-    actual = extract_text_without_times(PICTURE.read_text(encoding="utf-8"))
+    expected = extract_text_without_durations(draw_picture(select_examples(output)))
+    actual = extract_text_without_durations(PICTURE.read_text(encoding="utf-8"))
     assert actual == expected, "Redraw the picture with python -m tests.picture."
 
 

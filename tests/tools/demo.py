@@ -7,8 +7,10 @@ question, it prints the question, the tool call and the answer.
 import asyncio
 import json
 import sys
+import time
 from base64 import b64encode
 from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 from subprocess import DEVNULL
 from typing import Any
@@ -85,6 +87,18 @@ async def run(serve: bool) -> None:
         await asyncio.Event().wait()
 
 
-def main(serve: bool) -> None:
+def shift_clock(start: datetime) -> None:
+    """Make `time.time()` count from `start` in this process, which runs the fake cluster.
+
+    The MCP server follows, because it takes the time from the Date header of each response.
+    """
+    real_time = time.time
+    offset = start.timestamp() - real_time()
+    time.time = lambda: real_time() + offset
+
+
+def main(serve: bool, start: datetime | None = None) -> None:
+    if start:
+        shift_clock(start)
     with suppress(KeyboardInterrupt):
         asyncio.run(run(serve))

@@ -10,6 +10,8 @@ from typing import NamedTuple
 from tests.support.process import ROOT
 
 PICTURE = ROOT / "tests/demo.svg"
+# The answers depend on the time of day, so the picture always shows the same Tuesday morning.
+DEMO_COMMAND = [sys.executable, "-m", "tests.demo", "--at", "2026-12-22T09:30:10+01:00"]
 # The start of each question in the picture, and the start of the result's section that is shown.
 EXCERPTS = {
     "Is anything wrong": "Problems",
@@ -97,5 +99,5 @@ def draw_picture(examples: list[Example]) -> str:
 
 
 def main() -> None:
-    demo = subprocess.check_output([sys.executable, "-m", "tests.demo"], text=True, cwd=ROOT)
+    demo = subprocess.check_output(DEMO_COMMAND, text=True, cwd=ROOT)
     PICTURE.write_text(draw_picture(select_examples(demo)), encoding="utf-8")
