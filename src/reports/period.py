@@ -59,7 +59,7 @@ def build_period_model(span: Span, resolution: int | None, times: TimeFormatter)
         since=int(span.start),
         since_time=times.format(span.start),
         until=int(span.end),
-        until_time=times.format(span.end),
+        until_time=times.format_with_day(span.end),
         resolution=resolution,
     )
 

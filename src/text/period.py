@@ -8,19 +8,47 @@ from ..models import ProxmoxError
 from .sanitize import quote, sanitize
 from .times import DAY, HOUR, MINUTE, TimeFormatter
 
-UNIT_SECONDS = {"m": MINUTE, "h": HOUR, "d": DAY, "w": 7 * DAY}  # by the unit's first letter
-# A capital M is not accepted, because it often means months.
-DURATION_UNIT_PATTERN = r"m|(?ai:min(?:ute)?s?|h(?:ours?)?|d(?:ays?)?|w(?:eeks?)?)"
-DURATION_PART = re.compile(rf"([0-9]{{1,6}}(?:\.[0-9]{{1,3}})?) ?({DURATION_UNIT_PATTERN})")
-DURATION = re.compile(rf"(?:{DURATION_PART.pattern} ?)+(?:ago)?")
-DAYS_AGO_BY_NAME = {"today": 0, "yesterday": 1}
-CLOCK_TIME = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(?::([0-5][0-9]))?")
-DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
-DATE_TIME = re.compile(rf"({DATE.pattern})[T ]([0-9]{{1,2}})(:[0-9:.]{{2,}}(?:Z|[+-][0-9:]+)?)")
+SECONDS_BY_UNIT_PATTERN = {
+    "mo(?:nth)?s?": 30 * DAY,
+    "min(?:ute)?s?|(?-i:m)": MINUTE,  # a capital M is not accepted, because it often means months
+    "h(?:ours?|rs?)?": HOUR,
+    "d(?:ays?)?": DAY,
+    "w(?:eeks?)?": 7 * DAY,
+    "y(?:ears?|rs?)?": 365 * DAY,
+}
+DURATION_PART = rf"(\d{{1,6}}(?:\.\d{{1,3}})?) ?({'|'.join(SECONDS_BY_UNIT_PATTERN)})"
+DURATION = re.compile(rf"(?ai)(?:-|last |past )?(?:{DURATION_PART} ?)+(?:ago)?")
+UNIX_TIME = re.compile(r"[0-9]{9,10}")
+# A day, a clock time or both. The optional words and remarks are those that our answers print.
+CALENDAR_TIME = re.compile(
+    r"""(?aix)
+    (?:on\ )?
+    (?:(?P<day_name>[a-z]{3,9}) (?:,?\ |$))?
+    (?:(?P<date>\d{4}-\d\d-\d\d) (?:[T\ ]|$))?
+    (?:
+        (?:at\ (?:about\ )?)?
+        (?P<hour>\d\d?) (?=:|\ ?[ap]m) (?P<minutes>:[\d:.]{2,})? (?:\ ?(?P<half>[ap]m))?
+        (?:
+            (?:
+                \ ?(?P<utc>UTC|GMT|Z)
+                # Without a date, 02:00-04:00 is a range and not a time with an offset.
+                | (?:\ (?:UTC|GMT)?|(?(date)|(?!))) (?P<offset>[+-][\d:]+)
+                | \ (?P<zone_name>[a-z]{3,5})
+            )
+            (?:\ \(.+\))?
+        )?
+        (?:\ \(.+\ ago\))?
+    )?
+    """
+)
+WEEKDAY_NAMES = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+ONE_DAY = timedelta(days=1)
+UNKNOWN_FORM = "is not in an accepted form"
 CLOCK_TOLERANCE = MINUTE  # the caller's clock may be slightly ahead of the cluster's
 ACCEPTED_FORMS = (
-    "Use a duration before now (90m, 24h, 7d), a local date or date and time (2026-12-24, "
-    "2026-12-24 02:00), ISO 8601 with an offset (2026-12-24T02:00+01:00), or a clock time (02:00)."
+    "Use a duration before now (90m, 24h, 7d), a local day (yesterday, Monday, 2026-12-24), a "
+    "clock time (02:00, 3pm), both (Thu 02:00, 2026-12-24 02:00), ISO 8601 with an offset "
+    "(2026-12-24T02:00+01:00), or Unix time."
 )
 
 
@@ -46,11 +74,9 @@ class _InvalidTimeError(Exception):
 def parse_period(since: str | None, until: str | None, now: float, zone: tzinfo) -> Span:
     """Parse `since` and `until` into a period in the past. `until` defaults to now.
 
-    A date means the start of that day. If both arguments are the same date, the period is that
-    whole day.
-
-    If both arguments are clock times, such as 02:00 and 03:00, the period is the most recent one
-    that has already ended.
+    A day without a clock time is included in full. A clock time without a day means its most recent
+    occurrence in `since`, and its first occurrence after `since` in `until`. An `until` in the
+    future means now.
 
     Raises ProxmoxError, with the accepted forms and the current time, if the period is invalid.
     """
@@ -65,86 +91,113 @@ def parse_period(since: str | None, until: str | None, now: float, zone: tzinfo)
 def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
     if not since:
         raise _InvalidTimeError("until requires since")
-    today = datetime.fromtimestamp(now, zone).date()
-    since, until = _resolve_day_name(since, today), _resolve_day_name(until, today)
-    end = _parse_argument("until", until or "now", now, zone)
-    if CLOCK_TIME.fullmatch(since) and CLOCK_TIME.fullmatch(until):
-        start = _parse_argument("since", since, end, zone)
-    else:
-        start = _parse_argument("since", since, now, zone)
-    if since == until and DATE.fullmatch(since):
-        end = min(now, _find_start_of_day(date.fromisoformat(since) + timedelta(days=1), zone))
+    start = _parse_argument("since", since, now, zone)
+    # A duration names no day that `until` could refer to: 7d until 02:00 ends in the last night.
+    after = max(start, now - DAY) if DURATION.fullmatch(since) else start
+    if until == since:
+        after -= 1  # equal clock times are one moment, and not a day apart
+    end = _parse_argument("until", until or "now", now, zone, after)
     if start >= end:
         times = TimeFormatter(now, zone)
         raise _InvalidTimeError(
             f"since ({times.format(start)}) must be before until ({times.format(end)})"
         )
-    return Span(int(start), int(end))
+    return Span(start, end)
 
 
-def _resolve_day_name(text: str, today: date) -> str:
-    """Replace "today" or "yesterday" with the date, as in "yesterday 02:00"."""
-    word, space, rest = text.partition(" ")
-    if word.lower() not in DAYS_AGO_BY_NAME or (rest and not CLOCK_TIME.fullmatch(rest)):
-        return text
-    return f"{today - timedelta(days=DAYS_AGO_BY_NAME[word.lower()])}{space}{rest}"
-
-
-def _parse_argument(name: str, text: str, now: float, zone: tzinfo) -> float:
-    """Parse `since` or `until` into a timestamp. Raises _InvalidTimeError for a future time."""
+def _parse_argument(name: str, text: str, now: float, zone: tzinfo, after: float = 0) -> int:
+    """Parse `since`, or `until` if `after` is given, into a timestamp that is not in the future."""
     subject = f"{name} {quote(sanitize(text, 40))}"
     try:
-        timestamp = _parse_time(text, now, zone)
+        timestamp = _parse_time(text, now, zone, after)
     except _InvalidTimeError as error:
         raise _InvalidTimeError(f"{subject} {error}") from None
     except (ValueError, OverflowError):
         raise _InvalidTimeError(f"{subject} is not a valid date or time") from None
-    if timestamp > now + CLOCK_TOLERANCE:
+    if timestamp > now + CLOCK_TOLERANCE and not after:
         raise _InvalidTimeError(f"{subject} is in the future")
     if timestamp < DAY:  # Windows cannot convert earlier times to local time
         raise _InvalidTimeError(f"{subject} is too long ago")
     return int(min(timestamp, now))
 
 
-def _parse_time(text: str, now: float, zone: tzinfo) -> float:
+def _parse_time(text: str, now: float, zone: tzinfo, after: float) -> float:
     if text.lower() == "now":
         return now
+    if UNIX_TIME.fullmatch(text):
+        return int(text)
     if DURATION.fullmatch(text):
-        parts = DURATION_PART.findall(text)
-        return now - sum(float(count) * UNIT_SECONDS[unit[0].lower()] for count, unit in parts)
-    if match := CLOCK_TIME.fullmatch(text):
-        hour, minute, second = map(int, match.groups("0"))
-        return _find_last_occurrence(time(hour, minute, second), now, zone)
-    if DATE.fullmatch(text):
-        return _find_start_of_day(date.fromisoformat(text), zone)
-    if match := DATE_TIME.fullmatch(text):
-        parsed = datetime.fromisoformat(f"{match[1]}T{match[2].zfill(2)}{match[3]}")
-        return parsed.timestamp() if parsed.tzinfo else _to_timestamp(parsed.replace(tzinfo=zone))
-    raise _InvalidTimeError("is not in an accepted form")
+        return now - sum(
+            float(count) * seconds
+            for count, unit in re.findall(DURATION_PART, text, re.IGNORECASE)
+            for pattern, seconds in SECONDS_BY_UNIT_PATTERN.items()
+            if re.fullmatch(pattern, unit, re.IGNORECASE)
+        )
+    match = CALENDAR_TIME.fullmatch(text)
+    if not match:
+        raise _InvalidTimeError(UNKNOWN_FORM)
+    day = _parse_day(match, datetime.fromtimestamp(now, zone).date())
+    if day and not match["hour"]:
+        # This is the first moment of a day even if a clock change skips or repeats midnight.
+        return datetime.combine(day + ONE_DAY if after else day, time(), zone).timestamp()
+    clock = _parse_clock(match, zone)
+    local = datetime.combine(day, clock) if day else _choose_occurrence(clock, now, after)
+    return _to_timestamp(local, match["zone_name"])
 
 
-def _find_start_of_day(day: date, zone: tzinfo) -> float:
-    """Return the first moment of a day, even if daylight saving time skips or repeats midnight."""
-    return datetime.combine(day, time(), zone).timestamp()
+def _parse_day(match: re.Match[str], today: date) -> date | None:
+    """Return the day of a calendar time, if it has one. A weekday is within the last seven days."""
+    day = date.fromisoformat(match["date"]) if match["date"] else None
+    if not match["day_name"]:
+        return day
+    days_ago_by_name = {"today": 0, "yesterday": 1}
+    for weekday, name in enumerate(WEEKDAY_NAMES):
+        days_ago_by_name[name] = days_ago_by_name[name[:3]] = (today.weekday() - weekday) % 7
+    days_ago = days_ago_by_name.get(match["day_name"].lower())
+    if days_ago is None:
+        raise _InvalidTimeError(UNKNOWN_FORM)
+    named_day = today - days_ago * ONE_DAY
+    if day and day.weekday() != named_day.weekday():
+        raise _InvalidTimeError("has a weekday that does not match its date")
+    return day or named_day
 
 
-def _find_last_occurrence(clock_time: time, now: float, zone: tzinfo) -> float:
-    """Return the most recent timestamp whose local time of day is `clock_time`."""
-    local = datetime.combine(datetime.fromtimestamp(now, zone).date(), clock_time, zone)
-    if local.timestamp() > now:
-        local -= timedelta(days=1)
-    return _to_timestamp(local)
+def _parse_clock(match: re.Match[str], zone: tzinfo) -> time:
+    """Return the time of day, with the given UTC offset or else with the cluster's zone."""
+    hour = int(match["hour"])
+    if match["half"]:
+        if hour > 12:
+            raise ValueError(hour)
+        hour = hour % 12 + (12 if match["half"].lower() == "pm" else 0)
+    offset = "Z" if match["utc"] else match["offset"] or ""
+    clock = time.fromisoformat(f"{hour:02}{match['minutes'] or ''}{offset}")
+    return clock.replace(tzinfo=clock.tzinfo or zone)
 
 
-def _to_timestamp(local: datetime) -> float:
-    """Convert a local time to a timestamp.
+def _choose_occurrence(clock: time, now: float, after: float) -> datetime:
+    """Return the first occurrence of a time of day after `after`, or else the most recent one."""
+    local = datetime.combine(datetime.fromtimestamp(after or now, clock.tzinfo), clock)
+    if after:
+        return local if local.replace(fold=1).timestamp() > after else local + ONE_DAY
+    return local if local.timestamp() <= now else local - ONE_DAY
 
-    Raises _InvalidTimeError if a daylight saving change skips or repeats that time.
+
+def _to_timestamp(local: datetime, zone_name: str | None) -> float:
+    """Convert a local time to a timestamp. `zone_name` is an abbreviation such as CEST.
+
+    Raises _InvalidTimeError if a clock change skips that time, or repeats it and `zone_name` does
+    not say which one is meant.
     """
-    first = local.timestamp()
-    second = local.replace(fold=1).timestamp()
-    if first > second:
+    repeated = local.replace(fold=1)
+    if local.timestamp() > repeated.timestamp():
         raise _InvalidTimeError(f"did not exist on {local.date()}, when the clocks went forward")
-    if first < second:
+    timestamps = {
+        candidate.timestamp()
+        for candidate in (local, repeated)
+        if not zone_name or zone_name.lower() == str(candidate.tzname()).lower()
+    }
+    if not timestamps:
+        raise _InvalidTimeError(f"does not end in UTC, an offset or {local.tzname()}")
+    if len(timestamps) > 1:
         raise _InvalidTimeError(f"is ambiguous on {local.date()}, when the clocks went back")
-    return first
+    return timestamps.pop()

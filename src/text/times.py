@@ -6,6 +6,7 @@ from datetime import UTC, datetime, tzinfo
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400  # seconds
 WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")  # %a would depend on the locale
+MIN_AGE_DIFFERENCE = 0.1  # two times whose ages differ by a smaller fraction get one age
 
 
 @dataclass(frozen=True)
@@ -28,6 +29,10 @@ class TimeFormatter:
         """Format a time. Examples: 18:05, Thu 23:41, 2026-12-10 23:41."""
         return f"{self._format_day(time)} {self._format_clock(time)}".lstrip()
 
+    def format_with_day(self, time: float) -> str:
+        """Format a time that follows one from another day. Examples: today 18:05, Thu 23:41."""
+        return f"{self._format_day(time) or 'today'} {self._format_clock(time)}"
+
     def format_with_age(self, time: float) -> str:
         """Format a past time with its age. Example: Thu 23:41 (20 h ago)."""
         return f"{self.format(time)} ({self._format_ages(time, time)})"
@@ -38,9 +43,7 @@ class TimeFormatter:
             return self.format(start)
         if self.to_local(start).date() == self.to_local(end).date():
             return f"{self.format(start)} {joiner} {self._format_clock(end)}"
-        days = [self._format_day(time) or "today" for time in (start, end)]
-        first, last = self._format_clock(start), self._format_clock(end)
-        return f"{days[0]} {first} {joiner} {days[1]} {last}"
+        return f"{self.format_with_day(start)} {joiner} {self.format_with_day(end)}"
 
     def format_range(self, times: Iterable[float]) -> str:
         """Format the earliest and latest of `times`. Example: 01:01 to 01:44 (7 h ago)."""
@@ -80,10 +83,12 @@ class TimeFormatter:
     def _format_clock(self, time: float) -> str:
         """Format the time of day.
 
-        The time zone's name is added if the UTC offset at `time` differs from the current offset.
+        The time zone's name is added if the UTC offset at `time` differs from the current offset,
+        or if a clock change repeats that time of day.
         """
         local = self.to_local(time)
-        if local.utcoffset() == self.to_local(self.now).utcoffset():
+        twin = local.replace(fold=1 - local.fold)
+        if local.utcoffset() == twin.utcoffset() == self.to_local(self.now).utcoffset():
             return f"{local:%H:%M}"
         return f"{local:%H:%M} {local.tzname()}"
 
@@ -91,7 +96,8 @@ class TimeFormatter:
         if last > self.now + MINUTE:
             return "by a clock that is ahead"
         oldest, newest = _format_age(self.now - first), _format_age(self.now - last)
-        if oldest == newest or first // MINUTE == last // MINUTE:
+        # Rounding can give two close times different ages.
+        if oldest == newest or last - first < max(MINUTE, MIN_AGE_DIFFERENCE * (self.now - last)):
             return f"{newest} ago"
         return f"{oldest} to {newest} ago"
 

@@ -68,7 +68,10 @@ def test_without_a_zone_database_the_offset_of_the_node_is_used(monkeypatch):
     monkeypatch.setattr("src.transport.time_zone.ZoneInfo", missing)
     india = [set_time_zone(node, "Asia/Kolkata", 5 * HOUR + 1800) for node in NODES]
     result = call_on_healthy_cluster(monkeypatch, "list_storage", *india)
-    assert result.data["local_time"] == "Fri 2026-12-18 00:33 UTC+05:30 (Asia/Kolkata)"
+    assert result.data["local_time"].startswith("Fri 2026-12-18 00:33 UTC+05:30 (Asia/Kolkata; ")
+    assert "all times use the current offset, even those before a clock change" in result.text
+    on_utc = call_on_healthy_cluster(monkeypatch, "list_storage")
+    assert on_utc.data["local_time"] == "Thu 2026-12-17 19:03 UTC"
 
 
 def test_times_are_in_utc_if_the_token_may_not_read_the_time_zone(monkeypatch):
@@ -94,8 +97,9 @@ def test_a_time_before_a_daylight_saving_change_is_shown_with_its_zone():
         parse_paris_time("2026-10-25 02:30", fold=1),
     )
     assert times.format_when(first) == "at 02:30 CEST (8 h ago)"
-    assert times.format_when(second) == "at 02:30 (6 h ago)"
-    assert times.format_span(first, second) == "02:30 CEST to 02:30"
+    assert times.format_when(second) == "at 02:30 CET (6 h ago)"
+    assert times.format_span(first, second) == "02:30 CEST to 02:30 CET"
+    assert times.format(second + HOUR) == "03:30"
 
 
 @pytest.mark.parametrize(
@@ -117,3 +121,27 @@ def test_two_times_in_the_same_minute_are_shown_as_one_time():
     first = parse_paris_time("2026-12-25 01:01")
     times = TimeFormatter(first + 6.5 * HOUR + 20, PARIS)
     assert times.format_when(first, first + 40) == "at 01:01 (6 h ago)"
+
+
+@pytest.mark.parametrize(
+    ("oldest", "newest", "expected"),
+    [
+        (9.5 * DAY + 180, 9.5 * DAY - 180, "(9 days ago)"),
+        (7.5 * HOUR + 180, 7.5 * HOUR - 180, "(7 h ago)"),
+        (10 * DAY, 7 * DAY, "(10 days to 7 days ago)"),
+    ],
+)
+def test_a_short_range_has_only_one_age(oldest, newest, expected):
+    times = TimeFormatter(NOW, PARIS)
+    assert times.format_range([NOW - oldest, NOW - newest]).endswith(expected)
+
+
+def test_the_times_of_a_period_can_be_passed_back(monkeypatch):
+    def call(since, until):
+        arguments = {"since": since, "until": until}
+        result = call_on_healthy_cluster(monkeypatch, "list_infrastructure", **arguments)
+        return result.data["period"]
+
+    period = call("yesterday 02:00", "today 04:00")
+    assert call(period["since_time"], period["until_time"]) == period
+    assert call(period["since"], period["until"]) == period

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from src.models import ProxmoxError
 from src.text.period import parse_period
+from src.text.times import TimeFormatter
 from tests.support.random_values import HYPOTHESIS_SETTINGS, UNUSUAL_TEXT
 
 PARIS = ZoneInfo("Europe/Paris")
@@ -21,6 +22,21 @@ DST_CHANGE_TIMES = (1774746000, 1792890000, 1775314800, 1788667200)
 CURRENT_TIMES = st.one_of(
     st.integers(1_700_000_000, 1_900_000_000),
     st.builds(int.__add__, st.sampled_from(DST_CHANGE_TIMES), st.integers(-DAY, 2 * DAY)),
+)
+ZONES_AND_OFFSETS = ZONES | st.sampled_from([timezone(timedelta(hours=h)) for h in (1, -3.5)])
+PRINTED_AGES = st.integers(1, 2 * 24 * 60) | st.integers(1, 400 * 24 * 60)  # in minutes
+TIME_WORDS = (
+    "on",
+    "Thu",
+    "today",
+    "9999-12-31",
+    "2:30",
+    "12pm",
+    "UTC",
+    "+99",
+    "CEST",
+    "last",
+    "1y",
 )
 CLOCK_TIMES = st.times().map(lambda time: f"{time:%H:%M}")
 
@@ -45,7 +61,7 @@ NOW = parse_paris_time("2026-12-25 03:00")
         ("yesterday 22:00", "2026-12-25 2:00", "2026-12-24 22:00", "2026-12-25 02:00"),
         ("7d", "24h", "2026-12-18 03:00", "2026-12-24 03:00"),
         ("2026-12-24", None, "2026-12-24 00:00", "2026-12-25 03:00"),
-        ("2026-12-23", "2026-12-24", "2026-12-23 00:00", "2026-12-24 00:00"),
+        ("2026-12-21", "2026-12-23", "2026-12-21 00:00", "2026-12-24 00:00"),
         ("2026-12-24", "2026-12-24", "2026-12-24 00:00", "2026-12-25 00:00"),
         ("2026-12-25", "2026-12-25", "2026-12-25 00:00", "2026-12-25 03:00"),
         ("2026-12-24 02:00", "2026-12-24T04:00:30", "2026-12-24 02:00", "2026-12-24 04:00:30"),
@@ -53,7 +69,23 @@ NOW = parse_paris_time("2026-12-25 03:00")
         ("2h", "2026-12-25T03:00:20+01:00", "2026-12-25 01:00", "2026-12-25 03:00"),
         ("2:00", None, "2026-12-25 02:00", "2026-12-25 03:00"),
         ("10:00", None, "2026-12-24 10:00", "2026-12-25 03:00"),
-        ("02:00", "04:00", "2026-12-24 02:00", "2026-12-24 04:00"),
+        ("02:00", "04:00", "2026-12-25 02:00", "2026-12-25 03:00"),
+        ("04:00", "05:00", "2026-12-24 04:00", "2026-12-24 05:00"),
+        ("22:00", "06:00", "2026-12-24 22:00", "2026-12-25 03:00"),
+        ("2026-12-22 02:00", "04:00", "2026-12-22 02:00", "2026-12-22 04:00"),
+        ("yesterday 01:00", "02:00", "2026-12-24 01:00", "2026-12-24 02:00"),
+        ("yesterday 02:00", "02:00", "2026-12-24 02:00", "2026-12-25 02:00"),
+        ("7d", "02:00", "2026-12-18 03:00", "2026-12-25 02:00"),
+        ("2h", "2026-12-25 04:00", "2026-12-25 01:00", "2026-12-25 03:00"),
+        ("12am", "2 AM", "2026-12-25 00:00", "2026-12-25 02:00"),
+        ("12pm", "3:00 PM", "2026-12-24 12:00", "2026-12-24 15:00"),
+        ("Monday", "wed", "2026-12-21 00:00", "2026-12-24 00:00"),
+        ("Saturday at 3pm", "Fri 01:00", "2026-12-19 15:00", "2026-12-25 01:00"),
+        ("last 24 hours", "-2h", "2026-12-24 03:00", "2026-12-25 01:00"),
+        ("1 month", "24hrs", "2026-11-25 03:00", "2026-12-24 03:00"),
+        ("1y", "1mo", "2025-12-25 03:00", "2026-11-25 03:00"),
+        ("23:30 UTC", "2026-12-25 01:00 utc", "2026-12-25 00:30", "2026-12-25 02:00"),
+        ("2026-12-24T02:00:00.000+0100", "Thu 03:30 CET", "2026-12-24 02:00", "2026-12-24 03:30"),
         ("22:00", "02:00", "2026-12-24 22:00", "2026-12-25 02:00"),
     ],
 )
@@ -70,18 +102,25 @@ def test_each_accepted_time_format_is_parsed(since, until, start, end):
         ("last night", None, 'since "last night" is not in an accepted form'),
         ("24", None, "not in an accepted form"),
         ("1M", None, "not in an accepted form"),
-        ("1 month", None, "not in an accepted form"),
+        ("last week", None, "not in an accepted form"),
+        ("tomorrow", None, "not in an accepted form"),
+        ("Monday 3", None, "not in an accepted form"),
+        ("02:00-04:00", None, "not in an accepted form"),
+        ("02:00 (UTC)", None, "not in an accepted form"),
+        ("02:00 CST", None, "does not end in UTC, an offset or CET"),
+        ("2026-07-01 02:00 CET", None, "does not end in UTC, an offset or CEST"),
+        ("Mon 2026-12-24", None, "has a weekday that does not match its date"),
+        ("15:00 am", None, "is not a valid date or time"),
         ("2h30", None, "not in an accepted form"),
         ("yesterday evening", None, 'since "yesterday evening" is not in an accepted form'),
         ("03/04/2026", None, "not in an accepted form"),
-        ("-2h", None, "not in an accepted form"),
         ("2026-02-30", None, "is not a valid date or time"),
         ("2h", "25:00", 'until "25:00"'),
         (None, "2h", "until requires since"),
         ("1h", "2h", "since (02:00) must be before until (01:00)"),
         ("02:00", "02:00", "must be before"),
+        ("Fri 22:00", "Fri 23:00", 'since "Fri 22:00" is in the future'),
         ("2026-12-26", None, "is in the future"),
-        ("2h", "2026-12-25 04:00", 'until "2026-12-25 04:00" is in the future'),
         ("999999w", None, "is too long ago"),
         ("2026-10-25 02:30", None, "is ambiguous on 2026-10-25"),
         ("2026-03-29 02:30", None, "did not exist on 2026-03-29"),
@@ -116,6 +155,7 @@ TIME_ARGUMENT_STRATEGY = st.one_of(
     UNUSUAL_TEXT,
     CLOCK_TIMES,
     st.text("0123456789:-+TZ .mhd"),
+    st.lists(st.sampled_from(TIME_WORDS), max_size=4).map(" ".join),
     st.dates().map(str),
     st.datetimes().map(str),
     st.datetimes(timezones=st.just(UTC)).map(str),
@@ -169,15 +209,35 @@ def test_a_local_time_is_accepted_unless_daylight_saving_makes_it_ambiguous(age,
 
 @HYPOTHESIS_SETTINGS
 @given(CLOCK_TIMES, CLOCK_TIMES, CURRENT_TIMES, ZONES)
-def test_two_clock_times_select_the_most_recent_period_between_them(since, until, now, zone):
-    assume(since != until)
+def test_two_clock_times_select_the_period_that_began_last(since, until, now, zone):
     period = parse_period_or_return_error(since, until, now, zone)
     if isinstance(period, str):
-        assert "when the clocks went" in period
+        assert "when the clocks went" in period or "must be before" in period
         return
     start, end, current = (
         datetime.fromtimestamp(time, zone).replace(tzinfo=None) for time in (*period, now)
     )
-    assert (f"{start:%H:%M}", f"{end:%H:%M}") == (since, until)
-    assert end - start < timedelta(days=1)
-    assert current - end < timedelta(days=1)
+    assert f"{start:%H:%M}" == since
+    assert f"{end:%H:%M}" == until or period.end == now
+    assert end - start <= timedelta(days=1)
+    assert current - start < timedelta(days=1)
+
+
+@HYPOTHESIS_SETTINGS
+@given(PRINTED_AGES, PRINTED_AGES, CURRENT_TIMES, ZONES_AND_OFFSETS)
+def test_every_printed_time_is_accepted_and_means_the_same(first_age, second_age, now, zone):
+    assume(first_age != second_age)
+    start, end = sorted((now // 60 - age) * 60 for age in (first_age, second_age))
+    times = TimeFormatter(now, zone)
+    for text in (
+        str(start),
+        times.format(start),
+        times.format_with_day(start),
+        times.format_with_age(start),
+        times.format_when(start, is_estimate=True),
+        TimeFormatter(start, zone).format_now(),
+        f"{TimeFormatter(start, zone).format_now()} ({zone})",
+    ):
+        assert parse_period(text, None, now, zone).start == start, text
+    since, until = times.format_span(start, end).split(" to ")
+    assert parse_period(since, until, now, zone) == (start, end)
