@@ -10,14 +10,24 @@ from ..inventory.load import (
     fetch_disk_rates,
     fetch_machines_sharing_storage,
 )
-from ..inventory.storages import fetch_shared_storage_names
-from ..models import Machine, Node
-from ..text.formatting import format_bytes, format_percent, join_truncated
+from ..inventory.parsing import parse_node
+from ..inventory.storages import fetch_shared_storage_names, fetch_zfs_node_names
+from ..models import Machine, Node, share
+from ..text.formatting import (
+    format_bytes,
+    format_percent,
+    format_rate,
+    join_present,
+    join_truncated,
+    pluralize,
+)
 from ..text.sanitize import quote
+from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
-from ..transport.values import parse_number
 
 MAX_TOP_CONSUMERS = 3
+MIN_REPORTED_ZFS_CACHE = 0.01  # of the node's memory
+SIGNIFICANT_IO_WAIT = 0.05
 MIN_REPORTED_USAGE = {
     NodeResource.CPU: 0.1,  # cores
     NodeResource.MEMORY: 1 << 30,  # bytes
@@ -25,10 +35,20 @@ MIN_REPORTED_USAGE = {
 }
 TOP_CONSUMER_LABELS = {
     NodeResource.CPU: "Top CPU users",
-    # The node's value includes QEMU's overhead, whereas a VM's row shows the guest's value.
-    NodeResource.MEMORY: "Top memory users (as measured by the node)",
+    NodeResource.MEMORY: "Top memory users",
     NodeResource.DISK: "Top disk users (average since start)",
 }
+
+
+def format_node_cpu(node: Node) -> str:
+    """Example: CPU 12% of 8 cores, IO wait 31%, load 2.5. The load is the 15-minute average."""
+    usage = "?" if node.cpu is None else format_percent(node.cpu)
+    io_wait = node.io_wait or 0
+    return join_present(
+        node.cpus and f"CPU {usage} of {pluralize(node.cpus, 'core')}",
+        io_wait >= SIGNIFICANT_IO_WAIT and f"IO wait {format_percent(io_wait)}",
+        node.load and f"load {node.load[-1]:.1f}",
+    )
 
 
 def explain_busiest_machines(reader: ClusterReader, machines: Iterable[Machine]) -> list[str]:
@@ -39,12 +59,15 @@ def explain_busiest_machines(reader: ClusterReader, machines: Iterable[Machine])
     running = [machine for machine in machines if machine.runs]
     parts = []
     for resource, usage in fetch_current_usage(reader).items():
-        if top_consumers := _format_top_consumers(running, resource, usage, with_node=True):
+        if top_consumers := _explain_top_consumers(
+            reader, running, resource, usage, with_node=True
+        ):
             parts.append(f"{TOP_CONSUMER_LABELS[resource]}: {top_consumers}.")
     return [" ".join(parts)] if parts else []
 
 
-def _format_top_consumers(
+def _explain_top_consumers(
+    reader: ClusterReader,
     machines: Iterable[Machine],
     resource: NodeResource,
     usage: Mapping[int, float],
@@ -53,17 +76,21 @@ def _format_top_consumers(
     """List the machines that use the most of a resource. Example: VM 101 (db) with 3.9 cores."""
     users = [m for m in machines if usage.get(m.vm_id, 0) > MIN_REPORTED_USAGE[resource]]
     users.sort(key=lambda machine: -usage[machine.vm_id])
+    # A VM's row can have the figure from inside the guest. Proxmox VE 8 has only one figure.
+    has_memhost = {int(row["vmid"]) for row in reader.fetch_list(RESOURCES) if row.get("memhost")}
     entries = []
     for machine in users[:MAX_TOP_CONSUMERS]:
         name = machine.label if with_node else machine.short
         entries.append(f"{name} with {_format_usage(resource, usage[machine.vm_id])}")
+        if resource is NodeResource.MEMORY and machine.vm_id in has_memhost:
+            entries[-1] += " on the node"
     return ", ".join(entries)
 
 
 def _format_usage(resource: NodeResource, amount: float) -> str:
     if resource is NodeResource.CPU:
         return f"{amount:.1f} cores" if amount >= 0.1 else "less than 0.1 cores"
-    return f"{format_bytes(amount)}/s" if resource is NodeResource.DISK else format_bytes(amount)
+    return format_rate(amount) if resource is NodeResource.DISK else format_bytes(amount)
 
 
 def explain_waits(
@@ -96,35 +123,35 @@ def _explain_node_load(
     reader: ClusterReader, machines: list[Machine], node: str, resource: NodeResource
 ) -> list[str]:
     """Describe a node's total CPU or memory usage, and how much of it the node's machines use."""
-    row = reader.nodes.get(node, {})
+    metrics = parse_node(reader.nodes.get(node, {"node": node}))
+    capacity, node_usage = metrics.memory_total, metrics.memory_used or 0.0
     if resource is NodeResource.CPU:
-        capacity = parse_number(row.get("maxcpu")) or 0
-        node_usage = (parse_number(row.get("cpu")) or 0) * capacity
-    else:
-        capacity = parse_number(row.get("maxmem")) or 0
-        node_usage = parse_number(row.get("mem")) or 0
+        capacity, node_usage = metrics.cpus, (metrics.cpu or 0) * (metrics.cpus or 0)
     sentences = []
     if node_usage:  # unknown without Sys.Audit
-        percent = format_percent(node_usage / capacity)
+        percent = format_percent(share(node_usage, capacity))
         sentences.append(f"Node {node} is using {_format_usage(resource, node_usage)} ({percent}).")
     usage = fetch_current_usage(reader)[resource]
     measured = [machine for machine in machines if machine.node == node and machine.vm_id in usage]
     if not measured:
         return sentences
-    sentences.append(_describe_machine_usage(measured, resource, usage))
+    sentences.append(_explain_machine_usage(reader, measured, resource, usage))
     machine_usage = sum(usage[machine.vm_id] for machine in measured)
     if resource is NodeResource.CPU and machine_usage < node_usage / 2:
         sentences.append(f"Run top on {node} to see what uses the rest.")
     return sentences
 
 
-def _describe_machine_usage(
-    machines: list[Machine], resource: NodeResource, usage: Mapping[int, float]
+def _explain_machine_usage(
+    reader: ClusterReader,
+    machines: list[Machine],
+    resource: NodeResource,
+    usage: Mapping[int, float],
 ) -> str:
     """Describe the total usage of a resource by one node's machines, and name the top consumers."""
     total = _format_usage(resource, sum(usage.get(machine.vm_id, 0) for machine in machines))
     text = f"Machines on {machines[0].node} use {total}"
-    top_consumers = _format_top_consumers(machines, resource, usage)
+    top_consumers = _explain_top_consumers(reader, machines, resource, usage)
     return f"{text}, led by {top_consumers}." if top_consumers else f"{text}."
 
 
@@ -139,7 +166,7 @@ def _explain_disk_load(
         return ["The storage of the disks is unknown."]
     noun = "storage" if len(storages) == 1 else "storages"
     sentences = [f"The disks are on {noun} {join_truncated(map(quote, storages))}."]
-    if top_consumers := _format_top_consumers(neighbours, NodeResource.DISK, rates):
+    if top_consumers := _explain_top_consumers(reader, neighbours, NodeResource.DISK, rates):
         sentences.append(f"Busiest machines on the same {noun}: {top_consumers}.")
     # The I/O of a backup or a clone does not appear in any machine's metrics.
     tasks = [f"{machine.task.type} of {machine.short}" for machine in neighbours if machine.task]
@@ -163,14 +190,15 @@ def explain_node_memory(
     percent = format_percent(node.memory_used / node.memory_total)
     total = format_bytes(node.memory_total)
     text = f"Node {node.node} is using {percent} of its {total} of memory"
-    if arc_size is None:
-        text += ". The ZFS cache size is unknown."
-    else:
-        text += f", including {format_bytes(arc_size)} of ZFS cache."
+    if arc_size and arc_size >= MIN_REPORTED_ZFS_CACHE * node.memory_total:
+        text += f", including {format_bytes(arc_size)} of ZFS cache"
+    elif arc_size is None and node.node in fetch_zfs_node_names(reader):
+        text += ". The ZFS cache size is unknown"
+    text += "."
     usage = fetch_current_usage(reader)[NodeResource.MEMORY]
     running = [machine for machine in machines if machine.node == node.node and machine.runs]
     if not running:
         return f"{text} No machine is running on {node.node}."
     if not any(machine.vm_id in usage for machine in running):
         return text  # the node reports no usage for its machines
-    return f"{text} {_describe_machine_usage(running, NodeResource.MEMORY, usage)}"
+    return f"{text} {_explain_machine_usage(reader, running, NodeResource.MEMORY, usage)}"

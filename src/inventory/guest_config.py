@@ -7,11 +7,14 @@ from ipaddress import ip_interface
 from typing import NamedTuple
 
 from ..models import Machine
+from ..text.formatting import join_present
 from ..text.sanitize import sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_bool, parse_number
+
+Properties = dict[str, str]  # the parts of a configuration option's value
 
 
 class VolumeKind(Enum):
@@ -101,6 +104,7 @@ class GuestConfig(NamedTuple):
     devices: list[Device]
     starts_at_boot: bool  # `onboot`, which has no effect on machines that HA manages
     addresses: list[str]  # MAC addresses, and static IP addresses
+    networks: tuple[str, ...]  # Example: vmbr0 VLAN 20
     has_snapshots: bool
     cpu_limit: float  # in cores, 0 if unlimited
 
@@ -153,7 +157,7 @@ def parse_config(config: Row) -> GuestConfig:
         prefix = option.rstrip("0123456789")
         if prefix not in VOLUME_KINDS and prefix not in DEVICE_KINDS:
             continue
-        properties = dict(map(_parse_property, str(value).split(",")))
+        properties = _parse_properties(value)
         key = next((key for key in MAIN_VALUE_KEYS if key in properties), "")
         name = sanitize(properties.get(key, ""))
         if name in NODE_INDEPENDENT_DEVICES:
@@ -170,11 +174,17 @@ def parse_config(config: Row) -> GuestConfig:
             devices.append(
                 Device(DeviceKind.DIRECTORY if prefix == "mp" else DeviceKind.DISK, name)
             )
+    interfaces = [
+        _parse_properties(config[option])
+        for option in sorted(config)
+        if re.fullmatch(r"(net|ipconfig)\d+", option)  # ipconfig is for cloud-init
+    ]
     return GuestConfig(
         volumes,
         devices + _parse_lxc_mounts(config),
         starts_at_boot=parse_bool(config.get("onboot")),
-        addresses=_parse_configured_addresses(config),
+        addresses=_parse_configured_addresses(interfaces),
+        networks=tuple(_format_network(row) for row in interfaces if "bridge" in row),
         has_snapshots="parent" in config,
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
     )
@@ -197,14 +207,13 @@ def _parse_lxc_mounts(config: Row) -> list[Device]:
     return devices
 
 
-def _parse_configured_addresses(config: Row) -> list[str]:
-    addresses: list[str] = []
-    for option, value in config.items():
-        if re.fullmatch(r"(net|ipconfig)\d+", option):  # ipconfig is for cloud-init
-            properties = map(_parse_property, str(value).split(","))
-            values = [text for key, text in properties if key not in ("gw", "gw6")]
-            addresses += filter(None, [*map(parse_mac, values), *map(parse_ip, values)])
-    return addresses
+def _parse_configured_addresses(interfaces: list[Properties]) -> list[str]:
+    values = [text for row in interfaces for key, text in row.items() if key not in ("gw", "gw6")]
+    return list(filter(None, [*map(parse_mac, values), *map(parse_ip, values)]))
+
+
+def _format_network(interface: Properties) -> str:
+    return sanitize(join_present(interface["bridge"], interface.get("tag"), separator=" VLAN "), 40)
 
 
 def parse_mac(value: object) -> str | None:
@@ -230,18 +239,18 @@ def parse_ip(value: object) -> str | None:
     return str(getattr(address, "ipv4_mapped", None) or address)  # as in ::ffff:10.0.0.12
 
 
-def _parse_property(part: str) -> tuple[str, str]:
-    """Split "key=value" into (key, value). Text without "=" is a value with an empty key."""
-    key, equals, value = part.partition("=")
-    return (key, value) if equals else ("", key)
+def _parse_properties(value: object) -> Properties:
+    """Parse "key=value,key=value". Text without "=" is a value with an empty key."""
+    parts = (part.partition("=") for part in str(value).split(","))
+    return dict((key, text) if equals else ("", key) for key, equals, text in parts)
 
 
-def _parse_volume_kind(prefix: str, properties: dict[str, str], name: str) -> VolumeKind:
+def _parse_volume_kind(prefix: str, properties: Properties, name: str) -> VolumeKind:
     if properties.get("media") != "cdrom":
         return VOLUME_KINDS[prefix]
     return VolumeKind.ISO if ":iso/" in name else VolumeKind.CLOUD_INIT
 
 
-def _parse_volume_size(properties: dict[str, str]) -> int | None:
+def _parse_volume_size(properties: Properties) -> int | None:
     match = re.fullmatch(r"(\d+)([KMGT])", properties.get("size", ""))
     return int(match[1]) * 1024 ** ("KMGT".index(match[2]) + 1) if match else None

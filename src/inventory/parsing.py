@@ -20,6 +20,9 @@ from ..transport.values import (
 # Lower pressure is not reported. Linux averages over the last 10 s, so a harmless stall of 2 s,
 # such as a program starting, already shows as 18%.
 MIN_PRESSURE_PERCENT = 25.0
+# A VM's memory on the node is reported if it differs from the guest's figure by this share of the
+# VM's size, and by more than QEMU's own overhead.
+MIN_MEMORY_DIFFERENCE_RATIO, MIN_MEMORY_DIFFERENCE = 0.1, 512 * 1024**2
 
 
 class GuestStatus(ResourceRow, total=False):
@@ -107,6 +110,7 @@ def parse_machine(
     is_running = status not in ("stopped", "unknown")
     # Proxmox knows how full a container's disk is, but not a VM's.
     disk_used = parse_size(row.get("disk")) if is_running and row["type"] == "lxc" else None
+    memory_used, memory_on_node = _parse_memory(row, resource) if is_running else (None, None)
     return Machine(
         vm_id=int(row["vmid"]),
         name=parse_text(row.get("name")),
@@ -116,7 +120,8 @@ def parse_machine(
         # The node's own value is 0 until it has been measured.
         cpu=parse_fraction(resource.get("cpu", row.get("cpu") or None)) if is_running else None,
         cpus=parse_number(row.get("cpus", row.get("maxcpu"))),
-        memory_used=_parse_memory_used(row, resource) if is_running else None,
+        memory_used=memory_used,
+        memory_on_node=memory_on_node,
         memory_total=parse_size(row.get("maxmem")),
         disk_used=disk_used,
         disk_total=parse_size(row.get("maxdisk")) if disk_used else None,
@@ -144,15 +149,21 @@ def _parse_status(row: GuestStatus, resource: ResourceRow) -> str:
     return str(status)
 
 
-def _parse_memory_used(row: GuestStatus, resource: ResourceRow) -> int | None:
-    """Return a guest's memory usage in bytes, or None if it is unknown.
+def _parse_memory(row: GuestStatus, resource: ResourceRow) -> tuple[int | None, int | None]:
+    """Return `Machine.memory_used` and `Machine.memory_on_node`.
 
-    For a VM, the value in /cluster/resources is preferred, because it is more accurate than the
-    value from the node.
+    For a VM, /cluster/resources is preferred, because the node's list lacks the guest's own figure.
+    Proxmox VE 8 has no `memhost`, and does not say which of the two figures `mem` is.
     """
     source = resource if row["type"] == "qemu" and resource.get("mem") else row
-    # If `mem` equals `memhost`, Proxmox VE 9 knows only the memory usage of the QEMU process.
-    return None if source.get("mem") == source.get("memhost") else parse_size(source.get("mem"))
+    used, on_node = parse_size(source.get("mem")), parse_size(source.get("memhost"))
+    if not on_node:
+        return used, None
+    if not used or used == on_node:  # the VM has no balloon driver
+        return None, on_node
+    size = parse_size(row.get("maxmem")) or 0
+    min_difference = max(MIN_MEMORY_DIFFERENCE_RATIO * size, MIN_MEMORY_DIFFERENCE)
+    return used, on_node if abs(on_node - used) >= min_difference else None
 
 
 def _parse_ha_state(row: GuestStatus, resource: ResourceRow) -> Flag | None:

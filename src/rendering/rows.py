@@ -1,32 +1,33 @@
-"""Format one node, machine, storage or disk as text."""
+"""Format nodes, machines, storages and disks as text."""
 
 from dataclasses import replace
 
+from ..explanations.load import format_node_cpu
 from ..explanations.storages import format_days_left, format_usage_trend
 from ..inventory.disks import is_failing
-from ..models import Disk, Machine, Node, Storage, share
+from ..models import Disk, Machine, Node, Storage, Usage, share
+from ..reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
 from ..text.formatting import (
     format_bytes,
     format_duration,
     format_percent,
     join_present,
     join_truncated,
-    pluralize,
 )
 from ..text.sanitize import quote
 from ..usage.figures import format_usage
+from .usage_columns import format_usage_cells
 
 MACHINE_HEADER = "machine | node | status | CPU cores | memory | details"
+YES_OR_NO = {True: "yes", False: "no", None: ""}
 EMPTY_CELL = "-"
 # A node's line mentions these values only if they reach these fractions.
 SIGNIFICANT_ZFS_CACHE = 0.1  # of its memory
 SIGNIFICANT_SWAP = 0.25  # of its swap space
-SIGNIFICANT_IO_WAIT = 0.05
 
 
 def format_node(node: Node) -> str:
     """Format a node as one line."""
-    cpu = node.cpus and f"CPU {_format_cpu_usage(node.cpu)} of {pluralize(node.cpus, 'core')}"
     memory = (
         node.memory_total and f"memory {_format_used_of_total(node.memory_total, node.memory_used)}"
     )
@@ -35,14 +36,11 @@ def format_node(node: Node) -> str:
     swap = None
     if node.swap_total and share(node.swap_used, node.swap_total) >= SIGNIFICANT_SWAP:
         swap = f"swap {format_bytes(node.swap_total, node.swap_used)}"
-    io_wait = node.io_wait or 0
     return join_present(
         f"- {node.node}: {node.status}",
         node.online_in_cluster and "not responding although the cluster reports it online",
         node.maintenance and "in HA maintenance",
-        cpu,
-        io_wait >= SIGNIFICANT_IO_WAIT and f"IO wait {format_percent(io_wait)}",
-        node.load and f"load {node.load[-1]:.1f}",
+        format_node_cpu(node),
         memory,
         swap,
         node.disk_total and f"root disk {_format_used_of_total(node.disk_total, node.disk_used)}",
@@ -51,34 +49,79 @@ def format_node(node: Node) -> str:
     )
 
 
+def format_machine_table(machines: list[Machine]) -> tuple[str, list[str]]:
+    """Return the header and the rows of a list of machines.
+
+    In a long list, details and past usage are columns, unless they are empty for all machines.
+    """
+    if len(machines) <= MAX_MACHINES_WITH_DEFAULT_DETAILS:
+        return MACHINE_HEADER, list(map(format_machine, machines))
+    cells = [
+        format_usage_cells(machine.usage or Usage())
+        | _format_details(machine)
+        | {"Remarks": "; ".join(_format_remarks(machine))}
+        for machine in machines
+    ]
+    columns = {heading: [row[heading] for row in cells] for heading in cells[0]}
+    columns = {heading: column for heading, column in columns.items() if any(column)}
+    header = " | ".join([MACHINE_HEADER, *columns])
+    return header, list(map(_format_row, machines, *columns.values()))
+
+
 def format_machine(machine: Machine) -> str:
     """Format a machine as a table row, followed by indented lines for any further details."""
-    cpu = machine.cpus and f"{machine.cpus:g}"
-    memory = machine.memory_total and format_bytes(machine.memory_total)
-    if machine.status != "stopped":
-        cpu = cpu and f"{_format_cpu_usage(machine.cpu)} of {cpu}"
-        memory = machine.memory_total and _format_used_of_total(
-            machine.memory_total, machine.memory_used
-        )
-    row = _format_row(
+    return join_present(
+        _format_row(machine),
+        *_format_remarks(machine),
+        "; ".join(f"{label}: {text}" for label, text in _format_details(machine).items() if text),
+        machine.usage and f"Usage: {format_usage(machine.usage)}",
+        separator="\n  ",
+    )
+
+
+def _format_details(machine: Machine) -> dict[str, str]:
+    """Return a machine's details by label. An unknown detail is ""."""
+    more_addresses = f" and {machine.more_addresses} more" if machine.more_addresses else ""
+    return {
+        "IP": ", ".join(machine.addresses) + more_addresses,
+        "Network": ", ".join(machine.networks),
+        "Disks on": machine.disks_on or "",
+        "Start at boot": YES_OR_NO[machine.starts_at_boot],
+        "Snapshots": _format_snapshots(machine),
+        "Last backup": _format_last_backup(machine),
+        "Retention": " and ".join(machine.backup_retention),
+    }
+
+
+def _format_row(machine: Machine, *more_cells: str) -> str:
+    """Format the columns of MACHINE_HEADER, and `more_cells`. An empty cell is shown as a dash."""
+    cpu = f"{machine.cpus:g}" if machine.cpus else ""
+    if cpu and machine.status != "stopped":
+        cpu = f"{'?' if machine.cpu is None else format_percent(machine.cpu)} of {cpu}"
+    cells = (
         machine.short,
         machine.node,
         _format_status(machine),
         cpu,
-        memory,
+        _format_memory(machine),
         _format_details_column(machine),
+        *more_cells,
     )
-    return join_present(
-        row,
-        _format_stop_time_and_cause(machine),
-        _format_failed_start(machine),
-        _format_addresses(machine),
-        _format_disks_and_boot_details(machine),
-        _format_pending_changes(machine),
-        _format_backup_and_snapshots(machine),
-        machine.usage and f"Usage: {format_usage(machine.usage)}",
-        separator="\n  ",
-    )
+    return " | ".join([cell.replace("|", "/") or EMPTY_CELL for cell in cells])
+
+
+def _format_memory(machine: Machine) -> str:
+    """Format a machine's memory. Where two figures can be confused, say what each measures."""
+    total, used = machine.memory_total, machine.memory_used
+    if not total:
+        return ""
+    if not machine.memory_on_node:
+        is_stopped = machine.status == "stopped"
+        return format_bytes(total) if is_stopped else _format_used_of_total(total, used)
+    on_node = f"{format_bytes(machine.memory_on_node)} on the node"
+    if used is None:
+        return f"{on_node}, size {format_bytes(total)}"
+    return f"{format_bytes(total, used)} inside the guest, {on_node}"
 
 
 def _format_status(machine: Machine) -> str:
@@ -123,50 +166,40 @@ def _format_fullest_disk(machine: Machine) -> str:
     return f"fullest disk {quote(disk.mountpoint)} {format_bytes(disk.total, disk.used)}"
 
 
-def _format_stop_time_and_cause(machine: Machine) -> str:
-    if machine.off_since_time:
-        return join_present(
-            f"Stopped since {machine.off_since_time}", machine.stopped_by, separator=": "
-        )
-    return f"Stopped: {machine.stopped_by}" if machine.stopped_by else ""
+def _format_remarks(machine: Machine) -> list[str]:
+    """Describe a machine's last stop, its failed start and its pending changes."""
+    remarks = []
+    if machine.off_since_time or machine.stopped_by:
+        stopped = join_present("Stopped", machine.off_since_time, separator=" since ")
+        remarks.append(join_present(stopped, machine.stopped_by, separator=": "))
+    if machine.start_error:
+        remarks.append(f"Start failed {machine.start_error_time}: {quote(machine.start_error)}")
+    if machine.pending_changes:
+        remarks.append(f"Pending until the next start: {join_truncated(machine.pending_changes)}")
+    return remarks
 
 
-def _format_failed_start(machine: Machine) -> str:
-    if not machine.start_error:
-        return ""
-    return f"Start failed {machine.start_error_time}: {quote(machine.start_error)}"
+def _format_last_backup(machine: Machine) -> str:
+    text = machine.last_backup_time or ""
+    if machine.last_backup_storage:
+        text += f" to {quote(machine.last_backup_storage)}"
+    if machine.backup_leaves_out:
+        text += f", without {', '.join(machine.backup_leaves_out)}"
+    return text
 
 
-def _format_addresses(machine: Machine) -> str:
-    more = f" and {machine.more_addresses} more" if machine.more_addresses else ""
-    return f"IP: {', '.join(machine.addresses)}{more}" if machine.addresses else ""
-
-
-def _format_disks_and_boot_details(machine: Machine) -> str:
-    free = machine.node_memory_free
-    at_boot = "yes" if machine.starts_at_boot else "no"
-    return join_present(
-        machine.disks_on and f"Disks on: {machine.disks_on}",
-        machine.starts_at_boot is not None and f"Start at boot: {at_boot}",
-        free is not None and f"Free memory on node: {format_bytes(free)}",
-        separator="; ",
-    )
-
-
-def _format_pending_changes(machine: Machine) -> str:
-    changes = join_truncated(machine.pending_changes)
-    return changes and f"Pending until the next start: {changes}"
-
-
-def _format_backup_and_snapshots(machine: Machine) -> str:
-    backup = machine.last_backup_time and f"Last backup: {machine.last_backup_time}"
-    if backup and machine.backup_leaves_out:
-        backup += f", without {', '.join(machine.backup_leaves_out)}"
-    snapshots = f"Snapshots: {machine.snapshots}" if machine.snapshots else ""
+def _format_snapshots(machine: Machine) -> str:
+    """Example: 2 ("patched", "clean"), the oldest from 13:56 (3 min ago)."""
+    if not machine.snapshots:
+        return "" if machine.snapshots is None else "none"
+    text = str(machine.snapshots)
+    if names := machine.snapshot_names:
+        newest = "newest: " if len(names) < machine.snapshots else ""
+        text += f" ({newest}{', '.join(map(quote, names))})"
     if machine.oldest_snapshot_time:
         oldest = "" if machine.snapshots == 1 else "the oldest "
-        snapshots += f", {oldest}from {machine.oldest_snapshot_time}"
-    return join_present(backup, snapshots, separator="; ")
+        text += f", {oldest}from {machine.oldest_snapshot_time}"
+    return text
 
 
 def format_storage(storage: Storage) -> str:
@@ -213,16 +246,6 @@ def format_disk(disk: Disk) -> str:
         "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
         disk.worn is not None and f"{format_percent(disk.worn)} worn",
     )
-
-
-def _format_row(*cells: object) -> str:
-    """Join the cells of a table row. Empty cells and non-string values are shown as a dash."""
-    texts = (cell if cell and isinstance(cell, str) else EMPTY_CELL for cell in cells)
-    return " | ".join(text.replace("|", "/") for text in texts)
-
-
-def _format_cpu_usage(usage: float | None) -> str:
-    return "?" if usage is None else format_percent(usage)
 
 
 def _format_used_of_total(total: int, used: int | None) -> str:

@@ -27,14 +27,14 @@ Fetcher = Callable[[Selection], Details]
 DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     fetch_stop_details,
     fetch_backup_details,
-    machine_details.fetch_free_memory,
+    machine_details.fetch_node_load,
     fetch_guest_details,
     machine_details.fetch_config_details,
     machine_details.fetch_pending_changes,
     machine_details.fetch_snapshot_details,
 )
 NO_DETAILS_HINT = (
-    "Addresses, disks and backups are shown for lists of up to "
+    "Addresses, disks, snapshots and backups are shown for lists of up to "
     f"{MAX_MACHINES_WITH_DEFAULT_DETAILS} machines. "
     f"Pass details=true to get them for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS}."
 )
@@ -93,7 +93,7 @@ def _choose_fetchers(selection: Selection) -> list[Fetcher]:
         fetchers += DETAIL_FETCHERS
     elif selection.filters.selects_stopped_machines:
         fetchers.append(fetch_stop_details)
-    if selection.is_detailed or selection.period:
+    if (selection.is_detailed and selection.shown) or selection.period:
         fetchers.append(fetch_activity)
     if selection.period and not selection.has_too_many_for_details:
         fetchers.append(partial(fetch_machine_usage, selection.period))

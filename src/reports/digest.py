@@ -6,9 +6,8 @@ The summary covers all matching machines, even if the size limit removes some fr
 from collections import defaultdict
 
 from ..models import FULL, FileSystem, Machine
-from ..text.formatting import format_percent, join_truncated, pluralize
+from ..text.formatting import format_names_or_ids, format_percent, join_truncated, pluralize
 from ..text.sanitize import quote
-from ..usage.rankings import format_names_or_ids
 
 MIN_LISTED_FILE_SYSTEMS = 5  # more are listed if more are nearly full
 
@@ -24,7 +23,7 @@ def summarize_machine_details(machines: list[Machine]) -> list[str]:
 
 def _describe_file_systems(machines: list[Machine]) -> list[str]:
     running = [machine for machine in machines if machine.runs]
-    known = [(machine, disk) for machine in running if (disk := _find_fullest_file_system(machine))]
+    known = [(machine, disk) for machine in running if (disk := find_fullest_file_system(machine))]
     known.sort(key=lambda item: -item[1].fullness)
     count = max(MIN_LISTED_FILE_SYSTEMS, sum(disk.fullness >= FULL for _, disk in known))
     fullest = ", ".join(
@@ -37,7 +36,8 @@ def _describe_file_systems(machines: list[Machine]) -> list[str]:
     )
 
 
-def _find_fullest_file_system(machine: Machine) -> FileSystem | None:
+def find_fullest_file_system(machine: Machine) -> FileSystem | None:
+    """Return the fullest known file system. Of a container, only the root disk is known."""
     if machine.fullest_disk or not (machine.disk_used and machine.disk_total):
         return machine.fullest_disk
     return FileSystem("/", machine.disk_used, machine.disk_total)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from ..inventory.guest_agent import AddressResponses, fetch_addresses, fetch_file_systems
 from ..inventory.guest_config import fetch_configs
 from ..models import FULL, FileSystem, Machine, ProxmoxError
-from ..text.formatting import MAX_NAMES, format_bytes, join_truncated, pluralize
+from ..text.formatting import format_bytes, format_names_or_ids
 from ..text.sanitize import quote
 from .selection import Details, Selection
 
@@ -19,7 +19,7 @@ MIN_FILE_SYSTEM_TO_DISK_RATIO = 0.8
 def fetch_guest_details(selection: Selection) -> Details:
     """Fetch the addresses of running guests, and the file systems of running VMs."""
     details, reader = Details(), selection.reader
-    running = [m for m in selection.shown if m.status == "running" and m.live]
+    running = [machine for machine in selection.live if machine.status == "running"]
     responses = fetch_addresses(reader, running)
     addresses = {vm_id: result for vm_id, result in responses.items() if isinstance(result, tuple)}
     for machine in running:
@@ -67,18 +67,14 @@ def describe_missing_addresses(
     machines: Iterable[Machine], responses: AddressResponses
 ) -> list[str]:
     """Say which guests have no known IP address, with one line per reason."""
-    names_by_reason: dict[str, list[str]] = defaultdict(list)
+    guests_by_reason: dict[str, list[Machine]] = defaultdict(list)
     for machine in machines:
-        names_by_reason[_describe_why_address_is_unknown(responses.get(machine.vm_id))].append(
-            machine.short
-        )
-    lines = []
-    for reason, names in names_by_reason.items():
-        guests = (
-            join_truncated(names) if len(names) <= MAX_NAMES else pluralize(len(names), "guest")
-        )
-        lines.append(f"No IP address is known for {guests}: {reason}.")
-    return lines
+        reason = _describe_why_address_is_unknown(responses.get(machine.vm_id))
+        guests_by_reason[reason].append(machine)
+    return [
+        f"No IP address is known for {format_names_or_ids(guests)}: {reason}."
+        for reason, guests in guests_by_reason.items()
+    ]
 
 
 def _describe_why_address_is_unknown(response: tuple[str, ...] | ProxmoxError | None) -> str:

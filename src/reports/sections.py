@@ -2,12 +2,14 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from itertools import accumulate
 from typing import NamedTuple
 
 from ..rules.base import Finding, Severity
 from ..text.sanitize import sanitize
 
 MAX_FINDING_CHARS = 2_000
+MAX_SECTION_LINES, MAX_SECTION_CHARS = 20, 10_000
 PROBLEMS, NOTES, NOT_CHECKED = "Problems", "Notes", "Not checked"
 
 
@@ -36,6 +38,15 @@ def format_problems(findings: Iterable[Finding]) -> list[str]:
         for finding in findings
         if finding.severity <= Severity.NOTICE
     ]
+
+
+def truncate_section(lines: list[str], remark: str) -> list[str]:
+    """Shorten a long section. The last line then says how many lines were omitted."""
+    count = sum(chars <= MAX_SECTION_CHARS for chars in accumulate(map(len, lines)))
+    if len(lines) <= min(count, MAX_SECTION_LINES):
+        return lines
+    count = min(count, MAX_SECTION_LINES - 1)
+    return [*lines[:count], f"And {len(lines) - count} more, {remark}."]
 
 
 def flatten_sections(sections: Iterable[Section]) -> list[str]:

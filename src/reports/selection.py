@@ -35,14 +35,9 @@ class Details:
         """Append the lines of `other`, and add its new values for Machine fields."""
         for vm_id, values in other.fields.items():
             self.fields[vm_id].update(values)
-        self.problems += other.problems
-        self.reboot += other.reboot
-        self.load += other.load
-        self.timeline += other.timeline
-        self.activity += other.activity
-        self.notes += other.notes
-        self.usage += other.usage
-        self.peaks += other.peaks
+        for name, lines in vars(other).items():
+            if isinstance(lines, list):
+                getattr(self, name).extend(lines)
         self.resolution = self.resolution or other.resolution
 
     def apply_to(self, machines: Iterable[Machine]) -> list[Machine]:
@@ -69,6 +64,11 @@ class Selection:
     history: TaskHistory
     period: Span | None = None
     wants_details: bool = False
+
+    @property
+    def live(self) -> list[Machine]:
+        """The shown machines whose node has responded, so that details can be requested."""
+        return [machine for machine in self.shown if machine.live]
 
     @property
     def has_many_machines(self) -> bool:

@@ -1,7 +1,8 @@
 """Formatting of numbers, sizes, durations and lists."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
+from ..models import Machine
 from .times import DAY, HOUR, MINUTE
 
 MAX_NAMES = 10
@@ -13,6 +14,13 @@ def join_truncated(names: Iterable[str], separator: str = ", ") -> str:
     names = list(names)
     rest = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
     return separator.join(names[:MAX_NAMES]) + rest
+
+
+def format_names_or_ids(machines: Collection[Machine], max_names: int = MAX_NAMES) -> str:
+    """List all machines by name, or only by ID if there are more than `max_names`."""
+    if len(machines) > max_names:
+        return f"machines {', '.join(str(machine.vm_id) for machine in machines)}"
+    return ", ".join(machine.short for machine in machines)
 
 
 def join_present(*parts: object, separator: str = ", ") -> str:

@@ -1,6 +1,7 @@
 """Test the `details` argument of list_machines, and the limits on answer size and requests."""
 
 import asyncio
+import json
 from collections import Counter
 
 import anyio
@@ -119,10 +120,11 @@ def test_the_summary_still_covers_machines_that_were_dropped_to_fit_the_size_lim
     monkeypatch.setattr("src.rendering.response.MAX_RESPONSE_CHARS", limit)
     add_machines(cluster, 12)
     result = call("list_machines", since="10m", details=True)
-    assert max(len(result.text), len(str(result.data))) <= limit
+    assert max(len(result.text), len(json.dumps(result.data))) <= limit
     assert len(result.data["machines"]) + result.data["not_shown"] == 12
-    assert f"Not shown: {result.data['not_shown']} more rows" in result.text
-    assert "VM 111 (application-server-011.example.com)." in result.text
+    assert f"Not shown: {result.data['not_shown']} more rows" in result.data["notes"][-1]
+    vm_ids = ", ".join(map(str, range(100, 112)))
+    assert f'Disks on storage "local-lvm": machines {vm_ids}.' in result.data["notes"]
 
 
 def build_vm(vm_id, **fields):
@@ -134,7 +136,7 @@ def build_vm(vm_id, **fields):
 def render_machines(machines):
     """Render `machines` and 5,000 characters of notes. Assert that the answer is not too large."""
     text, data = render(Machines(summary="", notes=["x" * 5000], machines=machines))
-    assert max(len(text), len(str(data))) <= MAX_RESPONSE_CHARS
+    assert max(len(text), len(json.dumps(data, default=vars))) <= MAX_RESPONSE_CHARS
     return text, data
 
 
@@ -151,7 +153,7 @@ def test_up_to_100_machines_with_usage_fit_within_the_size_limit(count, peak_fie
     text, data = render_machines([build_vm(100 + n, usage=usage) for n in range(count)])
     assert data["not_shown"] == 0
     assert sum("_peak" in key for key in data["machines"][0]["usage"]) == peak_fields
-    assert text.count("memory average 3.0 GiB, peak 6.0 GiB at Thu 02:10") == count
+    assert text.count("| 3.0 GiB, peak 6.0 GiB at Thu 02:10 |") == count
 
 
 def test_only_redundant_fields_are_omitted_from_an_answer_with_100_machines():
@@ -169,7 +171,7 @@ def test_only_redundant_fields_are_omitted_from_an_answer_with_100_machines():
 
 def test_stopped_and_idle_machines_are_dropped_first_from_an_oversized_answer():
     stopped = [build_vm(n, status="stopped", cpu=0) for n in range(100, 110)]
-    idle = [build_vm(n, cpu=0.01) for n in range(200, 500)]
+    idle = [build_vm(n, cpu=0.01) for n in range(200, 800)]
     notable = [build_vm(900, cpu=0.9), build_vm(901, status="stopped", cpu=0, lock="backup")]
     text, data = render_machines(stopped + idle + notable)
     vm_ids = [machine["vm_id"] for machine in data["machines"]]

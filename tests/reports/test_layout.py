@@ -6,7 +6,7 @@ from src.inventory.parsing import parse_storage_resource
 from src.models import Machine, Storage
 from src.rendering.rows import format_machine, format_storage
 from tests.support.cluster import GIB
-from tests.support.overrides import ensure_response, set_resource, set_response
+from tests.support.overrides import ensure_response, set_resource, set_response, set_row
 from tests.support.scenarios import NOW, healthy_scenario, infrastructure_scenario
 from tests.support.transcripts import BASELINE_SCENARIOS, run_scenario
 
@@ -100,10 +100,10 @@ def test_the_pool_audit_privilege_is_mentioned_for_a_pool_filter_only_if_it_is_m
     assert "Pool.Audit" not in text(with_pool_audit)
 
 
-def test_the_absence_of_snapshots_is_stated_only_if_it_is_known_for_every_machine(monkeypatch):
+def test_the_absence_of_snapshots_is_stated_only_if_it_is_known(monkeypatch):
     def is_stated(*overrides):
-        scenario = healthy_scenario("", "list_machines", *overrides, node="pve2")
-        return "No listed machine has a snapshot." in run_scenario(scenario, monkeypatch)[0].text
+        scenario = healthy_scenario("", "list_machines", *overrides, name="db")
+        return "Snapshots: none" in run_scenario(scenario, monkeypatch)[0].text
 
     path = "/nodes/pve2/qemu/300/snapshot"
     assert is_stated()
@@ -114,3 +114,61 @@ def test_the_absence_of_snapshots_is_stated_only_if_it_is_known_for_every_machin
 def test_a_storage_that_the_cluster_has_not_measured_has_unknown_usage():
     row = {"storage": "nas", "node": "pve1", "status": "available", "maxdisk": GIB, "disk": 0}
     assert parse_storage_resource(row).used is None
+
+
+@pytest.mark.parametrize(
+    ("figures", "cell", "on_node"),
+    [
+        ({"mem": 17 * GIB, "memhost": 17 * GIB}, "17.0 GiB on the node, size 16.0 GiB", 17 * GIB),
+        (
+            {"mem": 2 * GIB, "memhost": 16 * GIB},
+            "2.0 of 16.0 GiB inside the guest, 16.0 GiB on the node",
+            16 * GIB,
+        ),
+        ({"mem": 15 * GIB, "memhost": 16 * GIB}, "15.0 of 16.0 GiB", None),
+        ({"mem": 2 * GIB, "memhost": None}, "2.0 of 16.0 GiB", None),
+    ],
+    ids=["no balloon driver", "different", "similar", "Proxmox VE 8"],
+)
+def test_the_memory_of_a_vm_says_what_it_measures(monkeypatch, figures, cell, on_node):
+    size = set_row("/nodes/pve1/qemu", "vmid", 100, maxmem=16 * GIB)
+    scenario = healthy_scenario("", "list_machines", size, set_resource("qemu/100", **figures))
+    result = run_scenario(scenario, monkeypatch)[0]
+    assert f" | {cell} | " in result.text
+    assert result.data["machines"][0].get("memory_on_node") == on_node
+
+
+def test_a_short_list_shows_the_networks_and_the_load_of_the_node(monkeypatch):
+    config = {
+        "net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0,firewall=1,tag=20",
+        "net1": "virtio=BC:24:11:00:00:02,bridge=vmbr1",
+        "net2": "e1000=BC:24:11:00:00:03",
+    }
+    override = set_response("/nodes/pve2/qemu/300/config?current=1", config)
+    scenario = healthy_scenario("", "list_machines", override, name="db")
+    result = run_scenario(scenario, monkeypatch)[0]
+    assert "Network: vmbr0 VLAN 20, vmbr1;" in result.text
+    assert result.data["machines"][0]["networks"] == ["vmbr0 VLAN 20", "vmbr1"]
+    load = "Node pve2: CPU 94% of 2 cores, load 0.3, 19.0 GiB of memory free."
+    assert load in result.text
+    assert load in result.data["notes"]
+    assert "Node pve1" not in result.text
+
+
+def test_of_many_snapshots_the_newest_are_named(monkeypatch):
+    rows = [{"name": f"auto{n}", "snaptime": NOW - 100 + n} for n in range(12)]
+    override = set_response("/nodes/pve2/qemu/300/snapshot", rows)
+    text = run_scenario(healthy_scenario("", "list_machines", override, name="db"), monkeypatch)[
+        0
+    ].text
+    assert 'Snapshots: 12 (newest: "auto11", "auto10", ' in text
+    assert '"auto2"), the oldest from' in text
+
+
+def test_the_last_backup_has_its_storage_and_retention():
+    machine = Machine(vm_id=100, node="pve1", type="qemu", status="stopped")
+    machine.last_backup_time, machine.last_backup_storage = "02:00 (5 h ago)", "nas"
+    machine.backup_retention = ('job "nightly" keeps daily 7',)
+    assert format_machine(machine).endswith(
+        'Last backup: 02:00 (5 h ago) to "nas"; Retention: job "nightly" keeps daily 7'
+    )

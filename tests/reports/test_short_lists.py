@@ -204,7 +204,9 @@ def test_text_and_structured_content_give_the_age_of_the_oldest_snapshot(
     result, _ = run_scenario(SCENARIOS[0], monkeypatch)
     (machine,) = (entry for entry in result.data["machines"] if entry["vm_id"] == 706)
     assert (machine["snapshots"], machine["oldest_snapshot"]) == (2, 1_798_034_178)
-    assert f"Snapshots: 2, the oldest from {machine['oldest_snapshot_time']}" in result.text
+    assert machine["snapshot_names"] == ["later", "before-update"]
+    snapshots = f'2 ("later", "before-update"), the oldest from {machine["oldest_snapshot_time"]}'
+    assert f"Snapshots: {snapshots}" in result.text
 
 
 def test_a_changed_onboot_option_is_shown_in_the_next_answer(monkeypatch: Patch) -> None:

@@ -388,7 +388,7 @@ def test_constant_usage_is_shown_as_steady_without_a_peak(call_and_track):
     lines = call_and_track(
         "list_infrastructure", *BUSY_HOUR_OVERRIDES, since="1h"
     ).text.splitlines()
-    usage = next(line for line in lines if line.startswith("- pve2: CPU"))
+    usage = next(line for line in lines if line.startswith("- pve2 ("))
     assert "CPU steady at 20%; IO wait steady at 0%;" in usage
     assert "peak" not in usage
 

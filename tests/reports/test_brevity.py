@@ -1,0 +1,189 @@
+"""Test that an answer says each thing once, and stays within the size limit."""
+
+import hashlib
+import json
+import re
+from dataclasses import replace
+
+import pytest
+
+from src.models import Event, Machine, Storage, Totals, Usage
+from src.rendering.messages import quote_messages_once
+from src.rendering.response import MAX_RESPONSE_CHARS, render
+from src.rendering.rows import MACHINE_HEADER, format_machine_table
+from src.reports.infrastructure import InfrastructureReport
+from src.reports.machines import MachineReport
+from src.reports.sections import Section, truncate_section
+from src.reports.storages import StorageReport
+from tests.inventory.test_states import build_scenarios
+from tests.support.baseline import expand_references
+from tests.support.overrides import set_resource, set_response
+from tests.support.replay import load_recording
+from tests.support.scenarios import NOW, healthy_scenario
+from tests.support.transcripts import run_scenario
+
+NOT_MOUNTED = (
+    "unable to activate storage 'nas' - directory is expected to be a mount point but is not "
+    "mounted: '/mnt/nas'"
+)
+PREFIX = "could not activate storage 'nas':"
+
+
+def call_in_state(patch, state, tool, **arguments):
+    scenario = build_scenarios(load_recording(f"states/{state}"))[-1]
+    return run_scenario(scenario._replace(tool=tool, arguments=arguments), patch)[0]
+
+
+def test_the_text_quotes_a_message_once_and_the_content_stays_complete(monkeypatch):
+    result = call_in_state(monkeypatch, "failures-forgotten", "list_infrastructure")
+    assert result.text.count(NOT_MOUNTED) == 1
+    complete_lines = result.data["attention"] + result.data["done"]
+    assert sum(NOT_MOUNTED in line for line in complete_lines) > 2
+    assert all(line in expand_references(result.text) for line in complete_lines)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "reference"),
+    [
+        (NOT_MOUNTED, NOT_MOUNTED, "see message [1]"),
+        (NOT_MOUNTED, f"{PREFIX} {NOT_MOUNTED}", f'"{PREFIX}" followed by message [1]'),
+        (f"{PREFIX} {NOT_MOUNTED}", NOT_MOUNTED, f'what follows "{PREFIX}" in message [1]'),
+    ],
+)
+def test_a_reference_says_exactly_which_message_it_means(first, second, reference):
+    text = f'A: "got unexpected uuid". B: "{first}". C: "{second}".'
+    expected = f'A: "got unexpected uuid". B: "{first}" [1]. C: {reference}.'
+    assert quote_messages_once(text) == expected
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        'Backup job "weekly backup of all production machines" failed.',
+        'A start failed: "got timeout".',
+    ],
+)
+def test_names_and_messages_that_are_shorter_than_a_reference_are_repeated(line):
+    assert quote_messages_once(f"{line}\n{line}") == f"{line}\n{line}"
+
+
+def test_an_overview_of_a_period_counts_the_problems_that_are_not_critical(monkeypatch):
+    def call(**arguments):
+        overrides = (
+            set_resource("qemu/100", status="io-error"),
+            set_resource("qemu/103", status="paused"),
+        )
+        scenario = healthy_scenario("", "list_infrastructure", *overrides, **arguments)
+        return run_scenario(scenario, monkeypatch)[0]
+
+    current, period = call(), call(since="2h")
+    critical, notice = current.data["attention"]
+    assert critical in period.text
+    assert notice not in period.text
+    assert "1 non-critical problem. Call list_infrastructure without since" in period.text
+    assert "\nNot checked\n" in period.text
+    assert not re.search("\n(Backups|Healthy|Observations|Nodes)\n", period.text)
+    for field in ("attention", "good_news", "observations"):
+        assert period.data[field] == current.data[field]
+    assert len(period.data["nodes"]) == 3
+
+
+def test_a_long_list_has_one_line_for_each_machine_and_no_empty_column(monkeypatch):
+    result = run_scenario(healthy_scenario("", "list_machines", details=True), monkeypatch)[0]
+    table = result.text.partition("\n\nMachines\n")[2].partition("\n\n")[0]
+    header, *rows = (line.split(" | ") for line in table.splitlines())
+    assert len(rows) == result.data["total"] == 21
+    columns = dict(zip(header, zip(*rows, strict=True), strict=True))
+    assert all(set(column) != {"-"} for column in columns.values())
+    assert columns["IP"][:2] == ("192.0.2.1", "-")
+    assert columns["Start at boot"][0] == "yes"
+    assert columns["Remarks"][1] == "Stopped since Mon 19:03 (3 days ago): shut down by ops@pve"
+
+
+@pytest.mark.parametrize(
+    ("average", "peak", "cell"),
+    [
+        (0.4, 0.45, "40%"),
+        (0.01, 0.03, "1%"),
+        (0.4, 0.9, "40%, peak 90% at 02:10"),
+        (0.4, None, "40%, peak unknown"),
+    ],
+)
+def test_a_long_list_leaves_out_peaks_that_are_close_to_the_average(average, peak, cell):
+    usage = Usage(cpu_average=average, cpu_peak=peak, cpu_peak_time=peak and "02:10")
+    machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", usage=usage)
+    header, rows = format_machine_table([machine] * 11)
+    assert header == f"{MACHINE_HEADER} | Average CPU (and peak, if far above)"
+    assert rows[0].endswith(f" | {cell}")
+
+
+def test_a_node_without_machines_has_no_history(monkeypatch):
+    def remove_machines_of_pve2(recorded):
+        resources = recorded["before"]["/cluster/resources"]
+        resources["data"] = [
+            row for row in resources["data"] if "vmid" not in row or row["node"] != "pve2"
+        ]
+        for kind in ("qemu", "lxc"):
+            set_response(f"/nodes/pve2/{kind}", [])(recorded)
+
+    scenario = healthy_scenario("", "list_machines", remove_machines_of_pve2, node="pve2")
+    text = run_scenario(scenario, monkeypatch)[0].text
+    assert "If pve2 is rebooted" in text
+    assert "History" not in text
+
+
+def build_lines(count, words=20):
+    """Return distinct lines with characters that JSON must escape."""
+    digests = (hashlib.sha256(bytes(number)).hexdigest() for number in range(count))
+    return [f"WARNING: {digest}" + ' "größe"' * words for digest in digests]
+
+
+def build_oversized_reports():
+    lines, not_checked = build_lines(12, words=200), ["Not checked: pve3 is offline."]
+    events = [Event(NOW, NOW, "pve1", None, [*range(100, 200)], False, line) for line in lines]
+    sections = {
+        "before_rows": [Section("Peaks", lines)],
+        "after_rows": [Section("Load", lines), Section("Not checked", not_checked)],
+    }
+    shared = {"summary": "A cluster", "notes": lines + not_checked, **sections}
+    machine = Machine(vm_id=100, node="pve1", type="qemu", status="running")
+    storage = Storage(storage="nas", type="nfs", nodes=["pve1"])
+    overview_lists = ("attention", "good_news", "not_seen", "done", "observations", "peaks")
+    totals = Totals(0, 0, None, None, None, None)
+    return [
+        InfrastructureReport(
+            **shared | dict.fromkeys(overview_lists, lines),
+            cluster=None,
+            quorate=None,
+            totals=totals,
+            nodes=[],
+            timeline=events,
+        ),
+        MachineReport(
+            **shared, timeline=events, machines=[replace(machine, vm_id=n) for n in range(100, 999)]
+        ),
+        StorageReport(
+            **shared, storages=[replace(storage, storage=f"nas{n}") for n in range(900)], disks=[]
+        ),
+    ]
+
+
+@pytest.mark.parametrize("report", build_oversized_reports(), ids=lambda r: type(r).__name__)
+def test_both_forms_stay_within_the_limit_whatever_the_sections_contain(report):
+    text, content = render(report)
+    assert max(len(text), len(json.dumps(content, default=vars))) < MAX_RESPONSE_CHARS
+    for form in (text, "\n".join(content["notes"])):
+        assert re.search(r"Not shown: .*\d+ long lines, to keep the answer short", form)
+        assert "Not checked: pve3 is offline." in form
+    for field in {"machines", "storages"} & content.keys():
+        assert 0 < len(content[field]) == len(getattr(report, field)) - content["not_shown"]
+    assert len(report.notes) == 13  # the client's result is unchanged
+
+
+@pytest.mark.parametrize(("count", "words", "kept"), [(100, 1, 19), (10, 200, 5)])
+def test_a_section_with_many_or_long_lines_counts_the_omitted_ones(count, words, kept):
+    lines = build_lines(count, words)
+    assert truncate_section(lines, "all alike") == [
+        *lines[:kept],
+        f"And {count - kept} more, all alike.",
+    ]
