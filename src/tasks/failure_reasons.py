@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from itertools import dropwhile, takewhile
 
-from ..text.sanitize import sanitize
+from ..text.sanitize import CAUSE_PHRASE, sanitize
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
 from .task import MAX_STATUS_CHARS, is_success, parse_log_lines
@@ -14,6 +14,14 @@ GENERIC_ERROR = re.compile(
     r"exit code|exit status|exited with code|failed with status|previous errors|exiting now"
     r"|check log|Broken pipe|got signal 13|- aborting$|migration (aborted|problems)|job errors"
     r"|startup for container|^__lxc_start: |^unexpected status$|:$"
+)
+# Messages that look like errors, but are harmless or only report the cleanup after a failure.
+HARMLESS_MESSAGE = re.compile(
+    r"\b(warning|WARNING): |socket ignored$|^umount: .* not mounted|^unable to cleanup"
+    r"|starting cleanup$|^could not notify|^error (before or during|after) data"
+)
+FAILURE_PHRASE = re.compile(
+    f"fail|error|cannot|can't|could not|unable to|{CAUSE_PHRASE.pattern}", re.IGNORECASE
 )
 # Captures the level and the message. Example: 2026-12-24 01:00:04 ERROR: no such volume
 LOG_LINE = re.compile(
@@ -29,9 +37,19 @@ ERROR_WITH_CONTEXT = re.compile(r"^hookscript error|powerdown failed")
 LXC_ERROR = re.compile(r"\w+: \d+ ")
 # LXC logs the cause first, and then a line for each caller that gives up. These add nothing.
 LXC_CALLER_ERROR = re.compile(r"Failed to (setup|spawn|initialize) container|in another process")
+# LXC also logs this for optional mounts. If the mount is required, the caller repeats the error.
+LXC_OPTIONAL_MOUNT_ERROR = re.compile(
+    r"^\w*safe_mount.*\n(?!(?!safe_mount).*Failed to mount)", re.MULTILINE
+)
 # Lines that only report progress or repeat the exit status. An empty log has the line "no content".
 ROUTINE_LINE = re.compile(r"INFO: |TASK |task started by HA|no content$")
 MAX_QUOTED_LINES = 3
+# The parts of a message that differ between two occurrences of the same error.
+UNIQUE_ID = (
+    r"(?<![a-z\d])(0x|[\da-f]{4}/)?[\da-f]{8,}(-[\da-f]+)*(?![a-z\d])"  # hash, chunk path or UUID
+    r"|\d{4}[-_]\d\d[-_]\d\d[-T ][\d_:.]+"  # a time, as in the name of a backup
+    r"|(tmp|pid |/dev/(rbd|loop|dm-))\d+"
+)
 
 
 def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> str:
@@ -81,7 +99,7 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
     if status == "unexpected status":
         status += ": its process was killed"
     programs = [*re.findall(r"[\w.-]+", status), *HELPER_PROGRAMS]
-    return sanitize(_parse_root_cause(log, programs) or status)
+    return sanitize(_parse_root_cause(log, programs), MAX_STATUS_CHARS) or sanitize(status)
 
 
 def _join_lines(lines: Iterable[str]) -> str:
@@ -96,7 +114,8 @@ def _parse_last_messages(log: Iterable[str]) -> list[str]:
 
 def _parse_lxc_errors(log: list[str]) -> list[str]:
     """Return the errors that LXC logged for a failed start, most specific first."""
-    return [line for line in log if LXC_ERROR.match(line) and not LXC_CALLER_ERROR.search(line)]
+    lines = LXC_OPTIONAL_MOUNT_ERROR.sub("", "\n".join(log)).splitlines()
+    return [line for line in lines if LXC_ERROR.match(line) and not LXC_CALLER_ERROR.search(line)]
 
 
 def _parse_apt_errors(log: list[str]) -> list[str]:
@@ -111,14 +130,17 @@ def _parse_apt_errors(log: list[str]) -> list[str]:
 def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
     """Return the log message that best explains a failure, or "" if there is none.
 
-    Only the messages before the first generic error count. Messages from `programs` are preferred.
+    Only the messages before the first generic error count. In order of preference, the result is a
+    message from one of `programs`, one marked as an error, one worded as a failure, or the last.
     """
     # A line that ends with a colon continues on the next line.
     text = re.sub(r":\n+(ERROR: )?", ": ", "\n".join(log))
-    program_message = first_error = last_message = ""
+    program_message = first_error = last_failure = last_message = ""
     for level, message in LOG_LINE.findall(text):
         if GENERIC_ERROR.search(message):
-            return program_message or first_error or last_message
+            return program_message or first_error or last_failure or last_message
+        if HARMLESS_MESSAGE.search(message):
+            continue
         prefix = message.partition(": ")[0]  # "mount" in "mount: unknown filesystem type"
         if prefix in programs:
             program_message = message
@@ -126,15 +148,18 @@ def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
             first_error = first_error or message
         elif level != "INFO" or " " not in prefix:  # other INFO lines only report progress
             last_message = message
+            if level != "WARN" and FAILURE_PHRASE.search(message):
+                last_failure = message
     return first_error  # a log without a failure belongs to a later, successful run
 
 
 def normalize_error(reason: str, vm_id: object) -> str:
-    """Remove the machine's ID from an error message, so that errors can be compared by cause.
+    """Remove hashes, times and IDs from an error message, so that errors can be compared by cause.
 
-    Quoted names that contain the ID are removed too.
+    Quoted names that contain the machine's ID are removed too.
     """
-    if not vm_id:
-        return reason
-    whole_id = rf"(?<!\d){re.escape(str(vm_id))}(?!\d)"  # not part of a longer number
-    return re.sub(rf"'[^']*{whole_id}[^']*'|{whole_id}", "", reason)
+    pattern = UNIQUE_ID
+    if vm_id:
+        whole_id = rf"(?<![\da-f]){re.escape(str(vm_id))}(?![\da-f])"  # not in a number or a hash
+        pattern += f"|'[^']*{whole_id}[^']*'|{whole_id}"
+    return re.sub(pattern, "", reason, flags=re.IGNORECASE)

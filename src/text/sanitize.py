@@ -4,6 +4,13 @@ import re
 
 ANSI_ESCAPE = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
 LONG_QUOTED_NAME = re.compile(r"'[^'\s]{40,}'")
+# Phrases that name the cause of an error, as opposed to the step that failed.
+CAUSE_PHRASE = re.compile(
+    "not enough|insufficient|no space|out of (space|memory)|quota exceeded|no such|not exist"
+    "|not found|already exists|denied|not permitted|read-only|refused|no route|timed out"
+    "|input/output error|is busy|is invalid",
+    re.IGNORECASE,
+)
 
 
 def sanitize(value: object, max_chars: int = 200) -> str:
@@ -18,12 +25,17 @@ def sanitize(value: object, max_chars: int = 200) -> str:
 def shorten(line: str, max_chars: int) -> str:
     """Shorten a long line by removing its middle.
 
-    The end is kept, because an error message often ends with its cause.
+    The end is kept, because an error message often ends with its cause. If only the middle
+    names a cause, that part is kept instead of the end.
     """
     if len(line) <= max_chars:
         return line
-    tail = max_chars // 2
-    return f"{line[: max_chars - tail - 3]}...{line[-tail:]}"
+    tail_chars = max_chars // 2
+    head, tail = line[: max_chars - tail_chars - 3], line[-tail_chars:]
+    if not CAUSE_PHRASE.search(f"{head}...{tail}") and (cause := CAUSE_PHRASE.search(line)):
+        start = max(0, cause.start() - tail_chars // 4)
+        tail = f"{line[start : start + tail_chars - 3]}..."
+    return f"{head}...{tail}"
 
 
 def quote(text: str) -> str:

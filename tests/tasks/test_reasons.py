@@ -1,9 +1,16 @@
 """Test that the cause of a failed task is extracted from its status and log."""
 
+import json
+import re
+
 import pytest
 
 from src.tasks.failure_reasons import normalize_error, parse_failure_reason
+from src.tasks.task import parse_log_lines, parse_task
+from src.tasks.vzdump_log import parse_backup_log
+from src.text.sanitize import quote, sanitize
 from tests.support.backup_nights import STORAGE_DOWN_ERROR
+from tests.support.replay import RECORDINGS
 
 LOG_TIME = "2026-12-24 01:00:04 "
 LOCAL_DISK_ERROR = (
@@ -31,11 +38,118 @@ HOOK_FAILED = "hookscript error for 100 on pre-start: command 'hook.sh' failed: 
 LONG_STATUS = (
     f"refusing to restore: the backup is of another guest{350 * '.'} use 'allow-...' to allow it"
 )
+PBS_RESTORE_FAILED = (
+    "command '/usr/bin/pbs-restore --repository pbs --verbose' failed: exit code 255"
+)
+UNREADABLE_INDEX = (
+    "restore failed: unable to read fixed index 'drive-scsi0.img.fidx' - index too small"
+)
+RESTORE_CLEANUP = [
+    '  Logical volume "vm-120-disk-0" successfully removed.',
+    "temporary volume 'local-lvm:vm-120-disk-0' sucessfuly removed",
+    (
+        "error before or during data restore, some or all disks were not completely restored. "
+        "VM 120 state is NOT cleaned up."
+    ),
+]
+OPTIONAL_DEVICE_ERRORS = [
+    f'safe_mount: 1425 No such file or directory - Failed to mount "/dev/{name}" onto '
+    f'"/usr/lib/x86_64-linux-gnu/lxc/rootfs/dev/{name}"'
+    for name in ("ttyUSB1", "ttyACM0", "ttyACM1")
+]
+LXC_CALLER_ERRORS = [
+    'do_start: 1273 Failed to setup container "112"',
+    "sync_wait: 34 An error occurred in another process (expected sequence number 4)",
+    '__lxc_start: 2114 Failed to spawn container "112"',
+]
+ZFS_MOUNT_FAILED = (
+    "command 'mount -o ro -t zfs rpool/subvol-101-disk-0@vzdump /mnt/vzsnap0//' failed: exit code 1"
+)
+SNAPSHOT_NOT_MOUNTED = (
+    "filesystem 'rpool/subvol-101-disk-0@vzdump' cannot be mounted due to error 2"
+)
+LINSTOR_STATUS = (
+    "API Return-Code: 500. Message: Could not restore snapshot snap_pm-6ae4d75b_vzdump of "
+    "pm-6ae4d75b to new snap_pm-6ae4d75b_vzdump, because:"
+)
+LINSTOR_REPORT = (
+    '[{"ret_code":-4611686018407202610,"message":"Not enough free space available for volume 0 of '
+    'resource \'snap_pm-6ae4d75b_vzdump\'.","details":"Resource: snap_pm-6ae4d75b_vzdump",'
+    '"error_report_ids":["6712BBF1-00000-000005"],"obj_refs":{"RscDfn":"snap_pm-6ae4d75b_vzdump"},'
+    '"created_at":"2024-10-18T18:30:09.252863712-03:00"}]'
+)
+# For each recorded exit status that does not name the cause: the start of the line that does.
+RECORDED_CAUSES = {
+    "start failed: QEMU exited": (
+        "bridge 'vmbr9' does not exist",
+        "kvm: cannot set up guest memory",
+        "qemu-system-x86_64: cannot set up guest memory",
+    ),
+    "startup for container": ("run_buffer: ",),
+    "command 'ha-manager": ("service 'vm:401' in error state",),
+    "command 'apt-get update'": ("Failed to fetch",),
+    "clone failed: copy failed": ("qemu-img: Could not open 'zeroinit:",),
+    "command 'set -o pipefail": ("zstd: error 70 : Write error",),
+    "migration aborted": ("can't migrate local disk",),
+    "migration problems": ("online migrate failure - drive-virtio0: throttle node",),
+    "vma_queue_write": ("zstd: error 70 : Write error",),
+    "zstd --threads=1 failed": ("zstd: error 70 : Write error",),
+}
 
 
 @pytest.mark.parametrize(
     ("status", "log", "reason"),
     [
+        pytest.param(
+            PBS_RESTORE_FAILED,
+            [
+                "  WARNING: Sum of all thin volume sizes exceeds the size of thin pool pve/data.",
+                "download and verify backup index",
+                UNREADABLE_INDEX,
+                *RESTORE_CLEANUP,
+            ],
+            UNREADABLE_INDEX,
+            id="a restore from Proxmox Backup Server",
+        ),
+        pytest.param(
+            CT_START_FAILED,
+            [
+                *OPTIONAL_DEVICE_ERRORS,
+                "run_buffer: 571 Script exited with status 17",
+                "lxc_setup: 3948 Failed to run autodev hooks",
+                *LXC_CALLER_ERRORS,
+            ],
+            "run_buffer: 571 Script exited with status 17 / "
+            "lxc_setup: 3948 Failed to run autodev hooks",
+            id="optional devices are missing when a hook fails",
+        ),
+        pytest.param(
+            ZFS_MOUNT_FAILED,
+            [
+                "INFO: create storage snapshot 'vzdump'",
+                SNAPSHOT_NOT_MOUNTED,
+                "umount: /mnt/vzsnap0/: not mounted.",
+                "command 'umount -l -d /mnt/vzsnap0/' failed: exit code 32",
+                f"ERROR: Backup of VM 101 failed - {ZFS_MOUNT_FAILED}",
+            ],
+            SNAPSHOT_NOT_MOUNTED,
+            id="a container's snapshot cannot be mounted",
+        ),
+        pytest.param(
+            LINSTOR_STATUS,
+            [f"ERROR: Backup of VM 101 failed - {LINSTOR_STATUS}", f"ERROR: {LINSTOR_REPORT}"],
+            f"{LINSTOR_STATUS} {LINSTOR_REPORT}",
+            id="a container's snapshot has no space",
+        ),
+        pytest.param(
+            QEMU_EXITED,
+            [
+                "kvm: -device vfio-pci,id=hostpci0: warning: Could not enable error recovery",
+                "bridge 'vmbr9' does not exist",
+            ],
+            "bridge 'vmbr9' does not exist",
+            id="QEMU only warns",
+        ),
         pytest.param(
             QEMU_EXITED,
             [
@@ -298,6 +412,96 @@ def test_the_cause_of_a_failure_is_extracted_from_the_log(status, log, reason):
 )
 def test_a_log_without_the_final_error_line_still_gives_a_reason(status, log, reason):
     assert parse_failure_reason(status, log) == reason
+
+
+def load_failure_logs() -> set[tuple[str, ...]]:
+    """Return the logs of all failed tasks in the recordings."""
+    logs = set()
+
+    def collect(entry: dict) -> dict:
+        for value in entry.values():
+            if (lines := parse_log_lines(value)) and lines[-1].startswith("TASK ERROR: "):
+                logs.add(tuple(lines))
+        return entry
+
+    for path in RECORDINGS.rglob("*.json"):
+        if "TASK ERROR: " in (text := path.read_text()):
+            json.loads(text, object_hook=collect)
+    return logs
+
+
+def test_each_recorded_failure_is_reported_with_the_line_that_names_its_cause():
+    failures = []
+    for log in load_failure_logs():
+        status = log[-1].removeprefix("TASK ERROR: ")
+        if status != "job errors":
+            failures.append((status, parse_failure_reason(status, list(log))))
+            continue
+        backup = parse_backup_log(parse_task({"status": status}), [{"t": line} for line in log])
+        for vm_id, error in re.findall(r"Backup of VM (\d+) failed - (.*)", "\n".join(log)):
+            failures.append((error, backup.results[int(vm_id)].error))
+    seen = set()
+    for status, reason in failures:
+        if vague := next(filter(status.startswith, RECORDED_CAUSES), None):
+            seen.add(vague)
+            assert reason.startswith(RECORDED_CAUSES[vague]), status
+        else:
+            assert reason.endswith(sanitize(status, 1_000))
+    assert seen == RECORDED_CAUSES.keys()
+
+
+@pytest.mark.parametrize("limits", [(200,), (300, 200), (1_000, 300, 200)])
+def test_a_cause_in_the_middle_of_a_long_error_survives_shortening(limits):
+    text = f"{LINSTOR_STATUS} {LINSTOR_REPORT}"
+    for limit in limits:
+        text = sanitize(text, limit)
+    assert len(text) == 200
+    assert text.startswith("API Return-Code: 500. Message: Could not restore snapshot")
+    assert "Not enough free space available for volume 0" in quote(text)
+
+
+def test_a_cause_at_the_end_of_a_long_error_survives_shortening():
+    text = f"{LINSTOR_STATUS} {LINSTOR_REPORT} No space left on device"
+    assert sanitize(text).endswith(text[-100:])
+
+
+@pytest.mark.parametrize(
+    ("template", "first", "second"),
+    [
+        ("inserting chunk on store 'main' failed for {}", "100a" * 16, "7f3e" * 16),
+        ("mkstemp '/store/.chunks/{}' failed", f"100a/{'100a' * 16}", f"7f3e/{'7f3e' * 16}"),
+        (
+            "backup task {} failed",
+            "7c9a2f0e-5f0b-4b5e-9d65-0a3e5b1c2d44",
+            "843879b9-5054-4a96-98b2-a87994c97539",
+        ),
+        ("Could not restore snapshot snap_pm-{}_vzdump", "6ae4d75b", "dc477ac9"),
+        (
+            "tar: vzdump-lxc-{}.tmp: Cannot open",
+            "100-2026_12_23-12_56_07",
+            "101-2026_12_23-12_58_41",
+        ),
+        ("mount: /dev/rbd{} is write-protected", "3", "12"),
+    ],
+)
+def test_errors_that_differ_only_in_a_hash_or_an_id_are_the_same(template, first, second):
+    assert normalize_error(template.format(first), 100) == normalize_error(
+        template.format(second), 101
+    )
+
+
+@pytest.mark.parametrize(
+    ("template", "first", "second"),
+    [
+        ("failed: exit code {}", "2", "255"),
+        ("connect to host 10.0.0.{} port 22", "2", "3"),
+        ("storage 'backup{}' is not online", "20250101", "20260101"),
+    ],
+)
+def test_errors_about_different_things_stay_different(template, first, second):
+    assert normalize_error(template.format(first), 100) != normalize_error(
+        template.format(second), 101
+    )
 
 
 def test_the_same_error_for_different_machines_is_normalized_to_the_same_text():
