@@ -17,7 +17,6 @@ PRIVILEGE_AND_HIDDEN_DATA_BY_PATH = {
     "/sdn": ("SDN.Audit", "SDN zones"),
     "/access": ("Sys.Audit", "token expiry"),
 }
-TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 
 
 def format_not_checked(reader: ClusterReader) -> list[str]:
@@ -38,10 +37,7 @@ def format_not_checked(reader: ClusterReader) -> list[str]:
 
 def _collect_advice(reader: ClusterReader) -> list[str]:
     """Return the advice for the unchecked items, without duplicates."""
-    advice = [gap.advice for gap in reader.gaps if gap.advice]
-    if any(gap.timed_out for gap in reader.gaps):
-        advice.append(TIMEOUT_ADVICE)
-    return list(dict.fromkeys(advice))
+    return sorted({gap.advice for gap in reader.gaps if gap.advice})
 
 
 def build_not_checked_section(reader: ClusterReader) -> Section:

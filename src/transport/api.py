@@ -1,7 +1,7 @@
 """Send GET and POST requests to the Proxmox VE API, directly or in the background."""
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, wait
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
@@ -15,7 +15,12 @@ from ..settings import Settings
 from .cache import Request, ResponseCache
 from .connection import Connection, parse_node_from_path
 from .endpoint import Endpoint
-from .errors import build_not_proxmox_error, error_from_exception, error_from_response
+from .errors import (
+    build_not_proxmox_error,
+    error_from_exception,
+    error_from_foreign_response,
+    error_from_response,
+)
 from .scheduler import Scheduler
 from .workers import WorkerPool
 
@@ -79,6 +84,8 @@ class Api:
             if not (endpoint.retry_on_500 and error.status == 500):
                 raise
             data = self.get(endpoint.path, url)
+        if endpoint.follow_up:
+            endpoint.follow_up(self, parse_node_from_path(endpoint.path), data)
         return endpoint.parse(data)
 
     def clean_up(self) -> None:
@@ -97,6 +104,8 @@ class Api:
             data = getattr(self.clients_by_url[url](path), method)(**params)
         except ResourceException as error:
             raise error_from_response(error, url, node, self.settings) from None
+        except requests.HTTPError as error:
+            raise error_from_foreign_response(error.response, url, self.settings) from None
         except (requests.TooManyRedirects, KeyError, TypeError, AttributeError):
             raise build_not_proxmox_error(url) from None  # a redirect, or another service's JSON
         except requests.RequestException as error:
@@ -104,6 +113,11 @@ class Api:
         if isinstance(data, dict) and isinstance(data.get("errors"), bytes):  # a non-JSON body
             raise build_not_proxmox_error(url)
         return data
+
+
+def wait_for_all(requests: Collection[Future[T]], timeout: float) -> None:
+    """Wait a limited time for requests. Unlike `wait_for_result`, this cancels none of them."""
+    wait(requests, timeout)
 
 
 def wait_for_result(request: Future[T], timeout: float) -> T | ProxmoxError:

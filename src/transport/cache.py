@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from threading import Lock
 from typing import Any, NamedTuple
 
-from ..models import ProxmoxError
 from ..text.times import DAY, HOUR, MINUTE
 from .endpoint import DETAIL_TIMEOUT, CacheKey, Cost, Endpoint
+from .errors import is_timeout
 
 
 class Ttl:
@@ -93,8 +93,7 @@ class _Entry:
         if response.cancelled() or not response.done():
             return 0  # a queued request is cancelled when the call that queued it gives up
         if error := response.exception():
-            was_sent = isinstance(error, ProxmoxError) and error.lost
-            return self.endpoint.cache_ttl if wakes_disks and was_sent else 0
+            return self.endpoint.cache_ttl if wakes_disks and is_timeout(error) else 0
         if self.problem_response is None:
             return self.endpoint.cache_ttl
         # A problem is checked again by the next call, unless the SMART query was slow.

@@ -59,6 +59,8 @@ class Connection(HTTPAdapter):
         self._last_used = time.time()
         self.date = response.headers.get("Date", "")
         if response.status_code >= 400:
+            if not _is_proxmox_error(response):
+                raise requests.HTTPError(response=response)
             # proxmoxer reports the reason phrase, which is only the message's first line.
             with suppress(ValueError, KeyError, TypeError):
                 response.reason = str(response.json()["message"]).strip()
@@ -85,6 +87,18 @@ class Connection(HTTPAdapter):
 
     def cert_verify(self, *_: Any) -> None:
         """Do nothing, so that HTTPAdapter does not add the public CAs to our TLS context."""
+
+
+def _is_proxmox_error(response: Response) -> bool:
+    """Whether an HTTP error can be from pveproxy.
+
+    The Server header cannot decide this, because a reverse proxy replaces it in all responses.
+    """
+    status, body = response.status_code, response.text.strip()
+    if status == 401:  # pveproxy sends no challenge, and no body but its reason or its JSON
+        has_own_body = body in ("", response.reason) or '"data"' in body
+        return has_own_body and "WWW-Authenticate" not in response.headers
+    return (status in (400, 403, 500, 501) or status >= 595) and not body.startswith("<")
 
 
 def parse_node_from_path(path: str) -> str:

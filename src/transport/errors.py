@@ -12,7 +12,7 @@ from urllib3.exceptions import NewConnectionError
 
 from ..models import ProxmoxError
 from ..settings import Settings
-from ..text.sanitize import quote_proxmox, sanitize
+from ..text.sanitize import quote, quote_proxmox, sanitize
 from ..tls import EXPORT_CA_STEPS, RENEW_CA_STEPS
 from .permissions import POWER_PRIVILEGE, build_missing_privilege_error
 
@@ -96,6 +96,26 @@ TRUST_CA_ADVICE = (
     "/etc/pve/local/pveproxy-ssl.pem in the command instead."
 )
 
+PROXY_ADVICE = "Check the proxy, or point PROXMOX_URL directly at Proxmox (usually port 8006)."
+PROXY_ADVICE_BY_STATUS = {
+    401: (
+        "PROXMOX_URL must point at Proxmox VE (usually port 8006), not at Proxmox Backup Server "
+        "(port 8007). A proxy must pass on /api2/json and the Authorization header without a login."
+    ),
+    429: "Try again in a minute, or raise the proxy's rate limit for /api2/json.",
+}
+
+
+class NotProxmoxError(ProxmoxError):
+    """The response came from a proxy, a login page or another service."""
+
+
+def is_timeout(error: object) -> bool:
+    """Whether Proxmox left a request unanswered. A proxy reports that with HTTP 504."""
+    if isinstance(error, NotProxmoxError):
+        return error.status == 504
+    return isinstance(error, ProxmoxError) and error.lost
+
 
 def error_from_exception(error: Exception, url: str, node: str, settings: Settings) -> ProxmoxError:
     """Build the ProxmoxError for a request that got no response.
@@ -140,15 +160,32 @@ def _walk_exception_chain(error: Any) -> Iterator[BaseException]:
         error = error.__cause__ or next(iter(error.args), None)
 
 
-def build_not_proxmox_error(url: str, status: int = 0) -> ProxmoxError:
+def build_not_proxmox_error(
+    url: str,
+    status: int = 0,
+    origin: str = "It may come from a login page, a proxy or another service",
+) -> ProxmoxError:
     """Build the error for a response that does not come from the Proxmox VE API."""
-    return ProxmoxError(
-        f"The response from {url} is not from the Proxmox VE API. It may come from a login page, "
-        "a proxy or another service",
-        "Check the proxy, or point PROXMOX_URL directly at Proxmox (usually port 8006).",
+    return NotProxmoxError(
+        f"The response from {url} is not from the Proxmox VE API. {origin}",
+        PROXY_ADVICE_BY_STATUS.get(status, PROXY_ADVICE),
         status,
-        lost=True,
+        lost=not 400 <= status < 500,  # otherwise the request was not passed on
     )
+
+
+def error_from_foreign_response(
+    response: requests.Response, url: str, settings: Settings
+) -> ProxmoxError:
+    """Build the error for an HTTP error from another server: who answered, and with what."""
+    sender = "A proxy or another service"
+    if response.text.startswith("authentication failed"):
+        sender = "A server that responds like Proxmox Backup Server"
+    answer = f"{response.status_code} {response.reason}"
+    if server := response.headers.get("Server"):
+        answer += f", Server: {server}"
+    answer = quote(sanitize(answer.replace(settings.token_secret, "***")))
+    return build_not_proxmox_error(url, response.status_code, f"{sender} answered {answer}")
 
 
 def error_from_response(
@@ -172,6 +209,8 @@ def _build_error_for_status(
 ) -> ProxmoxError:
     quotation = quote_proxmox(detail) if detail else "Proxmox gave no reason"
     if status == 401:
+        if detail == "Unauthorized":  # pveproxy always gives a reason of its own
+            quotation = 'A proxy sent or passed on the response "401 Unauthorized"'
         rejected = f"{url} rejected the API token {settings.token_id}. {quotation}"
         if "access expired" in detail:  # either the token or its user has expired
             advice = "Under Datacenter > Permissions, extend the expiry of the token or its user."

@@ -5,6 +5,15 @@ from threading import Lock
 from typing import NamedTuple
 
 from ..models import ProxmoxError
+from ..text.times import MINUTE
+from .cache import Ttl
+from .errors import NotProxmoxError, is_timeout
+
+TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
+DISK_QUERY_ADVICE = (
+    f"For disk health, call list_storage in {Ttl.RECENT_DISK_LIST // MINUTE} minutes: a failed "
+    "disk query is not repeated sooner."
+)
 
 
 class Gap(NamedTuple):
@@ -27,13 +36,20 @@ class GapLog:
         self._gaps: set[Gap] = set()
         self._lock = Lock()
 
-    def add(self, subject: str, reason: ProxmoxError | str, node: str = "") -> None:
-        """Record that `subject` could not be checked."""
+    def add(
+        self, subject: str, reason: ProxmoxError | str, node: str = "", advice: str = ""
+    ) -> None:
+        """Record that `subject` could not be checked. `advice` replaces the usual advice."""
         if isinstance(reason, str):
             gap = Gap(subject, reason, node)
+        elif is_timeout(reason):
+            gap = Gap(
+                subject, "no response in time", node, advice or TIMEOUT_ADVICE, timed_out=True
+            )
         else:
-            advice = reason.advice if reason.status >= 595 and not reason.lost else ""
-            gap = Gap(subject, _describe_error(reason), node, advice, reason.lost)
+            if reason.status >= 595 or isinstance(reason, NotProxmoxError):
+                advice = advice or reason.advice
+            gap = Gap(subject, _describe_error(reason), node, advice)
         with self._lock:
             self._gaps.add(gap)
 
@@ -48,8 +64,6 @@ def _describe_error(error: ProxmoxError) -> str:
         return f"the token needs {error.privilege}"
     if error.status == 501:
         return "not supported by this Proxmox VE version"
-    if error.lost:
-        return "no response in time"
     if error.status >= 595 and "certificate" in error.detail:
         return "other nodes do not trust the node's certificate"
     if error.status >= 595:

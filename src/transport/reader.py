@@ -13,9 +13,10 @@ from ..text.times import TimeFormatter
 from .api import Api, wait_for_result
 from .cache import Request
 from .connection import parse_node_from_path
-from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Endpoint
+from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Cost, Endpoint
 from .endpoints import NODE_STATUS, ResourceRow
-from .gaps import GapLog
+from .errors import NotProxmoxError, is_timeout
+from .gaps import DISK_QUERY_ADVICE, GapLog
 from .throttle import LOCALLY_SERVED_RRD_PATH, Throttle
 from .time_zone import ClusterZone, request_time_zone
 from .values import parse_int
@@ -48,7 +49,7 @@ class ClusterReader:
         offline: The nodes that the cluster reports as offline. They are never queried.
         throttle: The queues that keep this tool call from overloading a node.
         gaps: The items that could not be checked.
-        timeouts: The first timeout error of each node, even if the request was optional.
+        timeouts: Each node's first request that Proxmox did not answer, even an optional one.
     """
 
     def __init__(self, api: Api, timeout: float = LIST_TIMEOUT, url: str = "") -> None:
@@ -117,8 +118,9 @@ class ClusterReader:
         if not isinstance(result, ProxmoxError):
             return result
         if endpoint.gap_label:
-            self.gaps.add(endpoint.gap_label, result, node)
-        if result.lost:
+            is_cached = endpoint.cost is Cost.WAKES_DISKS and is_timeout(result)
+            self.gaps.add(endpoint.gap_label, result, node, DISK_QUERY_ADVICE if is_cached else "")
+        if result.lost or isinstance(result, NotProxmoxError):
             self.timeouts.setdefault(node, result)
             # A timeout must not hide a problem that the previous cached response reported.
             return self._start_request(endpoint).request.known_problem or result

@@ -3,7 +3,7 @@
 import asyncio
 import re
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from errno import EHOSTUNREACH
 from functools import partial
 from http.server import BaseHTTPRequestHandler
@@ -21,7 +21,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.certificates import serve_with_certificate_files
-from tests.support.cluster import NO_COROSYNC, Cluster, drop_connection
+from tests.support.cluster import NO_COROSYNC, SECRET, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
 from tests.support.replay import Clock
@@ -44,6 +44,23 @@ ERROR_RESPONSES = {
         401,
         "Unauthorized",
         "<html>401 Unauthorized</html>",
+    ),
+    "a proxy that requires a login, without a body": (
+        "nodes",
+        401,
+        "Unauthorized",
+        "",
+        {"Server": "Caddy", "WWW-Authenticate": 'Basic realm="restricted"'},
+    ),
+    "a proxy that replaces Proxmox's reason": ("nodes", 401, "Unauthorized", ""),
+    "Proxmox Backup Server": ("nodes", 401, "Unauthorized", "authentication failed"),
+    "a proxy's rate limit": ("nodes", 429, "Too Many Requests", "<html>"),
+    "a proxy that repeats the secret": (
+        "nodes",
+        503,
+        f"Unavailable for {SECRET}",
+        "",
+        {"Server": SECRET},
     ),
     "a missing audit privilege": (
         NODE_STATUS_PATH,
@@ -82,8 +99,16 @@ HANDLERS_THAT_DISCONNECT = {
 }
 
 
-async def respond(status: int, reason: str, body: str, _: web.Request) -> web.Response:
-    return web.Response(status=status, reason=reason, text=body, headers={"Location": "/login"})
+def respond(
+    status: int, reason: str, body: str, headers: dict[str, str] | None = None
+) -> Callable[[web.Request], Awaitable[web.Response]]:
+    """Return a handler for `Cluster.raw` that sends this response through a reverse proxy."""
+    headers = {"Location": "/login", "Server": "nginx"} | (headers or {})
+
+    async def handle(_: web.Request) -> web.Response:
+        return web.Response(status=status, reason=reason, text=body, headers=headers)
+
+    return handle
 
 
 async def hang(_: web.Request) -> web.Response:
@@ -123,7 +148,7 @@ def test_each_connection_error_says_how_to_fix_it(
 ) -> None:
     errors = {}
     for title, (path, *answer) in ERROR_RESPONSES.items():
-        cluster.raw = {f"/{path}": partial(respond, *answer)}
+        cluster.raw = {f"/{path}": respond(*answer)}
         errors[title] = capture_request_error(connect(), path)
     for title, error in CONNECT_ERRORS.items():
         with monkeypatch.context() as patch:
@@ -196,14 +221,12 @@ def test_the_client_keeps_using_the_address_that_it_failed_over_to(
 
 @pytest.mark.parametrize(
     ("status", "lost"),
-    [(0, True), (307, True), (595, False), (596, True), (502, True)],
+    [(0, True), (307, True), (595, False), (596, True), (502, True), (429, False)],
 )
 def test_a_post_is_sent_once_to_one_address(
     cluster: Cluster, other_node: Cluster, connect: Connect, status: int, lost: bool
 ) -> None:
-    cluster.raw[f"/{START_VM_PATH}"] = (
-        partial(respond, status, "", "") if status else drop_connection
-    )
+    cluster.raw[f"/{START_VM_PATH}"] = respond(status, "", "") if status else drop_connection
     assert (
         capture_request_error(connect(cluster.pve.url, other_node.pve.url), START_VM_PATH).lost
         == lost

@@ -1,0 +1,39 @@
+"""Test that "Not checked" names the real obstacle, and gives advice that works."""
+
+import pytest
+
+from src.text.times import MINUTE
+from tests.support.faults import delay_response
+from tests.support.mcp_client import Patch, call_tool
+from tests.support.overrides import set_response
+from tests.support.scenarios import healthy_scenario, infrastructure_scenario
+from tests.support.transcripts import run_scenario
+
+DISK_LIST_PATH = "/nodes/pve1/disks/list"
+
+
+@pytest.mark.parametrize(
+    ("status", "reason"), [(429, "Too Many Requests"), (503, "Service Unavailable")]
+)
+def test_a_refusal_by_a_proxy_is_not_a_timeout_or_a_dead_node(
+    monkeypatch: Patch, status: int, reason: str
+) -> None:
+    paths = ("/nodes/pve1/storage", DISK_LIST_PATH)
+    refusals = [set_response(path, None, status, reason) for path in paths]
+    result, replay = run_scenario(infrastructure_scenario("", *refusals), monkeypatch)
+    assert f'A proxy or another service answered "{status} {reason}"' in result.text
+    assert "no response in time" not in result.text
+    assert not result.data["attention"]
+    for path in paths:
+        del replay.before[path]
+    assert reason not in call_tool("list_infrastructure").text  # no refusal was cached
+
+
+def test_the_advice_after_a_disk_timeout_matches_the_cache(monkeypatch: Patch) -> None:
+    scenario = healthy_scenario("", "list_storage", delay_response(DISK_LIST_PATH, 60))
+    result, replay = run_scenario(scenario, monkeypatch)
+    assert "call list_storage in 10 minutes" in result.text
+    assert "in a minute" not in result.text
+    del replay.before[DISK_LIST_PATH]
+    replay.clock.sleep(10 * MINUTE)
+    assert "Not checked" not in call_tool("list_storage").text
