@@ -2,8 +2,8 @@
 
 import re
 from collections.abc import Collection, Iterator
+from concurrent.futures import Future
 from dataclasses import replace
-from enum import Enum
 from typing import NamedTuple, TypedDict
 
 from ..models import Disk, ProxmoxError
@@ -12,6 +12,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, Row, parse_bool, parse_int, parse_rows, parse_text
+from .smart import start_smart_queries
 
 
 class DiskRow(TypedDict, total=False):
@@ -27,6 +28,7 @@ class DiskRow(TypedDict, total=False):
     wearout: Number
     used: str
     osdid: Number
+    smart_problems: Future[list[str]]  # added by `start_smart_queries`
 
 
 class DeviceTree(TypedDict, total=False):
@@ -74,6 +76,7 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     max_age=Ttl.RECENT_DISK_LIST,
     cost=Cost.WAKES_DISKS,
     shows_problem=lambda rows: any(is_failing(parse_disk("", row)) for row in parse_rows(rows)),
+    follow_up=start_smart_queries,
 )
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
 ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
@@ -157,19 +160,21 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
     The detailed status is always fetched, because even an ONLINE pool can have damaged files.
     """
     rows = {
-        f"nodes/{node}/disks/zfs/{sanitize(row.get('name'))}": (node, row)
+        (node, sanitize(row.get("name"))): row
         for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes)
     }
-    endpoints: dict[str, Endpoint[DeviceTree]] = {
-        path: Endpoint(
-            path, f"errors of ZFS pool {sanitize(row.get('name'))}", 5.0, Ttl.ZFS_POOL_DETAILS
+    endpoints: dict[tuple[str, str], Endpoint[DeviceTree]] = {
+        (node, name): Endpoint(
+            f"nodes/{node}/disks/zfs/{name}",
+            f"errors of ZFS pool {name}",
+            5.0,
+            Ttl.ZFS_POOL_DETAILS,
         )
-        for path, (_, row) in rows.items()
+        for node, name in rows
     }
-    responses = reader.fetch_many(endpoints)
     return [
-        ZfsPool(node, sanitize(row.get("name")), sanitize(row.get("health")), responses[path])
-        for path, (node, row) in rows.items()
+        ZfsPool(*key, sanitize(rows[key].get("health")), details)
+        for key, details in reader.fetch_many(endpoints).items()
     ]
 
 
@@ -181,29 +186,12 @@ def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
         yield from iter_leaf_devices(child)
 
 
-class DiskGroupKind(Enum):
-    """The type of a disk group. Each value is the text that is shown to the user."""
-
-    ZFS_POOL = "ZFS pool"
-    VOLUME_GROUP = "volume group"
-
-
-class DiskGroup(NamedTuple):
-    """A ZFS pool or an LVM volume group."""
-
-    kind: DiskGroupKind
-    name: str
-
-
-def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGroup | None:
-    """Return the ZFS pool or LVM volume group that a disk belongs to, if any."""
+def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> tuple[str, str] | None:
+    """Return the kind and name of the ZFS pool or LVM volume group that has a disk, if any."""
     reader.prefetch(VOLUME_GROUPS, nodes=[node])
-    members = {}
-    for pool in fetch_zfs_pools(reader, [node]):
-        members[DiskGroup(DiskGroupKind.ZFS_POOL, pool.name)] = pool.disks
+    members = {("ZFS pool", pool.name): pool.disks for pool in fetch_zfs_pools(reader, [node])}
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
-        group = DiskGroup(DiskGroupKind.VOLUME_GROUP, sanitize(row.get("name")))
-        members[group] = list(iter_leaf_devices(row))
+        members["volume group", sanitize(row.get("name"))] = list(iter_leaf_devices(row))
     # A member disk is listed by device path, or by an ID that contains its serial number or WWN.
     ids = {str(disk.get(key, "unknown")) for key in ("serial", "wwn")} - {"unknown"}
     disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")

@@ -9,7 +9,6 @@ from ..inventory.disks import (
     CEPH_STATUS,
     HEALTHY_SMART_STATES,
     ZFS_POOLS,
-    CephStatus,
     DeviceTree,
     DiskRow,
     ZfsPool,
@@ -22,19 +21,24 @@ from ..inventory.disks import (
 from ..inventory.guest_config import fetch_configs
 from ..inventory.zfs_storages import STORAGE_CONFIGS
 from ..models import Disk, ProxmoxError, share
-from ..text.formatting import format_percent, join_truncated
+from ..text.formatting import format_percent, join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
+from ..transport.api import wait_for_all, wait_for_result
 from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
-from ..transport.values import Number, parse_bool, parse_int, parse_number, parse_rows
+from ..transport.gaps import DISK_QUERY_ADVICE
+from ..transport.reader import ClusterReader
+from ..transport.values import Number, Row, parse_bool, parse_int, parse_number, parse_rows
 from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
 from .wording import format_command_advice, inflect
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
+SMART_TIMEOUT = 1.0  # later results serve the next call
+ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
-FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL")  # the pool has lost too many disks
+FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
 METADATA_WARNING_RATIO = 0.8  # a thin pool with full metadata accepts no more writes
 ALL_PATHS_LOST_STATES = ("failed", "missing")
 
@@ -63,29 +67,51 @@ SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
 
 def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     """Report each failing or worn-out physical disk, with the storages and machines that use it."""
-    failing: dict[object, tuple[Disk, DiskRow]] = {}
-    for node, row in context.reader.fetch_node_rows(CACHED_DISK_LIST, context.online):
+    reader = context.reader
+    rows = list(reader.fetch_node_rows(CACHED_DISK_LIST, context.online))
+    wait_for_all(
+        [row["smart_problems"] for _, row in rows if "smart_problems" in row], SMART_TIMEOUT
+    )
+    failing: dict[object, tuple[Disk, DiskRow, str]] = {}
+    for node, row in rows:
         disk = parse_disk(node, row)
-        if is_failing(disk):  # multipath lists a disk twice, with the same serial number
-            failing.setdefault(disk.serial or (node, disk.device), (disk, row))
+        if text := _describe_disk_problems(disk, _collect_smart_problems(reader, node, row)):
+            # Multipath lists a disk twice, with the same serial number.
+            failing.setdefault(disk.serial or (node, disk.device), (disk, row, text))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
-    for disk, row in disks[:MAX_DISK_FINDINGS]:
+    for disk, row, text in disks[:MAX_DISK_FINDINGS]:
         advice = "It is unused. Replace it."
         if usage := _explain_disk_contents(context, disk.node, row):
             advice = f"It is used for {usage}. Back up its data, then replace it."
-        text = f"Disk {_describe_disk_problem(disk)}. {advice}"
-        yield Finding(Severity.WARNING, text, nodes=[disk.node])
-    if others := [disk for disk, _ in disks[MAX_DISK_FINDINGS:]]:
-        problems = join_truncated(map(_describe_disk_problem, others), "; ")
+        yield Finding(Severity.WARNING, f"Disk {text}. {advice}", nodes=[disk.node])
+    if others := disks[MAX_DISK_FINDINGS:]:
+        problems = join_truncated((text for _, _, text in others), "; ")
         text = f"More disks need to be backed up and replaced: {problems}."
-        yield Finding(Severity.WARNING, text, nodes=sorted({disk.node for disk in others}))
+        yield Finding(Severity.WARNING, text, nodes=sorted({disk.node for disk, _, _ in others}))
 
 
-def _describe_disk_problem(disk: Disk) -> str:
-    name = f"{disk.device} on {disk.node}"
-    if disk.health in HEALTHY_SMART_STATES:
-        return f"{name} has used {format_percent(disk.worn or 0)} of its rated life"
-    return f"{name} has SMART status {quote(disk.health)}"
+def _collect_smart_problems(reader: ClusterReader, node: str, row: DiskRow) -> list[str]:
+    """Return the problems in a disk's SMART attributes, or record why they are not available."""
+    query = row.get("smart_problems")
+    if query and not query.done():
+        reader.gaps.add("SMART attributes", "still being read, try again in a minute", node)
+    elif query:
+        result = wait_for_result(query, 0)
+        if not isinstance(result, ProxmoxError):
+            return result
+        reader.gaps.add("SMART attributes", result, node, DISK_QUERY_ADVICE)
+    return []
+
+
+def _describe_disk_problems(disk: Disk, smart_problems: list[str]) -> str:
+    """Say what is wrong with a disk. Returns "" for a healthy disk."""
+    problems = []
+    if disk.health not in HEALTHY_SMART_STATES:
+        problems.append(f"SMART status {quote(disk.health)}")
+    elif is_failing(disk):
+        problems.append(f"used {format_percent(disk.worn or 0)} of its rated life")
+    text = " and ".join(problems + smart_problems)
+    return text and f"{disk.device} on {disk.node} has {text}"
 
 
 def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> str:
@@ -99,11 +125,12 @@ def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> st
         return f"Ceph OSD {osd}"
     if not (group := fetch_disk_group(context.reader, node, disk)):
         return sanitize(disk.get("used") or "")
-    text = f"{group.kind.value} {quote(group.name)}"
+    kind, name = group
+    text = f"{kind} {quote(name)}"
     storages = sorted(
         str(row["storage"])
         for row in context.reader.fetch_list(STORAGE_CONFIGS)
-        if group.name in (row.get("vgname"), str(row.get("pool")).partition("/")[0])
+        if name in (row.get("vgname"), str(row.get("pool")).partition("/")[0])
         and node in str(row.get("nodes") or node).split(",")
     )
     if not storages:
@@ -157,12 +184,17 @@ def _describe_pool_problem(pool: ZfsPool) -> str:
 
 def _describe_device_problem(device: DeviceTree) -> str:
     name, state = sanitize(device.get("name")), sanitize(device.get("state"))
-    # Proxmox truncates "1.19K" errors to 1.19, so the real count is unknown.
-    if any(parse_number(device.get(counter)) for counter in ("read", "write", "cksum")):
-        return f"{name} is {state} with errors"
+    # Proxmox truncates "1.19K" errors to 1.19 and "12K" to 12, so a count is only a lower limit.
+    errors = " and ".join(
+        pluralize(round(count * 1000 if count % 1 else count), f"{kind} error")
+        for counter, kind in ZFS_ERROR_KINDS.items()
+        if (count := parse_number(device.get(counter)))
+    )
+    if errors:
+        return f"{name} is {state} with at least {errors}"
     if state not in HEALTHY_ZFS_DEVICE_STATES:
         return f"{name} is {state}"
-    if "resilvering" in str(device.get("msg")):  # it lacks data until the resilver ends
+    if "resilver" in str(device.get("msg")):  # it lacks data until the resilver ends
         return f"{name} is resilvering"
     return f"spare {name} is in use" if state == "INUSE" else ""
 
@@ -222,10 +254,16 @@ def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Fi
 def check_ceph(context: RuleContext) -> Iterator[Finding]:
     status = fetch_ceph_status(context.reader)
     if not isinstance(status, ProxmoxError):
-        if text := _describe_ceph_problem(status):
-            yield Finding(Severity.WARNING, text)
-        elif status and (status.get("health") or {}).get("status") == "HEALTH_OK":
+        health = status.get("health") if status else None
+        if health and health["status"] == "HEALTH_OK":
             yield Finding(Severity.OK, "Ceph reports HEALTH_OK.")
+        elif health:
+            checks = health.get("checks", {}).values()
+            problems = join_truncated(
+                (_describe_ceph_check(c) for c in checks if not parse_bool(c.get("muted"))), "; "
+            )
+            text = f"Ceph reports {sanitize(health['status'], 40)}: {problems}."
+            yield Finding(Severity.WARNING, f"{text} See Datacenter > Ceph.")
     elif status.status == 500:
         text = (
             f"Ceph is not responding, so machines with Ceph disks may hang. {status.cause} "
@@ -236,17 +274,13 @@ def check_ceph(context: RuleContext) -> Iterator[Finding]:
         context.reader.gaps.add("Ceph", status)
 
 
-def _describe_ceph_problem(status: CephStatus | None) -> str:
-    """Quote Ceph's failed health checks. Returns "" if Ceph is healthy or not installed."""
-    health = status.get("health") or {} if isinstance(status, dict) else {}
-    if health.get("status", "HEALTH_OK") == "HEALTH_OK":
-        return ""
-    messages = join_truncated(
-        sanitize((check.get("summary") or {}).get("message"))
-        for check in (health.get("checks") or {}).values()
-        if not parse_bool(check.get("muted"))
-    )
-    return f"Ceph reports {sanitize(health['status'], 40)}: {messages}. See Datacenter > Ceph."
+def _describe_ceph_check(check: Row) -> str:
+    """Quote a failed health check with its details, such as the OSD that is down and its host."""
+    summary = sanitize(check.get("summary", {}).get("message"))
+    messages = [sanitize(row.get("message"), 120) for row in parse_rows(check.get("detail"))]
+    # A line for each placement group would add nothing to the summary.
+    details = join_truncated(quote(text) for text in messages if not text.startswith("pg "))
+    return f"{summary} ({details})" if details else summary
 
 
 RULES = (

@@ -17,14 +17,21 @@ def set_ceph_health(status: str, *checks: Row, path: str = CEPH_STATUS_PATH) -> 
     return set_response(path, {"health": {"status": status, "checks": named}})
 
 
-OSD_DOWN = {"summary": {"message": "1 osds down"}}
+OSD_DOWN = {
+    "summary": {"message": "1 osds down"},
+    "detail": [{"message": "osd.4 (root=default,host=pve2) is down"}],
+}
+PG_DEGRADED = {
+    "summary": {"message": "Degraded data redundancy: 1 pg undersized"},
+    "detail": [{"message": "pg 2.1f is active+undersized+degraded, acting [1,3]"}],
+}
 MUTED_NOSCRUB = {"summary": {"message": "noscrub flag(s) set"}, "muted": True}
 CEPH_VERSIONS_PATH = "/cluster/ceph/metadata?scope=versions"
 NO_CEPH = set_response(CEPH_STATUS_PATH, None, 500, "binary not installed: /usr/bin/ceph-mon")
 CEPH_ON_PVE2 = (NO_CEPH, set_response(CEPH_VERSIONS_PATH, {"node": {"gone": {}, "pve2": {}}}))
 SCENARIOS = [
     infrastructure_scenario(
-        "one warning is muted", set_ceph_health("HEALTH_WARN", OSD_DOWN, MUTED_NOSCRUB)
+        "one warning is muted", set_ceph_health("HEALTH_WARN", OSD_DOWN, PG_DEGRADED, MUTED_NOSCRUB)
     ),
     infrastructure_scenario(
         "Ceph does not respond", set_response(CEPH_STATUS_PATH, None, 500, "got timeout")

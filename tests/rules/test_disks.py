@@ -5,6 +5,8 @@ from typing import Any
 import pytest
 
 from src.transport.api import Api
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import (
     Override,
@@ -13,13 +15,19 @@ from tests.support.overrides import (
     set_vm_disks,
     use_health_recording,
 )
-from tests.support.replay import Row
-from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
+from tests.support.replay import Row, load_recording
+from tests.support.scenarios import (
+    Scenario,
+    healthy_recording,
+    healthy_scenario,
+    infrastructure_scenario,
+)
 from tests.support.transcripts import assert_golden, diff_from_baseline, run_scenario
 
 HOUR = 3600
 SAN_STATUS_PATH = "/cluster/san/status"
 DISK_LIST_PATH = "/nodes/pve1/disks/list"
+SMART_PATH = "/nodes/pve1/disks/smart"
 MULTIPATHD_HUNG = {"state": "unavailable", "error": "multipathd is not running or does not respond"}
 NO_MULTIPATH = {"state": "unavailable", "error": "multipath-tools is not installed"}
 LUN_STATES = ("failed", "degraded", "degraded", "degraded", "optimal")  # by number of active paths
@@ -76,6 +84,25 @@ def make_disk_list_hang(recorded: Row) -> None:
     recorded["before"][DISK_LIST_PATH] = {"status": 200, "hangs": True}
 
 
+def set_smart_data(device: str, data: Row) -> Override:
+    return set_response(f"{SMART_PATH}?disk={device}", data)
+
+
+def set_smart_attributes(**raw_values: str) -> Override:
+    """Set the raw values of the ATA attributes of /dev/sda on pve1."""
+    attributes = [{"name": name, "raw": raw} for name, raw in raw_values.items()]
+    return set_smart_data("/dev/sda", {"health": "PASSED", "attributes": attributes})
+
+
+def set_nvme_media_errors(recorded: Row) -> None:
+    """Give /dev/sda the recorded SMART text of a healthy NVMe disk, but with media errors."""
+    responses = load_recording("health/disks")["answers"]
+    data = next(row["data"] for row in responses if row["query"].get("disk") == "/dev/nvme0n1")
+    text = data["text"].replace("Integrity Errors:    0", "Integrity Errors:    1,204")
+    set_smart_data("/dev/sda", data | {"text": text})(recorded)
+
+
+ONE_DISK = set_disk_list(build_ssd_row("/dev/sda", "SSD1"))
 STORAGES = set_response(
     "/storage",
     [
@@ -139,8 +166,49 @@ SCENARIOS = {
             ),
         ),
     ],
+    "smart": [
+        infrastructure_scenario(
+            "the recorded SMART attributes",
+            use_recorded_disk_list("played"),
+            use_health_recording("disks", "nvme0n1 reports"),
+            *(
+                set_smart_data(row["query"]["disk"], row["data"])
+                for row in load_recording("health/disks")["answers"]
+                if row["state"] == "the same" and list(row["query"]) == ["disk"]
+            ),
+        ),
+        healthy_scenario(
+            "an uncorrectable sector",
+            "list_storage",
+            ONE_DISK,
+            set_smart_attributes(Offline_Uncorrectable="1", Reallocated_Sector_Ct="200 (0 8)"),
+        ),
+        infrastructure_scenario("NVMe media errors", ONE_DISK, set_nvme_media_errors),
+        infrastructure_scenario(
+            "the query of one disk hangs",
+            set_disk_list(build_ssd_row("/dev/sda", "SSD1"), build_ssd_row("/dev/sdb", "SSD2")),
+            set_smart_attributes(Current_Pending_Sector="8"),
+            delay_response(f"{SMART_PATH}?disk=/dev/sdb", 60),
+        ),
+        healthy_scenario(
+            "the query fails",
+            "list_storage",
+            ONE_DISK,
+            set_response(f"{SMART_PATH}?disk=/dev/sda", None, 596, "Connection timed out"),
+        ),
+    ],
 }
 HEALTHY_SCENARIOS = [
+    infrastructure_scenario(
+        "a few reallocated sectors, and vendors' own raw values",
+        ONE_DISK,
+        set_smart_attributes(
+            Reallocated_Sector_Ct="8",
+            Current_Pending_ECC_Cnt="1",
+            Offline_Uncorrectable="8589934592",
+            Raw_Read_Error_Rate="117424376",
+        ),
+    ),
     infrastructure_scenario("a LUN has all its paths", set_san_status(build_lun_row())),
     infrastructure_scenario(
         "a node without LUNs lacks multipath-tools",
@@ -185,3 +253,20 @@ def test_list_infrastructure_wakes_disks_at_most_once_in_six_hours(
         tool = "list_storage" if half_hours % 4 == 0 else "list_infrastructure"
         call_tool(tool)
     assert waking_tools == ["list_infrastructure", "list_storage", "list_storage"]
+
+
+def test_smart_attributes_are_read_only_after_a_new_disk_list(monkeypatch: Patch) -> None:
+    """A result that is too late for one call serves the next, without waking the disk again."""
+    slow = delay_response(f"{SMART_PATH}?disk=/dev/sda", 5)
+    pending = set_smart_attributes(Current_Pending_Sector="8")
+    cluster = ChangingCluster(healthy_recording(ONE_DISK, pending, slow))
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert not client.get_overview().attention
+    for hours, queries in ((1, 1), (5, 1), (7, 2)):
+        cluster.clock.now = hours * HOUR
+        if queries == 2:
+            cluster.change_to(healthy_recording(ONE_DISK, pending))
+        assert "8 pending sectors" in client.get_overview().attention[0]
+        assert len(cluster.requests_to(SMART_PATH)) == queries
+        assert len(cluster.requests_to(DISK_LIST_PATH)) == queries

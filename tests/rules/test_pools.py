@@ -46,7 +46,7 @@ def add_zfs_data_errors(recorded: Row) -> None:
 def unplug_disk(recorded: Row) -> None:
     """Simulate that the only disk of the ZFS pool "backup" was unplugged during writes."""
     set_row("/nodes/pve1/disks/zfs", "name", "backup", health="SUSPENDED")(recorded)
-    disk = {"name": "/dev/sde1", "leaf": 1, "state": "FAULTED", "write": 3}
+    disk = {"name": "/dev/sde1", "leaf": 1, "state": "FAULTED", "read": 3, "write": 39.5}
     set_response(
         "/nodes/pve1/disks/zfs/backup",
         {

@@ -34,6 +34,7 @@ RESPONSES: dict[str, Any] = {
     "/nodes/*/disks/list": [],
     "/nodes/*/disks/lvm": {"children": []},
     "/nodes/*/disks/lvmthin": [],
+    "/nodes/*/disks/smart": {"health": "PASSED", "type": "ata", "attributes": []},
     "/nodes/*/disks/zfs": [],
     "/nodes/*/disks/zfs/*": {"errors": "No known data errors", "children": []},
     "/nodes/*/replication": [],
