@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Iterable
 from enum import Enum, auto
-from typing import NamedTuple, TypedDict
+from typing import TypedDict
 
 from ..models import Machine
 from ..tasks.history import TaskHistory, find_last_failed_start
@@ -11,7 +11,13 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS, QDEVICE, REPLICATION_JOBS, RESOURCES
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, parse_bool, parse_int
-from .guest_config import Device, GuestConfig, VolumeKind
+from .guest_config import (
+    DeviceKind,
+    GuestConfig,
+    VolumeKind,
+    build_config_endpoint,
+    parse_config,
+)
 from .storages import fetch_local_storage_names, fetch_node_storages, probe_lacks_storage_privilege
 
 
@@ -89,18 +95,6 @@ OUTCOME_BY_RUNNING_AND_ONBOOT = {  # None means that `onboot` is unknown
 }
 
 
-class NodeDependencies(NamedTuple):
-    """The passed-through devices and local ISO images that tie a machine to its node."""
-
-    devices: tuple[Device, ...]
-    iso_storages: tuple[str, ...]  # the local storage of each ISO in its drives
-
-    @property
-    def label(self) -> str:
-        devices = [device.label for device in self.devices]
-        return ", ".join(devices + [f"ISO on {storage}" for storage in self.iso_storages])
-
-
 def fetch_predicted_reboot_outcomes(
     reader: ClusterReader,
     node: str,
@@ -154,20 +148,41 @@ def _fetch_missing_storages(
 
 def fetch_node_dependencies(
     reader: ClusterReader, machines: Iterable[Machine], configs: GuestConfigs
-) -> dict[NodeDependencies, list[Machine]]:
+) -> dict[str, list[Machine]]:
     """Group machines by the passed-through devices and local ISOs that tie them to their node."""
-    local_storages = fetch_local_storage_names(reader)
-    groups: dict[NodeDependencies, list[Machine]] = {}
+    groups: dict[str, list[Machine]] = {}
     for machine in machines:
-        config = configs.get(machine.vm_id)
-        if not config:
-            continue
-        isos = [volume for volume in config.volumes if volume.kind is VolumeKind.ISO]
-        iso_storages = tuple(iso.storage for iso in isos if iso.storage in local_storages)
-        if config.devices or iso_storages:
-            dependencies = NodeDependencies(tuple(config.devices), iso_storages)
-            groups.setdefault(dependencies, []).append(machine)
+        if config := configs.get(machine.vm_id):
+            labels = [device.label for device in config.devices] + _fetch_local_isos(reader, config)
+            if labels:
+                groups.setdefault(", ".join(labels), []).append(machine)
     return groups
+
+
+def _fetch_local_isos(reader: ClusterReader, config: GuestConfig) -> list[str]:
+    local = fetch_local_storage_names(reader)
+    return [
+        f"ISO on {volume.storage}"
+        for volume in config.volumes
+        if volume.kind is VolumeKind.ISO and volume.storage in local
+    ]
+
+
+def probe_unmovable(reader: ClusterReader, machine: Machine, targets: set[str]) -> bool:
+    """Return True if HA cannot migrate a running machine to any of the nodes in `targets`."""
+    for rule in fetch_ha_rules(reader, [machine]):
+        if parse_bool(rule.get("strict")):
+            nodes = {entry.partition(":")[0] for entry in rule["nodes"].split(",")}
+            targets = targets - nodes if rule.get("affinity") == "negative" else targets & nodes
+    # Proxmox migrates a container regardless of its device files and raw LXC mounts. A mapped PCI
+    # device may support live migration.
+    config = parse_config({**reader.fetch_dict(build_config_endpoint(machine)), "lxc": ()})
+    has_local_device = any(
+        device.kind is not DeviceKind.DEVICE_FILE
+        and not (device.kind is DeviceKind.PCI and device.is_mapping)
+        for device in config.devices
+    )
+    return bool(not targets or has_local_device or _fetch_local_isos(reader, config))
 
 
 def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
@@ -182,8 +197,8 @@ def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]
     total = sum(votes.values())
     remaining = sum(votes[name] for name in votes if name not in {node, *reader.offline})
     if qdevice := reader.fetch_dict(QDEVICE):
-        # With "Last man standing", the QDevice has enough votes to keep a single node quorate.
-        qdevice_votes = len(votes) - 1 if "last" in str(qdevice.get("Algorithm")).lower() else 1
+        # With "LMS" (last man standing), the QDevice has enough votes to keep one node quorate.
+        qdevice_votes = total - 1 if "LMS" in qdevice.get("Algorithm", "") else 1
         total += qdevice_votes
         remaining += qdevice_votes if qdevice.get("State") == "Connected" else 0
     return remaining, votes.get(node, 0), total
@@ -232,16 +247,14 @@ def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[H
 
 def _fetch_ha_groups_as_rules(reader: ClusterReader) -> list[HaRule]:
     reader.prefetch(HA_GROUPS, HA_RESOURCES)
-    rules = []
-    for group in reader.fetch_list(HA_GROUPS):
-        members = [
-            r for r in reader.fetch_list(HA_RESOURCES) if r.get("group") == group.get("group")
-        ]
-        rule = HaRule(
-            type="node-affinity",
-            resources=",".join(str(member.get("sid")) for member in members),
-            nodes=group.get("nodes", ""),
+    resources = reader.fetch_list(HA_RESOURCES)
+    return [
+        HaRule(
+            resources=",".join(
+                row["sid"] for row in resources if row.get("group") == group["group"]
+            ),
+            nodes=group["nodes"],
             strict=group.get("restricted", 0),
         )
-        rules.append(rule)
-    return rules
+        for group in reader.fetch_list(HA_GROUPS)
+    ]

@@ -249,7 +249,7 @@ HA_GROUPS = [
 ]
 PG_DEGRADED = {"summary": {"message": "Degraded data redundancy: 65 pgs undersized"}}
 CEPH_DEGRADED = {"status": "HEALTH_WARN", "checks": {"PG_DEGRADED": PG_DEGRADED}}
-LAST_MAN_STANDING_QDEVICE = {"State": "Connected", "Algorithm": "Last man standing"}
+LAST_MAN_STANDING_QDEVICE = {"State": "Connected", "Algorithm": "LMS"}
 HA_RESOURCES = [
     {"sid": "vm:400", "type": "vm", "state": "started", "group": "gpu"},
     {"sid": "ct:402", "type": "ct", "state": "started", "group": "any"},
@@ -399,6 +399,24 @@ SCENARIOS = {
                 "/cluster/replication",
                 [{"guest": 400, "target": "pve2"}, {"guest": 402, "target": "pve2", "disable": 1}],
             ),
+            policy="migrate",
+        ),
+        build_node_reboot_scenario(
+            "a PCI device blocks the migration, but a raw LXC mount does not",
+            "pve3",
+            set_response("/nodes/pve3/qemu/400/config?current=1", {"hostpci0": "0000:01:00.0"}),
+            set_response(
+                "/nodes/pve3/lxc/402/config?current=1",
+                {"lxc": [["lxc.mount.entry", "/srv/media media none bind,create=dir 0 0"]]},
+            ),
+            policy="migrate",
+        ),
+        build_node_reboot_scenario(
+            "a strict rule allows only this node and one that is offline",
+            "pve3",
+            set_response("/cluster/ha/rules", HA_RULES[:1]),
+            set_row("/nodes", "node", "pve2", status="offline"),
+            set_response("/cluster/config/qdevice", LAST_MAN_STANDING_QDEVICE),
             policy="migrate",
         ),
         build_node_reboot_scenario(
