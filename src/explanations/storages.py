@@ -20,11 +20,9 @@ USAGE_TREND_TEXTS = {
 def format_usage_trend(storage: Storage) -> str:
     """Format a storage's usage trend. Example: usage is steady.
 
-    Returns "" if the trend is not set, or if the storage has a `full_in_days` forecast.
+    Returns "" if the trend is not set, or is "growing", which comes with a forecast.
     """
-    if storage.full_in_days is not None or not storage.usage_trend:
-        return ""
-    return USAGE_TREND_TEXTS[storage.usage_trend]
+    return USAGE_TREND_TEXTS.get(storage.usage_trend or "", "")
 
 
 def format_days_left(days: int) -> str:

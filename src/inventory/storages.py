@@ -31,6 +31,8 @@ FORECAST_HORIZON_DAYS = 365
 FORECAST_MAX_USAGE_RATIO = 0.98
 TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
+# The types that can share a file system. "" stands for a node's root disk.
+FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
 
 
 def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
@@ -183,6 +185,7 @@ def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]
     """Group the storages that appear to share a file system: same nodes, size and usage."""
     groups: dict[tuple[object, ...], list[Storage]] = {}
     for storage in storages:
-        key = (*storage.nodes, storage.total, round(storage.fullness, 2))
+        own_space = "" if storage.type in FILE_STORAGE_TYPES else storage.storage
+        key = (*storage.nodes, storage.total, round(storage.fullness, 3), own_space)
         groups.setdefault(key, []).append(storage)
     return groups.values()

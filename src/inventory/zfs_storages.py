@@ -40,8 +40,7 @@ def fetch_storages_with_shared_free_space(
 
     def find_pool(storage: Storage) -> str | None:
         if storage.type == "zfspool":
-            dataset = datasets.get(storage.storage)
-            return str(dataset).partition("/")[0] if dataset else f"pool of {storage.storage}"
+            return (datasets.get(storage.storage) or f"pool of {storage.storage}").partition("/")[0]
         # A directory storage's configuration names no ZFS pool. Assume a pool if it is the only one
         # on the node with the same amount of free space.
         pools = {find_pool(other) for other in zfs_storages if _has_same_free_space(storage, other)}

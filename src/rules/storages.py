@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
+from functools import partial
 
 from ..explanations.storages import format_days_left, format_usage_trend
 from ..inventory.guest_config import VolumeKind, fetch_configs
@@ -20,6 +21,7 @@ from ..models import Machine, Storage
 from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
+from ..transport.errors import is_timeout
 from ..transport.reader import ClusterReader
 from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
 from .context import RuleContext
@@ -31,8 +33,11 @@ FORECAST_NOTICE_DAYS = 30
 MAX_DISKS_LISTED = 3
 
 
-def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
-    """Report each file system that is nearly full, or that will be full within a month."""
+def check_storage_usage(context: RuleContext, explains_growth: bool = False) -> Iterator[Finding]:
+    """Report each file system that is nearly full, or that will be full within a month.
+
+    The largest disks are named if it is nearly full, and with `explains_growth` in both cases.
+    """
     online = context.online
     storages = [
         storage
@@ -45,11 +50,12 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
         text = _describe_usage(group)
         if group[0].is_full:
             severity = Severity.WARNING
-            text = " ".join([text, *_explain_space_usage(context, group)])
         elif days_left is not None and days_left <= FORECAST_NOTICE_DAYS:
             severity = Severity.WARNING if days_left <= FORECAST_WARNING_DAYS else Severity.NOTICE
         else:
             continue
+        if group[0].is_full or explains_growth:
+            text = " ".join([text, *_explain_space_usage(context, group)])
         names = [storage.storage for storage in group if storage.type]
         yield Finding(severity, text, nodes=group[0].nodes, storages=names)
 
@@ -121,9 +127,11 @@ def _explain_largest_disks(
     for machine in machines:
         volumes = configs[machine.vm_id].volumes if machine.vm_id in configs else []
         for volume in volumes:
-            if volume.storage in storages and volume.kind is VolumeKind.UNUSED:
+            if volume.storage not in storages:
+                continue
+            if volume.kind is VolumeKind.UNUSED:
                 unused.append(f"{volume.option} of {machine.short}")
-            elif volume.storage in storages and volume.kind is VolumeKind.DISK and volume.size:
+            elif volume.kind is VolumeKind.DISK and volume.size:
                 disks.append((volume.size, machine))
     disks.sort(key=lambda disk: -disk[0])
     sentences = []
@@ -156,14 +164,10 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         for storage in fetch_node_storages(reader, online)
         if storage.active is False and storage.nodes[0] in online
     ]
-    storages_by_name: dict[str, list[Storage]] = defaultdict(list)
-    for storage in inactive:
-        storages_by_name[storage.storage].append(storage)
-    for name, group in sorted(storages_by_name.items()):
-        nodes = sorted(storage.nodes[0] for storage in group)
+    for name, type_ in sorted({storage.storage: storage.type for storage in inactive}.items()):
+        nodes = sorted(storage.nodes[0] for storage in inactive if storage.storage == name)
         reason = _explain_inactive_storage(reader, name, nodes)
-        subject = f"Storage {quote(name)} ({group[0].type})"
-        text = f"{subject} is inactive on {join_truncated(nodes)}. {reason}"
+        text = f"Storage {quote(name)} ({type_}) is inactive on {join_truncated(nodes)}. {reason}"
         yield Finding(Severity.WARNING, text, nodes=nodes, storages=[name])
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
@@ -190,8 +194,7 @@ def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[s
 
 def _probe_storage_list_timed_out(reader: ClusterReader, node: str) -> bool:
     """Return True if a node answers other requests but the request for its storages timed out."""
-    error = reader.fetch_error(NODE_STORAGE, node)
-    return bool(error and error.lost) and not probe_unresponsive(reader, node)
+    return is_timeout(reader.fetch(NODE_STORAGE, node)) and not probe_unresponsive(reader, node)
 
 
 def _check_machines_on_inactive_storages(
@@ -224,14 +227,14 @@ def _check_machines_on_inactive_storages(
         yield build_machine_finding(Severity.CRITICAL, text, affected, sorted(storages))
 
 
-RULES = (
-    Rule(
-        RuleCategory.STORAGE, "storage usage", check_storage_usage, (CLUSTER_STORAGE, NODE_STORAGE)
-    ),
-    Rule(
-        RuleCategory.STORAGE,
-        "storage status",
-        check_inactive_storages,
-        (CLUSTER_STORAGE, NODE_STORAGE),
-    ),
+STORAGE_ENDPOINTS = (CLUSTER_STORAGE, NODE_STORAGE)
+USAGE_RULE = Rule(RuleCategory.STORAGE, "storage usage", check_storage_usage, STORAGE_ENDPOINTS)
+STATUS_RULE = Rule(
+    RuleCategory.STORAGE, "storage status", check_inactive_storages, STORAGE_ENDPOINTS
+)
+RULES = (USAGE_RULE, STATUS_RULE)
+# For list_storage. Naming the largest disks takes a request for each machine.
+DETAILED_RULES = (
+    USAGE_RULE._replace(check=partial(check_storage_usage, explains_growth=True)),
+    STATUS_RULE,
 )

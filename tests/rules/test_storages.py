@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.mcp_client import Patch
+from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import (
     Override,
     ensure_response,
@@ -149,3 +149,37 @@ def test_a_nearly_full_storage_shows_its_usage_trend_if_there_is_no_forecast(
     assert storages["usb"]["usage_trend"] == trend
     assert f"8.0 GiB free, {phrase}" in text
     assert f"92% full, and its {phrase}" in text
+
+
+@pytest.mark.parametrize(
+    ("type_", "used", "is_shared"),
+    [("dir", 950, True), ("dir", 953, False), ("lvmthin", 950, False), ("zfspool", 950, False)],
+)
+def test_only_file_storages_with_the_same_usage_share_a_file_system(
+    monkeypatch: Patch, type_: str, used: int, is_shared: bool
+) -> None:
+    text, _ = call_list_storage(
+        monkeypatch,
+        add_local_storage("left", type_, 950, 50),
+        add_local_storage("right", type_, used, 1000 - used),
+    )
+    assert ("shares its file system" in text) == is_shared
+    assert text.count("WARNING") == (1 if is_shared else 2)
+
+
+def test_list_storage_names_the_largest_machines_on_a_storage_that_is_filling_up(
+    monkeypatch: Patch,
+) -> None:
+    history = [
+        {"time": NOW - days * DAY, "used": (70 - 2 * days) << 30} for days in range(7, -1, -1)
+    ]
+    text, _ = call_list_storage(
+        monkeypatch,
+        add_local_storage("fast", "lvmthin", 70, 30),
+        set_row("/nodes/pve1/storage", "storage", "fast", content="images"),
+        set_response("/nodes/pve1/storage/fast/rrddata?timeframe=week", history),
+        set_vm_disks("qemu/100", "fast"),
+    )
+    forecast = "will be full in about 15 days at its recent rate."
+    assert f"{forecast} Largest disks by configured size: VM 100 (web) 32.0 GiB." in text
+    assert f"{forecast}\n" in call_tool("list_infrastructure").text
