@@ -3,6 +3,7 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from typing import TypedDict
 
 from ..models import Node
@@ -18,6 +19,8 @@ from .context import RuleContext
 
 KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
 RUNNING_KERNEL_PATTERN = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...
+# By major version, from the FAQ in the Proxmox VE Administration Guide, which gives only the month.
+END_OF_LIFE = {"7": datetime(2024, 7, 31, tzinfo=UTC), "8": datetime(2026, 8, 31, tzinfo=UTC)}
 
 
 class PackageRow(TypedDict, total=False):
@@ -40,6 +43,7 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     nodes = [node for node in context.nodes if node.node not in reader.offline]
     packages_by_node = {node.node: _fetch_installed_packages(reader, node) for node in nodes}
+    yield from _check_end_of_life(nodes, reader.now)
     yield from _check_pending_updates(packages_by_node)
     yield from _check_running_kernels(reader, packages_by_node)
     yield from _check_apt_update_failures(context)
@@ -58,6 +62,17 @@ def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByNa
     # The node has been upgraded since its package list was cached.
     reader.invalidate(PACKAGES, node.node)
     return {}
+
+
+def _check_end_of_life(nodes: list[Node], now: float) -> Iterator[Finding]:
+    for major, end in END_OF_LIFE.items():
+        names = [node.node for node in nodes if str(node.version).startswith(f"{major}.")]
+        if names and now > end.timestamp():
+            text = (
+                f"Proxmox VE {major} on {join_truncated(names)} gets no more updates: its support "
+                f"ended in {end:%B %Y}. Plan an upgrade."
+            )
+            yield Finding(Severity.NOTICE, text, nodes=names)
 
 
 def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Iterator[Finding]:

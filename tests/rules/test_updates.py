@@ -1,5 +1,9 @@
 """Test that pending updates and failed package index updates are reported."""
 
+from datetime import datetime
+
+import pytest
+
 from tests.support.faults import PVE1_STATUS, add_finished_task
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import set_response, use_health_recording
@@ -66,3 +70,29 @@ def test_a_newer_successful_apt_update_clears_the_warning_at_once(monkeypatch: P
     newer = apt_update | {"upid": "UPID:pve1:2", "status": "OK", "endtime": NOW - 60}
     replay.before["/cluster/tasks"] = {"status": 200, "data": [newer]}
     assert "apt-get" not in call_tool("list_infrastructure").text
+
+
+@pytest.mark.parametrize(
+    ("version", "date", "end"),
+    [
+        ("8.4.21", "2026-08-15", ""),
+        ("8.4.21", "2026-09-01", "August 2026"),
+        ("7.4-17", "2026-08-15", "July 2024"),
+        ("9.2.11", "2026-09-01", ""),
+    ],
+)
+def test_a_version_past_its_end_of_life_gets_a_notice(
+    monkeypatch: Patch, version: str, date: str, end: str
+) -> None:
+    scenario = infrastructure_scenario(
+        "",
+        set_response(PVE1_STATUS, {"pveversion": f"pve-manager/{version}/0"}),
+        lambda recorded: recorded.update(now=datetime.fromisoformat(f"{date}T12:00Z").timestamp()),
+    )
+    result, _ = run_scenario(scenario, monkeypatch)
+    notice = (
+        f"NOTICE: Proxmox VE {version[0]} on pve1 gets no more updates: its support ended in "
+        f"{end}. Plan an upgrade."
+    )
+    notices = [line for line in result.data["attention"] if "no more updates" in line]
+    assert notices == ([notice] if end else [])
