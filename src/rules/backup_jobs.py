@@ -100,10 +100,8 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
                     "Remove the machine from the job in Datacenter > Backup."
                 )
                 yield Finding(Severity.NOTICE, text, [vm_id])
-                reader.invalidate(endpoints[job_name])
             for volume in _parse_excluded_volumes(guest):
                 excluded[f"{volume} of {_format_guest(guest)}"] = vm_id
-                reader.invalidate(endpoints[job_name])
     if excluded:
         text = f"Backups exclude {join_truncated(excluded)}."
         yield Finding(Severity.NOTICE, text, sorted(set(excluded.values())))
@@ -111,7 +109,16 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
 
 def _build_included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:
     path = f"cluster/backup/{job.id}/included_volumes"
-    return Endpoint(path, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.BACKUP_VOLUMES)
+    return Endpoint(
+        path, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.BACKUP_VOLUMES, shows_problem=_has_omissions
+    )
+
+
+def _has_omissions(tree: VolumeTree | None) -> bool:
+    return any(
+        guest.get("type") == "unknown" or any(_parse_excluded_volumes(guest))
+        for guest in parse_rows(tree and tree.get("children"))
+    )
 
 
 def _format_guest(guest: VolumeTree) -> str:

@@ -1,8 +1,7 @@
 """Report failing replication jobs, which leave a machine's copy on another node out of date."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
-from typing import NamedTuple
+from collections.abc import Iterator
 
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
@@ -29,12 +28,6 @@ REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
 )
 
 
-class FailingReplicationJob(NamedTuple):
-    job: ReplicationJob
-    node: str
-    reason: str
-
-
 def check_replication(context: RuleContext) -> Iterator[Finding]:
     """Report failing replication jobs, grouped by reason. Nodes without a job are not queried."""
     reader = context.reader
@@ -47,16 +40,27 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     if nodes and context.is_quorate is False:
         reader.gaps.add("replication", "the cluster has no quorum")
         return
-    failures_by_reason: dict[str, list[FailingReplicationJob]] = defaultdict(list)
+    failures_by_cause: dict[str, list[tuple[str, ReplicationJob, str]]] = defaultdict(list)
     statuses = list(reader.fetch_node_rows(REPLICATION_STATUS, nodes))
     for node, job in statuses:
         if _is_failing(job) and context.covers(job.get("guest")):
-            path = f"{REPLICATION_STATUS.for_node(node).path}/{job.get('id')}"
+            path = f"nodes/{node}/replication/{job.get('id')}"
             reason = fetch_failure_reason(reader, path, job["error"])
-            failure = FailingReplicationJob(job, node, reason)
-            failures_by_reason[normalize_error(reason, job.get("guest"))].append(failure)
-    for failures in failures_by_reason.values():
-        yield _build_failure_finding(failures, machines, reader.times)
+            failures_by_cause[normalize_error(reason, job.get("guest"))].append((node, job, reason))
+    for failures in failures_by_cause.values():
+        sources, failing, reasons = zip(*failures, strict=True)
+        affected = [
+            _describe_failing_job(job, node, machines.get(_parse_vm_id(job)), reader.times)
+            for node, job, _ in failures
+        ]
+        subject = inflect(failing, "A replication job is", f"{len(failing)} replication jobs are")
+        text = (
+            f"{subject} failing: {quote(reasons[0])}. Affected: {join_truncated(affected, '; ')}. "
+            "See the node's Replication page."
+        )
+        yield Finding(
+            Severity.WARNING, text, sorted(set(map(_parse_vm_id, failing))), sorted(set(sources))
+        )
     yield from _report_if_healthy(jobs, [job for _, job in statuses], reader.times)
 
 
@@ -92,29 +96,13 @@ def _is_failing(job: ReplicationJob) -> bool:
     return bool(job.get("error")) and not parse_bool(job.get("disable"))
 
 
-def _build_failure_finding(
-    failures: list[FailingReplicationJob], machines: Mapping[int, Machine], times: TimeFormatter
-) -> Finding:
-    jobs = [_describe_failing_job(failure, machines, times) for failure in failures]
-    reason = quote(failures[0].reason)
-    subject = inflect(jobs, "A replication job is", f"{len(jobs)} replication jobs are")
-    text = (
-        f"{subject} failing: {reason}. Affected: {join_truncated(jobs, '; ')}. "
-        "See the node's Replication page."
-    )
-    vm_ids = sorted({_parse_vm_id(failure.job) for failure in failures})
-    return Finding(Severity.WARNING, text, vm_ids, sorted({failure.node for failure in failures}))
-
-
 def _describe_failing_job(
-    failure: FailingReplicationJob, machines: Mapping[int, Machine], times: TimeFormatter
+    job: ReplicationJob, node: str, machine: Machine | None, times: TimeFormatter
 ) -> str:
-    job = failure.job
-    machine = machines.get(_parse_vm_id(job))
     name = machine.short if machine else f"machine {_parse_vm_id(job)}"
     last_sync = parse_int(job.get("last_sync"))
     sync = f"last synced {times.format_when(last_sync)}" if last_sync else "never synced"
-    return f"{name} from {failure.node} to {sanitize(job.get('target'), 63)}, {sync}"
+    return f"{name} from {node} to {sanitize(job.get('target'), 63)}, {sync}"
 
 
 RULES = (Rule(RuleCategory.REPLICATION, "replication", check_replication, (REPLICATION_JOBS,)),)
