@@ -14,6 +14,7 @@ EXITED_BEFORE_RESPONSE = (
     "machine's tasks in Proxmox"
 )
 EXITED_WHILE_WAITING = "unknown: this server exited while waiting. See the task in Proxmox"
+UNEXPECTED_ERROR = "unknown: an unexpected error occurred"
 
 log = logging.getLogger("mcp-proxmox")
 _lock = Lock()
@@ -42,9 +43,14 @@ class PowerActionAudit:
             self._log(outcome)
 
     def _log(self, outcome: str) -> None:
-        subject = f"action={self.action} machine={self.vm_id} node={json.dumps(self.node)}"
-        task = self.task or "none"
-        log.info("audit %s task=%s outcome=%s", subject, task, json.dumps(sanitize(outcome)))
+        log.info(
+            "audit action=%s machine=%s node=%s task=%s outcome=%s",
+            self.action,
+            self.vm_id,
+            json.dumps(self.node),
+            self.task or "none",
+            json.dumps(sanitize(outcome)),
+        )
 
 
 _open_audits: set[PowerActionAudit] = set()
@@ -57,4 +63,5 @@ def close_all_and_exit() -> None:
     with _lock:
         for audit in _open_audits:
             audit._log(EXITED_WHILE_WAITING if audit.task else EXITED_BEFORE_RESPONSE)
+        logging.shutdown()  # waits until the lines are written
         os._exit(0)

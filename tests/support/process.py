@@ -98,6 +98,15 @@ class Server:
         """Call a tool, wait for the response, and return its result."""
         return self.wait_for_result(self.send_tool_call(tool, **arguments))
 
+    def read_until(self, condition: Callable[[], Any]) -> None:
+        """Wait until `condition()` is true, and keep the stdout pipe from filling up meanwhile."""
+
+        def ping_and_test() -> Any:
+            self.request("ping")
+            return condition()
+
+        wait_for(ping_and_test)
+
     def close(self) -> list[str]:
         """Close stdin, which makes the server exit, and return its log lines."""
         assert self.process.stdin
