@@ -86,11 +86,7 @@ def create_progress_callback(ctx: Context) -> Progress:
 
     Some MCP clients cancel a long tool call that reports no progress.
     """
-
-    def report_progress(elapsed: float, timeout: float, message: str) -> None:
-        anyio.from_thread.run(ctx.report_progress, elapsed, timeout, message)
-
-    return report_progress
+    return lambda *report: anyio.from_thread.run(ctx.report_progress, *report)
 
 
 def get_current_client() -> ProxmoxClient:

@@ -10,8 +10,8 @@ from ..models import Action
 from ..text.sanitize import sanitize
 
 EXITED_BEFORE_RESPONSE = (
-    "unknown: the request was sent, but this server exited before Proxmox responded. See the "
-    "machine's tasks in Proxmox"
+    "unknown: the request was sent, but this server exited before this call had a response. See "
+    "the machine's tasks in Proxmox"
 )
 EXITED_WHILE_WAITING = "unknown: this server exited while waiting. See the task in Proxmox"
 UNEXPECTED_ERROR = "unknown: an unexpected error occurred"

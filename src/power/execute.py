@@ -7,24 +7,16 @@ wait for the result.
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TypedDict
 
-from ..explanations.start_failures import describe_resource_shortages
-from ..inventory.guest_config import parse_config
-from ..inventory.machines import fetch_machines_with_tasks
+from ..inventory.pending import build_pending_changes_endpoint
 from ..models import Action, Machine, PowerResult, ProxmoxError
-from ..tasks.history import fetch_history
 from ..tasks.task import Task
-from ..text.formatting import join_truncated
-from ..text.sanitize import sanitize
 from ..transport.api import Api
-from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
-from ..transport.failover import connect_to_quorate_node
 from ..transport.reader import ClusterReader
-from ..transport.values import Row
 from .advice import advise_checking_later
-from .audit import PowerActionAudit
+from .audit import UNEXPECTED_ERROR, PowerActionAudit
+from .overlap import PowerCall
 from .preflight import refuse_if_busy, refuse_if_impossible
 from .request import (
     ACTION_BY_TASK_TYPE,
@@ -43,15 +35,6 @@ TASK_TYPES_WITH_FOLLOW_UP = ("qmreboot", "hastart", "hastop")
 FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after such a task
 
 
-class PendingOption(TypedDict, total=False):
-    """A row of {machine}/pending: a configuration option with its current and pending values."""
-
-    key: str
-    value: str | int
-    pending: str | int
-    delete: int
-
-
 def execute_power_action(
     api: Api, node: str, vm_id: int, action: Action, cancelled: Callable[[], bool]
 ) -> PowerResult:
@@ -61,61 +44,46 @@ def execute_power_action(
     fails, or if its outcome is unknown.
     """
     start_time = time.monotonic()
+    call = PowerCall(api.settings.urls, vm_id, action)
     audit = PowerActionAudit(action, vm_id, node)
-    outcome = "unknown: an unexpected error occurred"
     try:
-        request = _prepare_request(api, node, vm_id, action)
-        if request.was_in_progress:
-            audit.write("in progress", request.task)
-            result = wait_for_outcome(api, request, start_time)
-            note = f"A {format_action(action)} was already in progress, so nothing was sent."
-            result.message = f"{note} {result.message}"
-        elif request.is_no_op:
-            result = request.build_result(request.before, _describe_no_op(request.before))
-        else:
-            if cancelled():
-                raise ProxmoxError(f"The {request} was cancelled. Nothing was sent")
+        request = _prepare_request(api, node, vm_id, call, cancelled)
+        if request.must_be_sent:
             audit.write("sending request")
             request.task = _post_action(api, request)
             audit.write("in progress", request.task)
             result = wait_for_outcome(api, request, start_time)
-        outcome = result.message
-        return result
-    except ProxmoxError as error:
-        outcome = f"error: {error.cause}"
+        elif request.was_in_progress:
+            audit.write("in progress", request.task)
+            result = _wait_for_joined_action(api, request, start_time)
+        else:
+            result = request.build_result(request.before, _describe_no_op(request.before))
+    except BaseException as error:
+        call.outcome.set_exception(error)
+        audit.close(
+            f"error: {error.cause}" if isinstance(error, ProxmoxError) else UNEXPECTED_ERROR
+        )
         raise
-    finally:
-        audit.close(outcome)
+    call.outcome.set_result(result)
+    audit.close(result.message)
+    return result
 
 
-def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRequest:
-    """Validate a power action and build its PowerRequest.
+def _prepare_request(
+    api: Api, node: str, vm_id: int, call: PowerCall, cancelled: Callable[[], bool]
+) -> PowerRequest:
+    """Decide whether to send the action, to join one that is in progress, or to do nothing.
 
-    If the same action is already in progress, the PowerRequest refers to the existing task. Raises
-    ProxmoxError if the action cannot work.
+    Raises ProxmoxError if the action is refused.
     """
     try:
-        machine, live_status = fetch_live_state(api, fetch_machine(api, vm_id, node))
-        request = PowerRequest(action, machine)
-        # A backup runs its own shutdown and start tasks, which look like a user's.
-        active_task = None if machine.lock == "backup" else _fetch_active_task(api, machine)
-        if active_task and ACTION_BY_TASK_TYPE[active_task.type] == action:
-            return replace(request, task=active_task.upid, was_in_progress=True)
-        if active_task:
-            refuse_if_busy(request, ACTION_BY_TASK_TYPE[active_task.type])
-        if request.is_no_op:
-            return request
-        if machine.lock:
-            reader = ClusterReader(api)
-            (request.before,) = fetch_machines_with_tasks(reader, [machine], fetch_history(reader))
-        refuse_if_impossible(request, _describe_disk_idle_time(api, live_status))
-        if action == "reboot" and not connect_to_quorate_node(api):
-            raise ProxmoxError(
-                f"The cluster has no quorum, so {machine.label} would shut down and stay off",
-                "Call list_infrastructure to see which nodes are missing.",
-            )
-        if request.target_status == "running":
-            request.notes = _explain_start_effects(api, request)
+        request = PowerRequest(call.action, fetch_machine(api, vm_id, node), ClusterReader(api))
+        call.join(request)
+        if not request.was_in_progress:
+            _check_live_state(api, request)
+            if request.must_be_sent and cancelled():
+                raise ProxmoxError(f"The {request} was cancelled")
+            call.admit(request)
         return request
     except ProxmoxError as error:
         cause = f"{error.cause} Nothing was sent"
@@ -124,36 +92,38 @@ def _prepare_request(api: Api, node: str, vm_id: int, action: Action) -> PowerRe
         ) from None
 
 
-def _describe_disk_idle_time(api: Api, live_status: Row) -> str:
-    """Describe when a VM last accessed a disk.
+def _check_live_state(api: Api, request: PowerRequest) -> None:
+    """Update the request with the machine's live state, and with any task for the same action.
 
-    For a VM in state io-error, this is the time at which QEMU froze the VM.
+    Raises ProxmoxError if the action cannot work.
     """
-    disks = live_status.get("blockstat", {}).values()
-    idle_seconds = [disk["idle_time_ns"] / 1e9 for disk in disks if "idle_time_ns" in disk]
-    if not idle_seconds:
-        return ""
-    times = ClusterReader(api).times
-    return f"The last disk access was {times.format_when(times.now - min(idle_seconds))}."
+    machine, live_status = fetch_live_state(api, request.before)
+    request.before = machine
+    if request.must_be_sent and request.target_status == "running":
+        # The action changes both responses, so request them now. The POST does not wait for them.
+        request.reader.prefetch(build_pending_changes_endpoint(machine), RESOURCES)
+    # A backup runs its own shutdown and start tasks, which look like a user's.
+    if machine.lock != "backup" and (task := _fetch_active_task(api, machine)):
+        if ACTION_BY_TASK_TYPE[task.type] == request.action:
+            request.task, request.was_in_progress = task.upid, True
+        else:
+            refuse_if_busy(request, ACTION_BY_TASK_TYPE[task.type])
+    if request.must_be_sent:
+        refuse_if_impossible(api, request, live_status)
 
 
-def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
-    """Return notes on starting a machine: pending configuration changes and resource shortages."""
-    machine = request.before
-    reader = ClusterReader(api, DETAIL_TIMEOUT)
-    pending: Endpoint[list[PendingOption]] = Endpoint(f"{machine.path}/pending")
-    reader.prefetch(pending, RESOURCES)
-    options = reader.fetch_list(pending)
-    resources = reader.fetch_list(RESOURCES)
-    notes = []
-    changed_keys = [row["key"] for row in options if "pending" in row or "delete" in row]
-    if changed_keys and not machine.lock:  # a hibernated VM resumes with its old configuration
-        names = join_truncated(sanitize(key, 40) for key in changed_keys)
-        notes.append(f"Pending changes take effect when the machine starts: {names}.")
-    if request.action == "start":
-        config = {row["key"]: row.get("pending", row.get("value")) for row in options}
-        notes += describe_resource_shortages(machine, parse_config(config).storages, resources)
-    return notes
+def _wait_for_joined_action(api: Api, request: PowerRequest, start_time: float) -> PowerResult:
+    """Wait for an action that was already in progress. Its result or error gets a note."""
+    note = f"A {format_action(request.action)} was already in progress, so this call sent nothing."
+    try:
+        if request.joined_outcome:
+            result = request.joined_outcome.result()
+        else:
+            result = wait_for_outcome(api, request, start_time)
+    except ProxmoxError as error:
+        cause = f"{note} {error.cause}"
+        raise ProxmoxError(cause, error.advice, error.status, error.lost) from None
+    return replace(result, message=f"{note} {result.message}")
 
 
 def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
@@ -177,10 +147,11 @@ def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
 
 def _describe_no_op(machine: Machine) -> str:
     message = f"{machine.label} is already {machine.status}. Nothing was sent."
-    if machine.status == "stopped" and machine.ha in ("started", "migrate", "relocate"):
-        message += " HA may start the machine again: Datacenter > HA says that it should run."
-    if machine.status == "stopped" and machine.lock == "backup":
-        message += " A backup is in progress and may start the machine again."
+    if machine.status == "stopped":
+        if machine.ha in ("started", "migrate", "relocate"):
+            message += " HA may start the machine again: Datacenter > HA says that it should run."
+        if machine.lock == "backup":
+            message += " A backup is in progress and may start the machine again."
     return message
 
 

@@ -1,29 +1,42 @@
-"""Refuse power actions that cannot work, before anything is sent."""
+"""Refuse power actions that cannot work, before anything is sent.
+
+If an error has no advice, the caller advises checking the machine again in a minute.
+"""
 
 from ..explanations.machines import format_qemu_state, format_unlock_advice
+from ..inventory.machines import fetch_machines_with_tasks
 from ..models import BROKEN, Action, ProxmoxError
+from ..tasks.history import fetch_history
 from ..text.sanitize import quote
-from .advice import HA_ERROR_ADVICE, advise_checking_later, advise_forced_stop
-from .request import GRACEFUL_ACTIONS, PowerRequest, format_action
+from ..transport.api import Api
+from ..transport.failover import connect_to_quorate_node
+from ..transport.reader import ClusterReader
+from ..transport.values import Row
+from .advice import HA_ERROR_ADVICE, advise_forced_stop
+from .request import PowerRequest, format_action
 
 
 def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     """Raise ProxmoxError to refuse a request while `active_action` is in progress.
 
-    A forced stop is not refused if it interrupts a shutdown or a reboot.
+    A forced stop may interrupt a shutdown, and a reboot whose guest has not shut down yet.
     """
     machine = request.before
-    is_interruptible = active_action in GRACEFUL_ACTIONS and machine.status != "stopped"
+    is_interruptible = active_action == "shutdown" or (
+        active_action == "reboot" and machine.status != "stopped"
+    )
     if request.action == "stop" and is_interruptible:
         return
-    cause = f"A {format_action(active_action)} of {machine.label} is in progress"
-    raise ProxmoxError(cause, advise_checking_later(machine.vm_id))
+    raise ProxmoxError(
+        f"A {format_action(active_action)} of {machine.label} was already in progress"
+    )
 
 
-def refuse_if_impossible(request: PowerRequest, disk_idle_note: str) -> None:
+def refuse_if_impossible(api: Api, request: PowerRequest, live_status: Row) -> None:
     """Raise ProxmoxError if the action cannot work in the machine's current state.
 
-    `disk_idle_note` is a sentence about the VM's last disk access, or "" if that is unknown.
+    `live_status` is the response of status/current. Details that only explain a refusal are
+    fetched after the decision, so that they never delay an action.
     """
     action, machine = request.action, request.before
     if machine.template:
@@ -42,9 +55,14 @@ def refuse_if_impossible(request: PowerRequest, disk_idle_note: str) -> None:
     if action == "start" and (is_hibernated or runs_for_backup):
         return
     if machine.lock and machine.lock != "mounted":
-        raise _build_lock_error(request)
+        raise _explain_lock(ClusterReader(api), request)
     if machine.trouble and action != "stop":
-        raise _build_halted_guest_error(request, disk_idle_note)
+        raise _explain_halted_guest(api, request, live_status)
+    if action == "reboot" and not connect_to_quorate_node(api):
+        raise ProxmoxError(
+            f"The cluster has no quorum, so {machine.label} would shut down and stay off",
+            "Call list_infrastructure to see which nodes are missing.",
+        )
 
 
 def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
@@ -52,8 +70,7 @@ def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
     if request.is_handled_by_ha and machine.ha == "error" and request.action == "reboot":
         raise ProxmoxError(f"{machine.label} is in HA state error", HA_ERROR_ADVICE)
     if request.action == "reboot" and machine.ha in ("migrate", "relocate"):
-        cause = f"HA is moving {machine.label} to another node"
-        raise ProxmoxError(cause, advise_checking_later(machine.vm_id))
+        raise ProxmoxError(f"HA is moving {machine.label} to another node")
     if request.is_handled_by_ha and machine.ha == "freeze":
         raise ProxmoxError(
             f"{machine.label} is in HA state freeze: HA is disarmed or restarting, and would not "
@@ -63,9 +80,9 @@ def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
         )
 
 
-def _build_lock_error(request: PowerRequest) -> ProxmoxError:
+def _explain_lock(reader: ClusterReader, request: PowerRequest) -> ProxmoxError:
     """Return an error that names the task holding the lock, or explains how to remove it."""
-    machine = request.before
+    (machine,) = fetch_machines_with_tasks(reader, [request.before], fetch_history(reader))
     refusal = f"A {format_action(request.action)} is not possible until the lock is released"
     if task := machine.task:
         holder = f"its {task.type}, which has been running since {task.since_time}"
@@ -73,10 +90,10 @@ def _build_lock_error(request: PowerRequest) -> ProxmoxError:
     locked = f"{machine.label} has the lock {quote(str(machine.lock))}"
     if machine.lock_without_task:
         return ProxmoxError(f"{locked}, but no task is running", format_unlock_advice(machine))
-    return ProxmoxError(f"{locked}. {refusal}", advise_checking_later(machine.vm_id))
+    return ProxmoxError(f"{locked}. {refusal}")
 
 
-def _build_halted_guest_error(request: PowerRequest, disk_idle_note: str) -> ProxmoxError:
+def _explain_halted_guest(api: Api, request: PowerRequest, live_status: Row) -> ProxmoxError:
     """Return the error for a VM whose QEMU process exists, but whose guest is not running."""
     machine = request.before
     if machine.status == "io-error":
@@ -88,6 +105,13 @@ def _build_halted_guest_error(request: PowerRequest, disk_idle_note: str) -> Pro
             f"Run qm resume {machine.vm_id} on {machine.node} first. If resuming does not help, "
             f"{advise_forced_stop(request)}"
         )
-    state = f"{machine.label} is {format_qemu_state(machine.status)}"
-    state += f", so a {request.action} would not work."
-    return ProxmoxError(f"{state} {machine.trouble} {disk_idle_note}".rstrip(), advice)
+    cause = (
+        f"{machine.label} is {format_qemu_state(machine.status)}, so a {request.action} would not "
+        f"work. {machine.trouble}"
+    )
+    # In state io-error, the last disk access is the time at which QEMU froze the VM.
+    disks = live_status.get("blockstat", {}).values()
+    if idle_seconds := [disk["idle_time_ns"] / 1e9 for disk in disks if "idle_time_ns" in disk]:
+        times = ClusterReader(api).times
+        cause += f" The last disk access was {times.format_when(times.now - min(idle_seconds))}."
+    return ProxmoxError(cause, advice)

@@ -1,6 +1,7 @@
 """The PowerRequest class, and functions that fetch the target machine and its power tasks."""
 
-from dataclasses import dataclass, field
+from concurrent.futures import Future
+from dataclasses import dataclass
 
 from ..explanations.machines import describe_isolated_node, describe_orphaned_machines
 from ..inventory.machines import parse_live_status
@@ -22,7 +23,6 @@ TARGET_STATUS_BY_ACTION: dict[Action, Goal] = {
     "shutdown": "stopped",
     "reboot": "running",
 }
-GRACEFUL_ACTIONS = ("shutdown", "reboot")  # these need the guest's cooperation
 ACTION_BY_TASK_TYPE: dict[str, Action] = {
     f"{kind.task}{action}": action for kind in KINDS.values() for action in TARGET_STATUS_BY_ACTION
 }
@@ -35,24 +35,28 @@ class PowerRequest:
 
     Attributes:
         before: The machine's state before the action.
-        notes: Sentences about pending changes and resource shortages that affect a start.
+        reader: Holds the pending changes and the node's resources from before the action.
         task: The UPID of the task that carries out the action, or "" if there is none yet.
-        was_in_progress: Whether that task already existed, so that nothing was sent.
+        was_in_progress: Whether the action was already in progress, so that this call sent nothing.
+        joined_outcome: The outcome of another call that has sent the same action, if there is one.
     """
 
     action: Action
     before: Machine
-    notes: list[str] = field(default_factory=list)
+    reader: ClusterReader
     task: str = ""
     was_in_progress: bool = False
+    joined_outcome: Future[PowerResult] | None = None
 
     @property
     def target_status(self) -> Goal:
         return TARGET_STATUS_BY_ACTION[self.action]
 
     @property
-    def is_no_op(self) -> bool:
-        return self.before.status == self.target_status and self.action != "reboot"
+    def must_be_sent(self) -> bool:
+        """Whether the action is neither in progress nor unnecessary."""
+        is_needed = self.action == "reboot" or self.before.status != self.target_status
+        return is_needed and not self.was_in_progress
 
     @property
     def is_handled_by_ha(self) -> bool:

@@ -4,9 +4,15 @@ import time
 from dataclasses import replace
 from typing import TypedDict
 
-from ..explanations.start_failures import explain_last_start_failure, explain_start_error
+from ..explanations.start_failures import (
+    describe_resource_shortages,
+    explain_last_start_failure,
+    explain_start_error,
+)
 from ..inventory.guest_agent import fetch_addresses
+from ..inventory.guest_config import fetch_configs
 from ..inventory.machines import build_live_status_endpoint, parse_live_status
+from ..inventory.pending import build_pending_changes_endpoint
 from ..models import Machine, PowerResult, ProxmoxError
 from ..tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
 from ..tasks.task import build_task_path, is_success
@@ -14,9 +20,14 @@ from ..text.formatting import join_truncated
 from ..text.sanitize import quote_proxmox, sanitize
 from ..transport.api import Api, wait_for_result
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
-from .advice import advise_after_failure, describe_pending_outcome, describe_status
-from .request import GRACEFUL_ACTIONS, PowerRequest, fetch_later_tasks, fetch_machine
+from .advice import (
+    advise_after_failure,
+    describe_pending_outcome,
+    describe_status,
+)
+from .request import PowerRequest, fetch_later_tasks, fetch_machine
 
 POWER_TIMEOUT = 45.0  # seconds; MCP clients commonly give up after 60
 # A container whose start has failed briefly appears to run, so its status needs time to settle.
@@ -40,7 +51,7 @@ def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> Powe
     `start_time` is the value of time.monotonic() when the action began.
     """
     machine = request.before
-    exit_status = ""  # of the request's task; empty while it is running
+    exit_status: str | None = None
     follow_up_error = ""
     task_duration = 0.0
     while True:
@@ -56,7 +67,8 @@ def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> Powe
             # more seconds to stop.
             later_tasks = fetch_later_tasks(api, machine, request.task)
             is_stopping = any(task.is_running for task in later_tasks)
-            if elapsed > task_duration + FAILED_TASK_GRACE_SECONDS and not is_stopping:
+            has_settled = elapsed > task_duration + FAILED_TASK_GRACE_SECONDS and not is_stopping
+            if has_settled or elapsed > POWER_TIMEOUT:
                 raise _explain_failure(api, request, machine, exit_status, request.task)
         elif machine.managed or request.action == "reboot":
             later_tasks = fetch_later_tasks(api, machine, request.task)
@@ -71,9 +83,12 @@ def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> Powe
 
 
 def _fetch_progress(
-    api: Api, request: PowerRequest, machine: Machine, exit_status: str
-) -> tuple[Machine, str]:
-    """Return the machine's live state and the task's exit status ("" while the task is running)."""
+    api: Api, request: PowerRequest, machine: Machine, exit_status: str | None
+) -> tuple[Machine, str | None]:
+    """Return the machine's live state and the task's exit status.
+
+    The exit status is "" while the task is running, and None if the task's status is unknown.
+    """
     reader = ClusterReader(api)
     task_endpoint: Endpoint[TaskStatus] = Endpoint(
         f"{build_task_path(request.task)}/status", timeout=5.0
@@ -84,6 +99,8 @@ def _fetch_progress(
     live_status = reader.fetch_dict(machine_endpoint)
     if task.get("status") == "stopped":
         exit_status = sanitize(task["exitstatus"])
+    elif not exit_status:
+        exit_status = "" if task else None
     if live_status:
         return parse_live_status(live_status, machine), exit_status
     # HA may have moved the machine, or another address in PROXMOX_URL may still reach it.
@@ -97,19 +114,18 @@ def _explain_success(
 ) -> str:
     """Return the message that reports a successful power action."""
     state = f"{after.label} is {after.status}"
-    if request.action == "stop":
-        sentences = [f"{state}: it was forced off."]
-    elif is_success(exit_status) and not request.was_in_progress:
-        sentences = [f"{state}: the {request.action} took {max(1, round(elapsed))} s."]
-    else:  # another user may have forced it off meanwhile
-        sentences = [f"{state}."]
+    # After a failed task, something else has brought the machine into this state.
+    if is_success(exit_status) and not request.was_in_progress:
+        duration = f"the {request.action} took {max(1, round(elapsed))} s"
+        state += ": it was forced off" if request.action == "stop" else f": {duration}"
+    sentences = [f"{state}."]
     if after.status == "running":
         addresses = fetch_addresses(ClusterReader(api), [after], timeout=0.5)[after.vm_id]
         if addresses and isinstance(addresses, tuple):
             label = "IP address" if len(addresses) == 1 else "IP addresses"
             sentences.append(f"{label}: {join_truncated(addresses)}.")
         sentences.append("Services in the guest may still be starting.")
-    sentences += request.notes
+        sentences += _explain_start_effects(api, request)
     if exit_status != "OK":
         reason = fetch_failure_reason(
             ClusterReader(api), build_task_path(request.task), exit_status
@@ -119,7 +135,7 @@ def _explain_success(
 
 
 def _explain_unfinished(
-    api: Api, request: PowerRequest, after: Machine, exit_status: str, follow_up_error: str
+    api: Api, request: PowerRequest, after: Machine, exit_status: str | None, follow_up_error: str
 ) -> PowerResult:
     """Return the result of an action that has not finished within POWER_TIMEOUT.
 
@@ -127,21 +143,20 @@ def _explain_unfinished(
     """
     if after.status == "unknown":
         raise ProxmoxError(
-            f"The {request} was sent, but the outcome is unknown: {after.node} is not reporting "
-            "the machine's status",
+            f"Proxmox accepted the {request}, but the outcome is unknown: {after.node} is not "
+            "reporting the machine's status",
             "Call list_infrastructure to see what is wrong.",
             lost=True,
         )
-    message = f"The {request} has not finished after {POWER_TIMEOUT:.0f} s."
-    message += f" {describe_status(after)}"
-    if follow_up_error:
-        message += f" {quote_proxmox(follow_up_error)}."
-    elif not exit_status and after.type == "qemu" and request.action in GRACEFUL_ACTIONS:
-        # The task fails only after 60 s, but logs at once if the guest agent is not running.
-        reader = ClusterReader(api, DETAIL_TIMEOUT)
-        if log_tail := fetch_log_tail(reader, build_task_path(request.task)):
-            message += f" {quote_proxmox(log_tail)}."
-    outlook = describe_pending_outcome(request, after, task_has_ended=bool(exit_status))
+    progress = "is not confirmed" if exit_status is None else "has not finished"
+    message = f"The {request} {progress} after {POWER_TIMEOUT:.0f} s. {describe_status(after)}"
+    detail = follow_up_error
+    if exit_status == "":
+        # A VM's shutdown task fails only after 60 s, but logs at once if the agent is not running.
+        detail = fetch_log_tail(ClusterReader(api, DETAIL_TIMEOUT), build_task_path(request.task))
+    if detail:
+        message += f" {quote_proxmox(detail)}."
+    outlook = describe_pending_outcome(request, after, exit_status)
     return request.build_result(after, f"{message} {outlook}", finished=False)
 
 
@@ -151,11 +166,30 @@ def _explain_failure(
     """Return the error for a failed task, with the reason from its log and the next step."""
     reader = ClusterReader(api)
     reason = fetch_failure_reason(reader, build_task_path(upid), exit_status)
-    explanation = ""
-    if ":hastart:" in upid:  # the HA task does not log why the start failed
-        explanation = explain_last_start_failure(reader, after)
-    elif request.target_status == "running":
-        explanation = explain_start_error(reader, after, reason)
-    sentences = [f"The {request} failed. {quote_proxmox(reason)}.", explanation, *request.notes]
+    sentences = [f"The {request} failed. {quote_proxmox(reason)}."]
+    if request.target_status == "running":
+        if ":hastart:" in upid:  # the HA task does not log why the start failed
+            explanation = explain_last_start_failure(reader, after)
+        else:
+            explanation = explain_start_error(reader, after, reason)
+        sentences += [explanation, *_explain_start_effects(api, request)]
     advice = f"{describe_status(after)} {advise_after_failure(request, after, exit_status)}"
     return ProxmoxError(" ".join(filter(None, sentences)), advice)
+
+
+def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
+    """Return notes on a start or reboot: applied configuration changes and resource shortages."""
+    machine, reader = request.before, request.reader
+    notes = []
+    # The outcome does not show whether the changes were applied: a start can fail afterwards, and
+    # a hibernated VM resumes with its old configuration.
+    endpoint = build_pending_changes_endpoint(machine)
+    changes = reader.fetch_list(endpoint)
+    if changes and isinstance(remaining := ClusterReader(api).fetch(endpoint), list):
+        verdict = "Changes still pending" if remaining else "Changes applied"
+        notes.append(f"{verdict}: {join_truncated(remaining or changes)}.")
+    if request.action == "start":
+        config = fetch_configs(reader, [machine]).get(machine.vm_id)
+        storages = config.storages if config else ()
+        notes += describe_resource_shortages(machine, storages, reader.fetch_list(RESOURCES))
+    return notes

@@ -57,6 +57,7 @@ class Cluster:
     - `rows` maps an API path to the data to return.
     - `raw` maps an API path to a handler that builds the whole HTTP response.
     - `delay` maps an API path to the seconds to wait before responding.
+    - `held` is a set of API paths. A request is processed only once its path has left the set.
     - `sent` lists the requests received, including their query strings.
     """
 
@@ -67,6 +68,7 @@ class Cluster:
         self.rows["/version"] = {"release": "9.1", "version": "9.1.2", "repoid": "9d436f37a0ac4172"}
         self.raw: dict[str, Callable[[web.Request], Awaitable[web.Response]]] = {}
         self.delay: dict[str, float] = {}
+        self.held: set[str] = set()
         self.original = pve._answer
         pve._answer = self._answer
         pve.apitokens[TOKEN] = SECRET
@@ -86,6 +88,8 @@ class Cluster:
         path = request.path.removeprefix("/api2/json")
         if seconds := self.delay.get(path):
             await asyncio.sleep(seconds)
+        while path in self.held:
+            await asyncio.sleep(0.005)
         if respond := self.raw.get(path):
             return await respond(request)
         data = self.rows.get(path, healthy.find_response(path, healthy.RESPONSES))
