@@ -2,13 +2,19 @@
 
 import math
 
-from ..inventory.stops import LastRun, StopCause, StopInfo
+from ..history.stops import Stop, StopCause
+from ..inventory.rrd import RrdRow
 from ..models import FULL
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
-from ..text.formatting import format_percent
-from ..text.times import TimeFormatter
+from ..text.formatting import format_duration, format_percent
+from ..text.times import DAY, MINUTE
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.reader import ClusterReader
 
+NODE_RRD_DAY_MAX: Endpoint[list[RrdRow]] = Endpoint(
+    "nodes/{node}/rrddata?timeframe=day&cf=MAX", timeout=DETAIL_TIMEOUT
+)
 STOP_CAUSE_TEXTS = {
     StopCause.NEVER_RAN: "has never run",
     StopCause.RESTORED: "not started since it was restored",
@@ -24,34 +30,56 @@ STOP_VERBS = {
 NO_STOP_TASK = "no stop task in Proxmox"
 
 
-def describe_stop(run: LastRun, stop: StopInfo, times: TimeFormatter) -> str:
+def explain_stop(reader: ClusterReader, stop: Stop) -> str:
     """Describe who or what stopped a machine, or return "" if that is unknown.
 
     The text omits the machine's name, so that one sentence can cover several machines.
 
     Callers put the text after a colon. Example: shut down by ops@pve
     """
-    clauses = [_describe_cause(stop)]
-    if stop.node_memory_ratio >= FULL:
-        usage = format_percent(stop.node_memory_ratio)
-        clauses.append(f"memory on {run.node} was {usage} full, so Linux may have killed the guest")
+    node, clauses = stop.run.node, [_describe_cause(stop)]
+    is_recent = stop.cause is StopCause.NO_STOP_TASK and stop.time > reader.now - DAY
+    if is_recent and (ratio := _fetch_node_memory_ratio(reader, node, stop.time)) >= FULL:
+        usage = format_percent(ratio)
+        clauses.append(f"memory on {node} was {usage} full, so Linux may have killed the guest")
     if stop.node_boot_time == math.inf:
-        clauses.append(f"{run.node} is offline")
+        clauses.append(f"{node} is offline")
     elif stop.node_boot_time:
-        clauses.append(f"{run.node} booted {times.format_when(stop.node_boot_time)}")
+        clauses.append(f"{node} booted {reader.times.format_when(stop.node_boot_time)}")
     return "; ".join(clauses)
 
 
-def _describe_cause(stop: StopInfo) -> str:
+def format_stop_margin(stop: Stop) -> str:
+    """Say how far off a coarse estimate of a stop's time can be. Example: ", give or take 6 h"."""
+    if not stop.window or stop.window.is_precise:
+        return ""
+    margin = max(stop.time - stop.window.earliest, stop.window.latest - stop.time)
+    return f", give or take {format_duration(math.ceil(margin / MINUTE) * MINUTE)}"
+
+
+def _fetch_node_memory_ratio(reader: ClusterReader, node: str, time: int) -> float:
+    """Return the fraction of a node's memory that was in use at `time`, excluding the ZFS ARC.
+
+    Returns 0 if the fraction is unknown, as on Proxmox VE 8, which does not record the ARC size.
+    """
+    ratios = [
+        (row["memused"] - row["arcsize"]) / row["memtotal"]
+        for row in reader.fetch_list(NODE_RRD_DAY_MAX, node)
+        if abs(row.get("time", 0) - time) <= MINUTE and "arcsize" in row
+    ]
+    return max(ratios, default=0)
+
+
+def _describe_cause(stop: Stop) -> str:
     task = stop.task
     if task and stop.cause is StopCause.IN_BULK:
         return f"{_describe_stop_task(task)} in a bulk shutdown"
     if task and stop.cause is StopCause.BY_TASK:
         return _describe_stop_task(task)
+    if task and stop.cause is StopCause.BY_BACKUP:
+        return f"{NO_STOP_TASK}, but a backup by {task.user} had shut the guest down"
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")
-    if task and task.operation is Operation.BACKUP:
-        return f"{NO_STOP_TASK}, but a backup by {task.user} had shut the guest down"
     if stop.node_boot_time:  # the machine may also have gone down with its node
         return NO_STOP_TASK
     return f"{NO_STOP_TASK}, so the guest shut itself down or its process exited"

@@ -1,22 +1,28 @@
 """Backup jobs, their schedules, and the results recorded in the logs of backup tasks."""
 
+import math
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from functools import partial
+from operator import attrgetter
 from typing import TypedDict
 from urllib.parse import quote as escape
 
+from ..history.lifetimes import existed_at, get_lifetime, owns_backup
+from ..history.runs import list_backup_jobs
 from ..models import Machine, ProxmoxError
 from ..tasks.history import TaskHistory
+from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
-from ..tasks.vzdump_log import BackupLog, BackupResult, parse_backup_log
+from ..tasks.task_types import Operation
+from ..tasks.vzdump_log import BackupLog, BackupResult
 from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, HOUR
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, parse_bool, parse_int, parse_rows
+from .zfs_storages import STORAGE_CONFIGS
 
 BackupJobRow = TypedDict(
     "BackupJobRow",
@@ -32,6 +38,7 @@ BackupJobRow = TypedDict(
         "vmid": str,
         "all": Flag,
         "exclude": str,
+        "prune-backups": dict[str, Number],
     },
     total=False,
 )
@@ -84,7 +91,7 @@ def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
     A vzdump log does not name its job, so the logged options are compared with each job's options.
     """
     rows = [row for row in reader.fetch_list(BACKUP_JOBS) if _job_matches_log(row, log)]
-    return sanitize(rows[0].get("comment") or rows[0].get("id"), 60) if len(rows) == 1 else ""
+    return _get_job_name(rows[0]) if len(rows) == 1 else ""
 
 
 def _job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
@@ -92,12 +99,71 @@ def _job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
         return False
     if str(job.get("storage") or "local") != log.storage:
         return False
+    logged = _parse_command(log.command)
     if job.get("pool"):
-        return f"--pool {job['pool']} " in f"{log.command} "
+        return logged["pool"] == str(job["pool"])
     if job.get("vmid"):
-        listed_ids = _parse_vm_ids(log.command.partition("--")[0])
-        return bool(listed_ids) and listed_ids <= _parse_vm_ids(job["vmid"])
-    return "--all 1" in log.command
+        return bool(logged["vmid"]) and _parse_vm_ids(logged["vmid"]) <= _parse_vm_ids(job["vmid"])
+    return parse_bool(logged["all"])
+
+
+def _parse_command(command: str) -> BackupJobRow:
+    """Parse which machines a vzdump command line selects."""
+    options = dict(re.findall(r"--([\w-]+) (\S+)", command))
+    return {
+        "vmid": command.partition("--")[0].removeprefix("vzdump").strip(),
+        "pool": options.get("pool", ""),
+        "all": options.get("all", ""),
+        "exclude": options.get("exclude", ""),
+    }
+
+
+def probe_backup_covered(
+    history: TaskHistory, task: Task, log: BackupLog | None, machine: Machine
+) -> bool:
+    """Whether a backup task that has no result for a machine was meant to back it up.
+
+    If the task did not log its command line, the configured jobs decide.
+    """
+    if task.id:
+        return task.vm_id == machine.vm_id
+    if task.node != machine.node or not existed_at(history, machine, task.start_time):
+        return False
+    if log and log.command:
+        return _job_includes_machine(_parse_command(log.command), machine)
+    return any(
+        _job_includes_machine(row, machine) for row in history.reader.fetch_list(BACKUP_JOBS)
+    )
+
+
+def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
+    """Describe the retention of each enabled job that covers a machine.
+
+    Example: job "nightly" keeps daily 7, weekly 4
+    """
+    for row in reader.fetch_list(BACKUP_JOBS):
+        if not (parse_bool(row.get("enabled", 1)) and _job_includes_machine(row, machine)):
+            continue
+        job, storage = f"job {quote(_get_job_name(row))}", row.get("storage") or "local"
+        if retention := _format_retention(row):
+            yield f"{job} keeps {retention}"
+            continue
+        configs = [c for c in reader.fetch_list(STORAGE_CONFIGS) if c.get("storage") == storage]
+        retention = _format_retention(configs[0]) if configs else ""
+        fallback = f", but storage {quote(sanitize(storage, 80))} keeps {retention}"
+        yield f"{job} sets none{fallback if retention else ''}"
+
+
+def _format_retention(config: Mapping[str, object]) -> str:
+    """Format the option prune-backups, which is an object in a job and a string in a storage."""
+    counts = re.findall(r"keep-([a-z]+)\W+([1-9]\d*)", str(config.get("prune-backups")))
+    return ", ".join(
+        "all" if unit == "all" else f"{unit} {count}" for unit, count in sorted(counts)
+    )
+
+
+def _get_job_name(row: BackupJobRow) -> str:
+    return sanitize(row.get("comment") or row.get("id"), 60)
 
 
 def _build_schedule_paths(row: BackupJobRow) -> list[str]:
@@ -154,6 +220,19 @@ def _parse_vm_ids(text: object) -> set[int]:
     return set(map(int, re.findall(r"\d+", str(text or ""))))
 
 
+def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
+    """Return the backup tasks that may have included a machine, newest first."""
+    tasks = [task for task in history.list_tasks(machine.vm_id) if task.type == "vzdump"]
+    for node in sorted(_list_nodes(history, machine)):
+        tasks += list_backup_jobs(history, node)
+    return sorted(tasks, key=attrgetter("start_time"), reverse=True)
+
+
+def _list_nodes(history: TaskHistory, machine: Machine) -> set[str]:
+    """Return the nodes on which a machine is known to have been."""
+    return {machine.node, *(task.node for task in history.list_tasks(machine.vm_id))}
+
+
 def fetch_backup_logs(
     reader: ClusterReader,
     history: TaskHistory,
@@ -166,7 +245,7 @@ def fetch_backup_logs(
     on specific storages. By default, a backup on any storage ends the search for a machine.
     """
     tasks_by_vm_id = {
-        machine.vm_id: [t for t in history.list_backup_tasks(machine) if t.node in history.indexes]
+        machine.vm_id: [t for t in list_backup_tasks(history, machine) if t.node in history.indexes]
         for machine in machines
     }
     # Always fetch the latest log of each node and machine, so that manual backups are reported too.
@@ -201,33 +280,39 @@ def _filter_log_to_machines(
     results = {
         vm_id: result
         for vm_id, result in log.results.items()
-        if vm_id in machines and history.owns_backup(machines[vm_id], result.name, result.end_time)
+        if vm_id in machines and owns_backup(history, machines[vm_id], result.name, result.end_time)
     }
     return log._replace(results=results)
 
 
-def fetch_vzdump_logs(
-    reader: ClusterReader, tasks: Iterable[Task], gap_label: str = "backups"
-) -> dict[Task, BackupLog]:
-    """Fetch and parse the log of each backup task. The logs of finished tasks are cached."""
-    endpoints = {
-        task: Endpoint(
-            f"{task.path}/log?limit=0",
-            gap_label,
-            timeout=DETAIL_TIMEOUT,
-            cache_ttl=Ttl.IMMUTABLE if task.end_time else 0,
-            throttle_per_node=True,
-            parse=partial(parse_backup_log, task),
-        )
-        for task in tasks
-    }
-    logs = {}
-    for task, response in reader.fetch_many(endpoints).items():
-        if isinstance(response, ProxmoxError):
-            logs[task] = BackupLog(task, "", {}, "", set(), response)
-        else:
-            logs[task] = response
-    return logs
+def find_start_of_backup_record(
+    history: TaskHistory, logs: list[BackupLog], machine: Machine, since: float
+) -> float | None:
+    """Return the time from which `logs` include every backup of a machine.
+
+    Returns 0 if they include every backup after `since`, and None if one may be missing because a
+    request failed.
+    """
+    lifetime = get_lifetime(history, machine)
+    since = max(since, lifetime.start)
+    # A machine leaves a node with a migration task there, but may arrive without one.
+    has_left = any(t.operation is Operation.MIGRATE and t.end_time > since for t in lifetime.tasks)
+    nodes = _list_nodes(history, machine)
+    if has_left or not any(machine.vm_id in log.results for log in logs):
+        nodes.update(history.reader.nodes)
+    if history.is_hidden or not nodes <= history.indexes.keys():
+        return None
+    logs_by_task = {log.task: log for log in logs}
+    start = history.find_start_of_record(nodes)
+    for task in list_backup_tasks(history, machine):
+        if not task.overlaps(since, math.inf):
+            continue
+        if task not in logs_by_task:  # the search ended before it got this far
+            start = max(start, task.end_time)
+            break
+        if logs_by_task[task].fetch_error:
+            return None
+    return start if start > since else 0
 
 
 def get_backup_results(

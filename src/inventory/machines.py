@@ -7,6 +7,7 @@ minutes old. A node's guest lists therefore take precedence.
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
+from ..history.boots import probe_booting
 from ..models import KINDS, Machine, RunningTask
 from ..tasks.history import TaskHistory
 from ..tasks.task import Task
@@ -15,7 +16,6 @@ from ..text.times import TimeFormatter
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
-from .nodes import probe_booting
 from .parsing import GuestStatus, parse_machine
 
 # The whole request fails if a machine migrates away while the node builds the list.
@@ -59,18 +59,19 @@ def fetch_machines_with_tasks(
 
     `task` is the machine's oldest running task.
     """
-    tasks_by_id = {task.id: task for task in history.running}
-    backup_jobs = {t.node: t for t in history.running if t.type == "vzdump" and not t.id}
+    running = [task for task in history.running if task not in history.waiting]
+    tasks_by_id = {task.vm_id: task for task in running}
+    backup_jobs = {t.node: t for t in running if t.type == "vzdump" and not t.id}
     result = []
     for machine in machines:
-        task = tasks_by_id.get(str(machine.vm_id))
+        task = tasks_by_id.get(machine.vm_id)
         # A machine that is locked by a backup may have no task of its own, so use the node's
         # running backup job. The backup of a container also creates and deletes a snapshot.
         if machine.lock == "backup" or (machine.type == "lxc" and machine.lock in SNAPSHOT_LOCKS):
             task = task or backup_jobs.get(machine.node)
         if task:
             result.append(replace(machine, task=_convert_to_running_task(task, reader.times)))
-        elif _probe_stale_lock(reader, machine, history):
+        elif _probe_stale_lock(machine, history):
             result.append(replace(machine, lock_without_task=True))
         else:
             result.append(machine)
@@ -81,13 +82,13 @@ def _convert_to_running_task(task: Task, times: TimeFormatter) -> RunningTask:
     return RunningTask(task.label, task.start_time, task.user, times.format(task.start_time))
 
 
-def _probe_stale_lock(reader: ClusterReader, machine: Machine, history: TaskHistory) -> bool:
+def _probe_stale_lock(machine: Machine, history: TaskHistory) -> bool:
     """Return True if a machine is locked but no running task holds the lock."""
     if not machine.lock or machine.lock in LOCKS_HELD_WITHOUT_TASK:
         return False
     if machine.status == "unknown" or history.is_empty:  # a token without Sys.Audit sees no tasks
         return False
-    if machine.lock == "backup" and probe_booting(reader, history, machine.node):
+    if machine.lock == "backup" and probe_booting(history, machine.node):
         return False  # Proxmox removes backup locks before it starts the machines
     # A clone task has the ID of the source machine, so the new machine appears to have no task.
     cloning_nodes = {task.node for task in history.running if task.operation is Operation.CLONE}

@@ -32,7 +32,9 @@ def fetch_destroyed_machines(selection: Selection) -> Details:
         return Details()
     existing_ids = {machine.vm_id for machine in selection.all_machines}
     ids = [
-        int(word) for word in filters.name.split() if word.isdecimal() and history.list_tasks(word)
+        int(word)
+        for word in filters.name.split()
+        if word.isdecimal() and history.list_tasks(int(word))
     ]
     if not ids and not any(map(filters.matches_name, (m.name for m in selection.all_machines))):
         ids = fetch_destroyed_machine_ids(reader, history, filters.matches_name)

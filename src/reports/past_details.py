@@ -1,21 +1,28 @@
 """Fetch the details about a machine's past: its last stop, failed start and backup."""
 
+from collections import defaultdict
+
 from ..explanations.start_failures import explain_start_error
-from ..explanations.stops import describe_stop
+from ..explanations.stops import explain_stop, format_stop_margin
+from ..history.boots import probe_booting
+from ..history.lifetimes import get_lifetime
+from ..history.stop_times import REACH_BY_TIMEFRAME
+from ..history.stops import StopCause, fetch_last_stops
 from ..inventory.backups import (
     NO_BACKUP,
     fetch_backup_logs,
+    fetch_retentions,
     find_last_good_backup,
+    find_start_of_backup_record,
     get_backup_results,
 )
-from ..inventory.nodes import probe_booting
-from ..inventory.stops import RRD_TIMEFRAMES, StopCause, fetch_last_runs, fetch_stops
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason
 from ..tasks.history import find_last_failed_start
 from ..tasks.task import Task
 from ..text.formatting import join_present, join_truncated
 from ..transport.reader import ClusterReader
+from ..transport.values import parse_text
 from .selection import Details, Selection
 
 
@@ -26,31 +33,28 @@ def fetch_stop_details(selection: Selection) -> Details:
     """
     details, reader, history = Details(), selection.reader, selection.history
     stopped = [m for m in selection.shown if m.status == "stopped" and not m.template]
-    runs = fetch_last_runs(reader, history, stopped)
-    # If no task recorded a stop, the RRD timeframes are used to estimate the time of the stop.
-    stops = fetch_stops(reader, runs, RRD_TIMEFRAMES if selection.is_detailed else ())
-    nodes = {machine.node for machine in stopped}
-    booting_nodes = {node for node in nodes if probe_booting(reader, history, node)}
-    for run in runs:
-        machine, stop = run.machine, stops[run.machine.vm_id]
+    timeframes = list(REACH_BY_TIMEFRAME) if selection.is_detailed else []
+    stops = fetch_last_stops(history, stopped, timeframes)
+    for stop in stops:
+        machine = stop.machine
+        is_booting = probe_booting(history, machine.node)
         cause = join_present(
-            describe_stop(run, stop, reader.times),
-            machine.node in booting_nodes and f"{machine.node} is still starting its machines",
+            explain_stop(reader, stop),
+            is_booting and f"{machine.node} is still starting its machines",
             separator="; ",
         )
         details.update(machine, stopped_by=cause or None)
         if stop.time:
-            prefix = "about " if stop.is_time_estimated else ""
-            stop_time = prefix + reader.times.format_with_age(stop.time)
+            stop_time = reader.times.format_with_age(stop.time) + format_stop_margin(stop)
+            stop_time = f"about {stop_time}" if stop.window else stop_time
             details.update(machine, off_since=stop.time, off_since_time=stop_time)
-    if selection.is_detailed:
-        for run in runs:
-            if start := find_last_failed_start(run.later_tasks):
-                details.merge(_fetch_failed_start(reader, run.machine, start))
+        tasks = get_lifetime(history, machine).current_tasks
+        if selection.is_detailed and (start := find_last_failed_start(tasks)):
+            details.merge(_fetch_failed_start(reader, machine, start))
     unexplained = join_truncated(
-        machine.short
-        for machine in stopped
-        if stops[machine.vm_id].cause is StopCause.UNKNOWN and machine.lock != "suspended"
+        stop.machine.short
+        for stop in stops
+        if stop.cause is StopCause.UNKNOWN and stop.machine.lock != "suspended"
     )
     if unexplained and (selection.filters.selects_stopped_machines or selection.filters.name):
         details.notes.append(
@@ -75,25 +79,37 @@ def _fetch_failed_start(reader: ClusterReader, machine: Machine, start: Task) ->
 
 def fetch_backup_details(selection: Selection) -> Details:
     """Find each machine's last successful backup. If a later backup failed, add its error."""
-    details, reader = Details(), selection.reader
+    details, reader, history = Details(), selection.reader, selection.history
     machines = [machine for machine in selection.shown if not machine.template]
-    logs = fetch_backup_logs(reader, selection.history, machines)
-    without_backup = []
+    logs = fetch_backup_logs(reader, history, machines)
+    names_by_note: dict[str, list[str]] = defaultdict(list)
     for machine in machines:
         results = get_backup_results(logs, machine.vm_id)
         good, latest = find_last_good_backup(results), results[0] if results else NO_BACKUP
-        if good.is_good:
+        known_since = find_start_of_backup_record(history, logs, machine, good.end_time)
+        if good.is_good and known_since == 0:
+            log = next(log for log in logs if log.results.get(machine.vm_id) is good)
             details.update(
                 machine,
                 last_backup=good.end_time,
                 last_backup_time=reader.times.format_with_age(good.end_time),
+                last_backup_storage=parse_text(log.storage),
                 backup_leaves_out=good.excluded_disks,
             )
+        elif good.is_good:
+            when = reader.times.format_when(good.end_time)
+            names_by_note[
+                f"A backup of {{}} ended {when}. Later ones could not be checked."
+            ].append(machine.short)
+        elif known_since is None:
+            names_by_note["The backups of {} could not be checked."].append(machine.short)
+        elif not results:
+            limit = f" since {reader.times.format(known_since)}" if known_since else ""
+            names_by_note[f"No backup of {{}} is on record{limit}."].append(machine.short)
         if latest.error and not latest.is_good:
             error_time = reader.times.format_with_age(latest.end_time)
             details.update(machine, backup_error=latest.error, backup_error_time=error_time)
-        if not results and machine.node in selection.history.indexes:
-            without_backup.append(machine.short)
-    if without_backup:
-        details.notes.append(f"No backup of {join_truncated(without_backup)} is on record.")
+        if not selection.has_many_machines:
+            details.update(machine, backup_retention=tuple(fetch_retentions(reader, machine)))
+    details.notes += [note.format(join_truncated(names)) for note, names in names_by_note.items()]
     return details

@@ -7,9 +7,15 @@ it was scheduled or manual.
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ..inventory.backups import NO_BACKUP, BackupJob, find_last_good_backup, get_backup_results
+from ..history.lifetimes import existed_at, get_lifetime, owns_backup
+from ..inventory.backups import (
+    NO_BACKUP,
+    BackupJob,
+    find_last_good_backup,
+    find_start_of_backup_record,
+    get_backup_results,
+)
 from ..models import Machine
-from ..tasks.log_details import CLONE_TYPES
 from ..tasks.vzdump_log import BackupLog, BackupResult
 from ..text.times import MINUTE
 from .context import RuleContext
@@ -63,22 +69,15 @@ def fetch_backup_outcome(
     elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
             context.reader.gaps.add("backup results", "a backup is still running", machine.node)
-        if run or not _can_see_tasks_of_all_nodes(context):
+        record_start = find_start_of_backup_record(context.history, logs, machine, last.end_time)
+        if run or record_start is None or (last != NO_BACKUP and record_start > job.last_due):
             return None
-        if last != NO_BACKUP and not context.history.was_destroyed_at(machine, job.last_due):
+        if last != NO_BACKUP and get_lifetime(context.history, machine).start <= job.last_due:
             missed = BackupResult(job.last_due, "")
             is_up_to_date = last_good_time > job.last_due
             return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
     is_up_to_date = last.is_good or last_good_time > job.last_due
     return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
-
-
-def _can_see_tasks_of_all_nodes(context: RuleContext) -> bool:
-    """Return True if the task list of every node is available.
-
-    All nodes matter, because a machine may have been backed up on another node before it migrated.
-    """
-    return context.can_see_tasks and context.reader.nodes.keys() <= context.history.indexes.keys()
 
 
 def _find_unfinished_run(
@@ -98,11 +97,10 @@ def _find_unfinished_run(
     run = next((log for log in logs if _is_unfinished_run(log, job, machine)), None)
     if not run:
         return None
-    if not context.history.owns_backup(machine, "", run.task.end_time or context.reader.now):
-        return None  # the machine was created after the run
-    if last == NO_BACKUP and _may_be_new_clone(context, machine, run.task.start_time):
-        return None
-    return run
+    time = run.task.end_time or context.reader.now
+    if last == NO_BACKUP:
+        return run if existed_at(context.history, machine, run.task.start_time) else None
+    return run if owns_backup(context.history, machine, "", time) else None
 
 
 def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:
@@ -119,16 +117,6 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
         # Until a task logs its storage, only its start time links it to a job.
         and (log.storage == job.storage or (not log.storage and delay < JOB_START_TOLERANCE))
     )
-
-
-def _may_be_new_clone(context: RuleContext, machine: Machine, since: float) -> bool:
-    """Return True if the machine may have been created by cloning after the time `since`.
-
-    The answer is a guess, because Proxmox records a clone task under the ID of the source machine.
-    """
-    if any(task.start_time < since for task in context.history.list_tasks(str(machine.vm_id))):
-        return False
-    return bool(context.history.list_tasks_active_since(since, CLONE_TYPES))
 
 
 def find_failed_outcomes(

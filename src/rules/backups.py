@@ -10,6 +10,7 @@ from ..inventory.backups import (
     fetch_backup_logs,
     find_last_good_backup,
     get_backup_results,
+    probe_backup_covered,
 )
 from ..inventory.storages import NODE_STORAGE
 from ..models import Machine
@@ -70,7 +71,11 @@ def _check_last_backups(
         yield _build_outcome_finding(Severity.WARNING, text, group)
     reported_errors = {outcome.last.error for outcome in problems}
     for log in find_failed_task_logs(logs, times.now - DAY):
-        if log.error not in reported_errors:
+        is_relevant = context.is_cluster_wide or any(
+            probe_backup_covered(context.history, log.task, log, machine)
+            for machine in context.machines
+        )
+        if is_relevant and log.error not in reported_errors:
             yield _build_failed_task_finding(log, times)
     yield from _summarize_outcomes(context, outcomes, due)
 
@@ -98,7 +103,7 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
     last_good = f"No good backup{target} is known."
     if first.last_good_time:
         good_times = times.format_range(outcome.last_good_time for outcome in group)
-        last_good = f"Last good backup: {good_times}."
+        last_good = f"Last known good backup{target}: {good_times}."
     if first.was_missed:
         return (
             f"{names} missed the backup{target} that was due {when}, unless added to the job "

@@ -1,9 +1,10 @@
-"""Report failed tasks, such as starts, migrations and snapshots, with their reasons."""
+"""Report failed tasks, such as migrations and snapshots, and starts that do not finish."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from ..explanations.start_failures import explain_recovered_storage, explain_start_error
+from ..history.lifetimes import list_lifetimes
 from ..inventory.guest_config import fetch_configs
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
@@ -11,31 +12,33 @@ from ..tasks.history import (
     CLUSTER_TASKS,
     NODE_TASKS,
     TYPES_LEAVING_MACHINE_RUNNING,
+    TaskHistory,
     find_unresolved_failures,
 )
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
-from ..text.times import DAY
+from ..text.times import DAY, HOUR
 from ..transport.reader import ClusterReader
 from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
 from .wording import inflect
 
+MachinesById = Mapping[int | None, Machine]  # by `Task.vm_id`
+
+MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with delays, takes minutes
+
 
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     """Report the tasks that failed in the last 24 hours and were not retried successfully."""
     reader = context.reader
-    machines = {str(machine.vm_id): machine for machine in context.machines}
+    machines: MachinesById = {machine.vm_id: machine for machine in context.machines}
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
-        for id_ in sorted(context.history.failed_ids)
-        for task in find_unresolved_failures(
-            context.history.list_tasks_since_creation(id_), machines.get(id_)
-        )
-        if task.end_time > reader.now - DAY
-        and _should_report_failure(context, task, machines.get(id_))
+        for vm_id in sorted(context.history.failed_ids, key=lambda vm_id: vm_id or 0)
+        for task in _list_failures(context.history, vm_id, machines)
+        if task.end_time > reader.now - DAY and _should_report_failure(context, task, machines)
     }
     tasks_by_cause: dict[tuple[Operation | str, str], list[Task]] = defaultdict(list)
     for task, reason in reasons.items():
@@ -43,13 +46,18 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     for tasks in tasks_by_cause.values():
         last = max(tasks, key=lambda task: task.end_time)
         text = _explain_failure(reader, tasks, last, reasons[last].result(), machines)
-        vm_ids = [int(task.id) for task in tasks if task.id.isdecimal()]
+        vm_ids = [task.vm_id for task in tasks if task.vm_id]
         yield Finding(Severity.WARNING, text, vm_ids, sorted({task.node for task in tasks}))
 
 
-def _should_report_failure(context: RuleContext, task: Task, machine: Machine | None) -> bool:
+def _list_failures(history: TaskHistory, vm_id: int | None, machines: MachinesById) -> list[Task]:
+    tasks = list_lifetimes(history, vm_id)[-1].current_tasks if vm_id else history.list_tasks(None)
+    return find_unresolved_failures(tasks, machines.get(vm_id))
+
+
+def _should_report_failure(context: RuleContext, task: Task, machines: MachinesById) -> bool:
     """Return True if a failed task should appear in the report of failed tasks."""
-    if task.id.isdecimal() and not machine:
+    if task.vm_id and task.vm_id not in machines:
         # The machine does not exist, so only a failed attempt to create it matters.
         return task.operation in (Operation.RESTORE, Operation.CREATE)
     # `check_backups` reports failed backups, but only if the node's task list is available.
@@ -61,35 +69,34 @@ def _explain_failure(
     tasks: list[Task],
     last: Task,
     reason: str,
-    machines: Mapping[str, Machine],
+    machines: MachinesById,
 ) -> str:
     """Describe a group of tasks that have the same type and failed for the same reason.
 
     Example: Start of VM 100 (web) failed on pve1 at 20:01 (5 h ago): "got timeout".
     """
-    subject = tasks[0].label.capitalize()
-    ids = [task.id for task in tasks if task.id]
-    if names := join_truncated(_format_task_target(id_, machines) for id_ in ids):
+    subject = last.label[0].upper() + last.label[1:]
+    if names := join_truncated(_format_task_target(task, machines) for task in tasks if task.id):
         subject += f" of {names}"
     nodes = join_truncated(sorted({task.node for task in tasks}))
     when = reader.times.format_when(*(task.end_time for task in tasks))
     sentences = [f"{subject} failed on {nodes} {when}: {quote(reason)}."]
     if last.operation is Operation.RESTORE:
-        restored = [machines[id_] for id_ in ids if id_ in machines]
+        restored = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
         sentences.append(_explain_machines_left_without_disks(reader, restored))
-    elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.id in machines:
+    elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.vm_id in machines:
         if len(tasks) == 1:
-            sentences.append(explain_start_error(reader, machines[last.id], reason))
+            sentences.append(explain_start_error(reader, machines[last.vm_id], reason))
         else:  # only the storage's state applies to all of the machines
             sentences.append(explain_recovered_storage(reader, last.node, reason))
     return " ".join(filter(None, sentences))
 
 
-def _format_task_target(id_: str, machines: Mapping[str, Machine]) -> str:
+def _format_task_target(task: Task, machines: MachinesById) -> str:
     """Format a task's ID field as the name of the machine or storage that the task ran on."""
-    if id_ in machines:
-        return machines[id_].short
-    return f"machine {id_}" if id_.isdecimal() else quote(sanitize(id_, 80))
+    if task.vm_id in machines:
+        return machines[task.vm_id].short
+    return f"machine {task.vm_id}" if task.vm_id else quote(sanitize(task.id, 80))
 
 
 def _explain_machines_left_without_disks(reader: ClusterReader, machines: list[Machine]) -> str:
@@ -107,4 +114,23 @@ def _explain_machines_left_without_disks(reader: ClusterReader, machines: list[M
     return f"{join_truncated(names)} {verb} no disks until a restore succeeds."
 
 
-RULES = (Rule(RuleCategory.TASKS, "failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),)
+def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
+    """Report the start tasks that have been running for much longer than a start takes."""
+    reader = context.reader
+    machines: MachinesById = {machine.vm_id: machine for machine in context.machines}
+    for task in context.history.running:
+        is_start = task.operation is Operation.START or task.type == "startall"
+        if is_start and task.start_time < reader.now - MAX_START_DURATION:
+            target = f" of {_format_task_target(task, machines)}" if task.id else ""
+            since = reader.times.format_with_age(task.start_time)
+            text = (
+                f"The {task.label}{target} on {task.node} has been running since {since}. It may "
+                "be stuck. Check its task log."
+            )
+            yield Finding(Severity.WARNING, text, [task.vm_id] if task.vm_id else [], [task.node])
+
+
+RULES = (
+    Rule(RuleCategory.TASKS, "failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),
+    Rule(RuleCategory.TASKS, "stuck starts", check_stuck_starts, (CLUSTER_TASKS,)),
+)

@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator
 
-from ..inventory.nodes import probe_booting, probe_unreachable
+from ..history.boots import probe_booting
+from ..inventory.nodes import probe_unreachable
 from ..models import HA_STATES
 from ..text.formatting import format_duration, join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
@@ -73,7 +74,7 @@ def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> 
     Either the daemon is dead or a node's clock is wrong. Comparing the nodes' clocks shows which.
     """
     reader = context.reader
-    nodes = [node for node in context.online if not probe_booting(reader, context.history, node)]
+    nodes = [node for node in context.online if not probe_booting(context.history, node)]
     daemons = [row for row in suspect_rows if row["node"] in nodes]
     if not daemons:
         return

@@ -5,13 +5,11 @@ from collections.abc import Iterator
 from typing import NamedTuple, TypedDict
 
 from ..explanations.load import explain_busiest_machines, explain_node_memory
-from ..inventory.boots import Boot, fetch_boots
+from ..history.boots import Boot, fetch_boots, fetch_last_shutdown, is_shutdown_task, probe_booting
 from ..inventory.disks import ZFS_POOLS
 from ..inventory.load import fetch_arc_sizes
 from ..inventory.nodes import (
     fetch_cluster_members,
-    find_node_shutdown_task,
-    probe_booting,
     probe_unresponsive,
 )
 from ..models import FULL, Node, share
@@ -26,7 +24,7 @@ from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool, parse_rows
 from .base import Finding, Rule, RuleCategory, Severity
 from .context import RuleContext
-from .wording import format_command_advice, inflect
+from .wording import format_command_advice, format_occasions, inflect
 
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
@@ -80,11 +78,7 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
 
 
 def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
-    # The history omits an offline node's tasks that still appear to be running.
-    tasks = reader.fetch_list(CLUSTER_TASKS)
-    shutdown = find_node_shutdown_task(
-        task for task in tasks if task.node == node.node and not task.id
-    )
+    shutdown = fetch_last_shutdown(reader, node.node)
     is_down = node.status == "offline" or probe_unresponsive(reader, node.node)
     if is_down and shutdown and shutdown.start_time > reader.now - MAX_REBOOT_DURATION:
         advice = "Check again in a few minutes."
@@ -169,36 +163,57 @@ def check_node_memory(context: RuleContext) -> Iterator[Finding]:
             yield Finding(severity, text, nodes=[node.node])
 
 
-def check_shutdowns_and_crashes(context: RuleContext) -> Iterator[Finding]:
-    """Report bulk shutdowns in progress, and nodes that appear to have crashed in the last day."""
+def check_shutdowns(context: RuleContext) -> Iterator[Finding]:
+    """Report the bulk shutdowns that may be the start of a node's shutdown."""
     reader, history = context.reader, context.history
     for task in history.running:
-        if find_node_shutdown_task([task]):
+        if is_shutdown_task(task):
             since = reader.times.format_with_age(task.start_time)
             text = (
                 f"A bulk shutdown has been running on {task.node} since {since}. The node may "
                 "shut down next."
             )
             yield Finding(Severity.NOTICE, text, nodes=[task.node])
-    boots = fetch_boots(reader, history, context.online, reader.now - DAY)
-    if last_crashes := {boot.node: boot for boot in boots if boot.is_crash}:
-        nodes, crashes = list(last_crashes), list(last_crashes.values())
-        text = _describe_crashes(crashes, reader.times)
-        if len(crashes) > 1 and _probe_ha_in_use(reader):
-            text += " HA also resets nodes that lose quorum."
-        last_boots = {boot.node: boot for boot in boots}
-        has_rebooted = any(last_boots[boot.node] != boot for boot in crashes)
-        command = "journalctl --list-boots" if has_rebooted else "journalctl -b -1 -e"
-        text += f" {format_command_advice(nodes, command)}"
-        yield Finding(Severity.WARNING, text, nodes=nodes)
 
 
-def _describe_crashes(boots: list[Boot], times: TimeFormatter) -> str:
+def check_crashes(context: RuleContext) -> Iterator[Finding]:
+    """Report the nodes that appear to have crashed in the last week.
+
+    A single crash that is more than a day old is only an observation.
+    """
+    reader = context.reader
+    crashes_by_severity: dict[Severity, dict[str, list[Boot]]] = defaultdict(dict)
+    for node in context.online:
+        boots = fetch_boots(context.history, node)
+        if crashes := [b for b in boots if b.is_crash and b.time > reader.now - 7 * DAY]:
+            is_problem = len(crashes) > 1 or crashes[0].time > reader.now - DAY
+            crashes_by_severity[Severity.WARNING if is_problem else Severity.INFO][node] = crashes
+    for severity, crashes_by_node in crashes_by_severity.items():
+        nodes = list(crashes_by_node)
+        text = _describe_crashes(crashes_by_node, reader.times)
+        if severity is Severity.WARNING:
+            if len(nodes) > 1 and _probe_ha_in_use(reader):
+                text += " HA also resets nodes that lose quorum."
+            is_last_boot = all(
+                crashes == fetch_boots(context.history, node)[-1:]
+                for node, crashes in crashes_by_node.items()
+            )
+            command = "journalctl -b -1 -e" if is_last_boot else "journalctl --list-boots"
+            text += f" {format_command_advice(nodes, command)}"
+        yield Finding(severity, text, nodes=nodes)
+
+
+def _describe_crashes(crashes_by_node: dict[str, list[Boot]], times: TimeFormatter) -> str:
     evidence = "without a prior shutdown, as after a crash or power failure"
-    if len(boots) == 1:
-        return f"Node {boots[0].node} booted {times.format_when(boots[0].time)} {evidence}."
-    boot_times = join_truncated(f"{boot.node} {times.format_when(boot.time)}" for boot in boots)
-    return f"{len(boots)} nodes booted {evidence}: {boot_times}."
+    occasions = {
+        node: format_occasions([boot.time for boot in crashes], times)
+        for node, crashes in crashes_by_node.items()
+    }
+    if len(occasions) == 1:
+        ((node, when),) = occasions.items()
+        return f"Node {node} booted {when} {evidence}."
+    boot_times = join_truncated(f"{node} {when}" for node, when in occasions.items())
+    return f"{len(occasions)} nodes booted {evidence}: {boot_times}."
 
 
 def _probe_ha_in_use(reader: ClusterReader) -> bool:
@@ -208,7 +223,7 @@ def _probe_ha_in_use(reader: ClusterReader) -> bool:
 def check_services(context: RuleContext) -> Iterator[Finding]:
     """Report enabled services that are not running. Nodes that are still booting are skipped."""
     reader = context.reader
-    booted = [node for node in context.online if not probe_booting(reader, context.history, node)]
+    booted = [node for node in context.online if not probe_booting(context.history, node)]
     nodes_by_service: dict[str, list[str]] = defaultdict(list)
     for node, service in reader.fetch_node_rows(SERVICES, booted):
         if _is_service_down(service):
@@ -268,9 +283,8 @@ RULES = (
     ),
     Rule(RuleCategory.NODES, "node memory", check_node_memory, (NODE_STATUS,)),
     Rule(RuleCategory.NODES, "node load", check_node_load, (NODE_STATUS,)),
-    Rule(
-        RuleCategory.NODES, "node crashes", check_shutdowns_and_crashes, (CLUSTER_TASKS, NODE_TASKS)
-    ),
+    Rule(RuleCategory.NODES, "nodes", check_shutdowns, (CLUSTER_TASKS,)),
+    Rule(RuleCategory.NODES, "node crashes", check_crashes, (CLUSTER_TASKS, NODE_TASKS)),
     Rule(RuleCategory.NODES, "services", check_services, (SERVICES,)),
     Rule(RuleCategory.QUORUM, "services", check_corosync, (SERVICES, CLUSTER_STATUS)),
 )

@@ -40,9 +40,7 @@ def check_running_backups(
                 context.reader, log, log.current, machine, jobs, logs
             )
         else:
-            yield _check_backup_task_age(
-                context.reader, task, is_waiting=bool(log and log.is_waiting)
-            )
+            yield _check_backup_task_age(context.reader, task, task in context.history.waiting)
 
 
 def _check_backup_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Finding:
@@ -53,7 +51,7 @@ def _check_backup_task_age(reader: ClusterReader, task: Task, is_waiting: bool) 
     activity = "waiting for another backup" if is_waiting else "running"
     since = reader.times.format_with_age(task.start_time)
     text = f"A backup on {task.node} has been {activity} since {since}."
-    if task.start_time < reader.now - DAY:
+    if task.start_time < reader.now - DAY and not is_waiting:
         return Finding(Severity.WARNING, f"{text} {STUCK_BACKUP_ADVICE}", nodes=[task.node])
     return Finding(Severity.OK, text, nodes=[task.node])
 

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence, Sized
 
 from ..models import Machine
 from ..text.formatting import MAX_NAMES, join_truncated
+from ..text.times import TimeFormatter
 
 
 def inflect(items: Sized, singular: str, plural: str) -> str:
@@ -15,6 +16,12 @@ def inflect(items: Sized, singular: str, plural: str) -> str:
 def format_command_advice(nodes: Sequence[str], command: str) -> str:
     """Return a sentence that advises running a command. Example: Run pvesm status on pve1."""
     return f"Run {command} on {inflect(nodes, nodes[0], 'each affected node')}."
+
+
+def format_occasions(moments: Sequence[float], times: TimeFormatter) -> str:
+    """Say how often and when. Example: 3 times between 01:01 and 01:44 (7 h ago)."""
+    count = f"{len(moments)} times " if len(moments) > 1 else ""
+    return count + times.format_when(*moments)
 
 
 def join_machine_labels(machines: Sequence[Machine]) -> str:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from ..text.sanitize import sanitize
 from .task import Task
 
+LOG_HEAD_LINES = 20
 MAX_DETAIL_CHARS = 120
 STARTED_BY_HA_LINE = "task started by HA resource agent"
 EMPTY_LOG = ["no content"]

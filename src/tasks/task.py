@@ -2,14 +2,18 @@
 
 import math
 import re
+from functools import lru_cache
 from typing import NamedTuple, TypedDict
 
+from ..models import KINDS
 from ..text.sanitize import sanitize
 from ..transport.values import Number, parse_int, parse_rows
 from .task_types import MACHINE_SUBJECT, OPERATION_BY_TYPE, Operation, TaskType, look_up_task_type
 
 MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
 ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
+ALREADY_RUNNING = "already running"
+GUEST_TYPE_BY_PREFIX = {kind.task: guest_type for guest_type, kind in KINDS.items()}
 UPTIME_TICKS_PER_SECOND = 100
 VM_ID_IN_TASK_ID = re.compile(r"(\d+)(?:$|@|-\w+>)", re.ASCII)
 
@@ -65,6 +69,11 @@ class Task(NamedTuple):
         return self.status is not None and not is_success(self.status)
 
     @property
+    def found_machine_running(self) -> bool:
+        """Whether this is a start that had nothing to do."""
+        return self.status is not None and self.status.endswith(ALREADY_RUNNING)
+
+    @property
     def operation(self) -> Operation:
         return OPERATION_BY_TYPE.get(self.type, Operation.OTHER)
 
@@ -86,12 +95,12 @@ class Task(NamedTuple):
     @property
     def vm_id(self) -> int | None:
         """The ID of the machine that the task works on, if there is one."""
-        if not self.id:
-            return None
-        vm_id = parse_vm_id(self.id)
-        if vm_id is None or "@" in self.id or self.type_info.subject == MACHINE_SUBJECT:
-            return vm_id
-        return None  # a pool or a storage may have a number as its name
+        return _parse_vm_id(self.type, self.id)
+
+    @property
+    def guest_type(self) -> str | None:
+        """The type of the machine, qemu or lxc, if the task's type shows it."""
+        return None if self.type == "vzdump" else GUEST_TYPE_BY_PREFIX.get(self.type[:2])
 
     @property
     def node_uptime(self) -> float:
@@ -102,11 +111,20 @@ class Task(NamedTuple):
         match = re.match(r"UPID:[^:]+:\w+:([0-9A-F]{8,}):", self.upid)
         return int(match[1], 16) / UPTIME_TICKS_PER_SECOND if match else math.inf
 
+    def overlaps(self, start: float, end: float) -> bool:
+        """Whether the task was running at any time from `start` to `end`, both included."""
+        return self.start_time <= end and (self.end_time or math.inf) >= start
 
-def parse_vm_id(task_id: str) -> int | None:
+
+@lru_cache(maxsize=8192)  # a cluster has thousands of tasks, but few distinct pairs
+def _parse_vm_id(task_type: str, task_id: str) -> int | None:
     """Extract the machine ID from a task ID such as "104", "104@usb" or "104-scsi1>105-scsi1"."""
     match = VM_ID_IN_TASK_ID.match(task_id)
-    return int(match[1]) if match else None
+    # A pool, a storage or a Ceph OSD may have a number as its name.
+    names_machine = (
+        "@" in task_id or look_up_task_type(task_type, task_id).subject == MACHINE_SUBJECT
+    )
+    return int(match[1]) if match and names_machine else None
 
 
 def is_success(status: str) -> bool:
@@ -114,7 +132,7 @@ def is_success(status: str) -> bool:
 
     Examples: "OK", "WARNINGS: 2", "VM 100 already running".
     """
-    return status == "OK" or status.startswith("WARNINGS") or status.endswith("already running")
+    return status == "OK" or status.startswith("WARNINGS") or status.endswith(ALREADY_RUNNING)
 
 
 def parse_task(row: TaskRow) -> Task:

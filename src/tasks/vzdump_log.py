@@ -5,10 +5,11 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from ..models import ProxmoxError
+from ..text.sanitize import sanitize
 from ..text.times import DAY, HOUR, MINUTE
 from ..transport.values import parse_text
 from .failure_reasons import parse_failure_reason
-from .task import Task, parse_log_lines
+from .task import MAX_STATUS_CHARS, Task, parse_log_lines
 
 STORAGE_LINE = re.compile(
     r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)"
@@ -24,6 +25,8 @@ DURATION_LINE = re.compile(r"INFO: Finished Backup of VM \d+ \((\d{1,6}):(\d\d):
 # Only a VM's backup logs its progress. Example: INFO:  42% (43.0 GiB of 100.0 GiB) in 1h 3m 5s, ...
 PROGRESS_LINE = re.compile(r"INFO: +(\d{1,3})% \(.*?\) in ((?:\d{1,6}[dhm] )*\d{1,6}[dhms]),")
 SECONDS_BY_UNIT = {"d": DAY, "h": HOUR, "m": MINUTE, "s": 1}
+EXIT_STATUS_LINE = re.compile(r"TASK (?:ERROR: )?(.+)")
+LOCK_WAIT_LINE = "INFO: trying to get global lock - waiting..."
 LOCK_ACQUIRED_LINE = "INFO: got global lock"  # logged only after waiting for another backup
 NAME_LINE = re.compile(r"INFO: (?:VM|CT) Name: (.*)")
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
@@ -72,6 +75,9 @@ class BackupLog(NamedTuple):
 def parse_backup_log(task: Task, data: object) -> BackupLog:
     """Parse the log of a backup task, which may still be running."""
     lines = parse_log_lines(data)
+    ending = EXIT_STATUS_LINE.match(lines[-1]) if lines and task.is_running else None
+    if ending:  # the task list is stale
+        task = task._replace(status=sanitize(ending[1], MAX_STATUS_CHARS))
     results: dict[int, BackupResult] = {}
     stopped: set[int] = set()
     offset = _infer_utc_offset(task, lines)
@@ -87,15 +93,18 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
             error = (status or "no reason given") if match[1] == "Failed" else ""
             results[vm_id] = _parse_result(section[:-1], end_time, error)
             section = []
+    if ending:
+        end_times = (result.end_time for result in results.values())
+        task = task._replace(end_time=max(end_times, default=task.start_time))
     storages = (match[1] for line in lines if (match := STORAGE_LINE.search(line)))
     storage = next(storages, "local" if results else "")
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
     vm_id, status = _parse_section_status(section)
-    if not results and task.id.isdecimal():
-        vm_id = int(task.id)  # a single-machine backup may fail before it logs the ID
+    if not results and task.vm_id:
+        vm_id = task.vm_id  # a single-machine backup may fail before it logs the ID
     if vm_id and error:
         results[vm_id] = _parse_result(section, task.start_time, status or str(task.status))
-    is_waiting = lines == ["INFO: trying to get global lock - waiting..."]
+    is_waiting = task.is_running and lines[-1:] == [LOCK_WAIT_LINE]
     error = "" if task.status == "job errors" else error
     command = next((match[1] for line in lines if (match := COMMAND_LINE.match(line))), "")
     known_offset = None if LOCK_ACQUIRED_LINE in lines else offset

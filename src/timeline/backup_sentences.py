@@ -77,22 +77,22 @@ def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
 def _describe_success_count(
     formatter: NameFormatter, group: EntryGroup, successes: int, total: int
 ) -> str:
-    title, place, runs = (
-        _format_backup_title(formatter, group),
-        _format_storage_and_nodes(formatter, group),
-        _count_job_runs(group),
-    )
-    if runs == 1:
-        return f"{title}{place}: {successes} of {total} succeeded"
-    return (
-        f"{title} ran{format_repeat_count(runs)}{place}: {successes} of {total} backups succeeded"
-    )
+    title = _format_backup_title(formatter, group)
+    place = _format_storage_and_nodes(formatter, group)
+    if runs := _format_run_count(group):
+        return f"{title} ran{runs}{place}: {successes} of {total} backups succeeded"
+    return f"{title}{place}: {successes} of {total} succeeded"
 
 
 def _describe_backups_without_results(formatter: NameFormatter, group: EntryGroup) -> str:
     """Describe backup tasks without per-machine results, for example because a log is missing."""
     first = group[0]
     error = format_task_error(group) if first.failed else ""
+    title = _format_backup_title(formatter, group)
+    place = _format_storage_and_nodes(formatter, group)
+    if first.is_waiting:
+        subject = f" of {formatter.format_machines(group)}" if first.vm_id else ""
+        return f"{title}{subject}{place} is waiting for another backup to finish"
     if first.vm_id:
         verb = "failed to back up" if first.failed else "backed up"
         verb = "began to back up" if first.is_running else verb
@@ -101,19 +101,18 @@ def _describe_backups_without_results(formatter: NameFormatter, group: EntryGrou
         )
         state = STILL_RUNNING_SUFFIX if first.is_running else error
         return f"{_format_backup_initiator(formatter, first)} {verb} {machines}{state}"
-    title, place = (
-        _format_backup_title(formatter, group),
-        _format_storage_and_nodes(formatter, group),
-    )
     if first.is_running:
         return f"{title}{place} began{STILL_RUNNING_SUFFIX}"
     outcome = "failed" if first.failed else "succeeded"
-    return f"{title}{place} {outcome}{format_repeat_count(_count_job_runs(group))}{error}"
+    return f"{title}{place} {outcome}{_format_run_count(group)}{error}"
 
 
-def _count_job_runs(group: EntryGroup) -> int:
-    """Count how often a backup job ran. Each run creates one task on every node."""
-    return max(Counter(entry.node for entry in group).values())
+def _format_run_count(group: EntryGroup) -> str:
+    """Say how often a backup job ran, or "" for once. Each run creates one task on every node."""
+    counts = Counter(entry.node for entry in group).values()
+    if min(counts) < max(counts):
+        return f" {min(counts)} to {max(counts)} times per node"
+    return format_repeat_count(max(counts))
 
 
 def _format_machine_names(formatter: NameFormatter, results: list[MachineBackup]) -> str:
@@ -128,7 +127,7 @@ def _format_backup_initiator(formatter: NameFormatter, entry: Entry) -> str:
 
 def _format_backup_title(formatter: NameFormatter, group: EntryGroup) -> str:
     """Name a group of backups. Examples: Backup job "nightly", Manual backups by anna@pve."""
-    first, is_single = group[0], _count_job_runs(group) == 1
+    first, is_single = group[0], not _format_run_count(group)
     if not first.is_backup_job:
         noun = "A manual backup" if is_single else "Manual backups"
         return f"{noun} by {formatter.format_actor(first)}"

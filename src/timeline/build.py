@@ -3,29 +3,23 @@
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
+from ..history.lifetimes import find_lifetime
+from ..inventory.backups import probe_backup_covered
 from ..models import Event, Machine
 from ..tasks.history import TaskHistory
-from ..tasks.task import Task
 from ..tasks.task_types import Importance
 from ..tasks.vzdump_log import BackupLog
 from ..text.formatting import join_truncated, pluralize
 from ..text.times import HOUR
 from ..transport.reader import ClusterReader
 from .entry import NODE_EVENT_TYPES, Entry
-from .ha import mark_ha_recoveries, mark_ha_restarts
 from .logs import LogReader
 from .merging import EntryGroup, group_and_limit_entries
 from .names import MachineNames, fetch_former_names
 from .phrases import NameFormatter
 from .scope import TimelineScope
 from .sentences import describe_group
-from .sources import (
-    build_task_entries,
-    fetch_node_entries,
-    fetch_stops_without_task,
-    find_restarts_without_task,
-)
-from .subtasks import attach_subtasks
+from .sources import fetch_machine_entries, fetch_node_entries
 
 DEFAULT_MAX_EVENTS = 15  # events
 RELATED_TASK_LOOKBACK = HOUR  # how far before the period to look for the other tasks of an action
@@ -68,7 +62,7 @@ def fetch_timeline(
         reader, history, machines_by_id, start, end, vm_ids, include_routine_backups
     )
     logs = LogReader(scope)
-    entries, tasks = _fetch_entries(scope, logs)
+    entries = _fetch_entries(scope, logs)
 
     # Fetch logs only for the entries within the limit. Their details can change the grouping.
     groups, omitted = group_and_limit_entries(entries, limit)
@@ -84,14 +78,15 @@ def fetch_timeline(
     unlisted = [e for group in omitted + more_omitted for e in group]
     unlisted = [entry for entry in unlisted if not _is_unconfirmed_backup(scope, entry)]
 
-    names = MachineNames(scope, tasks)
-    names.fetch_former_names(entries, logs)
+    names = MachineNames(scope, entries, logs)
     formatter = NameFormatter(
         reader, names, {m.vm_id for m in scope.machines.values() if m.template}
     )
     groups.sort(key=lambda group: _get_time_sort_key(group[0]))
-    events = [_build_event(group, describe_group(formatter, group)) for group in groups]
-    return Timeline(events, _describe_omissions(scope, unlisted))
+    # After a line that names a day, a time without one would read as the same day.
+    names_today = bool(groups) and not formatter.is_today(groups[0][0].time)
+    events = [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
+    return Timeline(events, _describe_omissions(scope, unlisted) + _describe_discarded_tasks(scope))
 
 
 def fetch_destroyed_machine_ids(
@@ -101,44 +96,43 @@ def fetch_destroyed_machine_ids(
 
     The name of a destroyed machine is only known from the logs of its backups.
     """
-    deletions = [
-        task for task in history.list_tasks_active_since(0, DESTROY_TYPES) if task.succeeded
-    ]
-    deletions.sort(key=lambda task: (task.start_time, task.upid), reverse=True)
+    deletions = history.list_tasks_active_since(0, DESTROY_TYPES)
+    lifetimes = (
+        find_lifetime(history, task.vm_id, task.start_time, task)
+        for task in reversed(deletions)
+        if task.vm_id
+    )
     logs = LogReader(TimelineScope(reader, history, {}, 0, reader.now))
-    names = fetch_former_names(history, deletions, logs)
-    return [task.vm_id for task, name in names.items() if task.vm_id and matches(name)]
+    names = fetch_former_names(history, filter(None, lifetimes), logs)
+    return [lifetime.vm_id for lifetime, name in names.items() if matches(name)]
 
 
-def _fetch_entries(scope: TimelineScope, logs: LogReader) -> tuple[list[Entry], list[Task]]:
-    """Return the timeline entries of the period, and the tasks from which they were built."""
+def _fetch_entries(scope: TimelineScope, logs: LogReader) -> list[Entry]:
+    """Return the timeline entries of the period, oldest first."""
     node_entries = fetch_node_entries(scope)
-    earliest = min([scope.start, *(entry.time for entry in node_entries)])
+    earliest = min([scope.start, *(e.time for e in node_entries if not e.window)])
     tasks = {
         *scope.list_relevant_tasks_since(earliest - RELATED_TASK_LOOKBACK),
         *logs.fetch_clone_tasks_that_created_machines(),
     }
     ordered_tasks = sorted(tasks, key=lambda task: (task.start_time, task.upid))
-    entries = node_entries + build_task_entries(scope, ordered_tasks)
-    mark_ha_recoveries(scope, entries)
-    entries = attach_subtasks(entries)
-    mark_ha_restarts(scope, entries)
-    entries += [*fetch_stops_without_task(scope), *find_restarts_without_task(scope)]
+    entries = fetch_machine_entries(scope, ordered_tasks, node_entries)
     entries = [entry for entry in entries if _is_in_scope(scope, entry)]
-    return sorted(entries, key=_get_time_sort_key), ordered_tasks
+    return sorted(entries, key=_get_time_sort_key)
 
 
 def _is_in_scope(scope: TimelineScope, entry: Entry) -> bool:
     """Whether an entry overlaps the period and may concern the selected machines."""
-    if entry.end_time < scope.start or (entry.time > scope.end and scope.end < scope.reader.now):
+    start, end = entry.bounds
+    if end < scope.start or (start > scope.end and scope.end < scope.reader.now):
         return False  # a period that ends now includes tasks from a clock that is ahead
     if not scope.include_routine_backups and _is_routine_backup(entry):
         return False
     if scope.vm_ids is None or entry.vm_id:
         return True
-    if entry.end_time < min(scope.creation_times.values(), default=0):
+    if all(end < lifetimes[0].start for lifetimes in scope.lifetimes.values()):
         return False
-    is_recent = entry.end_time >= scope.routine_event_cutoff
+    is_recent = end >= scope.routine_event_cutoff
     if entry.type == "vzdump":
         if entry.backup:
             return bool(entry.vm_ids or (entry.backup.error and is_recent))
@@ -157,9 +151,13 @@ def _is_routine_backup(entry: Entry) -> bool:
 
 
 def _is_unconfirmed_backup(scope: TimelineScope, entry: Entry) -> bool:
-    """Whether a successful backup is not known to include any of the selected machines."""
-    is_successful_backup = entry.type == "vzdump" and not (entry.failed or entry.is_running)
-    return scope.vm_ids is not None and is_successful_backup and not entry.vm_ids
+    """Whether a backup is not known to concern any of the selected machines."""
+    if scope.vm_ids is None or entry.type != "vzdump" or entry.vm_ids or not entry.task:
+        return False
+    return entry.task.succeeded or not any(
+        probe_backup_covered(scope.history, entry.task, entry.backup, machine)
+        for machine in scope.selected_machines
+    )
 
 
 def _detach_unrelated_backup_subtasks(entry: Entry) -> list[Entry]:
@@ -202,23 +200,25 @@ def _build_event(group: EntryGroup, text: str) -> Event:
 
 
 def _describe_omissions(scope: TimelineScope, unlisted: list[Entry]) -> list[str]:
-    """Return notes on the events that exceeded the limit, and on incomplete task histories."""
-    notes = []
-    if unlisted:
-        important = sum(entry.importance >= Importance.DISRUPTION for entry in unlisted)
-        events = pluralize(len(unlisted), "more event" if important else "routine event")
-        if important:
-            events += f", including {important:,} failed or disruptive"
-        is_one_machine = scope.vm_ids is not None and len(scope.vm_ids) == 1
-        alternative = "" if is_one_machine else ", or call list_machines with a name"
-        notes.append(f"Not listed: {events}. To see more, set since and until{alternative}.")
+    """Return a note on the events that exceeded the limit."""
+    if not unlisted:
+        return []
+    important = sum(entry.importance >= Importance.DISRUPTION for entry in unlisted)
+    events = pluralize(len(unlisted), "more event" if important else "routine event")
+    if important:
+        events += f", including {important:,} failed or disruptive"
+    is_one_machine = scope.vm_ids is not None and len(scope.vm_ids) == 1
+    alternative = "" if is_one_machine else ", or call list_machines with a name"
+    return [f"Not listed: {events}. To see more, set since and until{alternative}."]
+
+
+def _describe_discarded_tasks(scope: TimelineScope) -> list[str]:
+    """Return a note if nodes have discarded tasks of the period."""
     indexes = scope.history.indexes
-    record_starts = {node: indexes[node].complete_since for node in scope.nodes if node in indexes}
-    truncated = {node: time for node, time in record_starts.items() if time > scope.start}
-    if truncated:
-        time = scope.reader.times.format(max(truncated.values()))
-        notes.append(
-            f"The task history of {join_truncated(truncated)} is complete only from {time} on: "
-            "Proxmox discards older tasks."
-        )
-    return notes
+    starts = {node: indexes[node].complete_since for node in scope.nodes if node in indexes}
+    truncated = {node: time for node, time in starts.items() if time > scope.start}
+    if not truncated:
+        return []
+    nodes, time = join_truncated(truncated), scope.reader.times.format(max(truncated.values()))
+    note = f"The task history of {nodes} is complete only from {time} on"
+    return [f"{note}: Proxmox discards older tasks."]

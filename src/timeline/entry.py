@@ -4,11 +4,13 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from ..inventory.boots import Boot
+from ..history.boots import Boot
+from ..history.stop_times import StopWindow
 from ..tasks.log_details import LogDetails
 from ..tasks.task import Task
 from ..tasks.task_types import Importance
 from ..tasks.vzdump_log import BackupLog
+from ..text.times import MINUTE
 
 
 class InferredEvent(Enum):
@@ -19,6 +21,7 @@ class InferredEvent(Enum):
 
     NODE_BOOT = auto()  # includes the shutdown before it
     NODE_SHUTDOWN = auto()  # the node has not booted since
+    NODE_LOSS = auto()  # the node went down without a shutdown
     HA_RECOVERY = auto()  # HA started a machine on another node, without a migration
     HA_RESTART = auto()  # HA started a machine that no task had stopped
     STOP_BY_BACKUP = auto()  # a backup in stop mode did not start the machine again
@@ -27,8 +30,9 @@ class InferredEvent(Enum):
     RESTART_WITHOUT_TASK = auto()
 
 
+LONG_ACTION_SECONDS = 15 * MINUTE
 NO_DETAILS = LogDetails()
-NODE_EVENT_TYPES = (InferredEvent.NODE_BOOT, InferredEvent.NODE_SHUTDOWN)
+NODE_EVENT_TYPES = (InferredEvent.NODE_BOOT, InferredEvent.NODE_SHUTDOWN, InferredEvent.NODE_LOSS)
 NODE_OUTAGE_TYPES = (*NODE_EVENT_TYPES, InferredEvent.HA_RECOVERY)
 
 
@@ -41,7 +45,10 @@ class Entry:
         end_time: The current time if the action is still running.
         user: Who asked for the action, or None if nobody is known to have asked.
         is_managed: HA manages the machine now.
-        by_ha: There is evidence that HA acted on its own.
+        is_idle: The task found the machine stopped, and did nothing.
+        is_waiting: The task is a backup that waits for another backup.
+        is_follow_up: The action is the successful retry of the machine's previous entry.
+        window: The bounds of `time`, if that is an estimate.
         request: The HA request that `task` carried out.
         subtasks: The successful or running tasks that ran as steps of this action.
         parent: The action of which this entry is a subtask.
@@ -58,7 +65,10 @@ class Entry:
     task: Task | None = None
     user: str | None = None
     is_managed: bool = False
-    by_ha: bool = False
+    is_idle: bool = False
+    is_waiting: bool = False
+    is_follow_up: bool = False
+    window: StopWindow | None = None
     request: Task | None = None
     subtasks: list["Entry"] = field(default_factory=list)
     parent: "Entry | None" = None
@@ -81,6 +91,18 @@ class Entry:
         return self.vm_id is None and any(subtask.is_running for subtask in self.subtasks)
 
     @property
+    def bounds(self) -> tuple[float, float]:
+        """The earliest and the latest time at which the action may have been in progress."""
+        if self.window:
+            return self.window.earliest, self.window.latest
+        return self.time, self.end_time
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the action has ended, and took long enough for its end time to matter."""
+        return self.end_time - self.time >= LONG_ACTION_SECONDS and not self.is_running
+
+    @property
     def is_backup_job(self) -> bool:
         """Whether this entry is a scheduled backup, as opposed to a manual one."""
         return self.type == "vzdump" and self.user is None
@@ -100,8 +122,13 @@ class Entry:
     def importance(self) -> Importance:
         if self.task is None or isinstance(self.type, InferredEvent):
             return Importance.LOSS if self.type in NODE_OUTAGE_TYPES else Importance.DISRUPTION
-        importance = self.task.type_info.importance
+        importance = Importance.ROUTINE if self.is_idle else self.task.type_info.importance
         return max(importance, Importance.DISRUPTION) if self.failed else importance
+
+    @property
+    def rank(self) -> Importance:
+        """The priority for a place in the timeline. A failure misleads without its follow-up."""
+        return max(self.importance, Importance.DISRUPTION) if self.is_follow_up else self.importance
 
     @property
     def vm_ids(self) -> set[int]:

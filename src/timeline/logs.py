@@ -3,22 +3,23 @@
 from collections.abc import Iterable
 from itertools import zip_longest
 
-from ..inventory.backups import fetch_backup_job_name, fetch_vzdump_logs
+from ..history.lifetimes import MIGRATION_TYPES, may_have_created
+from ..history.runs import START_TYPES, list_backup_jobs
+from ..inventory.backups import fetch_backup_job_name
 from ..tasks.failure_reasons import is_status_vague, parse_failure_reason
-from ..tasks.log_details import CLONE_TYPES, TYPES_WITH_DETAILS, parse_log_details
+from ..tasks.log_details import CLONE_TYPES, LOG_HEAD_LINES, TYPES_WITH_DETAILS, parse_log_details
+from ..tasks.logs import WHOLE_LOG, build_log_endpoint, fetch_vzdump_logs
 from ..tasks.task import ROOT_USER, Task, parse_log_lines
 from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog
-from ..transport.cache import Ttl
-from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from .entry import Entry, InferredEvent
+from ..transport.endpoint import Endpoint
+from .entry import Entry
 from .scope import TimelineScope
-from .subtasks import MIGRATION_TASK_TYPES, START_TASK_TYPES, STOP_TASK_TYPES
+from .subtasks import STOP_TASK_TYPES
 
 MAX_LOG_REQUESTS = 20  # per call
 MAX_CLONE_LOG_REQUESTS = 10  # to find the clones that created the selected machines
 LOG_REQUESTS_FOR_DESTROYED_MACHINES = 2  # the names of destroyed machines are looked up last
-LOG_HEAD_LINES = 20
 
 
 class LogReader:
@@ -46,22 +47,22 @@ class LogReader:
         return True
 
     def fetch_clone_tasks_that_created_machines(self) -> list[Task]:
-        """Return the clone tasks that created, or failed to create, a selected machine.
-
-        A clone task is listed under the ID of the source machine. Only its log names the new
-        machine.
-        """
+        """Return the clone tasks that created, or failed to create, a selected machine."""
         scope = self._scope
         uncreated = {
-            vm_id: tasks
-            for vm_id, tasks in scope.machine_tasks.items()
-            if not (tasks and tasks[0].operation is Operation.CREATE)
+            vm_id: lifetimes[0]
+            for vm_id, lifetimes in scope.lifetimes.items()
+            if not any(
+                task.operation is Operation.CREATE and task.succeeded for task in lifetimes[0].tasks
+            )
         }
         if not uncreated:
             return []
         clones = scope.history.list_tasks_active_since(scope.start, CLONE_TYPES)
-        clones.sort(key=lambda task: (task.start_time, task.upid), reverse=True)
-        candidates = {vm_id: self._list_candidate_clone_tasks(vm_id, clones) for vm_id in uncreated}
+        candidates = {
+            vm_id: [clone for clone in reversed(clones) if may_have_created(clone, lifetime)]
+            for vm_id, lifetime in uncreated.items()
+        }
         nearest_first = [task for row in zip_longest(*candidates.values()) for task in row if task]
         tasks = list(dict.fromkeys(nearest_first))[:MAX_CLONE_LOG_REQUESTS]
         if not self.reserve_requests(tasks):
@@ -71,16 +72,6 @@ class LogReader:
             for task, lines in self._fetch_log_lines(tasks).items()
             if task in candidates.get(parse_log_details(task, lines).new_vm_id or 0, ())
         ]
-
-    def _list_candidate_clone_tasks(self, vm_id: int, clones: list[Task]) -> list[Task]:
-        """Return the clone tasks that started at the right time to have created a machine.
-
-        The right time is after the machine's ID became free and before its first successful task.
-        """
-        tasks = self._scope.machine_tasks[vm_id]
-        first_use = next((task.start_time for task in tasks if task.succeeded), self._reader.now)
-        release = self._scope.creation_times[vm_id]
-        return [clone for clone in clones if release <= clone.start_time <= first_use]
 
     def fetch_entry_details(self, groups: Iterable[list[Entry]]) -> None:
         """Fetch task logs and add their details to the timeline entries.
@@ -127,10 +118,7 @@ class LogReader:
 
         The backup rules fetch that log anyway, so it does not count against the request limit.
         """
-        if task.type != "vzdump" or task.id:
-            return False
-        node_tasks = self._scope.history.node_level_tasks.get(task.node, [])
-        return task == next((t for t in reversed(node_tasks) if t.type == "vzdump"), None)
+        return task in list_backup_jobs(self._scope.history, task.node)[-1:]
 
     def _fetch_log_lines(self, tasks: list[Task]) -> dict[Task, list[str]]:
         endpoints = {
@@ -145,8 +133,8 @@ class LogReader:
             entry.user = None if is_scheduled else log.task.user
             entry.job = fetch_backup_job_name(self._reader, log) if is_scheduled else ""
         if self._scope.vm_ids is not None:
-            times = self._scope.creation_times
-            ids = {vm_id for vm_id, time in times.items() if time <= entry.end_time}
+            lifetimes = self._scope.lifetimes
+            ids = {vm_id for vm_id in lifetimes if lifetimes[vm_id][0].start <= entry.end_time}
             results = {vm_id: result for vm_id, result in log.results.items() if vm_id in ids}
             log = log._replace(results=results, stopped_ids=log.stopped_ids & ids)
         entry.backup = log
@@ -161,8 +149,7 @@ def _may_need_log(entry: Entry) -> bool:
     return (
         entry.type == "vzdump"
         or entry.type in TYPES_WITH_DETAILS
-        or entry.by_ha
-        or (may_be_ha and entry.type in (*START_TASK_TYPES, *STOP_TASK_TYPES))
+        or (may_be_ha and entry.type in (*START_TYPES, *STOP_TASK_TYPES))
         or (entry.failed and is_status_vague(entry.error))
     )
 
@@ -176,7 +163,7 @@ def _list_migrations_with_unknown_target(group: list[Entry]) -> list[Entry]:
     return [
         subtask
         for subtask in subtasks
-        if subtask.type in MIGRATION_TASK_TYPES and not subtask.target_node
+        if subtask.type in MIGRATION_TYPES and not subtask.target_node
     ]
 
 
@@ -185,13 +172,9 @@ def _build_log_endpoint(task: Task) -> Endpoint[list[str]]:
 
     If the task failed and its exit status does not give the reason, the whole log is requested.
     """
-    limit = 0 if task.failed and is_status_vague(str(task.status)) else LOG_HEAD_LINES
-    return Endpoint(
-        f"{task.path}/log?limit={limit}",
-        timeout=DETAIL_TIMEOUT,
-        cache_ttl=0 if task.is_running else Ttl.IMMUTABLE,
-        throttle_per_node=True,
-        parse=parse_log_lines,
+    needs_whole_log = task.failed and is_status_vague(str(task.status))
+    return build_log_endpoint(
+        task, parse_log_lines, WHOLE_LOG if needs_whole_log else LOG_HEAD_LINES
     )
 
 
@@ -200,9 +183,4 @@ def _add_log_details(entry: Entry, task: Task, lines: list[str]) -> None:
     if entry.failed:
         entry.error = parse_failure_reason(str(task.status), lines)
     if entry.details.by_ha and not entry.request:
-        entry.user, entry.by_ha = None, True
-    elif entry.details.by_ha is False and entry.type in (
-        InferredEvent.HA_RECOVERY,
-        InferredEvent.HA_RESTART,
-    ):
-        entry.type, entry.user, entry.by_ha = task.type, task.user, False
+        entry.user = None

@@ -12,7 +12,7 @@ from ..tasks.failure_reasons import normalize_error
 from ..tasks.task_types import MACHINE_SUBJECT, Importance, Operation
 from ..text.times import MINUTE
 from .entry import Entry, InferredEvent
-from .subtasks import HA_REQUEST_TYPES
+from .subtasks import CREATION_TASK_TYPES, HA_REQUEST_TYPES
 
 EntryGroup = list[Entry]  # the entries of one line, oldest first
 
@@ -22,6 +22,7 @@ SERIES_INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
 MAX_UNMERGED_REPETITIONS = 100  # an action with more entries always takes one line
 MAX_IMPORTANT_LINE_SHARE = 2 / 3  # disruptions and losses are merged above this share
 MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # disruptions and losses may exceed the limit by this factor
+TYPES_THAT_NAME_THEIR_NODE = (InferredEvent.HA_RECOVERY, InferredEvent.STOP_WITH_NODE)
 
 
 def group_and_limit_entries(
@@ -31,13 +32,14 @@ def group_and_limit_entries(
 
     `entries` must be sorted by time. Both results are sorted by importance, highest first.
     """
+    previous = _map_entries_to_predecessors(entries)
     by_action: dict[Hashable, EntryGroup] = defaultdict(list)
     for entry in entries:
+        entry.is_follow_up = entry in previous and _is_follow_up(entry, previous[entry])
         by_action[_build_action_key(entry)].append(entry)
-    actions = sorted(by_action.values(), key=lambda action: (action[0].importance, -len(action)))
+    actions = sorted(by_action.values(), key=lambda action: (action[0].rank, -len(action)))
 
     # Repetitions in quick succession or at a fixed interval always share a line.
-    previous = _map_entries_to_predecessors(entries)
     lines = [
         _split_into_groups(action, previous)
         if len(action) <= MAX_UNMERGED_REPETITIONS
@@ -46,18 +48,25 @@ def group_and_limit_entries(
     ]
     line_counts = Counter[Importance]()
     for action, action_lines in zip(actions, lines, strict=True):
-        line_counts[action[0].importance] += len(action_lines)
+        line_counts[action[0].rank] += len(action_lines)
     # While there are too many lines, merge the other repetitions, least important first.
     for position, action in enumerate(actions):
-        if _must_merge_repetitions(action[0].importance, line_counts, limit):
-            line_counts[action[0].importance] -= len(lines[position]) - 1
+        if _must_merge_repetitions(action[0].rank, line_counts, limit):
+            line_counts[action[0].rank] -= len(lines[position]) - 1
             lines[position] = [action]
 
     groups = [group for action_lines in lines for group in action_lines]
-    groups.sort(key=lambda group: (group[0].importance, group[-1].time), reverse=True)
-    important = sum(group[0].importance >= Importance.DISRUPTION for group in groups)
+    groups.sort(key=lambda group: (group[0].rank, group[-1].time), reverse=True)
+    important = sum(group[0].rank >= Importance.DISRUPTION for group in groups)
     count = max(limit, min(important, int(limit * MAX_LIMIT_OVERFLOW_RATIO)))
     return groups[:count], groups[count:]
+
+
+def _is_follow_up(entry: Entry, previous: Entry) -> bool:
+    """Whether an entry is a successful retry of a failed action on a machine."""
+    if not (entry.vm_id and entry.task and previous.task and previous.failed) or entry.failed:
+        return False
+    return previous.task.equivalence_key == entry.task.equivalence_key
 
 
 def _must_merge_repetitions(
@@ -85,13 +94,12 @@ def _build_action_key(entry: Entry) -> Hashable:
     """Return a key that is equal for the same action by the same actor with the same outcome."""
     task, parent = entry.task, entry.parent
     if task is None or isinstance(entry.type, InferredEvent):
-        boot = entry.boot and (entry.boot.is_crash, bool(entry.boot.shutdown))
-        node = (
-            entry.node
-            if entry.type in (InferredEvent.HA_RECOVERY, InferredEvent.STOP_WITH_NODE)
-            else None
-        )
-        return entry.type, boot, entry.lost_node, node, entry.is_running
+        boot = entry.boot and (entry.boot.is_crash, bool(entry.boot.shutdown), entry.is_long)
+        node = entry.node if entry.type in TYPES_THAT_NAME_THEIR_NODE else None
+        # The line of a lost node gives the time of its next boot.
+        next_boot = entry.type is InferredEvent.NODE_LOSS and entry.boot
+        is_precise = not entry.window or entry.window.is_precise
+        return entry.type, boot, next_boot, entry.lost_node, node, entry.is_running, is_precise
     type_info = task.type_info
     return (
         type_info.label,
@@ -99,6 +107,10 @@ def _build_action_key(entry: Entry) -> Hashable:
         entry.user,
         entry.job,
         task.is_running,
+        entry.is_waiting,
+        entry.is_idle,
+        entry.is_follow_up,
+        task.type in CREATION_TASK_TYPES and bool(entry.subtasks),
         task.type in HA_REQUEST_TYPES,
         bool(entry.request),
         entry.error and normalize_error(entry.error, entry.vm_id),

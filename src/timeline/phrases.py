@@ -30,6 +30,9 @@ class NameFormatter:
         self._names = names
         self.template_ids = template_ids
 
+    def is_today(self, time: float) -> bool:
+        return self.times.to_local(time).date() == self.times.to_local(self.times.now).date()
+
     def format_actor(self, entry: Entry) -> str:
         """Name who requested an entry's action: a user, an API token or HA."""
         if entry.user is None:

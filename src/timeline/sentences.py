@@ -2,13 +2,13 @@
 
 from urllib.parse import unquote
 
+from ..history.runs import START_TYPES
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import MACHINE_SUBJECT, Operation
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
-from ..text.times import MINUTE
 from .backup_sentences import describe_backups
-from .entry import NODE_EVENT_TYPES, Entry, InferredEvent
+from .entry import LONG_ACTION_SECONDS, NODE_EVENT_TYPES, Entry, InferredEvent
 from .merging import EntryGroup
 from .phrases import (
     MAX_NAMES_IN_ROUTINE_EVENT,
@@ -25,17 +25,9 @@ from .subtasks import (
     CLUSTER_BULK_TYPES,
     CREATION_TASK_TYPES,
     HA_REQUEST_TYPES,
-    START_TASK_TYPES,
     STOP_TASK_TYPES,
 )
 
-LONG_ACTION_SECONDS = 15 * MINUTE  # from this duration on, a line also gives the end time
-# The times of these entries are estimated from RRD data.
-EVENT_TYPES_WITH_ESTIMATED_TIME = (
-    InferredEvent.STOP_BY_BACKUP,
-    InferredEvent.STOP_WITH_NODE,
-    InferredEvent.STOP_WITHOUT_TASK,
-)
 SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.HA_RECOVERY: (
         "HA recovered {machines}{count} on {node} after losing node {lost_node}"
@@ -43,7 +35,7 @@ SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.HA_RESTART: (
         "HA restarted {machines}{count} after a stop that nobody had requested"
     ),
-    InferredEvent.STOP_BY_BACKUP: "A backup stopped {machines}, and no start followed",
+    InferredEvent.STOP_BY_BACKUP: "A backup stopped {machines}, and did not start it again",
     InferredEvent.STOP_WITH_NODE: "{machines} went down with node {node}",
     InferredEvent.STOP_WITHOUT_TASK: (
         "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash)"
@@ -54,10 +46,12 @@ SENTENCE_BY_EVENT_TYPE = {
 }
 
 
-def describe_group(formatter: NameFormatter, group: EntryGroup) -> str:
+def describe_group(formatter: NameFormatter, group: EntryGroup, names_today: bool) -> str:
     """Describe merged entries in one line. Example: 18:00 root@pam destroyed VM 120 (test)."""
-    first, last = group[0], group[-1]
-    if first.type in NODE_EVENT_TYPES:
+    first = group[0]
+    if first.type is InferredEvent.NODE_LOSS:
+        text = _describe_node_loss(formatter, group)
+    elif first.type in NODE_EVENT_TYPES:
         text = _describe_node_event(formatter, group)
     elif isinstance(first.type, InferredEvent) or not first.task:
         text = SENTENCE_BY_EVENT_TYPE[InferredEvent(first.type)].format(
@@ -74,22 +68,36 @@ def describe_group(formatter: NameFormatter, group: EntryGroup) -> str:
         text = _describe_bulk_action(formatter, group, first.task)
     else:
         text = _describe_task(formatter, group, first.task)
-    is_long = last.end_time - last.time >= LONG_ACTION_SECONDS and not last.is_running
-    span = formatter.times.format_span(first.time, last.end_time if is_long else last.time)
-    return f"{'About ' if first.type in EVENT_TYPES_WITH_ESTIMATED_TIME else ''}{span} {text}."
+    return f"{_format_time(formatter, group, names_today)} {text}."
+
+
+def _format_time(formatter: NameFormatter, group: EntryGroup, names_today: bool) -> str:
+    """Format the time of a line, so that it covers all of the line's entries."""
+    first = group[0]
+    end = max(entry.end_time if entry.is_long or entry.window else entry.time for entry in group)
+    is_range = first.window and not first.window.is_precise
+    text = formatter.times.format_span(first.time, end, "and" if is_range else "to")
+    if names_today and formatter.is_today(first.time):
+        text = f"today {text}"
+    if first.window:
+        text = f"{'between' if is_range else 'about'} {text}"
+    return text[0].upper() + text[1:]
 
 
 def _describe_task(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
     first, actor = group[0], formatter.format_actor(group[0])
     action = _format_action(formatter, group, task)
+    pronoun = "it" if len({entry.vm_id for entry in group}) == 1 else "them"
     is_request = task.type in HA_REQUEST_TYPES  # HA has not carried it out
     if first.request or (is_request and first.failed):
         action += " through HA"
     if first.type in CREATION_TASK_TYPES and all(entry.subtasks for entry in group):
-        action += f" and started {'it' if len(group) == 1 else 'them'}"
+        action += f" and started {pronoun}"
     action += format_repetitions(group)
     if first.failed:
         return f"{actor} failed to {action}{format_task_error(group)}"
+    if first.is_idle:
+        return f"{actor} asked to {action}, but found {pronoun} stopped"
     if is_request:
         return f"{actor} asked HA to {action}"
     if first.is_running:
@@ -140,7 +148,7 @@ def _describe_failed_subtask(
     formatter: NameFormatter, group: EntryGroup, task: Task, parent: Entry
 ) -> str:
     if parent.task:
-        actor = f" by {formatter.format_actor(parent)}" if parent.user or parent.by_ha else ""
+        actor = f" by {formatter.format_actor(parent)}" if not parent.is_backup_job else ""
         context = f"a {parent.task.label}{actor}"
     elif parent.boot:
         context = f"the {'reboot' if parent.boot.shutdown else 'boot'} of {parent.node}"
@@ -172,6 +180,14 @@ def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Tas
     return f"{actor} {action} in {label}{state}"
 
 
+def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
+    nodes, boot = format_nodes(group), group[0].boot
+    if not boot:
+        return f"{nodes} went offline without a shutdown"
+    booted = formatter.times.format_moment(boot.time)
+    return f"{nodes} went down without a shutdown, and booted again {booted}"
+
+
 def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
     boot = group[0].boot
     count = format_repetitions(group)
@@ -187,7 +203,7 @@ def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
 
     subtasks = [subtask for entry in group for subtask in entry.subtasks]
     stopped = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in STOP_TASK_TYPES}
-    started = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in START_TASK_TYPES}
+    started = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in START_TYPES}
     clauses = {
         "shut down and started again": [started[id_] for id_ in started if id_ in stopped],
         "shut down": [stopped[id_] for id_ in stopped if id_ not in started],

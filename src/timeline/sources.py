@@ -1,138 +1,156 @@
-"""Creates the timeline's entries from tasks, node boots, uptimes and RRD data."""
+"""Creates the timeline's entries from tasks, and from the history of nodes and machines."""
 
 from collections.abc import Iterable, Iterator
 
-from ..inventory.boots import fetch_boots
-from ..inventory.nodes import find_node_shutdown_task, probe_booting, probe_unreachable
-from ..inventory.stops import RRD_TIMEFRAMES, StopCause, fetch_last_runs, fetch_stops
-from ..models import Machine
-from ..tasks.history import TYPES_LEAVING_MACHINE_RUNNING
+from ..history.boots import Boot, fetch_boots, probe_booting
+from ..history.ha import fetch_ha_starts
+from ..history.lifetimes import find_lifetime
+from ..history.outages import fetch_outages
+from ..history.runs import Ending, fetch_run_history, fetch_runs
+from ..history.stop_times import StopWindow, choose_timeframes
+from ..history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
+from ..tasks.history import TYPES_LEAVING_MACHINE_STOPPED
 from ..tasks.task import ROOT_USER, Task
-from ..tasks.task_types import Operation
-from ..text.times import DAY, MINUTE
 from ..transport.endpoints import NODE_STATUS
-from .entry import Entry, InferredEvent
+from .entry import LONG_ACTION_SECONDS, Entry, InferredEvent
 from .scope import TimelineScope
+from .subtasks import attach_subtasks
 
-UPTIME_TOLERANCE = 2 * MINUTE  # between a task and the start that a machine's uptime shows
 EVENT_TYPE_BY_STOP_CAUSE = {
     StopCause.NO_STOP_TASK: InferredEvent.STOP_WITHOUT_TASK,
     StopCause.WITH_NODE: InferredEvent.STOP_WITH_NODE,
+    StopCause.BY_BACKUP: InferredEvent.STOP_BY_BACKUP,
 }
 
 
-def build_task_entries(scope: TimelineScope, tasks: Iterable[Task]) -> list[Entry]:
-    """Return an entry for each task, except for tasks that changed nothing."""
-    managed = {machine.vm_id for machine in scope.machines.values() if machine.managed}
-    now = int(scope.reader.now)
-    entries = []
-    for task in tasks:
-        if _is_task_without_effect(task):
-            continue
-        vm_id = task.vm_id
-        entry = Entry(task.type, task.start_time, _get_end_time(task, now), task.node, vm_id, task)
-        entry.is_managed = vm_id in managed
-        entry.error = str(task.status) if task.failed else ""
-        # Until its log says otherwise, root's backup of several machines is a scheduled job.
-        is_job = task.type == "vzdump" and not task.id and task.user == ROOT_USER
-        entry.user = None if is_job else task.user
-        entries.append(entry)
-    return entries
+def fetch_machine_entries(
+    scope: TimelineScope, tasks: Iterable[Task], node_entries: list[Entry]
+) -> list[Entry]:
+    """Return the entries for tasks and for stops without a task, merged with `node_entries`."""
+    history = scope.history
+    stops = _fetch_stops(scope)
+    idle_tasks = {stop.run.stop_task for stop in stops if stop.window}
+    entries = {task: _build_task_entry(scope, task) for task in tasks if not _is_noise(task)}
+    migration_by_step = {}
+    for task, entry in entries.items():
+        if entry.vm_id and (lifetime := find_lifetime(history, entry.vm_id, entry.time, task)):
+            migration_by_step.update(lifetime.migration_by_step)
+            if task.type in TYPES_LEAVING_MACHINE_STOPPED:
+                is_idle = task in fetch_run_history(history, lifetime).idle_tasks
+                entry.is_idle = is_idle or task in idle_tasks
+    for _, task, lost_node in fetch_ha_starts(
+        history, scope.selected_machines, scope.start, scope.end
+    ):
+        if start := entries.get(task):
+            start.type = InferredEvent.HA_RECOVERY if lost_node else InferredEvent.HA_RESTART
+            start.user, start.lost_node = None, lost_node
+    return [
+        *attach_subtasks([*node_entries, *entries.values()], migration_by_step),
+        *_build_stop_entries(scope, stops),
+        *_fetch_restarts_without_task(scope),
+    ]
+
+
+def _build_task_entry(scope: TimelineScope, task: Task) -> Entry:
+    end_time, vm_id = _get_end_time(task, int(scope.reader.now)), task.vm_id
+    entry = Entry(task.type, task.start_time, end_time, task.node, vm_id, task)
+    entry.is_managed = vm_id in scope.machines and scope.machines[vm_id].managed
+    entry.is_waiting = task in scope.history.waiting
+    entry.error = str(task.status) if task.failed else ""
+    # Until its log says otherwise, root's backup of several machines is a scheduled job.
+    is_job = task.type == "vzdump" and not task.id and task.user == ROOT_USER
+    entry.user = None if is_job else task.user
+    return entry
 
 
 def _get_end_time(task: Task, now: int) -> int:
     return task.end_time or max(now, task.start_time)  # the node's clock may be ahead
 
 
-def _is_task_without_effect(task: Task) -> bool:
+def _is_noise(task: Task) -> bool:
     if task.type == "aptupdate":
         return task.user == ROOT_USER and not task.failed  # every node does this daily
-    return task.status is not None and task.status.endswith("already running")
+    return task.found_machine_running
 
 
 def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
-    """Return timeline entries for node boots, and for shutdowns of nodes that are still down."""
+    """Return timeline entries for the boots and outages of nodes."""
     reader, history = scope.reader, scope.history
     now = int(reader.now)
     reader.prefetch(NODE_STATUS, nodes=scope.nodes)
     entries = []
-    for boot in fetch_boots(reader, history, scope.nodes, scope.start):
-        time = boot.shutdown.start_time if boot.shutdown else int(boot.time)
-        end_time = _get_end_time(boot.startup, now) if boot.startup else int(boot.time)
-        entries.append(Entry(InferredEvent.NODE_BOOT, time, end_time, boot.node, boot=boot))
     for node in scope.nodes:
-        if node in reader.offline or probe_unreachable(reader, node):
-            shutdown = find_node_shutdown_task(history.node_level_tasks.get(node, ()))
-            if shutdown:
-                end_time = _get_end_time(shutdown, now)
-                entries.append(
-                    Entry(InferredEvent.NODE_SHUTDOWN, shutdown.start_time, end_time, node)
-                )
+        for boot in fetch_boots(history, node):
+            if boot.time > scope.start:
+                time = boot.shutdown.start_time if boot.shutdown else int(boot.time)
+                end_time = _get_end_time(boot.startup, now) if boot.startup else int(boot.time)
+                entries.append(Entry(InferredEvent.NODE_BOOT, time, end_time, node, boot=boot))
+    since = scope.routine_event_cutoff
+    timeframes = list(choose_timeframes(now, since))
+    for node, shutdown, window, next_boot in fetch_outages(history, scope.nodes, since, timeframes):
+        if shutdown and not next_boot:
+            end_time = _get_end_time(shutdown, now)
+            entries.append(Entry(InferredEvent.NODE_SHUTDOWN, shutdown.start_time, end_time, node))
+        elif not shutdown and _needs_loss_entry(scope, window, next_boot):
+            entry = _build_estimated_entry(InferredEvent.NODE_LOSS, window, node)
+            entry.boot = next_boot
+            entries.append(entry)
     return entries
 
 
-def fetch_stops_without_task(scope: TimelineScope) -> Iterator[Entry]:
-    """Yield a timeline entry for each machine that stopped without a stop task."""
-    reader, history = scope.reader, scope.history
+def _needs_loss_entry(scope: TimelineScope, window: StopWindow, boot: Boot | None) -> bool:
+    """Whether a crash needs its own line, because the line about the next boot is not enough."""
+    if not boot:
+        return bool(window.earliest)  # without any of its tasks, a shutdown would not show
+    was_down_long = window.time and boot.time - window.latest >= LONG_ACTION_SECONDS
+    return bool(was_down_long) or boot.time > scope.end
+
+
+def _build_estimated_entry(
+    event_type: InferredEvent, window: StopWindow, node: str, vm_id: int | None = None
+) -> Entry:
+    start, end = int(window.earliest), int(window.latest)
+    if window.is_precise:
+        start = end = window.time
+    return Entry(event_type, start, end, node, vm_id, window=window)
+
+
+def _fetch_stops(scope: TimelineScope) -> list[Stop]:
+    """Return the stops that may lie in the period and may have no task."""
+    history, machines = scope.history, scope.selected_machines
+    # The rows of selected machines use the last hour's data too, and their times must agree.
+    use_hour = scope.vm_ids is not None
+    timeframes = list(choose_timeframes(scope.reader.now, scope.start, use_hour))
     stopped = [
         machine
-        for machine in scope.selected_machines
-        if machine.status == "stopped" and not (machine.template or machine.task)
+        for machine in machines
+        if machine.status == "stopped"
+        and not (machine.template or probe_booting(history, machine.node))
     ]
-    booting = {node for node in {m.node for m in stopped} if probe_booting(reader, history, node)}
-    runs = fetch_last_runs(reader, history, [m for m in stopped if m.node not in booting])
-    runs = [run for run in runs if run.start_task]
-    stops = fetch_stops(reader, runs, _choose_rrd_timeframes(scope))
-    for run in runs:
-        stop = stops[run.machine.vm_id]
-        if stop.time and stop.cause in EVENT_TYPE_BY_STOP_CAUSE:
-            is_backup = stop.task and stop.task.operation is Operation.BACKUP
-            event_type = (
-                InferredEvent.STOP_BY_BACKUP if is_backup else EVENT_TYPE_BY_STOP_CAUSE[stop.cause]
-            )
-            yield Entry(event_type, stop.time, stop.time, run.node, run.machine.vm_id)
+    stops = fetch_earlier_stops(history, machines, timeframes, scope.start, scope.end)
+    return stops + fetch_last_stops(history, stopped, timeframes, scope.start)
 
 
-def _choose_rrd_timeframes(scope: TimelineScope) -> tuple[str, ...]:
-    """Choose the RRD timeframes to search for the time at which a machine stopped."""
-    # The reports request the same timeframes, so no additional request is needed.
-    if scope.vm_ids is not None:
-        return RRD_TIMEFRAMES
-    return ("day",) if scope.start >= scope.reader.now - DAY else RRD_TIMEFRAMES[1:]
+def _build_stop_entries(scope: TimelineScope, stops: Iterable[Stop]) -> Iterator[Entry]:
+    for stop in stops:
+        window = stop.window
+        if not window or stop.cause not in EVENT_TYPE_BY_STOP_CAUSE:
+            continue
+        # Without RRD data, the stop may lie anywhere in the run, which may have begun long ago.
+        if stop.time or (
+            window.earliest >= scope.start and stop.run.start_task and not stop.node_boot_time
+        ):
+            event_type = EVENT_TYPE_BY_STOP_CAUSE[stop.cause]
+            window = window._replace(time=stop.time)
+            yield _build_estimated_entry(event_type, window, stop.run.node, stop.machine.vm_id)
 
 
-def find_restarts_without_task(scope: TimelineScope) -> Iterator[Entry]:
+def _fetch_restarts_without_task(scope: TimelineScope) -> Iterator[Entry]:
     """Yield a timeline entry for each machine whose uptime shows a restart that has no task."""
-    reporting = scope.reader.reporting
     for machine in scope.selected_machines:
-        is_current = machine.live or machine.node in reporting
-        if machine.runs and is_current and machine.uptime:
-            time = int(scope.reader.now - machine.uptime)
-            if time >= scope.start and _is_restart_without_task(scope, machine, time):
-                yield Entry(
-                    InferredEvent.RESTART_WITHOUT_TASK, time, time, machine.node, machine.vm_id
-                )
-
-
-def _is_restart_without_task(scope: TimelineScope, machine: Machine, time: int) -> bool:
-    """Whether a machine restarted at `time` without a Proxmox task.
-
-    The machine's last start task must be clearly older, and no other task may have run at `time`.
-    """
-    if machine.node not in scope.history.indexes:
-        return False
-    tasks = scope.history.list_machine_tasks(machine)
-    starts = [
-        task.start_time
-        for task in tasks
-        if task.type in TYPES_LEAVING_MACHINE_RUNNING and task.succeeded
-    ]
-    if not starts or max(starts) > time - UPTIME_TOLERANCE:
-        return False
-    # A backup in stop mode restarts a machine without a task of its own.
-    node_tasks = scope.history.list_node_tasks_since(machine.node, time - UPTIME_TOLERANCE)
-    backups = [task for task in node_tasks if task.operation is Operation.BACKUP]
-    return not any(
-        task.start_time - UPTIME_TOLERANCE < time < (task.end_time or time) + UPTIME_TOLERANCE
-        for task in tasks + backups
-    )
+        if machine.runs and scope.reader.now - (machine.uptime or 0) >= scope.start:
+            for run in fetch_runs(scope.history, machine):
+                if run.ending is Ending.RESTARTED:
+                    time = int(run.end)
+                    event_type = InferredEvent.RESTART_WITHOUT_TASK
+                    yield Entry(event_type, time, time, run.node, machine.vm_id)

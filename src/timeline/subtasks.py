@@ -1,30 +1,29 @@
 """Attaches subtasks to their parent action, so that the timeline shows the action as one event.
 
-One action often consists of several tasks. For example, a live migration also runs a start task on
-the target node. Proxmox does not record the parent of a task, and runs most subtasks as root@pam.
+One action often consists of several tasks. For example, a VM's reboot is followed by a start
+task. Proxmox does not record the parent of a task, and runs most subtasks as root@pam.
 SUBTASK_RULES therefore recognises a subtask by its type, machine, node, user and start time.
 """
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from enum import Flag, auto
 from operator import attrgetter
 from typing import NamedTuple
 
-from ..tasks.task import ROOT_USER
+from ..history.lifetimes import MIGRATION_TYPES
+from ..history.runs import MAX_HA_DELAY, MAX_RESTART_DELAY, START_TYPES
+from ..tasks.task import ROOT_USER, Task
 from ..text.times import MINUTE
 from .entry import Entry, InferredEvent
 
-START_TASK_TYPES = ("qmstart", "vzstart")
 SHUTDOWN_TASK_TYPES = ("qmshutdown", "vzshutdown")
 STOP_TASK_TYPES = (*SHUTDOWN_TASK_TYPES, "qmstop", "vzstop")
-MIGRATION_TASK_TYPES = ("qmigrate", "vzmigrate")
 CREATION_TASK_TYPES = ("qmcreate", "vzcreate", "qmrestore", "vzrestore", "qmrollback", "vzrollback")
 HA_REQUEST_TYPES = ("hastart", "hastop", "hashutdown", "hamigrate")
 CLUSTER_BULK_TYPES = ("bulk-start", "bulk-shutdown", "bulk-suspend", "bulk-migrate")
 BULK_TYPES = ("startall", "stopall", "suspendall", "migrateall", *CLUSTER_BULK_TYPES)
-MAX_HA_DELAY = 10 * MINUTE  # HA usually reacts within 20 s, but runs only four actions at a time
 STOPALL_INTERRUPTED_STATUS = "broken pipe"  # how stopall often ends when its node shuts down
 
 
@@ -65,14 +64,8 @@ BY_ROOT_ON_TARGET_NODE = BY_ROOT_ON_MACHINE | SubtaskCondition.OTHER_NODE
 BY_ROOT_ON_NODE = SubtaskCondition.SAME_NODE | SubtaskCondition.BY_ROOT
 ON_NODE_BY_SAME_USER = SubtaskCondition.SAME_NODE | SubtaskCondition.SAME_USER
 
-# The order matters: a migration must get its own subtasks before it joins a bulk migration.
+# The order matters: an action must get its own subtasks before it joins a bulk action.
 SUBTASK_RULES = (
-    # A migration starts the machine on the target, and cleans up there if it fails.
-    SubtaskRule(
-        MIGRATION_TASK_TYPES,
-        (*START_TASK_TYPES, "qmresume", "qmstop", "imgdel"),
-        BY_ROOT_ON_TARGET_NODE,
-    ),
     # HA moves a container by shutting it down, migrating it and starting it.
     SubtaskRule(
         ("vzmigrate",),
@@ -83,7 +76,7 @@ SUBTASK_RULES = (
     ),
     SubtaskRule(
         ("vzmigrate",),
-        START_TASK_TYPES,
+        START_TYPES,
         BY_ROOT_ON_TARGET_NODE | SubtaskCondition.MANAGED,
         after=30,
         single=True,
@@ -91,7 +84,7 @@ SUBTASK_RULES = (
     # A request to HA ends at once. HA then carries it out as root.
     SubtaskRule(
         ("hastart",),
-        START_TASK_TYPES,
+        START_TYPES,
         BY_ROOT_ON_MACHINE,
         after=MAX_HA_DELAY,
         single=True,
@@ -107,18 +100,24 @@ SUBTASK_RULES = (
     ),
     SubtaskRule(
         ("hamigrate",),
-        MIGRATION_TASK_TYPES,
+        MIGRATION_TYPES,
         BY_ROOT_ON_MACHINE,
         after=MAX_HA_DELAY,
         single=True,
         delegates=True,
     ),
     # The reboot task of a VM only shuts it down. Proxmox starts it again in another task.
-    SubtaskRule(("qmreboot",), ("qmstart", "hastart"), BY_ROOT_ON_MACHINE, after=15, single=True),
+    SubtaskRule(
+        ("qmreboot",),
+        ("qmstart", "hastart"),
+        BY_ROOT_ON_MACHINE,
+        after=MAX_RESTART_DELAY,
+        single=True,
+    ),
     # These actions have an option to start the machine afterwards.
     SubtaskRule(
         CREATION_TASK_TYPES,
-        START_TASK_TYPES,
+        START_TYPES,
         SubtaskCondition.SAME_MACHINE | SubtaskCondition.SAME_USER,
         after=2,
         single=True,
@@ -128,12 +127,12 @@ SUBTASK_RULES = (
     # A node stops and starts its machines itself, except for those that HA manages.
     SubtaskRule(
         (InferredEvent.NODE_BOOT,),
-        ("stopall", "startall", *STOP_TASK_TYPES, *START_TASK_TYPES),
+        ("stopall", "startall", *STOP_TASK_TYPES, *START_TYPES),
         BY_ROOT_ON_NODE,
     ),
     SubtaskRule(
         (InferredEvent.NODE_BOOT,),
-        START_TASK_TYPES,
+        START_TYPES,
         BY_ROOT_ON_NODE | SubtaskCondition.MANAGED | SubtaskCondition.FIRST_OF_TYPE,
         after=MINUTE,
     ),
@@ -145,23 +144,27 @@ SUBTASK_RULES = (
     ),
     # Bulk actions on one node, and on the whole cluster. A request to HA becomes a subtask only
     # once HA carries it out.
-    SubtaskRule(("startall",), START_TASK_TYPES, ON_NODE_BY_SAME_USER),
+    SubtaskRule(("startall",), START_TYPES, ON_NODE_BY_SAME_USER),
     SubtaskRule(("stopall",), SHUTDOWN_TASK_TYPES, ON_NODE_BY_SAME_USER),
     SubtaskRule(("suspendall",), ("qmsuspend",), ON_NODE_BY_SAME_USER),
-    SubtaskRule(("migrateall",), MIGRATION_TASK_TYPES, ON_NODE_BY_SAME_USER),
-    SubtaskRule(("bulk-start",), (*START_TASK_TYPES, "qmresume"), SubtaskCondition.SAME_USER),
+    SubtaskRule(("migrateall",), MIGRATION_TYPES, ON_NODE_BY_SAME_USER),
+    SubtaskRule(("bulk-start",), (*START_TYPES, "qmresume"), SubtaskCondition.SAME_USER),
     SubtaskRule(("bulk-shutdown",), SHUTDOWN_TASK_TYPES, SubtaskCondition.SAME_USER),
     SubtaskRule(("bulk-suspend",), ("qmsuspend", "qmpause"), SubtaskCondition.SAME_USER),
-    SubtaskRule(("bulk-migrate",), MIGRATION_TASK_TYPES, SubtaskCondition.SAME_USER),
+    SubtaskRule(("bulk-migrate",), MIGRATION_TYPES, SubtaskCondition.SAME_USER),
 )
 get_start_time = attrgetter("time")
 
 
-def attach_subtasks(entries: list[Entry]) -> list[Entry]:
+def attach_subtasks(entries: list[Entry], migration_by_step: Mapping[Task, Task]) -> list[Entry]:
     """Attach each subtask to its parent action, and return the top-level entries in their order.
 
     A failed subtask is returned as well, because the timeline reports it on a separate line.
     """
+    entries_by_task = {entry.task: entry for entry in entries if migration_by_step}
+    for step, migration in migration_by_step.items():
+        if step in entries_by_task and migration in entries_by_task:
+            _attach_subtask(entries_by_task[migration], entries_by_task[step])
     by_type: dict[str | InferredEvent, list[Entry]] = defaultdict(list)
     for entry in entries:
         by_type[entry.type].append(entry)
@@ -208,7 +211,7 @@ def _attach_matching_subtasks(
         last = bisect_right(candidates, parent.end_time + rule.after, key=get_start_time)
         for subtask in candidates[first:last]:
             if not subtask.parent and _meets_conditions(rule.conditions, parent, subtask):
-                _attach_subtask(rule, parent, subtask)
+                _attach_subtask(parent, subtask, rule.delegates)
                 if rule.single:
                     break
 
@@ -242,14 +245,15 @@ def _has_same_type_and_machine(subtask: Entry, other: Entry) -> bool:
     return subtask.type == other.type and subtask.vm_id == other.vm_id
 
 
-def _attach_subtask(rule: SubtaskRule, parent: Entry, subtask: Entry) -> None:
+def _attach_subtask(parent: Entry, subtask: Entry, delegates: bool = False) -> None:
     subtask.parent = parent
     if subtask.type == "stopall" and subtask.error == STOPALL_INTERRUPTED_STATUS:
         subtask.error = ""
-    if rule.delegates:
+    if delegates:
         parent.request, parent.task = parent.task, subtask.task
         parent.type, parent.node, parent.end_time = subtask.type, subtask.node, subtask.end_time
         parent.subtasks, parent.error = subtask.subtasks, subtask.error
+        parent.is_idle = subtask.is_idle
         subtask.error = ""  # the parent reports the failure
-    elif not subtask.failed:
+    elif not (subtask.failed or subtask.is_idle):
         parent.subtasks.append(subtask)

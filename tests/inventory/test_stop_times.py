@@ -4,7 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.inventory.stops import LastRun, StopWindow, fetch_stop_windows
+from src.history.runs import Run
+from src.history.stop_times import StopQuery, fetch_stop_windows
 from src.models import Machine
 from src.tasks.task import Task
 from src.transport.endpoint import Endpoint
@@ -31,16 +32,15 @@ class FakeRrd:
     def __init__(self, version: str, *runs: tuple[int, int]) -> None:
         self.steps, self.runs, self.now = RRD_STEPS[version], runs, NOW
 
-    def fetch_many(self, sources: dict[int, Endpoint]) -> dict[int, StopWindow | None]:
+    def fetch_many(self, sources: dict[int, Endpoint]):
         return {vm_id: self._respond(source) for vm_id, source in sources.items()}
 
-    def _respond(self, source: Endpoint) -> StopWindow | None:
+    def _respond(self, source: Endpoint):
         timeframe = source.path.partition("timeframe=")[2]
         step = self.steps[timeframe]
         last = NOW // step * step
-        times = range(last - TIMEFRAMES[timeframe], last + 1, step)
-        end: StopWindow | None = source.parse([self._build_row(time, step) for time in times])
-        return end
+        times = range(last - TIMEFRAMES[timeframe] - step, last + 1, step)
+        return source.parse([self._build_row(time, step) for time in times])
 
     def _build_row(self, time: int, step: int) -> Row:
         """Return an RRD row. The row has metrics if the machine ran for at least half of `step`."""
@@ -59,8 +59,13 @@ def test_the_stop_time_is_accurate_to_one_rrd_step(
     backup = (ended + ago // 2, ended + ago // 2 + ago // 10)  # starts QEMU without a task
     rrd = FakeRrd(version, (started, ended), *[backup] * backed_up)
     later = [build_task("vzdump", *backup)] * backed_up
-    run = LastRun(VM, "pve1", build_task("qmstart", started, started), later, 0)
-    end = fetch_stop_windows(rrd, [run], list(TIMEFRAMES)).get(100)  # type: ignore[arg-type]
-    if started > NOW - TIMEFRAMES["year"]:  # otherwise part of the run has expired from the RRD
-        assert end
-        assert abs(end.time - ended) <= 2 * (end.time - end.earliest)  # one RRD step
+    run = Run("pve1", started, build_task("qmstart", started, started), end=NOW)
+    (window,) = fetch_stop_windows(rrd, [StopQuery(VM.path, run, later)], list(TIMEFRAMES))
+    assert window.earliest <= ended <= window.latest
+    if started > NOW - TIMEFRAMES["year"] + 7 * DAY:  # otherwise the RRD has lost part of the run
+        step = next(
+            rrd.steps[name]
+            for name, reach in TIMEFRAMES.items()
+            if ago + ran < reach / 2 or name == "year"
+        )
+        assert abs(window.time - ended) <= step

@@ -58,6 +58,11 @@ def add_finished_task_with_age(kind, vm_id, age, status="OK", node="pve1"):
     return add_task(fields | {"starttime": NOW - age, "endtime": NOW - age + 2}, [])
 
 
+def add_running_task(kind, vm_id, age):
+    fields = {"upid": f"UPID:pve1:{NOW - age}:{kind}:{vm_id}:", "node": "pve1", "type": kind}
+    return add_task(fields | {"id": str(vm_id), "user": "root@pam", "starttime": NOW - age}, [])
+
+
 def update_node_status(node, **fields):
     return lambda recorded: recorded["before"][f"/nodes/{node}/status"]["data"].update(fields)
 
@@ -139,6 +144,7 @@ NODE_PROBLEMS = [
     build_problem("WARNING", ["pve1"], ["95"], *FULL_MEMORY, subject="cache"),
     build_problem("WARNING", ["pve1"], ["77"], HIGH_LOAD),
     build_problem("WARNING", ["pve2"], ["journalctl -b"], *NODE_CRASH),
+    build_problem("NOTICE", ["pve1"], ["bulk shutdown"], add_running_task("stopall", "", 60)),
     build_problem(
         "WARNING",
         ["pve1"],
@@ -224,6 +230,7 @@ VM_RESTARTED_BY_HA = (
     add_finished_task_with_age("vzstart", 300, 3 * DAY, node="pve2"),
     add_finished_task_with_age("vzstart", 300, HOUR, node="pve2"),
 )
+VM_RESET_REPEATEDLY = [add_finished_task_with_age("qmreset", 201, n * HOUR) for n in range(1, 13)]
 STORAGE_GROWTH_ROWS = [
     {"time": NOW - days * DAY, "used": (80 - 5 * days) * GIB} for days in range(7, -1, -1)
 ]
@@ -248,6 +255,8 @@ GUEST_PROBLEMS = [
     build_problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
     build_problem("WARNING", [102], [], *VM_STOPPED_WITHOUT_TASK, subject="stop"),
     build_problem("WARNING", [300], [], *VM_RESTARTED_BY_HA),
+    build_problem("WARNING", [201], ["12 times"], *VM_RESET_REPEATEDLY),
+    build_problem("WARNING", [100], ["stuck"], add_running_task("qmstart", 100, 3 * HOUR)),
     build_problem("WARNING", ["pve2"], ["chronyc"], *LATE_CLOCK, subject="clock"),
     build_problem("WARNING", ["usbdisk"], [], set_storage_status("usbdisk", used=99, total=100)),
     build_problem("WARNING", ["archive"], [], *GROWING_STORAGE, subject="forecast"),

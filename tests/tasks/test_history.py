@@ -2,9 +2,10 @@
 
 import pytest
 
+from src.history.lifetimes import get_lifetime, owns_backup
+from src.inventory.backups import list_backup_tasks
 from src.models import Machine
 from src.tasks.history import (
-    MIN_RETAINED_TASKS,
     NODE_TASKS,
     TaskHistory,
     fetch_history,
@@ -25,14 +26,15 @@ def build_task_row(kind, vm_id, began, ended=None, node="pve1", **fields):
 
 def build_history(recent=(), creation_times=None, **lists):
     return TaskHistory(
+        build_stub_reader({node: {} for node in lists}, {}),
         parse_tasks(list(recent)),
         {n: parse_task_index(r) for n, r in lists.items()},
-        creation_times,
+        creation_times or {},
     )
 
 
 def list_task_types_of_vm(history):
-    return [task.type for task in history.list_machine_tasks(VM)]
+    return [task.type for task in get_lifetime(history, VM).current_tasks]
 
 
 def test_a_machines_tasks_from_all_nodes_are_merged_in_order():
@@ -48,7 +50,7 @@ def test_a_machines_tasks_from_all_nodes_are_merged_in_order():
     assert list_task_types_of_vm(history) == ["qmstart", "qmshutdown", "qmigrate", "qmstart"]
 
 
-@pytest.mark.parametrize("task_type", ["qmdestroy", "qmcreate", "qmrestore"])
+@pytest.mark.parametrize("task_type", ["qmcreate", "qmrestore"])
 def test_tasks_from_before_a_machine_was_created_are_dropped(task_type):
     rows = [
         build_task_row("qmstart", 100, 40),
@@ -90,15 +92,13 @@ def test_a_machine_with_a_reused_vm_id_inherits_older_backups_only_if_it_was_res
 ):
     rows = [build_task_row(task_type, 100, 20 + n) for n, task_type in enumerate(reset_types)]
     history = build_history(pve1=rows[::-1])
-    assert history.owns_backup(VM, name, 10) == inherits_backup
-    assert history.owns_backup(VM, name, 30)
+    assert owns_backup(history, VM, name, 10) == inherits_backup
+    assert owns_backup(history, VM, name, 30)
 
 
 def test_a_clone_does_not_inherit_backups_from_a_restored_machine_that_had_its_vm_id():
-    history = build_history(
-        creation_times={"100": 50.0}, pve1=[build_task_row("qmrestore", 100, 20)]
-    )
-    assert not history.owns_backup(VM, "web", 10)
+    history = build_history(creation_times={100: 50.0}, pve1=[build_task_row("qmrestore", 100, 20)])
+    assert not owns_backup(history, VM, "web", 10)
 
 
 def test_the_cached_tasks_of_a_node_are_updated_from_the_cluster_task_list():
@@ -128,14 +128,20 @@ def test_tasks_of_an_offline_node_come_from_the_cluster_task_list():
     assert not history.running
 
 
-def test_tasks_from_a_machines_former_node_are_dropped_if_newer_tasks_may_be_missing():
-    pve2_tasks = [build_task_row("qmigrate", 100, 30), build_task_row("qmshutdown", 100, 20)]
-    for number, expected in (
-        (MIN_RETAINED_TASKS, ["qmshutdown", "qmigrate"]),
-        (MIN_RETAINED_TASKS + 1, []),
-    ):
-        recent = [build_task_row("qmsnapshot", 101, 2000 - n) for n in range(number)]
-        assert list_task_types_of_vm(build_history(pve1=recent, pve2=pve2_tasks)) == expected
+@pytest.mark.parametrize(
+    ("count", "status", "is_complete"),
+    [(500, "OK", True), (700, "OK", False), (100, "x" * 500, False)],
+)
+def test_a_node_has_lost_tasks_only_if_its_index_was_large_enough_to_rotate(
+    count, status, is_complete
+):
+    upid = "UPID:pve1:0000C350:0A0B0C0D:{:08X}:qmsnapshot:101:root@pam:"
+    rows = [
+        build_task_row("qmsnapshot", 101, 2000 - n, upid=upid.format(n), status=status)
+        for n in range(count)
+    ]
+    history = build_history(rows[:25], pve1=rows)
+    assert history.find_start_of_record(["pve1"]) == (0 if is_complete else rows[-1]["endtime"])
 
 
 def test_the_backups_of_a_machine_are_collected_from_every_node_that_hosted_it():
@@ -146,4 +152,4 @@ def test_the_backups_of_a_machine_are_collected_from_every_node_that_hosted_it()
     ]
     elsewhere = [build_task_row("vzdump", "", 40), build_task_row("vzdump", 101, 10)]
     history = build_history(pve1=[build_task_row("vzdump", "", 60)], pve2=moved, pve3=elsewhere)
-    assert [task.start_time for task in history.list_backup_tasks(VM)] == [60, 50, 20]
+    assert [task.start_time for task in list_backup_tasks(history, VM)] == [60, 50, 20]

@@ -69,7 +69,7 @@ def fetch_timeline(call_on_healthy_cluster):
         guests = ("qemu/100", "qemu/300", "qemu/400", "lxc/402")
         uptimes = [set_resource(guest, uptime=30 * DAY) for guest in guests]
         events = call_on_healthy_cluster(*uptimes, *overrides, **arguments).data["timeline"]
-        return [event["text"] for event in events if event["time"] >= START]
+        return [event["text"].removeprefix("Today ") for event in events if event["time"] >= START]
 
     return timeline_lines
 
@@ -157,7 +157,8 @@ def test_an_ha_recovery_names_the_failed_node_and_the_new_node(call_on_healthy_c
     ("log", "actor"), [([STARTED_BY_HA_LINE], "HA"), (["TASK OK"], ROOT), ([], ROOT)]
 )
 def test_a_stop_is_attributed_to_ha_only_if_the_task_log_says_so(fetch_timeline, log, actor):
-    assert fetch_timeline(add_task_at(0, "qmstop", 301, ROOT, node="pve2", log=log)) == [
+    start = add_task_at(-60, "qmstart", 301, node="pve2")
+    assert fetch_timeline(start, add_task_at(0, "qmstop", 301, ROOT, node="pve2", log=log)) == [
         f"18:00 {actor} force-stopped VM 301 (ignorer2)."
     ]
 

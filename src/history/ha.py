@@ -1,0 +1,58 @@
+"""Which starts were HA's own reaction to a failure.
+
+HA runs its tasks as root@pam, so they look like an administrator's. Only the first line of a task's
+log tells them apart.
+"""
+
+import math
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from ..models import Machine
+from ..tasks.history import TaskHistory
+from ..tasks.log_details import LOG_HEAD_LINES, parse_log_details
+from ..tasks.logs import build_log_endpoint
+from ..tasks.task import Task, parse_log_lines
+from .runs import fetch_runs
+
+MAX_CHECKED_STARTS = 5  # per machine; older starts count if all of these were HA's
+
+
+class HaStart(NamedTuple):
+    """A start with which HA restarted a stopped machine, or recovered it from a failed node."""
+
+    machine: Machine
+    task: Task
+    lost_node: str  # empty for a restart on the same node
+
+
+def fetch_ha_starts(
+    history: TaskHistory, machines: Iterable[Machine], start: float, end: float = math.inf
+) -> list[HaStart]:
+    """Return HA's restarts and recoveries in a period, oldest first for each machine."""
+    candidates = [
+        [
+            HaStart(machine, run.start_task, "" if run.lost_node == run.node else run.lost_node)
+            for run in fetch_runs(history, machine)
+            if run.lost_node and run.start_task and run.start_task.overlaps(start, end)
+        ]
+        for machine in machines
+        if machine.managed
+    ]
+    endpoints = {
+        task: build_log_endpoint(task, parse_log_lines, LOG_HEAD_LINES)
+        for starts in candidates
+        for _, task, _ in starts[-MAX_CHECKED_STARTS:]
+    }
+    # A missing log does not contradict the order of the tasks.
+    rejected = {
+        task
+        for task, lines in history.reader.fetch_many(endpoints).items()
+        if isinstance(lines, list) and parse_log_details(task, lines).by_ha is False
+    }
+    confirmed = []
+    for starts in candidates:
+        if any(task in rejected for _, task, _ in starts):
+            starts = [start for start in starts[-MAX_CHECKED_STARTS:] if start.task not in rejected]
+        confirmed += starts
+    return confirmed

@@ -1,0 +1,170 @@
+"""Estimates from RRD data when a machine or a node stopped without leaving a task."""
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from operator import attrgetter
+from typing import NamedTuple
+
+from ..models import ProxmoxError
+from ..tasks.task import Task
+from ..text.times import DAY, HOUR, MINUTE
+from ..transport.cache import Ttl
+from ..transport.connection import parse_node_from_path
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.reader import ClusterReader
+from ..transport.values import parse_rows
+from .runs import Run
+
+# How far back each timeframe reaches at least, finest first. Proxmox VE 8 reaches a little further.
+REACH_BY_TIMEFRAME = {
+    "hour": HOUR,
+    "day": DAY,
+    "week": 7 * DAY,
+    "month": 30 * DAY,
+    "year": 365 * DAY,
+}
+MAX_UNMEASURED_RUN = 3 * MINUTE
+MAX_PRECISE_WINDOW = 30 * MINUTE  # one row of the day's data in Proxmox VE 8
+
+
+class RrdStep(NamedTuple):
+    """One row of RRD data. The row shows the state that held for most of the step."""
+
+    start: int
+    end: int
+    is_running: bool | None  # None if nothing was measured, as while the node is off
+
+    @property
+    def middle(self) -> int:
+        return (self.start + self.end) // 2
+
+
+class StopWindow(NamedTuple):
+    """When a run ended, in seconds since 1970.
+
+    Attributes:
+        time: The best estimate, or 0 if the RRD data does not show the run.
+        earliest, latest: The bounds of the time.
+        metrics_end: The latest time, assuming that the run ended when its metrics did.
+        is_unread: The request for the RRD data failed.
+    """
+
+    time: int
+    earliest: float
+    latest: float
+    metrics_end: float
+    is_unread: bool = False
+
+    @property
+    def cut_off(self) -> "StopWindow":
+        """The window of a run that ended because its node went down."""
+        return self._replace(latest=self.metrics_end)
+
+    @property
+    def is_precise(self) -> bool:
+        return bool(self.time) and self.latest - self.earliest <= MAX_PRECISE_WINDOW
+
+
+class StopQuery(NamedTuple):
+    """A run whose end is to be estimated."""
+
+    path: str  # the API path of the machine or node
+    run: Run
+    backups: Sequence[Task] = ()  # the backup of a stopped VM starts QEMU, which then has metrics
+
+
+def choose_timeframes(now: float, since: float, use_hour: bool = False) -> Iterator[str]:
+    """Yield the timeframes that are needed to look back to `since`, finest first.
+
+    The last hour has finer data only in Proxmox VE 8, and costs one more request for each machine.
+    """
+    for timeframe, reach in REACH_BY_TIMEFRAME.items():
+        if timeframe != "hour" or use_hour:
+            yield timeframe
+            if now - reach <= since:
+                return
+
+
+def fetch_stop_windows(
+    reader: ClusterReader, queries: Sequence[StopQuery], timeframes: Sequence[str]
+) -> list[StopWindow]:
+    """Return a window for each query. A timeframe is fetched only if no finer one shows the run."""
+    windows = [StopWindow(0, run.start, run.end, run.end) for _, run, _ in queries]
+    for timeframe in timeframes:
+        covered_since = reader.now - REACH_BY_TIMEFRAME[timeframe]
+        endpoints = {
+            position: _build_endpoint(query.path, timeframe)
+            for position, (query, window) in enumerate(zip(queries, windows, strict=True))
+            if not (window.time or window.is_unread) and query.run.end > covered_since
+        }
+        for position, response in reader.fetch_many(endpoints).items():
+            query = queries[position]
+            if not isinstance(response, ProxmoxError):
+                windows[position] = _narrow_window(windows[position], query, response)
+            elif "No such file" not in response.detail:  # without metrics, there is no RRD file
+                reader.gaps.add("stop times", response, parse_node_from_path(query.path))
+                windows[position] = windows[position]._replace(is_unread=True)
+    return [
+        _date_short_run(w) if q.run.start_task else w for q, w in zip(queries, windows, strict=True)
+    ]
+
+
+def _date_short_run(window: StopWindow) -> StopWindow:
+    """Give a time to the end of a run that was too short to appear in the RRD data."""
+    is_short = not window.time and window.latest - window.earliest <= MAX_UNMEASURED_RUN
+    return window._replace(time=int(window.earliest + window.latest) // 2) if is_short else window
+
+
+def _build_endpoint(path: str, timeframe: str) -> Endpoint[list[RrdStep]]:
+    return Endpoint(
+        f"{path}/rrddata?timeframe={timeframe}",
+        timeout=DETAIL_TIMEOUT,
+        cache_ttl=Ttl.STOP_TIME,
+        throttle_per_node=True,
+        parse=_parse_steps,
+    )
+
+
+def _parse_steps(data: object) -> list[RrdStep]:
+    """Parse an RRD response. A row has `cpu` while running, and `maxcpu` whenever measured."""
+    steps: list[RrdStep] = []
+    for previous, row in pairwise(parse_rows(data)):
+        # After an upgrade to Proxmox VE 9, the last old rows overlap the first new ones.
+        while steps and steps[-1].end >= row["time"]:
+            steps.pop()
+        if previous["time"] < row["time"]:
+            is_running = "cpu" in row if "cpu" in row or "maxcpu" in row else None
+            steps.append(RrdStep(previous["time"], row["time"], is_running))
+    return steps
+
+
+def _narrow_window(window: StopWindow, query: StopQuery, steps: list[RrdStep]) -> StopWindow:
+    _, run, backups = query
+    # A step that reaches beyond the run's latest end may show the next run.
+    first, last = (bisect_right(steps, t, key=attrgetter("end")) for t in (run.start, run.end))
+    last_running: RrdStep | None = None
+    later: list[RrdStep] = []
+    is_stopped = True
+    for step in steps[first:last]:
+        if step.start < run.start:  # the step may show an earlier run
+            is_running = bool(run.start_task)
+        elif step.is_running and is_stopped:
+            is_running = not any(backup.overlaps(step.start, step.end) for backup in backups)
+        else:
+            is_running = bool(step.is_running)
+        if is_running:
+            last_running, later, is_stopped = step, [], False
+        elif step.start >= run.start:
+            later.append(step)
+            is_stopped = is_stopped or step.is_running is False
+
+    stopped_at = next((step.middle for step in later if step.is_running is False), run.end)
+    latest = min(window.latest, stopped_at)
+    if not last_running:
+        return window._replace(latest=latest, metrics_end=latest)
+    earliest = last_running.middle if last_running.start >= run.start else run.start
+    metrics_end = min(latest, later[0].middle) if later else latest
+    return StopWindow(
+        int(min(last_running.end, latest)), min(earliest, latest), latest, metrics_end
+    )
