@@ -121,8 +121,9 @@ def _wait_for_joined_action(api: Api, request: PowerRequest, start_time: float) 
         else:
             result = wait_for_outcome(api, request, start_time)
     except ProxmoxError as error:
-        cause = f"{note} {error.cause}"
-        raise ProxmoxError(cause, error.advice, error.status, error.lost) from None
+        raise ProxmoxError(
+            f"{note} {error.cause}", error.advice, error.status, error.lost
+        ) from None
     return replace(result, message=f"{note} {result.message}")
 
 
