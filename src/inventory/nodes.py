@@ -5,6 +5,7 @@ from collections.abc import Collection
 from ..models import Node
 from ..text.sanitize import sanitize
 from ..transport.endpoints import CLUSTER_STATUS, NODE_STATUS, RESOURCES, ClusterStatusRow
+from ..transport.errors import is_timeout
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool
 from .disks import ZFS_POOLS
@@ -42,11 +43,13 @@ def fetch_cluster_members(reader: ClusterReader) -> dict[str, ClusterStatusRow]:
 def probe_unreachable(reader: ClusterReader, node: str) -> bool:
     """Return True if a node sent no response, not even an error, to a request for its status."""
     error = reader.fetch_error(NODE_STATUS, node) if node in reader.online else None
-    return error is not None and (error.lost or error.status == 595)
+    return error is not None and (is_timeout(error) or error.status == 595)
 
 
 def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
     """Return True if either pveproxy or pvedaemon does not respond on a node."""
-    # The request for ZFS pools tests pvedaemon. `probe_unreachable` tests pveproxy.
-    error = reader.fetch_error(ZFS_POOLS, node)
-    return probe_unreachable(reader, node) or bool(error and error.lost)
+    # The request for ZFS pools tests pvedaemon. `probe_unreachable` tests pveproxy. A single
+    # timeout proves nothing, because the request may have waited behind a slow one in its worker.
+    has_timed_out = is_timeout(reader.fetch(ZFS_POOLS, node))
+    is_hung = has_timed_out and not reader.has_pvedaemon_responded(node)
+    return is_hung or probe_unreachable(reader, node)

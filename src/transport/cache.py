@@ -42,6 +42,11 @@ class Ttl:
     IMMUTABLE = DAY  # the log of a finished task, and the run times of a schedule
 
 
+def is_answered(response: Future[Any]) -> bool:
+    """Whether a request has finished without an error."""
+    return response.done() and not response.cancelled() and not response.exception()
+
+
 class Request(NamedTuple):
     """An API request that has been started. Its `response` may still be pending."""
 
@@ -71,14 +76,9 @@ class _Entry:
         return max(time.monotonic() - self.monotonic_start, time.time() - self.wall_clock_start)
 
     @property
-    def has_response(self) -> bool:
-        response = self.request.response
-        return response.done() and not response.cancelled() and not response.exception()
-
-    @property
     def problem_response(self) -> Any:
         """The latest response if it reports a problem, such as a failing disk. Otherwise None."""
-        if not self.has_response:
+        if not is_answered(self.request.response):
             return self.request.known_problem
         response = self.request.response.result()
         return response if self.endpoint.shows_problem(response) else None
@@ -124,7 +124,7 @@ class ResponseCache:
             cached = self._entries.get(endpoint.key)
             is_fresh = cached and cached.age < min(cached.max_reuse_age, max_age)
             # After a failover, a request to the previous URL may never get a response.
-            if cached and is_fresh and (cached.has_response or cached.url == url):
+            if cached and is_fresh and (is_answered(cached.request.response) or cached.url == url):
                 return cached.request
             request = Request(send(), cached.problem_response if cached else None)
             entry = _Entry(endpoint, url, request, time.monotonic(), time.time())

@@ -18,7 +18,7 @@ DISK_LIST_PATH = "/nodes/pve1/disks/list"
 def test_a_refusal_by_a_proxy_is_not_a_timeout_or_a_dead_node(
     monkeypatch: Patch, status: int, reason: str
 ) -> None:
-    paths = ("/nodes/pve1/storage", DISK_LIST_PATH)
+    paths = ("/nodes/pve1/status", "/nodes/pve1/disks/zfs", "/nodes/pve1/storage", DISK_LIST_PATH)
     refusals = [set_response(path, None, status, reason) for path in paths]
     result, replay = run_scenario(infrastructure_scenario("", *refusals), monkeypatch)
     assert f'A proxy or another service answered "{status} {reason}"' in result.text
@@ -37,3 +37,20 @@ def test_the_advice_after_a_disk_timeout_matches_the_cache(monkeypatch: Patch) -
     del replay.before[DISK_LIST_PATH]
     replay.clock.sleep(10 * MINUTE)
     assert "Not checked" not in call_tool("list_storage").text
+
+
+def test_a_node_whose_pvedaemon_answers_other_requests_is_slow_not_dead(monkeypatch: Patch) -> None:
+    """The request for ZFS pools is stuck behind the storage list, in the same pvedaemon worker."""
+    delays = [delay_response(f"/nodes/pve1/{path}", 12) for path in ("storage", "disks/zfs")]
+    result, _ = run_scenario(infrastructure_scenario("", *delays), monkeypatch)
+    (finding,) = result.data["attention"]
+    assert finding.startswith("WARNING: The storage list timed out on pve1")
+    assert "ZFS pools, storage status on pve1: no response in time" in result.text
+
+
+def test_old_cached_responses_do_not_hide_a_hung_pvedaemon(monkeypatch: Patch) -> None:
+    _, replay = run_scenario(infrastructure_scenario(""), monkeypatch)
+    for path in ("storage", "disks/zfs", "qemu", "lxc"):
+        replay.before[f"/nodes/pve1/{path}"] = {"status": 200, "hangs": True}
+    replay.clock.sleep(MINUTE)  # the services, disks and thin pools are still cached
+    assert "CRITICAL: Node pve1 is not responding" in call_tool("list_infrastructure").text
