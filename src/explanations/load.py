@@ -57,12 +57,11 @@ def explain_busiest_machines(reader: ClusterReader, machines: Iterable[Machine])
     Returns a list with one line of text, or an empty list if no machine is busy.
     """
     running = [machine for machine in machines if machine.runs]
-    parts = []
-    for resource, usage in fetch_current_usage(reader).items():
-        if top_consumers := _explain_top_consumers(
-            reader, running, resource, usage, with_node=True
-        ):
-            parts.append(f"{TOP_CONSUMER_LABELS[resource]}: {top_consumers}.")
+    parts = [
+        f"{TOP_CONSUMER_LABELS[resource]}: {consumers}."
+        for resource, usage in fetch_current_usage(reader).items()
+        if (consumers := _explain_top_consumers(reader, running, resource, usage, with_node=True))
+    ]
     return [" ".join(parts)] if parts else []
 
 
@@ -131,28 +130,26 @@ def _explain_node_load(
     if node_usage:  # unknown without Sys.Audit
         percent = format_percent(share(node_usage, capacity))
         sentences.append(f"Node {node} is using {_format_usage(resource, node_usage)} ({percent}).")
-    usage = fetch_current_usage(reader)[resource]
-    measured = [machine for machine in machines if machine.node == node and machine.vm_id in usage]
-    if not measured:
-        return sentences
-    sentences.append(_explain_machine_usage(reader, measured, resource, usage))
-    machine_usage = sum(usage[machine.vm_id] for machine in measured)
-    if resource is NodeResource.CPU and machine_usage < node_usage / 2:
-        sentences.append(f"Run top on {node} to see what uses the rest.")
-    return sentences
+    return sentences + _explain_machine_usage(reader, machines, metrics, resource)
 
 
 def _explain_machine_usage(
-    reader: ClusterReader,
-    machines: list[Machine],
-    resource: NodeResource,
-    usage: Mapping[int, float],
-) -> str:
-    """Describe the total usage of a resource by one node's machines, and name the top consumers."""
-    total = _format_usage(resource, sum(usage.get(machine.vm_id, 0) for machine in machines))
-    text = f"Machines on {machines[0].node} use {total}"
-    top_consumers = _explain_top_consumers(reader, machines, resource, usage)
-    return f"{text}, led by {top_consumers}." if top_consumers else f"{text}."
+    reader: ClusterReader, machines: list[Machine], node: Node, resource: NodeResource
+) -> list[str]:
+    """Say how much of a resource a node's machines use, if known, and name the top consumers."""
+    usage = fetch_current_usage(reader)[resource]
+    measured = [m for m in machines if m.node == node.node and m.runs and m.vm_id in usage]
+    if not measured:
+        return []
+    total = sum(usage[machine.vm_id] for machine in measured)
+    text = join_present(
+        f"Machines on {node.node} use {_format_usage(resource, total)}",
+        _explain_top_consumers(reader, measured, resource, usage),
+        separator=", led by ",
+    )
+    if resource is NodeResource.CPU and total < (node.cpu or 0) * (node.cpus or 0) / 2:
+        text += f". Run top on {node.node} to see what uses the rest"
+    return [f"{text}."]
 
 
 def _explain_disk_load(
@@ -194,11 +191,8 @@ def explain_node_memory(
         text += f", including {format_bytes(arc_size)} of ZFS cache"
     elif arc_size is None and node.node in fetch_zfs_node_names(reader):
         text += ". The ZFS cache size is unknown"
-    text += "."
-    usage = fetch_current_usage(reader)[NodeResource.MEMORY]
-    running = [machine for machine in machines if machine.node == node.node and machine.runs]
-    if not running:
-        return f"{text} No machine is running on {node.node}."
-    if not any(machine.vm_id in usage for machine in running):
-        return text  # the node reports no usage for its machines
-    return f"{text} {_explain_machine_usage(reader, running, NodeResource.MEMORY, usage)}"
+    if not any(machine.node == node.node and machine.runs for machine in machines):
+        return f"{text}. No machine is running on {node.node}."
+    return " ".join(
+        [f"{text}.", *_explain_machine_usage(reader, machines, node, NodeResource.MEMORY)]
+    )

@@ -20,8 +20,9 @@ from ..transport.values import (
 # Lower pressure is not reported. Linux averages over the last 10 s, so a harmless stall of 2 s,
 # such as a program starting, already shows as 18%.
 MIN_PRESSURE_PERCENT = 25.0
-# A VM's memory on the node is reported if it differs from the guest's figure by this share of the
-# VM's size, and by more than QEMU's own overhead.
+TAG_PATTERN = re.compile(r"[^;,\s]+")
+# A VM's memory on the node is reported if it exceeds the guest's figure by this share of the VM's
+# size, and by more than QEMU's overhead. A lower figure misleads: `memhost` omits huge pages.
 MIN_MEMORY_DIFFERENCE_RATIO, MIN_MEMORY_DIFFERENCE = 0.1, 512 * 1024**2
 
 
@@ -131,9 +132,7 @@ def parse_machine(
         waits_for_memory=_parse_pressure(row.get("pressurememorysome")),
         template=parse_bool(row.get("template")),
         lock=parse_text(row.get("lock")),
-        tags=tuple(
-            sanitize(tag, 80) for tag in re.findall(r"[^;,\s]+", str(row.get("tags") or ""))
-        ),
+        tags=tuple(sanitize(tag, 80) for tag in TAG_PATTERN.findall(str(row.get("tags") or ""))),
         pool=parse_text(resource.get("pool")),
         ha=parse_text(_parse_ha_state(row, resource)),
         live=live is not None,
@@ -163,7 +162,7 @@ def _parse_memory(row: GuestStatus, resource: ResourceRow) -> tuple[int | None, 
         return None, on_node
     size = parse_size(row.get("maxmem")) or 0
     min_difference = max(MIN_MEMORY_DIFFERENCE_RATIO * size, MIN_MEMORY_DIFFERENCE)
-    return used, on_node if abs(on_node - used) >= min_difference else None
+    return used, on_node if on_node - used >= min_difference else None
 
 
 def _parse_ha_state(row: GuestStatus, resource: ResourceRow) -> Flag | None:

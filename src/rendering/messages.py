@@ -6,7 +6,7 @@ One failure can appear in a machine's row, in several findings and in the timeli
 import re
 
 # A message is a quotation of several words after a colon. Quoted names never follow a colon.
-MESSAGE_PATTERN = re.compile(r'(?<=: )"([^"\n ]* [^"\n]*)"')
+MESSAGE_PATTERN = re.compile(r': "([^"\n ]* [^"\n]*)"')
 # Both the first quotation and the reference gain a number, so a smaller saving is none.
 MIN_SAVED_CHARS = 10
 
@@ -24,7 +24,7 @@ def quote_messages_once(text: str) -> str:
         message = later_messages.pop(0)
         for number, earlier in enumerate(numbered, 1):
             if reference := _format_reference(message, earlier):
-                return f"{reference} [{number}]"
+                return f": {reference} [{number}]"
         if not any(_format_reference(later, message) for later in later_messages):
             return match[0]
         numbered.append(message)

@@ -4,9 +4,10 @@ Each form is complete, because some MCP clients show only one of them. Clients a
 refuse long results, so each form drops what it must to stay below MAX_RESPONSE_CHARS, and says so.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from dataclasses import fields
+from functools import partial
 from json import JSONEncoder
 from typing import Any
 
@@ -31,7 +32,8 @@ JSON_ENCODER = JSONEncoder(default=vars)  # its output is longer than either for
 
 ToolResult = Infrastructure | Machines | Storages | PowerResult
 RenderedResult = tuple[str, dict[str, Any]]
-Tables = Mapping[str, Iterable[Any]]  # the rows by heading in the text, or by field in the content
+# The items of each table and the function that renders one, by heading or by field.
+Tables = Mapping[str, tuple[Sequence[Any], Callable[[Any], object]]]
 
 
 def render(result: ToolResult) -> RenderedResult:
@@ -40,16 +42,19 @@ def render(result: ToolResult) -> RenderedResult:
         case Infrastructure():
             nodes = [] if result.period else result.nodes  # a period has its own lines on nodes
             return _render_list(
-                result, {"Nodes": map(rows.format_node, nodes)}, {"nodes": map(vars, result.nodes)}
+                result, {"Nodes": (nodes, rows.format_node)}, {"nodes": (result.nodes, vars)}
             )
         case Machines():
             return _render_machines(result)
         case Storages():
-            storages = map(rows.format_storage, rows.merge_identical_storages(result.storages))
+            merged = rows.merge_identical_storages(result.storages)
             return _render_list(
                 result,
-                {"Storages": storages, "Disks": map(rows.format_disk, result.disks)},
-                {"storages": map(vars, result.storages), "disks": map(vars, result.disks)},
+                {
+                    "Storages": (merged, rows.format_storage),
+                    "Disks": (result.disks, rows.format_disk),
+                },
+                {"storages": (result.storages, vars), "disks": (result.disks, vars)},
             )
         case PowerResult():
             return result.message, vars(result)
@@ -58,13 +63,14 @@ def render(result: ToolResult) -> RenderedResult:
 def _render_machines(result: Machines) -> RenderedResult:
     machines = result.machines
     header, lines = rows.format_machine_table(machines)
-    data = [to_machine_row(machine, len(machines)) for machine in machines]
+    text_table = {f"Machines\n{header}": (lines, str)}
+    content_table = {"machines": (machines, partial(to_machine_row, list_length=len(machines)))}
     ranking, hint = list(range(len(machines))), FILTER_HINT
     # So few machines exceed the size limit only if their rows include usage or details.
     if result.total <= MAX_MACHINES_WITH_REQUESTED_DETAILS:
         ranking.sort(key=lambda index: _rank_machine(machines[index]), reverse=True)
         hint = RANKED_FILTER_HINT
-    return _render_list(result, {f"Machines\n{header}": lines}, {"machines": data}, ranking, hint)
+    return _render_list(result, text_table, content_table, ranking, hint)
 
 
 def _rank_machine(machine: Machine) -> tuple[bool, bool, float]:
@@ -123,15 +129,16 @@ def _fit(
         lines = max((value for value in form.values() if isinstance(value, list)), key=_measure)
         lines.remove(max(reversed(lines), key=_measure))
         omitted_lines += 1
-    for key, table in tables.items():
-        all_rows, fitting = list(table), []
-        for index in ranking or range(len(all_rows)):
-            chars += _measure(all_rows[index])
+    for key, (items, render_row) in tables.items():
+        fitting = {}
+        for index in ranking or range(len(items)):
+            row = render_row(items[index])
+            chars += _measure(row)
             if chars > MAX_RESPONSE_CHARS - RESERVED_CHARS:
                 break
-            fitting.append(index)
-        form[key] = [all_rows[index] for index in sorted(fitting)]
-        omitted_rows += len(all_rows) - len(fitting)
+            fitting[index] = row
+        form[key] = [fitting[index] for index in sorted(fitting)]
+        omitted_rows += len(items) - len(fitting)
     omitted = join_present(
         omitted_rows and pluralize(omitted_rows, "more row"),
         omitted_lines and pluralize(omitted_lines, "long line"),

@@ -1,11 +1,12 @@
 """Format nodes, machines, storages and disks as text."""
 
+from collections import defaultdict
 from dataclasses import replace
 
 from ..explanations.load import format_node_cpu
 from ..explanations.storages import format_days_left, format_usage_trend
 from ..inventory.disks import is_failing
-from ..models import Disk, Machine, Node, Storage, Usage, share
+from ..models import Disk, Machine, Node, Storage, share
 from ..reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
 from ..text.formatting import (
     format_bytes,
@@ -56,13 +57,13 @@ def format_machine_table(machines: list[Machine]) -> tuple[str, list[str]]:
     """
     if len(machines) <= MAX_MACHINES_WITH_DEFAULT_DETAILS:
         return MACHINE_HEADER, list(map(format_machine, machines))
-    cells = [
-        format_usage_cells(machine.usage or Usage())
-        | _format_details(machine)
-        | {"Remarks": "; ".join(_format_remarks(machine))}
-        for machine in machines
-    ]
-    columns = {heading: [row[heading] for row in cells] for heading in cells[0]}
+    columns: dict[str, list[str]] = defaultdict(lambda: [""] * len(machines))
+    for index, machine in enumerate(machines):
+        cells = _format_details(machine) | {"Remarks": "; ".join(_format_remarks(machine))}
+        if machine.usage:
+            cells |= format_usage_cells(machine.usage)
+        for heading, cell in cells.items():
+            columns[heading][index] = cell
     columns = {heading: column for heading, column in columns.items() if any(column)}
     header = " | ".join([MACHINE_HEADER, *columns])
     return header, list(map(_format_row, machines, *columns.values()))

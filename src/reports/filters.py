@@ -72,20 +72,20 @@ class Filters:
         """Return True if a machine passes the status, name, tag and pool filters."""
         return (
             self.status in (None, machine.status)
-            and self._passes_name_filter(machine)
-            and self._passes_tag_filter(machine)
-            and self._passes_pool_filter(machine)
+            and (not self.name or self._passes_name_filter(machine, self.name))
+            and (not self.tag or _has_tag(machine, self.tag))
+            and (not self.pool or self._passes_pool_filter(machine))
         )
 
     def matches_id(self, machine: Machine) -> bool:
         """Return True if the name filter contains the machine's ID as a word."""
         return str(machine.vm_id) in (self.name or "").split()
 
-    def _passes_name_filter(self, machine: Machine) -> bool:
-        if not self.name or self.matches_id(machine):
+    def _passes_name_filter(self, machine: Machine, name: str) -> bool:
+        if self.matches_id(machine):
             return True
         # Scripts tag machines with their IP addresses, which helps where there is no guest agent.
-        if IPV4_ADDRESS.fullmatch(self.name) and _extract_numbers(self.name) in map(
+        if IPV4_ADDRESS.fullmatch(name) and _extract_numbers(name) in map(
             _extract_numbers, machine.tags
         ):
             return True
@@ -96,11 +96,6 @@ class Filters:
         wanted, name = self.name or "", normalize_name(machine_name)
         host = wanted.partition(".")[0]  # web1.example.com finds the machine web1
         return normalize_name(wanted) in name or normalize_name(host) == name
-
-    def _passes_tag_filter(self, machine: Machine) -> bool:
-        if not self.tag or not normalize_name(self.tag):
-            return True
-        return any(_is_same_tag(self.tag, tag) for tag in machine.tags)
 
     def _passes_pool_filter(self, machine: Machine) -> bool:
         wanted, pool = normalize_name(self.pool), normalize_name(machine.pool)
@@ -140,6 +135,10 @@ def normalize_name(name: str | None) -> str:
 
 def _extract_numbers(text: str) -> list[str]:
     return re.findall(r"\d+", text)
+
+
+def _has_tag(machine: Machine, wanted: str) -> bool:
+    return not normalize_name(wanted) or any(_is_same_tag(wanted, tag) for tag in machine.tags)
 
 
 def _is_same_tag(first: str, second: str) -> bool:

@@ -25,7 +25,7 @@ def format_names_or_ids(machines: Collection[Machine], max_names: int = MAX_NAME
 
 def join_present(*parts: object, separator: str = ", ") -> str:
     """Join the arguments that are non-empty strings, and skip all others, such as None or False."""
-    return separator.join(part for part in parts if part and isinstance(part, str))
+    return separator.join([part for part in parts if part and isinstance(part, str)])
 
 
 def pluralize(count: int, noun: str) -> str:

@@ -8,6 +8,7 @@ from ..text.sanitize import sanitize
 Row = Mapping[str, Any]  # a JSON object without a fixed set of keys
 Number = int | float | str  # Proxmox sends some numbers as strings
 Flag = int | str  # 1 or "1" for true; 0 or a missing key for false
+MAX_NUMBER = 10**18
 
 
 def parse_rows(data: object) -> list[Any]:
@@ -23,10 +24,12 @@ def parse_number(value: object) -> float | None:
         number = float(value)
     except ValueError:
         return None
-    return number if 0 <= number < 1e18 else None
+    return number if 0 <= number < MAX_NUMBER else None
 
 
 def parse_int(value: object) -> int | None:
+    if type(value) is int and 0 <= value < MAX_NUMBER:  # a large list has thousands of these
+        return value
     number = parse_number(value)
     return None if number is None else int(number)
 

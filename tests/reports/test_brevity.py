@@ -4,6 +4,7 @@ import hashlib
 import json
 import re
 from dataclasses import replace
+from itertools import permutations
 
 import pytest
 
@@ -15,11 +16,13 @@ from src.reports.infrastructure import InfrastructureReport
 from src.reports.machines import MachineReport
 from src.reports.sections import Section, truncate_section
 from src.reports.storages import StorageReport
+from tests.inventory.test_causes import fill_node_memory
 from tests.inventory.test_states import build_scenarios
 from tests.support.baseline import expand_references
-from tests.support.overrides import set_resource, set_response
+from tests.support.overrides import NODES, set_resource, set_response
 from tests.support.replay import load_recording
-from tests.support.scenarios import NOW, healthy_scenario
+from tests.support.scenarios import NOW, healthy_scenario, infrastructure_scenario
+from tests.support.tasks import add_backup_task
 from tests.support.transcripts import run_scenario
 
 NOT_MOUNTED = (
@@ -130,6 +133,49 @@ def test_a_node_without_machines_has_no_history(monkeypatch):
     text = run_scenario(scenario, monkeypatch)[0].text
     assert "If pve2 is rebooted" in text
     assert "History" not in text
+
+
+@pytest.mark.parametrize(
+    ("storage_type", "arc", "expected"),
+    [
+        ("zfspool", {}, "memory. The ZFS cache size is unknown. Machines"),
+        ("dir", {}, "memory. Machines"),
+        ("dir", {"arcsize": 1024}, "memory. Machines"),
+    ],
+)
+def test_the_zfs_cache_is_mentioned_only_where_it_can_matter(
+    monkeypatch, storage_type, arc, expected
+):
+    scenario = infrastructure_scenario(
+        "",
+        fill_node_memory,
+        set_resource("storage/pve1/local", plugintype=storage_type),
+        set_response("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW} | arc]),
+    )
+    assert expected in run_scenario(scenario, monkeypatch)[0].text
+
+
+def test_many_different_backup_failures_do_not_displace_the_machines(monkeypatch):
+    vm_ids = range(100, 200)
+    errors = {
+        f"_{vm_id}": f"no space for {' '.join(words) * 10}"
+        for vm_id, words in zip(
+            vm_ids, permutations(("mail", "logs", "www", "home", "tmp")), strict=False
+        )
+    }
+    rows = [{"vmid": vm_id, "name": f"app{vm_id}", "status": "running"} for vm_id in vm_ids]
+    overrides = [
+        set_response("/cluster/resources", []),
+        *(set_response(f"/nodes/{node}/{kind}", []) for node in NODES for kind in ("qemu", "lxc")),
+        set_response("/nodes/pve1/qemu", rows),
+        add_backup_task(NOW - 6060, *vm_ids, **errors),
+    ]
+    scenario = healthy_scenario("", "list_machines", *overrides, details=True)
+    result = run_scenario(scenario, monkeypatch)[0]
+    assert max(len(result.text), len(json.dumps(result.data))) < MAX_RESPONSE_CHARS
+    assert len(re.findall(r"(?m)^VM \d+ .* \| pve1 \|", result.text)) == 100
+    assert re.search(r"And \d\d more, which a filter shows", result.text)
+    assert 30 < len(result.data["machines"]) == 100 - result.data["not_shown"]
 
 
 def build_lines(count, words=20):
