@@ -12,12 +12,13 @@ class RrdRow(TypedDict, total=False):
     netin: float  # bytes per second
     netout: float
     # Guests
-    mem: float
+    mem: float  # equals memhost if a VM does not report its own figure
+    memhost: float  # a VM's memory on the node, since Proxmox VE 9
     diskread: float  # bytes per second
     diskwrite: float
     # Nodes
     iowait: float
-    memused: float
+    memused: float  # includes arcsize
     memtotal: float
     arcsize: float  # since Proxmox VE 9
     # Storages

@@ -13,6 +13,7 @@ from ..transport.api import Api
 from ..transport.endpoint import EXTENDED_LIST_TIMEOUT, Endpoint
 from ..transport.failover import open_reader
 from ..transport.reader import ClusterReader, matches_node_name
+from ..usage.samples import is_too_coarse
 from ..usage.timeframes import VERSION
 from .sections import Section
 
@@ -72,7 +73,9 @@ def build_period_section(period: Period, times: TimeFormatter) -> Section:
     if period.resolution:
         step = format_duration(period.resolution)
         line = f"Usage has a resolution of {step}."
-        if period.resolution > MINUTE:
+        if is_too_coarse(Span(period.since, period.until), period.resolution):
+            line += " Its figures are those of whole rows, including time outside the period."
+        elif period.resolution > MINUTE:
             line += f" Times, and the edges of the period, can be off by up to {step}."
         lines.append(line)
     return Section("Period", lines)

@@ -2,14 +2,21 @@
 
 from typing import NamedTuple
 
+from ..history.outages import fetch_outages
+from ..history.runs import fetch_runs
+from ..history.stop_times import choose_timeframes
+from ..inventory.storages import fetch_zfs_node_names
 from ..models import Usage
 from ..rules.context import RuleContext
 from ..rules.runner import record_errors_as_unchecked
 from ..text.period import Span
-from ..usage.analysis import fetch_cluster_analysis, fetch_machine_analysis
+from ..transport.connection import parse_node_from_path
+from ..usage import rankings
+from ..usage.analysis import fetch_analysis
 from ..usage.figures import build_usage
-from ..usage.peak_sentences import describe_peaks
-from ..usage.rankings import describe_busiest_machines, describe_idle_machines
+from ..usage.peak_sentences import explain_peaks
+from ..usage.records import fetch_lasting_steps
+from ..usage.running_time import fetch_running_time
 from .selection import Details, Selection
 
 
@@ -25,12 +32,17 @@ def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
     """Fetch the usage of all nodes, and explain their peaks."""
     reader = context.reader
     with record_errors_as_unchecked(reader, "past usage"):
-        analysis = fetch_cluster_analysis(reader, period, context.history, context.machines)
-        nodes = {
-            node: build_usage(summary, period, reader.times, is_machine=False)
-            for node, summary in analysis.nodes.items()
-        }
-        peaks = describe_peaks(analysis, context.machines, reader.times)
+        analysis = fetch_analysis(context.history, period, reader.nodes, context.machines, [])
+        steps = fetch_lasting_steps(reader, period, analysis.nodes)
+        zfs_nodes = fetch_zfs_node_names(reader)
+        nodes = {}
+        for path, record in analysis.nodes.items():
+            node = parse_node_from_path(path)
+            usage = build_usage(record.summary, steps.get(path, {}), period, reader.times)
+            # Proxmox VE 8 does not record the size of the cache.
+            usage.has_zfs_cache = bool(usage.zfs_cache_average) or node in zfs_nodes or None
+            nodes[node] = usage
+        peaks = explain_peaks(context.history, analysis, context.machines)
         return ClusterUsage(nodes, peaks, analysis.resolution)
     return ClusterUsage({}, [])
 
@@ -38,20 +50,41 @@ def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
 def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     """Fetch the past usage of the listed machines, and rank the machines by usage.
 
-    Also explain the usage peaks of the nodes that host these machines.
+    Also explain the usage peaks of the nodes that hosted these machines.
     """
-    reader, all_machines = selection.reader, selection.all_machines
+    reader, history, all_machines = selection.reader, selection.history, selection.all_machines
     machines = [machine for machine in selection.shown if not machine.template]
-    analysis = fetch_machine_analysis(reader, period, selection.history, all_machines, machines)
-    details = Details(
-        usage=describe_busiest_machines(machines, analysis.machines),
-        peaks=describe_peaks(analysis, all_machines, reader.times),
-        resolution=analysis.resolution,
+    runs = [run for machine in machines for run in fetch_runs(history, machine)]
+    hosts = {run.node for run in runs if period.overlap(run.start, run.end)}
+    nodes = reader.nodes.keys() & hosts.union(machine.node for machine in machines)
+    analysis = fetch_analysis(history, period, nodes, all_machines, machines)
+    steps = fetch_lasting_steps(reader, period, analysis.machines)
+    outages = fetch_outages(
+        history, nodes, period.start, [*choose_timeframes(reader.now, period.start)]
     )
-    details.usage += describe_idle_machines(machines, analysis.machines, period)
+    details = Details(
+        peaks=explain_peaks(history, analysis, all_machines), resolution=analysis.resolution
+    )
+    measured = []
     for machine in machines:
-        if summary := analysis.machines.get(machine.vm_id):
-            details.update(
-                machine, usage=build_usage(summary, period, reader.times, is_machine=True)
+        if record := analysis.machines.get(machine.path):
+            usage = build_usage(record.summary, steps.get(machine.path, {}), period, reader.times)
+            usage.running_share, is_complete = fetch_running_time(
+                history, outages, machine, record.summary
             )
+            if (
+                usage.running_share is None
+                and usage.coverage
+                and not record.summary.running_seconds
+            ):
+                usage.may_have_run = True
+            measured.append(rankings.MachineUsage(machine, record.summary, usage, is_complete))
+            details.update(machine, usage=usage)
+    if len(measured) > 1:
+        details.usage += rankings.describe_busiest_machines(measured)
+        details.usage += rankings.describe_unused_memory(measured)
+    if selection.has_many_machines:  # a short list has the changes in its rows
+        details.usage += rankings.describe_changes(measured)
+    details.usage += rankings.describe_missing_disk_io(measured, fetch_zfs_node_names(reader))
+    details.usage += rankings.describe_idle_machines(measured, len(machines))
     return details

@@ -5,11 +5,12 @@ from typing import NamedTuple
 
 from ..text.period import Span
 from ..text.times import MINUTE
-from .samples import Metric, Samples, UsageSummary, summarize
+from .samples import Column, Metric, Samples, UsageSummary, summarize
 
 PEAK_THRESHOLDS = {Metric.CPU: 0.8, Metric.IO_WAIT: 0.15, Metric.MEMORY_RATIO: 0.9}
 COARSE_DATA_THRESHOLD_RATIO = 0.75
 MIN_PEAK_DURATION = 3 * MINUTE
+MIN_BRIEF_PEAK_DURATION = 2 * MINUTE  # less, because this duration can only be estimated
 MAX_DIP_DURATION = 2 * MINUTE  # a longer dip ends a peak
 
 
@@ -19,6 +20,9 @@ class Peak(NamedTuple):
     node: str
     span: Span
     levels: dict[Metric, float]  # the average of each metric that was high in that span
+    busy_cores: float = 0  # on average, if the CPU was high
+    # Only the maximum of a coarse row shows the peak. `span` is that row, and `levels` its maximum.
+    is_brief: bool = False
 
     @property
     def importance(self) -> float:
@@ -31,21 +35,29 @@ class Peak(NamedTuple):
         return self.levels.keys() == {Metric.MEMORY_RATIO}
 
 
-def detect_peaks(node: str, samples: Samples, summary: UsageSummary) -> list[Peak]:
+def detect_peaks(
+    node: str, samples: Samples, summary: UsageSummary, maxima: Samples | None = None
+) -> list[Peak]:
     """Return a node's load peaks, the most important first.
 
-    If two peaks overlap in time, only the more important one is kept.
+    If two peaks overlap in time, only the more important one is kept. `maxima` are the rows that
+    were requested with cf=MAX.
     """
     thresholds = _choose_thresholds(summary)
     candidates = [
         _measure_peak(node, samples, span, thresholds, metric)
         for metric, threshold in thresholds.items()
         if metric in summary.statistics
-        for span in _find_spans_above_threshold(samples, metric, threshold)
+        for span in _find_spans_above_threshold(samples, samples.values[metric], threshold)
     ]
+    if maxima:
+        candidates += _find_brief_peaks(node, samples, maxima, Metric.CPU)
+        candidates += _find_brief_peaks(node, samples, maxima, Metric.IO_WAIT)
     peaks: list[Peak] = []
     for candidate in sorted(candidates, key=_get_importance_sort_key):
-        if not any(peak.span.overlap(*candidate.span) for peak in peaks):
+        start, end = candidate.span
+        margin = MAX_DIP_DURATION if candidate.is_brief else 0  # it may be the edge of a peak
+        if not any(peak.span.overlap(start - margin, end + margin) for peak in peaks):
             peaks.append(candidate)
     return peaks
 
@@ -67,10 +79,10 @@ def _choose_thresholds(summary: UsageSummary) -> dict[Metric, float]:
     return thresholds
 
 
-def _find_spans_above_threshold(samples: Samples, metric: Metric, threshold: float) -> list[Span]:
+def _find_spans_above_threshold(samples: Samples, column: Column, threshold: float) -> list[Span]:
     """Return the time spans in which a metric stayed above a threshold, ignoring short dips."""
     spans: list[Span] = []
-    for start, end, value in zip(samples.starts, samples.ends, samples.values[metric], strict=True):
+    for start, end, value in zip(samples.starts, samples.ends, column, strict=True):
         if value is None or value < threshold:
             continue
         if spans and start - spans[-1].end <= MAX_DIP_DURATION:
@@ -90,21 +102,41 @@ def _measure_peak(
         for metric, threshold in thresholds.items()
         if metric is trigger or (metric in statistics and statistics[metric].average >= threshold)
     }
-    return Peak(node, span, levels)
+    cores = statistics.get(Metric.CORES)
+    return Peak(node, span, levels, cores.average if cores and Metric.CPU in levels else 0)
 
 
-def _get_importance_sort_key(peak: Peak) -> tuple[bool, float]:
+def _find_brief_peaks(node: str, samples: Samples, maxima: Samples, metric: Metric) -> list[Peak]:
+    """Return the peaks that are too short to lift the average of a row above the threshold.
+
+    Most nodes have one-minute spikes, so the average must show that the maximum lasted longer.
+    """
+    averages = [value or 0 for value in samples.values.get(metric, ())]
+    highest = dict(zip(maxima.ends, maxima.values.get(metric, ()), strict=False))
+    peaks = []
+    for index, average in enumerate(averages):
+        span = Span(samples.starts[index], samples.ends[index])
+        level = highest.get(span.end) or 0
+        nearby = averages[max(0, index - 2) : index + 3]
+        usual = min(nearby) if len(nearby) > 2 else 0
+        lasted = (average - usual) * samples.step >= (level - usual) * MIN_BRIEF_PEAK_DURATION
+        if level >= PEAK_THRESHOLDS[metric] and lasted:
+            peaks.append(Peak(node, span, {metric: level}, is_brief=True))
+    return peaks
+
+
+def _get_importance_sort_key(peak: Peak) -> tuple[bool, bool, float]:
     """Return a key that sorts peaks by importance, highest first.
 
     Peaks in memory usage alone come last, because memory usage often stays high for days.
     """
-    return peak.is_memory_only, -peak.importance
+    return peak.is_memory_only, peak.is_brief, -peak.importance
 
 
 def rank_peaks(peaks_by_node: Iterable[list[Peak]]) -> list[Peak]:
     """Sort the peaks of several nodes by importance, taking one peak from each node in turn."""
     ranked = [
-        ((peak.is_memory_only, position, -peak.importance, peak.node), peak)
+        ((peak.is_memory_only, peak.is_brief, position, -peak.importance, peak.node), peak)
         for peaks in peaks_by_node
         for position, peak in enumerate(peaks)
     ]

@@ -1,11 +1,19 @@
 """Ranks machines by their resource usage in a period, and finds the idle machines."""
 
-from collections.abc import Mapping
+from collections.abc import Collection
+from typing import NamedTuple
 
-from ..models import Machine
-from ..text.formatting import format_percent, format_rate, pluralize
-from ..text.period import Span
-from .figures import format_statistic
+from ..models import Machine, Usage
+from ..text.formatting import (
+    format_bytes,
+    format_names_or_ids,
+    format_percent,
+    format_rate,
+    join_present,
+    join_truncated,
+    pluralize,
+)
+from .figures import ON_NODE, format_change, format_running_share, format_statistic
 from .samples import Metric, UsageSummary
 
 MAX_RANKED_MACHINES = 3
@@ -23,33 +31,45 @@ MIN_PEAK_FOR_RANKING = {
     Metric.DISK: 1024,
     Metric.NETWORK: 1024,
 }
+MAX_OVERSIZED_MACHINES = 5
+MIN_UNUSED_MEMORY, MIN_UNUSED_MEMORY_SHARE = 512 * 1024**2, 0.25
 MAX_IDLE_CPU_AVERAGE = 0.05
 MAX_IDLE_CPU_PEAK = 0.2
 MAX_IDLE_CORES = 0.5  # 5% of a large machine is real work
 MAX_IDLE_IO_RATE = 200 * 1024  # bytes per second
 MIN_IDLE_RUNNING_SHARE = 0.9  # allows for reboots
-MIN_IDLE_COVERAGE = 0.8  # with less data, a machine may have been busy unnoticed
 
 
-def describe_busiest_machines(
-    machines: list[Machine], summaries: Mapping[int, UsageSummary]
-) -> list[str]:
+class MachineUsage(NamedTuple):
+    """A machine's usage in a period. `is_complete` is that of RunningTime."""
+
+    machine: Machine
+    summary: UsageSummary
+    usage: Usage
+    is_complete: bool
+
+    @property
+    def has_all_peaks(self) -> bool:
+        """Whether the guest ran for nearly the whole period, and its peaks are known."""
+        has_run = (self.usage.running_share or 0) >= MIN_IDLE_RUNNING_SHARE
+        # A paused or frozen VM has a process, and so has RRD data.
+        is_active = has_run and not self.machine.trouble
+        return is_active and self.is_complete and Metric.CPU in self.exact_peaks
+
+    @property
+    def exact_peaks(self) -> dict[Metric, float]:
+        statistics = self.summary.statistics if self.summary.has_exact_peaks else {}
+        return {metric: statistic.peak for metric, statistic in statistics.items()}
+
+
+def describe_busiest_machines(measured: list[MachineUsage]) -> list[str]:
     """Name the machines that used the most CPU, memory, disk IO and network in the period."""
-    measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
     lines = []
     for metric, resource in RANKED_METRIC_LABELS.items():
-        ranked = [
-            (machine, summary)
-            for machine, summary in measured
-            if _has_enough_usage_to_rank(summary, metric)
-        ]
-        ranked.sort(key=lambda pair: -pair[1].total(metric))
-        texts = [_format_ranked_machine(*pair, metric) for pair in ranked[:MAX_RANKED_MACHINES]]
-        if texts and len(measured) > 1:
+        ranked = [item for item in measured if _has_enough_usage_to_rank(item.summary, metric)]
+        ranked.sort(key=lambda item: -item.summary.total(item.summary.prefer_on_node(metric)))
+        if texts := [_format_ranked_machine(item, metric) for item in ranked[:MAX_RANKED_MACHINES]]:
             lines.append(f"Heaviest {resource} use: {'; '.join(texts)}.")
-    containers = [s for machine, s in measured if machine.type == "lxc" and s.running_seconds]
-    if any(not summary.total(Metric.DISK) for summary in containers):
-        lines.append("Proxmox records no disk IO for containers on ZFS, so 0 can mean unknown.")
     return lines
 
 
@@ -58,62 +78,89 @@ def _has_enough_usage_to_rank(summary: UsageSummary, metric: Metric) -> bool:
     return statistic is not None and statistic.peak >= MIN_PEAK_FOR_RANKING[metric]
 
 
-def _format_ranked_machine(machine: Machine, summary: UsageSummary, metric: Metric) -> str:
-    statistic = summary.statistics[metric]
-    peak = statistic.peak if summary.has_exact_peaks else None
-    text = f"{machine.short} {format_statistic(metric, statistic.average, peak)}"
-    if summary.running_seconds < summary.measured_seconds:
-        share = summary.running_seconds / summary.measured_seconds
-        text += f", ran {format_percent(share)} of the time"
-    return text
+def _format_ranked_machine(item: MachineUsage, metric: Metric) -> str:
+    shown = item.summary.prefer_on_node(metric)
+    average = item.summary.statistics[shown].average
+    place = f" {ON_NODE}" if shown is Metric.MEMORY_ON_NODE else ""
+    figures = format_statistic(metric, average, item.exact_peaks.get(shown))
+    text = f"{item.machine.short}{place} {figures}"
+    return join_present(text, item.usage.running_share != 1 and format_running_share(item.usage))
 
 
-def describe_idle_machines(
-    machines: list[Machine], summaries: Mapping[int, UsageSummary], period: Span
-) -> list[str]:
-    """Name the machines that were idle or stopped for the whole period."""
-    measured = [(m, summaries[m.vm_id]) for m in machines if m.vm_id in summaries]
-    covered = [
-        (machine, summary) for machine, summary in measured if _can_judge_idleness(summary, period)
+def describe_unused_memory(measured: list[MachineUsage]) -> list[str]:
+    """Rank the machines by how far their memory peak stayed below their size."""
+    sizes = []
+    for item in measured:
+        total, peak = item.machine.memory_total, item.usage.memory_peak
+        # The node's figure leaves out huge pages, so it does not show what a guest never used.
+        if total and peak and item.has_all_peaks and not item.usage.memory_is_on_node:
+            sizes.append((total - peak, total, item.machine.short))
+    texts = [
+        f"{name} {format_bytes(total, unused)}"
+        for unused, total, name in sorted(sizes, key=lambda size: -size[0])
+        if unused >= max(MIN_UNUSED_MEMORY, MIN_UNUSED_MEMORY_SHARE * total)
     ]
-    if not covered:
-        return []
-    idle = [machine for machine, summary in covered if _is_idle(summary)]
-    stopped = [machine for machine, summary in covered if not summary.running_seconds]
-    criteria = (
-        f"Idle means CPU below {format_percent(MAX_IDLE_CPU_AVERAGE)} on average and "
-        f"{format_percent(MAX_IDLE_CPU_PEAK)} at its peak, and disk and network below "
-        f"{format_rate(MAX_IDLE_IO_RATE)} on average."
+    ranking = "; ".join(texts[:MAX_OVERSIZED_MACHINES])
+    return [f"Memory never used in this period, not even at a peak: {ranking}."] if texts else []
+
+
+def describe_changes(measured: list[MachineUsage]) -> list[str]:
+    """Name the machines whose usage has changed lastingly."""
+    texts = [
+        f"{item.machine.short} {change}"
+        for item in measured
+        for metric in (Metric.CPU, Metric.MEMORY)
+        if (change := format_change(item.usage, metric))
+    ]
+    return [f"Lasting changes: {join_truncated(texts, '; ')}."] if texts else []
+
+
+def describe_missing_disk_io(measured: list[MachineUsage], zfs_nodes: Collection[str]) -> list[str]:
+    is_affected = any(
+        item.machine.type == "lxc" and item.machine.node in zfs_nodes
+        for item in measured
+        if item.summary.running_seconds and not item.summary.total(Metric.DISK)
     )
-    lines = [f"Idle throughout: {format_names_or_ids(idle) or 'none'}. {criteria}"]
-    if unknown_count := len(machines) - len(covered):
-        lines[0] += f" For {pluralize(unknown_count, 'machine')}, there is too little data to tell."
-    if stopped:
-        lines.append(f"Stopped throughout: {format_names_or_ids(stopped)}.")
+    note = "Proxmox records no disk IO for containers on ZFS, so 0 can mean unknown."
+    return [note] if is_affected else []
+
+
+def describe_idle_machines(measured: list[MachineUsage], machine_count: int) -> list[str]:
+    """Name the machines that were idle or stopped for the whole period."""
+    idle = [item.machine for item in measured if _is_idle(item)]
+    stopped = [
+        item.machine for item in measured if item.is_complete and item.usage.running_share == 0
+    ]
+    unknown_count = machine_count - sum(
+        item.is_complete and item.usage.running_share is not None and not item.summary.lacks_maxima
+        for item in measured
+        if not item.machine.trouble
+    )
+    lines = []
+    if idle:
+        lines.append(
+            f"Idle throughout: {format_names_or_ids(idle, MAX_NAMED_MACHINES)}. "
+            f"Idle means CPU below {format_percent(MAX_IDLE_CPU_AVERAGE)} on average and "
+            f"{format_percent(MAX_IDLE_CPU_PEAK)} at its peak, and disk and network below "
+            f"{format_rate(MAX_IDLE_IO_RATE)} on average."
+        )
+    elif machine_count > 1 and not unknown_count:
+        lines.append("No machine was idle throughout.")
+    if stopped and machine_count > 1:
+        lines.append(f"Stopped throughout: {format_names_or_ids(stopped, MAX_NAMED_MACHINES)}.")
+    if lines and unknown_count:
+        machines = pluralize(unknown_count, "machine")
+        lines.append(f"Too little is known about {machines} to tell if idle or stopped.")
     return lines
 
 
-def _can_judge_idleness(summary: UsageSummary, period: Span) -> bool:
-    has_peaks = summary.has_exact_peaks or not summary.running_seconds
-    return has_peaks and summary.measured_seconds >= MIN_IDLE_COVERAGE * period.duration
-
-
-def _is_idle(summary: UsageSummary) -> bool:
+def _is_idle(item: MachineUsage) -> bool:
     limits = {
         Metric.CPU: MAX_IDLE_CPU_AVERAGE,
         Metric.CORES: MAX_IDLE_CORES,
         Metric.DISK: MAX_IDLE_IO_RATE,
         Metric.NETWORK: MAX_IDLE_IO_RATE,
     }
-    statistics = summary.statistics
-    if summary.running_seconds < MIN_IDLE_RUNNING_SHARE * summary.measured_seconds:
-        return False
+    statistics = item.summary.statistics
     is_quiet = all(statistics[m].average < limit for m, limit in limits.items() if m in statistics)
-    return is_quiet and statistics[Metric.CPU].peak < MAX_IDLE_CPU_PEAK
-
-
-def format_names_or_ids(machines: list[Machine]) -> str:
-    """List all machines by name, or only by ID if there are more than MAX_NAMED_MACHINES."""
-    if len(machines) > MAX_NAMED_MACHINES:
-        return f"machines {', '.join(str(machine.vm_id) for machine in machines)}"
-    return ", ".join(machine.short for machine in machines)
+    return item.has_all_peaks and is_quiet and statistics[Metric.CPU].peak < MAX_IDLE_CPU_PEAK

@@ -1,93 +1,112 @@
 """Fetches the RRD data of nodes and machines, and summarises it.
 
-The worker thread that receives a response also summarises it. Responses are never cached.
+The worker thread that receives a machine's data also summarises it. Responses are never cached.
 """
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
+from operator import add
 from typing import NamedTuple, TypeVar
 
-from ..models import Machine, ProxmoxError
+from ..models import ProxmoxError
 from ..text.period import Span
+from ..text.times import DAY
 from ..transport.connection import parse_node_from_path
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
+from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
 from .peaks import Peak, detect_peaks
-from .placement import Placement
-from .samples import UsageSummary, parse_samples, summarize
+from .samples import UsageSummary, ValueCombiner, parse_samples, summarize
 from .timeframes import fetch_timeframe
 
 T = TypeVar("T")
 
-
-class NodeRecord(NamedTuple):
-    """A node's resource usage and load peaks in a period, from its RRD data."""
-
-    summary: UsageSummary
-    peaks: list[Peak]
+MAXIMA = "&cf=MAX"  # a row longer than a minute is an average, unless its maximum is requested
 
 
-class MachineRecord(NamedTuple):
-    """A machine's resource usage in a whole period, and during each load peak of a node."""
+class Record(NamedTuple):
+    """The resource usage of a node or machine, from its RRD data."""
 
     summary: UsageSummary
-    during_peaks: list[UsageSummary]  # per peak, limited to the time on the peak's node
+    steps: Steps
+    during_peaks: list[UsageSummary]  # see MachineQuery
+
+
+class MachineQuery(NamedTuple):
+    """The times for which a machine's usage is needed.
+
+    Attributes:
+        created: Older RRD rows belong to an earlier machine with the same ID.
+        during_peaks: For each load peak, the time that the machine spent on the peak's node.
+    """
+
+    span: Span
+    created: float
+    during_peaks: list[Span]
 
 
 def fetch_node_records(
     reader: ClusterReader, period: Span, nodes: Iterable[str]
-) -> dict[str, NodeRecord]:
-    """Return each node's usage and load peaks, unless the request for its RRD data fails.
+) -> tuple[dict[str, Record], list[list[Peak]]]:
+    """Return the usage of nodes by API path, and each node's load peaks.
 
-    Offline nodes are included, because the node that we connect to serves all RRD data.
+    A node is omitted if the request for its RRD data fails. Offline nodes are included, because the
+    node that we connect to serves all RRD data.
     """
-    parsers = {f"nodes/{node}": partial(_parse_node_record, node, period) for node in sorted(nodes)}
-    records = _fetch_and_parse_rrd(reader, period, parsers, "past usage")
-    return {parse_node_from_path(path): record for path, record in records.items()}
+    parsers = {f"nodes/{node}": partial(parse_samples, period=period) for node in sorted(nodes)}
+    averages = _fetch_and_parse_rrd(reader, period, parsers, "past usage")
+    summaries = {path: summarize(samples) for path, samples in averages.items()}
+    parsers = {
+        path: partial(parse_samples, period=period, combine=max)
+        for path, summary in summaries.items()
+        if summary.lacks_maxima
+    }
+    maxima = _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", MAXIMA)
+    records, peaks = {}, []
+    for path, summary in summaries.items():
+        samples, highest = averages[path], maxima.get(path)
+        peaks.append(detect_peaks(parse_node_from_path(path), samples, summary, highest))
+        exact = summary.with_maxima(summarize(highest)) if highest else summary
+        records[path] = Record(exact, detect_steps(samples), [])
+    return records, peaks
 
 
 def fetch_machine_records(
-    reader: ClusterReader,
-    period: Span,
-    selected: list[Machine],
-    extra: list[Machine],
-    peaks: list[Peak],
-    placements: Mapping[int, list[Placement]],
-) -> dict[int, MachineRecord]:
-    """Return the machines' usage during a period and during each load peak, by vm_id.
-
-    A machine is omitted if the request for its RRD data fails.
-    """
-    parsers = {
-        m.path: partial(_parse_machine_record, period, peaks, placements[m.vm_id]) for m in selected
-    }
-    if extra:
-        # The extra machines only explain the peaks, so the rest of the period is not needed.
-        span = Span(min(peak.span.start for peak in peaks), max(peak.span.end for peak in peaks))
-        parsers |= {
-            m.path: partial(_parse_machine_record, span, peaks, placements[m.vm_id]) for m in extra
-        }
-    records = _fetch_and_parse_rrd(reader, period, parsers, "past usage of machines")
-    machines = selected + extra
-    return {machine.vm_id: records[machine.path] for machine in machines if machine.path in records}
+    reader: ClusterReader, period: Span, queries: Mapping[str, MachineQuery]
+) -> dict[str, Record]:
+    """Return the usage of machines by API path. A machine is omitted if its request fails."""
+    parsers = {path: partial(_parse_machine_record, query, add) for path, query in queries.items()}
+    return _fetch_and_parse_rrd(reader, period, parsers, "past usage of machines")
 
 
 def fetch_exact_peaks(
-    reader: ClusterReader, period: Span, summaries: Mapping[str, UsageSummary]
-) -> dict[str, UsageSummary]:
-    """Return a copy of `summaries` whose peak values have a resolution of one minute.
-
-    `summaries` is keyed by the API path of a node or machine.
-    """
-    # An RRD row longer than a minute is an average, which hides short peaks. Fetching the maxima of
-    # such rows takes a second request.
-    coarse_paths = [path for path, s in summaries.items() if s.statistics and not s.has_exact_peaks]
-    parsers = dict.fromkeys(coarse_paths, partial(_parse_maxima, period))
-    maxima = _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", "&cf=MAX")
-    return {
-        path: summary.with_maxima(maxima[path]) if path in maxima else summary
-        for path, summary in summaries.items()
+    reader: ClusterReader,
+    period: Span,
+    queries: Mapping[str, MachineQuery],
+    records: Mapping[str, Record],
+) -> dict[str, Record]:
+    """Return new records with one-minute peaks for those of `records` that have coarser ones."""
+    # The maxima of the two directions may be from different minutes, so their sum could overstate.
+    parsers = {
+        path: partial(_parse_machine_record, queries[path], max)
+        for path, record in records.items()
+        if record.summary.lacks_maxima
     }
+    maxima = _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", MAXIMA)
+    return {path: _add_maxima(records[path], record) for path, record in maxima.items()}
+
+
+def fetch_lasting_steps(
+    reader: ClusterReader, period: Span, records: Mapping[str, Record]
+) -> dict[str, Steps]:
+    """Return the steps in these records that are not part of a daily rhythm, by API path."""
+    parsers = {
+        path: partial(drop_daily_steps, record.steps)
+        for path, record in records.items()
+        if record.steps
+    }
+    earlier_days = Span(period.end - (RHYTHM_DAYS + 1) * DAY, period.end)
+    return _fetch_and_parse_rrd(reader, earlier_days, parsers, "changes in usage")
 
 
 def _fetch_and_parse_rrd(
@@ -103,47 +122,24 @@ def _fetch_and_parse_rrd(
         path: Endpoint(f"{path}/rrddata?{query}", parse=parser) for path, parser in parsers.items()
     }
     results = {}
+    first_errors: dict[int, ProxmoxError] = {}
     for path, response in reader.fetch_many(endpoints).items():
-        if not isinstance(response, ProxmoxError):
-            results[path] = response
-        elif "No such file" in response.detail:  # the node or machine has no RRD file yet
-            results[path] = parsers[path]([])
+        if isinstance(response, ProxmoxError):
+            # RRD errors name their file, so quoting them all could take a line for each machine.
+            error = first_errors.setdefault(response.status, response)
+            reader.gaps.add(gap_label, error, parse_node_from_path(path))
         else:
-            reader.gaps.add(gap_label, response, parse_node_from_path(path))
+            results[path] = response
     return results
 
 
-def _parse_node_record(node: str, period: Span, data: object) -> NodeRecord:
-    samples = parse_samples(data, period)
-    summary = summarize(samples)
-    return NodeRecord(summary, detect_peaks(node, samples, summary))
-
-
-def _parse_machine_record(
-    period: Span, peaks: list[Peak], placements: list[Placement], data: object
-) -> MachineRecord:
-    samples = parse_samples(data, period)
+def _parse_machine_record(query: MachineQuery, combine: ValueCombiner, data: object) -> Record:
+    samples = parse_samples(data, query.span, combine, query.created)
     # A row that spans a migration mixes the load on two nodes, so `select_span` leaves it out.
-    during_peaks = [
-        summarize(samples.select_span(_clip_peak_to_placement(placements, peak))) for peak in peaks
-    ]
-    return MachineRecord(summarize(samples), during_peaks)
+    during_peaks = [summarize(samples.select_span(span)) for span in query.during_peaks]
+    return Record(summarize(samples), detect_steps(samples), during_peaks)
 
 
-def _clip_peak_to_placement(placements: list[Placement], peak: Peak) -> Span:
-    """Return the longest part of a load peak that a machine spent on the peak's node.
-
-    If the machine is not known to have been on that node, return the whole peak.
-    """
-    start, end = peak.span
-    overlaps = [
-        Span(max(start, placement.span.start), min(end, placement.span.end))
-        for placement in placements
-        if placement.node == peak.node and placement.span.overlap(start, end)
-    ]
-    return max(overlaps, key=lambda span: span.duration, default=peak.span)
-
-
-def _parse_maxima(period: Span, data: object) -> UsageSummary:
-    # The maxima of the two directions may be from different minutes, so their sum could overstate.
-    return summarize(parse_samples(data, period, combine=max))
+def _add_maxima(record: Record, maxima: Record) -> Record:
+    during_peaks = map(UsageSummary.with_maxima, record.during_peaks, maxima.during_peaks)
+    return Record(record.summary.with_maxima(maxima.summary), record.steps, list(during_peaks))

@@ -15,6 +15,7 @@ MetricsFunction = Callable[[int], Row]
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400
 MIB = 1024**2
+QEMU_OVERHEAD = 60 * MIB
 TIMEFRAMES = {  # by major version: the seconds per row, and the number of rows
     8: {"hour": (60, 70), "day": (1800, 70), "week": (3 * HOUR, 70)}
     | {"month": (12 * HOUR, 70), "year": (7 * DAY, 70)},
@@ -65,15 +66,15 @@ def build_guest_metrics(
 ) -> MetricsFunction:
     """Return a function that gives a guest's metrics at any time.
 
-    `usage` has the guest's `cpu`, `maxcpu`, `mem` and `maxmem`. Disk and network traffic are
-    proportional to the CPU usage.
+    `usage` has the guest's `cpu`, `maxcpu`, `mem` and `maxmem`. A VM can also have `memhost`.
+    Disk and network traffic are proportional to the CPU usage.
     """
     fixed = {"maxcpu": usage["maxcpu"], "maxmem": usage["maxmem"], "maxdisk": 32 << 30, "disk": 0}
     cpu = usage["cpu"]
     load = {"cpu": cpu, "diskread": cpu * MIB, "diskwrite": cpu * 3 * MIB}
     load |= {"netin": cpu * MIB, "netout": cpu * 2 * MIB}
     load |= {"pressurecpusome": cpu, "pressurecpufull": cpu}
-    memory = {"mem": usage["mem"], "memhost": usage["mem"]}
+    memory = {name: usage[name] for name in ("mem", "memhost") if name in usage}
     running = _build_metrics_function(fixed | memory | NO_PRESSURE, load, episodes, swing)
 
     def values_at(moment: int) -> Row:
@@ -152,6 +153,8 @@ def serve_rrd_data(
             memory = int(guest.config.get("memory", 512)) * MIB
             usage = {"cpu": 0.02, "mem": memory // 2} | guest.stats
             usage |= {"maxcpu": int(guest.config.get("cores", 1)), "maxmem": memory}
+            if kind == "qemu":
+                usage.setdefault("memhost", usage["mem"] + QEMU_OVERHEAD)
             # A stopped guest without episodes has always been stopped.
             default = [] if guest.status == "running" else [stopped_episode(0)]
             metrics_at = build_guest_metrics(usage, episodes.get(guest.vmid, default))

@@ -17,7 +17,7 @@ from tests.support.rrd import (
     stopped_episode,
 )
 from tests.support.scenarios import NOW, healthy_scenario
-from tests.support.tasks import DAY, HOUR, add_task
+from tests.support.tasks import DAY, HOUR, add_backup_task, add_task
 from tests.support.transcripts import run_scenario
 
 GIB = 1024**3
@@ -59,12 +59,23 @@ def add_successful_task(task_type, vm_id, node, start, end, user="anna@pve"):
     return add_task(fields | {"status": "OK", "starttime": start, "endtime": end}, [])
 
 
-def add_migration(vm_id, source, target, time):
+def add_migration(vm_id, source, target, time, seconds=20):
     def override(recorded):
-        add_successful_task("qmigrate", vm_id, source, time - 20, time)(recorded)
+        add_successful_task("qmigrate", vm_id, source, time - seconds, time)(recorded)
         add_successful_task("qmstart", vm_id, target, time - 18, time - 16, "root@pam")(recorded)
 
     return override
+
+
+def add_storage(storage_type):
+    fields = {"storage": "tank", "node": "pve1", "type": "storage", "status": "available"}
+    return set_resource("storage/pve1/tank", plugintype=storage_type, **fields)
+
+
+def set_coarse_rrd_data(set_data, path, *episodes, timeframe="week", **options):
+    """Return the overrides for both the averages and the maxima of a timeframe."""
+    queries = (f"timeframe={timeframe}", f"timeframe={timeframe}&cf=MAX")
+    return [set_data(path, *episodes, query=query, **options) for query in queries]
 
 
 @pytest.fixture
@@ -236,7 +247,7 @@ def test_a_machine_that_was_mostly_stopped_is_not_called_idle(call_and_track):
         "list_machines", history, set_node_rrd_data("pve1"), name="web", since="1h"
     )
     assert get_machine_usage(result, 100)["running_share"] == pytest.approx(13 / 60, abs=0.01)
-    assert "Idle throughout: none." in result.text
+    assert "Idle" not in result.text
     assert "The data of pve1 shows no peak above 80% CPU or 15% IO wait" in result.text
 
 
@@ -258,13 +269,17 @@ def test_the_usage_of_a_recorded_vm_matches_its_rrd_data(call_and_track):
     assert "disk_average" not in usage  # the VM had no disk
 
 
-def test_zero_disk_io_of_a_container_is_shown_with_a_note_about_zfs(call_and_track):
+@pytest.mark.parametrize("storage_type", ["zfspool", "lvmthin"])
+def test_zero_disk_io_of_a_container_has_a_note_only_on_a_node_with_zfs(
+    call_and_track, storage_type
+):
     no_io = set_guest_rrd_data(
         "pve1/lxc/200", UsageEpisode(0, NOW, {"diskread": 0, "diskwrite": 0})
     )
-    assert (
-        "containers on ZFS" in call_and_track("list_machines", no_io, name="200", since="1h").text
-    )
+    text = call_and_track(
+        "list_machines", no_io, add_storage(storage_type), name="200", since="1h"
+    ).text
+    assert ("containers on ZFS" in text) == (storage_type == "zfspool")
 
 
 def test_a_response_that_misses_the_deadline_is_listed_as_not_checked(call_and_track):
@@ -277,18 +292,28 @@ def test_a_response_that_misses_the_deadline_is_listed_as_not_checked(call_and_t
     assert "past usage of machines on pve2: no response in time" in result.text
 
 
-def test_a_machine_without_an_rrd_file_is_not_listed_as_unchecked(call_and_track):
-    error = set_response("/nodes/pve1/qemu/106/rrddata?timeframe=hour", None, 500, "No such file")
-    result = call_and_track("list_machines", error, name="spare", since="1h")
-    assert get_machine_usage(result, 106) == {"cpu_average": None, "cpu_peak": None, "coverage": 0}
-    assert "past usage" not in result.text
+def test_an_rrd_error_is_quoted_once_and_not_reported_as_missing_data(call_and_track):
+    errors = [
+        set_response(f"/nodes/pve1/qemu/{n}/rrddata?timeframe=hour", None, 500, "No such file")
+        for n in (100, 106)
+    ]
+    result = call_and_track("list_machines", *errors, since="1h")
+    assert get_machine_usage(result, 106) is None
+    assert result.text.count("No such file") == 1
 
 
 def test_an_offline_node_has_the_usage_from_before_it_went_down(call_and_track):
     offline = set_row("/nodes", "node", "pve1", status="offline")
     result = call_and_track("list_infrastructure", *BUSY_HOUR_OVERRIDES, offline, since="1h")
     assert result.data["nodes"][0]["usage"]["cpu_peak"] == 0.97
-    assert "The task history of pve1 is incomplete" in result.data["peaks"][0]
+    assert "Running: disk move of VM 112" in result.data["peaks"][0]
+
+
+def test_a_peak_does_not_deny_tasks_if_the_task_history_is_unavailable(call_and_track):
+    paths = ("/cluster/tasks", "/nodes/pve1/tasks?source=all")
+    errors = [set_response(path, None, 500, "failed") for path in paths]
+    (peak,) = call_and_track("list_infrastructure", BUSY_NODE, *errors, since="1h").data["peaks"]
+    assert peak.endswith("The task history of pve1 is incomplete for that time.")
 
 
 def test_a_peak_is_attributed_to_the_machines_that_were_on_the_node_at_the_time(call_and_track):
@@ -302,7 +327,7 @@ def test_a_peak_is_attributed_to_the_machines_that_were_on_the_node_at_the_time(
         add_migration(300, "pve1", "pve2", PEAK_SPAN[1] + 5 * MINUTE),
         since="1h",
     ).data["peaks"]
-    assert "Busiest: VM 300 (db), 8.0 cores." in peak
+    assert "Measured: VM 300 (db), 8.0 cores." in peak
     assert "VM 100" not in peak
 
 
@@ -316,7 +341,7 @@ def test_a_migrated_machine_contributes_to_a_nodes_peak_only_after_arriving_on_t
     )
     overrides = (
         set_guest_rrd_data("pve1/qemu/100", *loads),
-        add_migration(100, "pve2", "pve1", arrival),
+        add_migration(100, "pve2", "pve1", arrival, 10 * MINUTE),
     )
     (peak,) = call_and_track("list_infrastructure", BUSY_NODE, *overrides, since="1h").data["peaks"]
     assert "VM 100 (web) for part of that time, 4.0 cores" in peak
@@ -398,3 +423,177 @@ def test_idle_machines_are_not_ranked_as_the_heaviest_cpu_users(call_and_track):
     text = call_and_track("list_machines", *histories, since="1h").text
     assert "Heaviest memory use" in text
     assert "Heaviest CPU use" not in text
+
+
+def get_node_line(result, node="pve1"):
+    return next(line for line in result.text.splitlines() if line.startswith(f"- {node} ("))
+
+
+def test_a_lasting_change_is_reported_with_its_start(call_and_track):
+    rise = UsageEpisode(PEAK_SPAN[0] + 20 * MINUTE, NOW, {"cpu": 0.18})
+    spike = UsageEpisode(LAST_HOUR - MINUTE, LAST_HOUR, {"cpu": 0.2})
+    history = set_guest_rrd_data("pve1/qemu/100", rise, spike, cpu=0.03)
+    result = call_and_track("list_machines", history, name="web", since="1h")
+    usage = get_machine_usage(result, 100)
+    change = {"before": 0.03, "after": 0.18, "since": rise.start, "since_time": "18:30"}
+    assert (usage["cpu_change"], usage["cpu_peak_at"]) == (change, rise.start)
+    assert "CPU rose from 3% to 18% at 18:30 and stayed there" in result.text
+    long_list = call_and_track("list_machines", history, since="1h").text
+    assert "Lasting changes: VM 100 (web) CPU rose from 3% to 18% at 18:30." in long_list
+
+
+@pytest.mark.parametrize(("days", "is_change"), [((0,), True), ((0, 1), False), ((0, 3), False)])
+def test_a_rise_that_happened_at_the_same_time_before_is_no_change(call_and_track, days, is_change):
+    start = LAST_HOUR - 30 * MINUTE
+    work = [UsageEpisode(start - n * DAY, start - n * DAY + 8 * HOUR, {"cpu": 0.6}) for n in days]
+    responses = [set_node_rrd_data("pve1", *work, query=f"timeframe={t}") for t in ("hour", "week")]
+    result = call_and_track("list_infrastructure", *responses, since="1h")
+    assert ("CPU rose from 20% to 60% at 18:30" in get_node_line(result)) == is_change
+
+
+def test_the_maxima_of_machines_explain_a_short_peak_in_coarse_data(call_and_track):
+    span = (LAST_HOUR - 2 * DAY, LAST_HOUR - 2 * DAY + 10 * MINUTE)
+    spike = UsageEpisode(span[0] - DAY, span[0] - DAY + MINUTE, {"cpu": 1.0})
+    (peak,) = call_and_track(
+        "list_infrastructure",
+        *set_coarse_rrd_data(set_node_rrd_data, "pve1", spike, UsageEpisode(*span, {"cpu": 1.0})),
+        *set_coarse_rrd_data(
+            set_guest_rrd_data, "pve1/qemu/100", UsageEpisode(*span, {"cpu": 1.0})
+        ),
+        since="4d",
+    ).data["peaks"]
+    assert peak.startswith("pve1: CPU 100% for part of the time between Tue 19:00 and 19:30.")
+    assert "VM 100 (web), 8.0 cores at its peak" in peak
+
+
+def test_a_counter_glitch_in_coarse_data_is_not_reported(call_and_track):
+    glitch = UsageEpisode(LAST_HOUR - DAY, LAST_HOUR - DAY + MINUTE, {"diskread": 16 * GIB})
+    responses = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/100", glitch)
+    usage = get_machine_usage(
+        call_and_track("list_machines", *responses, name="web", since="2d"), 100
+    )
+    assert usage["cpu_peak"] == 0.1
+    assert not usage.keys() & {"disk_average", "disk_peak"}
+
+
+def test_memory_figures_say_what_they_measure(call_and_track):
+    def set_memory(vm_id, inside, on_node):
+        values = {"mem": inside * GIB, "memhost": on_node * GIB}
+        return set_guest_rrd_data(f"pve1/qemu/{vm_id}", UsageEpisode(0, NOW, values))
+
+    machines = [set_memory(100, 2.5, 16), set_memory(103, 8, 8)]
+    result = call_and_track("list_machines", *machines, node="pve1", status="running", since="1h")
+    assert "memory inside the guest steady at 2.5 GiB (16.0 GiB on the node)" in result.text
+    assert "memory on the node steady at 8.0 GiB;" in result.text
+    assert "Heaviest memory use: VM 100 (web) on the node steady at 16.0 GiB" in result.text
+    assert get_machine_usage(result, 100)["memory_on_node_average"] == 16 * GIB
+    assert get_machine_usage(result, 103)["memory_is_on_node"]
+
+
+@pytest.mark.parametrize(
+    ("version", "remark"),
+    [(9, "(including 10.0 GiB of ZFS cache on average)"), (8, "(including the ZFS cache)")],
+)
+def test_the_past_memory_of_a_node_names_its_zfs_cache(call_and_track, version, remark):
+    cache = set_node_rrd_data("pve1", UsageEpisode(0, NOW, {"arcsize": 10 * GIB}), version=version)
+    overrides = (cache, set_node_rrd_data("pve2"), add_storage("zfspool"))
+    result = call_and_track("list_infrastructure", *overrides, since="1h")
+    assert f"memory steady at 25.0 GiB {remark}" in get_node_line(result)
+    assert "ZFS" not in get_node_line(result, "pve2")
+
+
+@pytest.mark.parametrize(
+    ("episode", "is_ranked"),
+    [
+        (UsageEpisode(0, 0, {}), True),
+        (UsageEpisode(LAST_HOUR - MINUTE, LAST_HOUR, {"mem": 15 * GIB}), False),
+        (UsageEpisode(*PEAK_SPAN, None), False),
+        (stopped_episode(*PEAK_SPAN), False),
+        (UsageEpisode(0, NOW, {"memhost": 2 * GIB}), False),
+    ],
+)
+def test_memory_is_called_never_used_only_with_complete_data(call_and_track, episode, is_ranked):
+    size = set_row("/nodes/pve1/qemu", "vmid", 100, maxmem=16 * GIB)
+    history = set_guest_rrd_data("pve1/qemu/100", episode)
+    text = call_and_track("list_machines", size, history, since="1h").text
+    assert ("not even at a peak: VM 100 (web) 14.0 of 16.0 GiB." in text) == is_ranked
+    assert ("never used" in text) == is_ranked
+
+
+def test_a_frozen_vm_is_not_idle(call_and_track):
+    overrides = (
+        set_resource("qemu/103", status="io-error"),
+        set_guest_rrd_data("pve1/qemu/103", cpu=0),
+    )
+    result = call_and_track("list_machines", *overrides, name="pausable", since="1h")
+    assert "Idle" not in result.text
+    assert "running_share" not in get_machine_usage(result, 103)
+
+
+@pytest.mark.parametrize(
+    ("has_shutdowns", "expected"),
+    [(True, "ran under 1% of the time"), (False, "no load was recorded, but short runs leave")],
+)
+def test_a_machine_that_runs_briefly_each_night_is_not_called_stopped(
+    call_and_track, has_shutdowns, expected
+):
+    overrides = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/105", stopped_episode(0))
+    for start in (NOW - 30 * HOUR, NOW - 6 * HOUR):
+        overrides.append(add_successful_task("qmstart", 105, "pve1", start, start + 2))
+        if has_shutdowns:
+            overrides.append(
+                add_successful_task("qmshutdown", 105, "pve1", start + 600, start + 609)
+            )
+    assert expected in call_and_track("list_machines", *overrides, name="noos", since="2d").text
+    assert "Stopped throughout" not in call_and_track("list_machines", *overrides, since="2d").text
+
+
+def test_coarse_data_without_tasks_does_not_show_that_a_machine_was_stopped(call_and_track):
+    overrides = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/105", stopped_episode(0))
+    assert (
+        "Stopped throughout: VM 105" in call_and_track("list_machines", *overrides, since="2d").text
+    )
+    overrides.append(set_response("/nodes/pve1/tasks?source=all", None, 500, "failed"))
+    overrides.append(set_response("/cluster/tasks", []))
+    assert "Stopped throughout" not in call_and_track("list_machines", *overrides, since="2d").text
+
+
+def test_a_peak_names_a_backup_job_but_no_short_task(call_and_track):
+    (peak,) = call_and_track(
+        "list_infrastructure",
+        BUSY_NODE,
+        add_backup_task(PEAK_SPAN[0], *range(100, 108)),
+        add_successful_task("aptupdate", "", "pve1", PEAK_SPAN[0] + 60, PEAK_SPAN[0] + 63),
+        since="1h",
+    ).data["peaks"]
+    assert peak.endswith('Running: backup job "backup-nightly".')
+
+
+def test_a_task_in_a_peak_is_not_given_the_name_of_a_later_machine(call_and_track):
+    (peak,) = call_and_track(
+        "list_infrastructure",
+        BUSY_NODE,
+        add_successful_task("qmrestore", 106, "pve1", *PEAK_SPAN),
+        add_successful_task("qmdestroy", 106, "pve1", LAST_HOUR, LAST_HOUR + 1),
+        add_successful_task("qmcreate", 106, "pve1", LAST_HOUR + 9, LAST_HOUR + 10),
+        since="1h",
+    ).data["peaks"]
+    assert "Running: restore of VM 106 by anna@pve." in peak
+
+
+def test_a_machine_does_not_run_between_a_crash_of_its_node_and_the_next_boot(call_and_track):
+    crash, boot = LAST_HOUR - 5 * HOUR, LAST_HOUR - 3 * HOUR
+    outage = UsageEpisode(crash, boot, None)
+    result = call_and_track(
+        "list_machines",
+        set_row("/nodes", "node", "pve1", uptime=NOW - boot),
+        set_row("/nodes/pve1/qemu", "vmid", 100, uptime=NOW - boot - 12),
+        add_successful_task("qmstart", 100, "pve1", NOW - 2 * DAY, NOW - 2 * DAY + 2),
+        add_successful_task("startall", "", "pve1", boot + 10, boot + 20, "root@pam"),
+        add_successful_task("qmstart", 100, "pve1", boot + 11, boot + 13, "root@pam"),
+        set_node_rrd_data("pve1", outage, query="timeframe=day"),
+        set_guest_rrd_data("pve1/qemu/100", outage, query="timeframe=day"),
+        name="web",
+        since="20h",
+    )
+    assert get_machine_usage(result, 100)["running_share"] == pytest.approx(0.9, abs=0.005)

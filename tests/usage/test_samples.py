@@ -7,6 +7,7 @@ from src.usage.peaks import detect_peaks, rank_peaks
 from src.usage.samples import Metric, parse_samples, summarize
 from tests.support.replay import load_recording
 
+GIB = 1024**3
 UNLIMITED_SPAN = Span(0, 2**31)
 RECORDED_RESPONSES = [
     *load_recording("causes/rrd-stopped")["answers"],
@@ -50,6 +51,34 @@ def test_rrd_rows_from_before_a_proxmox_upgrade_are_weighted_by_their_longer_int
     assert (summary.measured_seconds, summary.step, summary.has_exact_peaks) == (7200, 1800, False)
 
 
+def test_the_empty_last_row_from_before_a_proxmox_upgrade_does_not_hide_newer_rows():
+    old = [{"time": 1800, "cpu": 0.5}, {"time": 3600, "cpu": 0.5}, {"time": 5400}]
+    new = [{"time": time, "cpu": 0.1} for time in range(4260, 6060, 60)]
+    samples = parse_samples(old + new, UNLIMITED_SPAN)
+    assert samples.starts[:4] == [0, 1800, 4200, 4260]
+    assert summarize(samples).measured_seconds == 3600 + 1800
+
+
+@pytest.mark.parametrize(
+    ("rates", "peak"),
+    [
+        ((10, 10, 16 * GIB, 20, 10), 20),
+        ((10, 10, 15 * GIB, GIB, 10, 10), 10),
+        ((10, 5 * GIB, 5 * GIB, 5 * GIB, 10), 5 * GIB),
+        ((10, 10, GIB, 10, 10), GIB),
+    ],
+)
+def test_only_an_isolated_implausible_disk_rate_is_discarded(rates, peak):
+    rows = build_minute_rows(*rates, field="diskread", diskwrite=0)
+    assert summarize(parse_samples(rows, UNLIMITED_SPAN)).statistics[Metric.DISK].peak == peak
+
+
+def test_the_figure_of_the_node_during_a_boot_is_not_a_peak_inside_the_guest():
+    rows = build_minute_rows(8, 2, 3, field="mem", memhost=8)
+    summary = summarize(parse_samples(rows, UNLIMITED_SPAN))
+    assert (summary.statistics[Metric.MEMORY].peak, summary.is_memory_on_node) == (3, False)
+
+
 @pytest.mark.parametrize("data", [None, {}, [], [1], [{"cpu": 1}], [{"time": 60, "cpu": "x"}]])
 def test_malformed_data_has_no_statistics(data):
     assert not summarize(parse_samples(data, UNLIMITED_SPAN)).statistics
@@ -58,8 +87,11 @@ def test_malformed_data_has_no_statistics(data):
 @pytest.mark.parametrize(
     ("path", "metrics"),
     [
-        ("/nodes/pve1/rrddata", {*Metric} - {Metric.DISK}),
-        ("/nodes/pve1/lxc/710/rrddata", {*Metric} - {Metric.IO_WAIT, Metric.MEMORY_RATIO}),
+        ("/nodes/pve1/rrddata", {*Metric} - {Metric.DISK, Metric.MEMORY_ON_NODE}),
+        (
+            "/nodes/pve1/lxc/710/rrddata",
+            {Metric.CPU, Metric.CORES, Metric.MEMORY, Metric.DISK, Metric.NETWORK},
+        ),
     ],
 )
 def test_the_rows_of_a_real_cluster_have_every_metric(path, metrics):
