@@ -8,7 +8,7 @@ from itertools import permutations
 
 import pytest
 
-from src.models import Event, Machine, Storage, Totals, Usage
+from src.models import Event, Machine, Storage, Totals, Usage, UsageChange
 from src.rendering.messages import quote_messages_once
 from src.rendering.response import MAX_RESPONSE_CHARS, render
 from src.rendering.rows import MACHINE_HEADER, format_machine_table
@@ -19,6 +19,7 @@ from src.reports.storages import StorageReport
 from tests.inventory.test_causes import fill_node_memory
 from tests.inventory.test_states import build_scenarios
 from tests.support.baseline import expand_references
+from tests.support.cluster import GIB
 from tests.support.overrides import NODES, set_resource, set_response
 from tests.support.replay import load_recording
 from tests.support.scenarios import NOW, healthy_scenario, infrastructure_scenario
@@ -118,6 +119,27 @@ def test_a_long_list_leaves_out_peaks_that_are_close_to_the_average(average, pea
     header, rows = format_machine_table([machine] * 11)
     assert header == f"{MACHINE_HEADER} | Average CPU (and peak, if far above)"
     assert rows[0].endswith(f" | {cell}")
+
+
+@pytest.mark.parametrize(
+    ("fields", "cells"),
+    [
+        ({"memory_is_on_node": True}, "2.0 GiB on the node"),
+        ({"memory_on_node_average": 8 * GIB}, "2.0 GiB inside the guest (8.0 GiB on the node)"),
+        (
+            {"memory_change": UsageChange(GIB, 2 * GIB, NOW, "19:11")},
+            "2.0 GiB; memory rose from 1.0 GiB to 2.0 GiB at 19:11",
+        ),
+        (
+            {"covers": "13:00 to 13:30", "running_share": 1},
+            "2.0 GiB | figures for 13:00 to 13:30, because no finer data remains",
+        ),
+    ],
+)
+def test_the_usage_columns_keep_what_qualifies_a_figure(fields, cells):
+    usage = Usage(memory_average=2 * GIB, memory_peak=2 * GIB, **fields)
+    machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", usage=usage)
+    assert format_machine_table([machine] * 11)[1][0].endswith(f" | {cells}")
 
 
 def test_a_node_without_machines_has_no_history(monkeypatch):
