@@ -8,14 +8,14 @@ import math
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from ..models import Machine
+from ..models import Machine, ProxmoxError
 from ..tasks.history import TaskHistory
 from ..tasks.log_details import LOG_HEAD_LINES, parse_log_details
 from ..tasks.logs import build_log_endpoint
 from ..tasks.task import Task, parse_log_lines
 from .runs import fetch_runs
 
-MAX_CHECKED_STARTS = 5  # per machine; older starts count if all of these were HA's
+MAX_CHECKED_STARTS = 5  # per machine; older starts count if these were all HA's
 
 
 class HaStart(NamedTuple):
@@ -24,12 +24,13 @@ class HaStart(NamedTuple):
     machine: Machine
     task: Task
     lost_node: str  # empty for a restart on the same node
+    is_certain: bool = True  # False if a log could not be read
 
 
 def fetch_ha_starts(
     history: TaskHistory, machines: Iterable[Machine], start: float, end: float = math.inf
 ) -> list[HaStart]:
-    """Return HA's restarts and recoveries in a period, oldest first for each machine."""
+    """Return HA's restarts and recoveries in a period."""
     candidates = [
         [
             HaStart(machine, run.start_task, "" if run.lost_node == run.node else run.lost_node)
@@ -40,19 +41,19 @@ def fetch_ha_starts(
         if machine.managed
     ]
     endpoints = {
-        task: build_log_endpoint(task, parse_log_lines, LOG_HEAD_LINES)
+        start.task: build_log_endpoint(start.task, parse_log_lines, LOG_HEAD_LINES)
         for starts in candidates
-        for _, task, _ in starts[-MAX_CHECKED_STARTS:]
+        for start in starts[-MAX_CHECKED_STARTS:]
     }
-    # A missing log does not contradict the order of the tasks.
-    rejected = {
-        task
-        for task, lines in history.reader.fetch_many(endpoints).items()
-        if isinstance(lines, list) and parse_log_details(task, lines).by_ha is False
-    }
-    confirmed = []
+    logs = history.reader.fetch_many(endpoints)
+    results = []
     for starts in candidates:
-        if any(task in rejected for _, task, _ in starts):
-            starts = [start for start in starts[-MAX_CHECKED_STARTS:] if start.task not in rejected]
-        confirmed += starts
-    return confirmed
+        is_certain = True
+        for candidate in reversed(starts):
+            lines = logs.get(candidate.task, [])
+            if isinstance(lines, ProxmoxError):
+                is_certain = False
+            elif parse_log_details(candidate.task, lines).by_ha is False:
+                break  # HA did not manage the machine yet
+            results.append(candidate._replace(is_certain=is_certain))
+    return results

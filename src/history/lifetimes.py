@@ -140,13 +140,21 @@ def find_lifetime(
     return None
 
 
-def existed_at(history: TaskHistory, machine: Machine, time: float) -> bool:
-    """Whether a machine existed at `time`. False if it may have been created or cloned since."""
+def was_in_place_at(history: TaskHistory, machine: Machine, time: float) -> bool:
+    """Whether a machine was on its present node at `time`.
+
+    The result is False if the machine may have been created, cloned or moved since.
+    """
     lifetime = get_lifetime(history, machine)
+    later = [task for task in lifetime.tasks if task.end_time > time and task.guest_type]
+    if time < lifetime.start or any(task.node != machine.node for task in later):
+        return False
     first = lifetime.first_task
-    if time < lifetime.start or (first and first.start_time <= time):
-        return time >= lifetime.start
-    if first and first.operation is Operation.RESTORE:
+    if first and first.start_time <= time:
+        return True
+    # The first task may be a restore, or the machine's arrival from a node whose tasks are missing.
+    is_complete = history.find_start_of_record(history.reader.nodes) <= time
+    if first and (first.operation is Operation.RESTORE or not is_complete):
         return False
     clones = history.list_tasks_active_since(time, CLONE_TYPES)
     return not any(may_have_created(clone, lifetime) for clone in clones)

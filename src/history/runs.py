@@ -216,7 +216,8 @@ class _RunTracker:
             task.type in MIGRATION_TYPES and task.overlaps(last.end, start.start_time)
             for task in self._lifetime.tasks
         )
-        return last.ending is Ending.NO_TASK and last.node != start.node and not has_migrated
+        is_recent = last.ending is Ending.NO_TASK and start.start_time - last.end < MAX_HA_DELAY
+        return is_recent and last.node != start.node and not has_migrated
 
     def _follow_stop(self, task: Task) -> None:
         request = task.user == ROOT_USER and self._take_request(task, "hastop")

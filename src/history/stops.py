@@ -1,7 +1,7 @@
 """When and why machines stopped, and when nodes went down without a shutdown."""
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from enum import Enum, auto
 from itertools import pairwise
 from typing import NamedTuple
@@ -95,17 +95,18 @@ def fetch_earlier_stops(
     timeframes: Sequence[str],
     start: float,
     end: float,
+    ha_starts: Container[Task],
 ) -> list[Stop]:
     """Return the stops without a task that may lie in a period, if the machine has run since.
 
-    A stop that HA answered with a restart is omitted, because that restart dates it.
+    A stop that one of `ha_starts` followed is omitted, because that start dates it.
     """
     runs = [
         (machine, run)
         for machine in machines
         for run, following in pairwise(fetch_runs(history, machine))
         if run.ending is Ending.NO_TASK and run.start <= end and run.end >= start
-        if not (machine.managed and following.lost_node)
+        if following.start_task not in ha_starts
     ]
     return _fetch_stops(history, runs, timeframes)
 
@@ -196,8 +197,8 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
     if run.ending is Ending.UNKNOWN:
         is_on_record = window.time and history.find_start_of_record([run.node]) <= window.earliest
-        if not is_on_record:
-            return stop
+        if not is_on_record:  # coarse RRD data hides short runs, which may have followed
+            return stop if window.is_precise else stop._replace(time=0)
     if machine.lock == "suspended" and run.end >= history.reader.now:
         return stop  # a VM never hibernates without a task
 
@@ -205,7 +206,8 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     boot_time = boot.time if boot and boot.time <= window.latest + RRD_TOLERANCE else 0
     if run.node in history.reader.offline and not boot_time:
         boot_time = math.inf
-    if boot_time and window.time and window.cut_off.is_precise:
+    # A node that shuts down stops each running machine with a task.
+    if boot_time and window.cut_off.is_precise and not (boot and boot.shutdown):
         time = int(min(window.time, boot_time))
         return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
     if machine.task and run.end >= history.reader.now:

@@ -8,7 +8,7 @@ from operator import attrgetter
 from typing import TypedDict
 from urllib.parse import quote as escape
 
-from ..history.lifetimes import existed_at, get_lifetime, owns_backup
+from ..history.lifetimes import get_lifetime, owns_backup, was_in_place_at
 from ..history.runs import list_backup_jobs
 from ..models import Machine, ProxmoxError
 from ..tasks.history import TaskHistory
@@ -127,7 +127,7 @@ def probe_backup_covered(
     """
     if task.id:
         return task.vm_id == machine.vm_id
-    if task.node != machine.node or not existed_at(history, machine, task.start_time):
+    if task.node != machine.node or not was_in_place_at(history, machine, task.start_time):
         return False
     if log and log.command:
         return _job_includes_machine(_parse_command(log.command), machine)

@@ -1,5 +1,6 @@
 """Build the event timeline that list_machines shows for existing or destroyed machines."""
 
+import re
 from collections.abc import Collection
 
 from ..text.times import DAY
@@ -7,6 +8,7 @@ from ..timeline.build import fetch_destroyed_machine_ids, fetch_timeline
 from .period import PERIOD_ACTIVITY, fetch_period_timeline
 from .selection import Details, Selection
 
+VM_ID = re.compile(r"[0-9]{3,9}")
 MAX_MACHINES_WITH_FULL_HISTORY = 3  # the timeline of more machines covers only the last 24 hours
 MAX_RECENT_EVENTS = 5  # in the timeline of more machines
 CONFIG_CHANGES_NOTE = "Most configuration changes leave no task."
@@ -26,27 +28,29 @@ def fetch_activity(selection: Selection) -> Details:
 
 
 def fetch_destroyed_machines(selection: Selection) -> Details:
-    """Fetch the history of destroyed machines that match the name filter."""
+    """Fetch the history of the machines that match the name filter, but do not exist now."""
     reader, history, filters = selection.reader, selection.history, selection.filters
     if not filters.name:
         return Details()
     existing_ids = {machine.vm_id for machine in selection.all_machines}
-    ids = [
-        int(word)
-        for word in filters.name.split()
-        if word.isdecimal() and history.list_tasks(int(word))
-    ]
-    if not ids and not any(map(filters.matches_name, (m.name for m in selection.all_machines))):
-        ids = fetch_destroyed_machine_ids(reader, history, filters.matches_name)
+    ids = [int(word) for word in filters.name.split() if VM_ID.fullmatch(word)]
+    has_tasks = any(map(history.list_tasks, ids))
+    if not has_tasks and not any(
+        map(filters.matches_name, (m.name for m in selection.all_machines))
+    ):
+        ids += fetch_destroyed_machine_ids(reader, history, filters.matches_name)
     missing_ids = [vm_id for vm_id in dict.fromkeys(ids) if vm_id not in existing_ids]
     if not missing_ids:
         return Details()
-    missing_ids = missing_ids[:MAX_MACHINES_WITH_FULL_HISTORY]
-    details = _fetch_history(selection, missing_ids)
-    details.notes += [
-        f"Machine {vm_id} was not found, but the history shows its tasks." for vm_id in missing_ids
+    details = _fetch_history(selection, missing_ids[:MAX_MACHINES_WITH_FULL_HISTORY])
+    # A failed clone has no task under the new ID, but the timeline finds it in the clone's log.
+    listed_ids = {vm_id for event in details.timeline for vm_id in event.vm_ids}
+    details.notes = [
+        f"Machine {vm_id} was not found, but the history shows its tasks."
+        for vm_id in missing_ids
+        if vm_id in listed_ids or (selection.period and history.list_tasks(vm_id))
     ]
-    return details
+    return details if details.notes else Details()
 
 
 def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:

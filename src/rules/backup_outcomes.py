@@ -7,7 +7,7 @@ it was scheduled or manual.
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ..history.lifetimes import existed_at, get_lifetime, owns_backup
+from ..history.lifetimes import get_lifetime, was_in_place_at
 from ..inventory.backups import (
     NO_BACKUP,
     BackupJob,
@@ -90,17 +90,14 @@ def _find_unfinished_run(
     """Return the log of the job's latest run if that run has not backed up the machine.
 
     Only a run that failed or may still be running counts. A machine that may have been created
-    after the run gives None.
+    or moved after the run gives None.
     """
     if last.end_time >= job.last_due:
         return None
     run = next((log for log in logs if _is_unfinished_run(log, job, machine)), None)
-    if not run:
-        return None
-    time = run.task.end_time or context.reader.now
-    if last == NO_BACKUP:
-        return run if existed_at(context.history, machine, run.task.start_time) else None
-    return run if owns_backup(context.history, machine, "", time) else None
+    if run and last != NO_BACKUP and not run.error:
+        return run
+    return run if run and was_in_place_at(context.history, machine, run.task.start_time) else None
 
 
 def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:

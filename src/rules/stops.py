@@ -112,23 +112,24 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     """Report the running machines that HA restarted or recovered in the last day."""
     times = context.reader.times
     running = {machine.vm_id: machine for machine in context.machines if machine.runs}
-    start_times: dict[str, dict[int, list[int]]] = defaultdict(dict)  # by lost node and vm_id
+    start_times: dict[tuple[str, bool], dict[int, list[int]]] = defaultdict(dict)
     for start in fetch_ha_starts(context.history, running.values(), times.now - DAY):
-        by_vm_id = start_times[start.lost_node]
+        by_vm_id = start_times[start.lost_node, start.is_certain]
         by_vm_id.setdefault(start.machine.vm_id, []).append(start.task.start_time)
-    for lost_node, by_vm_id in sorted(start_times.items()):
+    for (lost_node, is_certain), by_vm_id in sorted(start_times.items()):
+        actor = "HA" if is_certain else "HA probably"
         machines = [running[vm_id] for vm_id in by_vm_id]
         if lost_node:
             names = join_truncated(machine.short for machine in machines)
             when = times.format_when(*(time for group in by_vm_id.values() for time in group))
-            text = f"HA recovered {names} {when} after losing node {lost_node}."
+            text = f"{actor} recovered {names} {when} after losing node {lost_node}."
         else:
             names = join_truncated(
                 f"{machine.short} {format_occasions(by_vm_id[machine.vm_id], times)}"
                 for machine in machines
             )
             pronoun = inflect(machines, "it", "they")
-            text = f"HA restarted {names} because {pronoun} had stopped without a stop task."
+            text = f"{actor} restarted {names} because {pronoun} had stopped without a stop task."
         yield build_machine_finding(Severity.WARNING, text, machines)
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from ..history.boots import Boot
+from ..history.lifetimes import Lifetime
 from ..history.stop_times import StopWindow
 from ..tasks.log_details import LogDetails
 from ..tasks.task import Task
@@ -26,6 +27,7 @@ class InferredEvent(Enum):
     HA_RESTART = auto()  # HA started a machine that no task had stopped
     STOP_BY_BACKUP = auto()  # a backup in stop mode did not start the machine again
     STOP_WITH_NODE = auto()
+    STOP_BEFORE_BOOT = auto()  # with its node, or some time before
     STOP_WITHOUT_TASK = auto()
     RESTART_WITHOUT_TASK = auto()
 
@@ -48,6 +50,7 @@ class Entry:
         is_idle: The task found the machine stopped, and did nothing.
         is_waiting: The task is a backup that waits for another backup.
         is_follow_up: The action is the successful retry of the machine's previous entry.
+        former_machine: The machine that was acted on, if it has been destroyed since.
         window: The bounds of `time`, if that is an estimate.
         request: The HA request that `task` carried out.
         subtasks: The successful or running tasks that ran as steps of this action.
@@ -68,6 +71,7 @@ class Entry:
     is_idle: bool = False
     is_waiting: bool = False
     is_follow_up: bool = False
+    former_machine: Lifetime | None = None
     window: StopWindow | None = None
     request: Task | None = None
     subtasks: list["Entry"] = field(default_factory=list)
@@ -110,7 +114,7 @@ class Entry:
     @property
     def subject(self) -> Hashable:
         """A key that identifies the machine, node, disk or other resource that was acted on."""
-        return self.vm_id or (self.node, self.task and self.task.id)
+        return self.former_machine or self.vm_id or (self.node, self.task and self.task.id)
 
     @property
     def target_node(self) -> str:

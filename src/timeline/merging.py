@@ -22,7 +22,11 @@ SERIES_INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
 MAX_UNMERGED_REPETITIONS = 100  # an action with more entries always takes one line
 MAX_IMPORTANT_LINE_SHARE = 2 / 3  # disruptions and losses are merged above this share
 MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # disruptions and losses may exceed the limit by this factor
-TYPES_THAT_NAME_THEIR_NODE = (InferredEvent.HA_RECOVERY, InferredEvent.STOP_WITH_NODE)
+TYPES_THAT_NAME_THEIR_NODE = (
+    InferredEvent.HA_RECOVERY,
+    InferredEvent.STOP_WITH_NODE,
+    InferredEvent.STOP_BEFORE_BOOT,
+)
 
 
 def group_and_limit_entries(

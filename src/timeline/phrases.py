@@ -47,27 +47,18 @@ class NameFormatter:
 
         For a minor action on many machines, return only the number of machines.
         """
-        pairs = [(entry.vm_id, entry) for entry in entries if entry.vm_id]
-        return (
-            self.format_names(pairs)
-            if entries[0].importance >= Importance.DISRUPTION
-            else self.format_names_or_count(pairs)
-        )
+        count = len({entry.subject for entry in entries})
+        if count > MAX_NAMES_IN_ROUTINE_EVENT and entries[0].importance < Importance.DISRUPTION:
+            return pluralize(count, "machine")
+        return self.format_names((entry.vm_id, entry) for entry in entries if entry.vm_id)
 
     def format_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
         """List machines by name, given pairs of a vm_id and a timeline entry.
 
         Each machine gets the name that it had at the time of its entry.
         """
-        entries = dict(machines)
-        return join_truncated(self._names.format(id_, entries[id_]) for id_ in sorted(entries))
-
-    def format_names_or_count(self, machines: Iterable[tuple[int, Entry]]) -> str:
-        """List a few machines by name. For many machines, return only their number."""
-        entries = dict(machines)
-        if len(entries) > MAX_NAMES_IN_ROUTINE_EVENT:
-            return pluralize(len(entries), "machine")
-        return self.format_names(entries.items())
+        names = {(vm_id, self._names.format(vm_id, entry)) for vm_id, entry in machines}
+        return join_truncated(name for _, name in sorted(names))
 
 
 def format_nodes(group: EntryGroup) -> str:

@@ -37,6 +37,9 @@ SENTENCE_BY_EVENT_TYPE = {
     ),
     InferredEvent.STOP_BY_BACKUP: "A backup stopped {machines}, and did not start it again",
     InferredEvent.STOP_WITH_NODE: "{machines} went down with node {node}",
+    InferredEvent.STOP_BEFORE_BOOT: (
+        "{machines} stopped without a Proxmox task, before or when node {node} went down"
+    ),
     InferredEvent.STOP_WITHOUT_TASK: (
         "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash)"
     ),
@@ -87,7 +90,7 @@ def _format_time(formatter: NameFormatter, group: EntryGroup, names_today: bool)
 def _describe_task(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
     first, actor = group[0], formatter.format_actor(group[0])
     action = _format_action(formatter, group, task)
-    pronoun = "it" if len({entry.vm_id for entry in group}) == 1 else "them"
+    pronoun = "it" if len({entry.subject for entry in group}) == 1 else "them"
     is_request = task.type in HA_REQUEST_TYPES  # HA has not carried it out
     if first.request or (is_request and first.failed):
         action += " through HA"

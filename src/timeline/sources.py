@@ -1,6 +1,6 @@
 """Creates the timeline's entries from tasks, and from the history of nodes and machines."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from ..history.boots import Boot, fetch_boots, probe_booting
 from ..history.ha import fetch_ha_starts
@@ -28,22 +28,22 @@ def fetch_machine_entries(
 ) -> list[Entry]:
     """Return the entries for tasks and for stops without a task, merged with `node_entries`."""
     history = scope.history
-    stops = _fetch_stops(scope)
+    starts = fetch_ha_starts(history, scope.selected_machines, scope.start, scope.end)
+    lost_nodes = {start.task: start.lost_node for start in starts if start.is_certain}
+    stops = _fetch_stops(scope, lost_nodes)
     idle_tasks = {stop.run.stop_task for stop in stops if stop.window}
     entries = {task: _build_task_entry(scope, task) for task in tasks if not _is_noise(task)}
     migration_by_step = {}
     for task, entry in entries.items():
         if entry.vm_id and (lifetime := find_lifetime(history, entry.vm_id, entry.time, task)):
             migration_by_step.update(lifetime.migration_by_step)
+            entry.former_machine = None if lifetime.is_current else lifetime
             if task.type in TYPES_LEAVING_MACHINE_STOPPED:
                 is_idle = task in fetch_run_history(history, lifetime).idle_tasks
                 entry.is_idle = is_idle or task in idle_tasks
-    for _, task, lost_node in fetch_ha_starts(
-        history, scope.selected_machines, scope.start, scope.end
-    ):
-        if start := entries.get(task):
-            start.type = InferredEvent.HA_RECOVERY if lost_node else InferredEvent.HA_RESTART
-            start.user, start.lost_node = None, lost_node
+        if task in lost_nodes:
+            entry.user, entry.lost_node = None, lost_nodes[task]
+            entry.type = InferredEvent.HA_RECOVERY if entry.lost_node else InferredEvent.HA_RESTART
     return [
         *attach_subtasks([*node_entries, *entries.values()], migration_by_step),
         *_build_stop_entries(scope, stops),
@@ -81,9 +81,9 @@ def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
     entries = []
     for node in scope.nodes:
         for boot in fetch_boots(history, node):
-            if boot.time > scope.start:
-                time = boot.shutdown.start_time if boot.shutdown else int(boot.time)
-                end_time = _get_end_time(boot.startup, now) if boot.startup else int(boot.time)
+            time = boot.shutdown.start_time if boot.shutdown else int(boot.time)
+            end_time = _get_end_time(boot.startup, now) if boot.startup else int(boot.time)
+            if end_time >= scope.start:
                 entries.append(Entry(InferredEvent.NODE_BOOT, time, end_time, node, boot=boot))
     since = scope.routine_event_cutoff
     timeframes = list(choose_timeframes(now, since))
@@ -115,7 +115,7 @@ def _build_estimated_entry(
     return Entry(event_type, start, end, node, vm_id, window=window)
 
 
-def _fetch_stops(scope: TimelineScope) -> list[Stop]:
+def _fetch_stops(scope: TimelineScope, ha_starts: Container[Task]) -> list[Stop]:
     """Return the stops that may lie in the period and may have no task."""
     history, machines = scope.history, scope.selected_machines
     # The rows of selected machines use the last hour's data too, and their times must agree.
@@ -127,7 +127,7 @@ def _fetch_stops(scope: TimelineScope) -> list[Stop]:
         if machine.status == "stopped"
         and not (machine.template or probe_booting(history, machine.node))
     ]
-    stops = fetch_earlier_stops(history, machines, timeframes, scope.start, scope.end)
+    stops = fetch_earlier_stops(history, machines, timeframes, scope.start, scope.end, ha_starts)
     return stops + fetch_last_stops(history, stopped, timeframes, scope.start)
 
 
@@ -141,6 +141,8 @@ def _build_stop_entries(scope: TimelineScope, stops: Iterable[Stop]) -> Iterator
             window.earliest >= scope.start and stop.run.start_task and not stop.node_boot_time
         ):
             event_type = EVENT_TYPE_BY_STOP_CAUSE[stop.cause]
+            if stop.cause is StopCause.NO_STOP_TASK and stop.node_boot_time:
+                event_type = InferredEvent.STOP_BEFORE_BOOT
             window = window._replace(time=stop.time)
             yield _build_estimated_entry(event_type, window, stop.run.node, stop.machine.vm_id)
 
