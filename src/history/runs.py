@@ -259,7 +259,8 @@ class _RunTracker:
         was_stopped = any(
             task.operation in (Operation.SHUTDOWN, Operation.STOP)
             and task.succeeded
-            and task.overlaps(reboot.start_time, reboot.end_time - 1)
+            and task.start_time <= reboot.end_time
+            and task.end_time > reboot.start_time
             for task in tasks
         )
         return was_stopped and not any(

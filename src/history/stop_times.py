@@ -24,7 +24,7 @@ REACH_BY_TIMEFRAME = {
     "month": 30 * DAY,
     "year": 365 * DAY,
 }
-MAX_UNMEASURED_RUN = 3 * MINUTE
+MAX_EXACT_WINDOW = 3 * MINUTE
 MAX_PRECISE_WINDOW = 30 * MINUTE  # one row of the day's data in Proxmox VE 8
 
 
@@ -62,6 +62,10 @@ class StopWindow(NamedTuple):
         return self._replace(latest=self.metrics_end)
 
     @property
+    def is_exact(self) -> bool:
+        return bool(self.time) and self.latest - self.earliest <= MAX_EXACT_WINDOW
+
+    @property
     def is_precise(self) -> bool:
         return bool(self.time) and self.latest - self.earliest <= MAX_PRECISE_WINDOW
 
@@ -91,12 +95,14 @@ def fetch_stop_windows(
 ) -> list[StopWindow]:
     """Return a window for each query. A timeframe is fetched only if no finer one shows the run."""
     windows = [StopWindow(0, run.start, run.end, run.end) for _, run, _ in queries]
+    covered_since = reader.now
     for timeframe in timeframes:
-        covered_since = reader.now - REACH_BY_TIMEFRAME[timeframe]
+        finer_since, covered_since = covered_since, reader.now - REACH_BY_TIMEFRAME[timeframe]
         endpoints = {
             position: _build_endpoint(query.path, timeframe)
             for position, (query, window) in enumerate(zip(queries, windows, strict=True))
             if not (window.time or window.is_unread) and query.run.end > covered_since
+            if window.earliest < finer_since or window.latest == query.run.end
         }
         for position, response in reader.fetch_many(endpoints).items():
             query = queries[position]
@@ -112,7 +118,7 @@ def fetch_stop_windows(
 
 def _date_short_run(window: StopWindow) -> StopWindow:
     """Give a time to the end of a run that was too short to appear in the RRD data."""
-    is_short = not window.time and window.latest - window.earliest <= MAX_UNMEASURED_RUN
+    is_short = not window.time and window.latest - window.earliest <= MAX_EXACT_WINDOW
     return window._replace(time=int(window.earliest + window.latest) // 2) if is_short else window
 
 

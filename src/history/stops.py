@@ -7,7 +7,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ..models import Machine
-from ..tasks.history import TaskHistory
+from ..tasks.history import TaskHistory, find_last_failed_start
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
@@ -86,7 +86,19 @@ def fetch_last_stops(
             others.append((machine, run))
     stops = _fetch_stops(history, traced, timeframes)
     stops += _fetch_stops(history, others, () if since else timeframes)
-    return sorted(stops, key=lambda stop: stop.machine.vm_id)
+    # A start can work although its task fails. Only the RRD data then shows the run.
+    retries = [(stop.machine, run) for stop in stops if (run := _find_failed_start(history, stop))]
+    stops += [stop for stop in _fetch_stops(history, retries, timeframes) if stop.time]
+    by_vm_id = {stop.machine.vm_id: stop for stop in stops}
+    return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
+
+
+def _find_failed_start(history: TaskHistory, stop: Stop) -> Run | None:
+    """Return the run that may have followed a stop, if a start has failed since."""
+    start = find_last_failed_start(get_lifetime(history, stop.machine).tasks)
+    if not start or start.start_time < stop.run.end:
+        return None
+    return Run(start.node, start.end_time, end=history.reader.now, ending=Ending.NO_TASK)
 
 
 def fetch_earlier_stops(
@@ -99,7 +111,7 @@ def fetch_earlier_stops(
 ) -> list[Stop]:
     """Return the stops without a task that may lie in a period, if the machine has run since.
 
-    A stop that one of `ha_starts` followed is omitted, because that start dates it.
+    A stop is omitted if one of `ha_starts` dates it, or if the machine was recovered elsewhere.
     """
     runs = [
         (machine, run)
@@ -107,6 +119,7 @@ def fetch_earlier_stops(
         for run, following in pairwise(fetch_runs(history, machine))
         if run.ending is Ending.NO_TASK and run.start <= end and run.end >= start
         if following.start_task not in ha_starts
+        if not following.lost_node or following.node == run.node
     ]
     return _fetch_stops(history, runs, timeframes)
 
@@ -196,21 +209,23 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     machine, run = stop.machine, stop.run
     stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
     if run.ending is Ending.UNKNOWN:
-        is_on_record = window.time and history.find_start_of_record([run.node]) <= window.earliest
-        if not is_on_record:  # coarse RRD data hides short runs, which may have followed
-            return stop if window.is_precise else stop._replace(time=0)
+        if run.node not in history.indexes:  # backups and short runs mislead without their tasks
+            return stop._replace(time=0)
+        if not window.time or history.find_start_of_record([run.node]) > window.earliest:
+            return stop
     if machine.lock == "suspended" and run.end >= history.reader.now:
         return stop  # a VM never hibernates without a task
 
     boot = fetch_next_boot(history, run.node, window.earliest)
     boot_time = boot.time if boot and boot.time <= window.latest + RRD_TOLERANCE else 0
-    if run.node in history.reader.offline and not boot_time:
+    is_last = run.end >= history.reader.now
+    if is_last and run.node in history.reader.offline and not boot_time:
         boot_time = math.inf
     # A node that shuts down stops each running machine with a task.
-    if boot_time and window.cut_off.is_precise and not (boot and boot.shutdown):
+    if boot_time and window.cut_off.is_exact and not (boot and boot.shutdown):
         time = int(min(window.time, boot_time))
         return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
-    if machine.task and run.end >= history.reader.now:
+    if machine.task and is_last:
         return stop._replace(cause=StopCause.DURING_TASK)
     if not (run.start_task or window.time):  # a clone: the clone task has the ID of its source
         return stop if window.is_unread else stop._replace(cause=StopCause.NEVER_RAN)

@@ -20,6 +20,7 @@ from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, HOUR
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.errors import is_timeout
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, parse_bool, parse_int, parse_rows
 from .zfs_storages import STORAGE_CONFIGS
@@ -258,9 +259,7 @@ def fetch_backup_logs(
     for size in LOG_BATCH_SIZES:
         batch = {task for tasks in pending.values() for task in tasks[:size]}
         logs |= fetch_vzdump_logs(reader, batch - logs.keys())
-        slow_nodes = {
-            task.node for task, log in logs.items() if log.fetch_error and log.fetch_error.lost
-        }
+        slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
         for (vm_id, storage), tasks in list(pending.items()):
             results = get_backup_results([logs[task] for task in tasks[:size]], vm_id, storage)
             if find_last_good_backup(results) == NO_BACKUP:

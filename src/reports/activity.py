@@ -57,12 +57,12 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
     reader, history, machines = selection.reader, selection.history, selection.all_machines
     # A list of all machines also shows what happened to nodes and destroyed machines.
     scope = None if selection.filters.is_empty else vm_ids
+    caveat = CONFIG_CHANGES_NOTE
     if selection.period:
         timeline = fetch_period_timeline(reader, history, machines, selection.period, scope)
-        notes = [CONFIG_CHANGES_NOTE]
     elif len(vm_ids) <= MAX_MACHINES_WITH_FULL_HISTORY:
         timeline = fetch_timeline(reader, history, machines, 0, reader.now, vm_ids=vm_ids)
-        notes = [FULL_HISTORY_NOTE]
+        caveat = FULL_HISTORY_NOTE
     else:
         timeline = fetch_timeline(
             reader,
@@ -74,5 +74,5 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
             limit=MAX_RECENT_EVENTS,
             include_routine_backups=False,  # each row has the machine's last backup
         )
-        notes = [CONFIG_CHANGES_NOTE] if timeline.events else []
-    return Details(timeline=timeline.events, activity=timeline.notes + notes)
+    notes = [*timeline.notes, caveat] if timeline.events or selection.period else timeline.notes
+    return Details(timeline=timeline.events, activity=notes)
