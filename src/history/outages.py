@@ -45,7 +45,10 @@ def fetch_outages(
         ends += [(node, boot.shutdown, boot) for boot in boots if boot.shutdown or boot.is_crash]
         shutdown = fetch_last_shutdown(reader, node)
         # The cluster reports a node as offline only some time after it has shut down.
-        if node in reader.offline or (shutdown and reader.fetch_error(OPTIONAL_NODE_STATUS, node)):
+        is_down = node in reader.offline or (
+            shutdown and reader.fetch_error(OPTIONAL_NODE_STATUS, node)
+        )
+        if is_down and history.list_node_tasks(node):  # otherwise a shutdown would not show
             ends.append((node, shutdown, None))
 
     queries = [_build_query(history, node, boot) for node, shutdown, boot in ends if not shutdown]

@@ -87,7 +87,9 @@ def fetch_last_stops(
     stops = _fetch_stops(history, traced, timeframes)
     stops += _fetch_stops(history, others, () if since else timeframes)
     # A start can work although its task fails. Only the RRD data then shows the run.
-    retries = [(stop.machine, run) for stop in stops if (run := _find_failed_start(history, stop))]
+    retries = [
+        (stop.machine, retry) for stop in stops if (retry := _find_failed_start(history, stop))
+    ]
     stops += [stop for stop in _fetch_stops(history, retries, timeframes) if stop.time]
     by_vm_id = {stop.machine.vm_id: stop for stop in stops}
     return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]

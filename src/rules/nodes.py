@@ -183,7 +183,7 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
     """
     reader = context.reader
     crashes_by_severity: dict[Severity, dict[str, list[Boot]]] = defaultdict(dict)
-    for node in context.online:
+    for node in sorted(context.node_names):
         boots = fetch_boots(context.history, node)
         if crashes := [b for b in boots if b.is_crash and b.time > reader.now - 7 * DAY]:
             is_problem = len(crashes) > 1 or crashes[0].time > reader.now - DAY

@@ -46,7 +46,7 @@ def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
     # The backup rules do not count templates, and both counts appear in the same answer.
     results = [r for r in results if r.error or r.vm_id not in formatter.template_ids] or results
     failures = [result for result in results if not result.is_complete]
-    machine_count = len({result.vm_id for result in results})
+    machine_count = len(formatter.list_names((result.vm_id, result.entry) for result in results))
     if machine_count <= MAX_NAMES_IN_ROUTINE_EVENT and len(failures) in (0, len(results)):
         verb = "failed to back up" if failures else "backed up"
         actor = _format_backup_initiator(formatter, first)

@@ -53,12 +53,15 @@ class NameFormatter:
         return self.format_names((entry.vm_id, entry) for entry in entries if entry.vm_id)
 
     def format_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
-        """List machines by name, given pairs of a vm_id and a timeline entry.
+        return join_truncated(self.list_names(machines))
+
+    def list_names(self, machines: Iterable[tuple[int, Entry]]) -> list[str]:
+        """Return the distinct names of machines, given pairs of a vm_id and a timeline entry.
 
         Each machine gets the name that it had at the time of its entry.
         """
         names = {(vm_id, self._names.format(vm_id, entry)) for vm_id, entry in machines}
-        return join_truncated(name for _, name in sorted(names))
+        return [name for _, name in sorted(names)]
 
 
 def format_nodes(group: EntryGroup) -> str:

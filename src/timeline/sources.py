@@ -101,7 +101,7 @@ def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
 def _needs_loss_entry(scope: TimelineScope, window: StopWindow, boot: Boot | None) -> bool:
     """Whether a crash needs its own line, because the line about the next boot is not enough."""
     if not boot:
-        return bool(window.earliest)  # without any of its tasks, a shutdown would not show
+        return True
     was_down_long = window.time and boot.time - window.latest >= LONG_ACTION_SECONDS
     return bool(was_down_long) or boot.time > scope.end
 

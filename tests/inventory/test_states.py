@@ -4,32 +4,12 @@ Each file in tests/recordings/states holds the API responses for one situation. 
 describes what really happened.
 """
 
-import json
-import re
-from datetime import UTC, datetime
-
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.replay import RECORDINGS, Row, load_recording
-from tests.support.scenarios import Scenario
+from tests.support.replay import load_recording
+from tests.support.states import STATE_NAMES, build_scenarios
 from tests.support.transcripts import assert_golden
-
-STATE_NAMES = sorted(path.stem for path in RECORDINGS.glob("states/*.json"))
-
-
-def build_scenarios(state: Row) -> list[Scenario]:
-    """Return a scenario for each tool call in one file from tests/recordings/states."""
-    before = {f"/{response['path']}": response for response in state["api"]}
-    newest = max(map(int, re.findall(r'"(?:start|end)time": (\d+)', json.dumps(before))))
-    day = datetime.fromtimestamp(newest, UTC).date()
-    scenarios = []
-    for answer in state["answers"]:
-        now = datetime.fromisoformat(f"{answer.get('day', day)}T{answer['at']}Z").timestamp()
-        tool, _, arguments = answer["call"].partition(" ")
-        recorded = {"before": before, "now": int(now)}
-        scenarios.append(Scenario(state["truth"], recorded, tool, json.loads(arguments or "{}"), 0))
-    return scenarios
 
 
 @pytest.mark.parametrize("name", STATE_NAMES)

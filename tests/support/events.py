@@ -1,0 +1,29 @@
+"""Overrides that add tasks and boots to the healthy cluster, timed in seconds after START."""
+
+from tests.support.overrides import set_row
+from tests.support.scenarios import NOW
+from tests.support.tasks import HOUR, add_task
+
+START = NOW // HOUR * HOUR - HOUR
+ROOT, ALICE = "root@pam", "alice@pve"
+STARTED_BY_HA_LINE = "task started by HA resource agent"
+
+
+def add_task_at(
+    at, type_, id_="", user=ALICE, *, node="pve1", seconds=2, status="OK", log=(), uptime=10**6
+):
+    """Add a task that starts `at` seconds after START (18:00 UTC).
+
+    `uptime` is the node's uptime, which Proxmox encodes in the task's UPID.
+    """
+    start = START + at
+    upid = f"UPID:{node}:00000001:{uptime * 100:08X}:{start:08X}:{type_}:{id_}:{user}:"
+    fields = {"upid": upid, "node": node, "type": type_, "id": str(id_), "user": user}
+    fields["starttime"] = start
+    if status:
+        fields |= {"endtime": start + seconds, "status": status}
+    return add_task(fields, [{"t": line} for line in log or ["no content"]])
+
+
+def set_boot_time(at, node="pve1"):
+    return set_row("/nodes", "node", node, uptime=NOW - START - at)
