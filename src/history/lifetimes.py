@@ -140,17 +140,20 @@ def find_lifetime(
     return None
 
 
-def was_in_place_at(history: TaskHistory, machine: Machine, time: float) -> bool:
+def was_in_place_at(
+    history: TaskHistory, machine: Machine, time: float, seen_at: float = 0
+) -> bool:
     """Whether a machine was on its present node at `time`.
 
-    The result is False if the machine may have been created, cloned or moved since.
+    The result is False if the machine may have been created, cloned or moved since. `seen_at` is
+    an earlier time at which the machine is known to have existed, or 0.
     """
     lifetime = get_lifetime(history, machine)
     later = [task for task in lifetime.tasks if task.end_time > time and task.guest_type]
     if time < lifetime.start or any(task.node != machine.node for task in later):
         return False
     first = lifetime.first_task
-    if first and first.start_time <= time:
+    if seen_at or (first and first.start_time <= time):
         return True
     # The first task may be a restore, or the machine's arrival from a node whose tasks are missing.
     is_complete = history.find_start_of_record(history.reader.nodes) <= time

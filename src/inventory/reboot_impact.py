@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable
 from enum import Enum, auto
 from typing import TypedDict
 
+from ..history.lifetimes import get_lifetime
 from ..models import Machine
 from ..tasks.history import TaskHistory, find_last_failed_start
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
@@ -123,7 +124,7 @@ def fetch_predicted_reboot_outcomes(
         elif (
             onboot
             and not machine.runs
-            and find_last_failed_start(history.list_machine_tasks(machine))
+            and find_last_failed_start(get_lifetime(history, machine).current_tasks)
         ):
             outcomes[RebootOutcome.MAY_FAIL].append(machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):

@@ -20,6 +20,7 @@ from .sections import Section
 MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters
 PEAKS, PERIOD_ACTIVITY = "Peaks", "Activity in this period"
 NO_EVENTS_NOTE = "No events are on record for this period."
+NO_KNOWN_EVENTS_NOTE = "What happened in this period is unknown, because tasks may be missing."
 
 
 def open_period_reader(
@@ -52,7 +53,10 @@ def fetch_period_timeline(
     timeline = fetch_timeline(
         reader, history, machines, *period, vm_ids=vm_ids, limit=MAX_PERIOD_EVENTS
     )
-    return timeline if timeline.events else Timeline([], [NO_EVENTS_NOTE, *timeline.notes])
+    if timeline.events:
+        return timeline
+    note = NO_EVENTS_NOTE if timeline.is_complete else NO_KNOWN_EVENTS_NOTE
+    return Timeline([], [note, *timeline.notes])
 
 
 def build_period_model(span: Span, resolution: int | None, times: TimeFormatter) -> Period:

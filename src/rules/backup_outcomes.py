@@ -95,9 +95,9 @@ def _find_unfinished_run(
     if last.end_time >= job.last_due:
         return None
     run = next((log for log in logs if _is_unfinished_run(log, job, machine)), None)
-    if run and last != NO_BACKUP and not run.error:
+    if run and was_in_place_at(context.history, machine, run.task.start_time, last.end_time):
         return run
-    return run if run and was_in_place_at(context.history, machine, run.task.start_time) else None
+    return None
 
 
 def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:

@@ -122,7 +122,7 @@ def _parse_version(version: str) -> list[int]:
 def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes whose package lists are stale because the last apt-get update failed."""
     last_runs = {
-        task.node: task for task in context.history.list_tasks("") if task.type == "aptupdate"
+        task.node: task for task in context.history.list_tasks(None) if task.type == "aptupdate"
     }
     nodes_by_reason: dict[str, list[str]] = defaultdict(list)
     for node, task in sorted(last_runs.items()):

@@ -152,18 +152,8 @@ class TaskHistory:
         self._nodes = sorted(self._recent.keys() | indexes.keys())
 
     @once_per_call
-    def list_tasks(self, vm_id: int | str | None) -> list[Task]:
+    def list_tasks(self, vm_id: int | None) -> list[Task]:
         """Return the tasks of all machines that had an ID. None selects the tasks of no machine."""
-        if isinstance(vm_id, str):
-            tasks = self.list_tasks(int(vm_id) if vm_id.isdecimal() else None)
-            moves = [task for task in tasks if task.type in ("qmigrate", "vzmigrate")]
-            return [
-                t
-                for t in tasks
-                if not any(
-                    m.node != t.node and m.overlaps(t.start_time, t.start_time) for m in moves
-                )
-            ]
         tasks = []
         for node in self._nodes:
             indexed = self.indexes.get(node, NO_INDEX).tasks.get(vm_id, ())
@@ -217,9 +207,6 @@ class TaskHistory:
             return self.indexes[node].complete_since
         recent = chain.from_iterable(self._recent.get(node, {}).values())
         return min((task.end_time for task in recent if task.end_time), default=math.inf)
-
-    def list_tasks_with_subtasks(self, id_: str) -> list[Task]:
-        return self.list_tasks(int(id_))
 
     def list_machine_tasks(self, machine: Machine) -> list[Task]:
         """Return a machine's tasks since its creation or last restore."""

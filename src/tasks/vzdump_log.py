@@ -9,7 +9,7 @@ from ..text.sanitize import sanitize
 from ..text.times import DAY, HOUR, MINUTE
 from ..transport.values import parse_text
 from .failure_reasons import parse_failure_reason
-from .task import MAX_STATUS_CHARS, Task, parse_log_lines
+from .task import MAX_STATUS_CHARS, ROOT_USER, Task, parse_log_lines
 
 STORAGE_LINE = re.compile(
     r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)"
@@ -70,6 +70,10 @@ class BackupLog(NamedTuple):
     is_waiting: bool = False  # the task is waiting for another backup to finish
     command: str = ""  # the vzdump command line, if the task got as far as logging it
     current: CurrentBackup | None = None
+
+    @property
+    def is_scheduled(self) -> bool:
+        return self.task.user == ROOT_USER and "--quiet 1" in self.command  # the scheduler adds it
 
 
 def parse_backup_log(task: Task, data: object) -> BackupLog:

@@ -31,6 +31,7 @@ class Timeline(NamedTuple):
 
     events: list[Event]
     notes: list[str]
+    is_complete: bool = False  # no task of the period can be missing
 
     @property
     def lines(self) -> list[str]:
@@ -86,7 +87,8 @@ def fetch_timeline(
     # After a line that names a day, a time without one would read as the same day.
     names_today = bool(groups) and not formatter.is_today(groups[0][0].time)
     events = [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
-    return Timeline(events, _describe_omissions(scope, unlisted) + _describe_discarded_tasks(scope))
+    notes = _describe_omissions(scope, unlisted) + _describe_discarded_tasks(scope)
+    return Timeline(events, notes, history.find_start_of_record(scope.nodes) <= start)
 
 
 def fetch_destroyed_machine_ids(

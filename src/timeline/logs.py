@@ -129,9 +129,8 @@ class LogReader:
 
     def _add_backup_log(self, entry: Entry, log: BackupLog) -> None:
         if log.command:
-            is_scheduled = log.task.user == ROOT_USER and "--quiet 1" in log.command
-            entry.user = None if is_scheduled else log.task.user
-            entry.job = fetch_backup_job_name(self._reader, log) if is_scheduled else ""
+            entry.user = None if log.is_scheduled else log.task.user
+            entry.job = fetch_backup_job_name(self._reader, log) if log.is_scheduled else ""
         if self._scope.vm_ids is not None:
             lifetimes = self._scope.lifetimes
             ids = {vm_id for vm_id in lifetimes if lifetimes[vm_id][0].start <= entry.end_time}

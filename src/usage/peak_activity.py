@@ -9,7 +9,7 @@ from ..inventory.backups import fetch_backup_job_name
 from ..models import KINDS, Machine
 from ..tasks.history import TaskHistory
 from ..tasks.logs import fetch_vzdump_logs
-from ..tasks.task import ROOT_USER, Task
+from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.sanitize import quote
 from .peaks import Peak
@@ -69,9 +69,9 @@ def _is_on_node(history: TaskHistory, task: Task, node: str) -> bool:
 def _fetch_task_name(history: TaskHistory, machines: Mapping[int, Machine], task: Task) -> str:
     """Name a task. Examples: disk move of VM 144 (files) by anna@pve, backup job "weekly"."""
     reader = history.reader
-    if task.operation is Operation.BACKUP and task.user == ROOT_USER:
+    if task.operation is Operation.BACKUP:
         log = fetch_vzdump_logs(reader, [task], gap_label="")[task]
-        if "--quiet 1" in log.command:  # the scheduler adds this option
+        if log.is_scheduled:
             job = fetch_backup_job_name(reader, log)
             return f"backup job {quote(job)}" if job else "a backup job"
     if task.vm_id is None:
