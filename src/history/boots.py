@@ -69,7 +69,7 @@ def _find_startall_near(jobs: list[Task], boot_time: float) -> Task | None:
 
 def _classify_boot(history: TaskHistory, node: str, time: float, startup: Task | None) -> Boot:
     up_since = min(time, startup.start_time) if startup else time
-    earlier_tasks = [task for task in history.list_node_tasks(node) if task.start_time < up_since]
+    earlier_tasks = history.list_node_tasks(node, end=up_since)
     shutdown = _find_shutdown(earlier_tasks)
     # A newly installed node has no shutdown task either.
     ran_before = any(task.start_time < time - MINUTE for task in earlier_tasks)

@@ -14,6 +14,8 @@ from ..tasks.log_details import CLONE_TYPES
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import MACHINE_SUBJECT, Operation
 
+ORIGIN_TYPES = ("qmcreate", "vzcreate", "qmrestore", "vzrestore")
+LIFECYCLE_TYPES = frozenset((*ORIGIN_TYPES, "qmdestroy", "vzdestroy"))
 MIGRATION_TYPES = ("qmigrate", "vzmigrate")
 # A migration starts the machine on its target node, and cleans up there if it fails.
 MIGRATION_STEP_TYPES = ("qmstart", "vzstart", "qmresume", "qmstop", "imgdel")
@@ -54,8 +56,7 @@ class Lifetime:
     @cached_property
     def origin(self) -> Task | None:
         """The task that created the machine or last restored it from a backup."""
-        operations = (Operation.CREATE, Operation.RESTORE)
-        origins = (t for t in reversed(self.tasks) if t.operation in operations and t.succeeded)
+        origins = (t for t in reversed(self.tasks) if t.type in ORIGIN_TYPES and t.succeeded)
         return next(origins, None)
 
     @cached_property
@@ -95,7 +96,7 @@ def list_lifetimes(history: TaskHistory, vm_id: int) -> list[Lifetime]:
     start: float = 0
     tasks: list[Task] = []
     for task in history.list_tasks(vm_id):
-        operation = task.operation if task.succeeded else None
+        operation = task.operation if task.type in LIFECYCLE_TYPES and task.succeeded else None
         has_existed = operation and any(map(_proves_existence, tasks))
         if operation is Operation.CREATE:
             if has_existed:  # the deletion is not on record

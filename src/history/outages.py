@@ -67,6 +67,6 @@ def fetch_outages(
 def _build_query(history: TaskHistory, node: str, boot: Boot | None) -> StopQuery:
     """Ask when a node stopped running, between its last task and its next boot."""
     end = boot.time if boot else history.reader.now
-    tasks = [task for task in history.list_node_tasks(node) if task.start_time < end]
+    tasks = history.list_node_tasks(node, end=end)
     run = Run(node, tasks[-1].start_time, tasks[-1], end=end) if tasks else Run(node, 0, end=end)
     return StopQuery(f"nodes/{node}", run)

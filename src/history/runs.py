@@ -17,7 +17,7 @@ from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
 from .boots import fetch_next_boot
-from .lifetimes import MIGRATION_TYPES, Lifetime, get_lifetime
+from .lifetimes import LIFECYCLE_TYPES, MIGRATION_TYPES, Lifetime, get_lifetime
 
 START_TYPES = ("qmstart", "vzstart")
 TYPES_NEEDING_RUNNING_VM = ("qmreset", "qmpause", "qmresume")
@@ -76,11 +76,16 @@ class RunHistory(NamedTuple):
 
 @once_per_call
 def fetch_run_history(history: TaskHistory, lifetime: Lifetime) -> RunHistory:
-    """Return the runs of a machine, which may have been destroyed."""
+    """Return the runs of a machine, which may have been destroyed, back to `history.horizon`."""
     tracker = _RunTracker(history, lifetime)
-    for task in lifetime.tasks:
-        if task not in lifetime.migration_by_step:
-            tracker.follow(task)
+    steps = lifetime.migration_by_step
+    tasks = [task for task in lifetime.tasks if task not in steps] if steps else lifetime.tasks
+    # Nothing before a start affects the runs that follow it.
+    first = bisect_left(tasks, history.horizon, key=attrgetter("start_time")) - 1
+    while first > 0 and not (tasks[first].type in START_TYPES and tasks[first].status == "OK"):
+        first -= 1
+    for task in tasks[max(first, 0) :]:
+        tracker.follow(task)
     tracker.end_run_at_boot(math.inf)
     runs = [*tracker.runs, tracker.current] if tracker.current else tracker.runs
     return RunHistory(runs, tracker.idle_tasks, tracker.may_run_since)
@@ -191,7 +196,7 @@ class _RunTracker:
             self._begin_run(Run(task.node, task.start_time, task))
         elif task.type in TYPES_LEAVING_MACHINE_STOPPED:
             self._follow_stop(task)
-        elif task.operation in (Operation.CREATE, Operation.RESTORE, Operation.DESTROY):
+        elif task.type in LIFECYCLE_TYPES:
             self._end_run(task.start_time, Ending.NO_TASK)
             if task.operation is Operation.RESTORE:  # a live restore starts the VM without a task
                 self.may_run_since = task.start_time
@@ -212,12 +217,15 @@ class _RunTracker:
 
     def _was_cut_off_on_other_node(self, start: Task) -> bool:
         last = self.runs[-1]
-        has_migrated = any(
-            task.type in MIGRATION_TYPES and task.overlaps(last.end, start.start_time)
-            for task in self._lifetime.tasks
+        return (
+            last.ending is Ending.NO_TASK
+            and last.node != start.node
+            and start.start_time - last.end < MAX_HA_DELAY
+            and not any(
+                task.type in MIGRATION_TYPES and task.overlaps(last.end, start.start_time)
+                for task in self._lifetime.tasks
+            )
         )
-        is_recent = last.ending is Ending.NO_TASK and start.start_time - last.end < MAX_HA_DELAY
-        return is_recent and last.node != start.node and not has_migrated
 
     def _follow_stop(self, task: Task) -> None:
         request = task.user == ROOT_USER and self._take_request(task, "hastop")

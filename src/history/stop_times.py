@@ -1,9 +1,8 @@
 """Estimates from RRD data when a machine or a node stopped without leaving a task."""
 
-from bisect import bisect_right
+import math
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
-from operator import attrgetter
+from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from ..models import ProxmoxError
@@ -28,16 +27,13 @@ MAX_EXACT_WINDOW = 3 * MINUTE
 MAX_PRECISE_WINDOW = 30 * MINUTE  # one row of the day's data in Proxmox VE 8
 
 
-class RrdStep(NamedTuple):
-    """One row of RRD data. The row shows the state that held for most of the step."""
+class Stretch(NamedTuple):
+    """Consecutive rows of RRD data with one state. A row has the state of most of its step."""
 
     start: int
     end: int
+    step: int
     is_running: bool | None  # None if nothing was measured, as while the node is off
-
-    @property
-    def middle(self) -> int:
-        return (self.start + self.end) // 2
 
 
 class StopWindow(NamedTuple):
@@ -122,55 +118,54 @@ def _date_short_run(window: StopWindow) -> StopWindow:
     return window._replace(time=int(window.earliest + window.latest) // 2) if is_short else window
 
 
-def _build_endpoint(path: str, timeframe: str) -> Endpoint[list[RrdStep]]:
+def _build_endpoint(path: str, timeframe: str) -> Endpoint[list[Stretch]]:
     return Endpoint(
         f"{path}/rrddata?timeframe={timeframe}",
         timeout=DETAIL_TIMEOUT,
         cache_ttl=Ttl.STOP_TIME,
         throttle_per_node=True,
-        parse=_parse_steps,
+        parse=_parse_stretches,
     )
 
 
-def _parse_steps(data: object) -> list[RrdStep]:
+def _parse_stretches(data: object) -> list[Stretch]:
     """Parse an RRD response. A row has `cpu` while running, and `maxcpu` whenever measured."""
-    steps: list[RrdStep] = []
-    for previous, row in pairwise(parse_rows(data)):
-        # After an upgrade to Proxmox VE 9, the last old rows overlap the first new ones.
-        while steps and steps[-1].end >= row["time"]:
-            steps.pop()
-        if previous["time"] < row["time"]:
-            is_running = "cpu" in row if "cpu" in row or "maxcpu" in row else None
-            steps.append(RrdStep(previous["time"], row["time"], is_running))
-    return steps
+    steps = [
+        (earlier["time"], row["time"], "cpu" in row if "cpu" in row or "maxcpu" in row else None)
+        for earlier, row in pairwise(parse_rows(data))
+        if earlier["time"] < row["time"]  # after an upgrade, new rows overlap the last old one
+    ]
+    stretches = []
+    for (length, is_running), group in groupby(steps, lambda step: (step[1] - step[0], step[2])):
+        members = list(group)
+        stretches.append(Stretch(members[0][0], members[-1][1], length, is_running))
+    return stretches
 
 
-def _narrow_window(window: StopWindow, query: StopQuery, steps: list[RrdStep]) -> StopWindow:
+def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch]) -> StopWindow:
     _, run, backups = query
-    # A step that reaches beyond the run's latest end may show the next run.
-    first, last = (bisect_right(steps, t, key=attrgetter("end")) for t in (run.start, run.end))
-    last_running: RrdStep | None = None
-    later: list[RrdStep] = []
-    is_stopped = True
-    for step in steps[first:last]:
-        if step.start < run.start:  # the step may show an earlier run
-            is_running = bool(run.start_task)
-        elif step.is_running and is_stopped:
-            is_running = not any(backup.overlaps(step.start, step.end) for backup in backups)
-        else:
-            is_running = bool(step.is_running)
-        if is_running:
-            last_running, later, is_stopped = step, [], False
-        elif step.start >= run.start:
-            later.append(step)
-            is_stopped = is_stopped or step.is_running is False
-
-    stopped_at = next((step.middle for step in later if step.is_running is False), run.end)
+    time, earliest = 0, run.start
+    stopped_at = unmeasured_at = math.inf
+    for stretch in stretches:
+        # Only the rows that lie within the run count: the others may show another run.
+        step = stretch.step
+        start = max(stretch.start, int(run.start + (stretch.start - run.start) % step))
+        end = min(stretch.end, int(run.end - (run.end - stretch.start) % step))
+        if run.start_task and stretch.start < run.start <= min(stretch.end, end):
+            time = start  # the machine ran at the start, even if too briefly for a row
+        if start >= end:
+            continue
+        is_backup = (stopped_at < math.inf or not time) and all(
+            any(backup.overlaps(row_start, row_start + step) for backup in backups)
+            for row_start in (start, end - step)
+        )
+        if stretch.is_running and not is_backup:
+            time, earliest = end, end - step / 2
+            stopped_at = unmeasured_at = math.inf
+        elif stretch.is_running is None:
+            unmeasured_at = min(unmeasured_at, start + step / 2)
+        elif not stretch.is_running:
+            stopped_at = min(stopped_at, start + step / 2)
     latest = min(window.latest, stopped_at)
-    if not last_running:
-        return window._replace(latest=latest, metrics_end=latest)
-    earliest = last_running.middle if last_running.start >= run.start else run.start
-    metrics_end = min(latest, later[0].middle) if later else latest
-    return StopWindow(
-        int(min(last_running.end, latest)), min(earliest, latest), latest, metrics_end
-    )
+    metrics_end = min(latest, unmeasured_at) if time else latest
+    return StopWindow(int(min(time, latest)), min(earliest, latest), latest, metrics_end)

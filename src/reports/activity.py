@@ -12,14 +12,17 @@ VM_ID = re.compile(r"[0-9]{3,9}")
 MAX_MACHINES_WITH_FULL_HISTORY = 3  # the timeline of more machines covers only the last 24 hours
 MAX_RECENT_EVENTS = 5  # in the timeline of more machines
 CONFIG_CHANGES_NOTE = "Most configuration changes leave no task."
-FULL_HISTORY_NOTE = f"{CONFIG_CHANGES_NOTE} Older backup jobs are not listed."
 
 
 def format_timeline_title(selection: Selection) -> str:
     if selection.period:
         return PERIOD_ACTIVITY
     is_full_history = len(selection.shown) <= MAX_MACHINES_WITH_FULL_HISTORY
-    return "History" if is_full_history else "Recent activity (last 24 hours)"
+    return (
+        "History (tasks and recent backups)"
+        if is_full_history
+        else "Recent activity (last 24 hours)"
+    )
 
 
 def fetch_activity(selection: Selection) -> Details:
@@ -57,12 +60,10 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
     reader, history, machines = selection.reader, selection.history, selection.all_machines
     # A list of all machines also shows what happened to nodes and destroyed machines.
     scope = None if selection.filters.is_empty else vm_ids
-    caveat = CONFIG_CHANGES_NOTE
     if selection.period:
         timeline = fetch_period_timeline(reader, history, machines, selection.period, scope)
     elif len(vm_ids) <= MAX_MACHINES_WITH_FULL_HISTORY:
         timeline = fetch_timeline(reader, history, machines, 0, reader.now, vm_ids=vm_ids)
-        caveat = FULL_HISTORY_NOTE
     else:
         timeline = fetch_timeline(
             reader,
@@ -74,5 +75,5 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
             limit=MAX_RECENT_EVENTS,
             include_routine_backups=False,  # each row has the machine's last backup
         )
-    notes = [*timeline.notes, caveat] if timeline.events or selection.period else timeline.notes
+    notes = [*timeline.notes, CONFIG_CHANGES_NOTE] if selection.period else timeline.notes
     return Details(timeline=timeline.events, activity=notes)

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterable
 
+from ..history.lifetimes import get_lifetime
 from ..inventory.guest_agent import AddressResponses, fetch_addresses, fetch_file_systems
 from ..inventory.guest_config import fetch_configs
 from ..models import FULL, FileSystem, Machine, ProxmoxError
@@ -51,7 +52,7 @@ def _explain_unused_disk_space(
     config = fetch_configs(selection.reader, [vm]).get(vm.vm_id)
     disk_size = sum(disk.size or 0 for disk in config.disks) if config else 0
     mounted_size = sum(file_system.total for file_system in mounted)
-    tasks = selection.history.list_machine_tasks(vm)
+    tasks = get_lifetime(selection.history, vm).current_tasks
     was_resized = any(task.type == "resize" and task.succeeded for task in tasks)
     if not was_resized or mounted_size >= MIN_FILE_SYSTEM_TO_DISK_RATIO * disk_size:
         return []

@@ -8,8 +8,10 @@ from ..inventory.machines import GUEST_LIST_ENDPOINTS, fetch_machines, fetch_mac
 from ..models import Machine
 from ..tasks.history import fetch_history
 from ..text.period import Span
+from ..text.times import DAY
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
+from .activity import MAX_MACHINES_WITH_FULL_HISTORY
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS, Filters
 from .guest_details import describe_missing_addresses
 from .selection import Selection
@@ -27,11 +29,12 @@ def fetch_selection(
     address_owners, notes = _fetch_address_matches(reader, filters, on_node)
     shown_ids = address_owners | {machine.vm_id for machine in on_node if filters.match(machine)}
     if period or (wants_details and len(shown_ids) <= MAX_MACHINES_WITH_REQUESTED_DETAILS):
-        history = fetch_history(reader, reader.nodes)
+        nodes: Collection[str] = reader.nodes
     else:
-        history = fetch_history(
-            reader, _choose_nodes_to_query_for_tasks(reader, filters, len(shown_ids))
-        )
+        nodes = _choose_nodes_to_query_for_tasks(reader, filters, len(shown_ids))
+    horizon = min(reader.now - DAY, period.start if period else reader.now)
+    is_full_history = filters.name or len(shown_ids) <= MAX_MACHINES_WITH_FULL_HISTORY
+    history = fetch_history(reader, nodes, 0 if is_full_history else horizon)
     machines = fetch_machines_with_tasks(reader, machines, history)
     shown = [machine for machine in machines if machine.vm_id in shown_ids]
     return Selection(reader, filters, machines, shown, history, period, wants_details), notes

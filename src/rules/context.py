@@ -26,17 +26,17 @@ class RuleContext:
         selected_machines: list[Machine] | None = None,
         *,
         history: TaskHistory | None = None,
-        full_history_nodes: Collection[str] = (),
+        horizon: float | None = None,
     ) -> None:
         """Create a rule context. Without `selected_machines`, the whole cluster is examined.
 
-        `history` is the task history, if the caller has already fetched it. `full_history_nodes`
-        names the nodes whose full task list is fetched when `history` is None.
+        `history` is the task history, if the caller has already fetched it. Otherwise, the
+        nodes' full task lists are fetched if `horizon`, the start of the period, is given.
         """
         self.reader = reader
         self.node_names = node_names
         self.selected_machines = selected_machines
-        self.full_history_nodes = full_history_nodes
+        self._horizon = horizon
         # These are fetched on first use, so a rule waits only for the data that it needs.
         self._history = history
         self._machines: list[Machine] | None = None
@@ -56,7 +56,8 @@ class RuleContext:
     def history(self) -> TaskHistory:
         with self._lock:
             if self._history is None:
-                self._history = fetch_history(self.reader, self.full_history_nodes)
+                nodes = () if self._horizon is None else self.node_names
+                self._history = fetch_history(self.reader, nodes, self._horizon or 0)
             return self._history
 
     @property

@@ -23,7 +23,6 @@ K = TypeVar("K", bound=Hashable)
 T = TypeVar("T")
 
 CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")
-ID_REASSIGNING_OPERATIONS = (Operation.CREATE, Operation.RESTORE, Operation.DESTROY)
 TYPES_LEAVING_MACHINE_RUNNING = ("qmstart", "vzstart", "qmresume", "vzreboot")
 TYPES_LEAVING_MACHINE_STOPPED = (
     *("qmshutdown", "vzshutdown", "qmstop", "vzstop", "hastop", "qmreboot", "qmsuspend"),
@@ -119,6 +118,7 @@ class TaskHistory:
         creation_times: When each machine was created or restored; since Proxmox VE 9.3.
         is_empty: /cluster/tasks failed or is empty, so the running tasks are unknown.
         is_hidden: The token may lack Sys.Audit. It then sees only its own tasks on each node.
+        horizon: The start of the period that the call is about. Older runs are not derived.
         derived: The results of the functions marked `once_per_call`.
     """
 
@@ -129,6 +129,7 @@ class TaskHistory:
         indexes: Mapping[str, NodeTaskIndex],
         creation_times: Mapping[int, float],
         waiting: Collection[Task] = (),
+        horizon: float = 0,
     ) -> None:
         """Combine each node's cached task list with the newer rows of /cluster/tasks."""
         recent = sorted(recent, key=lambda task: -task.start_time)
@@ -137,6 +138,7 @@ class TaskHistory:
         self.creation_times = creation_times
         self.running = [task for task in recent if task.is_running]
         self.waiting = waiting
+        self.horizon = horizon
         self.is_empty = not recent
         self.is_hidden = not recent and all(
             task.user == reader.settings.token_id
@@ -162,25 +164,33 @@ class TaskHistory:
                 tasks += self._merge(node, indexed, recent)
         return _sort_by_start(tasks)
 
-    @once_per_call
-    def list_node_tasks(self, node: str) -> list[Task]:
-        """Return all tasks of a node, including those of its machines."""
-        indexed = chain.from_iterable(self.indexes.get(node, NO_INDEX).tasks.values())
-        recent = chain.from_iterable(self._recent.get(node, {}).values())
+    def list_node_tasks(self, node: str, start: float = 0, end: float = math.inf) -> list[Task]:
+        """Return the tasks of a node and its machines that ran after `start` and before `end`."""
+        indexed, recent = (
+            [
+                task
+                for tasks in by_vm_id.values()
+                for task in tasks
+                if (task.end_time or math.inf) >= start and task.start_time < end
+            ]
+            for by_vm_id in (self.indexes.get(node, NO_INDEX).tasks, self._recent.get(node, {}))
+        )
         return _sort_by_start(self._merge(node, indexed, recent))
 
     @once_per_call
     def list_jobs(self, node: str) -> list[Task]:
         """Return a node's tasks that have an empty `id`, such as backup jobs and bulk actions."""
-        return [task for task in self.list_tasks(None) if task.node == node and not task.id]
+        indexed = self.indexes.get(node, NO_INDEX).tasks.get(None, ())
+        tasks = self._merge(node, indexed, self._recent.get(node, {}).get(None, ()))
+        return _sort_by_start(task for task in tasks if not task.id)
 
     def list_tasks_active_since(self, time: float, types: Collection[str] = ()) -> list[Task]:
         """Return the tasks that ended after `time` or are running, optionally only some types."""
         return _sort_by_start(
             task
             for node in self._nodes
-            for task in self.list_node_tasks(node)
-            if (task.end_time >= time or task.is_running) and (not types or task.type in types)
+            for task in self.list_node_tasks(node, time)
+            if not types or task.type in types
         )
 
     def _merge(self, node: str, indexed: Iterable[Task], recent: Iterable[Task]) -> list[Task]:
@@ -208,23 +218,15 @@ class TaskHistory:
         recent = chain.from_iterable(self._recent.get(node, {}).values())
         return min((task.end_time for task in recent if task.end_time), default=math.inf)
 
-    def list_machine_tasks(self, machine: Machine) -> list[Task]:
-        """Return a machine's tasks since its creation or last restore."""
-        tasks = self.list_tasks(machine.vm_id)
-        resets = [
-            position
-            for position, task in enumerate(tasks)
-            if task.operation in ID_REASSIGNING_OPERATIONS and task.succeeded
-        ]
-        return tasks[max(resets, default=0) :]
-
 
 def _sort_by_start(tasks: Iterable[Task]) -> list[Task]:
     """Sort tasks by start time. Within one second, the process ID in the UPID gives the order."""
     return sorted(tasks, key=attrgetter("start_time", "upid"))
 
 
-def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHistory:
+def fetch_history(
+    reader: ClusterReader, nodes: Collection[str] = (), horizon: float = 0
+) -> TaskHistory:
     """Fetch /cluster/tasks and the full task lists of the given nodes."""
     reader.prefetch(CLUSTER_TASKS, NODE_TASKS, nodes=nodes)
     recent = [
@@ -244,7 +246,7 @@ def fetch_history(reader: ClusterReader, nodes: Collection[str] = ()) -> TaskHis
         if "rtime" in row
     }
     waiting = [task for task, log in logs.items() if log.is_waiting]
-    return TaskHistory(reader, recent, indexes, creation_times, waiting)
+    return TaskHistory(reader, recent, indexes, creation_times, waiting, horizon)
 
 
 def _probe_orphaned_task(reader: ClusterReader, task: Task) -> bool:

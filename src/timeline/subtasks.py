@@ -12,7 +12,7 @@ from enum import Flag, auto
 from operator import attrgetter
 from typing import NamedTuple
 
-from ..history.lifetimes import MIGRATION_TYPES
+from ..history.lifetimes import MIGRATION_TYPES, ORIGIN_TYPES
 from ..history.runs import MAX_HA_DELAY, MAX_RESTART_DELAY, START_TYPES
 from ..tasks.task import ROOT_USER, Task
 from ..text.times import MINUTE
@@ -20,7 +20,7 @@ from .entry import Entry, InferredEvent
 
 SHUTDOWN_TASK_TYPES = ("qmshutdown", "vzshutdown")
 STOP_TASK_TYPES = (*SHUTDOWN_TASK_TYPES, "qmstop", "vzstop")
-CREATION_TASK_TYPES = ("qmcreate", "vzcreate", "qmrestore", "vzrestore", "qmrollback", "vzrollback")
+CREATION_TASK_TYPES = (*ORIGIN_TYPES, "qmrollback", "vzrollback")
 HA_REQUEST_TYPES = ("hastart", "hastop", "hashutdown", "hamigrate")
 CLUSTER_BULK_TYPES = ("bulk-start", "bulk-shutdown", "bulk-suspend", "bulk-migrate")
 BULK_TYPES = ("startall", "stopall", "suspendall", "migrateall", *CLUSTER_BULK_TYPES)

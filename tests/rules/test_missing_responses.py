@@ -344,7 +344,7 @@ def build_client():
 def find_reporting_rules(problems):
     """Return the rule that reports each problem. Assert that each problem has one finding."""
     reader = open_reader(build_client().api, 10, [])
-    context = RuleContext(reader, reader.nodes, full_history_nodes=reader.nodes)
+    context = RuleContext(reader, reader.nodes, horizon=0)
     findings = [(rule, finding) for rule in ALL_RULES for finding in run_rules([rule], context)]
     rules = []
     for problem in problems:
