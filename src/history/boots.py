@@ -69,10 +69,14 @@ def _find_startall_near(jobs: list[Task], boot_time: float) -> Task | None:
 
 def _classify_boot(history: TaskHistory, node: str, time: float, startup: Task | None) -> Boot:
     up_since = min(time, startup.start_time) if startup else time
-    earlier_tasks = history.list_node_tasks(node, end=up_since)
-    shutdown = _find_shutdown(earlier_tasks)
+    jobs = [job for job in history.list_jobs(node) if job.start_time < up_since]
+    # Only the tasks since the last stopall show whether the node shut down.
+    since = max((job.start_time for job in jobs if is_shutdown_task(job)), default=up_since)
+    shutdown = _find_shutdown(history.list_node_tasks(node, since, up_since))
     # A newly installed node has no shutdown task either.
-    ran_before = any(task.start_time < time - MINUTE for task in earlier_tasks)
+    ran_before = any(job.start_time < time - MINUTE for job in jobs) or bool(
+        history.list_node_tasks(node, end=time - MINUTE)
+    )
     return Boot(
         node, time, ran_before and not shutdown and not history.is_hidden, shutdown, startup
     )

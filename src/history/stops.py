@@ -12,7 +12,7 @@ from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, HOUR, MINUTE
-from .boots import fetch_next_boot
+from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import get_lifetime
 from .runs import Ending, Run, fetch_runs, find_backups_during, is_instant, list_backups
 from .stop_times import StopQuery, StopWindow, fetch_stop_windows
@@ -20,6 +20,7 @@ from .stop_times import StopQuery, StopWindow, fetch_stop_windows
 # These tasks stop a machine without a separate stop task, and may fail to start it again.
 STOP_AND_START_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
 RRD_TOLERANCE = 2 * MINUTE  # Proxmox fills shorter gaps in the RRD data with the next values
+MAX_EARLIER_STOPS = 25  # each costs a request for RRD data
 MAX_LATE_SHUTDOWN = HOUR  # a guest may still obey a shutdown after its task has timed out
 
 
@@ -123,7 +124,13 @@ def fetch_earlier_stops(
         if following.start_task not in ha_starts
         if not following.lost_node or following.node == run.node
     ]
+    if len(runs) > MAX_EARLIER_STOPS:  # the line about a node's boot accounts for its machines
+        runs = [(machine, run) for machine, run in runs if not _ends_at_boot(history, run)]
     return _fetch_stops(history, runs, timeframes)
+
+
+def _ends_at_boot(history: TaskHistory, run: Run) -> bool:
+    return any(boot.time == run.end for boot in fetch_boots(history, run.node))
 
 
 def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:

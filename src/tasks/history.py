@@ -198,7 +198,7 @@ class TaskHistory:
         by_upid = {task.upid: task for task in recent}
         for task in indexed:
             # For a running task, /cluster/tasks has a fresher row, or the task has ended.
-            if not (task.is_running and node in self._recent):
+            if not (task.status is None and node in self._recent):
                 # An old task carries the name that the node had before it was renamed.
                 by_upid[task.upid] = task if task.node == node else task._replace(node=node)
         join_time = self.indexes.get(node, NO_INDEX).join_time

@@ -34,8 +34,8 @@ CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machi
     (16, 400, "list_storage", {}),
     (16, 10, "list_machines", {}),
 )
-# These take seconds, and older checkouts do not have them. Only the 24 h period includes a peak.
-SLOW_CALL_ROUNDS = 5
+# These take seconds. Only the 24 h period includes a peak.
+SLOW_CALL_ROUNDS = 9
 SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
     (16, 400, "list_infrastructure", {}),
     (16, 400, "list_infrastructure", {"since": "12h"}),
@@ -117,19 +117,17 @@ def measure_call_times(checkouts: list[Path]) -> None:
             print_row(f"{call}, {nodes} nodes, {machines} machines", measure_median_times(runs))
 
 
-def measure_slow_calls() -> None:
-    """Print the duration and peak server memory of tool calls that use `since` or `details`."""
+def measure_slow_calls(checkouts: list[Path]) -> None:
+    """Print the duration and peak server memory of tool calls on a cluster with RRD data."""
     for nodes, machines, tool, arguments in SLOW_CALL_CASES:
-        with (
-            serve_in_subprocess(nodes, machines, LATENCY, with_rrd=True) as environ,
-            start_server(ROOT, environ) as server,
-        ):
-            times = measure_median_times(
-                [partial(call_tool, server, tool, **arguments)], SLOW_CALL_ROUNDS
-            )
+        with serve_in_subprocess(nodes, machines, LATENCY, True) as environ, ExitStack() as stack:
+            servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
+            runs = [partial(call_tool, server, tool, **arguments) for server in servers]
+            times = measure_median_times(runs, SLOW_CALL_ROUNDS)
             call = " ".join([tool, *(f"{name}={value}" for name, value in arguments.items())])
             print_row(f"{call}, {nodes} nodes, {machines} machines", times)
-            print_row("  peak memory (MiB)", [read_peak_memory(server.process.pid) / 1024**2])
+            peaks = [read_peak_memory(server.process.pid) / 1024**2 for server in servers]
+            print_row("  peak memory (MiB)", peaks)
 
 
 def read_peak_memory(pid: int) -> int:
@@ -158,4 +156,4 @@ def main() -> None:
     print_row("lines in src", lines)
     measure_startup_times(checkouts)
     measure_call_times(checkouts)
-    measure_slow_calls()
+    measure_slow_calls(checkouts)
