@@ -31,7 +31,7 @@ def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
     if not task:
         return ""
     reason = fetch_failure_reason(reader, task.path, task.status)
-    when = reader.times.format_when(task.end_time)
+    when = reader.fetch_time_formatter().format_when(task.end_time)
     explanation = explain_start_error(reader, machine, reason)
     return f"The last start failed {when}: {quote(reason)}. {explanation}".strip()
 

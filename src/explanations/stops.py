@@ -45,7 +45,9 @@ def explain_stop(reader: ClusterReader, stop: Stop) -> str:
     if stop.node_boot_time == math.inf:
         clauses.append(f"{node} is offline")
     elif stop.node_boot_time:
-        clauses.append(f"{node} booted {reader.times.format_when(stop.node_boot_time)}")
+        clauses.append(
+            f"{node} booted {reader.fetch_time_formatter().format_when(stop.node_boot_time)}"
+        )
     return "; ".join(clauses)
 
 

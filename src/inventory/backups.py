@@ -223,8 +223,9 @@ def _parse_vm_ids(text: object) -> set[int]:
 
 def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
     """Return the backup tasks that may have included a machine, newest first."""
-    tasks = [task for task in history.list_tasks(machine.vm_id) if task.type == "vzdump"]
-    for node in sorted(_list_nodes(history, machine)):
+    nodes = _list_nodes(history, machine) & history.indexes.keys()
+    tasks = [t for t in history.list_tasks(machine.vm_id) if t.type == "vzdump" and t.node in nodes]
+    for node in sorted(nodes):
         tasks += list_backup_jobs(history, node)
     return sorted(tasks, key=attrgetter("start_time"), reverse=True)
 
@@ -245,10 +246,7 @@ def fetch_backup_logs(
     The logs are returned newest first. Pass (vm_id, storage) pairs as `due` to search for backups
     on specific storages. By default, a backup on any storage ends the search for a machine.
     """
-    tasks_by_vm_id = {
-        machine.vm_id: [t for t in list_backup_tasks(history, machine) if t.node in history.indexes]
-        for machine in machines
-    }
+    tasks_by_vm_id = {machine.vm_id: list_backup_tasks(history, machine) for machine in machines}
     # Always fetch the latest log of each node and machine, so that manual backups are reported too.
     latest_tasks = {
         (task.node, task.id): task for tasks in tasks_by_vm_id.values() for task in reversed(tasks)

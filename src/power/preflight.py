@@ -112,6 +112,6 @@ def _explain_halted_guest(api: Api, request: PowerRequest, live_status: Row) -> 
     # In state io-error, the last disk access is the time at which QEMU froze the VM.
     disks = live_status.get("blockstat", {}).values()
     if idle_seconds := [disk["idle_time_ns"] / 1e9 for disk in disks if "idle_time_ns" in disk]:
-        times = ClusterReader(api).times
+        times = ClusterReader(api).fetch_time_formatter()
         cause += f" The last disk access was {times.format_when(times.now - min(idle_seconds))}."
     return ProxmoxError(cause, advice)

@@ -15,7 +15,7 @@ FIXED_OFFSET_REMARK = (
 
 def explain_local_time(reader: ClusterReader) -> str:
     """State the time and its zone. Example: Fri 2026-12-25 19:44 CET (Europe/Paris)."""
-    now, zone = reader.times.format_now(), reader.fetch_time_zone()
+    now, zone = reader.fetch_time_formatter().format_now(), reader.fetch_time_zone()
     if isinstance(zone, ProxmoxError):
         reason = f"the token needs {zone.privilege}" if zone.privilege else "no node reported it"
         return f"{now} (the cluster's time zone is unknown: {reason})"

@@ -45,7 +45,9 @@ def fetch_stop_details(selection: Selection) -> Details:
         )
         details.update(machine, stopped_by=cause or None)
         if stop.time:
-            stop_time = reader.times.format_with_age(stop.time) + format_stop_margin(stop)
+            stop_time = reader.fetch_time_formatter().format_with_age(
+                stop.time
+            ) + format_stop_margin(stop)
             stop_time = f"about {stop_time}" if stop.window else stop_time
             details.update(machine, off_since=stop.time, off_since_time=stop_time)
         tasks = get_lifetime(history, machine).current_tasks
@@ -68,7 +70,7 @@ def _fetch_failed_start(reader: ClusterReader, machine: Machine, start: Task) ->
     """Fetch the error of a failed start, and check whether its cause still exists."""
     details = Details()
     error = fetch_failure_reason(reader, start.path, start.status)
-    error_time = reader.times.format_with_age(start.end_time)
+    error_time = reader.fetch_time_formatter().format_with_age(start.end_time)
     details.update(machine, start_error=error, start_error_time=error_time)
     explanation = explain_start_error(reader, machine, error)
     if explanation or start.node != machine.node:
@@ -92,22 +94,24 @@ def fetch_backup_details(selection: Selection) -> Details:
             details.update(
                 machine,
                 last_backup=good.end_time,
-                last_backup_time=reader.times.format_with_age(good.end_time),
+                last_backup_time=reader.fetch_time_formatter().format_with_age(good.end_time),
                 last_backup_storage=parse_text(log.storage),
                 backup_leaves_out=good.excluded_disks,
             )
         elif good.is_good:
-            when = reader.times.format_when(good.end_time)
+            when = reader.fetch_time_formatter().format_when(good.end_time)
             names_by_note[
                 f"A backup of {{}} ended {when}. Later ones could not be checked."
             ].append(machine.short)
         elif known_since is None:
             names_by_note["The backups of {} could not be checked."].append(machine.short)
         elif not results:
-            limit = f" since {reader.times.format(known_since)}" if known_since else ""
+            limit = (
+                f" since {reader.fetch_time_formatter().format(known_since)}" if known_since else ""
+            )
             names_by_note[f"No backup of {{}} is on record{limit}."].append(machine.short)
         if latest.error and not latest.is_good:
-            error_time = reader.times.format_with_age(latest.end_time)
+            error_time = reader.fetch_time_formatter().format_with_age(latest.end_time)
             details.update(machine, backup_error=latest.error, backup_error_time=error_time)
         if not selection.has_many_machines:
             details.update(machine, backup_retention=tuple(fetch_retentions(reader, machine)))

@@ -35,7 +35,7 @@ def open_period_reader(
     Raises ProxmoxError if the period is invalid.
     """
     reader = open_reader(api, EXTENDED_LIST_TIMEOUT, [VERSION])
-    period = parse_period(since, until, reader.now, reader.times.zone)
+    period = parse_period(since, until, reader.now, reader.fetch_time_formatter().zone)
     reader.throttle.shares_rrd_queue = True
     nodes = [node for node in reader.online if not only_node or matches_node_name(node, only_node)]
     reader.prefetch(*endpoints, nodes=nodes)

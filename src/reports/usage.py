@@ -32,17 +32,21 @@ def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
     """Fetch the usage of all nodes, and explain their peaks."""
     reader = context.reader
     with record_errors_as_unchecked(reader, "past usage"):
-        analysis = fetch_analysis(context.history, period, reader.nodes, context.machines, [])
+        analysis = fetch_analysis(
+            context.fetch_history(), period, reader.nodes, context.fetch_machines(), []
+        )
         steps = fetch_lasting_steps(reader, period, analysis.nodes)
         zfs_nodes = fetch_zfs_node_names(reader)
         nodes = {}
         for path, record in analysis.nodes.items():
             node = parse_node_from_path(path)
-            usage = build_usage(record.summary, steps.get(path, {}), period, reader.times)
+            usage = build_usage(
+                record.summary, steps.get(path, {}), period, reader.fetch_time_formatter()
+            )
             # Proxmox VE 8 does not record the size of the cache.
             usage.has_zfs_cache = bool(usage.zfs_cache_average) or node in zfs_nodes or None
             nodes[node] = usage
-        peaks = explain_peaks(context.history, analysis, context.machines)
+        peaks = explain_peaks(context.fetch_history(), analysis, context.fetch_machines())
         return ClusterUsage(nodes, peaks, analysis.resolution)
     return ClusterUsage({}, [])
 
@@ -68,7 +72,9 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     measured = []
     for machine in machines:
         if record := analysis.machines.get(machine.path):
-            usage = build_usage(record.summary, steps.get(machine.path, {}), period, reader.times)
+            usage = build_usage(
+                record.summary, steps.get(machine.path, {}), period, reader.fetch_time_formatter()
+            )
             usage.running_share, is_complete = fetch_running_time(
                 history, outages, machine, record.summary
             )

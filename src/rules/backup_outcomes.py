@@ -69,10 +69,15 @@ def fetch_backup_outcome(
     elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
             context.reader.gaps.add("backup results", "a backup is still running", machine.node)
-        record_start = find_start_of_backup_record(context.history, logs, machine, last.end_time)
+        record_start = find_start_of_backup_record(
+            context.fetch_history(), logs, machine, last.end_time
+        )
         if run or record_start is None or (last != NO_BACKUP and record_start > job.last_due):
             return None
-        if last != NO_BACKUP and get_lifetime(context.history, machine).start <= job.last_due:
+        if (
+            last != NO_BACKUP
+            and get_lifetime(context.fetch_history(), machine).start <= job.last_due
+        ):
             missed = BackupResult(job.last_due, "")
             is_up_to_date = last_good_time > job.last_due
             return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
@@ -95,7 +100,9 @@ def _find_unfinished_run(
     if last.end_time >= job.last_due:
         return None
     run = next((log for log in logs if _is_unfinished_run(log, job, machine)), None)
-    if run and was_in_place_at(context.history, machine, run.task.start_time, last.end_time):
+    if run and was_in_place_at(
+        context.fetch_history(), machine, run.task.start_time, last.end_time
+    ):
         return run
     return None
 

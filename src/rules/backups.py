@@ -37,18 +37,18 @@ from .wording import inflect
 
 
 def check_backups(context: RuleContext) -> Iterator[Finding]:
-    machines = [machine for machine in context.machines if not machine.template]
+    machines = [machine for machine in context.fetch_machines() if not machine.template]
     jobs = fetch_backup_jobs(context.reader, machines)
     jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
     due = find_due_backups(jobs)
-    logs = fetch_backup_logs(context.reader, context.history, context.machines, due)
+    logs = fetch_backup_logs(context.reader, context.fetch_history(), context.fetch_machines(), due)
     for finding in check_running_backups(context, jobs, logs):
         # list_machines mentions a running backup only if it is slow or stuck on a listed machine.
         if context.is_cluster_wide or (finding.vm_ids and finding.severity is not Severity.OK):
             yield finding
     yield from _check_last_backups(context, due, logs)
     if not due:
-        yield from _check_unscheduled_backups(machines, logs, context.reader.times)
+        yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
     yield from check_backup_jobs(context, jobs, machines)
 
 
@@ -56,7 +56,7 @@ def _check_last_backups(
     context: RuleContext, due: DueBackups, logs: list[BackupLog]
 ) -> Iterator[Finding]:
     """Report failed and missed backups, and the number of successful backups on each storage."""
-    times = context.reader.times
+    times = context.reader.fetch_time_formatter()
     outcomes = [
         outcome
         for job, machine in due.values()
@@ -65,15 +65,15 @@ def _check_last_backups(
     # list_machines shows the failed backups of the listed machines, however old they are.
     since = times.now - DAY if context.is_cluster_wide else 0
     problems = [outcome for outcome in outcomes if outcome.is_problem]
-    problems += find_failed_outcomes(context.machines, logs, since)
+    problems += find_failed_outcomes(context.fetch_machines(), logs, since)
     for group in _group_by_cause(problems):
         text = _describe_backup_problem(group, times)
         yield _build_outcome_finding(Severity.WARNING, text, group)
     reported_errors = {outcome.last.error for outcome in problems}
     for log in find_failed_task_logs(logs, times.now - DAY):
         is_relevant = context.is_cluster_wide or any(
-            probe_backup_covered(context.history, log.task, log, machine)
-            for machine in context.machines
+            probe_backup_covered(context.fetch_history(), log.task, log, machine)
+            for machine in context.fetch_machines()
         )
         if is_relevant and log.error not in reported_errors:
             yield _build_failed_task_finding(log, times)
@@ -139,7 +139,9 @@ def _summarize_outcomes(
     for storage, group in good.items():
         count = f"{len(group)} of {pluralize(due_counts[storage], 'machine')}"
         verb = inflect(group, "was", "were")
-        when = context.reader.times.format_when(*(outcome.last_good_time for outcome in group))
+        when = context.reader.fetch_time_formatter().format_when(
+            *(outcome.last_good_time for outcome in group)
+        )
         text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
         others = _describe_outdated_backup_counts(context, storage, outcomes, due)
         text += f"; {others}." if others else "."

@@ -52,37 +52,34 @@ class RuleContext:
         """The names of the examined nodes that are online."""
         return sorted(set(self.node_names) - self.reader.offline)
 
-    @property
-    def history(self) -> TaskHistory:
+    def fetch_history(self) -> TaskHistory:
         with self._lock:
             if self._history is None:
                 nodes = () if self._horizon is None else self.node_names
                 self._history = fetch_history(self.reader, nodes, self._horizon or 0)
             return self._history
 
-    @property
-    def machines(self) -> list[Machine]:
+    def fetch_machines(self) -> list[Machine]:
         if self.selected_machines is not None:
             return self.selected_machines
         with self._lock:
             if self._machines is None:
                 machines = fetch_machines(self.reader)
-                self._machines = fetch_machines_with_tasks(self.reader, machines, self.history)
+                self._machines = fetch_machines_with_tasks(
+                    self.reader, machines, self.fetch_history()
+                )
             return self._machines
 
-    @property
-    def nodes(self) -> list[Node]:
+    def fetch_nodes(self) -> list[Node]:
         return fetch_nodes(self.reader, self.node_names)
 
-    @property
-    def is_quorate(self) -> bool | None:
-        """True if the cluster has quorum, False if it does not, and None on a standalone host."""
+    def fetch_quorum(self) -> bool | None:
+        """Return whether the cluster has quorum, or None on a standalone host."""
         _, is_quorate = fetch_quorum(self.reader)
         return is_quorate
 
-    @property
-    def can_see_tasks(self) -> bool:
-        """True if the token has the privilege to list tasks.
+    def fetch_task_access(self) -> bool:
+        """Return whether the token has the privilege to list tasks.
 
         Without the privilege, Proxmox returns an empty task list instead of an error.
         """
@@ -95,4 +92,4 @@ class RuleContext:
         """
         if self.is_cluster_wide:
             return True
-        return any(str(machine.vm_id) == str(vm_id) for machine in self.machines)
+        return any(str(machine.vm_id) == str(vm_id) for machine in self.fetch_machines())

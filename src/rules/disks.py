@@ -137,7 +137,7 @@ def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> st
         return text
     noun = inflect(storages, "storage", "storages")
     text += f", which holds {noun} {join_truncated(map(quote, storages))}"
-    machines = [machine for machine in context.machines if machine.node == node]
+    machines = [machine for machine in context.fetch_machines() if machine.node == node]
     configs = fetch_configs(context.reader, machines)
     affected = join_truncated(
         machine.short

@@ -64,7 +64,9 @@ def check_certificates(context: RuleContext) -> Iterator[Finding]:
         ):
             if expiry := _parse_imminent_expiry(rows.get(filename, {}), reader.now):
                 reader.invalidate(CERTIFICATES, node)
-                nodes_by_expiry[filename, _describe_expiry(expiry, reader.times)].append(node)
+                nodes_by_expiry[
+                    filename, _describe_expiry(expiry, reader.fetch_time_formatter())
+                ].append(node)
     for (filename, expires), nodes in nodes_by_expiry.items():
         if filename == PROXMOX_CA_FILE:
             text = (
@@ -108,8 +110,9 @@ def check_token_expiry(context: RuleContext) -> Iterator[Finding]:
         expiry = parse_number(row.get("expire"))
         if expiry and expiry < reader.now + TOKEN_NOTICE_PERIOD:
             reader.invalidate(USERS)
+            status = _describe_expiry(expiry, reader.fetch_time_formatter())
             text = (
-                f"The {subject} {_describe_expiry(expiry, reader.times)}. To extend it, run on a "
+                f"The {subject} {status}. To extend it, run on a "
                 f"node: pveum user {command} --expire $(date -d '30 days' +%s)"
             )
             yield Finding(Severity.NOTICE, text)
@@ -120,7 +123,7 @@ def explain_token_expiry(api: Api) -> Iterator[str]:
     reader = ClusterReader(api)
     _, token = _fetch_user_and_token(reader)
     if expiry := parse_number(token.get("expire")):
-        yield f"The token {_describe_expiry(expiry, reader.times)}."
+        yield f"The token {_describe_expiry(expiry, reader.fetch_time_formatter())}."
 
 
 def _fetch_user_and_token(reader: ClusterReader) -> tuple[UserRow, TokenRow]:

@@ -33,11 +33,11 @@ MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with dela
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     """Report the tasks that failed in the last 24 hours and were not retried successfully."""
     reader = context.reader
-    machines: MachinesById = {machine.vm_id: machine for machine in context.machines}
+    machines: MachinesById = {machine.vm_id: machine for machine in context.fetch_machines()}
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
-        for vm_id in sorted(context.history.failed_ids, key=lambda vm_id: vm_id or 0)
-        for task in _list_failures(context.history, vm_id, machines)
+        for vm_id in sorted(context.fetch_history().failed_ids, key=lambda vm_id: vm_id or 0)
+        for task in _list_failures(context.fetch_history(), vm_id, machines)
         if task.end_time > reader.now - DAY and _should_report_failure(context, task, machines)
     }
     tasks_by_cause: dict[tuple[Operation | str, str], list[Task]] = defaultdict(list)
@@ -61,7 +61,9 @@ def _should_report_failure(context: RuleContext, task: Task, machines: MachinesB
         # The machine does not exist, so only a failed attempt to create it matters.
         return task.operation in (Operation.RESTORE, Operation.CREATE)
     # `check_backups` reports failed backups, but only if the node's task list is available.
-    return task.operation is not Operation.BACKUP or task.node not in context.history.indexes
+    return (
+        task.operation is not Operation.BACKUP or task.node not in context.fetch_history().indexes
+    )
 
 
 def _explain_failure(
@@ -79,7 +81,7 @@ def _explain_failure(
     if names := join_truncated(_format_task_target(task, machines) for task in tasks if task.id):
         subject += f" of {names}"
     nodes = join_truncated(sorted({task.node for task in tasks}))
-    when = reader.times.format_when(*(task.end_time for task in tasks))
+    when = reader.fetch_time_formatter().format_when(*(task.end_time for task in tasks))
     sentences = [f"{subject} failed on {nodes} {when}: {quote(reason)}."]
     if last.operation is Operation.RESTORE:
         restored = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
@@ -117,12 +119,12 @@ def _explain_machines_left_without_disks(reader: ClusterReader, machines: list[M
 def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
     """Report the start tasks that have been running for much longer than a start takes."""
     reader = context.reader
-    machines: MachinesById = {machine.vm_id: machine for machine in context.machines}
-    for task in context.history.running:
+    machines: MachinesById = {machine.vm_id: machine for machine in context.fetch_machines()}
+    for task in context.fetch_history().running:
         is_start = task.operation is Operation.START or task.type == "startall"
         if is_start and task.start_time < reader.now - MAX_START_DURATION:
             target = f" of {_format_task_target(task, machines)}" if task.id else ""
-            since = reader.times.format_with_age(task.start_time)
+            since = reader.fetch_time_formatter().format_with_age(task.start_time)
             text = (
                 f"The {task.label}{target} on {task.node} has been running since {since}. It may "
                 "be stuck. Check its task log."

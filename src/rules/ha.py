@@ -58,7 +58,9 @@ def _report_if_healthy(
     has_master = any(
         row.get("type") == "master" and "(active" in row.get("status", "") for row in rows
     )
-    states = {row.get("state") for row in services} | {machine.ha for machine in context.machines}
+    states = {row.get("state") for row in services} | {
+        machine.ha for machine in context.fetch_machines()
+    }
     managed = [row for row in services if row.get("state") != "ignored"]
     if not (has_master and managed and states.isdisjoint(HA_STATES)):
         return
@@ -74,7 +76,7 @@ def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> 
     Either the daemon is dead or a node's clock is wrong. Comparing the nodes' clocks shows which.
     """
     reader = context.reader
-    nodes = [node for node in context.online if not probe_booting(context.history, node)]
+    nodes = [node for node in context.online if not probe_booting(context.fetch_history(), node)]
     daemons = [row for row in suspect_rows if row["node"] in nodes]
     if not daemons:
         return

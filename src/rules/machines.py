@@ -25,7 +25,7 @@ from .wording import describe_shared_problem, inflect, join_machine_labels
 
 def check_machine_states(context: RuleContext) -> Iterator[Finding]:
     """Report the machines that are in an abnormal HA state or QEMU state, grouped by state."""
-    yield from _check_ha_states(context.machines)
+    yield from _check_ha_states(context.fetch_machines())
     yield from _check_qemu_states(context)
 
 
@@ -43,10 +43,10 @@ def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
 
 def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
-    frozen = [machine for machine in context.machines if machine.status == "io-error"]
+    frozen = [machine for machine in context.fetch_machines() if machine.status == "io-error"]
     storages_by_id = explain_disk_storages(reader, frozen, fetch_configs(reader, frozen))
     groups: dict[tuple[str, str], list[Machine]] = defaultdict(list)
-    for machine in context.machines:
+    for machine in context.fetch_machines():
         # A task can cause an abnormal state. For example, a backup starts the QEMU of a stopped VM.
         if machine.trouble and (
             machine.status in BROKEN or _probe_no_task_running(context, machine)
@@ -62,7 +62,7 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
 
 def _probe_no_task_running(context: RuleContext, machine: Machine) -> bool:
     """Return True if no task is running on a machine, and False if one is or might be."""
-    sees_tasks = context.can_see_tasks and not context.reader.fetch_error(CLUSTER_TASKS)
+    sees_tasks = context.fetch_task_access() and not context.reader.fetch_error(CLUSTER_TASKS)
     return sees_tasks and machine.task is None and machine.node not in context.reader.offline
 
 
@@ -71,7 +71,9 @@ def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
     # The table of the list_machines tool already shows each machine's disk usage.
     if not context.is_cluster_wide:
         return
-    if full := [machine for machine in context.machines if _get_disk_usage_ratio(machine) >= FULL]:
+    if full := [
+        machine for machine in context.fetch_machines() if _get_disk_usage_ratio(machine) >= FULL
+    ]:
         usages = [format_percent(_get_disk_usage_ratio(machine)) for machine in full]
         if len(full) == 1:
             text = f"The root disk of {full[0].label} is {usages[0]} full."
@@ -89,7 +91,7 @@ def _get_disk_usage_ratio(machine: Machine) -> float:
 def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
     """Report the machines that are locked although no task is running on them."""
     groups: dict[bool, list[Machine]] = defaultdict(list)  # creation locks need different advice
-    for machine in context.machines:
+    for machine in context.fetch_machines():
         if machine.lock_without_task:
             groups[machine.lock in CREATION_LOCKS].append(machine)
     for group in groups.values():
@@ -106,8 +108,10 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
 
 def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
     """Report the machines whose node is no longer a member of the cluster."""
-    orphans = [machine for machine in context.machines if machine.node not in context.reader.nodes]
-    if orphans and context.is_quorate is False:  # the queried node cannot see the others
+    orphans = [
+        machine for machine in context.fetch_machines() if machine.node not in context.reader.nodes
+    ]
+    if orphans and context.fetch_quorum() is False:  # the queried node cannot see the others
         if not context.is_cluster_wide:
             text = str(describe_isolated_node(context.reader.nodes))
             yield build_machine_finding(Severity.CRITICAL, text, orphans)

@@ -59,11 +59,11 @@ class NodeOutage(NamedTuple):
 def check_node_availability(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes that are offline or that fail to answer some API requests."""
     nodes_by_outage: dict[NodeOutage, list[str]] = defaultdict(list)
-    for node in context.nodes:
+    for node in context.fetch_nodes():
         if outage := _fetch_node_outage(context.reader, node):
             nodes_by_outage[outage].append(node.node)
     for outage, nodes in nodes_by_outage.items():
-        machines = [machine for machine in context.machines if machine.node in nodes]
+        machines = [machine for machine in context.fetch_machines() if machine.node in nodes]
         if outage.severity is Severity.WARNING:  # the node is up, so its machines are not at risk
             machines = []
         text = f"{inflect(nodes, 'Node', 'Nodes')} {join_truncated(nodes)}"
@@ -85,7 +85,8 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
         return NodeOutage(Severity.NOTICE, "shutting down or rebooting", advice)
     if node.status == "offline":
         if shutdown:
-            problem = f"offline after a shutdown {reader.times.format_when(shutdown.start_time)}"
+            when = reader.fetch_time_formatter().format_when(shutdown.start_time)
+            problem = f"offline after a shutdown {when}"
             advice = "If the shutdown was not intended, check power and console."
             return NodeOutage(Severity.CRITICAL, problem, advice)
         return NodeOutage(Severity.CRITICAL, "offline", "Check power, console and network.")
@@ -127,12 +128,12 @@ def check_node_load(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes with a high load average per core, and name their busiest machines."""
     loads = {
         node.node: f"{node.load[-1]:.0f} on {pluralize(node.cpus, 'core')}"
-        for node in context.nodes
+        for node in context.fetch_nodes()
         if node.cpus and node.load and node.load[-1] > MAX_LOAD_PER_CORE * node.cpus
         if node.load[0] > node.cpus  # otherwise the overload has already ended
     }
     if loads:
-        machines = [machine for machine in context.machines if machine.node in loads]
+        machines = [machine for machine in context.fetch_machines() if machine.node in loads]
         busiest = explain_busiest_machines(context.reader, machines)
         cause = busiest[0] if busiest else format_command_advice(list(loads), "top")
         yield Finding(Severity.WARNING, f"{_describe_high_loads(loads)} {cause}", nodes=list(loads))
@@ -150,7 +151,11 @@ def _describe_high_loads(loads_by_node: dict[str, str]) -> str:
 def check_node_memory(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes that are low on memory, and what uses their memory."""
     limit = FULL if context.is_cluster_wide else MEMORY_NOTICE_RATIO
-    nodes = [node for node in context.nodes if share(node.memory_used, node.memory_total) >= limit]
+    nodes = [
+        node
+        for node in context.fetch_nodes()
+        if share(node.memory_used, node.memory_total) >= limit
+    ]
     arc_sizes = fetch_arc_sizes(context.reader, [node.node for node in nodes])
     for node in nodes:
         arc_size = arc_sizes[node.node]
@@ -159,16 +164,16 @@ def check_node_memory(context: RuleContext) -> Iterator[Finding]:
         if is_full or not context.is_cluster_wide:
             # Before Proxmox VE 9 the ARC size is unknown, and may account for most of the usage.
             severity = Severity.WARNING if is_full and arc_size is not None else Severity.NOTICE
-            text = explain_node_memory(context.reader, context.machines, node, arc_size)
+            text = explain_node_memory(context.reader, context.fetch_machines(), node, arc_size)
             yield Finding(severity, text, nodes=[node.node])
 
 
 def check_shutdowns(context: RuleContext) -> Iterator[Finding]:
     """Report the bulk shutdowns that may be the start of a node's shutdown."""
-    reader, history = context.reader, context.history
+    reader, history = context.reader, context.fetch_history()
     for task in history.running:
         if is_shutdown_task(task):
-            since = reader.times.format_with_age(task.start_time)
+            since = reader.fetch_time_formatter().format_with_age(task.start_time)
             text = (
                 f"A bulk shutdown has been running on {task.node} since {since}. The node may "
                 "shut down next."
@@ -184,18 +189,18 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     crashes_by_severity: dict[Severity, dict[str, list[Boot]]] = defaultdict(dict)
     for node in sorted(context.node_names):
-        boots = fetch_boots(context.history, node)
+        boots = fetch_boots(context.fetch_history(), node)
         if crashes := [b for b in boots if b.is_crash and b.time > reader.now - 7 * DAY]:
             is_problem = len(crashes) > 1 or crashes[0].time > reader.now - DAY
             crashes_by_severity[Severity.WARNING if is_problem else Severity.INFO][node] = crashes
     for severity, crashes_by_node in crashes_by_severity.items():
         nodes = list(crashes_by_node)
-        text = _describe_crashes(crashes_by_node, reader.times)
+        text = _describe_crashes(crashes_by_node, reader.fetch_time_formatter())
         if severity is Severity.WARNING:
             if len(nodes) > 1 and _probe_ha_in_use(reader):
                 text += " HA also resets nodes that lose quorum."
             is_last_boot = all(
-                crashes == fetch_boots(context.history, node)[-1:]
+                crashes == fetch_boots(context.fetch_history(), node)[-1:]
                 for node, crashes in crashes_by_node.items()
             )
             command = "journalctl -b -1 -e" if is_last_boot else "journalctl --list-boots"
@@ -223,7 +228,7 @@ def _probe_ha_in_use(reader: ClusterReader) -> bool:
 def check_services(context: RuleContext) -> Iterator[Finding]:
     """Report enabled services that are not running. Nodes that are still booting are skipped."""
     reader = context.reader
-    booted = [node for node in context.online if not probe_booting(context.history, node)]
+    booted = [node for node in context.online if not probe_booting(context.fetch_history(), node)]
     nodes_by_service: dict[str, list[str]] = defaultdict(list)
     for node, service in reader.fetch_node_rows(SERVICES, booted):
         if _is_service_down(service):
@@ -252,7 +257,7 @@ def check_corosync(context: RuleContext) -> Iterator[Finding]:
         if service.get("service") == "corosync" and service.get("unit-state") == "disabled"
     ]
     # `is_quorate` is None on a standalone host, which does not need corosync.
-    if nodes and context.is_quorate is not None:
+    if nodes and context.fetch_quorum() is not None:
         for node in nodes:
             reader.invalidate(SERVICES, node)
         advice = format_command_advice(nodes, "systemctl enable --now corosync")

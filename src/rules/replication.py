@@ -31,13 +31,13 @@ REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
 def check_replication(context: RuleContext) -> Iterator[Finding]:
     """Report failing replication jobs, grouped by reason. Nodes without a job are not queried."""
     reader = context.reader
-    machines = {machine.vm_id: machine for machine in context.machines}
+    machines = {machine.vm_id: machine for machine in context.fetch_machines()}
     jobs = [
         job for job in reader.fetch_list(REPLICATION_JOBS) if not parse_bool(job.get("disable"))
     ]
     vm_ids = {_parse_vm_id(job) for job in jobs}
     nodes = sorted({machines[vm_id].node for vm_id in vm_ids & machines.keys()} - reader.offline)
-    if nodes and context.is_quorate is False:
+    if nodes and context.fetch_quorum() is False:
         reader.gaps.add("replication", "the cluster has no quorum")
         return
     failures_by_cause: dict[str, list[tuple[str, ReplicationJob, str]]] = defaultdict(list)
@@ -50,7 +50,9 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     for failures in failures_by_cause.values():
         sources, failing, reasons = zip(*failures, strict=True)
         affected = [
-            _describe_failing_job(job, node, machines.get(_parse_vm_id(job)), reader.times)
+            _describe_failing_job(
+                job, node, machines.get(_parse_vm_id(job)), reader.fetch_time_formatter()
+            )
             for node, job, _ in failures
         ]
         subject = inflect(failing, "A replication job is", f"{len(failing)} replication jobs are")
@@ -61,7 +63,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
         yield Finding(
             Severity.WARNING, text, sorted(set(map(_parse_vm_id, failing))), sorted(set(sources))
         )
-    yield from _report_if_healthy(jobs, [job for _, job in statuses], reader.times)
+    yield from _report_if_healthy(jobs, [job for _, job in statuses], reader.fetch_time_formatter())
 
 
 def _report_if_healthy(

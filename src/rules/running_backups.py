@@ -28,9 +28,9 @@ STUCK_BACKUP_ADVICE = "It may be stuck. Check its task log."
 def check_running_backups(
     context: RuleContext, jobs: list[BackupJob], logs: list[BackupLog]
 ) -> Iterator[Finding]:
-    machines = {machine.vm_id: machine for machine in context.machines}
+    machines = {machine.vm_id: machine for machine in context.fetch_machines()}
     logs_by_upid = {log.task.upid: log for log in logs}
-    for task in context.history.running:
+    for task in context.fetch_history().running:
         if task.operation is not Operation.BACKUP:
             continue
         log = logs_by_upid.get(task.upid)
@@ -40,7 +40,9 @@ def check_running_backups(
                 context.reader, log, log.current, machine, jobs, logs
             )
         else:
-            yield _check_backup_task_age(context.reader, task, task in context.history.waiting)
+            yield _check_backup_task_age(
+                context.reader, task, task in context.fetch_history().waiting
+            )
 
 
 def _check_backup_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Finding:
@@ -49,7 +51,7 @@ def _check_backup_task_age(reader: ClusterReader, task: Task, is_waiting: bool) 
     This check is used when the task's log does not show which machine is being backed up.
     """
     activity = "waiting for another backup" if is_waiting else "running"
-    since = reader.times.format_with_age(task.start_time)
+    since = reader.fetch_time_formatter().format_with_age(task.start_time)
     text = f"A backup on {task.node} has been {activity} since {since}."
     if task.start_time < reader.now - DAY and not is_waiting:
         return Finding(Severity.WARNING, f"{text} {STUCK_BACKUP_ADVICE}", nodes=[task.node])
@@ -92,7 +94,7 @@ def _check_machine_backup_duration(
             _describe_waiting_machines(log, machine, jobs),
         ]
         return build_machine_finding(severity, " ".join(filter(None, sentences)), [machine])
-    since = reader.times.format_with_age(log.task.start_time)
+    since = reader.fetch_time_formatter().format_with_age(log.task.start_time)
     text = f"A backup on {log.task.node} has been running since {since} and is now at {position}."
     if log.task.start_time < reader.now - DAY and not is_progressing:
         return build_machine_finding(Severity.WARNING, f"{text} {STUCK_BACKUP_ADVICE}", [machine])

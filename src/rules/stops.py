@@ -31,10 +31,10 @@ MAX_RESTART_PAUSE = 5 * MINUTE  # a stop and a start that are this close count a
 
 def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
     """Report on the stopped machines, except those that Proxmox may be about to start."""
-    reader, history, since = context.reader, context.history, context.reader.now - DAY
+    reader, history, since = context.reader, context.fetch_history(), context.reader.now - DAY
     machines = [
         machine
-        for machine in context.machines
+        for machine in context.fetch_machines()
         if machine.status == "stopped"
         and not (machine.template or machine.managed or machine.task)
         and not probe_booting(history, machine.node)
@@ -61,7 +61,7 @@ def _check_unexpected_stops(reader: ClusterReader, stops: list[Stop]) -> Iterato
         groups[bool(config and config.starts_at_boot), explain_stop(reader, stop)].append(stop)
     for (starts_at_boot, cause), group in groups.items():
         machines = [stop.machine for stop in group]
-        stop_times = [_format_stop_time(stop, reader.times) for stop in group]
+        stop_times = [_format_stop_time(stop, reader.fetch_time_formatter()) for stop in group]
         if len(set(stop_times)) == 1:
             text = f"{join_machine_labels(machines)} stopped {stop_times[0]}: {cause}."
         else:
@@ -93,7 +93,7 @@ def _check_requested_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator
     for cause, group in stops_by_cause.items():
         machines = [stop.machine for stop in group]
         names = join_truncated(machine.short for machine in machines)
-        when = reader.times.format_when(*(stop.time for stop in group))
+        when = reader.fetch_time_formatter().format_when(*(stop.time for stop in group))
         verb = inflect(machines, "is", "are")
         text = f"{names} {verb} set to start at boot, but stopped {when}: {cause}."
         yield build_machine_finding(Severity.INFO, text, machines)
@@ -110,10 +110,10 @@ def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
 
 def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     """Report the running machines that HA restarted or recovered in the last day."""
-    times = context.reader.times
-    running = {machine.vm_id: machine for machine in context.machines if machine.runs}
+    times = context.reader.fetch_time_formatter()
+    running = {machine.vm_id: machine for machine in context.fetch_machines() if machine.runs}
     start_times: dict[tuple[str, bool], dict[int, list[int]]] = defaultdict(dict)
-    for start in fetch_ha_starts(context.history, running.values(), times.now - DAY):
+    for start in fetch_ha_starts(context.fetch_history(), running.values(), times.now - DAY):
         by_vm_id = start_times[start.lost_node, start.is_certain]
         by_vm_id.setdefault(start.machine.vm_id, []).append(start.task.start_time)
     for (lost_node, is_certain), by_vm_id in sorted(start_times.items()):
@@ -135,11 +135,11 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
 
 def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
     """Report the machines that were reset or restarted again and again in the last day."""
-    history, times = context.history, context.reader.times
+    history, times = context.fetch_history(), context.reader.fetch_time_formatter()
     since = times.now - DAY
     task_counts = Counter(task.vm_id for task in history.list_tasks_active_since(since))
     descriptions, machines = [], []
-    for machine in context.machines:
+    for machine in context.fetch_machines():
         if task_counts[machine.vm_id] < MIN_REPORTED_RESTARTS:
             continue
         restarts = [task for task in _fetch_restarts(history, machine) if task.start_time > since]

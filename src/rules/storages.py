@@ -105,7 +105,7 @@ def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str
         return ["Call list_storage to see its largest disks."]
     machines = [
         machine
-        for machine in context.machines
+        for machine in context.fetch_machines()
         if machine.node in group[0].nodes and machine.status != "unknown"
     ]
     return _explain_largest_disks(context.reader, machines, names)
@@ -188,7 +188,7 @@ def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[s
     if not failures:
         return format_command_advice(nodes, "pvesm status")
     last = max(failures, key=lambda task: task.end_time)
-    when = reader.times.format_when(last.end_time)
+    when = reader.fetch_time_formatter().format_when(last.end_time)
     return f"A task on {last.node} failed {when}: {quote(str(last.status))}."
 
 
@@ -209,7 +209,7 @@ def _check_machines_on_inactive_storages(
     # check_machine_states reports the machines that are already frozen.
     running = [
         machine
-        for machine in context.machines
+        for machine in context.fetch_machines()
         if machine.status == "running" and machine.node in storages_by_node
     ]
     configs = fetch_configs(context.reader, running, "machines on inactive storages")

@@ -41,7 +41,7 @@ PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
 
 def check_updates(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
-    nodes = [node for node in context.nodes if node.node not in reader.offline]
+    nodes = [node for node in context.fetch_nodes() if node.node not in reader.offline]
     packages_by_node = {node.node: _fetch_installed_packages(reader, node) for node in nodes}
     yield from _check_end_of_life(nodes, reader.now)
     yield from _check_pending_updates(packages_by_node)
@@ -122,7 +122,9 @@ def _parse_version(version: str) -> list[int]:
 def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes whose package lists are stale because the last apt-get update failed."""
     last_runs = {
-        task.node: task for task in context.history.list_tasks(None) if task.type == "aptupdate"
+        task.node: task
+        for task in context.fetch_history().list_tasks(None)
+        if task.type == "aptupdate"
     }
     nodes_by_reason: dict[str, list[str]] = defaultdict(list)
     for node, task in sorted(last_runs.items()):

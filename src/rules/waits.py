@@ -46,7 +46,7 @@ GUEST_WAIT_ENDPOINTS = tuple(
 
 def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
-    running = {machine.vm_id: machine for machine in context.machines if machine.runs}
+    running = {machine.vm_id: machine for machine in context.fetch_machines() if machine.runs}
     nodes = sorted({machine.node for machine in running.values()}.intersection(context.online))
     for node in nodes:
         version = str(reader.fetch_dict(NODE_STATUS, node).get("pveversion"))

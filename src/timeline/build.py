@@ -221,6 +221,9 @@ def _describe_discarded_tasks(scope: TimelineScope) -> list[str]:
     truncated = {node: time for node, time in starts.items() if time > scope.start}
     if not truncated:
         return []
-    nodes, time = join_truncated(truncated), scope.reader.times.format(max(truncated.values()))
+    nodes, time = (
+        join_truncated(truncated),
+        scope.reader.fetch_time_formatter().format(max(truncated.values())),
+    )
     note = f"The task history of {nodes} is complete only from {time} on"
     return [f"{note}: Proxmox discards older tasks."]

@@ -24,7 +24,7 @@ class NameFormatter:
     def __init__(
         self, reader: ClusterReader, names: MachineNames, template_ids: Collection[int]
     ) -> None:
-        self.times = reader.times
+        self.times = reader.fetch_time_formatter()
         self.is_cluster = len(reader.nodes) > 1
         self._token_id = reader.settings.token_id
         self._names = names

@@ -82,9 +82,8 @@ class ClusterReader:
                 self._now = self.api.now
             return self._now
 
-    @property
-    def times(self) -> TimeFormatter:
-        """A TimeFormatter for the cluster's time zone, or for UTC if the zone is unknown."""
+    def fetch_time_formatter(self) -> TimeFormatter:
+        """Return a TimeFormatter for the cluster's time zone, or for UTC if the zone is unknown."""
         zone = self.fetch_time_zone()
         return TimeFormatter(self.now, UTC if isinstance(zone, ProxmoxError) else zone.zone)
 

@@ -71,7 +71,7 @@ def _describe_no_peaks(analysis: UsageAnalysis) -> list[str]:
 def _explain_peak(
     history: TaskHistory, group: PeakMachines, machines: Mapping[int, Machine]
 ) -> str:
-    peak, times = group.peak, history.reader.times
+    peak, times = group.peak, history.reader.fetch_time_formatter()
     levels = " and ".join(
         f"{NODE_METRIC_LABELS[metric]} {format_value(metric, level)}"
         for metric, level in peak.levels.items()

@@ -180,7 +180,9 @@ class Replay:
     def _make_default_entry(self, path: str) -> Row:
         """Return a plausible response for a path that was not recorded."""
         path, _, query = path.partition("?")
-        if node := re.match("/nodes/[^/]+/", path):
+        # The node that we connect to serves the RRD data of all nodes and guests.
+        is_local = path.endswith("/rrddata") and "/storage/" not in path
+        if not is_local and (node := re.match("/nodes/[^/]+/", path)):
             # A node's pveproxy serves its status and tasks, and its pvedaemon serves the rest.
             similar_path = node[0] + ("status" if "/tasks" in path else "lxc")
             if similar_path in self.before and self._look_up_get(similar_path)[0]["status"] > 500:

@@ -45,7 +45,7 @@ def start_replay(monkeypatch, *overrides):
 def test_a_call_waits_only_once_for_the_time_zone_if_the_node_list_hangs(monkeypatch):
     api, replay = start_replay(monkeypatch, delay_response("/nodes", 60))
     reader = ClusterReader(api)
-    assert [reader.times.zone for _ in range(3)] == [UTC] * 3
+    assert [reader.fetch_time_formatter().zone for _ in range(3)] == [UTC] * 3
     assert replay.clock.now <= DETAIL_TIMEOUT
 
 
