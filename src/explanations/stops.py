@@ -3,7 +3,7 @@
 import math
 
 from ..history.stops import Stop, StopCause
-from ..inventory.rrd import RrdRow
+from ..inventory.parsing import RrdRow
 from ..models import FULL
 from ..tasks.task import Task
 from ..tasks.task_types import Operation

@@ -23,7 +23,7 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.errors import is_timeout
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, parse_bool, parse_int, parse_rows
-from .zfs_storages import STORAGE_CONFIGS
+from .storages import STORAGE_CONFIGS
 
 BackupJobRow = TypedDict(
     "BackupJobRow",

@@ -1,4 +1,4 @@
-"""Guest configurations: volumes, passed-through devices, addresses and boot options."""
+"""Guest configurations: volumes, passed-through devices, addresses and pending changes."""
 
 import re
 from collections.abc import Iterable
@@ -7,12 +7,13 @@ from ipaddress import ip_interface
 from typing import NamedTuple
 
 from ..models import Machine
+from ..tasks.log_details import PRIVATE_OPTIONS
 from ..text.formatting import join_present
-from ..text.sanitize import sanitize
+from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
-from ..transport.values import Row, parse_bool, parse_number
+from ..transport.values import Row, parse_bool, parse_number, parse_rows
 
 Properties = dict[str, str]  # the parts of a configuration option's value
 
@@ -67,6 +68,7 @@ NODE_INDEPENDENT_DEVICES = (
 )
 # The keys under which an option's main value may appear. Usually it has no key.
 MAIN_VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
+MAX_VALUE_CHARS = 80
 
 
 class Volume(NamedTuple):
@@ -254,3 +256,30 @@ def _parse_volume_kind(prefix: str, properties: Properties, name: str) -> Volume
 def _parse_volume_size(properties: Properties) -> int | None:
     match = re.fullmatch(r"(\d+)([KMGT])", properties.get("size", ""))
     return int(match[1]) * 1024 ** ("KMGT".index(match[2]) + 1) if match else None
+
+
+def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[str]]:
+    return Endpoint(f"{machine.path}/pending", timeout=DETAIL_TIMEOUT, parse=parse_pending_changes)
+
+
+def parse_pending_changes(data: object) -> list[str]:
+    """Describe each pending configuration change. Example: memory from "128" to "256".
+
+    Each row of the response has an option's `key` and current `value`. An option that will change
+    also has either a `pending` value or a `delete` flag.
+    """
+    changes = []
+    for row in parse_rows(data):
+        option = sanitize(row.get("key"), 40)
+        if row.get("delete"):
+            changes.append(f"{option} removed")
+        elif "pending" in row and option in PRIVATE_OPTIONS:
+            changes.append(f"{option} changed")
+        elif "pending" in row:
+            current = f" from {_quote_value(row['value'])}" if "value" in row else ""
+            changes.append(f"{option}{current} to {_quote_value(row['pending'])}")
+    return sorted(changes)
+
+
+def _quote_value(value: object) -> str:
+    return quote(sanitize(value, MAX_VALUE_CHARS))

@@ -17,7 +17,7 @@ from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_int, parse_number, parse_rows
 from .guest_config import fetch_configs
-from .rrd import RrdRow
+from .parsing import RrdRow
 from .storages import fetch_shared_storage_names
 
 

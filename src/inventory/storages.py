@@ -1,7 +1,8 @@
-"""Storages: their state on each node, their usage, and forecasts of when they will be full."""
+"""Storages: their state on each node, the space that they share, and when they will be full."""
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
+from typing import TypedDict
 
 from ..models import Storage
 from ..text.times import DAY
@@ -11,8 +12,7 @@ from ..transport.endpoints import PERMISSIONS, RESOURCES
 from ..transport.permissions import find_missing_privileges
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool, parse_number, parse_rows
-from .parsing import StorageRow, parse_storage, parse_storage_resource
-from .rrd import RrdRow
+from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
 
 # A node checks its storages one by one, and needs 4 to 6 s to find out that an NFS server is gone.
 NODE_STORAGE: Endpoint[list[StorageRow]] = Endpoint(
@@ -33,6 +33,20 @@ TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast 
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 # The types that can share a file system. "" stands for a node's root disk.
 FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
+# A node measures its storages one after the other, so their free space can differ slightly.
+MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
+
+
+class StorageConfig(TypedDict, total=False):
+    """A row of /storage."""
+
+    storage: str
+    vgname: str  # for LVM
+    pool: str  # for ZFS, such as rpool/data
+    nodes: str  # comma-separated; missing means all nodes
+
+
+STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint("storage", timeout=DETAIL_TIMEOUT)
 
 
 def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
@@ -189,3 +203,47 @@ def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]
         key = (*storage.nodes, storage.total, round(storage.fullness, 3), own_space)
         groups.setdefault(key, []).append(storage)
     return groups.values()
+
+
+def fetch_storages_with_shared_free_space(
+    reader: ClusterReader, storages: list[Storage]
+) -> list[Storage]:
+    """Return the storages with the field `shares_free_space_with` filled in.
+
+    Storages share their free space if they are on the same ZFS pool.
+    """
+    candidates = [
+        s for s in storages if s.type in ("zfspool", "dir") and s.available and not s.shared
+    ]
+    zfs_storages = [storage for storage in candidates if storage.type == "zfspool"]
+    if not zfs_storages:
+        return storages
+    datasets = {row.get("storage"): row.get("pool") for row in reader.fetch_list(STORAGE_CONFIGS)}
+
+    def find_pool(storage: Storage) -> str | None:
+        if storage.type == "zfspool":
+            return (datasets.get(storage.storage) or f"pool of {storage.storage}").partition("/")[0]
+        # A directory storage's configuration names no ZFS pool. Assume a pool if it is the only one
+        # on the node with the same amount of free space.
+        pools = {find_pool(other) for other in zfs_storages if _has_same_free_space(storage, other)}
+        return pools.pop() if len(pools) == 1 else None
+
+    result = []
+    for storage in storages:
+        if storage in candidates and (pool := find_pool(storage)):
+            names = tuple(
+                other.storage
+                for other in candidates
+                if other is not storage
+                and _has_same_free_space(storage, other)
+                and find_pool(other) == pool
+            )
+            result.append(replace(storage, shares_free_space_with=names))
+        else:
+            result.append(storage)
+    return result
+
+
+def _has_same_free_space(first: Storage, second: Storage) -> bool:
+    difference = abs((first.available or 0) - (second.available or 0))
+    return first.nodes == second.nodes and difference <= MAX_FREE_SPACE_DIFFERENCE

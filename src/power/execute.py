@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 
-from ..inventory.pending import build_pending_changes_endpoint
+from ..inventory.guest_config import build_pending_changes_endpoint
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..tasks.task import Task
 from ..transport.api import Api

@@ -10,9 +10,8 @@ from ..explanations.start_failures import (
     explain_start_error,
 )
 from ..inventory.guest_agent import fetch_addresses
-from ..inventory.guest_config import fetch_configs
+from ..inventory.guest_config import build_pending_changes_endpoint, fetch_configs
 from ..inventory.machines import build_live_status_endpoint, parse_live_status
-from ..inventory.pending import build_pending_changes_endpoint
 from ..models import Machine, PowerResult, ProxmoxError
 from ..tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
 from ..tasks.task import build_task_path, is_success

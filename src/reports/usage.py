@@ -7,8 +7,7 @@ from ..history.runs import fetch_runs
 from ..history.stop_times import choose_timeframes
 from ..inventory.storages import fetch_zfs_node_names
 from ..models import Usage
-from ..rules.context import RuleContext
-from ..rules.runner import record_errors_as_unchecked
+from ..rules.base import RuleContext, record_errors_as_unchecked
 from ..text.period import Span
 from ..transport.connection import parse_node_from_path
 from ..usage import rankings

@@ -11,9 +11,7 @@ from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.values import Flag, parse_bool, parse_int, parse_rows
-from .base import Finding, Severity, build_machine_finding
-from .context import RuleContext
-from .wording import inflect
+from .base import Finding, RuleContext, Severity, build_machine_finding, inflect
 
 
 class VolumeTree(TypedDict, total=False):

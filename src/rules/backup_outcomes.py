@@ -18,7 +18,7 @@ from ..inventory.backups import (
 from ..models import Machine
 from ..tasks.vzdump_log import BackupLog, BackupResult
 from ..text.times import MINUTE
-from .context import RuleContext
+from .base import RuleContext
 
 DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
 JOB_START_TOLERANCE = 2 * MINUTE

@@ -30,10 +30,8 @@ from .backup_outcomes import (
     find_failed_outcomes,
     find_failed_task_logs,
 )
-from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
-from .context import RuleContext
+from .base import Finding, Rule, RuleCategory, RuleContext, Severity, build_machine_finding, inflect
 from .running_backups import check_running_backups
-from .wording import inflect
 
 
 def check_backups(context: RuleContext) -> Iterator[Finding]:

@@ -1,12 +1,108 @@
-"""The data types for health checks: Rule, Finding, Severity and RuleCategory."""
+"""What all health check rules share: their input, their findings, their runner and phrases."""
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Sized
+from contextlib import contextmanager
 from enum import Enum, IntEnum, auto
+from threading import RLock
 from typing import Any, NamedTuple
 
-from ..models import Machine
+from ..inventory.machines import fetch_machines, fetch_machines_with_tasks
+from ..inventory.nodes import fetch_nodes
+from ..models import Machine, Node, ProxmoxError
+from ..tasks.history import TaskHistory, fetch_history
+from ..text.formatting import MAX_NAMES, join_truncated
+from ..text.times import TimeFormatter
 from ..transport.endpoint import Endpoint
-from .context import RuleContext
+from ..transport.endpoints import PERMISSIONS
+from ..transport.failover import fetch_quorum
+from ..transport.permissions import find_missing_privileges
+from ..transport.reader import ClusterReader
+
+log = logging.getLogger("mcp-proxmox")
+
+
+class RuleContext:
+    """The nodes and machines that the health check rules examine during one tool call.
+
+    A rule must not query or report on any other node or machine.
+    """
+
+    def __init__(
+        self,
+        reader: ClusterReader,
+        node_names: Collection[str],
+        selected_machines: list[Machine] | None = None,
+        *,
+        history: TaskHistory | None = None,
+        horizon: float | None = None,
+    ) -> None:
+        """Create a rule context. Without `selected_machines`, the whole cluster is examined.
+
+        `history` is the task history, if the caller has already fetched it. Otherwise, the
+        nodes' full task lists are fetched if `horizon`, the start of the period, is given.
+        """
+        self.reader = reader
+        self.node_names = node_names
+        self.selected_machines = selected_machines
+        self._horizon = horizon
+        # These are fetched on first use, so a rule waits only for the data that it needs.
+        self._history = history
+        self._machines: list[Machine] | None = None
+        self._lock = RLock()
+
+    @property
+    def is_cluster_wide(self) -> bool:
+        """True if the rules examine the whole cluster rather than selected machines."""
+        return self.selected_machines is None
+
+    @property
+    def online(self) -> list[str]:
+        """The names of the examined nodes that are online."""
+        return sorted(set(self.node_names) - self.reader.offline)
+
+    def fetch_history(self) -> TaskHistory:
+        with self._lock:
+            if self._history is None:
+                nodes = () if self._horizon is None else self.node_names
+                self._history = fetch_history(self.reader, nodes, self._horizon or 0)
+            return self._history
+
+    def fetch_machines(self) -> list[Machine]:
+        if self.selected_machines is not None:
+            return self.selected_machines
+        with self._lock:
+            if self._machines is None:
+                machines = fetch_machines(self.reader)
+                self._machines = fetch_machines_with_tasks(
+                    self.reader, machines, self.fetch_history()
+                )
+            return self._machines
+
+    def fetch_nodes(self) -> list[Node]:
+        return fetch_nodes(self.reader, self.node_names)
+
+    def fetch_quorum(self) -> bool | None:
+        """Return whether the cluster has quorum, or None on a standalone host."""
+        _, is_quorate = fetch_quorum(self.reader)
+        return is_quorate
+
+    def fetch_task_access(self) -> bool:
+        """Return whether the token has the privilege to list tasks.
+
+        Without the privilege, Proxmox returns an empty task list instead of an error.
+        """
+        return not find_missing_privileges(self.reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
+
+    def covers(self, vm_id: object) -> bool:
+        """Return True if the rules should report on the machine with this ID.
+
+        When the rules examine the whole cluster, the result is True even for a deleted machine.
+        """
+        if self.is_cluster_wide:
+            return True
+        return any(str(machine.vm_id) == str(vm_id) for machine in self.fetch_machines())
 
 
 class Severity(IntEnum):
@@ -62,3 +158,87 @@ class Rule(NamedTuple):
     subject: str  # listed as not checked if `check` raises an exception
     check: Callable[[RuleContext], Iterator[Finding]]
     endpoints: tuple[Endpoint[Any], ...] = ()  # prefetched before any rule runs
+
+
+def collect_endpoints(rules: Iterable[Rule]) -> list[Endpoint[Any]]:
+    return [endpoint for rule in rules for endpoint in rule.endpoints]
+
+
+def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
+    """Run each rule in its own thread, and return all findings sorted by severity.
+
+    Findings of equal severity keep the order of `rules`.
+    """
+    rules = list(rules)
+    context.reader.prefetch(*collect_endpoints(rules), nodes=context.online)
+    workers = [context.reader.api.submit(_run_rule, rule, context) for rule in rules]
+    findings = [finding for worker in workers for finding in worker.result()]
+    return sorted(findings, key=lambda finding: finding.severity)
+
+
+def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
+    """Run one rule and return its findings. An exception does not discard earlier findings."""
+    findings: list[Finding] = []
+    with record_errors_as_unchecked(context.reader, rule.subject):
+        findings.extend(rule.check(context))
+    return [finding._replace(category=rule.category) for finding in findings]
+
+
+@contextmanager
+def record_errors_as_unchecked(reader: ClusterReader, subject: str) -> Iterator[None]:
+    """Catch any exception in the `with` block, so that the tool can still return its report.
+
+    After an exception, the report shows `subject` in its "Not checked" section.
+    """
+    try:
+        yield
+    except ProxmoxError as error:
+        reader.gaps.add(subject, error)
+    except Exception:
+        log.exception("Unexpected error. Please report it:")
+        reader.gaps.add(subject, "unexpected response from Proxmox, see the server log")
+
+
+def inflect(items: Sized, singular: str, plural: str) -> str:
+    """Return `singular` if there is exactly one item, otherwise `plural`."""
+    return singular if len(items) == 1 else plural
+
+
+def format_command_advice(nodes: Sequence[str], command: str) -> str:
+    """Return a sentence that advises running a command. Example: Run pvesm status on pve1."""
+    return f"Run {command} on {inflect(nodes, nodes[0], 'each affected node')}."
+
+
+def format_occasions(moments: Sequence[float], times: TimeFormatter) -> str:
+    """Say how often and when. Example: 3 times between 01:01 and 01:44 (7 h ago)."""
+    count = f"{len(moments)} times " if len(moments) > 1 else ""
+    return count + times.format_when(*moments)
+
+
+def join_machine_labels(machines: Sequence[Machine]) -> str:
+    """List machines, grouped by node. Example: VM 100 (db), CT 200 (web) on pve1."""
+    if len({machine.node for machine in machines}) == 1:
+        return f"{join_truncated(machine.short for machine in machines)} on {machines[0].node}"
+    names_by_node: dict[str, list[str]] = defaultdict(list)
+    for machine in machines[:MAX_NAMES]:
+        names_by_node[machine.node].append(machine.short)
+    groups = [f"{', '.join(names)} on {node}" for node, names in names_by_node.items()]
+    if len(machines) > MAX_NAMES:
+        groups.append(f"{len(machines) - MAX_NAMES} more")
+    return " and ".join(groups)
+
+
+def describe_shared_problem(
+    machines: Sequence[Machine], problem: str, details: Iterable[str]
+) -> str:
+    """Describe a problem that several machines share, with one detail for each machine.
+
+    Example: 2 machines on pve1 stopped: VM 100 (db) at 13:55, CT 200 (web) at 13:57.
+    """
+    is_one_node = len({machine.node for machine in machines}) == 1
+    location = f" on {machines[0].node}" if is_one_node else ""
+    items = join_truncated(
+        f"{machine.short if is_one_node else machine.label} {detail}"
+        for machine, detail in zip(machines, details, strict=True)
+    )
+    return f"{len(machines)} machines{location} {problem}: {items}."

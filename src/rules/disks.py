@@ -19,7 +19,7 @@ from ..inventory.disks import (
     parse_disk,
 )
 from ..inventory.guest_config import fetch_configs
-from ..inventory.zfs_storages import STORAGE_CONFIGS
+from ..inventory.storages import STORAGE_CONFIGS
 from ..models import Disk, ProxmoxError, share
 from ..text.formatting import format_percent, join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
@@ -29,9 +29,7 @@ from ..transport.endpoint import Endpoint
 from ..transport.gaps import DISK_QUERY_ADVICE
 from ..transport.reader import ClusterReader
 from ..transport.values import Number, Row, parse_bool, parse_int, parse_number, parse_rows
-from .base import Finding, Rule, RuleCategory, Severity
-from .context import RuleContext
-from .wording import format_command_advice, inflect
+from .base import Finding, Rule, RuleCategory, RuleContext, Severity, format_command_advice, inflect
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
 SMART_TIMEOUT = 1.0  # later results serve the next call

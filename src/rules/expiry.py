@@ -13,8 +13,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Number, parse_number, parse_rows
-from .base import Finding, Rule, RuleCategory, Severity
-from .context import RuleContext
+from .base import Finding, Rule, RuleCategory, RuleContext, Severity
 
 PROXMOX_CA_FILE = "pve-root-ca.pem"
 DEFAULT_CERTIFICATE_FILE = "pve-ssl.pem"

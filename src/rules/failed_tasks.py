@@ -21,9 +21,7 @@ from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, HOUR
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, RuleCategory, Severity
-from .context import RuleContext
-from .wording import inflect
+from .base import Finding, Rule, RuleCategory, RuleContext, Severity, inflect
 
 MachinesById = Mapping[int | None, Machine]  # by `Task.vm_id`
 

@@ -18,9 +18,17 @@ from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import format_percent
 from ..text.sanitize import quote
 from ..transport.endpoints import PERMISSIONS, RESOURCES
-from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
-from .context import RuleContext
-from .wording import describe_shared_problem, inflect, join_machine_labels
+from .base import (
+    Finding,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    describe_shared_problem,
+    inflect,
+    join_machine_labels,
+)
 
 
 def check_machine_states(context: RuleContext) -> Iterator[Finding]:

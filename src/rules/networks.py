@@ -6,8 +6,7 @@ from collections.abc import Iterator
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 from ..transport.endpoints import RESOURCES
-from .base import Finding, Rule, RuleCategory, Severity
-from .context import RuleContext
+from .base import Finding, Rule, RuleCategory, RuleContext, Severity
 
 SDN_RESOURCE_TYPES = ("sdn", "network")  # "sdn" before Proxmox VE 9
 HEALTHY_STATES = ("ok", "available")

@@ -22,9 +22,16 @@ from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool, parse_rows
-from .base import Finding, Rule, RuleCategory, Severity
-from .context import RuleContext
-from .wording import format_command_advice, format_occasions, inflect
+from .base import (
+    Finding,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    format_command_advice,
+    format_occasions,
+    inflect,
+)
 
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines

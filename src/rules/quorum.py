@@ -6,8 +6,7 @@ from ..explanations.machines import describe_isolated_node
 from ..text.sanitize import quote, sanitize
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, QDEVICE
 from ..transport.failover import fetch_quorum
-from .base import Finding, Rule, RuleCategory, Severity
-from .context import RuleContext
+from .base import Finding, Rule, RuleCategory, RuleContext, Severity
 
 
 def check_quorum(context: RuleContext) -> Iterator[Finding]:

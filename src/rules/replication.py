@@ -12,9 +12,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ..transport.values import parse_bool, parse_int, parse_rows
-from .base import Finding, Rule, RuleCategory, Severity
-from .context import RuleContext
-from .wording import inflect
+from .base import Finding, Rule, RuleCategory, RuleContext, Severity, inflect
 
 MAX_SYNC_DELAY = HOUR  # a job that has been due for longer is not reported as healthy
 # To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.

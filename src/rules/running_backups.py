@@ -13,9 +13,7 @@ from ..transport.reader import ClusterReader
 from ..transport.time_zone import NODE_TIME
 from ..transport.values import parse_int
 from .backup_outcomes import JOB_START_TOLERANCE
-from .base import Finding, Severity, build_machine_finding
-from .context import RuleContext
-from .wording import inflect
+from .base import Finding, RuleContext, Severity, build_machine_finding, inflect
 
 # A machine's backup is overdue after this multiple of its last duration, plus the margin. The
 # margin also covers a daylight saving change, since the log has local times.

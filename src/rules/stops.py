@@ -19,9 +19,18 @@ from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
 from ..text.times import DAY, MINUTE, TimeFormatter
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
-from .context import RuleContext
-from .wording import describe_shared_problem, format_occasions, inflect, join_machine_labels
+from .base import (
+    Finding,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    describe_shared_problem,
+    format_occasions,
+    inflect,
+    join_machine_labels,
+)
 
 MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
 ONBOOT_CHECK_LABEL = "start at boot of stopped machines"

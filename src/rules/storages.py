@@ -23,9 +23,16 @@ from ..text.formatting import format_bytes, format_percent, join_truncated
 from ..text.sanitize import quote
 from ..transport.errors import is_timeout
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
-from .context import RuleContext
-from .wording import format_command_advice, inflect
+from .base import (
+    Finding,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    format_command_advice,
+    inflect,
+)
 
 GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
 FORECAST_WARNING_DAYS = 7

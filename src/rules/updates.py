@@ -14,8 +14,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import NODE_STATUS
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, RuleCategory, Severity
-from .context import RuleContext
+from .base import Finding, Rule, RuleCategory, RuleContext, Severity
 
 KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
 RUNNING_KERNEL_PATTERN = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...

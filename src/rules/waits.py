@@ -10,9 +10,15 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.endpoints import NODE_STATUS
 from ..transport.values import parse_rows
-from .base import Finding, Rule, RuleCategory, Severity, build_machine_finding
-from .context import RuleContext
-from .wording import join_machine_labels
+from .base import (
+    Finding,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    join_machine_labels,
+)
 
 WAITS_CHECK_LABEL = "wait times of machines"
 

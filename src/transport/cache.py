@@ -28,7 +28,6 @@ class Ttl:
     NODE_METRICS = MINUTE
     THIN_POOLS = 5 * MINUTE
     TIME_ZONE = 10 * MINUTE
-    START_AT_BOOT = 5 * MINUTE  # of the stopped machines that list_infrastructure mentions
     SERVICES = 10 * MINUTE
     REPLICATION_STATUS = 10 * MINUTE
     RECENT_DISK_LIST = 10 * MINUTE  # in list_storage, and for a failing disk that is slow to query

@@ -8,7 +8,7 @@ from operator import add, mul, sub
 from types import NoneType
 from typing import Any, NamedTuple
 
-from ..inventory.rrd import RrdRow
+from ..inventory.parsing import RrdRow
 from ..models import share
 from ..text.period import Span
 from ..text.times import MINUTE

@@ -4,8 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from src.rules.base import Finding, Rule, RuleCategory, Severity
-from src.rules.context import RuleContext
+from src.rules.base import Finding, Rule, RuleCategory, RuleContext, Severity
 from src.rules.registry import ALL_RULES
 from tests.support.mcp_client import Patch
 from tests.support.overrides import Override, set_resource, set_response, set_row

@@ -10,10 +10,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from src.client import ProxmoxClient
-from src.rules.base import RuleCategory, Severity
-from src.rules.context import RuleContext
+from src.rules.base import RuleCategory, RuleContext, Severity, run_rules
 from src.rules.registry import ALL_RULES
-from src.rules.runner import run_rules
 from src.settings import Settings
 from src.transport.endpoints import RESOURCES
 from src.transport.failover import open_reader
