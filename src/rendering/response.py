@@ -12,8 +12,8 @@ from json import JSONEncoder
 from typing import Any
 
 from ..models import FULL, Infrastructure, Machine, Machines, PowerResult, Storages
-from ..reports.digest import find_fullest_file_system
 from ..reports.filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
+from ..reports.machines import find_fullest_file_system
 from ..reports.sections import Layout
 from ..text.formatting import join_present, pluralize
 from . import rows

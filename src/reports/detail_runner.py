@@ -12,11 +12,9 @@ from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
-from .guest_details import fetch_guest_details
-from .not_checked import record_missing_privileges, record_optional_timeouts
 from .past_details import fetch_backup_details, fetch_stop_details
 from .reboot import fetch_reboot_impact_details
-from .sections import format_problems
+from .sections import format_problems, record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
 from .usage import fetch_machine_usage
 
@@ -26,7 +24,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     fetch_stop_details,
     fetch_backup_details,
     machine_details.fetch_node_load,
-    fetch_guest_details,
+    machine_details.fetch_guest_details,
     machine_details.fetch_config_details,
     machine_details.fetch_pending_changes,
     machine_details.fetch_snapshot_details,

@@ -1,16 +1,37 @@
-"""Titled sections, such as "Problems" and "Notes", in the text output of the list tools."""
+"""The parts that all list tools share: titled sections, the local time and the unchecked items."""
 
+from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from datetime import timezone
 from itertools import accumulate
 from typing import NamedTuple
 
+from ..models import ProxmoxError
 from ..rules.base import Finding, Severity
+from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
+from ..transport.endpoints import PERMISSIONS
+from ..transport.permissions import find_missing_privileges
+from ..transport.reader import ClusterReader
+from ..transport.time_zone import UTC_NAMES
 
 MAX_FINDING_CHARS = 2_000
 MAX_SECTION_LINES, MAX_SECTION_CHARS = 20, 10_000
 PROBLEMS, NOTES, NOT_CHECKED = "Problems", "Notes", "Not checked"
+FIXED_OFFSET_REMARK = (
+    "Python has no time zone database here, so all times use the current offset, even those before "
+    "a clock change"
+)
+# If the token lacks the privilege on one of these paths, Proxmox omits rows without an error.
+PRIVILEGE_AND_HIDDEN_DATA_BY_PATH = {
+    "/": ("Sys.Audit", "tasks and backups"),
+    "/vms": ("VM.Audit", "machines"),
+    "/storage": ("Datastore.Audit", "storages"),
+    "/pool": ("Pool.Audit", "pools"),
+    "/sdn": ("SDN.Audit", "SDN zones"),
+    "/access": ("Sys.Audit", "token expiry"),
+}
 
 
 class Section(NamedTuple):
@@ -52,3 +73,79 @@ def truncate_section(lines: list[str], remark: str) -> list[str]:
 def flatten_sections(sections: Iterable[Section]) -> list[str]:
     """Join the lines of all sections into one list, for the `notes` of the structured content."""
     return [line for section in sections for line in section.lines]
+
+
+def explain_local_time(reader: ClusterReader) -> str:
+    """State the time and its zone. Example: Fri 2026-12-25 19:44 CET (Europe/Paris)."""
+    now, zone = reader.fetch_time_formatter().format_now(), reader.fetch_time_zone()
+    if isinstance(zone, ProxmoxError):
+        reason = f"the token needs {zone.privilege}" if zone.privilege else "no node reported it"
+        return f"{now} (the cluster's time zone is unknown: {reason})"
+    remarks = [] if zone.name in UTC_NAMES else [zone.name]
+    if remarks and isinstance(zone.zone, timezone):
+        remarks.append(FIXED_OFFSET_REMARK)
+    if zone.other_zones:
+        remarks.append(join_truncated(f"{n} uses {name}" for n, name in zone.other_zones.items()))
+    return f"{now} ({'; '.join(remarks)})" if remarks else now
+
+
+def format_not_checked(reader: ClusterReader) -> list[str]:
+    """Format the unchecked items. Items with the same reason and nodes share one line."""
+    nodes_by_gap: dict[tuple[str, str], set[str]] = defaultdict(set)
+    for gap in reader.gaps:
+        nodes_by_gap[gap.subject, gap.reason].update([gap.node] if gap.node else [])
+    subjects_by_cause: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for (subject, reason), nodes in nodes_by_gap.items():
+        is_everywhere = not nodes or nodes.issuperset(reader.online)
+        where = "" if is_everywhere else f" on {join_truncated(sorted(nodes))}"
+        subjects_by_cause[where, reason].append(subject)
+    return [
+        f"{', '.join(subjects)}{where}: {reason}"
+        for (where, reason), subjects in subjects_by_cause.items()
+    ]
+
+
+def _collect_advice(reader: ClusterReader) -> list[str]:
+    """Return the advice for the unchecked items, without duplicates."""
+    return sorted({gap.advice for gap in reader.gaps if gap.advice})
+
+
+def build_not_checked_section(reader: ClusterReader) -> Section:
+    return Section(NOT_CHECKED, format_not_checked(reader) + _collect_advice(reader))
+
+
+def format_not_checked_note(reader: ClusterReader) -> list[str]:
+    """Combine the unchecked items and the advice into one note for the structured content."""
+    if not (gaps := format_not_checked(reader)):
+        return []
+    return [" ".join([f"Not checked: {'; '.join(gaps)}.", *_collect_advice(reader)])]
+
+
+def record_optional_timeouts(reader: ClusterReader) -> None:
+    """Record an unchecked item for each node on which an optional request timed out.
+
+    A node is skipped if a timeout is already recorded for it.
+    """
+    listed_nodes = {gap.node for gap in reader.gaps if gap.timed_out}
+    for node in reader.timeouts.keys() - listed_nodes:
+        reader.gaps.add("some details", reader.timeouts[node], node)
+
+
+def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
+    """Record an unchecked item for each ACL path on which the token lacks the audit privilege."""
+    required = {path: PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path][0] for path in paths}
+    for path, privilege in find_missing_privileges(reader.fetch(PERMISSIONS), required).items():
+        _, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
+        reader.gaps.add(subject, f"the token needs {privilege} on {path}")
+
+
+def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:
+    """Return a note if a missing privilege on the ACL path may be why a result is empty."""
+    privilege, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
+    token, permissions = reader.settings.token_id, reader.fetch(PERMISSIONS)
+    advice = "Grant it to both the user and the token."
+    if not isinstance(permissions, dict):
+        return [f"If {subject} exist, the token {token} lacks {privilege} on {path}. {advice}"]
+    if find_missing_privileges(permissions, {path: privilege}):
+        return [f"The token {token} cannot see {subject}: it lacks {privilege} on {path}. {advice}"]
+    return []

@@ -12,7 +12,7 @@ from mcp import Client
 from src import server
 from src.models import FileSystem, Machine, Machines, Usage
 from src.rendering.response import MAX_RESPONSE_CHARS, render
-from src.reports.digest import summarize_machine_details
+from src.reports.machines import summarize_machine_details
 from tests.support.overrides import (
     ETHERNET,
     ensure_response,
