@@ -8,6 +8,7 @@ from .api import Api
 from .connection import CONNECT_TIMEOUT
 from .endpoint import Endpoint
 from .endpoints import CLUSTER_STATUS, HA_STATUS, NODES
+from .errors import NotProxmoxError
 from .reader import ClusterReader, matches_node_name
 from .values import parse_bool, parse_text
 
@@ -59,7 +60,7 @@ def connect_to_quorate_node(api: Api) -> bool:
     for url in list(api.urls):
         reader = ClusterReader(api, CONNECT_TIMEOUT + 1, url)
         error = reader.fetch_error(CLUSTER_STATUS)
-        if error and (error.status >= 500 or not error.status):
+        if error and (isinstance(error, NotProxmoxError) or not 400 <= error.status < 500):
             failures.append(error)
         # Without Sys.Audit, quorum is unknown, and the URL is accepted.
         elif not error and fetch_quorum(reader)[1] is False:

@@ -5,7 +5,6 @@ import re
 import socket
 from collections.abc import Awaitable, Callable, Iterator
 from errno import EHOSTUNREACH
-from functools import partial
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import BaseRequestHandler, TCPServer
@@ -345,18 +344,16 @@ def test_a_power_action_is_polled_through_another_address_if_the_first_loses_quo
     task, machine = f"/nodes/pve1/tasks/{upid}/status", "/nodes/pve1/qemu/100/status/current"
 
     async def start_and_cut_off(_: web.Request) -> web.Response:
-        cluster.raw = dict.fromkeys((task, machine), partial(respond, 595, "No route to host", ""))
+        cluster.raw = dict.fromkeys((task, machine), respond(595, "No route to host", ""))
         cluster.rows["/cluster/status"] = [{"type": "cluster", "name": "demo", "quorate": 0}]
         return web.json_response({"data": upid})
 
     cluster.pve.add_vm(100, "web")
     cluster.raw[f"/{START_VM_PATH}"] = start_and_cut_off
     other_node.pve.add_vm(100, "web", status="running").started_at -= 60
-    other_node.raw[task] = partial(
-        respond, 200, "", '{"data": {"status": "stopped", "exitstatus": "OK"}}'
-    )
+    other_node.raw[task] = respond(200, "", '{"data": {"status": "stopped", "exitstatus": "OK"}}')
     result = connect(cluster.pve.url, other_node.pve.url).set_machine_state("pve1", 100, "start")
-    assert result.status == "running"
+    assert (result.status, result.finished) == ("running", True)
     assert [*cluster.posts, *other_node.posts] == [START_VM_PATH.removeprefix("nodes")]
 
 
@@ -375,7 +372,14 @@ def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
 
 
 @pytest.mark.parametrize(
-    "fail", [drop_connection, partial(respond, 500, "RPCEnvironment init failed", "")]
+    "fail",
+    [
+        drop_connection,
+        respond(500, "RPCEnvironment init failed", ""),
+        respond(401, "Unauthorized", "<html>401 Unauthorized</html>"),
+        respond(429, "Too Many Requests", "<html>"),
+    ],
+    ids=["a dropped connection", "a Proxmox error", "a proxy's login", "a proxy's rate limit"],
 )
 def test_all_storages_are_listed_although_the_first_address_fails(
     cluster: Cluster, other_node: Cluster, connect: Connect, fail: Any
@@ -394,7 +398,7 @@ def test_list_storage_notices_a_node_that_went_offline_since_the_previous_call(
     client = connect()
     client.get_all_storage()
     cluster.pve.set_node_offline("pve2")
-    cluster.raw["/nodes/pve2/storage"] = partial(respond, 595, "No route to host", "")
+    cluster.raw["/nodes/pve2/storage"] = respond(595, "No route to host", "")
     notes = client.get_all_storage().notes
     assert notes == ["Not checked: disk health, storage status on pve2: offline."]
 
