@@ -73,9 +73,11 @@ def _classify_boot(history: TaskHistory, node: str, time: float, startup: Task |
     # Only the tasks since the last stopall show whether the node shut down.
     since = max((job.start_time for job in jobs if is_shutdown_task(job)), default=up_since)
     shutdown = _find_shutdown(history.list_node_tasks(node, since, up_since))
-    # A newly installed node has no shutdown task either.
-    ran_before = any(job.start_time < time - MINUTE for job in jobs) or bool(
-        history.list_node_tasks(node, end=time - MINUTE)
+    # A newly installed node has no shutdown task either. A list of tasks may also begin just after
+    # the stopall, with the shutdowns of the machines.
+    ran_before = any(job.start_time < time - MINUTE for job in jobs) or any(
+        task.operation is not Operation.SHUTDOWN
+        for task in history.list_node_tasks(node, end=time - MINUTE)
     )
     return Boot(
         node, time, ran_before and not shutdown and not history.is_hidden, shutdown, startup

@@ -106,8 +106,8 @@ def fetch_runs(history: TaskHistory, machine: Machine) -> list[Run]:
 
     *earlier, last = runs
     if not machine.runs:
-        is_known = machine.status == "stopped" and not history.is_hidden
-        ending = Ending.NO_TASK if is_known else Ending.UNKNOWN
+        is_complete = history.find_start_of_record([last.node, machine.node]) < now
+        ending = Ending.NO_TASK if machine.status == "stopped" and is_complete else Ending.UNKNOWN
         return [*earlier, last._replace(end=max(now, last.start), ending=ending)]
     if last.node != machine.node:
         ending = Ending.UNKNOWN

@@ -7,14 +7,22 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ..models import Machine
-from ..tasks.history import TaskHistory, find_last_failed_start
+from ..tasks.history import TaskHistory
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, HOUR, MINUTE
 from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import get_lifetime
-from .runs import Ending, Run, fetch_runs, find_backups_during, is_instant, list_backups
+from .runs import (
+    START_TYPES,
+    Ending,
+    Run,
+    fetch_runs,
+    find_backups_during,
+    is_instant,
+    list_backups,
+)
 from .stop_times import StopQuery, StopWindow, fetch_stop_windows
 
 # These tasks stop a machine without a separate stop task, and may fail to start it again.
@@ -98,8 +106,10 @@ def fetch_last_stops(
 
 def _find_failed_start(history: TaskHistory, stop: Stop) -> Run | None:
     """Return the run that may have followed a stop, if a start has failed since."""
-    start = find_last_failed_start(get_lifetime(history, stop.machine).tasks)
-    if not start or start.start_time < stop.run.end:
+    tasks = get_lifetime(history, stop.machine).tasks
+    starts = (t for t in tasks if t.start_time >= stop.run.end and t.type in START_TYPES)
+    start = next((task for task in starts if task.failed), None)
+    if not start:
         return None
     return Run(start.node, start.end_time, end=history.reader.now, ending=Ending.NO_TASK)
 
@@ -220,7 +230,8 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if run.ending is Ending.UNKNOWN:
         if run.node not in history.indexes:  # backups and short runs mislead without their tasks
             return stop._replace(time=0)
-        if not window.time or history.find_start_of_record([run.node]) > window.earliest:
+        # The machine may have been stopped on another node, and moved since.
+        if not window.time or history.find_start_of_record(history.reader.nodes) > window.earliest:
             return stop
     if machine.lock == "suspended" and run.end >= history.reader.now:
         return stop  # a VM never hibernates without a task

@@ -252,7 +252,10 @@ def fetch_backup_logs(
         (task.node, task.id): task for tasks in tasks_by_vm_id.values() for task in reversed(tasks)
     }
     logs = fetch_vzdump_logs(reader, latest_tasks.values())
-    required = due or [(vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id]
+    required = set(due or ((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id))
+    for log in logs.values():  # a failed backup is reported with the last good one
+        failed_ids = {vm_id for vm_id, result in log.results.items() if not result.is_good}
+        required.update((vm_id, log.storage) for vm_id in failed_ids & tasks_by_vm_id.keys())
     pending = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
     for size in LOG_BATCH_SIZES:
         batch = {task for tasks in pending.values() for task in tasks[:size]}

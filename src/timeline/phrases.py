@@ -12,7 +12,6 @@ from .merging import EntryGroup, find_regular_interval
 from .names import MachineNames
 
 MAX_NAMES_IN_ROUTINE_EVENT = 4  # a routine action on more machines or nodes only counts them
-MAX_ERROR_CHARS = 200
 PHRASE_BY_INTERVAL = {HOUR: "once an hour", DAY: "once a day", 7 * DAY: "once a week"}
 INTERVAL_PHRASE_TOLERANCE = 0.02
 STILL_RUNNING_SUFFIX = "; the task is still running"
@@ -109,7 +108,7 @@ def _format_interval(seconds: float) -> str:
 def format_error(errors: Sequence[str]) -> str:
     """Quote the last error message, and label it "last error" if the messages differ."""
     label = "" if len(set(errors)) == 1 else "; last error"
-    return f"{label}: {quote(sanitize(errors[-1], MAX_ERROR_CHARS))}"
+    return f"{label}: {quote(errors[-1])}"
 
 
 def format_task_error(group: EntryGroup) -> str:

@@ -230,6 +230,9 @@ def _meets_conditions(conditions: SubtaskCondition, parent: Entry, subtask: Entr
     """
     return (
         parent.vm_id in (None, subtask.vm_id)
+        and not (
+            parent.boot and subtask.type in STOP_TASK_TYPES and subtask.time > parent.boot.time
+        )
         and (SubtaskCondition.OTHER_NODE not in conditions or subtask.node != parent.node)
         and (SubtaskCondition.SAME_USER not in conditions or subtask.user == parent.user)
         and (SubtaskCondition.BY_ROOT not in conditions or subtask.user == ROOT_USER)
