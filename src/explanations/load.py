@@ -156,11 +156,12 @@ def _explain_disk_load(
     reader: ClusterReader, machines: list[Machine], waiting: Machine
 ) -> list[str]:
     """Name the storages that the `waiting` machine uses, and the busiest machines using them."""
-    only_node = waiting.node if _probe_only_local_disks(reader, waiting) else None
-    rates = fetch_disk_rates(reader, only_node)
-    storages, neighbours = fetch_machines_sharing_storage(reader, machines, waiting, rates)
-    if not storages:
+    config = fetch_configs(reader, [waiting]).get(waiting.vm_id)
+    if not config or not (storages := config.storages):
         return ["The storage of the disks is unknown."]
+    is_local = fetch_shared_storage_names(reader).isdisjoint(storages)
+    rates = fetch_disk_rates(reader, waiting.node if is_local else None)
+    neighbours = fetch_machines_sharing_storage(reader, machines, waiting.node, storages, rates)
     noun = "storage" if len(storages) == 1 else "storages"
     sentences = [f"The disks are on {noun} {join_truncated(map(quote, storages))}."]
     if top_consumers := _explain_top_consumers(reader, neighbours, NodeResource.DISK, rates):
@@ -172,22 +173,14 @@ def _explain_disk_load(
     return sentences
 
 
-def _probe_only_local_disks(reader: ClusterReader, machine: Machine) -> bool:
-    """Return True if all of a machine's disks are on local storage, or if its disks are unknown."""
-    config = fetch_configs(reader, [machine]).get(machine.vm_id)
-    return not config or fetch_shared_storage_names(reader).isdisjoint(config.storages)
-
-
 def explain_node_memory(
     reader: ClusterReader, machines: list[Machine], node: Node, arc_size: int | None
 ) -> str:
-    """Describe a node's memory usage, and how much of it the ZFS ARC and the machines use."""
-    if node.memory_used is None or not node.memory_total:
-        return f"The memory usage of {node.node} is unknown."
-    percent = format_percent(node.memory_used / node.memory_total)
-    total = format_bytes(node.memory_total)
-    text = f"Node {node.node} is using {percent} of its {total} of memory"
-    if arc_size and arc_size >= MIN_REPORTED_ZFS_CACHE * node.memory_total:
+    """Describe a node's memory usage, which must be known, and the share of ZFS and machines."""
+    total = node.memory_total or 0
+    percent = format_percent(share(node.memory_used, total))
+    text = f"Node {node.node} is using {percent} of its {format_bytes(total)} of memory"
+    if arc_size and arc_size >= MIN_REPORTED_ZFS_CACHE * total:
         text += f", including {format_bytes(arc_size)} of ZFS cache"
     elif arc_size is None and node.node in fetch_zfs_node_names(reader):
         text += ". The ZFS cache size is unknown"

@@ -4,13 +4,14 @@ import math
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import chain
 from operator import attrgetter
 from typing import TypedDict
 from urllib.parse import quote as escape
 
 from ..history.lifetimes import get_lifetime, owns_backup, was_in_place_at
 from ..history.runs import list_backup_jobs
-from ..models import Machine, ProxmoxError
+from ..models import Machine
 from ..tasks.history import TaskHistory
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
@@ -72,18 +73,8 @@ class BackupJob:
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
     """Return all backup jobs. `BackupJob.machines` contains only machines from `machines`."""
     rows = reader.fetch_list(BACKUP_JOBS)
-    paths = {path for row in rows for path in _build_schedule_paths(row)}
-    endpoints = {
-        path: Endpoint(path, "", DETAIL_TIMEOUT, Ttl.IMMUTABLE, parse=_parse_run_times)
-        for path in paths
-    }
-    run_times = {}
-    for path, response in reader.fetch_many(endpoints).items():
-        if isinstance(response, ProxmoxError):
-            reader.gaps.add("missed backups", response)
-        else:
-            run_times[path] = response
-    return [_parse_job(row, machines, run_times, reader.now) for row in rows]
+    reader.prefetch(*(endpoint for row in rows for endpoint in _build_schedule_endpoints(row)))
+    return [_fetch_job(reader, row, machines) for row in rows]
 
 
 def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
@@ -149,8 +140,8 @@ def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
         if retention := _format_retention(row):
             yield f"{job} keeps {retention}"
             continue
-        configs = [c for c in reader.fetch_list(STORAGE_CONFIGS) if c.get("storage") == storage]
-        retention = _format_retention(configs[0]) if configs else ""
+        configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
+        retention = _format_retention(configs.get(storage, {}))
         fallback = f", but storage {quote(sanitize(storage, 80))} keeps {retention}"
         yield f"{job} sets none{fallback if retention else ''}"
 
@@ -167,27 +158,33 @@ def _get_job_name(row: BackupJobRow) -> str:
     return sanitize(row.get("comment") or row.get("id"), 60)
 
 
-def _build_schedule_paths(row: BackupJobRow) -> list[str]:
-    """Return the API paths that list a backup job's past run times, or [] for a disabled job."""
+def _build_schedule_endpoints(row: BackupJobRow) -> list[Endpoint[list[int]]]:
+    """Return the endpoints that list a backup job's past run times, or [] for a disabled job."""
     next_run = parse_int(row.get("next-run"))
     if not next_run or not parse_bool(row.get("enabled", 1)):
         return []
     schedule = escape(str(row.get("schedule")), safe="")
-    start_times = (next_run - days * DAY - HOUR for days in SCHEDULE_LOOKBACK_DAYS)
-    return [SCHEDULE_PATH.format(schedule, start_time) for start_time in start_times]
+    return [
+        Endpoint(
+            SCHEDULE_PATH.format(schedule, next_run - days * DAY - HOUR),
+            "missed backups",
+            DETAIL_TIMEOUT,
+            Ttl.IMMUTABLE,
+            parse=_parse_run_times,
+        )
+        for days in SCHEDULE_LOOKBACK_DAYS
+    ]
 
 
 def _parse_run_times(data: object) -> list[int]:
     return [parse_int(row.get("timestamp")) or 0 for row in parse_rows(data)]
 
 
-def _parse_job(
-    row: BackupJobRow, machines: list[Machine], run_times: dict[str, list[int]], now: float
-) -> BackupJob:
+def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]) -> BackupJob:
     job_id = sanitize(row.get("id"), 60)
     comment = sanitize(row.get("comment") or "", 60)
     next_run = parse_int(row.get("next-run")) or 0
-    times = [time for path in _build_schedule_paths(row) for time in run_times.get(path, ())]
+    times = chain.from_iterable(map(reader.fetch_list, _build_schedule_endpoints(row)))
     last_due = max((time for time in times if time < next_run), default=0)
     interval = next_run - last_due
     return BackupJob(
@@ -199,7 +196,7 @@ def _parse_job(
         last_due=last_due,
         # The job may have just started, or its schedule may be new. A backup therefore counts as
         # current for one full interval.
-        missed_before=min(last_due, now - interval - HOUR),
+        missed_before=min(last_due, reader.now - interval - HOUR),
     )
 
 

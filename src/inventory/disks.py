@@ -142,16 +142,12 @@ def is_failing(disk: Disk) -> bool:
 
 
 class ZfsPool(NamedTuple):
-    """A ZFS pool. `details` holds the pool's full status, or the error from requesting it."""
+    """A ZFS pool. `details` holds the pool's full status, or is empty if that request failed."""
 
     node: str
     name: str
     health: str
-    details: DeviceTree | ProxmoxError
-
-    @property
-    def disks(self) -> list[DeviceTree]:
-        return list(iter_leaf_devices(self.details)) if isinstance(self.details, dict) else []
+    details: DeviceTree
 
 
 def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
@@ -172,9 +168,10 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
         )
         for node, name in rows
     }
+    reader.prefetch(*endpoints.values())
     return [
-        ZfsPool(*key, sanitize(rows[key].get("health")), details)
-        for key, details in reader.fetch_many(endpoints).items()
+        ZfsPool(*key, sanitize(rows[key].get("health")), reader.fetch_dict(endpoint))
+        for key, endpoint in endpoints.items()
     ]
 
 
@@ -189,14 +186,14 @@ def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
 def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> tuple[str, str] | None:
     """Return the kind and name of the ZFS pool or LVM volume group that has a disk, if any."""
     reader.prefetch(VOLUME_GROUPS, nodes=[node])
-    members = {("ZFS pool", pool.name): pool.disks for pool in fetch_zfs_pools(reader, [node])}
+    members = {("ZFS pool", pool.name): pool.details for pool in fetch_zfs_pools(reader, [node])}
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
-        members["volume group", sanitize(row.get("name"))] = list(iter_leaf_devices(row))
+        members["volume group", sanitize(row.get("name"))] = row
     # A member disk is listed by device path, or by an ID that contains its serial number or WWN.
     ids = {str(disk.get(key, "unknown")) for key in ("serial", "wwn")} - {"unknown"}
     disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
-    for group, devices in members.items():
-        for device in devices:
+    for group, tree in members.items():
+        for device in iter_leaf_devices(tree):
             name = str(device.get("name"))
             if disk_or_partition.fullmatch(name) or any(disk_id in name for disk_id in ids):
                 return group

@@ -8,7 +8,7 @@ from ..text.sanitize import sanitize
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_int, parse_rows
-from .guest_config import fetch_configs, parse_ip, parse_mac
+from .guest_config import fetch_machines_with_configs, parse_ip, parse_mac
 
 ADDRESS_SEARCH_TIMEOUT = 8.0
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
@@ -65,8 +65,8 @@ def fetch_machines_with_address(
     owners = [machine for machine in running if address in reported.get(machine.vm_id, ())]
     if not owners:
         others = [machine for machine in machines if machine.live and machine.vm_id not in reported]
-        configs = fetch_configs(reader, others)
-        owners = [m for m in others if m.vm_id in configs and address in configs[m.vm_id].addresses]
+        configs = fetch_machines_with_configs(reader, others)
+        owners = [machine for machine, config in configs if address in config.addresses]
     return owners, responses
 
 

@@ -1,7 +1,7 @@
 """Guest configurations: volumes, passed-through devices, addresses and pending changes."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from enum import Enum
 from ipaddress import ip_interface
 from typing import NamedTuple
@@ -95,8 +95,9 @@ class Device(NamedTuple):
     @property
     def label(self) -> str:
         """The device's kind and name, for display. Example: PCI device 0000:01:00.0"""
-        words = (self.kind.value, "mapping" if self.is_mapping else "", self.name)
-        return " ".join(filter(None, words))
+        return join_present(
+            self.kind.value, self.is_mapping and "mapping", self.name, separator=" "
+        )
 
 
 class GuestConfig(NamedTuple):
@@ -141,6 +142,14 @@ def fetch_configs(
         for vm_id, response in responses.items()
         if isinstance(response, dict)
     }
+
+
+def fetch_machines_with_configs(
+    reader: ClusterReader, machines: Collection[Machine], subject: str = ""
+) -> list[tuple[Machine, GuestConfig]]:
+    """Like `fetch_configs`, but return each machine together with its configuration."""
+    configs = fetch_configs(reader, machines, subject)
+    return [(machine, configs[machine.vm_id]) for machine in machines if machine.vm_id in configs]
 
 
 def build_config_endpoint(machine: Machine, subject: str = "") -> Endpoint[Row]:

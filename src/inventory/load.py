@@ -9,6 +9,7 @@ from typing import TypedDict
 
 from ..models import KINDS, Machine
 from ..tasks.history import fetch_history
+from ..tasks.logs import build_log_endpoint
 from ..tasks.task import Task, parse_log_lines
 from ..tasks.task_types import Operation
 from ..transport.cache import Ttl
@@ -113,32 +114,33 @@ def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample
 
 
 def fetch_machines_sharing_storage(
-    reader: ClusterReader, machines: list[Machine], waiting: Machine, rates: dict[int, float]
-) -> tuple[list[str], list[Machine]]:
-    """Find the busy machines that use the same storages as the machine `waiting`.
+    reader: ClusterReader,
+    machines: list[Machine],
+    node: str,
+    storages: list[str],
+    rates: dict[int, float],
+) -> list[Machine]:
+    """Return the busy machines that use any of the `storages` of `node`.
 
-    Returns (storages of `waiting`, busy machines). A machine is busy if it has a running task, or
-    if its disk I/O rate is among the highest in `rates`.
+    A machine is busy if it has a running task, or if its disk I/O rate is among the highest in
+    `rates`.
     """
     busiest = sorted(rates, key=lambda vm_id: -rates[vm_id])[:MAX_BUSY_MACHINES]
-    candidates = [m for m in machines if m.vm_id == waiting.vm_id or m.vm_id in busiest or m.task]
+    candidates = [machine for machine in machines if machine.vm_id in busiest or machine.task]
     configs = fetch_configs(reader, candidates)
-    if waiting.vm_id not in configs:
-        return [], []
-    storages = configs[waiting.vm_id].storages
     shared = fetch_shared_storage_names(reader)
     running_tasks = fetch_history(reader).running
-    restores = {task.id: task for task in running_tasks if task.operation is Operation.RESTORE}
+    restores = {task.vm_id: task for task in running_tasks if task.operation is Operation.RESTORE}
     neighbours = []
     for machine in candidates:
         # Local storages on different nodes have the same name, but are different storages.
-        reachable = {*storages} if machine.node == waiting.node else shared.intersection(storages)
+        reachable = {*storages} if machine.node == node else shared.intersection(storages)
         used = configs[machine.vm_id].storages if machine.vm_id in configs else []
-        if restore := restores.get(str(machine.vm_id)):
+        if restore := restores.get(machine.vm_id):
             used += _fetch_restore_storages(reader, restore)
         if reachable.intersection(used):
             neighbours.append(machine)
-    return storages, neighbours
+    return neighbours
 
 
 def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
@@ -147,7 +149,7 @@ def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
     The log is the only source, because the machine's configuration lists no disks until the restore
     ends.
     """
-    log = Endpoint(f"{restore.path}/log?limit=0", timeout=DETAIL_TIMEOUT, parse=parse_log_lines)
+    log = build_log_endpoint(restore, parse_log_lines)
     matches = map(RESTORED_VOLUME_PATTERN.match, reader.fetch_list(log))
     return [match[1] for match in matches if match]
 

@@ -228,20 +228,18 @@ def fetch_storages_with_shared_free_space(
         pools = {find_pool(other) for other in zfs_storages if _has_same_free_space(storage, other)}
         return pools.pop() if len(pools) == 1 else None
 
-    result = []
-    for storage in storages:
-        if storage in candidates and (pool := find_pool(storage)):
-            names = tuple(
-                other.storage
-                for other in candidates
-                if other is not storage
-                and _has_same_free_space(storage, other)
-                and find_pool(other) == pool
-            )
-            result.append(replace(storage, shares_free_space_with=names))
-        else:
-            result.append(storage)
-    return result
+    def list_sharers(storage: Storage) -> tuple[str, ...]:
+        if storage not in candidates or not (pool := find_pool(storage)):
+            return ()
+        return tuple(
+            other.storage
+            for other in candidates
+            if other is not storage
+            and _has_same_free_space(storage, other)
+            and find_pool(other) == pool
+        )
+
+    return [replace(storage, shares_free_space_with=list_sharers(storage)) for storage in storages]
 
 
 def _has_same_free_space(first: Storage, second: Storage) -> bool:

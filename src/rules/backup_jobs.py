@@ -10,8 +10,16 @@ from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.reader import ClusterReader
 from ..transport.values import Flag, parse_bool, parse_int, parse_rows
-from .base import Finding, RuleContext, Severity, build_machine_finding, inflect
+from .base import (
+    Finding,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    inflect,
+    join_machine_names,
+)
 
 
 class VolumeTree(TypedDict, total=False):
@@ -31,7 +39,7 @@ def check_backup_jobs(
     context: RuleContext, jobs: list[BackupJob], machines: list[Machine]
 ) -> Iterator[Finding]:
     enabled_jobs = [job for job in jobs if job.enabled]
-    yield from _check_job_storages(context, enabled_jobs)
+    yield from _check_job_storages(context.reader, enabled_jobs)
     if disabled := [job.name for job in jobs if not job.enabled]:
         noun, verb = inflect(disabled, "job", "jobs"), inflect(disabled, "is", "are")
         text = f"Backup {noun} {join_truncated(disabled)} {verb} disabled."
@@ -41,11 +49,11 @@ def check_backup_jobs(
     yield from _check_job_contents(context, enabled_jobs)
 
 
-def _check_job_storages(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
+def _check_job_storages(reader: ClusterReader, jobs: list[BackupJob]) -> Iterator[Finding]:
     """Report the backup jobs whose storage was renamed, removed or disabled."""
-    reader = context.reader
-    rows = reader.fetch_list(CLUSTER_STORAGE)
-    storages = {row["storage"] for row in rows if row["type"] == "storage"}
+    storages = {
+        row["storage"] for row in reader.fetch_list(CLUSTER_STORAGE) if row["type"] == "storage"
+    }
     if not storages or probe_lacks_storage_privilege(reader):
         return
     for job in jobs:
@@ -63,7 +71,7 @@ def _check_machines_without_job(
     """Report the machines that none of the given backup jobs includes."""
     covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
     if uncovered := [machine for machine in machines if machine.vm_id not in covered_ids]:
-        names = join_truncated(machine.short for machine in uncovered)
+        names = join_machine_names(uncovered)
         count = pluralize(len(uncovered), "machine")
         text = f"{count} {inflect(uncovered, 'is', 'are')} not in any enabled backup job: {names}."
         yield build_machine_finding(Severity.NOTICE, text, uncovered)

@@ -16,9 +16,9 @@ from ..inventory.backups import (
     get_backup_results,
 )
 from ..models import Machine
+from ..tasks.history import TaskHistory
 from ..tasks.vzdump_log import BackupLog, BackupResult
 from ..text.times import MINUTE
-from .base import RuleContext
 
 DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
 JOB_START_TOLERANCE = 2 * MINUTE
@@ -53,7 +53,7 @@ def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
 
 
 def fetch_backup_outcome(
-    context: RuleContext, job: BackupJob, machine: Machine, logs: list[BackupLog]
+    history: TaskHistory, job: BackupJob, machine: Machine, logs: list[BackupLog]
 ) -> BackupOutcome | None:
     """Return the outcome of a machine's last backup to the job's storage.
 
@@ -63,30 +63,25 @@ def fetch_backup_outcome(
     results = get_backup_results(logs, machine.vm_id, job.storage)
     last = results[0] if results else NO_BACKUP
     last_good_time = find_last_good_backup(results).end_time
-    run = _find_unfinished_run(context, job, machine, logs, last)
+    is_up_to_date = last_good_time > job.last_due
+    run = _find_unfinished_run(history, job, machine, logs, last)
     if run and run.error:
         last = BackupResult(run.task.start_time, run.error)
     elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
-            context.reader.gaps.add("backup results", "a backup is still running", machine.node)
-        record_start = find_start_of_backup_record(
-            context.fetch_history(), logs, machine, last.end_time
-        )
+            history.reader.gaps.add("backup results", "a backup is still running", machine.node)
+        record_start = find_start_of_backup_record(history, logs, machine, last.end_time)
         if run or record_start is None or (last != NO_BACKUP and record_start > job.last_due):
             return None
-        if (
-            last != NO_BACKUP
-            and get_lifetime(context.fetch_history(), machine).start <= job.last_due
-        ):
+        if last != NO_BACKUP and get_lifetime(history, machine).start <= job.last_due:
             missed = BackupResult(job.last_due, "")
-            is_up_to_date = last_good_time > job.last_due
             return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
-    is_up_to_date = last.is_good or last_good_time > job.last_due
+    is_up_to_date |= last.is_good
     return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
 
 
 def _find_unfinished_run(
-    context: RuleContext,
+    history: TaskHistory,
     job: BackupJob,
     machine: Machine,
     logs: list[BackupLog],
@@ -100,9 +95,7 @@ def _find_unfinished_run(
     if last.end_time >= job.last_due:
         return None
     run = next((log for log in logs if _is_unfinished_run(log, job, machine)), None)
-    if run and was_in_place_at(
-        context.fetch_history(), machine, run.task.start_time, last.end_time
-    ):
+    if run and was_in_place_at(history, machine, run.task.start_time, last.end_time):
         return run
     return None
 

@@ -21,6 +21,7 @@ from ..text.formatting import join_truncated, pluralize
 from ..text.sanitize import quote
 from ..text.times import DAY, TimeFormatter
 from ..transport.endpoints import PERMISSIONS
+from ..transport.reader import ClusterReader
 from .backup_jobs import check_backup_jobs
 from .backup_outcomes import (
     BackupOutcome,
@@ -30,7 +31,17 @@ from .backup_outcomes import (
     find_failed_outcomes,
     find_failed_task_logs,
 )
-from .base import Finding, Rule, RuleCategory, RuleContext, Severity, build_machine_finding, inflect
+from .base import (
+    Finding,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    group_by,
+    inflect,
+    join_machine_names,
+)
 from .running_backups import check_running_backups
 
 
@@ -40,10 +51,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
     due = find_due_backups(jobs)
     logs = fetch_backup_logs(context.reader, context.fetch_history(), context.fetch_machines(), due)
-    for finding in check_running_backups(context, jobs, logs):
-        # list_machines mentions a running backup only if it is slow or stuck on a listed machine.
-        if context.is_cluster_wide or (finding.vm_ids and finding.severity is not Severity.OK):
-            yield finding
+    yield from check_running_backups(context, jobs, logs)
     yield from _check_last_backups(context, due, logs)
     if not due:
         yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
@@ -54,11 +62,11 @@ def _check_last_backups(
     context: RuleContext, due: DueBackups, logs: list[BackupLog]
 ) -> Iterator[Finding]:
     """Report failed and missed backups, and the number of successful backups on each storage."""
-    times = context.reader.fetch_time_formatter()
+    history, times = context.fetch_history(), context.reader.fetch_time_formatter()
     outcomes = [
         outcome
         for job, machine in due.values()
-        if (outcome := fetch_backup_outcome(context, job, machine, logs))
+        if (outcome := fetch_backup_outcome(history, job, machine, logs))
     ]
     # list_machines shows the failed backups of the listed machines, however old they are.
     since = times.now - DAY if context.is_cluster_wide else 0
@@ -70,12 +78,12 @@ def _check_last_backups(
     reported_errors = {outcome.last.error for outcome in problems}
     for log in find_failed_task_logs(logs, times.now - DAY):
         is_relevant = context.is_cluster_wide or any(
-            probe_backup_covered(context.fetch_history(), log.task, log, machine)
+            probe_backup_covered(history, log.task, log, machine)
             for machine in context.fetch_machines()
         )
         if is_relevant and log.error not in reported_errors:
             yield _build_failed_task_finding(log, times)
-    yield from _summarize_outcomes(context, outcomes, due)
+    yield from _summarize_outcomes(context.reader, outcomes, due)
 
 
 def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
@@ -123,56 +131,41 @@ def _build_failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
 
 
 def _summarize_outcomes(
-    context: RuleContext, outcomes: list[BackupOutcome], due: DueBackups
+    reader: ClusterReader, outcomes: list[BackupOutcome], due: DueBackups
 ) -> Iterator[Finding]:
     """Report for each storage how many machines are backed up, and which have no backup yet."""
-    good: dict[str, list[BackupOutcome]] = defaultdict(list)
-    never: dict[str, list[BackupOutcome]] = defaultdict(list)
-    for outcome in outcomes:
-        if outcome.last == NO_BACKUP and not outcome.was_missed:
-            never[outcome.storage].append(outcome)
-        elif outcome.is_up_to_date:
-            good[outcome.storage].append(outcome)
-    due_counts = Counter(storage for _, storage in due)
-    for storage, group in good.items():
-        count = f"{len(group)} of {pluralize(due_counts[storage], 'machine')}"
-        verb = inflect(group, "was", "were")
-        when = context.reader.fetch_time_formatter().format_when(
-            *(outcome.last_good_time for outcome in group)
+    outcomes_by_key = {(outcome.machine.vm_id, outcome.storage): outcome for outcome in outcomes}
+    good = (outcome for outcome in outcomes if outcome.is_up_to_date)
+    for storage, group in group_by(good, lambda outcome: outcome.storage).items():
+        states = Counter(
+            _describe_backup_state(outcomes_by_key.get(key), machine.node in reader.offline)
+            for key, (job, machine) in due.items()
+            if job.storage == storage
         )
+        count = f"{len(group)} of {pluralize(states.total(), 'machine')}"
+        verb = inflect(group, "was", "were")
+        when = reader.fetch_time_formatter().format_when(*(o.last_good_time for o in group))
         text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
-        others = _describe_outdated_backup_counts(context, storage, outcomes, due)
+        others = ", ".join(f"{number} {state}" for state, number in states.items() if state)
         text += f"; {others}." if others else "."
         yield _build_outcome_finding(Severity.OK, text, group)
-    for storage, group in never.items():
-        names = join_truncated(outcome.machine.short for outcome in group)
+    never = (o for o in outcomes if o.last == NO_BACKUP and not o.was_missed)
+    for storage, group in group_by(never, lambda outcome: outcome.storage).items():
+        names = join_machine_names(outcome.machine for outcome in group)
         verb = inflect(group, "has", "have")
         text = f"{names} {verb} no known backup on storage {quote(storage)} yet."
         yield _build_outcome_finding(Severity.OK, text, group)
 
 
-def _describe_outdated_backup_counts(
-    context: RuleContext, storage: str, outcomes: list[BackupOutcome], due: DueBackups
-) -> str:
-    """Describe how many machines lack a current backup on a storage, by reason.
-
-    Example: 1 failed, 2 missed.
-    """
-    outcomes_by_id = {o.machine.vm_id: o for o in outcomes if o.storage == storage}
-    counts: Counter[str] = Counter()
-    for (vm_id, due_storage), (_, machine) in due.items():
-        outcome = outcomes_by_id.get(vm_id)
-        if due_storage != storage or (outcome and outcome.is_up_to_date):
-            continue
-        if outcome and outcome.is_problem:
-            counts["missed" if outcome.was_missed else "failed"] += 1
-        elif outcome:
-            counts["not backed up yet"] += 1
-        elif machine.node in context.reader.offline:
-            counts["on an offline node"] += 1
-        else:
-            counts["with no known result"] += 1
-    return ", ".join(f"{count} {state}" for state, count in counts.items())
+def _describe_backup_state(outcome: BackupOutcome | None, is_node_offline: bool) -> str:
+    """Say why a machine lacks a current backup, to follow a count. Returns "" if it has one."""
+    if not outcome:
+        return "on an offline node" if is_node_offline else "with no known result"
+    if outcome.is_up_to_date:
+        return ""
+    if outcome.is_problem:
+        return "missed" if outcome.was_missed else "failed"
+    return "not backed up yet"
 
 
 def _build_outcome_finding(severity: Severity, text: str, group: list[BackupOutcome]) -> Finding:

@@ -1,12 +1,11 @@
 """What all health check rules share: their input, their findings, their runner and phrases."""
 
 import logging
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Sized
 from contextlib import contextmanager
 from enum import Enum, IntEnum, auto
 from threading import RLock
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from ..inventory.machines import fetch_machines, fetch_machines_with_tasks
 from ..inventory.nodes import fetch_nodes
@@ -19,6 +18,10 @@ from ..transport.endpoints import PERMISSIONS
 from ..transport.failover import fetch_quorum
 from ..transport.permissions import find_missing_privileges
 from ..transport.reader import ClusterReader
+
+K = TypeVar("K")
+T = TypeVar("T")
+MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
 
 log = logging.getLogger("mcp-proxmox")
 
@@ -80,6 +83,9 @@ class RuleContext:
                 )
             return self._machines
 
+    def fetch_machines_by_id(self) -> MachinesById:
+        return {machine.vm_id: machine for machine in self.fetch_machines()}
+
     def fetch_nodes(self) -> list[Node]:
         return fetch_nodes(self.reader, self.node_names)
 
@@ -95,14 +101,12 @@ class RuleContext:
         """
         return not find_missing_privileges(self.reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
 
-    def covers(self, vm_id: object) -> bool:
+    def covers(self, vm_id: int) -> bool:
         """Return True if the rules should report on the machine with this ID.
 
         When the rules examine the whole cluster, the result is True even for a deleted machine.
         """
-        if self.is_cluster_wide:
-            return True
-        return any(str(machine.vm_id) == str(vm_id) for machine in self.fetch_machines())
+        return self.is_cluster_wide or vm_id in self.fetch_machines_by_id()
 
 
 class Severity(IntEnum):
@@ -199,6 +203,14 @@ def record_errors_as_unchecked(reader: ClusterReader, subject: str) -> Iterator[
         reader.gaps.add(subject, "unexpected response from Proxmox, see the server log")
 
 
+def group_by(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+    """Group items by a key, keeping their order, so that each group can become one finding."""
+    groups: dict[K, list[T]] = {}
+    for item in items:
+        groups.setdefault(key(item), []).append(item)
+    return groups
+
+
 def inflect(items: Sized, singular: str, plural: str) -> str:
     """Return `singular` if there is exactly one item, otherwise `plural`."""
     return singular if len(items) == 1 else plural
@@ -215,14 +227,17 @@ def format_occasions(moments: Sequence[float], times: TimeFormatter) -> str:
     return count + times.format_when(*moments)
 
 
+def join_machine_names(machines: Iterable[Machine]) -> str:
+    """List machines without their nodes. Example: VM 100 (db), CT 200 (web)."""
+    return join_truncated(machine.short for machine in machines)
+
+
 def join_machine_labels(machines: Sequence[Machine]) -> str:
     """List machines, grouped by node. Example: VM 100 (db), CT 200 (web) on pve1."""
     if len({machine.node for machine in machines}) == 1:
-        return f"{join_truncated(machine.short for machine in machines)} on {machines[0].node}"
-    names_by_node: dict[str, list[str]] = defaultdict(list)
-    for machine in machines[:MAX_NAMES]:
-        names_by_node[machine.node].append(machine.short)
-    groups = [f"{', '.join(names)} on {node}" for node, names in names_by_node.items()]
+        return f"{join_machine_names(machines)} on {machines[0].node}"
+    by_node = group_by(machines[:MAX_NAMES], lambda machine: machine.node)
+    groups = [f"{join_machine_names(group)} on {node}" for node, group in by_node.items()]
     if len(machines) > MAX_NAMES:
         groups.append(f"{len(machines) - MAX_NAMES} more")
     return " and ".join(groups)

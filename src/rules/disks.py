@@ -16,12 +16,13 @@ from ..inventory.disks import (
     fetch_disk_group,
     fetch_zfs_pools,
     is_failing,
+    iter_leaf_devices,
     parse_disk,
 )
-from ..inventory.guest_config import fetch_configs
+from ..inventory.guest_config import fetch_machines_with_configs
 from ..inventory.storages import STORAGE_CONFIGS
 from ..models import Disk, ProxmoxError, share
-from ..text.formatting import format_percent, join_truncated, pluralize
+from ..text.formatting import format_percent, join_present, join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
 from ..transport.api import wait_for_all, wait_for_result
 from ..transport.cache import Ttl
@@ -29,7 +30,16 @@ from ..transport.endpoint import Endpoint
 from ..transport.gaps import DISK_QUERY_ADVICE
 from ..transport.reader import ClusterReader
 from ..transport.values import Number, Row, parse_bool, parse_int, parse_number, parse_rows
-from .base import Finding, Rule, RuleCategory, RuleContext, Severity, format_command_advice, inflect
+from .base import (
+    Finding,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    format_command_advice,
+    inflect,
+    join_machine_names,
+)
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
 SMART_TIMEOUT = 1.0  # later results serve the next call
@@ -136,11 +146,10 @@ def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> st
     noun = inflect(storages, "storage", "storages")
     text += f", which holds {noun} {join_truncated(map(quote, storages))}"
     machines = [machine for machine in context.fetch_machines() if machine.node == node]
-    configs = fetch_configs(context.reader, machines)
-    affected = join_truncated(
-        machine.short
-        for machine in machines
-        if machine.vm_id in configs and set(storages).intersection(configs[machine.vm_id].storages)
+    affected = join_machine_names(
+        machine
+        for machine, config in fetch_machines_with_configs(context.reader, machines)
+        if set(storages).intersection(config.storages)
     )
     return f"{text} with {affected}" if affected else text
 
@@ -149,7 +158,7 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
     """Report ZFS pools with failed disks or damaged files, or confirm that all are healthy."""
     reader = context.reader
     pools = fetch_zfs_pools(reader, context.online)
-    is_healthy = all(isinstance(pool.details, dict) for pool in pools)
+    is_healthy = all(pool.details for pool in pools)
     for pool in pools:
         if text := _describe_pool_problem(pool):
             has_failed = pool.health in FAILED_ZFS_POOL_STATES
@@ -166,17 +175,16 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
 
 def _describe_pool_problem(pool: ZfsPool) -> str:
     """Describe what is wrong with a pool and quote ZFS's advice. Returns "" for a healthy pool."""
-    details = pool.details if isinstance(pool.details, dict) else {}
-    errors = sanitize(details.get("errors") or NO_ZFS_ERRORS_MESSAGE)
+    errors = sanitize(pool.details.get("errors") or NO_ZFS_ERRORS_MESSAGE)
     problems = [quote(errors)] if errors != NO_ZFS_ERRORS_MESSAGE else []
-    problems += filter(None, map(_describe_device_problem, pool.disks))
+    problems += filter(None, map(_describe_device_problem, iter_leaf_devices(pool.details)))
     if pool.health == "ONLINE" and not problems:
         return ""
     text = f"ZFS pool {quote(pool.name)} on {pool.node} is {pool.health}"
     if problems:
         text += " but has problems" if pool.health == "ONLINE" else ""
         text += f": {join_truncated(problems, '; ')}"
-    advice = " ".join(filter(None, [details.get("status"), details.get("action")]))
+    advice = join_present(pool.details.get("status"), pool.details.get("action"), separator=" ")
     return f"{text}. ZFS says: {quote(sanitize(advice, 500))}" if advice else f"{text}."
 
 

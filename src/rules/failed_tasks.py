@@ -1,11 +1,10 @@
 """Report failed tasks, such as migrations and snapshots, and starts that do not finish."""
 
-from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 from ..explanations.start_failures import explain_recovered_storage, explain_start_error
 from ..history.lifetimes import list_lifetimes
-from ..inventory.guest_config import fetch_configs
+from ..inventory.guest_config import fetch_machines_with_configs
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ..tasks.history import (
@@ -21,26 +20,35 @@ from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, HOUR
 from ..transport.reader import ClusterReader
-from .base import Finding, Rule, RuleCategory, RuleContext, Severity, inflect
-
-MachinesById = Mapping[int | None, Machine]  # by `Task.vm_id`
+from .base import (
+    Finding,
+    MachinesById,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    group_by,
+    inflect,
+    join_machine_names,
+)
 
 MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with delays, takes minutes
 
 
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     """Report the tasks that failed in the last 24 hours and were not retried successfully."""
-    reader = context.reader
-    machines: MachinesById = {machine.vm_id: machine for machine in context.fetch_machines()}
+    reader, history = context.reader, context.fetch_history()
+    machines = context.fetch_machines_by_id()
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
-        for vm_id in sorted(context.fetch_history().failed_ids, key=lambda vm_id: vm_id or 0)
-        for task in _list_failures(context.fetch_history(), vm_id, machines)
-        if task.end_time > reader.now - DAY and _should_report_failure(context, task, machines)
+        for vm_id in sorted(history.failed_ids, key=lambda vm_id: vm_id or 0)
+        for task in _list_failures(history, vm_id, machines)
+        if task.end_time > reader.now - DAY and _should_report_failure(history, task, machines)
     }
-    tasks_by_cause: dict[tuple[Operation | str, str], list[Task]] = defaultdict(list)
-    for task, reason in reasons.items():
-        tasks_by_cause[task.equivalence_key, normalize_error(reason.result(), task.id)].append(task)
+    tasks_by_cause = group_by(
+        reasons,
+        lambda task: (task.equivalence_key, normalize_error(reasons[task].result(), task.id)),
+    )
     for tasks in tasks_by_cause.values():
         last = max(tasks, key=lambda task: task.end_time)
         text = _explain_failure(reader, tasks, last, reasons[last].result(), machines)
@@ -53,15 +61,13 @@ def _list_failures(history: TaskHistory, vm_id: int | None, machines: MachinesBy
     return find_unresolved_failures(tasks, machines.get(vm_id))
 
 
-def _should_report_failure(context: RuleContext, task: Task, machines: MachinesById) -> bool:
+def _should_report_failure(history: TaskHistory, task: Task, machines: MachinesById) -> bool:
     """Return True if a failed task should appear in the report of failed tasks."""
     if task.vm_id and task.vm_id not in machines:
         # The machine does not exist, so only a failed attempt to create it matters.
         return task.operation in (Operation.RESTORE, Operation.CREATE)
     # `check_backups` reports failed backups, but only if the node's task list is available.
-    return (
-        task.operation is not Operation.BACKUP or task.node not in context.fetch_history().indexes
-    )
+    return task.operation is not Operation.BACKUP or task.node not in history.indexes
 
 
 def _explain_failure(
@@ -102,22 +108,18 @@ def _format_task_target(task: Task, machines: MachinesById) -> str:
 def _explain_machines_left_without_disks(reader: ClusterReader, machines: list[Machine]) -> str:
     """Name the machines that a failed restore has left without any disk."""
     stopped = [machine for machine in machines if not machine.runs]
-    configs = fetch_configs(reader, stopped)
-    names = [
-        machine.short
-        for machine in stopped
-        if machine.vm_id in configs and not configs[machine.vm_id].disks
-    ]
-    if not names:
+    configs = fetch_machines_with_configs(reader, stopped)
+    diskless = [machine for machine, config in configs if not config.disks]
+    if not diskless:
         return ""
-    verb = inflect(names, "has", "have")
-    return f"{join_truncated(names)} {verb} no disks until a restore succeeds."
+    verb = inflect(diskless, "has", "have")
+    return f"{join_machine_names(diskless)} {verb} no disks until a restore succeeds."
 
 
 def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
     """Report the start tasks that have been running for much longer than a start takes."""
     reader = context.reader
-    machines: MachinesById = {machine.vm_id: machine for machine in context.fetch_machines()}
+    machines = context.fetch_machines_by_id()
     for task in context.fetch_history().running:
         is_start = task.operation is Operation.START or task.type == "startall"
         if is_start and task.start_time < reader.now - MAX_START_DURATION:

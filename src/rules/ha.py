@@ -11,7 +11,14 @@ from ..transport.endpoints import HA_STATUS, HaStatusRow
 from ..transport.reader import ClusterReader
 from ..transport.time_zone import NODE_TIME
 from ..transport.values import parse_bool, parse_int
-from .base import Finding, Rule, RuleCategory, RuleContext, Severity, format_command_advice
+from .base import (
+    Finding,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    format_command_advice,
+)
 
 # HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.
 OLD_TIMESTAMP_MARKER = "old timestamp"  # in a daemon's status if the timestamp is over 30 s old

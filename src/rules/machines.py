@@ -1,6 +1,5 @@
 """Report machines with an abnormal state, a full root disk, a stale lock or a removed node."""
 
-from collections import defaultdict
 from collections.abc import Iterator
 
 from ..explanations.machines import (
@@ -26,6 +25,7 @@ from .base import (
     Severity,
     build_machine_finding,
     describe_shared_problem,
+    group_by,
     inflect,
     join_machine_labels,
 )
@@ -38,11 +38,9 @@ def check_machine_states(context: RuleContext) -> Iterator[Finding]:
 
 
 def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
-    machines_by_state: dict[str, list[Machine]] = defaultdict(list)
-    for machine in machines:
-        if machine.ha in HA_STATES:
-            machines_by_state[machine.ha].append(machine)
-    for state, group in machines_by_state.items():
+    for state, group in group_by(machines, lambda machine: machine.ha).items():
+        if state not in HA_STATES:
+            continue
         labels, verb = join_machine_labels(group), inflect(group, "is", "are")
         text = f"{labels} {verb} in HA state {state}. {HA_STATES[state]} See Datacenter > HA."
         severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
@@ -53,13 +51,14 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     frozen = [machine for machine in context.fetch_machines() if machine.status == "io-error"]
     storages_by_id = explain_disk_storages(reader, frozen, fetch_configs(reader, frozen))
-    groups: dict[tuple[str, str], list[Machine]] = defaultdict(list)
-    for machine in context.fetch_machines():
+    abnormal = [
+        machine
+        for machine in context.fetch_machines()
         # A task can cause an abnormal state. For example, a backup starts the QEMU of a stopped VM.
-        if machine.trouble and (
-            machine.status in BROKEN or _probe_no_task_running(context, machine)
-        ):
-            groups[machine.status, storages_by_id.get(machine.vm_id, "")].append(machine)
+        if machine.trouble
+        and (machine.status in BROKEN or _probe_no_task_running(context, machine))
+    ]
+    groups = group_by(abnormal, lambda m: (m.status, storages_by_id.get(m.vm_id)))
     for (status, storages), group in groups.items():
         disks = f", with disks on {storages}" if storages else ""
         labels, verb = join_machine_labels(group), inflect(group, "is", "are")
@@ -98,11 +97,9 @@ def _get_disk_usage_ratio(machine: Machine) -> float:
 
 def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
     """Report the machines that are locked although no task is running on them."""
-    groups: dict[bool, list[Machine]] = defaultdict(list)  # creation locks need different advice
-    for machine in context.fetch_machines():
-        if machine.lock_without_task:
-            groups[machine.lock in CREATION_LOCKS].append(machine)
-    for group in groups.values():
+    locked = [machine for machine in context.fetch_machines() if machine.lock_without_task]
+    # Creation locks need different advice.
+    for group in group_by(locked, lambda machine: machine.lock in CREATION_LOCKS).values():
         locks = [f"for {quote(str(machine.lock))}" for machine in group]
         if len(set(locks)) == 1:
             verb, noun = inflect(group, "is", "are"), inflect(group, "lock", "locks")
@@ -124,8 +121,7 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
             text = str(describe_isolated_node(context.reader.nodes))
             yield build_machine_finding(Severity.CRITICAL, text, orphans)
         return
-    for node in dict.fromkeys(machine.node for machine in orphans):
-        group = [machine for machine in orphans if machine.node == node]
+    for node, group in group_by(orphans, lambda machine: machine.node).items():
         if any(not machine.managed for machine in group):
             text = str(describe_orphaned_machines(node, group))
             yield build_machine_finding(Severity.WARNING, text, group)

@@ -30,7 +30,9 @@ from .base import (
     Severity,
     format_command_advice,
     format_occasions,
+    group_by,
     inflect,
+    join_machine_names,
 )
 
 MAX_LOAD_PER_CORE = 2
@@ -65,18 +67,19 @@ class NodeOutage(NamedTuple):
 
 def check_node_availability(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes that are offline or that fail to answer some API requests."""
-    nodes_by_outage: dict[NodeOutage, list[str]] = defaultdict(list)
-    for node in context.fetch_nodes():
-        if outage := _fetch_node_outage(context.reader, node):
-            nodes_by_outage[outage].append(node.node)
-    for outage, nodes in nodes_by_outage.items():
+    outages = {
+        node.node: _fetch_node_outage(context.reader, node) for node in context.fetch_nodes()
+    }
+    for outage, nodes in group_by(outages, outages.get).items():
+        if not outage:
+            continue
         machines = [machine for machine in context.fetch_machines() if machine.node in nodes]
         if outage.severity is Severity.WARNING:  # the node is up, so its machines are not at risk
             machines = []
         text = f"{inflect(nodes, 'Node', 'Nodes')} {join_truncated(nodes)}"
         text += f" {inflect(nodes, 'is', 'are')} {outage.problem}."
         if machines:
-            text += f" Affected machines: {join_truncated(machine.short for machine in machines)}."
+            text += f" Affected machines: {join_machine_names(machines)}."
         if outage.is_member:
             text += _explain_forwarding_addresses(context.reader, nodes)
         vm_ids = [machine.vm_id for machine in machines]
@@ -177,10 +180,9 @@ def check_node_memory(context: RuleContext) -> Iterator[Finding]:
 
 def check_shutdowns(context: RuleContext) -> Iterator[Finding]:
     """Report the bulk shutdowns that may be the start of a node's shutdown."""
-    reader, history = context.reader, context.fetch_history()
-    for task in history.running:
+    for task in context.fetch_history().running:
         if is_shutdown_task(task):
-            since = reader.fetch_time_formatter().format_with_age(task.start_time)
+            since = context.reader.fetch_time_formatter().format_with_age(task.start_time)
             text = (
                 f"A bulk shutdown has been running on {task.node} since {since}. The node may "
                 "shut down next."
@@ -193,10 +195,10 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
 
     A single crash that is more than a day old is only an observation.
     """
-    reader = context.reader
+    reader, history = context.reader, context.fetch_history()
     crashes_by_severity: dict[Severity, dict[str, list[Boot]]] = defaultdict(dict)
     for node in sorted(context.node_names):
-        boots = fetch_boots(context.fetch_history(), node)
+        boots = fetch_boots(history, node)
         if crashes := [b for b in boots if b.is_crash and b.time > reader.now - 7 * DAY]:
             is_problem = len(crashes) > 1 or crashes[0].time > reader.now - DAY
             crashes_by_severity[Severity.WARNING if is_problem else Severity.INFO][node] = crashes
@@ -207,7 +209,7 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
             if len(nodes) > 1 and _probe_ha_in_use(reader):
                 text += " HA also resets nodes that lose quorum."
             is_last_boot = all(
-                crashes == fetch_boots(context.fetch_history(), node)[-1:]
+                crashes == fetch_boots(history, node)[-1:]
                 for node, crashes in crashes_by_node.items()
             )
             command = "journalctl -b -1 -e" if is_last_boot else "journalctl --list-boots"
@@ -240,9 +242,7 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
     for node, service in reader.fetch_node_rows(SERVICES, booted):
         if _is_service_down(service):
             nodes_by_service[sanitize(service.get("service"), 40)].append(node)
-    services_by_nodes: dict[tuple[str, ...], list[str]] = defaultdict(list)
-    for name, affected_nodes in nodes_by_service.items():
-        services_by_nodes[tuple(affected_nodes)].append(name)
+    services_by_nodes = group_by(nodes_by_service, lambda name: tuple(nodes_by_service[name]))
     for nodes, names in services_by_nodes.items():
         noun, verb = inflect(names, "Service", "Services"), inflect(names, "is", "are")
         advice = format_command_advice(nodes, f"systemctl status {' '.join(names)}")

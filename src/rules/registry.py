@@ -36,5 +36,4 @@ ALL_RULES = (
 )
 LIST_MACHINES_RULES = machines.RULES  # every call of list_machines
 MACHINE_DETAILS_RULES = (*backups.RULES, *replication.RULES)  # list_machines with details
-STORAGE_RULES = (*storages.RULES, *disks.RULES)  # list_storage
-SINGLE_NODE_RULES = (*nodes.RULES, *STORAGE_RULES)  # list_machines for one node
+SINGLE_NODE_RULES = (*nodes.RULES, *storages.RULES, *disks.RULES)  # list_machines for one node

@@ -12,7 +12,14 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ..transport.values import parse_bool, parse_int, parse_rows
-from .base import Finding, Rule, RuleCategory, RuleContext, Severity, inflect
+from .base import (
+    Finding,
+    Rule,
+    RuleCategory,
+    RuleContext,
+    Severity,
+    inflect,
+)
 
 MAX_SYNC_DELAY = HOUR  # a job that has been due for longer is not reported as healthy
 # To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.
@@ -29,7 +36,7 @@ REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
 def check_replication(context: RuleContext) -> Iterator[Finding]:
     """Report failing replication jobs, grouped by reason. Nodes without a job are not queried."""
     reader = context.reader
-    machines = {machine.vm_id: machine for machine in context.fetch_machines()}
+    machines = context.fetch_machines_by_id()
     jobs = [
         job for job in reader.fetch_list(REPLICATION_JOBS) if not parse_bool(job.get("disable"))
     ]
@@ -41,7 +48,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     failures_by_cause: dict[str, list[tuple[str, ReplicationJob, str]]] = defaultdict(list)
     statuses = list(reader.fetch_node_rows(REPLICATION_STATUS, nodes))
     for node, job in statuses:
-        if _is_failing(job) and context.covers(job.get("guest")):
+        if _is_failing(job) and context.covers(_parse_vm_id(job)):
             path = f"nodes/{node}/replication/{job.get('id')}"
             reason = fetch_failure_reason(reader, path, job["error"])
             failures_by_cause[normalize_error(reason, job.get("guest"))].append((node, job, reason))

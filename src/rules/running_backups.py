@@ -13,7 +13,13 @@ from ..transport.reader import ClusterReader
 from ..transport.time_zone import NODE_TIME
 from ..transport.values import parse_int
 from .backup_outcomes import JOB_START_TOLERANCE
-from .base import Finding, RuleContext, Severity, build_machine_finding, inflect
+from .base import (
+    Finding,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    inflect,
+)
 
 # A machine's backup is overdue after this multiple of its last duration, plus the margin. The
 # margin also covers a daylight saving change, since the log has local times.
@@ -26,21 +32,18 @@ STUCK_BACKUP_ADVICE = "It may be stuck. Check its task log."
 def check_running_backups(
     context: RuleContext, jobs: list[BackupJob], logs: list[BackupLog]
 ) -> Iterator[Finding]:
-    machines = {machine.vm_id: machine for machine in context.fetch_machines()}
+    """Report running backups. list_machines gets only the slow or stuck ones of its machines."""
+    reader, history = context.reader, context.fetch_history()
+    machines = context.fetch_machines_by_id()
     logs_by_upid = {log.task.upid: log for log in logs}
-    for task in context.fetch_history().running:
-        if task.operation is not Operation.BACKUP:
-            continue
+    for task in history.running:
         log = logs_by_upid.get(task.upid)
-        if log and log.current and log.current.vm_id in machines:
-            machine = machines[log.current.vm_id]
-            yield _check_machine_backup_duration(
-                context.reader, log, log.current, machine, jobs, logs
-            )
-        else:
-            yield _check_backup_task_age(
-                context.reader, task, task in context.fetch_history().waiting
-            )
+        if log and log.current and (machine := machines.get(log.current.vm_id)):
+            finding = _check_machine_backup_duration(reader, log, log.current, machine, jobs, logs)
+            if context.is_cluster_wide or finding.severity is not Severity.OK:
+                yield finding
+        elif task.operation is Operation.BACKUP and context.is_cluster_wide:
+            yield _check_backup_task_age(reader, task, task in history.waiting)
 
 
 def _check_backup_task_age(reader: ClusterReader, task: Task, is_waiting: bool) -> Finding:
@@ -70,28 +73,24 @@ def _check_machine_backup_duration(
         get_backup_results(logs, machine.vm_id, log.storage)
     ).duration
     is_progressing = _is_progressing(current, elapsed)
-    position = machine.short
-    if current.percent is not None:
-        position += f", {current.percent}% done"
     if (
-        elapsed is not None
+        elapsed
         and last_duration is not None
         and elapsed > OVERDUE_DURATION_FACTOR * last_duration + OVERDUE_MARGIN
     ):
         # A slow backup that progresses is normal after a VM has lost its dirty bitmap.
         severity = Severity.NOTICE if is_progressing else Severity.WARNING
-        comparison = (
+        progress = f"It is progressing: {current.percent}% done."
+        text = (
             f"The backup of {machine.label} has been running for {format_duration(elapsed)}, "
-            f"but took {format_duration(last_duration)} last time."
+            f"but took {format_duration(last_duration)} last time. "
+            f"{progress if is_progressing else STUCK_BACKUP_ADVICE} "
+            f"{_describe_waiting_machines(log, machine, jobs)}"
         )
-        sentences = [
-            comparison,
-            f"It is progressing: {current.percent}% done."
-            if is_progressing
-            else STUCK_BACKUP_ADVICE,
-            _describe_waiting_machines(log, machine, jobs),
-        ]
-        return build_machine_finding(severity, " ".join(filter(None, sentences)), [machine])
+        return build_machine_finding(severity, text.rstrip(), [machine])
+    position = machine.short
+    if current.percent is not None:
+        position += f", {current.percent}% done"
     since = reader.fetch_time_formatter().format_with_age(log.task.start_time)
     text = f"A backup on {log.task.node} has been running since {since} and is now at {position}."
     if log.task.start_time < reader.now - DAY and not is_progressing:

@@ -1,6 +1,6 @@
 """Report machines that stopped unexpectedly, that HA restarted, or that keep restarting."""
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
 
@@ -28,8 +28,10 @@ from .base import (
     build_machine_finding,
     describe_shared_problem,
     format_occasions,
+    group_by,
     inflect,
     join_machine_labels,
+    join_machine_names,
 )
 
 MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
@@ -63,11 +65,8 @@ def _check_unexpected_stops(reader: ClusterReader, stops: list[Stop]) -> Iterato
 
     The finding is a warning if the machine is set to start at boot, and otherwise a notice.
     """
-    configs = fetch_configs(reader, [stop.machine for stop in stops], ONBOOT_CHECK_LABEL)
-    groups: dict[tuple[bool, str], list[Stop]] = defaultdict(list)
-    for stop in stops:
-        config = configs.get(stop.machine.vm_id)
-        groups[bool(config and config.starts_at_boot), explain_stop(reader, stop)].append(stop)
+    onboot_ids = _fetch_onboot_ids(reader, stops)
+    groups = group_by(stops, lambda s: (s.machine.vm_id in onboot_ids, explain_stop(reader, s)))
     for (starts_at_boot, cause), group in groups.items():
         machines = [stop.machine for stop in group]
         stop_times = [_format_stop_time(stop, reader.fetch_time_formatter()) for stop in group]
@@ -83,6 +82,12 @@ def _check_unexpected_stops(reader: ClusterReader, stops: list[Stop]) -> Iterato
             yield build_machine_finding(Severity.NOTICE, text, machines)
 
 
+def _fetch_onboot_ids(reader: ClusterReader, stops: list[Stop]) -> set[int]:
+    """Return the IDs of the stopped machines that are set to start at boot."""
+    configs = fetch_configs(reader, [stop.machine for stop in stops], ONBOOT_CHECK_LABEL)
+    return {vm_id for vm_id, config in configs.items() if config.starts_at_boot}
+
+
 def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
     return times.format_when(stop.time, is_estimate=bool(stop.window)) + format_stop_margin(stop)
 
@@ -94,14 +99,11 @@ def _check_requested_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator
         reason = f"only the last {MAX_ONBOOT_LOOKUPS} of this week's {len(stops)} are checked"
         reader.gaps.add(ONBOOT_CHECK_LABEL, reason)
         stops = stops[:MAX_ONBOOT_LOOKUPS]
-    configs = fetch_configs(reader, [stop.machine for stop in stops], ONBOOT_CHECK_LABEL)
-    stops_by_cause: dict[str, list[Stop]] = defaultdict(list)
-    for stop in stops:
-        if (config := configs.get(stop.machine.vm_id)) and config.starts_at_boot:
-            stops_by_cause[explain_stop(reader, stop)].append(stop)
-    for cause, group in stops_by_cause.items():
+    onboot_ids = _fetch_onboot_ids(reader, stops)
+    stops = [stop for stop in stops if stop.machine.vm_id in onboot_ids]
+    for cause, group in group_by(stops, lambda stop: explain_stop(reader, stop)).items():
         machines = [stop.machine for stop in group]
-        names = join_truncated(machine.short for machine in machines)
+        names = join_machine_names(machines)
         when = reader.fetch_time_formatter().format_when(*(stop.time for stop in group))
         verb = inflect(machines, "is", "are")
         text = f"{names} {verb} set to start at boot, but stopped {when}: {cause}."
@@ -120,24 +122,23 @@ def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
 def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     """Report the running machines that HA restarted or recovered in the last day."""
     times = context.reader.fetch_time_formatter()
-    running = {machine.vm_id: machine for machine in context.fetch_machines() if machine.runs}
-    start_times: dict[tuple[str, bool], dict[int, list[int]]] = defaultdict(dict)
-    for start in fetch_ha_starts(context.fetch_history(), running.values(), times.now - DAY):
-        by_vm_id = start_times[start.lost_node, start.is_certain]
-        by_vm_id.setdefault(start.machine.vm_id, []).append(start.task.start_time)
-    for (lost_node, is_certain), by_vm_id in sorted(start_times.items()):
+    running = [machine for machine in context.fetch_machines() if machine.runs]
+    ha_starts = fetch_ha_starts(context.fetch_history(), running, times.now - DAY)
+    starts_by_cause = group_by(ha_starts, lambda start: (start.lost_node, start.is_certain))
+    for (lost_node, is_certain), starts in sorted(starts_by_cause.items()):
         actor = "HA" if is_certain else "HA probably"
-        machines = [running[vm_id] for vm_id in by_vm_id]
+        starts_by_name = group_by(starts, lambda start: start.machine.short)
+        machines = [start.machine for start in starts]
         if lost_node:
-            names = join_truncated(machine.short for machine in machines)
-            when = times.format_when(*(time for group in by_vm_id.values() for time in group))
+            names = join_truncated(starts_by_name)
+            when = times.format_when(*(start.task.start_time for start in starts))
             text = f"{actor} recovered {names} {when} after losing node {lost_node}."
         else:
             names = join_truncated(
-                f"{machine.short} {format_occasions(by_vm_id[machine.vm_id], times)}"
-                for machine in machines
+                f"{name} {format_occasions([start.task.start_time for start in group], times)}"
+                for name, group in starts_by_name.items()
             )
-            pronoun = inflect(machines, "it", "they")
+            pronoun = inflect(starts_by_name, "it", "they")
             text = f"{actor} restarted {names} because {pronoun} had stopped without a stop task."
         yield build_machine_finding(Severity.WARNING, text, machines)
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from ..explanations.storages import format_days_left, format_usage_trend
-from ..inventory.guest_config import VolumeKind, fetch_configs
+from ..inventory.guest_config import VolumeKind, fetch_configs, fetch_machines_with_configs
 from ..inventory.nodes import probe_unresponsive
 from ..inventory.parsing import parse_node
 from ..inventory.storages import (
@@ -32,6 +32,7 @@ from .base import (
     build_machine_finding,
     format_command_advice,
     inflect,
+    join_machine_names,
 )
 
 GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
@@ -219,15 +220,14 @@ def _check_machines_on_inactive_storages(
         for machine in context.fetch_machines()
         if machine.status == "running" and machine.node in storages_by_node
     ]
-    configs = fetch_configs(context.reader, running, "machines on inactive storages")
     affected, storages = [], set[str]()
-    for machine in running:
-        used = configs[machine.vm_id].storages if machine.vm_id in configs else []
-        if missing := storages_by_node[machine.node].intersection(used):
+    subject = "machines on inactive storages"
+    for machine, config in fetch_machines_with_configs(context.reader, running, subject):
+        if missing := storages_by_node[machine.node].intersection(config.storages):
             affected.append(machine)
             storages |= missing
     if affected:
-        names = join_truncated(machine.short for machine in affected)
+        names = join_machine_names(affected)
         verb, noun = inflect(affected, "is", "are"), inflect(storages, "storage", "storages")
         storage_names = join_truncated(map(quote, sorted(storages)))
         text = f"{names} {verb} running with disks on inactive {noun} {storage_names}."
