@@ -143,7 +143,7 @@ def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
         configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
         retention = _format_retention(configs.get(storage, {}))
         fallback = f", but storage {quote(sanitize(storage, 80))} keeps {retention}"
-        yield f"{job} sets none{fallback if retention else ''}"
+        yield f"not set in {job}{fallback if retention else ''}"
 
 
 def _format_retention(config: Mapping[str, object]) -> str:

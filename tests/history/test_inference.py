@@ -264,5 +264,5 @@ def test_a_job_without_retention_shows_that_of_its_storage(ask):
     (machine,) = ask(storage, tool="list_machines", name="web").data["machines"]
     assert machine["last_backup_storage"] == "nas"
     assert machine["backup_retention"] == [
-        'job "backup-nightly" sets none, but storage "nas" keeps daily 7, last 3'
+        'not set in job "backup-nightly", but storage "nas" keeps daily 7, last 3'
     ]
