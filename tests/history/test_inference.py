@@ -266,3 +266,28 @@ def test_a_job_without_retention_shows_that_of_its_storage(ask):
     assert machine["backup_retention"] == [
         'not set in job "backup-nightly", but storage "nas" keeps daily 7, last 3'
     ]
+
+
+def test_a_stop_just_after_a_boot_is_not_part_of_the_boot(ask):
+    done = ask(
+        add_task_at(20, "startall", user=ROOT, uptime=20, seconds=30),
+        add_task_at(21, "qmstart", 105, ROOT),
+        add_task_at(25, "qmstop", 105, ROOT, seconds=2),
+        set_boot_time(0),
+    ).data["done"]
+    assert not any("started again" in line for line in done)
+    assert any("root@pam force-stopped VM 105" in line for line in done)
+
+
+def test_many_machines_that_went_down_with_their_node_cost_no_rrd_requests(ask, monkeypatch):
+    overrides = (
+        add_task_at(-2 * DAY, "qmstart", 100),
+        add_task_at(NINE_AM + HOUR, "qmstart", 100),
+        add_rrd_gap("pve1/qemu/100", NINE_AM - 60, NINE_AM + HOUR, {}),
+        *add_crashes(NINE_AM),
+    )
+    assert "VM 100 (web) went down with node pve1" in ask(*overrides).text
+    monkeypatch.setattr("src.history.stops.MAX_EARLIER_STOPS", 0)
+    text = ask(*overrides).text
+    assert "VM 100 (web) went down" not in text
+    assert "pve1 booted without a prior shutdown" in text

@@ -232,3 +232,20 @@ def test_cache_entries_expire_while_the_computer_sleeps(monkeypatch):
     server.change_to(set_disk_health("FAILED!"))
     server.clock.started += DAY  # the wall clock advances, but the monotonic clock does not
     assert server.has_finding_containing(DISK["devpath"])
+
+
+def test_an_empty_guest_list_is_skipped_until_the_node_gets_such_a_guest(monkeypatch):
+    def remove_containers_of_pve1(recorded):
+        resources = ensure_response(recorded, "/cluster/resources")["data"]
+        resources[:] = [r for r in resources if (r["type"], r.get("node")) != ("lxc", "pve1")]
+        ensure_response(recorded, "/nodes/pve1/lxc")["data"] = []
+
+    server = LongRunningServer(monkeypatch, remove_containers_of_pve1)
+    server.client.get_all_machines()
+    server.client.get_all_machines()
+    assert len(server.cluster.requests_to("/nodes/pve1/qemu")) == 2
+    assert len(server.cluster.requests_to("/nodes/pve1/lxc")) == 1
+
+    server.change_to()
+    containers = [m for m in server.client.get_all_machines().machines if m.type == "lxc"]
+    assert {machine.live for machine in containers if machine.node == "pve1"} == {True}
