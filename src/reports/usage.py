@@ -9,13 +9,14 @@ from ..inventory.storages import fetch_zfs_node_names
 from ..models import Usage
 from ..rules.base import RuleContext, record_errors_as_unchecked
 from ..text.period import Span
+from ..text.times import MINUTE
 from ..transport.connection import parse_node_from_path
 from ..usage import rankings
 from ..usage.analysis import fetch_analysis
 from ..usage.figures import build_usage
 from ..usage.peak_sentences import explain_peaks
 from ..usage.records import fetch_lasting_steps
-from ..usage.running_time import fetch_running_time
+from ..usage.running_time import fetch_running_time, fetch_stopped_before
 from .selection import Details, Selection
 
 
@@ -65,6 +66,8 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     outages = fetch_outages(
         history, nodes, period.start, [*choose_timeframes(reader.now, period.start)]
     )
+    step = analysis.resolution or MINUTE
+    stopped_ids = fetch_stopped_before(history, machines if step > MINUTE else [], period.start)
     details = Details(
         peaks=explain_peaks(history, analysis, all_machines), resolution=analysis.resolution
     )
@@ -75,7 +78,7 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
                 record.summary, steps.get(machine.path, {}), period, reader.fetch_time_formatter()
             )
             usage.running_share, is_complete = fetch_running_time(
-                history, outages, machine, record.summary
+                history, outages, machine, record.summary, machine.vm_id in stopped_ids
             )
             if (
                 usage.running_share is None
@@ -85,11 +88,15 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
                 usage.may_have_run = True
             measured.append(rankings.MachineUsage(machine, record.summary, usage, is_complete))
             details.update(machine, usage=usage)
+    data_end = reader.now - reader.now % step  # Proxmox returns only the rows that are finished
+    scope = ""
+    if data_end < period.end - MINUTE:
+        scope = f" (data until {reader.fetch_time_formatter().format(data_end)})"
     if len(measured) > 1:
-        details.usage += rankings.describe_busiest_machines(measured)
-        details.usage += rankings.describe_unused_memory(measured)
+        details.usage += rankings.describe_busiest_machines(measured, len(machines))
+        details.usage += rankings.describe_unused_memory(measured, scope)
     if selection.has_many_machines:  # a short list has the changes in its rows
         details.usage += rankings.describe_changes(measured)
     details.usage += rankings.describe_missing_disk_io(measured, fetch_zfs_node_names(reader))
-    details.usage += rankings.describe_idle_machines(measured, len(machines))
+    details.usage += rankings.describe_idle_machines(measured, len(machines), scope)
     return details

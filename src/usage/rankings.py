@@ -62,14 +62,16 @@ class MachineUsage(NamedTuple):
         return {metric: statistic.peak for metric, statistic in statistics.items()}
 
 
-def describe_busiest_machines(measured: list[MachineUsage]) -> list[str]:
+def describe_busiest_machines(measured: list[MachineUsage], machine_count: int) -> list[str]:
     """Name the machines that used the most CPU, memory, disk IO and network in the period."""
+    missing = machine_count - sum(bool(item.summary.measured_seconds) for item in measured)
+    remark = f" Not counted: {pluralize(missing, 'machine')} without data." if missing else ""
     lines = []
     for metric, resource in RANKED_METRIC_LABELS.items():
         ranked = [item for item in measured if _has_enough_usage_to_rank(item.summary, metric)]
         ranked.sort(key=lambda item: -item.summary.total(item.summary.prefer_on_node(metric)))
         if texts := [_format_ranked_machine(item, metric) for item in ranked[:MAX_RANKED_MACHINES]]:
-            lines.append(f"Heaviest {resource} use: {'; '.join(texts)}.")
+            lines.append(f"Heaviest {resource} use: {'; '.join(texts)}.{remark}")
     return lines
 
 
@@ -87,7 +89,7 @@ def _format_ranked_machine(item: MachineUsage, metric: Metric) -> str:
     return join_present(text, item.usage.running_share != 1 and format_running_share(item.usage))
 
 
-def describe_unused_memory(measured: list[MachineUsage]) -> list[str]:
+def describe_unused_memory(measured: list[MachineUsage], scope: str) -> list[str]:
     """Rank the machines by how far their memory peak stayed below their size."""
     sizes = []
     for item in measured:
@@ -100,8 +102,8 @@ def describe_unused_memory(measured: list[MachineUsage]) -> list[str]:
         for unused, total, name in sorted(sizes, key=lambda size: -size[0])
         if unused >= max(MIN_UNUSED_MEMORY, MIN_UNUSED_MEMORY_SHARE * total)
     ]
-    ranking = "; ".join(texts[:MAX_OVERSIZED_MACHINES])
-    return [f"Memory never used in this period, not even at a peak: {ranking}."] if texts else []
+    heading = f"Memory never used in this period{scope}, not even at a peak"
+    return [f"{heading}: {'; '.join(texts[:MAX_OVERSIZED_MACHINES])}."] if texts else []
 
 
 def describe_changes(measured: list[MachineUsage]) -> list[str]:
@@ -125,8 +127,13 @@ def describe_missing_disk_io(measured: list[MachineUsage], zfs_nodes: Collection
     return [note] if is_affected else []
 
 
-def describe_idle_machines(measured: list[MachineUsage], machine_count: int) -> list[str]:
-    """Name the machines that were idle or stopped for the whole period."""
+def describe_idle_machines(
+    measured: list[MachineUsage], machine_count: int, scope: str
+) -> list[str]:
+    """Name the machines that were idle or stopped for the whole period.
+
+    `scope` is a remark on when the RRD data ends, if that is before the end of the period.
+    """
     idle = [item.machine for item in measured if _is_idle(item)]
     stopped = [
         item.machine for item in measured if item.is_complete and item.usage.running_share == 0
@@ -139,7 +146,7 @@ def describe_idle_machines(measured: list[MachineUsage], machine_count: int) -> 
     lines = []
     if idle:
         lines.append(
-            f"Idle throughout: {format_names_or_ids(idle, MAX_NAMED_MACHINES)}. "
+            f"Idle throughout{scope}: {format_names_or_ids(idle, MAX_NAMED_MACHINES)}. "
             f"Idle means CPU below {format_percent(MAX_IDLE_CPU_AVERAGE)} on average and "
             f"{format_percent(MAX_IDLE_CPU_PEAK)} at its peak, and disk and network below "
             f"{format_rate(MAX_IDLE_IO_RATE)} on average."

@@ -1,13 +1,16 @@
 """Combines RRD data with the history to tell for how much of a period a machine ran.
 
-RRD data alone misleads in two ways. It has no values while a node is off, and a row in which a
-machine ran for less than half of the time looks like one in which the machine was stopped.
+RRD data alone misleads in two ways. It has no values while a node is off, and a row has the state
+that the machine had for most of that row's time.
 """
 
 from typing import NamedTuple
 
+from ..history.lifetimes import get_lifetime
 from ..history.outages import Outage
 from ..history.runs import Ending, Run, fetch_runs
+from ..history.stop_times import choose_timeframes
+from ..history.stops import fetch_last_stops
 from ..models import Machine
 from ..tasks.history import TaskHistory
 from ..text.period import Span
@@ -32,15 +35,30 @@ class RunningTime(NamedTuple):
     is_complete: bool = False
 
 
+def fetch_stopped_before(history: TaskHistory, machines: list[Machine], time: float) -> set[int]:
+    """Return the IDs of the stopped machines whose RRD data shows that they stopped before `time`.
+
+    The tasks alone do not show this for a machine that crashed or shut itself down.
+    """
+    stopped = [machine for machine in machines if machine.status == "stopped"]
+    timeframes = list(choose_timeframes(history.reader.now, time - MINUTE))
+    stops = fetch_last_stops(history, stopped, timeframes, time)
+    return {stop.machine.vm_id for stop in stops if stop.window and stop.window.latest <= time}
+
+
 def fetch_running_time(
-    history: TaskHistory, outages: list[Outage], machine: Machine, summary: UsageSummary
+    history: TaskHistory,
+    outages: list[Outage],
+    machine: Machine,
+    summary: UsageSummary,
+    has_stopped_before: bool,
 ) -> RunningTime:
     """Return for how long a machine ran in the span of its RRD summary."""
     if not summary.measured_seconds:
         return RunningTime()
-    span, running = summary.span, summary.running_seconds
-    stopped = summary.measured_seconds - running
-    all_runs = fetch_runs(history, machine)
+    span = Span(max(summary.span.start, get_lifetime(history, machine).start), summary.span.end)
+    running, is_coarse = summary.running_seconds, summary.step > MINUTE
+    all_runs = [] if has_stopped_before else fetch_runs(history, machine)
     runs = [run for run in all_runs if span.overlap(run.start, run.end)]
     record_start = history.find_start_of_record({machine.node, *(run.node for run in all_runs)})
     # A run is missing if its start task was discarded, and no later task ended it.
@@ -49,24 +67,28 @@ def fetch_running_time(
     )
     has_all_runs = record_start <= span.start and not may_lack_first_run
     longest = _sum_runs(runs, outages, span) if has_all_runs else span.duration
-    stopped = max(stopped, span.duration - max(longest, running))
-    missing = span.duration - running - stopped
+    recorded = max(summary.measured_seconds, span.duration - max(longest - running, 0))
+    missing = summary.span.duration - recorded
     has_gaps = missing > MAX_MISSING_ROWS * summary.step
     is_complete = not has_gaps or missing <= MAX_MISSING_SHARE * span.duration
 
-    is_coarse = summary.step > MINUTE
-    if is_coarse and has_all_runs and all(run.ending in EXACT_ENDINGS for run in runs):
-        running, stopped, is_certain = longest, span.duration - longest, True
-    elif running:
-        is_certain = bool(stopped) or not has_gaps
-    else:
-        has_started = any(run.start_task and run.start >= span.start for run in runs)
-        is_certain = not has_started and (has_all_runs or not is_coarse)
+    are_ends_known = all(run.ending in EXACT_ENDINGS for run in runs)
+    if is_coarse and has_all_runs and are_ends_known:
+        is_certain = bool(runs) or not running  # the backup of a stopped VM has RRD data too
+        running, recorded = longest, span.duration
+    elif not running:
+        is_certain = not is_coarse and not any(r.start_task and r.start >= span.start for r in runs)
+    elif running < recorded:
+        is_certain = True
+    else:  # a short stop does not show in the rows
+        has_one_run = len(runs) == 1 and runs[0].start <= span.start and runs[0].end >= span.end
+        is_certain = not has_gaps and ((has_one_run and are_ends_known) or not is_coarse)
     # The process of a paused or frozen VM runs, but nothing records since when its guest has not.
     if not is_certain or (machine.trouble and running):
         return RunningTime(None, is_complete)
-    share = round(running / (running + stopped), 4)
-    if running and stopped:
+    has_stop = any(run.end < span.end and run.ending is not Ending.MIGRATED for run in runs)
+    share = round(running / recorded, 4)
+    if running and (running < recorded or has_stop):
         share = min(max(share, MIN_SHARE), 1 - MIN_SHARE)
     return RunningTime(share, is_complete)
 

@@ -597,3 +597,68 @@ def test_a_machine_does_not_run_between_a_crash_of_its_node_and_the_next_boot(ca
         since="20h",
     )
     assert get_machine_usage(result, 100)["running_share"] == pytest.approx(0.9, abs=0.005)
+
+
+def add_start(vm_id, time):
+    return add_successful_task("qmstart", vm_id, "pve1", time, time + 2)
+
+
+@pytest.mark.parametrize(("minutes", "share"), [(10, None), (-90, 0)])
+def test_a_machine_that_stopped_without_a_task_may_have_run_in_the_first_row(
+    call_and_track, minutes, share
+):
+    start = LAST_HOUR - 2 * DAY
+    rows = set_coarse_rrd_data(
+        set_guest_rrd_data, "pve1/qemu/105", stopped_episode(start + minutes * MINUTE)
+    )
+    period = {"since": str(start), "until": str(start + 20 * MINUTE)}
+    result = call_and_track(
+        "list_machines", *rows, add_start(105, start - 5 * HOUR), name="noos", **period
+    )
+    assert get_machine_usage(result, 105).get("running_share") == share
+    assert ("stopped the whole time" in result.text) == (share == 0)
+
+
+def test_a_crash_that_is_too_short_for_a_row_rules_out_running_all_the_time(call_and_track):
+    restart = LAST_HOUR - DAY
+    result = call_and_track(
+        "list_machines",
+        *set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/100"),
+        set_row("/nodes/pve1/qemu", "vmid", 100, uptime=NOW - restart),
+        add_start(100, NOW - 3 * DAY),
+        add_start(100, restart),
+        name="web",
+        since="2d",
+    )
+    assert get_machine_usage(result, 100)["cpu_average"] == 0.1
+    assert "ran 100%" not in result.text
+
+
+def test_the_time_before_a_machine_was_created_does_not_count_as_stopped(call_and_track):
+    created = LAST_HOUR - 10 * HOUR
+    result = call_and_track(
+        "list_machines",
+        *set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/100", UsageEpisode(0, created, None)),
+        set_row("/nodes/pve1/qemu", "vmid", 100, uptime=NOW - created - 5),
+        add_successful_task("qmcreate", 100, "pve1", created, created + 2),
+        add_start(100, created + 5),
+        name="web",
+        since="2d",
+    )
+    assert "ran 99% of the recorded time; no data for 79% of the period" in result.text
+
+
+def test_a_ranking_counts_the_machines_without_data(call_and_track):
+    result = call_and_track(
+        "list_machines", *BUSY_HOUR_OVERRIDES, node="pve1", status="running", since="1h"
+    )
+    ranking = next(line for line in result.text.splitlines() if "Heaviest CPU use" in line)
+    assert ranking.endswith("Not counted: 1 machine without data.")
+
+
+@pytest.mark.parametrize(("until", "scope"), [("now", " (data until 19:00)"), ("1h", "")])
+def test_idle_throughout_says_when_the_data_ends(call_and_track, until, scope):
+    rows = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/100", cpu=0.01)
+    uptime = set_row("/nodes/pve1/qemu", "vmid", 100, uptime=3 * DAY)
+    result = call_and_track("list_machines", *rows, uptime, name="web", since="2d", until=until)
+    assert f"Idle throughout{scope}: VM 100 (web)." in result.text
