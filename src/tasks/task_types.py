@@ -2,6 +2,7 @@
 
 import re
 from enum import Enum, IntEnum, auto
+from functools import partial
 from typing import NamedTuple
 
 from ..text.sanitize import quote, sanitize
@@ -62,25 +63,12 @@ class TaskType(NamedTuple):
         """Put an action into the past tense. Example: "start VM 100" becomes "started VM 100"."""
         return f"{self.past} {action.partition(' ')[2]}"
 
-    def with_item_template(self, phrase: str) -> "TaskType":
-        """Return a copy that can also display an item from the task's log, such as a file name."""
-        return self._replace(item_template=phrase)
-
 
 MACHINE_SUBJECT = "machine"
 UNSAFE_TYPE_NAME_CHARS = re.compile(r"[^\w.-]")  # an unknown type becomes part of a format string
 ROUTINE, CHANGE, DISRUPTION, LOSS = Importance
-
-
-def _define_guest_task(
-    label: str,
-    phrase: str,
-    past: str,
-    importance: Importance,
-    operation: Operation = Operation.OTHER,
-) -> TaskType:
-    """Return the TaskType for a task that acts on one VM or container."""
-    return TaskType(label, phrase, past, importance, MACHINE_SUBJECT, operation)
+# Returns the TaskType for a task that acts on one VM or container.
+_define_guest_task = partial(TaskType, subject=MACHINE_SUBJECT)
 
 
 def _define_creation_task(noun: str) -> TaskType:
@@ -95,72 +83,85 @@ def _define_removal_task(noun: str) -> TaskType:
 _TASK_TYPE_TABLE = {
     # Power
     "qmstart vzstart hastart": _define_guest_task(
-        "start", "start {}", "started", ROUTINE, Operation.START
+        "start", "start {}", "started", ROUTINE, operation=Operation.START
     ),
     "qmshutdown vzshutdown": _define_guest_task(
-        "shutdown", "shut down {}", "shut", ROUTINE, Operation.SHUTDOWN
+        "shutdown", "shut down {}", "shut", ROUTINE, operation=Operation.SHUTDOWN
     ),
     "qmstop vzstop": _define_guest_task(
-        "forced stop", "force-stop {}", "force-stopped", DISRUPTION, Operation.STOP
+        "forced stop", "force-stop {}", "force-stopped", DISRUPTION, operation=Operation.STOP
     ),
     "hastop hashutdown": _define_guest_task(
-        "stop through HA", "stop {}", "stopped", ROUTINE, Operation.HA_STOP
+        "stop through HA", "stop {}", "stopped", ROUTINE, operation=Operation.HA_STOP
     ),
     "qmreboot vzreboot": _define_guest_task(
-        "reboot", "reboot {}", "rebooted", ROUTINE, Operation.REBOOT
+        "reboot", "reboot {}", "rebooted", ROUTINE, operation=Operation.REBOOT
     ),
     "qmreset": _define_guest_task("reset", "hard-reset {}", "hard-reset", DISRUPTION),
     "qmpause vzsuspend": _define_guest_task("pause", "pause {}", "paused", ROUTINE),
     "qmresume vzresume": _define_guest_task("resume", "resume {}", "resumed", ROUTINE),
     "qmsuspend": _define_guest_task(
-        "hibernation", "hibernate {}", "hibernated", ROUTINE, Operation.HIBERNATE
+        "hibernation", "hibernate {}", "hibernated", ROUTINE, operation=Operation.HIBERNATE
     ),
     # Lifecycle
     "qmcreate vzcreate": _define_guest_task(
-        "creation", "create {}", "created", CHANGE, Operation.CREATE
+        "creation", "create {}", "created", CHANGE, operation=Operation.CREATE
     ),
-    "qmclone vzclone": _define_guest_task("clone", "clone {}", "cloned", CHANGE, Operation.CLONE),
+    "qmclone vzclone": _define_guest_task(
+        "clone", "clone {}", "cloned", CHANGE, operation=Operation.CLONE
+    ),
     "qmdestroy vzdestroy": _define_guest_task(
-        "deletion", "destroy {}", "destroyed", LOSS, Operation.DESTROY
+        "deletion", "destroy {}", "destroyed", LOSS, operation=Operation.DESTROY
     ),
     "qmtemplate vztemplate": _define_guest_task(
         "template conversion",
         "convert {} to a template",
         "converted",
         CHANGE,
-        Operation.CONVERT_TO_TEMPLATE,
+        operation=Operation.CONVERT_TO_TEMPLATE,
     ),
     "qmigrate vzmigrate hamigrate": _define_guest_task(
-        "migration", "migrate {}", "migrated", CHANGE, Operation.MIGRATE
+        "migration", "migrate {}", "migrated", CHANGE, operation=Operation.MIGRATE
     ),
     "qmtunnel vzmtunnel": _define_guest_task(
         "incoming migration", "receive {} from another cluster", "received", CHANGE
     ),
     "qmconfig": _define_guest_task(
-        "configuration change", "reconfigure {}", "reconfigured", CHANGE
-    ).with_item_template("reconfigure {} with {item}"),
+        "configuration change",
+        "reconfigure {}",
+        "reconfigured",
+        CHANGE,
+        item_template="reconfigure {} with {item}",
+    ),
     # Disks, snapshots and backups of a machine
     "resize qmresize": _define_guest_task("disk resize", "resize a disk of {}", "resized", CHANGE),
     "qmmove move_volume": _define_guest_task(
-        "disk move", "move a disk of {}", "moved", CHANGE
-    ).with_item_template("move disk {item} of {}"),
+        "disk move", "move a disk of {}", "moved", CHANGE, item_template="move disk {item} of {}"
+    ),
     "qmsnapshot vzsnapshot": _define_guest_task(
-        "snapshot", "take a snapshot of {}", "took", ROUTINE, Operation.SNAPSHOT
+        "snapshot", "take a snapshot of {}", "took", ROUTINE, operation=Operation.SNAPSHOT
     ),
     "qmdelsnapshot vzdelsnapshot": _define_guest_task(
         "snapshot removal",
         "delete a snapshot of {}",
         "deleted",
         DISRUPTION,
-        Operation.DELETE_SNAPSHOT,
+        operation=Operation.DELETE_SNAPSHOT,
     ),
     "qmrollback vzrollback": _define_guest_task(
-        "rollback", "roll back {} to a snapshot", "rolled", LOSS, Operation.ROLLBACK
+        "rollback", "roll back {} to a snapshot", "rolled", LOSS, operation=Operation.ROLLBACK
     ),
-    "vzdump": _define_guest_task("backup", "back up {}", "backed", CHANGE, Operation.BACKUP),
+    "vzdump": _define_guest_task(
+        "backup", "back up {}", "backed", CHANGE, operation=Operation.BACKUP
+    ),
     "qmrestore vzrestore": _define_guest_task(
-        "restore", "restore {} from a backup", "restored", LOSS, Operation.RESTORE
-    ).with_item_template("restore {} from backup {item}"),
+        "restore",
+        "restore {} from a backup",
+        "restored",
+        LOSS,
+        operation=Operation.RESTORE,
+        item_template="restore {} from backup {item}",
+    ),
     "vzmount": _define_guest_task("mount", "mount the file system of {}", "mounted", ROUTINE),
     "vzumount": _define_guest_task(
         "unmount", "unmount the file system of {}", "unmounted", ROUTINE
@@ -174,15 +175,20 @@ _TASK_TYPE_TABLE = {
     "migrateall bulk-migrate": TaskType("bulk migration", "migrate {}", "migrated", CHANGE),
     # Storage content. The ID is "104@usb" for a machine's volume, otherwise the storage.
     "imgdel": TaskType(
-        "volume deletion", "delete a volume of {}", "deleted", LOSS, "storage"
-    ).with_item_template("delete {volume} {item} of {}"),
+        "volume deletion",
+        "delete a volume of {}",
+        "deleted",
+        LOSS,
+        "storage",
+        item_template="delete {volume} {item} of {}",
+    ),
     "imgdel:": TaskType("volume deletion", "erase a deleted volume", "erased", CHANGE),
     "unknownimgdel": TaskType("volume deletion", "delete an orphaned disk", "deleted", LOSS),
     "prunebackups": TaskType(
         "backup pruning", "prune the backups of {}", "pruned", LOSS, "storage"
     ),
-    "imgcopy": TaskType("upload", "upload a file", "uploaded", ROUTINE).with_item_template(
-        "upload {item}"
+    "imgcopy": TaskType(
+        "upload", "upload a file", "uploaded", ROUTINE, item_template="upload {item}"
     ),
     "download": TaskType("download", "download {}", "downloaded", ROUTINE, "file"),
     "ociregistrypull": TaskType("image download", "download {}", "downloaded", ROUTINE, "image"),

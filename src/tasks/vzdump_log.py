@@ -14,7 +14,7 @@ from .task import MAX_STATUS_CHARS, ROOT_USER, Task, parse_log_lines
 STORAGE_LINE = re.compile(
     r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)"
 )
-COMMAND_LINE = re.compile(r"INFO: starting new backup job: (.*)")
+COMMAND_LINE = re.compile(r"^INFO: starting new backup job: (.*)")
 START_LINE = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
 FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
 # The date format is strict because a hook script may log the same words with another format.
@@ -28,7 +28,7 @@ SECONDS_BY_UNIT = {"d": DAY, "h": HOUR, "m": MINUTE, "s": 1}
 EXIT_STATUS_LINE = re.compile(r"TASK (?:ERROR: )?(.+)")
 LOCK_WAIT_LINE = "INFO: trying to get global lock - waiting..."
 LOCK_ACQUIRED_LINE = "INFO: got global lock"  # logged only after waiting for another backup
-NAME_LINE = re.compile(r"INFO: (?:VM|CT) Name: (.*)")
+NAME_LINE = re.compile(r"^INFO: (?:VM|CT) Name: (.*)")
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
@@ -100,29 +100,29 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     if ending:
         end_times = (result.end_time for result in results.values())
         task = task._replace(end_time=max(end_times, default=task.start_time))
-    storages = (match[1] for line in lines if (match := STORAGE_LINE.search(line)))
-    storage = next(storages, "local" if results else "")
+    storage = _find_first(STORAGE_LINE, lines) or ("local" if results else "")
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
     vm_id, status = _parse_section_status(section)
     if not results and task.vm_id:
         vm_id = task.vm_id  # a single-machine backup may fail before it logs the ID
     if vm_id and error:
         results[vm_id] = _parse_result(section, task.start_time, status or str(task.status))
-    is_waiting = task.is_running and lines[-1:] == [LOCK_WAIT_LINE]
-    error = "" if task.status == "job errors" else error
-    command = next((match[1] for line in lines if (match := COMMAND_LINE.match(line))), "")
     known_offset = None if LOCK_ACQUIRED_LINE in lines else offset
-    current = _parse_current_backup(section, known_offset) if task.is_running else None
     return BackupLog(
         task,
         storage,
         results,
-        error,
-        stopped,
-        is_waiting=is_waiting,
-        command=command,
-        current=current,
+        error="" if task.status == "job errors" else error,
+        stopped_ids=stopped,
+        is_waiting=task.is_running and lines[-1:] == [LOCK_WAIT_LINE],
+        command=_find_first(COMMAND_LINE, lines),
+        current=_parse_current_backup(section, known_offset) if task.is_running else None,
     )
+
+
+def _find_first(pattern: re.Pattern[str], lines: list[str]) -> str:
+    """Return what the pattern captures in the first matching line, or "" if no line matches."""
+    return next((match[1] for line in lines if (match := pattern.search(line))), "")
 
 
 def _parse_current_backup(section: list[str], utc_offset: int | None) -> CurrentBackup | None:
@@ -154,14 +154,13 @@ def _parse_section_status(lines: list[str]) -> tuple[int, str]:
 
 
 def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
-    names = (parse_text(match[1]) for line in lines if (match := NAME_LINE.match(line)))
     # Excluded disks are logged twice if vzdump falls back to another mode.
     excluded_disks = dict.fromkeys(EXCLUDED_DISK_LINE.findall("\n".join(lines)))
     return BackupResult(
         end_time,
         error=parse_failure_reason(status, lines) if status else "",
         is_good=not status or any(map(COMPLETION_LINE.match, lines)),
-        name=next(names, None) or "",
+        name=parse_text(_find_first(NAME_LINE, lines)) or "",
         excluded_disks=tuple(excluded_disks),
         duration=_parse_duration(lines),
     )

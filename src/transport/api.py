@@ -1,10 +1,10 @@
 """Send GET and POST requests to the Proxmox VE API, directly or in the background."""
 
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from concurrent.futures import Future, wait
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, TypeVar
 
 import requests
 from proxmoxer import ResourceException  # type: ignore[import-untyped]
@@ -24,7 +24,6 @@ from .errors import (
 from .scheduler import Scheduler
 from .workers import WorkerPool
 
-P = ParamSpec("P")
 T = TypeVar("T")
 log = logging.getLogger("mcp-proxmox")
 # A request to a hung node occupies a thread for 30 s, and sixty concurrent stops on that node send
@@ -43,6 +42,7 @@ class Api:
         self.clients_by_url = clients_by_url
         self._connection = Connection(settings)
         self._threads = WorkerPool(MAX_REQUEST_THREADS)
+        self.submit = self._threads.submit  # runs a function in a worker thread
         self._scheduler = Scheduler()
         self.cache = ResponseCache()
         for url, client in clients_by_url.items():
@@ -93,10 +93,6 @@ class Api:
         """Remove expired responses from the cache, and finished requests from the scheduler."""
         self.cache.evict_expired()
         self._scheduler.discard_finished()
-
-    def submit(self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Run a function in a worker thread and return its future."""
-        return self._threads.submit(call, *args, **kwargs)
 
     def _request(self, method: str, path: str, url: str, **params: Any) -> Any:
         """Send one request to `url` and return its data. Raises ProxmoxError if it fails."""

@@ -191,7 +191,7 @@ def error_from_foreign_response(
 def error_from_response(
     error: ResourceException, url: str, node: str, settings: Settings
 ) -> ProxmoxError:
-    """Build the error for an HTTP status of 400 or above, with the secret redacted."""
+    """Build the error for an HTTP error from Proxmox itself, with the secret redacted."""
     status = int(error.status_code)
     detail = str(error.content or "")
     if isinstance(error.errors, dict):
@@ -238,21 +238,20 @@ def _build_error_for_status(
         if "no quorum" in detail:
             advice = "Starting a machine requires quorum. Bring the offline nodes back online."
         return ProxmoxError(quotation, advice, status)
-    if status >= 595 and "certificate" in detail:
+    # The remaining statuses, 595 and above, mean that pveproxy could not forward the request.
+    if "certificate" in detail:
         return ProxmoxError(
             f"The other nodes do not trust the certificate of {node}. {quotation}",
             f"Run pvecm updatecerts on {node}, then systemctl reload-or-restart pveproxy on all "
             "nodes.",
             status,
         )
-    if status >= 595:  # 595: no connection was made
-        target = f"node {node}" if node else f"pvedaemon at {url}"
-        return ProxmoxError(
-            f"Proxmox could not reach {target}. {quotation}",
-            # A plain restart would abort running backups and migrations.
-            f"If {node or 'the node'} is online, run systemctl reload-or-restart pveproxy "
-            "pvedaemon on it.",
-            status,
-            lost=status > 595,
-        )
-    return build_not_proxmox_error(url, status)
+    target = f"node {node}" if node else f"pvedaemon at {url}"
+    return ProxmoxError(
+        f"Proxmox could not reach {target}. {quotation}",
+        # A plain restart would abort running backups and migrations.
+        f"If {node or 'the node'} is online, run systemctl reload-or-restart pveproxy pvedaemon "
+        "on it.",
+        status,
+        lost=status > 595,  # 595: no connection was made
+    )

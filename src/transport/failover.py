@@ -30,11 +30,7 @@ def open_reader(
         reader.prefetch(*endpoints, nodes=nodes)
 
     prefetch_from(api.last_nodes)  # known from the previous call, so no need to wait for /nodes
-    if error := reader.fetch_error(NODES):
-        raise error
-    reader.nodes = {str(row["node"]): row for row in reader.fetch_list(NODES)}
-    reader.offline = {name for name, row in reader.nodes.items() if row.get("status") == "offline"}
-    api.last_nodes[:] = reader.online
+    api.last_nodes = reader.fetch_nodes()
     prefetch_from(reader.online)
     reader.prefetch_time_zone()
     return reader

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from dataclasses import replace
 from datetime import UTC
+from functools import partial
 from threading import Lock
 from typing import Any, NamedTuple, TypeVar, cast
 
@@ -16,11 +17,11 @@ from .api import Api, wait_for_result
 from .cache import Request, Ttl, is_answered
 from .connection import parse_node_from_path
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Cost, Endpoint
-from .endpoints import NODE_STATUS, ResourceRow
+from .endpoints import NODE_STATUS, NODES, ResourceRow
 from .errors import NotProxmoxError, is_timeout
 from .gaps import DISK_QUERY_ADVICE, GapLog
 from .throttle import LOCALLY_SERVED_RRD_PATH, Throttle
-from .time_zone import ClusterZone, request_time_zone
+from .time_zone import CLUSTER_ZONE, NODE_TIME, ClusterZone, choose_time_zone
 from .values import parse_int
 
 T = TypeVar("T")
@@ -49,7 +50,7 @@ class ClusterReader:
     needs, so a hung request delays nothing else. The reader is thread-safe.
 
     Attributes:
-        nodes: The rows of /nodes by name. Filled in by `open_reader`, otherwise empty.
+        nodes: The rows of /nodes by name. Filled in by `fetch_nodes`, otherwise empty.
         offline: The nodes that the cluster reports as offline. They are never queried.
         throttle: The queues that keep this tool call from overloading a node.
         gaps: The items that could not be checked.
@@ -96,6 +97,14 @@ class ClusterReader:
     def reporting(self) -> set[str]:
         """The nodes whose pvestatd is sending status updates. Data about other nodes is stale."""
         return {name for name, row in self.nodes.items() if row.get("status") == "online"}
+
+    def fetch_nodes(self) -> list[str]:
+        """Fill in `nodes` and `offline`, and return `online`. Raises ProxmoxError on failure."""
+        if error := self.fetch_error(NODES):
+            raise error
+        self.nodes = {str(row["node"]): row for row in self.fetch_list(NODES)}
+        self.offline = {name for name, row in self.nodes.items() if row.get("status") == "offline"}
+        return self.online
 
     def resolve_node(self, name: str) -> str:
         """Return the exact node name for a user's input. Raises ProxmoxError if none matches."""
@@ -179,8 +188,17 @@ class ClusterReader:
         """Start the lookup of the cluster's time zone in the background, once per tool call."""
         with self._lock:
             if self._time_zone is None:
-                self._time_zone = request_time_zone(self.api, self._url, self.online)
+                # A separate reader, because the result outlives this call, and adds no gaps to it.
+                reader = ClusterReader(self.api, NODE_TIME.timeout, self._url)
+                start = partial(self.api.submit, reader._look_up_time_zone, self.online)
+                request = self.api.cache.get_or_send_request(CLUSTER_ZONE, self._url, start)
+                self._time_zone = request.response
             return self._time_zone
+
+    def _look_up_time_zone(self, nodes: list[str]) -> ClusterZone:
+        """Query these nodes, or all online nodes if the list is empty."""
+        endpoints = {node: NODE_TIME.for_node(node) for node in nodes or self.fetch_nodes()}
+        return choose_time_zone(self.fetch_many(endpoints))
 
     def fetch_time_zone(self) -> ClusterZone | ProxmoxError:
         """Return the cluster's time zone, or the error if the lookup fails."""

@@ -32,7 +32,6 @@ PAUSE_AFTER_SLOW_REQUEST = 0.1  # seconds for the slow request to reach a pvedae
 class _ScheduledRequest:
     node: str  # "" for a cluster-wide path, which the node that we connect to serves
     cost: Cost
-    future: Future[Any] | None = None
     sent: float | None = None
 
     @property
@@ -44,11 +43,14 @@ class _ScheduledRequest:
         return self.node == other.node or not self.node or not other.node
 
 
+_Futures = dict[_ScheduledRequest, Future[Any]]
+
+
 class Scheduler:
     """Send requests in the background. On each node, cheap requests go before slow ones."""
 
     def __init__(self) -> None:
-        self._requests: dict[Cost, list[_ScheduledRequest]] = {cost: [] for cost in Cost}
+        self._futures: dict[Cost, _Futures] = {cost: {} for cost in Cost}
         self._lock = Lock()
 
     def submit(
@@ -56,16 +58,16 @@ class Scheduler:
     ) -> Future[T]:
         """Call `send` in a worker thread, after any delay that the request's cost requires."""
         request = _ScheduledRequest(parse_node_from_path(endpoint.path), endpoint.cost)
-        request.future = future = thread_pool.submit(self._wait_and_send, request, send)
+        future = thread_pool.submit(self._wait_and_send, request, send)
         with self._lock:
-            self._requests[request.cost].append(request)
+            self._futures[request.cost][request] = future
         return future
 
     def discard_finished(self) -> None:
         """Stop tracking the requests that have finished."""
         with self._lock:
-            for requests in self._requests.values():
-                requests[:] = [r for r in requests if r.future and not r.future.done()]
+            for cost, futures in self._futures.items():
+                self._futures[cost] = {r: f for r, f in futures.items() if not f.done()}
 
     def _wait_and_send(self, request: _ScheduledRequest, send: Callable[[], T]) -> T:
         if request.cost is not Cost.CHEAP:
@@ -89,20 +91,17 @@ class Scheduler:
 
     def _pause_after_slow_request(self, request: _ScheduledRequest) -> None:
         """Pause briefly if a slow request was just sent to the same node."""
-        for other, future in self._find_competing_requests(
-            request, [Cost.SLOW, Cost.WAKES_DISKS]
-        ).items():
+        pending = self._find_competing_requests(request, [Cost.SLOW, Cost.WAKES_DISKS])
+        for other, future in pending.items():
             if other.sent is not None and 0 <= other.age < PAUSE_AFTER_SLOW_REQUEST:
                 wait([future], PAUSE_AFTER_SLOW_REQUEST - other.age)
 
-    def _find_competing_requests(
-        self, request: _ScheduledRequest, costs: list[Cost]
-    ) -> dict[_ScheduledRequest, Future[Any]]:
+    def _find_competing_requests(self, request: _ScheduledRequest, costs: list[Cost]) -> _Futures:
         """Return the unfinished requests to the same node whose cost is in `costs`."""
         with self._lock:
-            others = [other for cost in costs for other in self._requests[cost]]
-        return {
-            other: other.future
-            for other in others
-            if other.shares_node_with(request) and other.future and not other.future.done()
-        }
+            return {
+                other: future
+                for cost in costs
+                for other, future in self._futures[cost].items()
+                if other.shares_node_with(request) and not future.done()
+            }

@@ -1,6 +1,7 @@
 """Limit the number of concurrent per-machine requests in one tool call."""
 
 import re
+from collections import defaultdict
 from typing import Any
 
 from .connection import parse_node_from_path
@@ -29,7 +30,9 @@ class Throttle:
     def __init__(self) -> None:
         self.shares_rrd_queue = False
         self.throttles_all_guest_requests = False
-        self._thread_pools: dict[str, WorkerPool] = {}
+        self._thread_pools: dict[str, WorkerPool] = defaultdict(
+            lambda: WorkerPool(MAX_CONCURRENT_REQUESTS, idle_timeout=0)
+        )
 
     def choose_thread_pool_and_timeout(
         self, endpoint: Endpoint[Any]
@@ -40,18 +43,11 @@ class Throttle:
         """
         path, timeout = endpoint.path, endpoint.timeout
         if self.shares_rrd_queue and LOCALLY_SERVED_RRD_PATH.match(path):
-            return self._get_thread_pool(RRD_QUEUE_NAME), max(timeout, RRD_QUEUE_TIMEOUT)
+            return self._thread_pools[RRD_QUEUE_NAME], max(timeout, RRD_QUEUE_TIMEOUT)
         if self.throttles_all_guest_requests and (
             endpoint.throttle_per_node or GUEST_PATH.match(path)
         ):
-            return self._get_thread_pool(parse_node_from_path(path)), max(
-                timeout, GUEST_QUEUE_TIMEOUT
-            )
-        if endpoint.throttle_per_node:
-            return self._get_thread_pool(parse_node_from_path(path)), timeout
-        return None, timeout
-
-    def _get_thread_pool(self, queue: str) -> WorkerPool:
-        if queue not in self._thread_pools:
-            self._thread_pools[queue] = WorkerPool(MAX_CONCURRENT_REQUESTS, idle_timeout=0)
-        return self._thread_pools[queue]
+            timeout = max(timeout, GUEST_QUEUE_TIMEOUT)
+        elif not endpoint.throttle_per_node:
+            return None, timeout
+        return self._thread_pools[parse_node_from_path(path)], timeout

@@ -119,7 +119,6 @@ class Replay:
             "transport.cache",
             "transport.scheduler",
             "transport.reader",
-            "transport.time_zone",
             "transport.connection",
         )
         for module in (*modules, "power.wait", "power.execute"):
