@@ -13,7 +13,6 @@ from typing import Any
 
 from ..models import FULL, Infrastructure, Machine, Machines, PowerResult, Storages
 from ..reports.filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
-from ..reports.machines import find_fullest_file_system
 from ..reports.sections import Layout
 from ..text.formatting import join_present, pluralize
 from . import rows
@@ -79,7 +78,7 @@ def _rank_machine(machine: Machine) -> tuple[bool, bool, float]:
     Machines with problems, tasks or snapshots have the highest priority. Running machines come
     next. Within each group, machines that use more CPU cores come first.
     """
-    disk = find_fullest_file_system(machine)
+    disk = machine.fullest_file_system
     problems = (machine.trouble, machine.lock, machine.start_error, machine.backup_error)
     is_unusual = any(
         (*problems, disk and disk.fullness >= FULL, machine.task, machine.oldest_snapshot)

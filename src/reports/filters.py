@@ -68,6 +68,10 @@ class Filters:
     def selects_stopped_machines(self) -> bool:
         return self.status == "stopped"
 
+    def select_on_node(self, machines: Iterable[Machine]) -> list[Machine]:
+        """Return the machines that pass the node filter."""
+        return [machine for machine in machines if self.node in (None, machine.node)]
+
     def match(self, machine: Machine) -> bool:
         """Return True if a machine passes the status, name, tag and pool filters."""
         return (
@@ -193,7 +197,7 @@ def _find_similar_names(wanted: str, names: Iterable[str | None]) -> list[str]:
 
 def describe_filter_caveats(filters: Filters, machines: list[Machine]) -> list[str]:
     """Return notes about machines that do not match the filters but may still be relevant."""
-    candidates = [machine for machine in machines if filters.node in (None, machine.node)]
+    candidates = filters.select_on_node(machines)
     notes = []
     if filters.status == "running":
         other_filters = replace(filters, status=None)

@@ -45,10 +45,8 @@ def fetch_stop_details(selection: Selection) -> Details:
         )
         details.update(machine, stopped_by=cause or None)
         if stop.time:
-            stop_time = reader.fetch_time_formatter().format_with_age(
-                stop.time
-            ) + format_stop_margin(stop)
-            stop_time = f"about {stop_time}" if stop.window else stop_time
+            when = reader.fetch_time_formatter().format_with_age(stop.time)
+            stop_time = f"about {when}{format_stop_margin(stop)}" if stop.window else when
             details.update(machine, off_since=stop.time, off_since_time=stop_time)
         tasks = get_lifetime(history, machine).current_tasks
         if selection.is_detailed and (start := find_last_failed_start(tasks)):
@@ -84,6 +82,7 @@ def fetch_backup_details(selection: Selection) -> Details:
     details, reader, history = Details(), selection.reader, selection.history
     machines = [machine for machine in selection.shown if not machine.template]
     logs = fetch_backup_logs(reader, history, machines)
+    times = reader.fetch_time_formatter()
     names_by_note: dict[str, list[str]] = defaultdict(list)
     for machine in machines:
         results = get_backup_results(logs, machine.vm_id)
@@ -94,24 +93,22 @@ def fetch_backup_details(selection: Selection) -> Details:
             details.update(
                 machine,
                 last_backup=good.end_time,
-                last_backup_time=reader.fetch_time_formatter().format_with_age(good.end_time),
+                last_backup_time=times.format_with_age(good.end_time),
                 last_backup_storage=parse_text(log.storage),
                 backup_leaves_out=good.excluded_disks,
             )
         elif good.is_good:
-            when = reader.fetch_time_formatter().format_when(good.end_time)
+            when = times.format_when(good.end_time)
             names_by_note[
                 f"A backup of {{}} ended {when}. Later ones could not be checked."
             ].append(machine.short)
         elif known_since is None:
             names_by_note["The backups of {} could not be checked."].append(machine.short)
         elif not results:
-            limit = (
-                f" since {reader.fetch_time_formatter().format(known_since)}" if known_since else ""
-            )
+            limit = f" since {times.format(known_since)}" if known_since else ""
             names_by_note[f"No backup of {{}} is on record{limit}."].append(machine.short)
         if latest.error and not latest.is_good:
-            error_time = reader.fetch_time_formatter().format_with_age(latest.end_time)
+            error_time = times.format_with_age(latest.end_time)
             details.update(machine, backup_error=latest.error, backup_error_time=error_time)
         if not selection.has_many_machines:
             details.update(machine, backup_retention=tuple(fetch_retentions(reader, machine)))

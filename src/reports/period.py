@@ -10,7 +10,7 @@ from ..text.period import Span, parse_period
 from ..text.times import MINUTE, TimeFormatter
 from ..timeline.build import Timeline, fetch_timeline
 from ..transport.api import Api
-from ..transport.endpoint import EXTENDED_LIST_TIMEOUT, Endpoint
+from ..transport.endpoint import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT, Endpoint
 from ..transport.failover import open_reader
 from ..transport.reader import ClusterReader, matches_node_name
 from ..usage.samples import is_too_coarse
@@ -23,17 +23,20 @@ NO_EVENTS_NOTE = "No events are on record for this period."
 NO_KNOWN_EVENTS_NOTE = "What happened in this period is unknown, because tasks may be missing."
 
 
-def open_period_reader(
+def open_list_reader(
     api: Api,
+    endpoints: Collection[Endpoint[Any]],
     since: str | None,
     until: str | None,
-    endpoints: Collection[Endpoint[Any]],
     only_node: str | None = None,
-) -> tuple[ClusterReader, Span]:
-    """Open a ClusterReader, parse the period, and then prefetch `endpoints`.
+    timeout: float = LIST_TIMEOUT,
+) -> tuple[ClusterReader, Span | None]:
+    """Open a ClusterReader, parse the period if there is one, and then prefetch `endpoints`.
 
-    Raises ProxmoxError if the period is invalid.
+    A period extends the timeout. Raises ProxmoxError if the period is invalid.
     """
+    if not (since or until):
+        return open_reader(api, timeout, endpoints, only_node), None
     reader = open_reader(api, EXTENDED_LIST_TIMEOUT, [VERSION])
     period = parse_period(since, until, reader.now, reader.fetch_time_formatter().zone)
     reader.throttle.shares_rrd_queue = True
@@ -59,27 +62,26 @@ def fetch_period_timeline(
     return Timeline([], [note, *timeline.notes])
 
 
-def build_period_model(span: Span, resolution: int | None, times: TimeFormatter) -> Period:
-    return Period(
-        since=int(span.start),
-        since_time=times.format(span.start),
-        until=int(span.end),
-        until_time=times.format_with_day(span.end),
-        resolution=resolution,
-    )
-
-
-def build_period_section(period: Period, times: TimeFormatter) -> Section:
-    """Build the "Period" section, which gives the time range and the resolution of usage data."""
-    span = times.format_span(period.since, period.until)
-    duration = format_duration(period.until - period.since)
-    lines = [f"This answer covers {span} ({duration}). Problems and statuses are current."]
-    if period.resolution:
-        step = format_duration(period.resolution)
+def describe_period(
+    span: Span, resolution: int | None, times: TimeFormatter
+) -> tuple[Period, Section]:
+    """Give the time range and the resolution of usage data, as a model and as a section."""
+    since, until = map(int, span)
+    covered = f"{times.format_span(since, until)} ({format_duration(until - since)})"
+    lines = [f"This answer covers {covered}. Problems and statuses are current."]
+    if resolution:
+        step = format_duration(resolution)
         line = f"Usage has a resolution of {step}."
-        if is_too_coarse(Span(period.since, period.until), period.resolution):
+        if is_too_coarse(span, resolution):
             line += " Its figures are those of whole rows, including time outside the period."
-        elif period.resolution > MINUTE:
+        elif resolution > MINUTE:
             line += f" Times, and the edges of the period, can be off by up to {step}."
         lines.append(line)
-    return Section("Period", lines)
+    period = Period(
+        since=since,
+        since_time=times.format(since),
+        until=until,
+        until_time=times.format_with_day(until),
+        resolution=resolution,
+    )
+    return period, Section("Period", lines)

@@ -1,8 +1,8 @@
 """The parts that all list tools share: titled sections, the local time and the unchecked items."""
 
 from collections import defaultdict
-from collections.abc import Iterable
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from datetime import timezone
 from itertools import accumulate
 from typing import NamedTuple
@@ -48,8 +48,8 @@ class Layout:
     The structured content omits the sections, because it has the same lines in other fields.
     """
 
-    before_rows: list[Section] = field(default_factory=list)
-    after_rows: list[Section] = field(default_factory=list)
+    before_rows: Sequence[Section] = ()
+    after_rows: Sequence[Section] = ()
 
 
 def format_problems(findings: Iterable[Finding]) -> list[str]:
@@ -68,11 +68,6 @@ def truncate_section(lines: list[str], remark: str) -> list[str]:
         return lines
     count = min(count, MAX_SECTION_LINES - 1)
     return [*lines[:count], f"And {len(lines) - count} more, {remark}."]
-
-
-def flatten_sections(sections: Iterable[Section]) -> list[str]:
-    """Join the lines of all sections into one list, for the `notes` of the structured content."""
-    return [line for section in sections for line in section.lines]
 
 
 def explain_local_time(reader: ClusterReader) -> str:
@@ -114,11 +109,12 @@ def build_not_checked_section(reader: ClusterReader) -> Section:
     return Section(NOT_CHECKED, format_not_checked(reader) + _collect_advice(reader))
 
 
-def format_not_checked_note(reader: ClusterReader) -> list[str]:
-    """Combine the unchecked items and the advice into one note for the structured content."""
-    if not (gaps := format_not_checked(reader)):
-        return []
-    return [" ".join([f"Not checked: {'; '.join(gaps)}.", *_collect_advice(reader)])]
+def collect_notes(reader: ClusterReader, sections: Iterable[Section]) -> list[str]:
+    """Return the `notes` of the structured content: the sections' lines, and what is unchecked."""
+    notes = [line for section in sections for line in section.lines]
+    if gaps := format_not_checked(reader):
+        notes.append(" ".join([f"Not checked: {'; '.join(gaps)}.", *_collect_advice(reader)]))
+    return notes
 
 
 def record_optional_timeouts(reader: ClusterReader) -> None:
@@ -133,10 +129,10 @@ def record_optional_timeouts(reader: ClusterReader) -> None:
 
 def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
     """Record an unchecked item for each ACL path on which the token lacks the audit privilege."""
-    required = {path: PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path][0] for path in paths}
-    for path, privilege in find_missing_privileges(reader.fetch(PERMISSIONS), required).items():
-        _, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
-        reader.gaps.add(subject, f"the token needs {privilege} on {path}")
+    for path in paths:
+        privilege, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
+        if find_missing_privileges(reader.fetch(PERMISSIONS), {path: privilege}):
+            reader.gaps.add(subject, f"the token needs {privilege} on {path}")
 
 
 def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:

@@ -1,8 +1,8 @@
 """The machines that one list_machines call shows, and the details that are fetched for them."""
 
 from collections import defaultdict
-from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Any
 
 from ..models import Event, Machine
@@ -40,15 +40,6 @@ class Details:
                 getattr(self, name).extend(lines)
         self.resolution = self.resolution or other.resolution
 
-    def apply_to(self, machines: Iterable[Machine]) -> list[Machine]:
-        """Return the machines with the new field values, without modifying the originals."""
-        return [
-            replace(machine, **self.fields[machine.vm_id])
-            if machine.vm_id in self.fields
-            else machine
-            for machine in machines
-        ]
-
 
 @dataclass(frozen=True)
 class Selection:
@@ -60,10 +51,15 @@ class Selection:
     reader: ClusterReader
     filters: Filters
     all_machines: list[Machine]  # of the whole cluster
-    shown: list[Machine]
+    shown_ids: set[int]
     history: TaskHistory
     period: Span | None = None
     wants_details: bool = False
+
+    @cached_property
+    def shown(self) -> list[Machine]:
+        """The machines that match the filters."""
+        return [machine for machine in self.all_machines if machine.vm_id in self.shown_ids]
 
     @property
     def live(self) -> list[Machine]:
@@ -89,8 +85,8 @@ class Selection:
 
     def with_details(self, details: Details) -> "Selection":
         """Return a copy of the selection whose machines have the field values from `details`."""
-        return replace(
-            self,
-            all_machines=details.apply_to(self.all_machines),
-            shown=details.apply_to(self.shown),
-        )
+        machines = [
+            replace(machine, **values) if (values := details.fields.get(machine.vm_id)) else machine
+            for machine in self.all_machines
+        ]
+        return replace(self, all_machines=machines)

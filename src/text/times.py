@@ -35,7 +35,7 @@ class TimeFormatter:
 
     def format_with_age(self, time: float) -> str:
         """Format a past time with its age. Example: Thu 23:41 (20 h ago)."""
-        return f"{self.format(time)} ({self._format_ages(time, time)})"
+        return self.format_range([time])
 
     def format_span(self, start: float, end: float, joiner: str = "to") -> str:
         """Format a start and an end time. Examples: Thu 09:00 to 12:00, Wed 23:00 to Thu 01:00."""
