@@ -242,7 +242,7 @@ def format_disk(disk: Disk) -> str:
     return f"- {disk.device} on {disk.node}: " + join_present(
         disk.type != "unknown" and disk.type,
         disk.model,
-        disk.serial and is_failing(disk) and f"serial {disk.serial}",
+        disk.serial and (is_failing(disk) or disk.smart_problems) and f"serial {disk.serial}",
         disk.size and format_bytes(disk.size),
         "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
         disk.worn is not None and f"{format_percent(disk.worn)} worn",

@@ -19,6 +19,7 @@ from ..transport.time_zone import UTC_NAMES
 MAX_FINDING_CHARS = 2_000
 MAX_SECTION_LINES, MAX_SECTION_CHARS = 20, 10_000
 PROBLEMS, NOTES, NOT_CHECKED = "Problems", "Notes", "Not checked"
+LESS_SEVERE_REMARK = "none of them more severe"  # for the problems that a section omits
 FIXED_OFFSET_REMARK = (
     "Python has no time zone database here, so all times use the current offset, even those before "
     "a clock change"

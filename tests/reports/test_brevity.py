@@ -142,6 +142,16 @@ def test_the_usage_columns_keep_what_qualifies_a_figure(fields, cells):
     assert format_machine_table([machine] * 11)[1][0].endswith(f" | {cells}")
 
 
+def test_the_impact_of_a_reboot_lists_many_machines_by_id(monkeypatch):
+    vm_ids = range(500, 511)
+    rows = [{"vmid": vm_id, "name": f"app{vm_id}", "status": "running"} for vm_id in vm_ids]
+    overrides = [set_response(f"/nodes/pve1/qemu/{vm_id}/config?current=1", {}) for vm_id in vm_ids]
+    overrides.append(set_response("/nodes/pve1/qemu", rows))
+    scenario = healthy_scenario("", "list_machines", *overrides, node="pve1")
+    text = run_scenario(scenario, monkeypatch)[0].text
+    assert re.search(r"\n- Machines [\d, ]*509, 510 will stay stopped after the reboot", text)
+
+
 def test_a_node_without_machines_has_no_history(monkeypatch):
     def remove_machines_of_pve2(recorded):
         resources = recorded["before"]["/cluster/resources"]

@@ -7,6 +7,7 @@ import pytest
 from src.explanations.storages import fetch_storage_problems
 from src.transport.endpoints import RESOURCES
 from src.transport.reader import ClusterReader
+from tests.rules.test_disks import ONE_DISK, set_smart_attributes
 from tests.support.cluster import Cluster, build_stub_reader
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import Override, set_response, set_row, use_health_recording
@@ -95,6 +96,36 @@ def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
     tank = set_row("/nodes/pve3/storage", "storage", "tank", **full)
     result, _ = run_scenario(healthy_scenario("", TOOL, tank), monkeypatch)
     assert result.data["storages"][0]["storage"] == "tank"
+
+
+@pytest.mark.parametrize(
+    ("overrides", "problems"),
+    [
+        ([set_smart_attributes(Current_Pending_Sector="8")], ["8 pending sectors"]),
+        ([set_smart_attributes(Current_Pending_Sector="0")], []),
+        ([set_response("/nodes/pve1/disks/smart?disk=/dev/sda", None, 500)], None),
+    ],
+    ids=["pending sectors", "healthy", "unreadable"],
+)
+def test_a_disk_that_passes_smart_shows_its_serial_number_only_if_it_has_bad_sectors(
+    monkeypatch: Patch, overrides: list[Override], problems: list[str] | None
+) -> None:
+    result, _ = run_scenario(healthy_scenario("", TOOL, ONE_DISK, *overrides), monkeypatch)
+    (disk,) = (disk for disk in result.data["disks"] if disk["serial"] == "SSD1")
+    assert (disk["health"], disk["smart_problems"]) == ("PASSED", problems)
+    assert ("serial SSD1" in result.text) == bool(problems)
+
+
+def test_many_problems_are_counted_and_do_not_displace_the_storages(monkeypatch: Patch) -> None:
+    rows = [
+        {"storage": f"tank{n}", "type": "lvmthin", "active": 1, "used": n << 40, "total": n << 40}
+        for n in range(1, 61)
+    ]
+    scenario = healthy_scenario("", TOOL, set_response("/nodes/pve1/storage", rows))
+    result, _ = run_scenario(scenario, monkeypatch)
+    for form in (result.text, "\n".join(result.data["notes"])):
+        assert "And 41 more, none of them more severe." in form
+    assert result.data["not_shown"] == 0
 
 
 def test_a_second_call_of_list_storage_does_not_query_the_disks_again(
