@@ -12,6 +12,7 @@ from mcp import Client
 from src import server
 from src.models import FileSystem, Machine, Machines, Usage
 from src.rendering.response import MAX_RESPONSE_CHARS, render
+from src.reports.details import describe_missing_addresses
 from src.reports.machines import summarize_machine_details
 from tests.support.overrides import (
     ETHERNET,
@@ -131,6 +132,14 @@ def build_vm(vm_id, **fields):
     defaults = {"name": f"app-{vm_id}", "node": "pve1", "type": "qemu", "status": "running"}
     defaults |= {"cpu": 0.1234, "cpus": 4, "memory_used": 3 * GIB, "memory_total": 4 * GIB}
     return Machine(vm_id=vm_id, **defaults | {"uptime": 30 * DAY} | fields)
+
+
+def test_a_guest_on_a_silent_node_is_not_said_to_be_stopped_in_an_address_search():
+    machines = [build_vm(100, status="stopped"), build_vm(101, live=False)]
+    assert describe_missing_addresses(machines, {}) == [
+        "No IP address is known for VM 100 (app-100): not running.",
+        "No IP address is known for VM 101 (app-101): the node did not respond.",
+    ]
 
 
 def render_machines(machines):
