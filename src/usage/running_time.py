@@ -61,9 +61,11 @@ def fetch_running_time(
     all_runs = [] if has_stopped_before else fetch_runs(history, machine)
     runs = [run for run in all_runs if span.overlap(run.start, run.end)]
     record_start = history.find_start_of_record({machine.node, *(run.node for run in all_runs)})
-    # A run is missing if its start task was discarded, and no later task ended it.
+    # A run is missing if its start task was discarded, or is on a node whose tasks are missing.
     may_lack_first_run = (
-        record_start and running and not any(r.start <= span.start for r in all_runs)
+        running
+        and history.find_start_of_record(history.reader.nodes)
+        and not any(run.start <= span.start for run in all_runs)
     )
     has_all_runs = record_start <= span.start and not may_lack_first_run
     longest = _sum_runs(runs, outages, span) if has_all_runs else span.duration
