@@ -13,8 +13,8 @@ from ..transport.api import Api
 from ..transport.endpoint import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT, Endpoint
 from ..transport.failover import open_reader
 from ..transport.reader import ClusterReader, matches_node_name
+from ..usage.records import VERSION
 from ..usage.samples import is_too_coarse
-from ..usage.timeframes import VERSION
 from .sections import Section
 
 MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters

@@ -6,22 +6,39 @@ The worker thread that receives a machine's data also summarises it. Responses a
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from operator import add
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple, TypedDict, TypeVar
 
+from ..history.stop_times import REACH_BY_TIMEFRAME
 from ..models import ProxmoxError
 from ..text.period import Span
-from ..text.times import DAY
+from ..text.times import DAY, HOUR, MINUTE
 from ..transport.connection import parse_node_from_path
-from ..transport.endpoint import Endpoint
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
 from .peaks import Peak, detect_peaks
 from .samples import UsageSummary, ValueCombiner, parse_samples, summarize
-from .timeframes import fetch_timeframe
 
 T = TypeVar("T")
 
 MAXIMA = "&cf=MAX"  # a row longer than a minute is an average, unless its maximum is requested
+
+
+class Version(TypedDict, total=False):
+    """The response of /version."""
+
+    version: str  # Example: 9.1.2
+
+
+# The node that we connect to serves all RRD data, so only its version matters.
+VERSION: Endpoint[Version] = Endpoint("version", timeout=DETAIL_TIMEOUT)
+# How far back each timeframe reaches, finest first. See create_rrd_data in pve-cluster's RRD.pm.
+TIMEFRAME_SECONDS_BEFORE_PVE_9 = {
+    "hour": 70 * MINUTE,
+    "day": 35 * HOUR,
+    "week": 210 * HOUR,
+    "month": 35 * DAY,
+}
 
 
 class Record(NamedTuple):
@@ -117,7 +134,7 @@ def _fetch_and_parse_rrd(
     options: str = "",
 ) -> dict[str, T]:
     """Fetch {path}/rrddata for each API path in `parsers`, and return the parsed data by path."""
-    query = f"timeframe={fetch_timeframe(reader, period)}{options}"
+    query = f"timeframe={_fetch_timeframe(reader, period)}{options}"
     endpoints = {
         path: Endpoint(f"{path}/rrddata?{query}", parse=parser) for path, parser in parsers.items()
     }
@@ -131,6 +148,16 @@ def _fetch_and_parse_rrd(
         else:
             results[path] = response
     return results
+
+
+def _fetch_timeframe(reader: ClusterReader, period: Span) -> str:
+    """Return the most detailed RRD timeframe that reaches back to the start of a period."""
+    version = str(reader.fetch_dict(VERSION).get("version"))
+    timeframes = (
+        TIMEFRAME_SECONDS_BEFORE_PVE_9 if version.startswith(("7.", "8.")) else REACH_BY_TIMEFRAME
+    )
+    age = int(reader.now) - period.start
+    return next((timeframe for timeframe, seconds in timeframes.items() if age <= seconds), "year")
 
 
 def _parse_machine_record(query: MachineQuery, combine: ValueCombiner, data: object) -> Record:
