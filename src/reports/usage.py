@@ -12,10 +12,7 @@ from ..text.period import Span
 from ..text.times import MINUTE
 from ..transport.connection import parse_node_from_path
 from ..usage import rankings
-from ..usage.analysis import fetch_analysis
-from ..usage.figures import build_usage
-from ..usage.peak_sentences import explain_peaks
-from ..usage.records import fetch_lasting_steps
+from ..usage.analysis import fetch_analysis, fetch_usage
 from ..usage.running_time import fetch_running_time, fetch_stopped_before
 from .selection import Details, Selection
 
@@ -35,19 +32,14 @@ def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
         analysis = fetch_analysis(
             context.fetch_history(), period, reader.nodes, context.fetch_machines(), []
         )
-        steps = fetch_lasting_steps(reader, period, analysis.nodes)
-        zfs_nodes = fetch_zfs_node_names(reader)
-        nodes = {}
-        for path, record in analysis.nodes.items():
+        nodes, zfs_nodes = {}, fetch_zfs_node_names(reader)
+        for path, usage in fetch_usage(reader, period, analysis.nodes).items():
             node = parse_node_from_path(path)
-            usage = build_usage(
-                record.summary, steps.get(path, {}), period, reader.fetch_time_formatter()
-            )
             # Proxmox VE 8 does not record the size of the cache.
-            usage.has_zfs_cache = bool(usage.zfs_cache_average) or node in zfs_nodes or None
+            if usage.zfs_cache_average or node in zfs_nodes:
+                usage.has_zfs_cache = True
             nodes[node] = usage
-        peaks = explain_peaks(context.fetch_history(), analysis, context.fetch_machines())
-        return ClusterUsage(nodes, peaks, analysis.resolution)
+        return ClusterUsage(nodes, analysis.peaks, analysis.resolution)
     return ClusterUsage({}, [])
 
 
@@ -56,38 +48,31 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
 
     Also explain the usage peaks of the nodes that hosted these machines.
     """
-    reader, history, all_machines = selection.reader, selection.history, selection.all_machines
+    reader, history = selection.reader, selection.history
     machines = [machine for machine in selection.shown if not machine.template]
     runs = [run for machine in machines for run in fetch_runs(history, machine)]
     hosts = {run.node for run in runs if period.overlap(run.start, run.end)}
     nodes = reader.nodes.keys() & hosts.union(machine.node for machine in machines)
-    analysis = fetch_analysis(history, period, nodes, all_machines, machines)
-    steps = fetch_lasting_steps(reader, period, analysis.machines)
-    outages = fetch_outages(
-        history, nodes, period.start, [*choose_timeframes(reader.now, period.start)]
-    )
+    analysis = fetch_analysis(history, period, nodes, selection.all_machines, machines)
     step = analysis.resolution or MINUTE
+    usage_by_path = fetch_usage(reader, period, analysis.machines)
+    timeframes = list(choose_timeframes(reader.now, period.start))
+    outages = fetch_outages(history, nodes, period.start, timeframes)
     stopped_ids = fetch_stopped_before(history, machines if step > MINUTE else [], period.start)
-    details = Details(
-        peaks=explain_peaks(history, analysis, all_machines), resolution=analysis.resolution
-    )
+
+    details = Details(peaks=analysis.peaks, resolution=analysis.resolution)
     measured = []
     for machine in machines:
-        if record := analysis.machines.get(machine.path):
-            usage = build_usage(
-                record.summary, steps.get(machine.path, {}), period, reader.fetch_time_formatter()
-            )
+        if usage := usage_by_path.get(machine.path):
+            summary = analysis.machines[machine.path].summary
             usage.running_share, is_complete = fetch_running_time(
-                history, outages, machine, record.summary, machine.vm_id in stopped_ids
+                history, outages, machine, summary, machine.vm_id in stopped_ids
             )
-            if (
-                usage.running_share is None
-                and usage.coverage
-                and not record.summary.running_seconds
-            ):
+            if usage.running_share is None and usage.coverage and not summary.running_seconds:
                 usage.may_have_run = True
-            measured.append(rankings.MachineUsage(machine, record.summary, usage, is_complete))
+            measured.append(rankings.MachineUsage(machine, summary, usage, is_complete))
             details.update(machine, usage=usage)
+
     data_end = reader.now - reader.now % step  # Proxmox returns only the rows that are finished
     scope = ""
     if data_end < period.end - MINUTE:

@@ -4,38 +4,41 @@ from collections.abc import Collection
 from itertools import chain
 from typing import NamedTuple
 
-from ..models import Machine
+from ..models import Machine, Usage
 from ..tasks.history import TaskHistory
 from ..text.period import Span
+from ..transport.reader import ClusterReader
+from .figures import build_usage
 from .peak_machines import (
-    PeakMachines,
     choose_machines_for_maxima,
     choose_machines_to_fetch,
     fetch_machine_query,
     fetch_peak_machines,
 )
-from .peaks import Peak, rank_peaks
-from .records import Record, fetch_exact_peaks, fetch_machine_records, fetch_node_records
+from .peak_sentences import describe_no_peaks, describe_other_peaks, explain_peak
+from .records import (
+    Records,
+    fetch_exact_peaks,
+    fetch_lasting_steps,
+    fetch_machine_records,
+    fetch_node_records,
+)
 
 MAX_EXPLAINED_PEAKS = 3
 
 
 class UsageAnalysis(NamedTuple):
-    """The resource usage of nodes and machines during one period, by their API paths.
+    """The resource usage of nodes and machines during one period.
 
-    A node or machine is omitted if its RRD data could not be fetched.
+    Attributes:
+        peaks: The sentences that describe the load peaks of the nodes.
+        resolution: The duration of the coarsest RRD row in seconds, or None without any data.
     """
 
-    nodes: dict[str, Record]
-    machines: dict[str, Record]
-    explained_peaks: list[PeakMachines]
-    other_peaks: list[Peak]
-
-    @property
-    def resolution(self) -> int | None:
-        """The duration of the coarsest RRD row in seconds, or None without any data."""
-        records = chain(self.nodes.values(), self.machines.values())
-        return int(max((record.summary.step for record in records), default=0)) or None
+    nodes: Records
+    machines: Records
+    peaks: list[str]
+    resolution: int | None
 
 
 def fetch_analysis(
@@ -47,8 +50,7 @@ def fetch_analysis(
 ) -> UsageAnalysis:
     """Return the usage of the nodes and the selected machines, and the nodes' load peaks."""
     reader = history.reader
-    node_records, peaks_by_node = fetch_node_records(reader, period, nodes)
-    ranked_peaks = rank_peaks(peaks_by_node)
+    node_records, ranked_peaks = fetch_node_records(reader, period, nodes)
     peaks = sorted(ranked_peaks[:MAX_EXPLAINED_PEAKS], key=lambda peak: peak.span)
     groups = [fetch_peak_machines(history, all_machines, peak) for peak in peaks]
 
@@ -57,14 +59,24 @@ def fetch_analysis(
         span = Span(peaks[0].span.start, max(peak.span.end for peak in peaks))
         queries[machine.path] = fetch_machine_query(history, machine, span, peaks)
     records = fetch_machine_records(reader, period, queries)
+    suspects = [choose_machines_for_maxima(group, records) for group in groups]
+    queries = {m.path: queries[m.path] for m in chain(selected, *suspects)}
+    records |= fetch_exact_peaks(reader, period, queries, records)
 
-    measured = [machine for machine in selected if machine.path in records]
-    suspects = [choose_machines_for_maxima(g.with_loads(records, n)) for n, g in enumerate(groups)]
-    averages = {machine.path: records[machine.path] for machine in chain(measured, *suspects)}
-    records |= fetch_exact_peaks(reader, period, queries, averages)
+    lines = [explain_peak(history, group, records, all_machines) for group in groups]
+    lines += describe_other_peaks(ranked_peaks[MAX_EXPLAINED_PEAKS:])
+    machine_records = {m.path: records[m.path] for m in selected if m.path in records}
+    steps = [record.summary.step for record in (node_records | machine_records).values()]
+    resolution = max(steps, default=0) or None
     return UsageAnalysis(
-        node_records,
-        {machine.path: records[machine.path] for machine in measured},
-        [group.with_loads(records, index) for index, group in enumerate(groups)],
-        ranked_peaks[MAX_EXPLAINED_PEAKS:],
+        node_records, machine_records, lines or describe_no_peaks(node_records), resolution
     )
+
+
+def fetch_usage(reader: ClusterReader, period: Span, records: Records) -> dict[str, Usage]:
+    """Convert records into the public Usage model, including their lasting changes."""
+    steps, times = fetch_lasting_steps(reader, period, records), reader.fetch_time_formatter()
+    return {
+        path: build_usage(record.summary, steps.get(path, {}), period, times)
+        for path, record in records.items()
+    }

@@ -17,6 +17,7 @@ METRIC_LABELS = {
     Metric.DISK: "disk",
     Metric.NETWORK: "network",
 }
+LABELS = METRIC_LABELS | {Metric.CORES: "CPU", Metric.MEMORY_RATIO: "memory"}
 FRACTION_METRICS = (Metric.CPU, Metric.IO_WAIT, Metric.MEMORY_RATIO)
 MIN_FULL_COVERAGE = 0.95  # the newest RRD row is up to one step old, so some data is always missing
 INSIDE_GUEST, ON_NODE = "inside the guest", "on the node"

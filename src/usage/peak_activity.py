@@ -1,7 +1,6 @@
 """Describes the tasks and the destroyed machines that were on a node during a load peak."""
 
 import math
-from collections.abc import Mapping
 
 from ..history.lifetimes import Lifetime, find_lifetime, list_lifetimes
 from ..history.runs import fetch_run_history
@@ -37,7 +36,7 @@ def _format_former_machine(vm_id: int, lifetime: Lifetime | None) -> str:
     return f"{KINDS[kind].noun if kind else 'machine'} {vm_id}"
 
 
-def explain_tasks(history: TaskHistory, machines: Mapping[int, Machine], peak: Peak) -> str:
+def explain_tasks(history: TaskHistory, machines: list[Machine], peak: Peak) -> str:
     """Name the tasks that ran on a node for a relevant part of its peak, the longest first."""
     seconds_by_task = {
         task: peak.span.overlap(task.start_time, task.end_time or math.inf)
@@ -66,7 +65,7 @@ def _is_on_node(history: TaskHistory, task: Task, node: str) -> bool:
     return task not in migrations and node in (task.node, *step_nodes)
 
 
-def _fetch_task_name(history: TaskHistory, machines: Mapping[int, Machine], task: Task) -> str:
+def _fetch_task_name(history: TaskHistory, machines: list[Machine], task: Task) -> str:
     """Name a task. Examples: disk move of VM 144 (files) by anna@pve, backup job "weekly"."""
     reader = history.reader
     if task.operation is Operation.BACKUP:
@@ -77,6 +76,7 @@ def _fetch_task_name(history: TaskHistory, machines: Mapping[int, Machine], task
     if task.vm_id is None:
         return f"{task.label} by {task.user}"
     lifetime = find_lifetime(history, task.vm_id, task.start_time, task)
-    machine = machines.get(task.vm_id) if lifetime and lifetime.is_current else None
-    name = machine.short if machine else _format_former_machine(task.vm_id, lifetime)
+    name = _format_former_machine(task.vm_id, lifetime)
+    if lifetime and lifetime.is_current:
+        name = next((machine.short for machine in machines if machine.vm_id == task.vm_id), name)
     return f"{task.label} of {name} by {task.user}"

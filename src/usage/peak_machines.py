@@ -1,6 +1,5 @@
 """Selects the machines that were on a node during one of its load peaks, and their loads."""
 
-from collections.abc import Mapping
 from itertools import chain, zip_longest
 from typing import NamedTuple
 
@@ -10,11 +9,13 @@ from ..models import Machine
 from ..tasks.history import TaskHistory
 from ..text.period import Span
 from .peaks import Peak
-from .records import MachineQuery, Record
+from .records import MachineQuery, Records
 from .samples import Metric, UsageSummary
 
 MAX_EXTRA_MACHINES = 60  # for machines that are only needed to explain peaks
 MAX_MACHINES_PER_BRIEF_PEAK = 8  # their maxima take another request each
+
+Loads = list[tuple[Machine, UsageSummary]]
 
 
 class PeakMachines(NamedTuple):
@@ -23,30 +24,23 @@ class PeakMachines(NamedTuple):
     Attributes:
         present: The machines that were on the node.
         unlocated: The machines that may have run on the node. The history does not show where.
-        loads: The usage of each present machine while it was on the node, if it was fetched.
     """
 
     peak: Peak
     present: list[Machine]
     unlocated: list[Machine]
-    loads: list[tuple[Machine, UsageSummary]]
 
-    def with_loads(self, records: Mapping[str, Record], index: int) -> "PeakMachines":
-        """Add the loads during peak number `index`, and drop unlocated machines that were off."""
-        usage = {path: record.during_peaks[index] for path, record in records.items()}
-        stopped = {
-            path
-            for path, summary in usage.items()
-            if summary.measured_seconds >= self.peak.span.duration and not summary.running_seconds
-        }
-        return self._replace(
-            unlocated=[machine for machine in self.unlocated if machine.path not in stopped],
-            loads=[(m, usage[m.path]) for m in self.present if m.path in usage],
-        )
+    def list_loads(self, records: Records) -> Loads:
+        """Return the usage of each present machine while it was on the node, if it was fetched."""
+        return [
+            (machine, record.during_peaks[self.peak])
+            for machine in self.present
+            if (record := records.get(machine.path))
+        ]
 
 
 def fetch_peak_machines(history: TaskHistory, machines: list[Machine], peak: Peak) -> PeakMachines:
-    """Find the machines of a peak among the existing machines. `loads` is left empty."""
+    """Find the machines of a peak among the existing machines."""
     nodes = history.reader.nodes
     has_all_tasks = history.find_start_of_record(nodes) <= peak.span.start
     present, unlocated = [], []
@@ -67,7 +61,7 @@ def fetch_peak_machines(history: TaskHistory, machines: list[Machine], peak: Pea
             present.append(machine)
         elif not (has_all_tasks and runs and runs[0].end <= peak.span.start):
             unlocated.append(machine)
-    return PeakMachines(peak, present, unlocated, [])
+    return PeakMachines(peak, present, unlocated)
 
 
 def fetch_machine_query(
@@ -75,7 +69,7 @@ def fetch_machine_query(
 ) -> MachineQuery:
     """Return the times for which a machine's RRD data is to be summarised."""
     runs = fetch_runs(history, machine)
-    during_peaks = [_clip_peak_to_runs(peak, runs) for peak in peaks]
+    during_peaks = {peak: _clip_peak_to_runs(peak, runs) for peak in peaks}
     return MachineQuery(span, get_lifetime(history, machine).start, during_peaks)
 
 
@@ -102,10 +96,10 @@ def choose_machines_to_fetch(groups: list[PeakMachines], selected: list[Machine]
     return list(extra.values())[:MAX_EXTRA_MACHINES]
 
 
-def choose_machines_for_maxima(group: PeakMachines) -> list[Machine]:
+def choose_machines_for_maxima(group: PeakMachines, records: Records) -> list[Machine]:
     """Choose the machines whose maxima are needed to explain a peak, by their average load."""
     if not group.peak.is_brief:
         return []
     metric = Metric.CORES if Metric.CPU in group.peak.levels else Metric.DISK
-    loads = sorted(group.loads, key=lambda load: -load[1].total(metric))
+    loads = sorted(group.list_loads(records), key=lambda load: -load[1].total(metric))
     return [machine for machine, _ in loads[:MAX_MACHINES_PER_BRIEF_PEAK]]

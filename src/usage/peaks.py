@@ -1,20 +1,22 @@
 """Detects and ranks the peaks in a node's CPU load, IO wait and memory usage."""
 
 from collections.abc import Iterable
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from ..text.period import Span
 from ..text.times import MINUTE
 from .samples import Column, Metric, Samples, UsageSummary, summarize
 
 PEAK_THRESHOLDS = {Metric.CPU: 0.8, Metric.IO_WAIT: 0.15, Metric.MEMORY_RATIO: 0.9}
+LOAD_METRICS = (Metric.CPU, Metric.IO_WAIT)  # unlike memory, these can peak briefly
 COARSE_DATA_THRESHOLD_RATIO = 0.75
 MIN_PEAK_DURATION = 3 * MINUTE
 MIN_BRIEF_PEAK_DURATION = 2 * MINUTE  # less, because this duration can only be estimated
 MAX_DIP_DURATION = 2 * MINUTE  # a longer dip ends a peak
 
 
-class Peak(NamedTuple):
+@dataclass(frozen=True, eq=False)
+class Peak:
     """A span of time in which a node's load was above a threshold."""
 
     node: str
@@ -31,8 +33,12 @@ class Peak(NamedTuple):
         return self.span.duration * sum(heights)
 
     @property
-    def is_memory_only(self) -> bool:
-        return self.levels.keys() == {Metric.MEMORY_RATIO}
+    def tier(self) -> tuple[bool, bool]:
+        """A sort key that takes precedence over the importance.
+
+        Peaks in memory usage alone come last, because memory usage often stays high for days.
+        """
+        return self.levels.keys() == {Metric.MEMORY_RATIO}, self.is_brief
 
 
 def detect_peaks(
@@ -51,10 +57,10 @@ def detect_peaks(
         for span in _find_spans_above_threshold(samples, samples.values[metric], threshold)
     ]
     if maxima:
-        candidates += _find_brief_peaks(node, samples, maxima, Metric.CPU)
-        candidates += _find_brief_peaks(node, samples, maxima, Metric.IO_WAIT)
+        for metric in LOAD_METRICS:
+            candidates += _find_brief_peaks(node, samples, maxima, metric)
     peaks: list[Peak] = []
-    for candidate in sorted(candidates, key=_get_importance_sort_key):
+    for candidate in sorted(candidates, key=lambda peak: (peak.tier, -peak.importance)):
         start, end = candidate.span
         margin = MAX_DIP_DURATION if candidate.is_brief else 0  # it may be the edge of a peak
         if not any(peak.span.overlap(start - margin, end + margin) for peak in peaks):
@@ -68,7 +74,7 @@ def _choose_thresholds(summary: UsageSummary) -> dict[Metric, float]:
     RRD rows longer than a minute average out short peaks, so such data gets lower thresholds.
     """
     thresholds = dict(PEAK_THRESHOLDS)
-    for metric in (Metric.CPU, Metric.IO_WAIT):
+    for metric in LOAD_METRICS:
         if summary.step > MINUTE and metric in summary.statistics:
             threshold = PEAK_THRESHOLDS[metric]
             # Stay well above the node's average, or its normal load would count as a peak.
@@ -125,19 +131,11 @@ def _find_brief_peaks(node: str, samples: Samples, maxima: Samples, metric: Metr
     return peaks
 
 
-def _get_importance_sort_key(peak: Peak) -> tuple[bool, bool, float]:
-    """Return a key that sorts peaks by importance, highest first.
-
-    Peaks in memory usage alone come last, because memory usage often stays high for days.
-    """
-    return peak.is_memory_only, peak.is_brief, -peak.importance
-
-
 def rank_peaks(peaks_by_node: Iterable[list[Peak]]) -> list[Peak]:
     """Sort the peaks of several nodes by importance, taking one peak from each node in turn."""
-    ranked = [
-        ((peak.is_memory_only, peak.is_brief, position, -peak.importance, peak.node), peak)
+    sort_keys = {
+        peak: (peak.tier, position, -peak.importance, peak.node)
         for peaks in peaks_by_node
         for position, peak in enumerate(peaks)
-    ]
-    return [peak for _, peak in sorted(ranked, key=lambda item: item[0])]
+    }
+    return sorted(sort_keys, key=sort_keys.__getitem__)

@@ -16,7 +16,7 @@ from ..transport.connection import parse_node_from_path
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.reader import ClusterReader
 from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
-from .peaks import Peak, detect_peaks
+from .peaks import Peak, detect_peaks, rank_peaks
 from .samples import UsageSummary, ValueCombiner, parse_samples, summarize
 
 T = TypeVar("T")
@@ -46,7 +46,11 @@ class Record(NamedTuple):
 
     summary: UsageSummary
     steps: Steps
-    during_peaks: list[UsageSummary]  # see MachineQuery
+    during_peaks: dict[Peak, UsageSummary]  # see MachineQuery
+
+
+# By API path. A node or machine is omitted if the request for its RRD data fails.
+Records = dict[str, Record]
 
 
 class MachineQuery(NamedTuple):
@@ -59,63 +63,53 @@ class MachineQuery(NamedTuple):
 
     span: Span
     created: float
-    during_peaks: list[Span]
+    during_peaks: dict[Peak, Span]
 
 
 def fetch_node_records(
     reader: ClusterReader, period: Span, nodes: Iterable[str]
-) -> tuple[dict[str, Record], list[list[Peak]]]:
-    """Return the usage of nodes by API path, and each node's load peaks.
+) -> tuple[Records, list[Peak]]:
+    """Return the usage of nodes, and their load peaks with the most important first.
 
-    A node is omitted if the request for its RRD data fails. Offline nodes are included, because the
-    node that we connect to serves all RRD data.
+    Offline nodes are included, because the node that we connect to serves all RRD data.
     """
-    parsers = {f"nodes/{node}": partial(parse_samples, period=period) for node in sorted(nodes)}
+    parse = partial(parse_samples, period=period)
+    parsers = {f"nodes/{node}": parse for node in sorted(nodes)}
     averages = _fetch_and_parse_rrd(reader, period, parsers, "past usage")
-    summaries = {path: summarize(samples) for path, samples in averages.items()}
     parsers = {
-        path: partial(parse_samples, period=period, combine=max)
-        for path, summary in summaries.items()
-        if summary.lacks_maxima
+        path: partial(parse, combine=max) for path in averages if averages[path].step > MINUTE
     }
     maxima = _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", MAXIMA)
     records, peaks = {}, []
-    for path, summary in summaries.items():
-        samples, highest = averages[path], maxima.get(path)
+    for path, samples in averages.items():
+        summary, highest = summarize(samples), maxima.get(path)
         peaks.append(detect_peaks(parse_node_from_path(path), samples, summary, highest))
         exact = summary.with_maxima(summarize(highest)) if highest else summary
-        records[path] = Record(exact, detect_steps(samples), [])
-    return records, peaks
+        records[path] = Record(exact, detect_steps(samples), {})
+    return records, rank_peaks(peaks)
 
 
 def fetch_machine_records(
-    reader: ClusterReader, period: Span, queries: Mapping[str, MachineQuery]
-) -> dict[str, Record]:
-    """Return the usage of machines by API path. A machine is omitted if its request fails."""
+    reader: ClusterReader, period: Span, queries: dict[str, MachineQuery]
+) -> Records:
+    """Return the usage of the machines with the API paths in `queries`."""
     parsers = {path: partial(_parse_machine_record, query, add) for path, query in queries.items()}
     return _fetch_and_parse_rrd(reader, period, parsers, "past usage of machines")
 
 
 def fetch_exact_peaks(
-    reader: ClusterReader,
-    period: Span,
-    queries: Mapping[str, MachineQuery],
-    records: Mapping[str, Record],
-) -> dict[str, Record]:
-    """Return new records with one-minute peaks for those of `records` that have coarser ones."""
-    # The maxima of the two directions may be from different minutes, so their sum could overstate.
+    reader: ClusterReader, period: Span, queries: dict[str, MachineQuery], records: Records
+) -> Records:
+    """Return new records with one-minute peaks for the queried machines that have coarser ones."""
     parsers = {
-        path: partial(_parse_machine_record, queries[path], max)
+        path: partial(_add_maxima, queries[path], record)
         for path, record in records.items()
-        if record.summary.lacks_maxima
+        if path in queries and record.summary.lacks_maxima
     }
-    maxima = _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", MAXIMA)
-    return {path: _add_maxima(records[path], record) for path, record in maxima.items()}
+    return _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", MAXIMA)
 
 
-def fetch_lasting_steps(
-    reader: ClusterReader, period: Span, records: Mapping[str, Record]
-) -> dict[str, Steps]:
+def fetch_lasting_steps(reader: ClusterReader, period: Span, records: Records) -> dict[str, Steps]:
     """Return the steps in these records that are not part of a daily rhythm, by API path."""
     parsers = {
         path: partial(drop_daily_steps, record.steps)
@@ -163,10 +157,17 @@ def _fetch_timeframe(reader: ClusterReader, period: Span) -> str:
 def _parse_machine_record(query: MachineQuery, combine: ValueCombiner, data: object) -> Record:
     samples = parse_samples(data, query.span, combine, query.created)
     # A row that spans a migration mixes the load on two nodes, so `select_span` leaves it out.
-    during_peaks = [summarize(samples.select_span(span)) for span in query.during_peaks]
+    during_peaks = {
+        peak: summarize(samples.select_span(span)) for peak, span in query.during_peaks.items()
+    }
     return Record(summarize(samples), detect_steps(samples), during_peaks)
 
 
-def _add_maxima(record: Record, maxima: Record) -> Record:
-    during_peaks = map(UsageSummary.with_maxima, record.during_peaks, maxima.during_peaks)
-    return Record(record.summary.with_maxima(maxima.summary), record.steps, list(during_peaks))
+def _add_maxima(query: MachineQuery, record: Record, data: object) -> Record:
+    # The maxima of the two directions may be from different minutes, so their sum could overstate.
+    maxima = _parse_machine_record(query, max, data)
+    during_peaks = {
+        peak: summary.with_maxima(maxima.during_peaks[peak])
+        for peak, summary in record.during_peaks.items()
+    }
+    return Record(record.summary.with_maxima(maxima.summary), record.steps, during_peaks)

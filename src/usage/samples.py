@@ -47,7 +47,7 @@ class Samples(NamedTuple):
     starts: list[float]
     ends: list[float]
     values: dict[Metric, Column]  # all None in the rows in which a machine was stopped
-    step: float  # the duration of the coarsest row, or 0 if there are no rows
+    step: int  # the duration of the coarsest row, or 0 if there are no rows
     span: Span  # the period, extended to whole rows if it is too short for their resolution
 
     def select_span(self, span: Span) -> "Samples":
@@ -71,7 +71,7 @@ class UsageSummary(NamedTuple):
     statistics: dict[Metric, Statistic]
     measured_seconds: float
     running_seconds: float
-    step: float  # the resolution in seconds, or 0 without samples
+    step: int  # the resolution in seconds, or 0 without samples
     has_exact_peaks: bool  # the peaks are one-minute values, not averages of coarser rows
     span: Span  # see Samples
 
