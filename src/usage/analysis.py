@@ -55,7 +55,7 @@ def fetch_analysis(
     groups = [fetch_peak_machines(history, all_machines, peak) for peak in peaks]
 
     queries = {m.path: fetch_machine_query(history, m, period, peaks) for m in selected}
-    for machine in choose_machines_to_fetch(groups, selected):
+    for machine in choose_machines_to_fetch(groups, queries):
         span = Span(peaks[0].span.start, max(peak.span.end for peak in peaks))
         queries[machine.path] = fetch_machine_query(history, machine, span, peaks)
     records = fetch_machine_records(reader, period, queries)

@@ -1,5 +1,6 @@
 """Selects the machines that were on a node during one of its load peaks, and their loads."""
 
+from collections.abc import Container
 from itertools import chain, zip_longest
 from typing import NamedTuple
 
@@ -84,15 +85,17 @@ def _clip_peak_to_runs(peak: Peak, runs: list[Run]) -> Span:
     return max([Span(start, end), *parts], key=lambda part: part.duration)
 
 
-def choose_machines_to_fetch(groups: list[PeakMachines], selected: list[Machine]) -> list[Machine]:
-    """Choose the additional machines whose RRD data is needed to explain the load peaks."""
+def choose_machines_to_fetch(groups: list[PeakMachines], known: Container[str]) -> list[Machine]:
+    """Choose the additional machines whose RRD data is needed to explain the load peaks.
+
+    `known` has the API paths of the machines whose data is fetched anyway.
+    """
     # Take one machine for each peak in turn, preferring running machines with many cores.
     queues = [sorted(group.present, key=lambda m: (not m.runs, -(m.cpus or 0))) for group in groups]
     in_turns = filter(None, chain.from_iterable(zip_longest(*queues)))
-    selected_ids = {machine.vm_id for machine in selected}
     # Unlocated machines come last: their data can at best show that they were stopped.
     candidates = chain(in_turns, *(group.unlocated for group in groups))
-    extra = {machine.vm_id: machine for machine in candidates if machine.vm_id not in selected_ids}
+    extra = {machine.vm_id: machine for machine in candidates if machine.path not in known}
     return list(extra.values())[:MAX_EXTRA_MACHINES]
 
 

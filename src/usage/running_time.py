@@ -40,7 +40,12 @@ def fetch_stopped_before(history: TaskHistory, machines: list[Machine], time: fl
 
     The tasks alone do not show this for a machine that crashed or shut itself down.
     """
-    stopped = [machine for machine in machines if machine.status == "stopped"]
+    stopped = [
+        machine
+        for machine in machines
+        for run in fetch_runs(history, machine)[-1:]
+        if run.ending is Ending.NO_TASK
+    ]
     timeframes = list(choose_timeframes(history.reader.now, time - MINUTE))
     stops = fetch_last_stops(history, stopped, timeframes, time)
     return {stop.machine.vm_id for stop in stops if stop.window and stop.window.latest <= time}
@@ -60,14 +65,7 @@ def fetch_running_time(
     running, is_coarse = summary.running_seconds, summary.step > MINUTE
     all_runs = [] if has_stopped_before else fetch_runs(history, machine)
     runs = [run for run in all_runs if span.overlap(run.start, run.end)]
-    record_start = history.find_start_of_record({machine.node, *(run.node for run in all_runs)})
-    # A run is missing if its start task was discarded, or is on a node whose tasks are missing.
-    may_lack_first_run = (
-        running
-        and history.find_start_of_record(history.reader.nodes)
-        and not any(run.start <= span.start for run in all_runs)
-    )
-    has_all_runs = record_start <= span.start and not may_lack_first_run
+    has_all_runs = _has_all_runs(history, machine, all_runs, span.start, bool(running))
     longest = _sum_runs(runs, outages, span) if has_all_runs else span.duration
     recorded = max(summary.measured_seconds, span.duration - max(longest - running, 0))
     missing = summary.span.duration - recorded
@@ -75,7 +73,10 @@ def fetch_running_time(
     is_complete = not has_gaps or missing <= MAX_MISSING_SHARE * span.duration
 
     are_ends_known = all(run.ending in EXACT_ENDINGS for run in runs)
-    if is_coarse and has_all_runs and are_ends_known:
+    # The stop of a VM that has crashed succeeds too, so the rows must agree with the tasks.
+    stopped = summary.measured_seconds - running
+    is_plausible = longest + stopped <= summary.span.duration + len(runs) * summary.step
+    if is_coarse and has_all_runs and are_ends_known and is_plausible:
         is_certain = bool(runs) or not running  # the backup of a stopped VM has RRD data too
         running, recorded = longest, span.duration
     elif not running:
@@ -93,6 +94,16 @@ def fetch_running_time(
     if running and (running < recorded or has_stop):
         share = min(max(share, MIN_SHARE), 1 - MIN_SHARE)
     return RunningTime(share, is_complete)
+
+
+def _has_all_runs(
+    history: TaskHistory, machine: Machine, runs: list[Run], since: float, has_run: bool
+) -> bool:
+    # A run is missing if its start task was discarded, or is on a node whose tasks are missing.
+    may_lack_tasks = history.find_start_of_record(history.reader.nodes)
+    if has_run and may_lack_tasks and all(run.start > since for run in runs):
+        return False
+    return history.find_start_of_record({machine.node, *(run.node for run in runs)}) <= since
 
 
 def _sum_runs(runs: list[Run], outages: list[Outage], span: Span) -> float:

@@ -662,3 +662,16 @@ def test_idle_throughout_says_when_the_data_ends(call_and_track, until, scope):
     uptime = set_row("/nodes/pve1/qemu", "vmid", 100, uptime=3 * DAY)
     result = call_and_track("list_machines", *rows, uptime, name="web", since="2d", until=until)
     assert f"Idle throughout{scope}: VM 100 (web)." in result.text
+
+
+def test_a_stop_task_does_not_prove_that_a_vm_ran_until_then(call_and_track):
+    crash = LAST_HOUR - 36 * HOUR
+    result = call_and_track(
+        "list_machines",
+        *set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/105", stopped_episode(crash)),
+        add_start(105, NOW - 49 * HOUR),
+        add_successful_task("qmstop", 105, "pve1", NOW - HOUR, NOW - HOUR),
+        name="noos",
+        since="2d",
+    )
+    assert get_machine_usage(result, 105)["running_share"] == pytest.approx(0.25, abs=0.01)
