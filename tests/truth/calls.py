@@ -1,0 +1,131 @@
+"""Choose the tool calls of a seed, make them, and report the faults in their answers."""
+
+from datetime import datetime, timedelta, timezone
+from random import Random
+from typing import NamedTuple
+
+from src import calls
+from tests.support.mcp_client import Patch, call_tool
+from tests.truth.checks import backups, completeness, events, machines, peaks, usage
+from tests.truth.checks.case import Case, Fault
+from tests.truth.cluster.history import DAY, HOUR, MINUTE, Guest, History, Span, format_time
+from tests.truth.proxmox.api import Api
+from tests.truth.proxmox.replay import HistoryReplay, Loss
+
+CHECKS = (
+    events.check_timeline,
+    events.check_findings,
+    events.check_history_of_one_machine,
+    machines.check_nodes,
+    machines.check_machine_list,
+    backups.check_backup_fields,
+    backups.check_backup_sentences,
+    usage.check_machine_usage,
+    usage.check_node_usage,
+    usage.check_stated_shares,
+    usage.check_throughout,
+    usage.check_ranking,
+    peaks.check_peaks,
+    completeness.check_timeline_is_complete,
+    completeness.check_no_events,
+    completeness.check_failed_start_is_not_the_last_word,
+    completeness.check_problems_are_reported,
+)
+LOSSES = (  # a pattern of paths, and the share of their responses that is lost
+    ("/log$", 1),
+    ("/log$", 0.5),
+    (r"^/nodes/\w+/tasks$", 0.6),
+    ("/tasks$", 0.6),
+    ("/rrddata$", 1),
+    ("/rrddata$", 0.4),
+    (r"^/nodes/\w+/(?!time)|^/cluster/(?!resources|status)", 0.15),
+)
+PERIOD_LENGTHS = (20 * MINUTE, 2 * HOUR, 8 * HOUR, DAY, 3 * DAY, 7 * DAY, 30 * DAY)
+MAX_FACTS_SHOWN = 20
+
+
+class Call(NamedTuple):
+    tool: str
+    period: Span | None
+    guest: Guest | None
+    loss: Loss
+    arguments: dict[str, str]
+
+    def __str__(self) -> str:
+        loss = f", losing {self.loss.share:.0%} of {self.loss.pattern}" if self.loss.share else ""
+        return f"{self.tool}({self.arguments}){loss}"
+
+
+def choose_calls(history: History, seed: int) -> list[Call]:
+    """Ask for the overview, all machines and one machine, each with and without a period."""
+    random, chosen = Random(f"calls {seed}"), []
+    for tool, is_filtered in (
+        ("list_infrastructure", 0),
+        ("list_machines", 0),
+        ("list_machines", 1),
+    ):
+        for period in (None, _choose_period(history, random)):
+            guest = random.choice(history.list_guests()) if is_filtered else None
+            loss = Loss(*random.choice(LOSSES), seed) if random.random() < 0.35 else Loss()
+            arguments = {"name": guest.name} if guest else {}
+            if period:
+                arguments["since"] = _format_iso(period.start, random)
+            if period and period.end < history.now:
+                arguments["until"] = _format_iso(period.end, random)
+            chosen.append(Call(tool, period, guest, loss, arguments))
+    return chosen
+
+
+def _choose_period(history: History, random: Random) -> Span:
+    """Choose a period that ends now, or one around something that happened."""
+    lengths = [length for length in PERIOD_LENGTHS if length < 4 * (history.now - history.start)]
+    length = random.choice(lengths)
+    if random.random() < 0.4:
+        return Span(history.now - length, history.now)
+    moments = {
+        fact.verb: fact.span.start for fact in random.sample(history.facts, len(history.facts))
+    }
+    bursts = [burst.start for guest in history.guests for burst in guest.bursts]
+    moment = random.choice([*moments.values(), *bursts])
+    end = min(moment + random.randrange(length), history.now)
+    return Span(end - length, end)
+
+
+def _format_iso(time: int, random: Random) -> str:
+    zone = timezone(timedelta(hours=random.choice((-5, 0, 1, 5.5))))
+    return datetime.fromtimestamp(time, zone).isoformat()
+
+
+def make_call(api: Api, call: Call, patch: Patch) -> Case:
+    """Call a tool of a new server, at the end of the history."""
+    replay = HistoryReplay(api, call.loss)
+    replay.start(patch)
+    calls.get_or_create_client.cache_clear()
+    answer = call_tool(call.tool, **call.arguments)
+    return Case(api, answer, call.period, call.guest, replay.lost)
+
+
+def find_faults(case: Case) -> list[Fault]:
+    if case.answer.is_error:
+        return [Fault("the call failed", case.answer.text, case.last_day)]
+    return [fault for check in CHECKS for fault in check(case)]
+
+
+def describe_fault(history: History, call: Call, fault: Fault) -> str:
+    """Describe a fault, with the facts that are nearest to it in time."""
+    facts = [
+        fact
+        for fact in history.facts
+        if not (fault.vm_id and fact.guest) or fact.guest.vm_id == fault.vm_id
+    ]
+    facts.sort(key=lambda f: max(f.span.start - fault.span.end, fault.span.start - f.span.start, 0))
+    nearest = sorted(facts[:MAX_FACTS_SHOWN], key=lambda fact: fact.span.start)
+    return "\n".join(
+        [
+            f"Call:   {call}",
+            f"Answer: {fault.statement}",
+            f"Fault:  {fault.reason}",
+            f"Truth:  version {history.version}, now {format_time(history.now)} (local times)",
+            *(f"  {fact}" for fact in nearest),
+        ]
+    )

@@ -1,0 +1,1 @@
+"""Compare an answer with the history. Each check yields the faults that it finds."""

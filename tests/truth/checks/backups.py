@@ -1,0 +1,77 @@
+"""Check what an answer says about the last backup of a machine, or the lack of one."""
+
+from collections.abc import Iterator
+
+from tests.truth.checks import phrases
+from tests.truth.checks.case import Case, Fault
+from tests.truth.cluster.history import MINUTE, Fact, Guest, Span, Verb, format_time
+
+
+def _list_backups(case: Case, guest: Guest, succeeded: bool) -> list[Fact]:
+    facts = [fact for fact in case.history.facts if fact.guest is guest]
+    return [fact for fact in facts if fact.verb is Verb.BACKUP and fact.succeeded == succeeded]
+
+
+def _find_task_span(case: Case, backup: Fact) -> Span | None:
+    """Return the span of a backup's task, or None if the call could not list that task."""
+    tasks = [task for task in case.list_visible_tasks(backup.node) if task.type == "vzdump"]
+    return next((task.span for task in tasks if task.span.has(backup.span.start)), None)
+
+
+def _list_recorded_backups(case: Case, guest: Guest) -> list[Fact]:
+    """Return the good backups whose task the call could list, even if it got no log."""
+    return [fact for fact in _list_backups(case, guest, True) if _find_task_span(case, fact)]
+
+
+def _is_qualified(case: Case, guest: Guest) -> bool:
+    """Whether the answer says that the guest can have a backup that it does not know."""
+    return any(
+        phrases.BACKUP.search(text) and phrases.HEDGE.search(text) and "unless" not in text
+        for text in case.sentences
+        if guest in case.find_named_guests(text)
+    )
+
+
+def _check_last_backup(case: Case, guest: Guest, stated: Span, text: str) -> Iterator[Fault]:
+    backups = _list_backups(case, guest, True)
+    spans = [_find_task_span(case, backup) or backup.span for backup in backups]
+    recorded = _list_recorded_backups(case, guest)
+    if not any(span.widen(MINUTE).touches(stated) for span in spans):
+        yield Fault(f"{guest} had no good backup then", text, stated, guest.vm_id)
+    elif recorded and not _is_qualified(case, guest):
+        last = _find_task_span(case, recorded[-1])
+        if last.start > stated.end + MINUTE:
+            yield Fault(f"{guest} has a later backup", text, recorded[-1].span, guest.vm_id)
+
+
+def check_backup_fields(case: Case) -> Iterator[Fault]:
+    for row, guest in case.machines:
+        if time := row.get("last_backup"):
+            text = f"{guest}: last_backup {format_time(time)}"
+            yield from _check_last_backup(case, guest, Span(time, time), text)
+        if row.get("backup_error") and not _list_backups(case, guest, False):
+            text = f"{guest}: backup_error {row['backup_error']} ({row.get('backup_error_time')})"
+            span = case.parse_span(text) or case.last_day
+            yield Fault("no backup of the machine failed", text, span, guest.vm_id)
+
+
+def check_backup_sentences(case: Case) -> Iterator[Fault]:
+    for text in case.sentences:
+        for guest in case.find_named_guests(text):
+            recorded = _list_recorded_backups(case, guest)
+            denies_backups = phrases.NO_BACKUP_ON_RECORD.search(text) or (
+                phrases.NO_KNOWN_BACKUP.search(text) and not case.is_impaired
+            )
+            if recorded and denies_backups:
+                yield Fault(f"{guest} has a good backup", text, recorded[-1].span, guest.vm_id)
+            if (last := phrases.LAST_GOOD_BACKUP.search(text)) and case.parse_span(last[0]):
+                yield from _check_last_backup(case, guest, case.parse_span(last[0]), text)
+            if (missed := phrases.MISSED_BACKUP.search(text)) and case.parse_span(missed[0]):
+                yield from _check_missed_backup(case, guest, case.parse_span(missed[0]), text)
+
+
+def _check_missed_backup(case: Case, guest: Guest, due: Span, text: str) -> Iterator[Fault]:
+    run = Span(due.start, due.end + 60 * MINUTE)
+    backups = [fact for fact in _list_backups(case, guest, True) if fact.user == "root@pam"]
+    if any(run.has(fact.span.start) for fact in backups):
+        yield Fault(f"the job backed up {guest}", text, due, guest.vm_id)

@@ -1,0 +1,109 @@
+"""One tool call with its answer, and what the rendered data could reveal to it."""
+
+from dataclasses import dataclass
+from datetime import date, datetime, time, timedelta
+from typing import NamedTuple
+
+from tests.support.mcp_client import Answer
+from tests.support.replay import Row
+from tests.truth.checks import phrases
+from tests.truth.cluster.history import DAY, FOREVER, MINUTE, ZONE, Guest, History, Span, Task
+from tests.truth.proxmox import rrd, task_lists
+from tests.truth.proxmox.api import Api
+
+SENTENCE_FIELDS = ("attention", "observations", "good_news", "notes", "peaks", "not_seen")
+WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
+
+
+class Fault(NamedTuple):
+    """A statement that is false or missing. The report shows the truth around `span`."""
+
+    reason: str
+    statement: str
+    span: Span
+    vm_id: int | None = None
+
+
+@dataclass
+class Case:
+    api: Api
+    answer: Answer
+    period: Span | None  # as requested
+    selected: Guest | None  # the guest whose name is the call's filter
+    lost: list[str]  # the paths whose responses failed
+
+    @property
+    def history(self) -> History:
+        return self.api.history
+
+    @property
+    def events(self) -> list[Row]:
+        return self.answer.data["timeline"]
+
+    @property
+    def machines(self) -> list[tuple[Row, Guest]]:
+        """The answer's machines, each with the guest that has its ID now."""
+        pairs = [(row, self.history.find_guest(row["vm_id"])) for row in self.get_list("machines")]
+        return [(row, guest) for row, guest in pairs if guest]
+
+    @property
+    def sentences(self) -> list[str]:
+        return [sentence for field in SENTENCE_FIELDS for sentence in self.get_list(field)]
+
+    @property
+    def is_impaired(self) -> bool:
+        """Whether a response was lost, or a node is offline."""
+        return bool(self.lost) or not all(node.is_up for node in self.history.nodes.values())
+
+    def find_step(self, moment: int) -> int:
+        """Return the seconds per row of the RRD data that the answer can have used for a time."""
+        finest = rrd.find_finest_step(self.history.version, self.history.now - moment + MINUTE)
+        return max(finest, (self.answer.data["period"] or {}).get("resolution") or 0)
+
+    def list_visible_tasks(self, node: str) -> list[Task]:
+        """Return the tasks of a node that the call could list."""
+        retained = self.api.retained[node]
+        if self.history.nodes[node].is_up and f"/nodes/{node}/tasks" not in self.lost:
+            return retained
+        return [] if "/cluster/tasks" in self.lost else task_lists.list_broadcast_tasks(retained)
+
+    def sees_all_tasks(self, since: int) -> bool:
+        """Whether the call could list every task of the cluster that ended after `since`."""
+        visible = {task for node in self.history.nodes for task in self.list_visible_tasks(node)}
+        return all(task in visible for task in self.history.tasks if task.span.end >= since)
+
+    def parse_times(self, text: str) -> list[int]:
+        """Return the times in a text. The end of a range is on the day of its start by default."""
+        today = datetime.fromtimestamp(self.history.now, ZONE).date()
+        times, day, position = [], today, 0
+        for match in phrases.TIME.finditer(text):
+            if match["day"] in WEEKDAYS:
+                day = today - timedelta((today.weekday() - WEEKDAYS.index(match["day"])) % 7)
+            elif match["day"]:
+                day = today if match["day"] == "today" else date.fromisoformat(match["day"])
+            elif not phrases.RANGE_JOINER.fullmatch(text, position, match.start()):
+                day = today
+            clock = time(int(match["hour"]), int(match["minute"]))
+            times.append(int(datetime.combine(day, clock, ZONE).timestamp()))
+            position = match.end()
+        return times
+
+    def parse_span(self, text: str) -> Span | None:
+        times = self.parse_times(text)
+        return Span(min(times), max(times) + MINUTE - 1) if times else None
+
+    def find_named_guests(self, text: str) -> list[Guest]:
+        """Return the existing guests whose IDs a text mentions."""
+        ids = dict.fromkeys(int(match["id"]) for match in phrases.GUEST.finditer(text))
+        return [guest for guest in map(self.history.find_guest, ids) if guest]
+
+    @property
+    def last_day(self) -> Span:
+        return Span(self.history.now - DAY, self.history.now)
+
+    def get_list(self, field: str) -> list:
+        return self.answer.data.get(field, [])
+
+
+def find_event_span(event: Row) -> Span:
+    return Span(event["time"], event["end_time"] or FOREVER)

@@ -1,0 +1,142 @@
+"""Check that an answer that got all responses has the outages, crashes and failures."""
+
+from collections.abc import Iterator
+
+from tests.truth.checks import phrases
+from tests.truth.checks.case import Case, Fault, find_event_span
+from tests.truth.checks.claims import Claim, Subject
+from tests.truth.checks.events import parse_event
+from tests.truth.cluster.history import FOREVER, HOUR, MINUTE, ROOT, Fact, Span, Verb
+
+OUTAGES = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN}
+# What a user does to one guest. An answer that says nothing of omissions lists all of these.
+ACTIONS = {Verb.CREATE, Verb.DESTROY, Verb.START, Verb.SHUTDOWN, Verb.FORCE_STOP, Verb.MIGRATE}
+
+
+def _find_window(case: Case) -> Span | None:
+    """Return the time that the answer's timeline must cover."""
+    if case.period:
+        return case.period
+    return case.last_day if "attention" in case.answer.data else None
+
+
+def _list_facts_in_scope(case: Case, window: Span) -> Iterator[Fact]:
+    for fact in case.history.facts:
+        is_inside = window.widen(-2 * MINUTE).has(fact.span.start)
+        if is_inside and case.selected in (None, fact.guest):
+            yield fact
+
+
+def _is_revealed_by_rrd(case: Case, fact: Fact, window: Span) -> bool:
+    """Whether whole rows show the guest running before a fact, and stopped after it."""
+    step, time = case.find_step(window.start), fact.span.start
+    before, after = Span(time - 2 * step, time - 1), Span(time + 1, time + 2 * step)
+    if not (window.has(before.start) and window.has(after.end)):
+        return False
+    segments = case.api.list_segments(fact.guest.vm_id)
+    ran = [s.values for s in segments if before.overlap(Span(s.start, s.end))]
+    stopped = [s.values for s in segments if after.overlap(Span(s.start, s.end))]
+    return all("cpu" in v for v in ran) and all(v and "cpu" not in v for v in stopped)
+
+
+def _is_revealed(case: Case, fact: Fact, window: Span) -> bool:
+    """Whether the data shows an outage, a crash or a failure beyond doubt."""
+    if fact.verb is Verb.EXIT:
+        restart = fact.span.widen(MINUTE)
+        facts = [other for other in case.history.facts if other.guest is fact.guest]
+        by_ha = any(f.verb is Verb.HA_RESTART and f.span.touches(restart) for f in facts)
+        return by_ha or (fact.guest.exists and _is_revealed_by_rrd(case, fact, window))
+    if fact.verb is Verb.POWER_LOSS:  # only the boot is exact; the loss is a gap in the RRD data
+        step = case.find_step(window.start)
+        is_gap = fact.span.seconds > 3 * step + 3 * MINUTE and window.widen(-step).has(
+            fact.span.start
+        )
+        return window.widen(-MINUTE).has(fact.span.end) or is_gap
+    is_failure = not fact.succeeded and fact.verb in (Verb.START, Verb.BACKUP_TASK)
+    return is_failure or fact.verb is Verb.NODE_SHUTDOWN
+
+
+def _is_listed(case: Case, claims: list[Claim], fact: Fact) -> bool:
+    if fact.verb is Verb.BACKUP_TASK:
+        failures = [event for event in case.events if event["succeeded"] is False]
+        return any(find_event_span(event).touches(fact.span) for event in failures)
+    verbs = {fact.verb}
+    if fact.verb is Verb.EXIT:
+        verbs |= {Verb.HA_RESTART, Verb.DOWN_WITH_NODE}
+    elif fact.verb in OUTAGES:
+        verbs |= {Verb.BOOT}
+    return any(
+        (claim.verbs & verbs or not claim.verbs)
+        and claim.succeeded == fact.succeeded
+        and claim.span.touches(fact.span.widen(MINUTE))
+        and (not claim.subjects or any(_is_subject(s, fact) for s in claim.subjects))
+        for claim in claims
+    )
+
+
+def _is_subject(subject: Subject | str, fact: Fact) -> bool:
+    if isinstance(subject, str):
+        return not fact.guest and subject == fact.node
+    return bool(fact.guest) and subject.vm_id == fact.guest.vm_id
+
+
+def _is_request(fact: Fact) -> bool:
+    """Whether a fact is a user's action. root@pam's can be steps of a boot or a backup."""
+    return fact.verb in ACTIONS and fact.user != ROOT
+
+
+def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
+    window, text = _find_window(case), case.answer.text
+    if not window or case.is_impaired or phrases.OMITTED_DISRUPTIONS.search(text):
+        return
+    claims = [claim for event in case.events for claim in parse_event(case, event)]
+    lists_everything = not phrases.OMITTED_EVENTS.search(text)
+    for fact in _list_facts_in_scope(case, window):
+        is_required = _is_revealed(case, fact, window) or (lists_everything and _is_request(fact))
+        if is_required and not _is_listed(case, claims, fact):
+            if case.sees_all_tasks(fact.span.start - HOUR):
+                statement = "No events" if phrases.NO_EVENTS.search(text) else "(the timeline)"
+                vm_id = fact.guest.vm_id if fact.guest else None
+                yield Fault(
+                    f"missing: {fact}", statement, Span(fact.span.start, fact.span.start), vm_id
+                )
+
+
+def check_no_events(case: Case) -> Iterator[Fault]:
+    """Check that "no events" is not said without a reservation if tasks could not be listed."""
+    text = case.answer.text
+    if case.period and phrases.NO_EVENTS.search(text) and not phrases.MISSING_DATA.search(text):
+        for fact in _list_facts_in_scope(case, case.period):
+            if fact.verb in ACTIONS:
+                yield Fault(f"missing: {fact}", "No events", fact.span)
+
+
+def check_failed_start_is_not_the_last_word(case: Case) -> Iterator[Fault]:
+    """Check that a machine's timeline does not end with a failed start that was made up for."""
+    window = _find_window(case) or Span(0, case.history.now)
+    for guest in () if case.is_impaired else case.history.list_guests():
+        events = [event for event in case.events if guest.vm_id in event["vm_ids"]]
+        last = max(events, key=lambda event: find_event_span(event).end, default=None)
+        claims = [c for c in parse_event(case, last) if Verb.START in c.verbs] if last else []
+        if claims and not any(claim.succeeded for claim in claims):
+            retry = Span(last["end_time"] + 1, min(last["end_time"] + MINUTE, window.end - 5))
+            if any(retry.has(run.start - 1) and retry.has(run.start) for run in guest.runs):
+                yield Fault("a good start followed at once", last["text"], retry, guest.vm_id)
+
+
+def check_problems_are_reported(case: Case) -> Iterator[Fault]:
+    """Check that the overview reports offline nodes, and the guests that are down after a crash."""
+    if case.lost or "attention" not in case.answer.data:
+        return
+    findings = " ".join(case.get_list("attention") + case.get_list("observations"))
+    for name, node in case.history.nodes.items():
+        if not node.is_up and name not in findings:
+            yield Fault(f"missing: {name} is offline", "(attention)", case.last_day)
+    if case.is_impaired or not case.sees_all_tasks(0):
+        return
+    for fact in _list_facts_in_scope(case, case.last_day):
+        if fact.verb is Verb.EXIT and fact.guest.exists and fact.guest not in case.history.locked:
+            is_still_down = fact.guest.runs[-1].end == fact.span.start != FOREVER
+            is_named = fact.guest in case.find_named_guests(findings)
+            if is_still_down and not is_named and _is_revealed(case, fact, case.last_day):
+                yield Fault(f"missing: {fact}", "(attention)", fact.span, fact.guest.vm_id)

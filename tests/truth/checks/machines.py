@@ -1,0 +1,76 @@
+"""Check the present state of nodes and machines, and what a row says about a machine's last stop."""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from tests.support.replay import Row
+from tests.truth.checks import phrases
+from tests.truth.checks.case import Case, Fault
+from tests.truth.checks.claims import Claim, Subject, parse_claims
+from tests.truth.checks.events import check_claims
+from tests.truth.cluster.history import MINUTE, Guest, Span, Verb
+from tests.truth.proxmox import inventory
+
+
+def check_nodes(case: Case) -> Iterator[Fault]:
+    for row in case.get_list("nodes"):
+        is_up = case.history.nodes[row["node"]].is_up
+        if row["status"] not in ("unknown", "online" if is_up else "offline"):
+            yield Fault("the status is wrong", f"{row['node']} is {row['status']}", case.last_day)
+
+
+def check_machine_list(case: Case) -> Iterator[Fault]:
+    if "machines" not in case.answer.data:
+        return
+    history, summary = case.history, case.answer.data["summary"]
+    expected = [case.selected] if case.selected else history.list_guests()
+    listed = {row["vm_id"] for row in case.get_list("machines")}
+    if not case.is_impaired and listed != {guest.vm_id for guest in expected}:
+        yield Fault(f"the machines are {', '.join(map(str, expected))}", summary, case.last_day)
+    statuses = Counter(row["status"] for row in case.get_list("machines"))
+    for match in phrases.MACHINE_COUNT.finditer(summary):
+        if statuses[match["status"]] != int(match["count"]):
+            yield Fault(f"the rows have {dict(statuses)}", summary, case.last_day)
+    for row, guest in case.machines:
+        yield from _check_identity(case, row, guest)
+        yield from _check_last_stop(case, row, guest)
+        yield from _check_start_error(case, row, guest)
+
+
+def _check_identity(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
+    statuses = {"unknown", inventory.find_qemu_status(guest)}
+    if case.lost:  # a node's own list calls each VM that has a process "running"
+        statuses.add(inventory.render_guest(case.history, guest)["status"])
+    is_right = (row["node"], row["type"]) == (guest.node, guest.kind) and row["status"] in statuses
+    if not is_right or row["name"] not in (None, guest.name):
+        statement = f"{row['name']} on {row['node']} is {row['status']}"
+        yield Fault(f"the machine is {guest}", statement, case.last_day, guest.vm_id)
+
+
+def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
+    off_since, cause = row.get("off_since"), row.get("stopped_by") or ""
+    if not (off_since or cause):
+        return
+    text = f"{guest} off since {row.get('off_since_time')}: {cause}"
+    if guest.is_running or bool(guest.runs) == bool(phrases.NEVER_RAN.search(cause)):
+        yield Fault(f"the machine has had {len(guest.runs)} runs", text, case.last_day, guest.vm_id)
+    elif guest.runs and not phrases.HEDGE.search(row.get("off_since_time") or ""):
+        stop = Span(guest.runs[-1].end, guest.runs[-1].end)
+        is_estimate = phrases.ESTIMATE.search(row.get("off_since_time") or "")
+        tolerance = 2 * MINUTE + (case.find_step(stop.start) if is_estimate else 0)
+        if off_since and abs(off_since - stop.start) > tolerance:
+            yield Fault("the machine stopped at another time", text, stop, guest.vm_id)
+        default = Claim(set(), [Subject(guest.vm_id, guest.noun, guest.name)], stop)
+        yield from check_claims(case, text, parse_claims(case, cause, default, True))
+
+
+def _check_start_error(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
+    if not row.get("start_error"):
+        return
+    starts = [f for f in case.history.facts if f.guest is guest and f.verb is Verb.START]
+    failures = [fact.span for fact in starts if not fact.succeeded]
+    since = failures[-1].start if failures else guest.life.start
+    has_started_since = bool(guest.runs) and guest.runs[-1].start > since + 1
+    if not failures or (has_started_since and case.sees_all_tasks(since)):
+        text = f"{guest}: start_error {row['start_error']} ({row.get('start_error_time')})"
+        yield Fault("the last start did not fail", text, Span(since, case.history.now), guest.vm_id)

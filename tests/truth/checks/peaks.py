@@ -1,0 +1,81 @@
+"""Check the peaks of nodes, and the machines that are named for them."""
+
+from collections.abc import Iterator
+
+from tests.truth.checks import phrases
+from tests.truth.checks.case import Case, Fault
+from tests.truth.checks.claims import Subject, parse_subjects
+from tests.truth.checks.usage import list_loads, sum_core_seconds
+from tests.truth.cluster.history import MINUTE, NODE_CORES, Span
+
+CORES_TOLERANCE = 0.3
+LEVEL_TOLERANCE = 0.03
+MIN_PEAK_SECONDS = 15 * MINUTE
+
+
+def check_peaks(case: Case) -> Iterator[Fault]:
+    for text in case.sentences:
+        if peak := phrases.CPU_PEAK.search(text):
+            node, span = peak["node"], case.parse_span(peak["times"])
+            reasons = [
+                *_check_level(case, node, span, int(peak["percent"]) / 100),
+                *_check_names(case, text, span),
+                *_check_busiest(case, text, node, span),
+                *_check_tasks(case, text, node, span),
+            ]
+            yield from (Fault(reason, text, span) for reason in reasons)
+        if no_peak := phrases.NO_PEAK.search(text):
+            yield from _check_no_peak(case, text, int(no_peak["percent"]) / 100)
+
+
+def _list_levels(case: Case, node: str, span: Span) -> list[tuple[int, float]]:
+    """Return the node's measured CPU levels within a span, each with its duration."""
+    segments = [segment for segment in case.api.list_segments(node) if segment.values]
+    levels = [(span.overlap(Span(s.start, s.end)), s.values["cpu"]) for s in segments]
+    return [(seconds, cpu) for seconds, cpu in levels if seconds]
+
+
+def _check_level(case: Case, node: str, span: Span, level: float) -> Iterator[str]:
+    levels = _list_levels(case, node, span.widen(case.find_step(span.start)))
+    highest = max((cpu for _, cpu in levels), default=0)
+    if level > highest + LEVEL_TOLERANCE:
+        yield f"the node's CPU was at most {highest:.0%}"
+
+
+def _check_names(case: Case, text: str, span: Span) -> Iterator[str]:
+    guests = [guest for guest in case.history.guests if guest.life.touches(span)]
+    for subject in parse_subjects(text):
+        if not any(map(subject.fits, guests)):
+            yield f"{subject} did not exist then"
+
+
+def _check_busiest(case: Case, text: str, node: str, span: Span) -> Iterator[str]:
+    history, outer = case.history, span.widen(case.find_step(span.start))
+    subjects = []
+    for match in phrases.BUSIEST.finditer(text):
+        subjects.append(subject := Subject(int(match["id"]), match["noun"], match["name"]))
+        guests = filter(subject.fits, history.guests)
+        levels = [g.cores * cpu for g in guests for _, cpu in list_loads(case, g, outer, node)]
+        if float(match["cores"]) > max(levels, default=0) + CORES_TOLERANCE:
+            yield f"{subject} used at most {max(levels, default=0):.1f} cores of {node}"
+    if phrases.MISSING_DATA.search(text):
+        return
+    for guest in history.guests:
+        cores = sum_core_seconds(case, guest, span, node) / span.seconds
+        if cores > NODE_CORES / 3 and not any(subject.fits(guest) for subject in subjects):
+            yield f"{guest} used {cores:.1f} cores and is not named"
+
+
+def _check_tasks(case: Case, text: str, node: str, span: Span) -> Iterator[str]:
+    if phrases.NO_TASK_RAN.search(text):
+        for task in case.history.tasks:
+            if task.node == node and task.span.overlap(span) > 2 * MINUTE:
+                yield f"{task.upid} was running"
+
+
+def _check_no_peak(case: Case, text: str, threshold: float) -> Iterator[Fault]:
+    shortest = max(MIN_PEAK_SECONDS, 2 * case.find_step(case.period.start))
+    for node in phrases.NODE.findall(text):
+        for seconds, cpu in _list_levels(case, node, case.period):
+            if seconds >= shortest and cpu > threshold + LEVEL_TOLERANCE:
+                yield Fault(f"{node} was at {cpu:.0%} for {seconds} s", text, case.period)

@@ -1,0 +1,1 @@
+"""Generate the true history of a cluster."""

@@ -1,0 +1,148 @@
+"""Backups: one vzdump task on each node, which saves its guests one after the other."""
+
+from tests.truth.cluster import guest_actions
+from tests.truth.cluster.history import (
+    FOREVER,
+    ROOT,
+    Fact,
+    Guest,
+    Run,
+    Span,
+    Task,
+    Verb,
+    format_time,
+)
+from tests.truth.cluster.simulation import Simulation
+
+STORAGE = "nas"
+FAILURE_PROBABILITY = 0.06  # of one guest's backup
+GUEST_ERROR = "zstd --threads=1 failed - wrong exit status 70"
+JOB_ERROR = "unable to find command 'lvcreate'"
+
+
+def run_job(sim: Simulation, fails_early: bool = False) -> None:
+    """Run the backup job on every node that is up. The scheduler needs quorum."""
+    history, job = sim.history, sim.history.job
+    assert job
+    exclusions = f" --exclude {','.join(map(str, job.excluded))}" if job.excluded else ""
+    options = f"--all 1 --storage {STORAGE} --mode {job.mode}{exclusions} --compress zstd --quiet 1"
+    for node in history.nodes.values():
+        if node.is_up and history.is_quorate and node.name not in sim.backup_queues:
+            guests = [g for g in history.list_guests(node.name) if g.vm_id not in job.excluded]
+            task = _begin_task(sim, node.name, guests, ROOT)
+            if fails_early:
+                _fail_before_first_guest(sim, task)
+            else:
+                task.log.append(f"INFO: starting new backup job: vzdump {options}")
+                sim.schedule(sim.time + 1, _begin_next_guest, task, job.mode)
+
+
+def back_up_manually(sim: Simulation, guest: Guest, user: str) -> None:
+    task = _begin_task(sim, guest.node, [guest], user)
+    options = f"--mode snapshot --storage {STORAGE} --compress zstd --node {guest.node}"
+    task.log.append(f"INFO: starting new backup job: vzdump {guest.vm_id} {options}")
+    _begin_next_guest(sim, task, "snapshot")
+
+
+def interrupt(sim: Simulation, node: str, outage: Span) -> None:
+    """Kill the backup of a node that loses its power. The log just ends."""
+    if node not in sim.backup_queues:
+        return
+    task = next(t for t in reversed(sim.history.tasks) if (t.node, t.type) == (node, "vzdump"))
+    for guest in sim.backup_queues.pop(node):
+        sim.record(Verb.BACKUP, guest, task.span.start, task.user, succeeded=False)
+        for process in guest.backup_processes:
+            process.end = min(process.end, outage.start)
+    _record_task(sim, task, succeeded=False)
+
+
+def _begin_task(sim: Simulation, node: str, guests: list[Guest], user: str) -> Task:
+    sim.backup_queues[node] = guests
+    return sim.begin_task(node, "vzdump", guests[0].vm_id if len(guests) == 1 else "", user)
+
+
+def _record_task(sim: Simulation, task: Task, succeeded: bool) -> None:
+    fact = Fact(Verb.BACKUP_TASK, task.span, task.node, None, task.user, succeeded)
+    sim.history.facts.append(fact)
+
+
+def _fail_before_first_guest(sim: Simulation, task: Task) -> None:
+    sim.end_task(task, JOB_ERROR)
+    for guest in sim.backup_queues.pop(task.node):
+        sim.record(Verb.BACKUP, guest, sim.time, task.user, succeeded=False)
+    _record_task(sim, task, succeeded=False)
+
+
+def _was_interrupted(sim: Simulation, task: Task) -> bool:
+    return not sim.history.nodes[task.node].is_up or bool(task.status)
+
+
+def _begin_next_guest(sim: Simulation, task: Task, mode: str) -> None:
+    if _was_interrupted(sim, task):
+        return
+    if not sim.backup_queues[task.node]:
+        _end_task(sim, task)
+        return
+    guest, began = sim.backup_queues[task.node][0], sim.time
+    stops = mode == "stop" and guest.is_running
+    sim.history.locked.add(guest)
+    task.log += [
+        f"INFO: Starting Backup of VM {guest.vm_id} ({guest.kind})",
+        f"INFO: Backup started at {format_time(began)}",
+        f"INFO: status = {'running' if guest.is_running else 'stopped'}",
+        f"INFO: backup mode: {mode if guest.is_running else 'stop'}",
+        f"INFO: {guest.noun} Name: {guest.name}",
+    ]
+    if stops:
+        _stop_for_backup(sim, task, guest)
+    elif guest.kind == "qemu" and not guest.is_running:
+        guest.backup_processes.append(Run(began, FOREVER, guest.node))
+    seconds = sim.random.choice((20, 90, 200, 700)) + sim.random.randrange(30)
+    sim.schedule(sim.time + seconds, _end_guest, task, mode, began, stops)
+
+
+def _stop_for_backup(sim: Simulation, task: Task, guest: Guest) -> None:
+    """Stop a guest. A VM has a shutdown task and resumes at once; a container has no task."""
+    began = sim.time
+    task.log.append("INFO: stopping virtual guest")
+    if guest.kind == "qemu":
+        guest_actions.run_stop_task(sim, guest, ROOT, "shutdown")
+        sim.wait(2, 4)
+        sim.begin_run(guest)
+        task.log.append(f"INFO: resuming VM again after {sim.time - began} seconds")
+    else:
+        sim.wait(2, 8)
+        sim.end_run(guest)
+    sim.record(Verb.STOP_FOR_BACKUP, guest, began, ROOT)
+
+
+def _end_guest(sim: Simulation, task: Task, mode: str, began: int, was_stopped: bool) -> None:
+    if _was_interrupted(sim, task):
+        return
+    guest = sim.backup_queues[task.node].pop(0)
+    sim.history.locked.discard(guest)
+    for process in guest.backup_processes:
+        process.end = min(process.end, sim.time)
+    succeeded, seconds = not sim.chance(FAILURE_PROBABILITY), sim.time - began
+    if succeeded:
+        task.log.append("INFO: archive file size: 31MB")
+    if was_stopped and guest.kind == "lxc":
+        sim.begin_run(guest)
+        task.log += ["INFO: restarting vm", f"INFO: guest is online again after {seconds} seconds"]
+    if succeeded:
+        duration = f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
+        task.log.append(f"INFO: Finished Backup of VM {guest.vm_id} ({duration})")
+        task.log.append(f"INFO: Backup finished at {format_time(sim.time)}")
+    else:
+        task.log.append(f"ERROR: Backup of VM {guest.vm_id} failed - {GUEST_ERROR}")
+        task.log.append(f"INFO: Failed at {format_time(sim.time)}")
+    sim.record(Verb.BACKUP, guest, began, task.user, succeeded)
+    _begin_next_guest(sim, task, mode)
+
+
+def _end_task(sim: Simulation, task: Task) -> None:
+    succeeded = not any(line.startswith("ERROR") for line in task.log)
+    task.log.append(f"INFO: Backup job finished {'successfully' if succeeded else 'with errors'}")
+    sim.end_task(task, "OK" if succeeded else "job errors")
+    del sim.backup_queues[task.node]
+    _record_task(sim, task, succeeded)

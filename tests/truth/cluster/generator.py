@@ -1,0 +1,90 @@
+"""Generate a history from a seed."""
+
+from random import Random
+
+from tests.truth.cluster import backups, incidents, node_actions
+from tests.truth.cluster.history import DAY, HOUR, MINUTE, ROOT, ZONE, BackupJob, History, Node
+from tests.truth.cluster.simulation import Simulation
+
+EARLIEST_NOW = 1_799_535_600  # 2027-01-10 00:00 in the cluster's time zone
+LENGTHS = (8 * HOUR, 2 * DAY, 5 * DAY, 12 * DAY, 40 * DAY)
+DAILY_RUN_SECONDS = (5 * MINUTE, 10 * MINUTE, 2 * HOUR, 9 * HOUR)
+
+
+def generate_history(seed: int) -> History:
+    """Return the history of a cluster since its installation. Each seed always gives the same."""
+    random = Random(seed)
+    now = EARLIEST_NOW + random.randrange(30 * DAY)
+    names = [f"pve{number + 1}" for number in range(random.choice((1, 1, 2, 3, 3, 3)))]
+    nodes = {name: Node(name) for name in names}
+    history = History(random.choice((8, 9)), now - random.choice(LENGTHS), now, nodes)
+    sim = Simulation(history, random)
+    _install(sim)
+    if sim.chance(0.75):
+        _schedule_backup_job(sim)
+    if sim.chance(0.4):
+        _schedule_daily_runs(sim)
+    _schedule_incidents(sim)
+    sim.run_until(now)
+    history.now = max(now, sim.time) + 20
+    if sim.chance(0.15):
+        _freeze_a_vm(sim)
+    history.facts.sort(key=lambda fact: fact.span.start)
+    return history
+
+
+def _install(sim: Simulation) -> None:
+    for node in sim.history.nodes.values():
+        node_actions.boot(sim, node)
+    sim.wait(10 * MINUTE, 20 * MINUTE)
+    for _ in range(sim.random.randint(2, 5)):
+        incidents.create(sim)
+        sim.wait(5, 90)
+    for _ in range(2):
+        sim.schedule(sim.time + 10 * MINUTE, incidents.put_under_ha)
+
+
+def list_daily_times(second_of_day: int, start: int, end: int) -> range:
+    """Return each time between `start` and `end` at which the local clock shows this second."""
+    first = second_of_day - int(ZONE.utcoffset(None).total_seconds())
+    return range(start + 1 + (first - start - 1) % DAY, end, DAY)
+
+
+def _schedule_backup_job(sim: Simulation) -> None:
+    mode = "stop" if sim.chance(0.2) else "snapshot"
+    job = BackupJob(sim.random.randrange(24), mode, sim.random.choice(((), (101,), (100, 102))))
+    sim.history.job = job
+    for due in list_daily_times(job.hour * HOUR, sim.time, sim.history.now):
+        sim.schedule(due + sim.random.randint(1, 9), backups.run_job, sim.chance(0.06))
+        if sim.chance(0.03):
+            sim.schedule(due + sim.random.randint(20, 200), incidents.lose_power)
+
+
+def _schedule_daily_runs(sim: Simulation) -> None:
+    """Let a script start and stop one guest every day."""
+    guest = sim.random.choice(sim.history.guests)
+    guest.onboot = False
+    seconds = sim.random.choice(DAILY_RUN_SECONDS)
+    sim.schedule(sim.time + MINUTE, incidents.stop_if_running, guest, ROOT)
+    for time in list_daily_times(sim.random.randrange(DAY), sim.time, sim.history.now):
+        sim.schedule(time, incidents.start_if_stopped, guest, ROOT)
+        sim.schedule(time + seconds, incidents.stop_if_running, guest, ROOT)
+
+
+def _schedule_incidents(sim: Simulation) -> None:
+    """Schedule random incidents. Many are recent, because most statements are about the last day."""
+    now, random = sim.history.now, sim.random
+    actions, weights = zip(*incidents.WEIGHT_BY_INCIDENT.items(), strict=True)
+    for action in random.choices(actions, weights, k=random.choice((6, 15, 30, 50))):
+        oldest = max(sim.time, now - random.choice((3 * HOUR, DAY, 7 * DAY, 40 * DAY, 40 * DAY)))
+        sim.schedule(random.randrange(oldest, now), action)
+
+
+def _freeze_a_vm(sim: Simulation) -> None:
+    """Let an IO error freeze a running VM, soon after the last thing that happened to it."""
+    history = sim.history
+    for guest in history.list_guests():
+        if guest.kind == "qemu" and guest.is_running and guest not in history.locked:
+            last = max(fact.span.end for fact in history.facts if fact.guest is guest)
+            guest.frozen_since = min(last + 10 * MINUTE, history.now - 15)
+            return

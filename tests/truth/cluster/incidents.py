@@ -1,0 +1,235 @@
+"""The random incidents of a history. Each picks its subject, and does nothing if none fits."""
+
+from collections.abc import Callable
+
+from tests.truth.cluster import backups, guest_actions, node_actions
+from tests.truth.cluster.history import (
+    DAY,
+    ENTRY_NODE,
+    FOREVER,
+    HOUR,
+    MINUTE,
+    ROOT,
+    Burst,
+    Guest,
+    Node,
+)
+from tests.truth.cluster.simulation import Simulation
+
+USERS = ("alice@pve", "bob@pve", "terraform@pve!provider", ROOT)
+PEOPLE = USERS[:2]
+MAX_GUESTS = 7
+DELAYS = (20, 3 * MINUTE, 40 * MINUTE, 5 * HOUR, 2 * DAY)  # until somebody reacts
+OUTAGE_SECONDS = (30, 70, 6 * MINUTE, 40 * MINUTE, 150 * MINUTE, 14 * HOUR, FOREVER)
+MIN_AGE_OF_OUTAGE = 15 * MINUTE  # by then the cluster has dropped the node's last figures
+
+
+def _pick_guests(sim: Simulation, fits: Callable[[Guest], object]) -> list[Guest]:
+    """Return one random guest that fits and can be changed, or none."""
+    guests = [g for g in sim.history.list_guests() if sim.can_change(g) and fits(g)]
+    return sim.random.sample(guests, min(1, len(guests)))
+
+
+def _pick_nodes(sim: Simulation, allow_backup: bool = False) -> list[Node]:
+    """Return one random node that is up and has quorum, or none."""
+    nodes = [
+        node
+        for node in sim.history.nodes.values()
+        if node.is_up and sim.history.is_quorate
+        if allow_backup or node.name not in sim.backup_queues
+    ]
+    return sim.random.sample(nodes, min(1, len(nodes)))
+
+
+def _pick_user(sim: Simulation) -> str:
+    return sim.random.choice(USERS)
+
+
+def _schedule_reaction(sim: Simulation, action: Callable[..., None], *args: object) -> None:
+    delay = sim.random.choice(DELAYS)
+    sim.schedule(sim.time + sim.random.randint(delay // 2, delay), action, *args)
+
+
+def start_if_stopped(sim: Simulation, guest: Guest, user: str) -> None:
+    if sim.can_change(guest) and not guest.is_running:
+        guest_actions.start(sim, guest, user)
+
+
+def stop_if_running(sim: Simulation, guest: Guest, user: str) -> None:
+    if sim.can_change(guest) and guest.is_running:
+        guest_actions.stop(sim, guest, user)
+
+
+def create(sim: Simulation) -> None:
+    for node in _pick_nodes(sim, allow_backup=True):
+        if len(sim.history.list_guests()) < MAX_GUESTS:
+            kind, user = sim.random.choice(("qemu", "lxc")), _pick_user(sim)
+            guest = guest_actions.create(sim, node.name, user, kind, starts=sim.chance(0.6))
+            if sim.chance(0.7):
+                _schedule_reaction(sim, start_if_stopped, guest, user)
+
+
+def destroy(sim: Simulation) -> None:
+    """Destroy a guest, which was often busy before. A new guest often gets its ID."""
+    if len(sim.history.list_guests()) == 1:
+        return
+    for guest in _pick_guests(sim, lambda guest: not guest.ha_state):
+        user = _pick_user(sim)
+        if guest.is_running:
+            _add_burst(sim, guest, sim.time - sim.random.choice((2, 6, 30)) * HOUR)
+            guest_actions.stop(sim, guest, user, force=sim.chance(0.5))
+        sim.wait(1, 20)
+        guest_actions.destroy(sim, guest, user)
+        if sim.chance(0.7):
+            _schedule_reaction(sim, create)
+
+
+def start(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, lambda guest: not guest.is_running):
+        if guest.kind == "lxc" and not guest.ha_state and sim.chance(0.2):
+            guest_actions.start_despite_error(sim, guest, _pick_user(sim))
+        else:
+            guest_actions.start(sim, guest, _pick_user(sim))
+
+
+def fail_to_start(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, lambda guest: not (guest.is_running or guest.ha_state)):
+        user = _pick_user(sim)
+        guest_actions.fail_to_start(sim, guest, user)
+        if sim.chance(0.5):
+            sim.schedule(sim.time + sim.random.randint(1, 50), start_if_stopped, guest, user)
+
+
+def stop(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, lambda guest: guest.is_running):
+        if guest.kind == "qemu" and not guest.ha_state and sim.chance(0.15):
+            guest_actions.stop_before_reboot(sim, guest, *sim.random.sample(PEOPLE, 2))
+        else:
+            guest_actions.stop(sim, guest, _pick_user(sim), force=sim.chance(0.3))
+        if sim.chance(0.5):
+            _schedule_reaction(sim, start_if_stopped, guest, _pick_user(sim))
+
+
+def reboot(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, lambda guest: guest.is_running):
+        if guest.kind == "lxc" and not guest.ha_state and sim.chance(0.3):
+            guest_actions.reboot_from_inside(sim, guest)
+        else:
+            guest_actions.reboot(sim, guest, _pick_user(sim))
+
+
+def crash(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, lambda guest: guest.is_running):
+        guest_actions.exit_without_task(sim, guest)
+        if sim.chance(0.6):
+            _schedule_reaction(sim, start_if_stopped, guest, _pick_user(sim))
+        elif sim.chance(0.3):
+            _schedule_reaction(sim, bulk_start)
+
+
+def migrate(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, lambda guest: guest.kind == "qemu" or not guest.ha_state):
+        for target in _pick_nodes(sim, allow_backup=True):
+            if target.name != guest.node:
+                guest_actions.migrate(sim, guest, _pick_user(sim), target.name)
+
+
+def put_under_ha(sim: Simulation) -> None:
+    """Add a guest to HA, which leaves no task. A backup in stop mode would refuse such a guest."""
+    job = sim.history.job
+    if len(sim.history.nodes) == 3 and not (job and job.mode == "stop"):
+        for guest in _pick_guests(sim, lambda guest: guest.is_running):
+            guest.ha_state = "started"
+
+
+def back_up(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, lambda guest: guest.node not in sim.backup_queues):
+        backups.back_up_manually(sim, guest, sim.random.choice(PEOPLE))
+
+
+def bulk_start(sim: Simulation) -> None:
+    for node in _pick_nodes(sim):
+        node_actions.bulk_start(sim, node, _pick_user(sim))
+
+
+def bulk_shutdown(sim: Simulation) -> None:
+    for node in _pick_nodes(sim):
+        node_actions.bulk_shutdown(sim, node, sim.random.choice(PEOPLE))
+        _schedule_reaction(sim, bulk_start)
+
+
+def _begin_outage(sim: Simulation, action: Callable[..., None], allow_backup: bool) -> None:
+    """Take one node down. No other node is down, and the entry node is back in time to answer."""
+    seconds_left = sim.history.now - MIN_AGE_OF_OUTAGE - sim.time
+    seconds_off = sim.random.choice(OUTAGE_SECONDS)
+    if seconds_left < 0 or not all(node.is_up for node in sim.history.nodes.values()):
+        return
+    for node in _pick_nodes(sim, allow_backup):
+        if seconds_off > seconds_left and (node.name == ENTRY_NODE or seconds_left > 2 * DAY):
+            seconds_off = OUTAGE_SECONDS[0]
+        action(sim, node, seconds_off)
+
+
+def shut_down_node(sim: Simulation) -> None:
+    _begin_outage(sim, node_actions.shut_down, allow_backup=False)
+
+
+def lose_power(sim: Simulation) -> None:
+    _begin_outage(sim, node_actions.lose_power, allow_backup=True)
+
+
+def _add_burst(sim: Simulation, guest: Guest, start: int) -> None:
+    seconds = sim.random.choice((4, 12, 45, 100, 360)) * MINUTE
+    guest.bursts.append(Burst(start, start + seconds, sim.random.choice((0.5, 0.9, 0.95))))
+
+
+def burst(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, lambda guest: guest.is_running):
+        _add_burst(sim, guest, sim.time)
+
+
+def remove_osd(sim: Simulation) -> None:
+    for node in _pick_nodes(sim):
+        node_actions.fail_to_remove_osd(sim, node, ROOT, osd_id=100)
+
+
+def open_consoles(sim: Simulation) -> None:
+    """Push older tasks out of /cluster/tasks, or even out of the node's index."""
+    for node in _pick_nodes(sim, allow_backup=True):
+        for _ in range(sim.random.choice((30, 30, 700))):
+            task = sim.begin_task(node.name, "vncshell", "", PEOPLE[0])
+            sim.end_task(task)
+
+
+def retry_failing_start(sim: Simulation) -> None:
+    """Let a script fill the node's task index with a few hundred long messages."""
+    for guest in _pick_guests(sim, lambda guest: not (guest.is_running or guest.ha_state)):
+        for attempt in range(sim.random.randint(280, 620)):
+            sim.schedule(sim.time + 5 * attempt, _retry_start, guest)
+
+
+def _retry_start(sim: Simulation, guest: Guest) -> None:
+    if sim.can_change(guest) and not (guest.is_running or guest.ha_state):
+        guest_actions.fail_to_start(sim, guest, USERS[2], guest_actions.LONG_START_ERROR)
+
+
+WEIGHT_BY_INCIDENT: dict[Callable[[Simulation], None], float] = {
+    create: 2,
+    destroy: 3,
+    start: 4,
+    fail_to_start: 3,
+    stop: 4,
+    reboot: 3,
+    crash: 5,
+    migrate: 4,
+    put_under_ha: 2,
+    back_up: 2,
+    bulk_start: 1,
+    bulk_shutdown: 0.7,
+    shut_down_node: 2,
+    lose_power: 2.5,
+    burst: 5,
+    remove_osd: 0.3,
+    open_consoles: 0.8,
+    retry_failing_start: 0.15,
+}

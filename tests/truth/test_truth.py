@@ -1,0 +1,33 @@
+"""The tools never contradict the truth, whatever happened and whichever responses are lost.
+
+TRUTH_SEEDS selects other seeds. Examples: TRUTH_SEEDS=1000-3000, TRUTH_SEEDS=17,40-45.
+"""
+
+import os
+
+import pytest
+
+from tests.support.mcp_client import Patch
+from tests.truth.calls import choose_calls, describe_fault, find_faults, make_call
+from tests.truth.cluster.generator import generate_history
+from tests.truth.proxmox.api import Api
+
+DEFAULT_SEEDS = "0-19"
+
+
+def list_seeds() -> list[int]:
+    ranges = [part.split("-") for part in os.environ.get("TRUTH_SEEDS", DEFAULT_SEEDS).split(",")]
+    return [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
+
+
+@pytest.mark.parametrize("seed", list_seeds())
+def test_the_answers_agree_with_the_true_history(monkeypatch: Patch, seed: int) -> None:
+    history = generate_history(seed)
+    api = Api(history)
+    reports = [
+        describe_fault(history, call, fault)
+        for call in choose_calls(history, seed)
+        for fault in find_faults(make_call(api, call, monkeypatch))
+    ]
+    if reports:
+        pytest.fail("\n\n".join([f"TRUTH_SEEDS={seed}", *reports]), pytrace=False)
