@@ -57,7 +57,10 @@ class Case:
 
     def find_step(self, moment: int) -> int:
         """Return the seconds per row of the RRD data that the answer can have used for a time."""
-        finest = rrd.find_finest_step(self.history.version, self.history.now - moment + MINUTE)
+        age = self.history.now - moment + MINUTE
+        if not self.period:  # such an answer looks at the whole last day
+            age = max(age, DAY - MINUTE)
+        finest = rrd.find_finest_step(self.history.version, age)
         return max(finest, (self.answer.data["period"] or {}).get("resolution") or 0)
 
     def list_visible_tasks(self, node: str) -> list[Task]:

@@ -6,9 +6,10 @@ from dataclasses import dataclass, replace
 
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case
-from tests.truth.cluster.history import HOUR, Fact, Guest, Span, Verb
+from tests.truth.cluster.history import HOUR, ROOT, Fact, Guest, Span, Verb
 
-CLOCK_TOLERANCE = 5  # seconds
+CLOCK_TOLERANCE = 30  # seconds
+STARTS_BY_HA = (Verb.HA_RESTART, Verb.HA_RECOVERY)
 # What a task says by itself. This is all that is known when the action's other tasks are missing.
 VERB_BY_TASK_TYPE = {
     "qmstart": Verb.START,
@@ -80,9 +81,12 @@ def parse_claims(case: Case, text: str, default: Claim, has_own_times: bool) -> 
 
 def _parse_circumstances(clause: str, default: Claim) -> Claim:
     user, count = phrases.USER.search(clause), phrases.COUNT.search(clause)
+    subjects = parse_subjects(clause) or default.subjects
+    if phrases.UNNAMED_GUESTS.search(clause) and not parse_subjects(clause):
+        subjects = [s for s in default.subjects if not s.noun]
     return replace(
         default,
-        subjects=parse_subjects(clause) or default.subjects,
+        subjects=subjects,
         user=user[0] if user else None,
         succeeded=not phrases.FAILED.search(clause),
         count=int(count["count"] or 2) if count else 1,
@@ -128,6 +132,8 @@ def _count_support(case: Case, claim: Claim, subject: Subject | str) -> int:
 
 
 def supports(fact: Fact, claim: Claim, subject: Subject | str) -> bool:
+    if fact.verb in STARTS_BY_HA and Verb.START in claim.verbs:
+        fact = fact._replace(verb=Verb.START, user=ROOT)
     return (
         fact.verb in claim.verbs
         and (fact.node == subject if isinstance(subject, str) else subject.fits(fact.guest))

@@ -80,9 +80,10 @@ def _is_subject(subject: Subject | str, fact: Fact) -> bool:
     return bool(fact.guest) and subject.vm_id == fact.guest.vm_id
 
 
-def _is_request(fact: Fact) -> bool:
-    """Whether a fact is a user's action. root@pam's can be steps of a boot or a backup."""
-    return fact.verb in ACTIONS and fact.user != ROOT
+def _is_request(case: Case, fact: Fact) -> bool:
+    """Whether a fact is a user's action with a good task. root@pam's can be steps of a boot."""
+    has_failed_task = fact._replace(succeeded=False) in case.history.facts
+    return fact.verb in ACTIONS and fact.user != ROOT and not has_failed_task
 
 
 def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
@@ -92,7 +93,7 @@ def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
     claims = [claim for event in case.events for claim in parse_event(case, event)]
     lists_everything = not phrases.OMITTED_EVENTS.search(text)
     for fact in _list_facts_in_scope(case, window):
-        is_required = _is_revealed(case, fact, window) or (lists_everything and _is_request(fact))
+        is_required = _is_revealed(case, fact, window) or (lists_everything and _is_request(case, fact))
         if is_required and not _is_listed(case, claims, fact):
             if case.sees_all_tasks(fact.span.start - HOUR):
                 statement = "No events" if phrases.NO_EVENTS.search(text) else "(the timeline)"

@@ -19,7 +19,8 @@ MAX_UNSTATED_SECONDS = 15 * MINUTE  # by which a range may end before its last a
 
 def parse_event(case: Case, event: Row) -> list[Claim]:
     named = parse_subjects(event["text"])
-    subjects = named or [Subject(vm_id) for vm_id in event["vm_ids"]]
+    unnamed = [Subject(id_) for id_ in event["vm_ids"] if all(s.vm_id != id_ for s in named)]
+    subjects = named + unnamed if phrases.UNNAMED_GUESTS.search(event["text"]) else named or unnamed
     default = Claim(set(), subjects, find_event_span(event))
     return list(parse_claims(case, event["text"], default, has_own_times=False))
 
@@ -29,7 +30,7 @@ def check_claims(case: Case, text: str, claims: Iterable[Claim]) -> Iterator[Fau
         for subject in find_unsupported_subjects(case, claim):
             verbs = " or ".join(sorted(verb.name for verb in claim.verbs))
             outcome = "" if claim.succeeded else "failed "
-            amount = "no" if claim.count == 1 else f"fewer than {claim.count}"
+            amount = "no" if claim.count == 1 else "too few"
             reason = f"{amount} {outcome}{verbs} of {subject} by {claim.user or 'anybody'}"
             yield Fault(reason, text, claim.span, getattr(subject, "vm_id", None))
 

@@ -14,6 +14,7 @@ _TO = r"(?:(?:failed|began|asked HA) to )"
 # The first phrases win: the text that one matches is not read again. An empty set claims nothing.
 GUEST_PHRASES: dict[str, set[Verb]] = {
     r"does not record.*|set to start at boot|not started since.*|still starting": set(),
+    r"of \d+ machines? \w+ backed up": set(),
     r"HA recovered": {Verb.HA_RECOVERY},
     r"HA restarted.*": {Verb.HA_RESTART},
     r"restarted without.*": {Verb.REBOOT_INSIDE},
@@ -29,7 +30,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     rf"{_TO}?shut down": {Verb.SHUTDOWN, Verb.STOP_FOR_BACKUP},
     rf"rebooted|{_TO}reboot|after a reboot": {Verb.REBOOT},
     rf"migrated|{_TO}migrate|after a migration": {Verb.MIGRATE},
-    rf"(?<!machines were )(?<!machine was )backed up|{_TO}back up|Backup of": {Verb.BACKUP},
+    rf"backed up|{_TO}back up|Backup of": {Verb.BACKUP},
     r"(?i:osd removal) of": {Verb.OSD_REMOVAL},
 }
 NODE_PHRASES: dict[str, set[Verb]] = {
@@ -47,6 +48,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
 }
 
 GUEST = re.compile(r"\b(?P<noun>VM|CT|machine) (?P<id>\d{3})(?: \((?P<name>[a-z]+-\d\d)\))?")
+UNNAMED_GUESTS = re.compile(r"\d+ machines")
 NODE = re.compile(r"pve\d")
 USER = re.compile(r"\w+@p(?:am|ve)(?:!\w+)?")
 QUOTE = re.compile(r'"[^"]*"')

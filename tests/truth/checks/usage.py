@@ -86,16 +86,18 @@ def _check_figures_of_steady_run(
 def _check_share(case: Case, usage: Row, guest: Guest) -> Iterator[str]:
     """Check `running_share`, which may refer to the measured time or to the machine's life."""
     share, life = usage.get("running_share"), _find_lived_part(guest, case.period)
-    measured = _list_measured(case, guest.vm_id, life)
-    if share is None or not measured:
+    last_row = case.history.now - case.history.now % case.find_step(life.start)
+    measured = _list_measured(case, guest.vm_id, Span(life.start, min(life.end, last_row)))
+    if share is None:
         return
-    seconds = sum(part.seconds for part in measured)
-    true_shares = [
-        sum(guest.running_seconds(part) for part in measured) / seconds,
-        guest.running_seconds(life) / life.seconds,
-    ]
+    if not life.seconds:
+        yield "the machine did not exist yet"
+        return
+    true_shares = [guest.running_seconds(life) / life.seconds]
+    if seconds := sum(part.seconds for part in measured):
+        true_shares.append(sum(guest.running_seconds(part) for part in measured) / seconds)
     if not _fits_share(case, guest, share, true_shares):
-        yield f"the machine ran {true_shares[0]:.1%} of the measured time"
+        yield f"the machine ran {true_shares[-1]:.1%} of the measured time"
 
 
 def _fits_share(case: Case, guest: Guest, share: float, true_shares: list[float]) -> bool:
