@@ -8,7 +8,7 @@ from tests.truth.checks import phrases
 from tests.truth.checks.case import Case
 from tests.truth.cluster.history import HOUR, ROOT, Fact, Guest, Span, Verb
 
-CLOCK_TOLERANCE = 30  # seconds
+CLOCK_TOLERANCE = 60  # seconds; the text has minutes
 STARTS_BY_HA = (Verb.HA_RESTART, Verb.HA_RECOVERY)
 # What a task says by itself. This is all that is known when the action's other tasks are missing.
 VERB_BY_TASK_TYPE = {
@@ -124,6 +124,8 @@ def find_unsupported_subjects(case: Case, claim: Claim) -> list[Subject | str]:
 
 
 def _count_support(case: Case, claim: Claim, subject: Subject | str) -> int:
+    if isinstance(subject, Subject) and case.hides_reuse(subject.vm_id):
+        subject = Subject(subject.vm_id)
     facts = [fact for fact in case.history.facts if supports(fact, claim, subject)]
     if len(facts) >= claim.count or case.sees_all_tasks(claim.span.start - HOUR):
         return len(facts)

@@ -93,7 +93,9 @@ def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
     claims = [claim for event in case.events for claim in parse_event(case, event)]
     lists_everything = not phrases.OMITTED_EVENTS.search(text)
     for fact in _list_facts_in_scope(case, window):
-        is_required = _is_revealed(case, fact, window) or (lists_everything and _is_request(case, fact))
+        is_required = _is_revealed(case, fact, window) or (
+            lists_everything and _is_request(case, fact)
+        )
         if is_required and not _is_listed(case, claims, fact):
             if case.sees_all_tasks(fact.span.start - HOUR):
                 statement = "No events" if phrases.NO_EVENTS.search(text) else "(the timeline)"

@@ -96,7 +96,8 @@ def check_history_of_one_machine(case: Case) -> Iterator[Fault]:
     guest = case.selected
     for event in case.events if guest else ():
         span = find_event_span(event)
-        if event["succeeded"] is not False or not phrases.BACKUP.search(event["text"]):
+        verbs = {verb for claim in parse_event(case, event) for verb in claim.verbs}
+        if event["succeeded"] is not False or not verbs & {Verb.BACKUP, Verb.BACKUP_TASK}:
             continue
         namesakes = [other for other in case.history.guests if other.vm_id == guest.vm_id]
         facts = [fact for fact in case.history.facts if fact.verb is Verb.BACKUP]

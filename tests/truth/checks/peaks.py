@@ -45,7 +45,7 @@ def _check_level(case: Case, node: str, span: Span, level: float) -> Iterator[st
 def _check_names(case: Case, text: str, span: Span) -> Iterator[str]:
     guests = [guest for guest in case.history.guests if guest.life.touches(span)]
     for subject in parse_subjects(text):
-        if not any(map(subject.fits, guests)):
+        if not (any(map(subject.fits, guests)) or case.hides_reuse(subject.vm_id)):
             yield f"{subject} did not exist then"
 
 
@@ -53,7 +53,10 @@ def _check_busiest(case: Case, text: str, node: str, span: Span) -> Iterator[str
     history, outer = case.history, span.widen(case.find_step(span.start))
     subjects = []
     for match in phrases.BUSIEST.finditer(text):
-        subjects.append(subject := Subject(int(match["id"]), match["noun"], match["name"]))
+        subject = Subject(int(match["id"]), match["noun"], match["name"])
+        if case.hides_reuse(subject.vm_id):
+            subject = Subject(subject.vm_id)
+        subjects.append(subject)
         guests = filter(subject.fits, history.guests)
         levels = [g.cores * cpu for g in guests for _, cpu in list_loads(case, g, outer, node)]
         if float(match["cores"]) > max(levels, default=0) + CORES_TOLERANCE:

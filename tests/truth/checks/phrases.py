@@ -30,6 +30,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     rf"{_TO}?shut down": {Verb.SHUTDOWN, Verb.STOP_FOR_BACKUP},
     rf"rebooted|{_TO}reboot|after a reboot": {Verb.REBOOT},
     rf"migrated|{_TO}migrate|after a migration": {Verb.MIGRATE},
+    r"began to back up": {Verb.UNFINISHED_BACKUP, Verb.BACKUP},
     rf"backed up|{_TO}back up|Backup of": {Verb.BACKUP},
     r"(?i:osd removal) of": {Verb.OSD_REMOVAL},
 }
@@ -43,7 +44,8 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"{_NODES} booted": {Verb.BOOT},
     rf"(?:ran|began) (?:a|\d+) bulk starts?{_ON_NODES}": {Verb.BULK_START},
     rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
-    rf"[Bb]ackup (?:job|task)s?(?= .*(?:succeeded|failed|began)){_ON_NODES}": {Verb.BACKUP_TASK},
+    rf"[Bb]ackup (?:job|task)s?(?= .*(?:succeeded|failed)){_ON_NODES}": {Verb.BACKUP_TASK},
+    rf"[Bb]ackup (?:job|task)s?(?= .*began){_ON_NODES}": {Verb.UNFINISHED_BACKUP},
     rf"OSD{_ON_NODES}": {Verb.OSD_REMOVAL},
 }
 

@@ -41,9 +41,14 @@ def _find_lived_part(guest: Guest, period: Span) -> Span:
     return Span(min(max(period.start, guest.life.start), period.end), period.end)
 
 
+def _find_distinct_guests(case: Case, text: str) -> list[Guest]:
+    """Return the guests in a text, except those that the data cannot tell from an earlier one."""
+    return [guest for guest in case.find_named_guests(text) if not case.hides_reuse(guest.vm_id)]
+
+
 def check_machine_usage(case: Case) -> Iterator[Fault]:
     for row, guest in case.machines:
-        if usage := row.get("usage"):
+        if (usage := row.get("usage")) and not case.hides_reuse(guest.vm_id):
             fields = {k: v for k, v in usage.items() if k.startswith(("cpu", "run", "cov", "mem"))}
             for reason in (*_check_figures(case, usage, guest), *_check_share(case, usage, guest)):
                 yield Fault(reason, f"{guest}: {fields}", case.period, guest.vm_id)
@@ -133,7 +138,7 @@ def check_stated_shares(case: Case) -> Iterator[Fault]:
     text = case.answer.text
     for match in phrases.RUNNING_SHARE.finditer(text):
         last_mention = [*phrases.GUEST.finditer(text, 0, match.start())][-1][0]
-        for guest in case.find_named_guests(last_mention):
+        for guest in _find_distinct_guests(case, last_mention):
             life, share = _find_lived_part(guest, case.period), int(match["percent"] or 0) / 100
             true_share = guest.running_seconds(life) / max(life.seconds, 1)
             is_rounded = abs(share - true_share) < 0.005 and match["percent"]
@@ -145,11 +150,11 @@ def check_stated_shares(case: Case) -> Iterator[Fault]:
 def check_throughout(case: Case) -> Iterator[Fault]:
     for text in case.sentences:
         if match := phrases.STOPPED_THROUGHOUT.search(text):
-            for guest in case.find_named_guests(match[0]):
+            for guest in _find_distinct_guests(case, match[0]):
                 if guest.running_seconds(case.period) > SHORTEST_VISIBLE:
                     yield Fault(f"{guest} ran", match[0], case.period, guest.vm_id)
         if match := phrases.IDLE_THROUGHOUT.search(text):
-            for guest in case.find_named_guests(match[0]):
+            for guest in _find_distinct_guests(case, match[0]):
                 if reason := _find_why_not_idle(case, guest):
                     yield Fault(f"{guest} {reason}", match[0], case.period, guest.vm_id)
 
@@ -169,7 +174,7 @@ def check_ranking(case: Case) -> Iterator[Fault]:
     for text in case.sentences:
         ranking = phrases.HEAVIEST_CPU.search(text)
         named = case.find_named_guests(ranking[0]) if ranking else []
-        if not named or phrases.MISSING_DATA.search(text):
+        if not named or case.hides_reuse(named[0].vm_id) or phrases.MISSING_DATA.search(text):
             continue
         step = case.find_step(case.period.start)
         most = sum_core_seconds(case, named[0], case.period.widen(step))

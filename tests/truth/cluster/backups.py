@@ -48,12 +48,25 @@ def interrupt(sim: Simulation, node: str, outage: Span) -> None:
     """Kill the backup of a node that loses its power. The log just ends."""
     if node not in sim.backup_queues:
         return
-    task = next(t for t in reversed(sim.history.tasks) if (t.node, t.type) == (node, "vzdump"))
+    task = _find_last_task(sim, node)
     for guest in sim.backup_queues.pop(node):
         sim.record(Verb.BACKUP, guest, task.span.start, task.user, succeeded=False)
         for process in guest.backup_processes:
             process.end = min(process.end, outage.start)
     _record_task(sim, task, succeeded=False)
+
+
+def record_unfinished(sim: Simulation) -> None:
+    """Record the backups that are still running at the end of the history."""
+    for node, guests in sim.backup_queues.items():
+        task = _find_last_task(sim, node)
+        for guest in (None, *guests):
+            fact = Fact(Verb.UNFINISHED_BACKUP, task.span, node, guest, task.user)
+            sim.history.facts.append(fact)
+
+
+def _find_last_task(sim: Simulation, node: str) -> Task:
+    return next(t for t in reversed(sim.history.tasks) if (t.node, t.type) == (node, "vzdump"))
 
 
 def _begin_task(sim: Simulation, node: str, guests: list[Guest], user: str) -> Task:

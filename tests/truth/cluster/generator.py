@@ -26,6 +26,7 @@ def generate_history(seed: int) -> History:
         _schedule_daily_runs(sim)
     _schedule_incidents(sim)
     sim.run_until(now)
+    backups.record_unfinished(sim)
     history.now = max(now, sim.time) + 20
     if sim.chance(0.15):
         _freeze_a_vm(sim)

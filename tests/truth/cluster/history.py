@@ -130,6 +130,7 @@ class Verb(Enum):
     REBOOT = auto()
     MIGRATE = auto()
     BACKUP = auto()
+    UNFINISHED_BACKUP = auto()
     STOP_FOR_BACKUP = auto()
     EXIT = auto()  # a crash or a shutdown from inside, which look alike in the API
     REBOOT_INSIDE = auto()

@@ -9,7 +9,7 @@ from tests.truth.proxmox.rrd import Segment
 NODE_MEMORY, GUEST_MEMORY, DISK_SIZE = 64 * 1024 * MIB, 4096 * MIB, 32 * 1024 * MIB
 NODE_OWN_CPU, NODE_OWN_MEMORY = 0.01, 1500 * MIB
 HEARTBEAT = 120  # RRDtool fills a gap of up to this many seconds with the next values
-PVESTATD_DELAY = 10  # seconds from a boot to the first measurement
+PVESTATD_DELAY = 15  # seconds from a boot to the first measurement
 PRESSURES = ("cpusome", "iosome", "iofull", "memorysome", "memoryfull")
 
 Values = dict[str, float]
