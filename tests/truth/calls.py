@@ -15,7 +15,7 @@ from tests.truth.proxmox.replay import HistoryReplay, Loss
 CHECKS = (
     events.check_timeline,
     events.check_findings,
-    events.check_history_of_one_machine,
+    events.check_backups_concern_the_machine,
     machines.check_nodes,
     machines.check_machine_list,
     backups.check_backup_fields,

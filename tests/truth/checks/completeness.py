@@ -6,7 +6,7 @@ from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, find_event_span
 from tests.truth.checks.claims import Claim, Subject
 from tests.truth.checks.events import parse_event
-from tests.truth.cluster.history import FOREVER, HOUR, MINUTE, ROOT, Fact, Span, Verb
+from tests.truth.cluster.history import HOUR, MINUTE, ROOT, Fact, Span, Verb
 
 OUTAGES = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN}
 # What a user does to one guest. An answer that says nothing of omissions lists all of these.
@@ -52,7 +52,7 @@ def _is_revealed(case: Case, fact: Fact, window: Span) -> bool:
             fact.span.start
         )
         return window.widen(-MINUTE).has(fact.span.end) or is_gap
-    is_failure = not fact.succeeded and fact.verb in (Verb.START, Verb.BACKUP_TASK)
+    is_failure = not fact.succeeded and fact.verb in (*ACTIONS, Verb.BACKUP_TASK)
     return is_failure or fact.verb is Verb.NODE_SHUTDOWN
 
 
@@ -96,13 +96,12 @@ def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
         is_required = _is_revealed(case, fact, window) or (
             lists_everything and _is_request(case, fact)
         )
-        if is_required and not _is_listed(case, claims, fact):
-            if case.sees_all_tasks(fact.span.start - HOUR):
-                statement = "No events" if phrases.NO_EVENTS.search(text) else "(the timeline)"
-                vm_id = fact.guest.vm_id if fact.guest else None
-                yield Fault(
-                    f"missing: {fact}", statement, Span(fact.span.start, fact.span.start), vm_id
-                )
+        if not is_required or _is_listed(case, claims, fact):
+            continue
+        if case.sees_all_tasks(fact.span.start - HOUR):
+            statement = "No events" if phrases.NO_EVENTS.search(text) else "(the timeline)"
+            moment, vm_id = Span(fact.span.start, fact.span.start), fact.guest and fact.guest.vm_id
+            yield Fault(f"missing: {fact}", statement, moment, vm_id)
 
 
 def check_no_events(case: Case) -> Iterator[Fault]:
@@ -139,7 +138,7 @@ def check_problems_are_reported(case: Case) -> Iterator[Fault]:
         return
     for fact in _list_facts_in_scope(case, case.last_day):
         if fact.verb is Verb.EXIT and fact.guest.exists and fact.guest not in case.history.locked:
-            is_still_down = fact.guest.runs[-1].end == fact.span.start != FOREVER
+            is_still_down = fact.guest.runs[-1].end == fact.span.start
             is_named = fact.guest in case.find_named_guests(findings)
             if is_still_down and not is_named and _is_revealed(case, fact, case.last_day):
                 yield Fault(f"missing: {fact}", "(attention)", fact.span, fact.guest.vm_id)

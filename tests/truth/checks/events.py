@@ -81,29 +81,32 @@ def _check_backup_tally(case: Case, event: Row) -> Iterator[Fault]:
         yield Fault(reason, event["text"], span)
 
 
-def check_findings(case: Case) -> Iterator[Fault]:
-    """Check the dated statements outside the timeline, such as warnings."""
+def _parse_findings(case: Case) -> Iterator[tuple[str, list[Claim]]]:
+    """Yield the dated statements outside the timeline, such as warnings, with their claims."""
     event_texts = {event["text"] for event in case.events}
     for text in case.sentences:
         span = case.parse_span(text)
         if span and text not in event_texts and not phrases.CPU_PEAK.search(text):
             default = Claim(set(), parse_subjects(text), span, is_total=True)
-            yield from check_claims(case, text, parse_claims(case, text, default, True))
+            yield text, list(parse_claims(case, text, default, has_own_times=True))
 
 
-def check_history_of_one_machine(case: Case) -> Iterator[Fault]:
-    """Check that the failed backups in a machine's history were meant to include the machine."""
+def check_findings(case: Case) -> Iterator[Fault]:
+    for text, claims in _parse_findings(case):
+        yield from check_claims(case, text, claims)
+
+
+def check_backups_concern_the_machine(case: Case) -> Iterator[Fault]:
+    """Check that the failed backups in an answer about one machine were meant to include it."""
     guest = case.selected
-    for event in case.events if guest else ():
-        span = find_event_span(event)
-        verbs = {verb for claim in parse_event(case, event) for verb in claim.verbs}
-        if event["succeeded"] is not False or not verbs & {Verb.BACKUP, Verb.BACKUP_TASK}:
-            continue
-        namesakes = [other for other in case.history.guests if other.vm_id == guest.vm_id]
-        facts = [fact for fact in case.history.facts if fact.verb is Verb.BACKUP]
-        if any(fact.guest in namesakes and fact.span.touches(span) for fact in facts):
-            continue
-        could_tell = not case.is_impaired and case.sees_all_tasks(guest.life.start - HOUR)
-        if could_tell and not phrases.HEDGE.search(event["text"]):
-            reason = f"that backup did not cover {guest}"
-            yield Fault(reason, event["text"], Span(span.start, span.start), guest.vm_id)
+    if not guest or case.is_impaired or not case.sees_all_tasks(guest.life.start - HOUR):
+        return
+    statements = [(event["text"], parse_event(case, event)) for event in case.events]
+    backups = [
+        f for f in case.history.facts if f.verb is Verb.BACKUP and f.guest.vm_id == guest.vm_id
+    ]
+    for text, claims in statements + list(_parse_findings(case)):
+        for claim in claims:
+            is_failed_backup = Verb.BACKUP_TASK in claim.verbs and not claim.succeeded
+            if is_failed_backup and not any(f.span.touches(claim.span) for f in backups):
+                yield Fault(f"that backup did not cover {guest}", text, claim.span, guest.vm_id)

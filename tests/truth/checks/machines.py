@@ -1,4 +1,4 @@
-"""Check the present state of nodes and machines, and what a row says about a machine's last stop."""
+"""Check the present state of nodes and machines, and what a row says about the last stop."""
 
 from collections import Counter
 from collections.abc import Iterator

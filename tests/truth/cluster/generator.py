@@ -73,7 +73,7 @@ def _schedule_daily_runs(sim: Simulation) -> None:
 
 
 def _schedule_incidents(sim: Simulation) -> None:
-    """Schedule random incidents. Many are recent, because most statements are about the last day."""
+    """Schedule random incidents. Many are recent, as most statements are about the last day."""
     now, random = sim.history.now, sim.random
     actions, weights = zip(*incidents.WEIGHT_BY_INCIDENT.items(), strict=True)
     for action in random.choices(actions, weights, k=random.choice((6, 15, 30, 50))):

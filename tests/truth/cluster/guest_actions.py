@@ -101,6 +101,18 @@ def stop(sim: Simulation, guest: Guest, user: str, force: bool = False) -> None:
     sim.record(Verb.FORCE_STOP if force else Verb.SHUTDOWN, guest, began, user)
 
 
+def ignore_shutdown(sim: Simulation, guest: Guest, user: str) -> None:
+    with sim.guest_task(guest, "shutdown", user, "VM quit/powerdown failed - got timeout") as task:
+        sim.wait(60, 63)
+    sim.record(Verb.SHUTDOWN, guest, task.span.start, user, succeeded=False)
+
+
+def shut_down_again(sim: Simulation, guest: Guest, user: str) -> None:
+    began = sim.time
+    run_stop_task(sim, guest, user, "shutdown")
+    sim.record(Verb.NEEDLESS_SHUTDOWN, guest, began, user)
+
+
 def reboot(sim: Simulation, guest: Guest, user: str) -> None:
     """Reboot a guest. A VM's reboot task only stops it, and root@pam then starts it."""
     began = sim.time
@@ -159,8 +171,7 @@ def migrate(sim: Simulation, guest: Guest, user: str, target: str) -> None:
             task.log.append(f"{format_time(sim.time)} shutdown CT {guest.vm_id}")
             sim.wait(2, 8)
             sim.end_run(guest)
-        route = f"{guest.noun} {guest.vm_id} to node '{target}' (10.99.0.1{target[-1]})"
-        task.log.append(f"{format_time(sim.time)} starting migration of {route}")
+        task.log.append(_format_migration_start(sim, guest, target))
         sim.wait(1, 3)
         if guest.is_running:
             _migrate_live(sim, guest, target, task.log)
@@ -174,6 +185,18 @@ def migrate(sim: Simulation, guest: Guest, user: str, target: str) -> None:
             f"{format_time(sim.time)} migration finished successfully (duration {duration})"
         )
     sim.record(Verb.MIGRATE, guest, began, user)
+
+
+def fail_to_migrate(sim: Simulation, guest: Guest, user: str, target: str) -> None:
+    with sim.guest_task(guest, "migrate", user, "migration aborted") as task:
+        task.log.append(_format_migration_start(sim, guest, target))
+        sim.wait(0, 2)
+    sim.record(Verb.MIGRATE, guest, task.span.start, user, succeeded=False)
+
+
+def _format_migration_start(sim: Simulation, guest: Guest, target: str) -> str:
+    route = f"{guest.noun} {guest.vm_id} to node '{target}' (10.99.0.1{target[-1]})"
+    return f"{format_time(sim.time)} starting migration of {route}"
 
 
 def _migrate_live(sim: Simulation, guest: Guest, target: str, log: list[str]) -> None:

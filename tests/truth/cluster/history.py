@@ -126,6 +126,7 @@ class Verb(Enum):
     DESTROY = auto()
     START = auto()
     SHUTDOWN = auto()
+    NEEDLESS_SHUTDOWN = auto()  # of a VM that was stopped already
     FORCE_STOP = auto()
     REBOOT = auto()
     MIGRATE = auto()

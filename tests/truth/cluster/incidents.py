@@ -102,12 +102,24 @@ def fail_to_start(sim: Simulation) -> None:
 
 def stop(sim: Simulation) -> None:
     for guest in _pick_guests(sim, lambda guest: guest.is_running):
-        if guest.kind == "qemu" and not guest.ha_state and sim.chance(0.15):
-            guest_actions.stop_before_reboot(sim, guest, *sim.random.sample(PEOPLE, 2))
-        else:
-            guest_actions.stop(sim, guest, _pick_user(sim), force=sim.chance(0.3))
+        guest_actions.stop(sim, guest, _pick_user(sim), force=sim.chance(0.3))
         if sim.chance(0.5):
             _schedule_reaction(sim, start_if_stopped, guest, _pick_user(sim))
+
+
+def stop_with_complication(sim: Simulation) -> None:
+    """Shut a VM down in a way in which its last task is not the one that stopped it."""
+    for guest in _pick_guests(sim, lambda g: g.is_running and g.kind == "qemu" and not g.ha_state):
+        user, other_user = sim.random.sample(PEOPLE, 2)
+        match sim.random.randrange(3):
+            case 0:
+                guest_actions.stop_before_reboot(sim, guest, user, other_user)
+            case 1:
+                guest_actions.ignore_shutdown(sim, guest, user)
+            case 2:
+                guest_actions.stop(sim, guest, user)
+                sim.wait(3 * MINUTE, 5 * MINUTE)
+                guest_actions.shut_down_again(sim, guest, other_user)
 
 
 def reboot(sim: Simulation) -> None:
@@ -123,15 +135,18 @@ def crash(sim: Simulation) -> None:
         guest_actions.exit_without_task(sim, guest)
         if sim.chance(0.6):
             _schedule_reaction(sim, start_if_stopped, guest, _pick_user(sim))
-        elif sim.chance(0.3):
-            _schedule_reaction(sim, bulk_start)
+        elif sim.chance(0.4):  # a bulk start must not pass for the boot that comes later
+            sim.schedule(sim.time + MINUTE, bulk_start)
+            _schedule_reaction(sim, shut_down_node)
 
 
 def migrate(sim: Simulation) -> None:
     for guest in _pick_guests(sim, lambda guest: guest.kind == "qemu" or not guest.ha_state):
         for target in _pick_nodes(sim, allow_backup=True):
+            fails = guest.kind == "qemu" and not guest.ha_state and sim.chance(0.15)
+            action = guest_actions.fail_to_migrate if fails else guest_actions.migrate
             if target.name != guest.node:
-                guest_actions.migrate(sim, guest, _pick_user(sim), target.name)
+                action(sim, guest, _pick_user(sim), target.name)
 
 
 def put_under_ha(sim: Simulation) -> None:
@@ -149,7 +164,8 @@ def back_up(sim: Simulation) -> None:
 
 def bulk_start(sim: Simulation) -> None:
     for node in _pick_nodes(sim):
-        node_actions.bulk_start(sim, node, _pick_user(sim))
+        guests = [guest for guest in sim.history.list_guests(node.name) if sim.chance(0.6)]
+        node_actions.bulk_start(sim, node, _pick_user(sim), guests)
 
 
 def bulk_shutdown(sim: Simulation) -> None:
@@ -219,6 +235,7 @@ WEIGHT_BY_INCIDENT: dict[Callable[[Simulation], None], float] = {
     start: 4,
     fail_to_start: 3,
     stop: 4,
+    stop_with_complication: 2,
     reboot: 3,
     crash: 5,
     migrate: 4,

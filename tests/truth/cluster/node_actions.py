@@ -77,9 +77,9 @@ def _recover_ha_guests(sim: Simulation, lost: Node) -> None:
                 sim.record(Verb.HA_RECOVERY, guest, since)
 
 
-def bulk_start(sim: Simulation, node: Node, user: str) -> None:
+def bulk_start(sim: Simulation, node: Node, user: str, guests: list[Guest]) -> None:
     began = sim.time
-    _start_all(sim, node, user, sim.history.list_guests(node.name))
+    _start_all(sim, node, user, guests)
     sim.history.facts.append(Fact(Verb.BULK_START, Span(began, sim.time), node.name, user=user))
 
 

@@ -23,7 +23,7 @@ class Api:
         self.list_segments: Callable[[int | str], list[rrd.Segment]] = cache(self._list_segments)
 
     def get(self, path: str, query: dict[str, str]) -> Row:
-        """Return a response in the format of a recording. `json` is data that is encoded already."""
+        """Return a response in the format of a recording. `json` is data in encoded form."""
         match path.strip("/").split("/"):
             case ["nodes", node, "rrddata"]:
                 return self._get_rrd(node, query)

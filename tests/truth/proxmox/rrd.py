@@ -47,8 +47,11 @@ def render_rows(segments: list[Segment], version: int, timeframe: str, cf: str, 
     end = now - now % step
     start = end - step * count
     minutes = list(consolidate(segments, start, end, MINUTE, "AVERAGE"))
+    last_update = max(segment.end for segment in segments if segment.values)
     rows = []
     for first, last, values in consolidate(minutes, start, end, step, cf):
+        if last > last_update:  # a row is written by the first update after its end
+            values = {}
         fields = json.dumps(values | {"time": 0}).removesuffix("0}")
         rows += [f"{fields}{time}}}" for time in range(first + step, last + step, step)]
     if version == 9 and not values:  # only version 9 drops an empty last row
