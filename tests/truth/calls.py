@@ -8,7 +8,7 @@ from src import calls
 from tests.support.mcp_client import Patch, call_tool
 from tests.truth.checks import backups, completeness, events, machines, peaks, usage
 from tests.truth.checks.case import Case, Fault
-from tests.truth.cluster.history import DAY, HOUR, MINUTE, Guest, History, Span, format_time
+from tests.truth.cluster.history import DAY, HOUR, MINUTE, Guest, History, Span, Verb, format_time
 from tests.truth.proxmox.api import Api
 from tests.truth.proxmox.replay import HistoryReplay, Loss
 
@@ -41,6 +41,7 @@ LOSSES = (  # a pattern of paths, and the share of their responses that is lost
     (r"^/nodes/\w+/(?!time)|^/cluster/(?!resources|status)", 0.15),
 )
 PERIOD_LENGTHS = (20 * MINUTE, 2 * HOUR, 8 * HOUR, DAY, 3 * DAY, 7 * DAY, 30 * DAY)
+LOSS_PROBABILITY = 0.35  # of a call
 MAX_FACTS_SHOWN = 20
 
 
@@ -58,36 +59,40 @@ class Call(NamedTuple):
 
 def choose_calls(history: History, seed: int) -> list[Call]:
     """Ask for the overview, all machines and one machine, each with and without a period."""
-    random, chosen = Random(f"calls {seed}"), []
-    for tool, is_filtered in (
-        ("list_infrastructure", 0),
-        ("list_machines", 0),
-        ("list_machines", 1),
-    ):
-        for period in (None, _choose_period(history, random)):
-            guest = random.choice(history.list_guests()) if is_filtered else None
-            loss = Loss(*random.choice(LOSSES), seed) if random.random() < 0.35 else Loss()
-            arguments = {"name": guest.name} if guest else {}
-            if period:
-                arguments["since"] = _format_iso(period.start, random)
-            if period and period.end < history.now:
-                arguments["until"] = _format_iso(period.end, random)
-            chosen.append(Call(tool, period, guest, loss, arguments))
-    return chosen
+    random = Random(f"calls {seed}")
+    subjects = [("list_infrastructure", None), ("list_machines", None)]
+    subjects.append(("list_machines", random.choice(history.list_guests())))
+    return [
+        _build_call(history, random, tool, guest, period)
+        for tool, guest in subjects
+        for period in (None, _choose_period(history, random, guest))
+    ]
 
 
-def _choose_period(history: History, random: Random) -> Span:
-    """Choose a period that ends now, or one around something that happened."""
+def _build_call(
+    history: History, random: Random, tool: str, guest: Guest | None, period: Span | None
+) -> Call:
+    arguments = {"name": guest.name} if guest else {}
+    if period:
+        arguments["since"] = _format_iso(period.start, random)
+    if period and period.end < history.now:
+        arguments["until"] = _format_iso(period.end, random)
+    is_lossy = random.random() < LOSS_PROBABILITY
+    loss = Loss(*random.choice(LOSSES), random.randrange(1000)) if is_lossy else Loss()
+    return Call(tool, period, guest, loss, arguments)
+
+
+def _choose_period(history: History, random: Random, guest: Guest | None) -> Span:
+    """Choose a period that ends now, or one around an event. Rare kinds of event are favoured."""
     lengths = [length for length in PERIOD_LENGTHS if length < 4 * (history.now - history.start)]
     length = random.choice(lengths)
-    if random.random() < 0.4:
+    if random.random() < 0.35:
         return Span(history.now - length, history.now)
-    moments = {
-        fact.verb: fact.span.start for fact in random.sample(history.facts, len(history.facts))
-    }
-    bursts = [burst.start for guest in history.guests for burst in guest.bursts]
-    moment = random.choice([*moments.values(), *bursts])
-    end = min(moment + random.randrange(length), history.now)
+    facts = [fact for fact in history.facts if guest in (None, fact.guest)]
+    moments = [*{f.verb: f.span.start for f in random.sample(facts, len(facts))}.values()]
+    moments += 3 * [fact.span.start for fact in facts if fact.verb in (Verb.EXIT, Verb.POWER_LOSS)]
+    moments += [burst.start for other in history.guests for burst in other.bursts]
+    end = min(random.choice(moments) + random.randrange(length), history.now)
     return Span(end - length, end)
 
 

@@ -62,6 +62,7 @@ TRUE_AND_FALSE = {
     "name": [event(3, f"alice@pve destroyed VM 100 ({name})") for name in ("web-00", "db-01")],
     "count": [event(4, f"bob@pve backed up VM 100 (db-01){count}") for count in ("", " twice")],
     "crash": [event(8, f"pve1 {v}") for v in ("rebooted", "booted without a prior shutdown")],
+    "exit": [event(6, f"VM 100 (db-01) {v}") for v in ("was shut down", "stopped without a task")],
     "wording": [event(6, f"bob@pve {verb} VM 100 (db-01)") for verb in ("shut down", "parked")],
     "HA": [note(f"HA {v} VM 100 (db-01) at 03:00.") for v in ("may have restarted", "restarted")],
     "cause": [machine(stopped_by=t) for t in ("shut down by bob@pve", "went down with the node")],

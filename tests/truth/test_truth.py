@@ -12,7 +12,9 @@ from tests.truth.calls import choose_calls, describe_fault, find_faults, make_ca
 from tests.truth.cluster.generator import generate_history
 from tests.truth.proxmox.api import Api
 
-DEFAULT_SEEDS = "0-19"
+# Together, these seeds have the situations that are easiest to misreport. A change to the generator
+# gives each seed another history, so choose them again after such a change.
+DEFAULT_SEEDS = "1,2,6,8,9,17,18,26,47,65,71,82,145,146,151,191,234,291,350,469"
 
 
 def list_seeds() -> list[int]:

@@ -31,7 +31,7 @@ def _is_revealed_by_rrd(case: Case, fact: Fact, window: Span) -> bool:
     """Whether whole rows show the guest running before a fact, and stopped after it."""
     step, time = case.find_step(window.start), fact.span.start
     before, after = Span(time - 2 * step, time - 1), Span(time + 1, time + 2 * step)
-    if not (window.has(before.start) and window.has(after.end)):
+    if not window.widen(-step).has(time) or after.end > case.history.now:
         return False
     segments = case.api.list_segments(fact.guest.vm_id)
     ran = [s.values for s in segments if before.overlap(Span(s.start, s.end))]

@@ -12,7 +12,7 @@ from tests.truth.checks.claims import (
     parse_claims,
     parse_subjects,
 )
-from tests.truth.cluster.history import HOUR, MINUTE, Span, Verb
+from tests.truth.cluster.history import HOUR, MINUTE, Verb
 
 MAX_UNSTATED_SECONDS = 15 * MINUTE  # by which a range may end before its last action ended
 
