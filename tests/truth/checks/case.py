@@ -59,10 +59,12 @@ class Case:
     def find_step(self, moment: int) -> int:
         """Return the seconds per row of the RRD data that the answer can have used for a time."""
         age = self.history.now - moment + MINUTE
-        if not self.period:  # such an answer looks at the whole last day
-            age = max(age, DAY - MINUTE)
         finest = rrd.find_finest_step(self.history.version, age)
         return max(finest, (self.answer.data["period"] or {}).get("resolution") or 0)
+
+    def find_estimate_error(self, moment: int) -> int:
+        """Return by how many seconds "about" can be off. A search for stops spans a day or more."""
+        return self.find_step(min(moment, self.last_day.start + 2 * MINUTE))
 
     def list_visible_tasks(self, node: str) -> list[Task]:
         """Return the tasks of a node that the call could list."""

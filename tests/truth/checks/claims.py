@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case
-from tests.truth.cluster.history import HOUR, ROOT, Fact, Guest, Span, Verb
+from tests.truth.cluster.history import HOUR, MINUTE, ROOT, Fact, Guest, Span, Verb
 
 CLOCK_TOLERANCE = 60  # seconds; the text has minutes
 STARTS_BY_HA = (Verb.HA_RESTART, Verb.HA_RECOVERY)
@@ -75,7 +75,7 @@ def parse_claims(case: Case, text: str, default: Claim, has_own_times: bool) -> 
         if has_own_times and (span := case.parse_span(clause)):
             claim.span = span
         if phrases.ESTIMATE.search(text):
-            claim.span = claim.span.widen(case.find_step(claim.span.start) + 60)
+            claim.span = claim.span.widen(case.find_estimate_error(claim.span.start) + MINUTE)
         yield from _parse_verbs(clause, claim, is_about_backup=bool(phrases.BACKUP.search(text)))
 
 

@@ -49,7 +49,7 @@ def _check_identity(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
 
 def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
     off_since, cause = row.get("off_since"), row.get("stopped_by") or ""
-    if not (off_since or cause):
+    if not (off_since or cause) or case.hides_reuse(guest.vm_id):
         return
     text = f"{guest} off since {row.get('off_since_time')}: {cause}"
     if guest.is_running or bool(guest.runs) == bool(phrases.NEVER_RAN.search(cause)):
@@ -57,7 +57,7 @@ def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
     elif guest.runs and not phrases.HEDGE.search(row.get("off_since_time") or ""):
         stop = Span(guest.runs[-1].end, guest.runs[-1].end)
         is_estimate = phrases.ESTIMATE.search(row.get("off_since_time") or "")
-        tolerance = 2 * MINUTE + (case.find_step(stop.start) if is_estimate else 0)
+        tolerance = 2 * MINUTE + (case.find_estimate_error(stop.start) if is_estimate else 0)
         if off_since and abs(off_since - stop.start) > tolerance:
             yield Fault("the machine stopped at another time", text, stop, guest.vm_id)
         default = Claim(set(), [Subject(guest.vm_id, guest.noun, guest.name)], stop)
