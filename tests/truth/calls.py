@@ -89,6 +89,7 @@ def _choose_period(history: History, random: Random, guest: Guest | None) -> Spa
     if random.random() < 0.35:
         return Span(history.now - length, history.now)
     facts = [fact for fact in history.facts if guest in (None, fact.guest)]
+    facts = [fact for fact in facts if fact.verb is not Verb.NEEDLESS_REBOOT]  # has a shutdown
     moments = [*{f.verb: f.span.start for f in random.sample(facts, len(facts))}.values()]
     moments += 3 * [fact.span.start for fact in facts if fact.verb in (Verb.EXIT, Verb.POWER_LOSS)]
     moments += [burst.start for other in history.guests for burst in other.bursts]

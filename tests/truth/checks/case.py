@@ -8,7 +8,7 @@ from typing import NamedTuple
 from tests.support.mcp_client import Answer
 from tests.support.replay import Row
 from tests.truth.checks import phrases
-from tests.truth.cluster.history import DAY, FOREVER, MINUTE, ZONE, Guest, History, Span, Task
+from tests.truth.cluster.history import DAY, FOREVER, HOUR, MINUTE, ZONE, Guest, History, Span, Task
 from tests.truth.proxmox import rrd, task_lists
 from tests.truth.proxmox.api import Api
 
@@ -62,9 +62,16 @@ class Case:
         finest = rrd.find_finest_step(self.history.version, age)
         return max(finest, (self.answer.data["period"] or {}).get("resolution") or 0)
 
-    def find_estimate_error(self, moment: int) -> int:
-        """Return by how many seconds "about" can be off. A search for stops spans a day or more."""
+    def find_step_of_stops(self, moment: int) -> int:
+        """Return the step of the RRD data that dates a stop. That data spans a day or more."""
         return self.find_step(min(moment, self.last_day.start + 2 * MINUTE))
+
+    def parse_margin(self, text: str, moment: int) -> int:
+        """Return by how many seconds a text allows its time to be off."""
+        if margin := phrases.MARGIN.search(text):
+            days, hours, minutes = map(int, margin.groups("0"))
+            return days * DAY + hours * HOUR + minutes * MINUTE
+        return self.find_step_of_stops(moment) if phrases.ESTIMATE.search(text) else 0
 
     def list_visible_tasks(self, node: str) -> list[Task]:
         """Return the tasks of a node that the call could list."""
@@ -103,7 +110,7 @@ class Case:
             if match["day"] in WEEKDAYS:
                 day = today - timedelta((today.weekday() - WEEKDAYS.index(match["day"])) % 7)
             elif match["day"]:
-                day = today if match["day"] == "today" else date.fromisoformat(match["day"])
+                day = today if match["day"].lower() == "today" else date.fromisoformat(match["day"])
             elif not phrases.RANGE_JOINER.fullmatch(text, position, match.start()):
                 day = today
             clock = time(int(match["hour"]), int(match["minute"]))

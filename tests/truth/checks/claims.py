@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case
-from tests.truth.cluster.history import HOUR, MINUTE, ROOT, Fact, Guest, Span, Verb
+from tests.truth.cluster.history import HOUR, ROOT, Fact, Guest, Span, Verb
 
 CLOCK_TOLERANCE = 60  # seconds; the text has minutes
 STARTS_BY_HA = (Verb.HA_RESTART, Verb.HA_RECOVERY)
@@ -74,8 +74,7 @@ def parse_claims(case: Case, text: str, default: Claim, has_own_times: bool) -> 
         claim = _parse_circumstances(clause, default)
         if has_own_times and (span := case.parse_span(clause)):
             claim.span = span
-        if phrases.ESTIMATE.search(text):
-            claim.span = claim.span.widen(case.find_estimate_error(claim.span.start) + MINUTE)
+        claim.span = claim.span.widen(case.parse_margin(text, claim.span.start))
         yield from _parse_verbs(clause, claim, is_about_backup=bool(phrases.BACKUP.search(text)))
 
 

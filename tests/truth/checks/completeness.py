@@ -29,7 +29,7 @@ def _list_facts_in_scope(case: Case, window: Span) -> Iterator[Fact]:
 
 def _is_revealed_by_rrd(case: Case, fact: Fact, window: Span) -> bool:
     """Whether whole rows show the guest running before a fact, and stopped after it."""
-    step, time = case.find_estimate_error(window.start), fact.span.start
+    step, time = case.find_step_of_stops(window.start), fact.span.start
     before, after = Span(time - 2 * step, time - 1), Span(time + 1, time + 2 * step)
     if not window.widen(-step).has(time) or after.end > case.history.now:
         return False

@@ -56,8 +56,7 @@ def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
         yield Fault(f"the machine has had {len(guest.runs)} runs", text, case.last_day, guest.vm_id)
     elif guest.runs and not phrases.HEDGE.search(row.get("off_since_time") or ""):
         stop = Span(guest.runs[-1].end, guest.runs[-1].end)
-        is_estimate = phrases.ESTIMATE.search(row.get("off_since_time") or "")
-        tolerance = 2 * MINUTE + (case.find_estimate_error(stop.start) if is_estimate else 0)
+        tolerance = 2 * MINUTE + case.parse_margin(row.get("off_since_time") or "", stop.start)
         if off_since and abs(off_since - stop.start) > tolerance:
             yield Fault("the machine stopped at another time", text, stop, guest.vm_id)
         default = Claim(set(), [Subject(guest.vm_id, guest.noun, guest.name)], stop)

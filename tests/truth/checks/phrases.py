@@ -8,6 +8,7 @@ _NODES = r"(?P<nodes>pve\d(?:(?:,| and|, and) pve\d)*)"
 _ON_NODES = rf"(?: .*?on {_NODES})?"
 _OUTAGE = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN}
 _WITHOUT_TASK = {Verb.EXIT, Verb.DOWN_WITH_NODE, Verb.STOP_FOR_BACKUP}
+_NO_SHUTDOWN = r"\b(?:booted|went \w+).* without a (?:prior )?shutdown"
 _TO = r"(?:(?:failed|began|asked HA) to )"
 
 # What a clause says has happened: one of these verbs, to its guests or to the nodes in the phrase.
@@ -15,6 +16,7 @@ _TO = r"(?:(?:failed|began|asked HA) to )"
 GUEST_PHRASES: dict[str, set[Verb]] = {
     r"does not record.*|set to start at boot|not started since.*|still starting": set(),
     r"of \d+ machines? \w+ backed up": set(),
+    r"asked to reboot.* found (?:it|them) stopped": {Verb.NEEDLESS_REBOOT},
     r"HA recovered": {Verb.HA_RECOVERY},
     r"HA restarted.*": {Verb.HA_RESTART},
     r"restarted without.*": {Verb.REBOOT_INSIDE},
@@ -36,9 +38,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
 }
 NODE_PHRASES: dict[str, set[Verb]] = {
     rf"losing node {_NODES}": _OUTAGE,
-    rf"{_NODES}?\W*(?:\bbooted.* without a prior shutdown|crashed|lost (?:its )?power)": {
-        Verb.POWER_LOSS
-    },
+    rf"{_NODES}?\W*(?:{_NO_SHUTDOWN}|crashed|lost (?:its )?power)": {Verb.POWER_LOSS},
     rf"{_NODES} (?:rebooted|shut down|is offline after a shutdown)": {Verb.NODE_SHUTDOWN},
     rf"{_NODES} (?:was|were|is|are|went) (?:off|offline|down)\b": _OUTAGE,
     rf"{_NODES} booted": {Verb.BOOT},
@@ -56,14 +56,15 @@ USER = re.compile(r"\w+@p(?:am|ve)(?:!\w+)?")
 QUOTE = re.compile(r'"[^"]*"')
 CLAUSE_END = re.compile(r"; |\.(?: |$)")
 TIME = re.compile(
-    r"(?:(?P<day>today|[MTWFS][a-z]{2}|\d{4}-\d\d-\d\d) (?:at )?(?:about )?)?"
+    r"(?:(?P<day>[Tt]oday|[MTWFS][a-z]{2}|\d{4}-\d\d-\d\d) (?:at )?(?:about )?)?"
     r"(?P<hour>\d\d):(?P<minute>\d\d)"
 )
 RANGE_JOINER = re.compile(r" (?:to|and) ")
-COUNT = re.compile(r"(?P<count>\d+) times|twice")
+COUNT = re.compile(r"(?P<count>\d+)(?: to \d+)? times|twice")
 TOTAL = re.compile(r"in total")
 FAILED = re.compile(r"\bfailed")
-ESTIMATE = re.compile(r"\b[Aa]bout|[Bb]etween|[Bb]efore|[Aa]fter \S*\d")
+ESTIMATE = re.compile(r"\b[Aa]bout")
+MARGIN = re.compile(r"give or take (?:(\d+) days? ?)?(?:(\d+) h ?)?(?:(\d+) min)?")
 HEDGE = re.compile(r"\b(?:may|might|probably|possibly|perhaps|either|unless|unknown|not known)\b")
 MISSING_DATA = re.compile(
     r"[Nn]ot (?:checked|counted|explained)|unexplained|incomplete|complete only|too little data|"

@@ -139,6 +139,7 @@ def stop_before_reboot(sim: Simulation, guest: Guest, user: str, other_user: str
         sim.wait(3, 8)
         sim.end_run(guest)
     sim.record(Verb.SHUTDOWN, guest, task.span.start, user)
+    sim.record(Verb.NEEDLESS_REBOOT, guest, task.span.start, other_user)
 
 
 def exit_without_task(sim: Simulation, guest: Guest) -> None:

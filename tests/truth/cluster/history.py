@@ -129,6 +129,7 @@ class Verb(Enum):
     NEEDLESS_SHUTDOWN = auto()  # of a VM that was stopped already
     FORCE_STOP = auto()
     REBOOT = auto()
+    NEEDLESS_REBOOT = auto()
     MIGRATE = auto()
     BACKUP = auto()
     UNFINISHED_BACKUP = auto()
