@@ -67,7 +67,7 @@ ESTIMATE = re.compile(r"\b[Aa]bout")
 MARGIN = re.compile(r"give or take (?:(\d+) days? ?)?(?:(\d+) h ?)?(?:(\d+) min)?")
 HEDGE = re.compile(r"\b(?:may|might|probably|possibly|perhaps|either|unless|unknown|not known)\b")
 MISSING_DATA = re.compile(
-    r"[Nn]ot (?:checked|counted|explained)|unexplained|incomplete|complete only|too little data|"
+    r"[Nn]ot (?:checked|counted|explained)|[Uu]nexplained|incomplete|complete only|[Tt]oo little|"
     r"no response|not be (?:read|checked)|unavailable|timed out|offline|unknown|not known|missing"
 )
 OMITTED_EVENTS = re.compile(r"Not listed")
@@ -86,7 +86,9 @@ STOPPED_THROUGHOUT = re.compile(r"Stopped throughout: [^.]*")
 IDLE_THROUGHOUT = re.compile(r"Idle throughout: [^.]*")
 RUNNING_SHARE = re.compile(r"ran (?P<percent>\d+)% of the time|stopped the whole time")
 HEAVIEST_CPU = re.compile(r"Heaviest CPU use: .*")
-CPU_PEAK = re.compile(r"(?P<node>pve\d): CPU (?P<percent>\d+)%[^.]* from (?P<times>[^(]*)")
+CPU_PEAK = re.compile(
+    r"(?P<node>pve\d): CPU (?P<percent>\d+)%[^.]*? (?:from|between) (?P<times>[^(.]*)"
+)
 BUSIEST = re.compile(rf"{GUEST.pattern}(?P<remark>[^;.]*?), (?P<cores>\d+\.\d) cores")
 NO_PEAK = re.compile(r"no peak above (?P<percent>\d+)% CPU")
 NO_TASK_RAN = re.compile(r"No task was running")

@@ -89,30 +89,34 @@ def _check_figures_of_steady_run(
 
 
 def _check_share(case: Case, usage: Row, guest: Guest) -> Iterator[str]:
-    """Check `running_share`, which may refer to the measured time or to the machine's life."""
+    """Check `running_share`, which may refer to the measured time, the life or the period."""
     share, life = usage.get("running_share"), _find_lived_part(guest, case.period)
     last_row = case.history.now - case.history.now % case.find_step(life.start)
     measured = _list_measured(case, guest.vm_id, Span(life.start, min(life.end, last_row)))
     if share is None:
         return
-    if not life.seconds:
-        yield "the machine did not exist yet"
-        return
-    true_shares = [guest.running_seconds(life) / life.seconds]
+    true_shares = _list_true_shares(case, guest)
     if seconds := sum(part.seconds for part in measured):
         true_shares.append(sum(guest.running_seconds(part) for part in measured) / seconds)
     if not _fits_share(case, guest, share, true_shares):
         yield f"the machine ran {true_shares[-1]:.1%} of the measured time"
 
 
+def _list_true_shares(case: Case, guest: Guest) -> list[float]:
+    spans = (case.period, _find_lived_part(guest, case.period))
+    return [guest.running_seconds(span) / span.seconds for span in spans if span.seconds]
+
+
 def _fits_share(case: Case, guest: Guest, share: float, true_shares: list[float]) -> bool:
     """Whether a stated share is true. "Never" and "always" must be exact, and the rest roughly."""
     life = _find_lived_part(guest, case.period)
-    least, most, noise = min(true_shares), max(true_shares), SHORTEST_VISIBLE / life.seconds
+    if not life.seconds:
+        return share == 0
+    least, most = min(true_shares), max(true_shares)
     if share == 0:
-        return least <= noise
+        return guest.running_seconds(life) <= SHORTEST_VISIBLE
     if share == 1:
-        return most >= 0.99 - noise
+        return most >= 0.99 - SHORTEST_VISIBLE / life.seconds
     backups = sum(process.overlap(life) for process in guest.backup_processes)
     tolerance = SHARE_TOLERANCE + (case.find_step(life.start) + backups) / life.seconds
     return least - tolerance <= share <= most + tolerance
@@ -139,11 +143,10 @@ def check_stated_shares(case: Case) -> Iterator[Fault]:
     for match in phrases.RUNNING_SHARE.finditer(text):
         last_mention = [*phrases.GUEST.finditer(text, 0, match.start())][-1][0]
         for guest in _find_distinct_guests(case, last_mention):
-            life, share = _find_lived_part(guest, case.period), int(match["percent"] or 0) / 100
-            true_share = guest.running_seconds(life) / max(life.seconds, 1)
-            is_rounded = abs(share - true_share) < 0.005 and match["percent"]
-            if life.seconds and not (is_rounded or _fits_share(case, guest, share, [true_share])):
-                reason = f"the machine ran {true_share:.1%} of the time"
+            share, true_shares = int(match["percent"] or 0) / 100, _list_true_shares(case, guest)
+            is_rounded = match["percent"] and any(abs(share - s) < 0.005 for s in true_shares)
+            if not (is_rounded or _fits_share(case, guest, share, true_shares)):
+                reason = f"the machine ran {true_shares[-1]:.1%} of the time"
                 yield Fault(reason, f"{guest} {match[0]}", case.period, guest.vm_id)
 
 
