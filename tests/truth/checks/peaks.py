@@ -63,6 +63,7 @@ def _check_busiest(case: Case, text: str, node: str, span: Span) -> Iterator[str
             yield f"{subject} used at most {max(levels, default=0):.1f} cores of {node}"
     if phrases.MISSING_DATA.search(text):
         return
+    subjects += parse_subjects(" ".join(phrases.DESTROYED_SINCE.findall(text)))
     for guest in history.guests:
         cores = sum_core_seconds(case, guest, span, node) / span.seconds
         if cores > NODE_CORES / 3 and not any(subject.fits(guest) for subject in subjects):

@@ -90,6 +90,7 @@ CPU_PEAK = re.compile(
     r"(?P<node>pve\d): CPU (?P<percent>\d+)%[^.]*? (?:from|between) (?P<times>[^(.]*)"
 )
 BUSIEST = re.compile(rf"{GUEST.pattern}(?P<remark>[^;.]*?), (?P<cores>\d+\.\d) cores")
+DESTROYED_SINCE = re.compile(r"destroyed since: [^.]*")
 NO_PEAK = re.compile(r"no peak above (?P<percent>\d+)% CPU")
 NO_TASK_RAN = re.compile(r"No task was running")
 MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")
