@@ -32,13 +32,15 @@ def _is_qualified(case: Case, guest: Guest) -> bool:
     )
 
 
-def _check_last_backup(case: Case, guest: Guest, stated: Span, text: str) -> Iterator[Fault]:
+def _check_last_backup(
+    case: Case, guest: Guest, stated: Span, text: str, is_qualified: bool
+) -> Iterator[Fault]:
     backups = _list_backups(case, guest, True)
     spans = [_find_task_span(case, backup) or backup.span for backup in backups]
     recorded = _list_recorded_backups(case, guest)
     if not any(span.widen(MINUTE).touches(stated) for span in spans):
         yield Fault(f"{guest} had no good backup then", text, stated, guest.vm_id)
-    elif recorded and not _is_qualified(case, guest):
+    elif recorded and not is_qualified:
         last = _find_task_span(case, recorded[-1])
         if last.start > stated.end + MINUTE:
             yield Fault(f"{guest} has a later backup", text, recorded[-1].span, guest.vm_id)
@@ -48,7 +50,8 @@ def check_backup_fields(case: Case) -> Iterator[Fault]:
     for row, guest in case.machines:
         if time := row.get("last_backup"):
             text = f"{guest}: last_backup {format_time(time)}"
-            yield from _check_last_backup(case, guest, Span(time, time), text)
+            is_qualified = _is_qualified(case, guest)
+            yield from _check_last_backup(case, guest, Span(time, time), text, is_qualified)
         if row.get("backup_error") and not _list_backups(case, guest, False):
             text = f"{guest}: backup_error {row['backup_error']} ({row.get('backup_error_time')})"
             span = case.parse_span(text) or case.last_day
@@ -65,7 +68,8 @@ def check_backup_sentences(case: Case) -> Iterator[Fault]:
             if recorded and denies_backups:
                 yield Fault(f"{guest} has a good backup", text, recorded[-1].span, guest.vm_id)
             if (last := phrases.LAST_GOOD_BACKUP.search(text)) and case.parse_span(last[0]):
-                yield from _check_last_backup(case, guest, case.parse_span(last[0]), text)
+                stated = case.parse_span(last[0])
+                yield from _check_last_backup(case, guest, stated, text, bool(last["known"]))
             if (missed := phrases.MISSED_BACKUP.search(text)) and case.parse_span(missed[0]):
                 yield from _check_missed_backup(case, guest, case.parse_span(missed[0]), text)
 

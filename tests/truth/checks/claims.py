@@ -75,7 +75,7 @@ def parse_claims(case: Case, text: str, default: Claim, has_own_times: bool) -> 
         if has_own_times and (span := case.parse_span(clause)):
             claim.span = span
         claim.span = claim.span.widen(case.parse_margin(text, claim.span.start))
-        yield from _parse_verbs(clause, claim, is_about_backup=bool(phrases.BACKUP.search(text)))
+        yield from _parse_verbs(case, clause, claim, bool(phrases.BACKUP.search(text)))
 
 
 def _parse_circumstances(clause: str, default: Claim) -> Claim:
@@ -93,17 +93,19 @@ def _parse_circumstances(clause: str, default: Claim) -> Claim:
     )
 
 
-def _parse_verbs(clause: str, claim: Claim, is_about_backup: bool) -> Iterator[Claim]:
+def _parse_verbs(case: Case, clause: str, claim: Claim, is_about_backup: bool) -> Iterator[Claim]:
     rest = clause
     for pattern, verbs in phrases.NODE_PHRASES.items():
         if match := re.search(pattern, rest):
             nodes = phrases.NODE.findall(match["nodes"] or clause)
+            if len(case.history.nodes) == 1:  # a single node often goes unnamed
+                nodes = [*case.history.nodes]
             if not phrases.BACKUP_TALLY.search(clause):
                 yield replace(claim, verbs=verbs, subjects=nodes)
             rest = rest.replace(match[0], "")
     for pattern, verbs in phrases.GUEST_PHRASES.items():
         rest, matches = re.subn(pattern, "", rest)
-        if matches:
+        if matches and verbs:
             yield replace(claim, verbs=verbs)
     if rest == clause and is_about_backup and not claim.succeeded and parse_subjects(clause):
         yield replace(claim, verbs={Verb.BACKUP})  # "3 of 4 succeeded; VM 100 (web) failed"

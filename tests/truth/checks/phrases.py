@@ -16,6 +16,7 @@ _TO = r"(?:(?:failed|began|asked HA) to )"
 GUEST_PHRASES: dict[str, set[Verb]] = {
     r"does not record.*|set to start at boot|not started since.*|still starting": set(),
     r"of \d+ machines? \w+ backed up": set(),
+    r"asked to shut down.* found (?:it|them) stopped": {Verb.NEEDLESS_SHUTDOWN},
     r"asked to reboot.* found (?:it|them) stopped": {Verb.NEEDLESS_REBOOT},
     r"HA recovered": {Verb.HA_RECOVERY},
     r"HA restarted.*": {Verb.HA_RESTART},
@@ -33,7 +34,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     rf"rebooted|{_TO}reboot|after a reboot": {Verb.REBOOT},
     rf"migrated|{_TO}migrate|after a migration|Migration of": {Verb.MIGRATE},
     r"began to back up": {Verb.UNFINISHED_BACKUP, Verb.BACKUP},
-    rf"backed up|{_TO}back up|Backup of": {Verb.BACKUP},
+    rf"(?<!not )backed up|{_TO}back up|Backup of": {Verb.BACKUP},
     r"(?i:osd removal) of": {Verb.OSD_REMOVAL},
 }
 NODE_PHRASES: dict[str, set[Verb]] = {
@@ -44,6 +45,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"{_NODES} booted": {Verb.BOOT},
     rf"(?:ran|began) (?:a|\d+) bulk starts?{_ON_NODES}": {Verb.BULK_START},
     rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
+    rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"[Bb]ackup (?:job|task)s?(?= .*(?:succeeded|failed)){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"[Bb]ackup (?:job|task)s?(?= .*began){_ON_NODES}": {Verb.UNFINISHED_BACKUP},
     rf"OSD{_ON_NODES}": {Verb.OSD_REMOVAL},
@@ -79,7 +81,7 @@ BACKUP_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) (?:backups )?succeeded
 BACKUP = re.compile(r"[Bb]ackup")
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record")
 NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup")
-LAST_GOOD_BACKUP = re.compile(r"Last good backup: .*")
+LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 MISSED_BACKUP = re.compile(r"missed the backup[^.]*")
 
 STOPPED_THROUGHOUT = re.compile(r"Stopped throughout: [^.]*")

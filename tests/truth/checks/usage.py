@@ -62,6 +62,8 @@ def _check_figures(case: Case, usage: Row, guest: Guest) -> Iterator[str]:
     levels += [0 for process in guest.backup_processes if process.touches(outer)]
     if usage.get("memory_average") and abs(usage["memory_average"] / guest.memory - 1) > 0.01:
         yield f"the machine always used {guest.memory} bytes of memory"
+    if usage.get("running_share") == 0 and usage.get("memory_average") and not usage.get("covers"):
+        yield "a machine that never ran has no averages"
     for field in ("cpu_average", "cpu_peak"):
         if usage.get(field) is None:
             continue

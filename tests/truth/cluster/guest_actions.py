@@ -5,6 +5,7 @@ from tests.truth.cluster.simulation import Simulation
 
 NAMES = ("web", "db", "mail", "wiki", "git", "dns", "shop", "blog", "cache", "proxy", "erp")
 START_ERROR = "bridge 'vmbr9' does not exist"
+MIGRATION_ERROR = "Problem found while scanning volumes - can't migrate VM - check log"
 LONG_START_ERROR = (
     "unable to activate storage 'usb' - directory is expected to be a mount point but is not "
     "mounted: '/mnt/usb'"
@@ -192,6 +193,8 @@ def fail_to_migrate(sim: Simulation, guest: Guest, user: str, target: str) -> No
     with sim.guest_task(guest, "migrate", user, "migration aborted") as task:
         task.log.append(_format_migration_start(sim, guest, target))
         sim.wait(0, 2)
+        summary = f"migration aborted (duration 00:00:{sim.time - task.span.start:02})"
+        task.log.append(f"{format_time(sim.time)} ERROR: {summary}: {MIGRATION_ERROR}")
     sim.record(Verb.MIGRATE, guest, task.span.start, user, succeeded=False)
 
 
