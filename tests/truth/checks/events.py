@@ -105,8 +105,14 @@ def check_backups_concern_the_machine(case: Case) -> Iterator[Fault]:
     backups = [
         f for f in case.history.facts if f.verb is Verb.BACKUP and f.guest.vm_id == guest.vm_id
     ]
+    spans = [
+        task.span
+        for task in case.history.tasks
+        if task.type == "vzdump"
+        if any(f.node == task.node and f.span.touches(task.span) for f in backups)
+    ]
     for text, claims in statements + list(_parse_findings(case)):
         for claim in claims:
             is_failed_backup = Verb.BACKUP_TASK in claim.verbs and not claim.succeeded
-            if is_failed_backup and not any(f.span.touches(claim.span) for f in backups):
+            if is_failed_backup and not any(map(claim.span.touches, spans)):
                 yield Fault(f"that backup did not cover {guest}", text, claim.span, guest.vm_id)

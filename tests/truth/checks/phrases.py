@@ -70,7 +70,8 @@ MARGIN = re.compile(r"give or take (?:(\d+) days? ?)?(?:(\d+) h ?)?(?:(\d+) min)
 HEDGE = re.compile(r"\b(?:may|might|probably|possibly|perhaps|either|unless|unknown|not known)\b")
 MISSING_DATA = re.compile(
     r"[Nn]ot (?:checked|counted|explained)|[Uu]nexplained|incomplete|complete only|[Tt]oo little|"
-    r"no response|not be (?:read|checked)|unavailable|timed out|offline|unknown|not known|missing"
+    r"no response|not be (?:read|checked)|unavailable|timed out|offline|unknown|not known|missing|"
+    r"No machine has data"
 )
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
