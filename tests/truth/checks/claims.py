@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case
 from tests.truth.cluster.history import HOUR, ROOT, Fact, Guest, Span, Verb
+from tests.truth.proxmox.metrics import HEARTBEAT
 
 CLOCK_TOLERANCE = 60  # seconds; the text has minutes
 STARTS_BY_HA = (Verb.HA_RESTART, Verb.HA_RECOVERY)
@@ -128,6 +129,8 @@ def _count_support(case: Case, claim: Claim, subject: Subject | str) -> int:
     if isinstance(subject, Subject) and case.hides_reuse(subject.vm_id):
         subject = Subject(subject.vm_id)
     facts = [fact for fact in case.history.facts if supports(fact, claim, subject)]
+    if not facts and Verb.DOWN_WITH_NODE in claim.verbs:
+        facts = [fact for fact in _list_exits_at_power_loss(case) if supports(fact, claim, subject)]
     if len(facts) >= claim.count or case.sees_all_tasks(claim.span.start - HOUR):
         return len(facts)
     literal = [fact for fact in _read_tasks_literally(case) if supports(fact, claim, subject)]
@@ -144,6 +147,18 @@ def supports(fact: Fact, claim: Claim, subject: Subject | str) -> bool:
         and fact.succeeded == claim.succeeded
         and fact.span.touches(claim.span.widen(CLOCK_TOLERANCE))
     )
+
+
+def _list_exits_at_power_loss(case: Case) -> list[Fact]:
+    """Return the exits so close to a power loss that no RRD data separates the two."""
+    facts = case.history.facts
+    losses = [(fact.node, fact.span.start) for fact in facts if fact.verb is Verb.POWER_LOSS]
+    return [
+        fact._replace(verb=Verb.DOWN_WITH_NODE)
+        for fact in facts
+        if fact.verb is Verb.EXIT
+        if any(node == fact.node and 0 <= t - fact.span.end <= HEARTBEAT for node, t in losses)
+    ]
 
 
 def _read_tasks_literally(case: Case) -> Iterator[Fact]:

@@ -6,7 +6,7 @@ from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, find_event_span
 from tests.truth.checks.claims import Claim, Subject
 from tests.truth.checks.events import parse_event
-from tests.truth.cluster.history import HOUR, MINUTE, ROOT, Fact, Span, Verb
+from tests.truth.cluster.history import HOUR, MINUTE, ROOT, Fact, Guest, Span, Verb
 
 OUTAGES = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN}
 # What a user does to one guest. An answer that says nothing of omissions lists all of these.
@@ -126,6 +126,14 @@ def check_failed_start_is_not_the_last_word(case: Case) -> Iterator[Fault]:
                 yield Fault("a good start followed at once", last["text"], retry, guest.vm_id)
 
 
+def _was_asked_to_stop(case: Case, guest: Guest) -> bool:
+    """Whether a guest ignored a shutdown in its last run. Its exit can be the late response."""
+    return any(
+        fact.guest is guest and fact.verb is Verb.SHUTDOWN and guest.runs[-1].has(fact.span.start)
+        for fact in case.history.facts
+    )
+
+
 def check_problems_are_reported(case: Case) -> Iterator[Fault]:
     """Check that the overview reports offline nodes, and the guests that are down after a crash."""
     if case.lost or "attention" not in case.answer.data:
@@ -140,5 +148,6 @@ def check_problems_are_reported(case: Case) -> Iterator[Fault]:
         if fact.verb is Verb.EXIT and fact.guest.exists and fact.guest not in case.history.locked:
             is_still_down = fact.guest.runs[-1].end == fact.span.start
             is_named = fact.guest in case.find_named_guests(findings)
-            if is_still_down and not is_named and _is_revealed(case, fact, case.last_day):
+            is_unreported = is_still_down and not (is_named or _was_asked_to_stop(case, fact.guest))
+            if is_unreported and _is_revealed(case, fact, case.last_day):
                 yield Fault(f"missing: {fact}", "(attention)", fact.span, fact.guest.vm_id)

@@ -44,6 +44,8 @@ def _check_level(case: Case, node: str, span: Span, level: float) -> Iterator[st
 
 def _check_names(case: Case, text: str, span: Span) -> Iterator[str]:
     guests = [guest for guest in case.history.guests if guest.life.touches(span)]
+    if not case.sees_all_tasks(span.start):  # a later creation can be unknown
+        text = phrases.NOT_COUNTED.sub("", text)
     for subject in parse_subjects(text):
         if not (any(map(subject.fits, guests)) or case.hides_reuse(subject.vm_id)):
             yield f"{subject} did not exist then"

@@ -46,7 +46,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"(?:ran|began) (?:a|\d+) bulk starts?{_ON_NODES}": {Verb.BULK_START},
     rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
     rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
-    rf"[Bb]ackup (?:job|task)s?(?= .*(?:succeeded|failed)){_ON_NODES}": {Verb.BACKUP_TASK},
+    rf"[Bb]ackup (?:job|task)s?(?= .*(?:succeeded|failed(?! to))){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"[Bb]ackup (?:job|task)s?(?= .*began){_ON_NODES}": {Verb.UNFINISHED_BACKUP},
     rf"OSD{_ON_NODES}": {Verb.OSD_REMOVAL},
 }
@@ -94,6 +94,7 @@ CPU_PEAK = re.compile(
 )
 BUSIEST = re.compile(rf"{GUEST.pattern}(?P<remark>[^;.]*?), (?P<cores>\d+\.\d) cores")
 DESTROYED_SINCE = re.compile(r"destroyed since: [^.]*")
+NOT_COUNTED = re.compile(r"Not counted: [^.]*")
 NO_PEAK = re.compile(r"no peak above (?P<percent>\d+)% CPU")
 NO_TASK_RAN = re.compile(r"No task was running")
 MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")

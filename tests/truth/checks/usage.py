@@ -11,6 +11,7 @@ from tests.truth.proxmox import metrics
 
 SHARE_TOLERANCE = 0.1
 CPU_TOLERANCE = 0.02
+LEAST_PRINTED_CORES = 0.05  # less is printed as 0.0 cores
 BUSY_CPU = 0.3  # no definition of "idle" allows this
 SHORTEST_VISIBLE = 2 * MINUTE  # shorter runs, stops and bursts can vanish in one-minute rows
 
@@ -185,5 +186,6 @@ def check_ranking(case: Case) -> Iterator[Fault]:
         most = sum_core_seconds(case, named[0], case.period.widen(step))
         for _, guest in case.machines:
             inner = case.period.widen(-step)
-            if inner.seconds > 0 and sum_core_seconds(case, guest, inner) > 2 * most + 600:
+            limit = max(2 * most + 600, LEAST_PRINTED_CORES * case.period.seconds)
+            if inner.seconds > 0 and sum_core_seconds(case, guest, inner) > limit:
                 yield Fault(f"{guest} used over twice as much", text, case.period, guest.vm_id)
