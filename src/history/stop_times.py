@@ -163,7 +163,9 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             time, earliest = end, end - step / 2
             stopped_at = unmeasured_at = math.inf
         elif stretch.is_running is None:
-            unmeasured_at = min(unmeasured_at, start + step / 2)
+            # RRDtool writes a row at the next update, so a node that is still off lacks its last.
+            delay = step if stretch is stretches[-1] else step / 2
+            unmeasured_at = min(unmeasured_at, start + delay)
         elif not stretch.is_running:
             stopped_at = min(stopped_at, start + step / 2)
     latest = min(window.latest, stopped_at)
