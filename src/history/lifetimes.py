@@ -153,8 +153,6 @@ def was_in_place_at(
     later = [task for task in lifetime.tasks if task.end_time > time and task.guest_type]
     if time < lifetime.start or any(task.node != machine.node for task in later):
         return False
-    if later and machine.managed and history.reader.offline:
-        return False  # HA may have recovered it from an offline node
     first = lifetime.first_task
     if seen_at or (first and first.start_time <= time):
         return True

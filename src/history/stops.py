@@ -227,11 +227,12 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     """Determine why a machine stopped, for a run that no successful stop task ended."""
     machine, run = stop.machine, stop.run
     stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
+    on_record_since = history.find_start_of_record(history.reader.nodes)
     if run.ending is Ending.UNKNOWN:
         if run.node not in history.indexes:  # backups and short runs mislead without their tasks
             return stop._replace(time=0)
         # The machine may have been stopped on another node, and moved since.
-        if not window.time or history.find_start_of_record(history.reader.nodes) > window.earliest:
+        if not window.time or on_record_since > window.earliest:
             return stop
     if machine.lock == "suspended" and run.end >= history.reader.now:
         return stop  # a VM never hibernates without a task
@@ -245,6 +246,8 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if boot_time and window.cut_off.is_exact and not (boot and boot.shutdown):
         time = int(min(window.time, boot_time))
         return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
+    if boot_time and machine.managed and on_record_since > run.start:
+        return stop  # HA may have recovered it on a node whose tasks are missing
     if machine.task and is_last:
         return stop._replace(cause=StopCause.DURING_TASK)
     if not (run.start_task or window.time):  # a clone: the clone task has the ID of its source

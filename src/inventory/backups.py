@@ -293,7 +293,9 @@ def find_start_of_backup_record(
     lifetime = get_lifetime(history, machine)
     since = max(since, lifetime.start)
     # A machine leaves a node with a migration task there, but may arrive without one.
-    has_left = any(t.operation is Operation.MIGRATE and t.end_time > since for t in lifetime.tasks)
+    # HA recovers it with only a start task.
+    moves = (Operation.MIGRATE, Operation.START) if machine.managed else (Operation.MIGRATE,)
+    has_left = any(task.operation in moves and task.end_time > since for task in lifetime.tasks)
     nodes = _list_nodes(history, machine)
     if has_left or not any(machine.vm_id in log.results for log in logs):
         nodes.update(history.reader.nodes)
