@@ -99,7 +99,9 @@ def fetch_last_stops(
     retries = [
         (stop.machine, retry) for stop in stops if (retry := _find_failed_start(history, stop))
     ]
-    stops += [stop for stop in _fetch_stops(history, retries, timeframes) if stop.time]
+    for stop in _fetch_stops(history, retries, timeframes):
+        if stop.time or (stop.window and stop.window.is_unread):
+            stops.append(stop)
     by_vm_id = {stop.machine.vm_id: stop for stop in stops}
     return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
 
@@ -156,7 +158,7 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
     since = runs[-1].end if runs else lifetime.start
     is_complete = history.find_start_of_record(history.reader.nodes) <= since
     # After its last run, the machine may have moved to a node whose tasks are missing.
-    if runs and (runs[-1].node == machine.node or is_complete or runs[-1].ending is Ending.NO_TASK):
+    if runs and (runs[-1].node == machine.node or is_complete):
         return runs[-1]
     ending = Ending.NO_TASK if is_complete else Ending.UNKNOWN
     return Run(machine.node, since, end=history.reader.now, ending=ending)
