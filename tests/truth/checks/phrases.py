@@ -86,7 +86,7 @@ LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 MISSED_BACKUP = re.compile(r"missed the backup[^.]*")
 
 STOPPED_THROUGHOUT = re.compile(r"Stopped throughout: [^.]*")
-IDLE_THROUGHOUT = re.compile(r"Idle throughout: [^.]*")
+IDLE_THROUGHOUT = re.compile(r"Idle throughout(?P<until> \(data until [^)]*\))?: [^.]*")
 RUNNING_SHARE = re.compile(r"ran (?P<percent>\d+)% of the time|stopped the whole time")
 HEAVIEST_CPU = re.compile(r"Heaviest CPU use: .*")
 CPU_PEAK = re.compile(

@@ -161,12 +161,15 @@ def check_throughout(case: Case) -> Iterator[Fault]:
                     yield Fault(f"{guest} ran", match[0], case.period, guest.vm_id)
         if match := phrases.IDLE_THROUGHOUT.search(text):
             for guest in _find_distinct_guests(case, match[0]):
-                if reason := _find_why_not_idle(case, guest):
+                if reason := _find_why_not_idle(case, guest, bool(match["until"])):
                     yield Fault(f"{guest} {reason}", match[0], case.period, guest.vm_id)
 
 
-def _find_why_not_idle(case: Case, guest: Guest) -> str:
-    loads = list_loads(case, guest, case.period)
+def _find_why_not_idle(case: Case, guest: Guest, ends_with_last_row: bool) -> str:
+    period, now = case.period, case.history.now
+    if ends_with_last_row:
+        period = Span(period.start, min(period.end, now - now % case.find_step(period.start)))
+    loads = list_loads(case, guest, period)
     if any(cpu > BUSY_CPU and part.seconds > SHORTEST_VISIBLE for part, cpu in loads):
         return "was busy"
     if guest.frozen_since < case.period.end and "/cluster/resources" not in case.lost:
