@@ -12,7 +12,7 @@ from urllib.parse import quote as escape
 from ..history.lifetimes import get_lifetime, owns_backup, was_in_place_at
 from ..history.runs import list_backup_jobs
 from ..models import Machine
-from ..tasks.history import TaskHistory
+from ..tasks.history import TaskHistory, once_per_call
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
@@ -220,11 +220,16 @@ def _parse_vm_ids(text: object) -> set[int]:
 
 def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
     """Return the backup tasks that may have included a machine, newest first."""
-    nodes = _list_nodes(history, machine) & history.indexes.keys()
-    tasks = [t for t in history.list_tasks(machine.vm_id) if t.type == "vzdump" and t.node in nodes]
-    for node in sorted(nodes):
-        tasks += list_backup_jobs(history, node)
-    return sorted(tasks, key=attrgetter("start_time"), reverse=True)
+    nodes = frozenset(_list_nodes(history, machine) & history.indexes.keys())
+    own = [t for t in history.list_tasks(machine.vm_id) if t.type == "vzdump" and t.node in nodes]
+    jobs = _list_jobs_on_nodes(history, nodes)
+    return sorted(own + jobs, key=attrgetter("start_time"), reverse=True) if own else jobs
+
+
+@once_per_call
+def _list_jobs_on_nodes(history: TaskHistory, nodes: frozenset[str]) -> list[Task]:
+    jobs = [job for node in sorted(nodes) for job in list_backup_jobs(history, node)]
+    return sorted(jobs, key=attrgetter("start_time"), reverse=True)
 
 
 def _list_nodes(history: TaskHistory, machine: Machine) -> set[str]:
@@ -245,9 +250,8 @@ def fetch_backup_logs(
     """
     tasks_by_vm_id = {machine.vm_id: list_backup_tasks(history, machine) for machine in machines}
     # Always fetch the latest log of each node and machine, so that manual backups are reported too.
-    latest_tasks = {
-        (task.node, task.id): task for tasks in tasks_by_vm_id.values() for task in reversed(tasks)
-    }
+    distinct = {id(tasks): tasks for tasks in tasks_by_vm_id.values()}  # most machines share a list
+    latest_tasks = {(t.node, t.id): t for tasks in distinct.values() for t in reversed(tasks)}
     logs = fetch_vzdump_logs(reader, latest_tasks.values())
     required = set(due or ((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id))
     for log in logs.values():  # a failed backup is reported with the last good one
