@@ -18,11 +18,7 @@ def format_timeline_title(selection: Selection) -> str:
     if selection.period:
         return PERIOD_ACTIVITY
     is_full_history = len(selection.shown) <= MAX_MACHINES_WITH_FULL_HISTORY
-    return (
-        "History (tasks and recent backups)"
-        if is_full_history
-        else "Recent activity (last 24 hours)"
-    )
+    return "History" if is_full_history else "Recent activity (last 24 hours)"
 
 
 def fetch_activity(selection: Selection) -> Details:

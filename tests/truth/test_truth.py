@@ -22,7 +22,6 @@ def list_seeds() -> list[int]:
     return [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
 
 
-@pytest.mark.no_cover  # tracing makes the simulation three times slower
 @pytest.mark.parametrize("seed", list_seeds())
 def test_the_answers_agree_with_the_true_history(monkeypatch: Patch, seed: int) -> None:
     history = generate_history(seed)
