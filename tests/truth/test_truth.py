@@ -14,7 +14,9 @@ from tests.truth.proxmox.api import Api
 
 # Together, these seeds have the situations that are easiest to misreport. A change to the generator
 # gives each seed another history, so choose them again after such a change.
-DEFAULT_SEEDS = "1,2,8,17,18,26,47,82,145,146,151,191,234,291,350,469,548,993,1194,1428,1892"
+DEFAULT_SEEDS = (
+    "1,2,8,17,18,26,47,82,145,146,151,191,234,291,350,469,548,708,993,1194,1428,1892,2169,2170"
+)
 
 
 def list_seeds() -> list[int]:
