@@ -32,23 +32,18 @@ def fetch_machines(reader: ClusterReader, live_status_nodes: Collection[str] = (
     """Return all machines, sorted by vm_id.
 
     The nodes in `live_status_nodes` are queried for the live status of their machines. For other
-    nodes, the status comes from /cluster/resources. A list that was empty in an earlier call is
-    skipped until /cluster/resources shows a guest of that type on the node.
+    nodes, the status comes from /cluster/resources.
     """
     resources = {
         int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
     }
-    reader.api.empty_lists -= {(row["node"], row["type"]) for row in resources.values()}
-    skipped = reader.api.empty_lists if resources else frozenset()
     live_rows: dict[int, GuestStatus] = {}
     for kind, endpoint in GUEST_LIST_ENDPOINTS.items():
-        nodes = [node for node in live_status_nodes if (node, kind) not in skipped]
-        for node, row in reader.fetch_node_rows(endpoint, nodes):
+        for node, row in reader.fetch_node_rows(endpoint, live_status_nodes):
             vm_id = int(row["vmid"])
             # A migrating machine may appear in the lists of both nodes.
             if vm_id not in live_rows or resources.get(vm_id, {}).get("node") == node:
                 live_rows[vm_id] = {**row, "node": node, "type": kind}
-        reader.api.empty_lists |= {(n, kind) for n in nodes if reader.fetch(endpoint, n) == []}
     machines = []
     for vm_id in sorted(resources.keys() | live_rows.keys()):
         resource = resources.get(vm_id, {})

@@ -38,7 +38,6 @@ class Api:
         self.settings = settings
         self.urls = list(settings.urls)  # requests go to the first one
         self.last_nodes: list[str] = []  # the nodes that were not offline in the previous call
-        self.empty_lists: frozenset[tuple[str, str]] = frozenset()  # by node and guest type
         self.clients_by_url = clients_by_url
         self._connection = Connection(settings)
         self._threads = WorkerPool(MAX_REQUEST_THREADS)

@@ -234,7 +234,7 @@ def test_cache_entries_expire_while_the_computer_sleeps(monkeypatch):
     assert server.has_finding_containing(DISK["devpath"])
 
 
-def test_an_empty_guest_list_is_skipped_until_the_node_gets_such_a_guest(monkeypatch):
+def test_a_guest_list_that_was_empty_is_requested_again(monkeypatch):
     def remove_containers_of_pve1(recorded):
         resources = ensure_response(recorded, "/cluster/resources")["data"]
         resources[:] = [r for r in resources if (r["type"], r.get("node")) != ("lxc", "pve1")]
@@ -243,9 +243,4 @@ def test_an_empty_guest_list_is_skipped_until_the_node_gets_such_a_guest(monkeyp
     server = LongRunningServer(monkeypatch, remove_containers_of_pve1)
     server.client.get_all_machines()
     server.client.get_all_machines()
-    assert len(server.cluster.requests_to("/nodes/pve1/qemu")) == 2
-    assert len(server.cluster.requests_to("/nodes/pve1/lxc")) == 1
-
-    server.change_to()
-    containers = [m for m in server.client.get_all_machines().machines if m.type == "lxc"]
-    assert {machine.live for machine in containers if machine.node == "pve1"} == {True}
+    assert len(server.cluster.requests_to("/nodes/pve1/lxc")) == 2
