@@ -16,7 +16,6 @@ from ..reports.filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
 from ..reports.sections import Layout
 from ..text.formatting import join_present, pluralize
 from . import rows
-from .messages import quote_messages_once
 from .structured import to_machine_row
 
 MAX_RESPONSE_CHARS = 40_000
@@ -113,7 +112,7 @@ def _render_list(
     content["notes"] = [result.summary, *content["notes"], UNTRUSTED_DATA_NOTE]
     if note:
         content["notes"].append(note)
-    return quote_messages_once(text), content
+    return text, content
 
 
 def _fit(

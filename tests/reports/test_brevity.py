@@ -9,7 +9,6 @@ from itertools import permutations
 import pytest
 
 from src.models import Event, Machine, Storage, Totals, Usage, UsageChange
-from src.rendering.messages import quote_messages_once
 from src.rendering.response import MAX_RESPONSE_CHARS, render
 from src.rendering.rows import MACHINE_HEADER, format_machine_table
 from src.reports.infrastructure import InfrastructureReport
@@ -18,7 +17,6 @@ from src.reports.sections import Section, truncate_section
 from src.reports.storages import StorageReport
 from tests.inventory.test_causes import fill_node_memory
 from tests.inventory.test_states import build_scenarios
-from tests.support.baseline import expand_references
 from tests.support.cluster import GIB
 from tests.support.overrides import NODES, set_resource, set_response
 from tests.support.replay import load_recording
@@ -30,7 +28,6 @@ NOT_MOUNTED = (
     "unable to activate storage 'nas' - directory is expected to be a mount point but is not "
     "mounted: '/mnt/nas'"
 )
-PREFIX = "could not activate storage 'nas':"
 
 
 def call_in_state(patch, state, tool, **arguments):
@@ -38,37 +35,11 @@ def call_in_state(patch, state, tool, **arguments):
     return run_scenario(scenario._replace(tool=tool, arguments=arguments), patch)[0]
 
 
-def test_the_text_quotes_a_message_once_and_the_content_stays_complete(monkeypatch):
+def test_each_line_quotes_its_message_in_full(monkeypatch):
     result = call_in_state(monkeypatch, "failures-forgotten", "list_infrastructure")
-    assert result.text.count(NOT_MOUNTED) == 1
     complete_lines = result.data["attention"] + result.data["done"]
     assert sum(NOT_MOUNTED in line for line in complete_lines) > 2
-    assert all(line in expand_references(result.text) for line in complete_lines)
-
-
-@pytest.mark.parametrize(
-    ("first", "second", "reference"),
-    [
-        (NOT_MOUNTED, NOT_MOUNTED, "see message [1]"),
-        (NOT_MOUNTED, f"{PREFIX} {NOT_MOUNTED}", f'"{PREFIX}" followed by message [1]'),
-        (f"{PREFIX} {NOT_MOUNTED}", NOT_MOUNTED, f'what follows "{PREFIX}" in message [1]'),
-    ],
-)
-def test_a_reference_says_exactly_which_message_it_means(first, second, reference):
-    text = f'A: "got unexpected uuid". B: "{first}". C: "{second}".'
-    expected = f'A: "got unexpected uuid". B: "{first}" [1]. C: {reference}.'
-    assert quote_messages_once(text) == expected
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        'Backup job "weekly backup of all production machines" failed.',
-        'A start failed: "got timeout".',
-    ],
-)
-def test_names_and_messages_that_are_shorter_than_a_reference_are_repeated(line):
-    assert quote_messages_once(f"{line}\n{line}") == f"{line}\n{line}"
+    assert all(line in result.text for line in complete_lines)
 
 
 def test_an_overview_of_a_period_counts_the_problems_that_are_not_critical(monkeypatch):

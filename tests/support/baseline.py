@@ -2,8 +2,7 @@
 
 The diff omits the heading, section titles and known sentences. A row keeps only the cells and
 details that differ from the healthy row of the same machine, node or storage; metric values are
-ignored. Proxmox's messages appear in quotes without a prefix. They also replace the references to
-them, because the line with the first quotation may be omitted.
+ignored. Proxmox's messages appear in quotes without a prefix.
 
 Markers replace the section titles and severities: "!!!" (critical), "!!" (warning), "!" (notice),
 "+" (backups and other good news), "i" (observation), "~" (activity) and "?" (not checked).
@@ -20,8 +19,6 @@ SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")
 QUOTE_PREFIX = quote_proxmox("").removesuffix('""')
 METRIC = re.compile(r"([\d.]+ of )?[\d.]+ ?(%|[KMGT]iB|days|h\b|min|s\b) ?|load .*")
 NODE_LOAD = re.compile(r"- Node \S+: CPU")  # compared like a row
-NUMBERED_MESSAGE = re.compile(r'"([^"]*)" \[(\d+)\]')
-REFERENCE = re.compile(r'(?:see|"([^"]*)" followed by|what follows "([^"]*)" in) message \[(\d+)\]')
 SEVERITY_MARKERS = {"CRITICAL: ": "!!! ", "WARNING: ": "!! ", "NOTICE: ": "! "}
 ACTIVITY_MARKER = "~ "
 SECTION_MARKERS = {  # by the first word of the title
@@ -71,7 +68,7 @@ def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]
     Each line is a (marker, text) pair. The marker stands for the line's severity or section. Each
     row is a list of cells.
     """
-    text = expand_references(answer.text).replace(QUOTE_PREFIX, "")
+    text = answer.text.replace(QUOTE_PREFIX, "")
     if "summary" not in (answer.data or {}):
         return [("ERROR: " if answer.is_error else "", text)], []
     lines, rows = [], []
@@ -90,18 +87,6 @@ def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]
                 if not NODE_LOAD.match(line)
             ]
     return [line for line in lines if line[1] != NO_PROBLEMS], rows
-
-
-def expand_references(text: str) -> str:
-    """Replace each reference such as "see message [1]" with the message that it stands for."""
-    messages = {number: message for message, number in NUMBERED_MESSAGE.findall(text)}
-
-    def expand(reference: re.Match[str]) -> str:
-        added_prefix, removed_prefix, number = reference.groups(default="")
-        message = f"{added_prefix} {messages[number].removeprefix(removed_prefix)}"
-        return f'"{message.strip()}"'
-
-    return NUMBERED_MESSAGE.sub(r'"\1"', REFERENCE.sub(expand, text))
 
 
 def _split_resource_line(line: str) -> list[str]:
