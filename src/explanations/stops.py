@@ -3,23 +3,17 @@
 import math
 
 from ..history.stops import Stop, StopCause
-from ..inventory.parsing import RrdRow
-from ..models import FULL
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
-from ..text.formatting import format_duration, format_percent
-from ..text.times import DAY, MINUTE
-from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..text.formatting import format_duration
+from ..text.times import MINUTE
 from ..transport.reader import ClusterReader
 
-NODE_RRD_DAY_MAX: Endpoint[list[RrdRow]] = Endpoint(
-    "nodes/{node}/rrddata?timeframe=day&cf=MAX", timeout=DETAIL_TIMEOUT
-)
 STOP_CAUSE_TEXTS = {
     StopCause.NEVER_RAN: "has never run",
     StopCause.RESTORED: "not started since it was restored",
     StopCause.DURING_TASK: "a task is still running and may start the guest again",
-    StopCause.WITH_NODE: "went down with the node",
+    StopCause.WITH_NODE: "went down with the node, or just before it",
 }
 STOP_VERBS = {
     Operation.SHUTDOWN: "shut down",
@@ -38,10 +32,6 @@ def explain_stop(reader: ClusterReader, stop: Stop) -> str:
     Callers put the text after a colon. Example: shut down by ops@pve
     """
     node, clauses = stop.run.node, [_describe_cause(stop)]
-    is_recent = stop.cause is StopCause.NO_STOP_TASK and stop.time > reader.now - DAY
-    if is_recent and (ratio := _fetch_node_memory_ratio(reader, node, stop.time)) >= FULL:
-        usage = format_percent(ratio)
-        clauses.append(f"memory on {node} was {usage} full, so Linux may have killed the guest")
     if stop.node_boot_time == math.inf:
         clauses.append(f"{node} is offline")
     elif stop.node_boot_time:
@@ -57,19 +47,6 @@ def format_stop_margin(stop: Stop) -> str:
         return ""
     margin = max(stop.time - stop.window.earliest, stop.window.latest - stop.time)
     return f", give or take {format_duration(math.ceil(margin / MINUTE) * MINUTE)}"
-
-
-def _fetch_node_memory_ratio(reader: ClusterReader, node: str, time: int) -> float:
-    """Return the fraction of a node's memory that was in use at `time`, excluding the ZFS ARC.
-
-    Returns 0 if the fraction is unknown, as on Proxmox VE 8, which does not record the ARC size.
-    """
-    ratios = [
-        (row["memused"] - row["arcsize"]) / row["memtotal"]
-        for row in reader.fetch_list(NODE_RRD_DAY_MAX, node)
-        if abs(row.get("time", 0) - time) <= MINUTE and "arcsize" in row
-    ]
-    return max(ratios, default=0)
 
 
 def _describe_cause(stop: Stop) -> str:

@@ -41,6 +41,7 @@ BackupJobRow = TypedDict(
         "all": Flag,
         "exclude": str,
         "prune-backups": dict[str, Number],
+        "remove": Flag,
     },
     total=False,
 )
@@ -51,6 +52,7 @@ SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iteratio
 # 15 minutes, or three months of a nightly job, so both periods are requested.
 SCHEDULE_LOOKBACK_DAYS = (1, 95)
 ANY_STORAGE = ""
+NO_PRUNING = "prunes nothing"
 NO_BACKUP = BackupResult(0, "")
 # Logs are fetched in growing batches, 30 in total: an hourly job for other machines leaves 24 logs
 # between two runs of a nightly job.
@@ -134,24 +136,33 @@ def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
     Example: job "nightly" keeps daily 7, weekly 4
     """
     for row in reader.fetch_list(BACKUP_JOBS):
-        if not (parse_bool(row.get("enabled", 1)) and _job_includes_machine(row, machine)):
-            continue
-        job, storage = f"job {quote(_get_job_name(row))}", row.get("storage") or "local"
-        if retention := _format_retention(row):
-            yield f"{job} keeps {retention}"
-            continue
-        configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
-        retention = _format_retention(configs.get(storage, {}))
-        fallback = f", but storage {quote(sanitize(storage, 80))} keeps {retention}"
-        yield f"not set in {job}{fallback if retention else ''}"
+        if parse_bool(row.get("enabled", 1)) and _job_includes_machine(row, machine):
+            configs = {c.get("storage"): c for c in reader.fetch_list(STORAGE_CONFIGS)}
+            storage = configs.get(row.get("storage") or "local", {})
+            text = f"job {quote(_get_job_name(row))} {_describe_retention(row, storage)}"
+            is_pbs = storage.get("type") == "pbs"
+            yield f"{text}; the Backup Server's own pruning is unknown" if is_pbs else text
+
+
+def _describe_retention(job: BackupJobRow, storage: Mapping[str, object]) -> str:
+    """Describe the setting that applies: the job's, else vzdump.conf's, else the storage's."""
+    if not parse_bool(job.get("remove", 1)):
+        return NO_PRUNING
+    if retention := _format_retention(job):
+        return retention
+    if retention := _format_retention(storage):
+        name = quote(sanitize(storage["storage"], 80))
+        return f"{retention}, as set on storage {name}, unless vzdump.conf sets a retention"
+    return "sets no retention, but vzdump.conf may"
 
 
 def _format_retention(config: Mapping[str, object]) -> str:
     """Format the option prune-backups, which is an object in a job and a string in a storage."""
     counts = re.findall(r"keep-([a-z]+)\W+([1-9]\d*)", str(config.get("prune-backups")))
-    return ", ".join(
-        "all" if unit == "all" else f"{unit} {count}" for unit, count in sorted(counts)
-    )
+    if ("all", "1") in counts:
+        return NO_PRUNING
+    text = ", ".join(f"{unit} {count}" for unit, count in sorted(counts))
+    return text and f"keeps {text}"
 
 
 def _get_job_name(row: BackupJobRow) -> str:

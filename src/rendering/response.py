@@ -60,7 +60,7 @@ def render(result: ToolResult) -> RenderedResult:
 
 def _render_machines(result: Machines) -> RenderedResult:
     machines = result.machines
-    header, lines = rows.format_machine_table(machines)
+    header, lines = rows.format_machine_table(machines, result.period)
     text_table = {f"Machines\n{header}": (lines, str)}
     content_table = {"machines": (machines, partial(to_machine_row, list_length=len(machines)))}
     ranking, hint = list(range(len(machines))), FILTER_HINT

@@ -6,7 +6,7 @@ from dataclasses import replace
 from ..explanations.load import format_node_cpu
 from ..explanations.storages import format_days_left, format_usage_trend
 from ..inventory.disks import is_failing
-from ..models import Disk, Machine, Node, Storage, share
+from ..models import Disk, Machine, Node, Period, Storage, share
 from ..reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
 from ..text.formatting import (
     format_bytes,
@@ -16,10 +16,11 @@ from ..text.formatting import (
     join_truncated,
 )
 from ..text.sanitize import quote
-from ..usage.figures import format_usage
+from ..usage.figures import ON_NODE, format_running_share, format_usage, is_memory_on_node_notable
 from .usage_columns import format_usage_cells
 
-MACHINE_HEADER = "machine | node | status | CPU cores | memory | details"
+MAX_MACHINES_WITH_BOTH_MEMORY_FIGURES = 3
+MEMORY_EXPLANATION = "as seen inside the guest, unless marked"
 YES_OR_NO = {True: "yes", False: "no", None: ""}
 EMPTY_CELL = "-"
 # A node's line mentions these values only if they reach these fractions.
@@ -50,34 +51,61 @@ def format_node(node: Node) -> str:
     )
 
 
-def format_machine_table(machines: list[Machine]) -> tuple[str, list[str]]:
+def format_machine_table(
+    machines: list[Machine], period: Period | None = None
+) -> tuple[str, list[str]]:
     """Return the header and the rows of a list of machines.
 
     In a long list, details and past usage are columns, unless they are empty for all machines.
     """
+    columns = _format_basic_columns(machines, period)
     if len(machines) <= MAX_MACHINES_WITH_DEFAULT_DETAILS:
-        return MACHINE_HEADER, list(map(format_machine, machines))
-    columns: dict[str, list[str]] = defaultdict(lambda: [""] * len(machines))
+        rows = map(_join_cells, *columns.values())
+        return " | ".join(columns), [
+            "\n  ".join([row, *_format_detail_lines(machine, period)])
+            for row, machine in zip(rows, machines, strict=True)
+        ]
+    optional: dict[str, list[str]] = defaultdict(lambda: [""] * len(machines))
     for index, machine in enumerate(machines):
         cells = _format_details(machine) | {"Remarks": "; ".join(_format_remarks(machine))}
-        if machine.usage:
-            cells |= format_usage_cells(machine.usage)
+        if machine.usage and period:
+            cells |= format_usage_cells(machine.usage, period)
         for heading, cell in cells.items():
-            columns[heading][index] = cell
-    columns = {heading: column for heading, column in columns.items() if any(column)}
-    header = " | ".join([MACHINE_HEADER, *columns])
-    return header, list(map(_format_row, machines, *columns.values()))
+            optional[heading][index] = cell
+    columns |= {heading: column for heading, column in optional.items() if any(column)}
+    return " | ".join(columns), list(map(_join_cells, *columns.values()))
 
 
-def format_machine(machine: Machine) -> str:
-    """Format a machine as a table row, followed by indented lines for any further details."""
-    return join_present(
-        _format_row(machine),
-        *_format_remarks(machine),
-        "; ".join(f"{label}: {text}" for label, text in _format_details(machine).items() if text),
-        machine.usage and f"Usage: {format_usage(machine.usage)}",
-        separator="\n  ",
-    )
+def _format_basic_columns(machines: list[Machine], period: Period | None) -> dict[str, list[str]]:
+    """Return the columns that every list has. For a past period, sizes replace the current load."""
+    columns = {
+        "machine": [machine.short for machine in machines],
+        "node": [machine.node for machine in machines],
+        "status": list(map(_format_status, machines)),
+    }
+    if period:
+        columns["size"] = list(map(_format_size, machines))
+    else:
+        is_short = len(machines) <= MAX_MACHINES_WITH_BOTH_MEMORY_FIGURES
+        has_two_figures = any(machine.memory_on_node for machine in machines)
+        memory = f"memory ({MEMORY_EXPLANATION})" if has_two_figures else "memory"
+        columns["CPU cores"] = list(map(_format_cpu, machines))
+        columns[memory] = [_format_memory(machine, is_short) for machine in machines]
+    return columns | {"details": list(map(_format_details_column, machines))}
+
+
+def _join_cells(*cells: str) -> str:
+    return " | ".join([cell.replace("|", "/") or EMPTY_CELL for cell in cells])
+
+
+def _format_detail_lines(machine: Machine, period: Period | None) -> list[str]:
+    """Return the lines that follow a machine's row in a short list."""
+    details = (f"{label}: {text}" for label, text in _format_details(machine).items() if text)
+    lines = [*_format_remarks(machine), "; ".join(details)]
+    if machine.usage and period:
+        parts = format_usage(machine.usage, period), format_running_share(machine.usage)
+        lines.append(f"Usage: {join_present(*parts, separator='; ')}")
+    return list(filter(None, lines))
 
 
 def _format_details(machine: Machine) -> dict[str, str]:
@@ -90,39 +118,34 @@ def _format_details(machine: Machine) -> dict[str, str]:
         "Start at boot": YES_OR_NO[machine.starts_at_boot],
         "Snapshots": _format_snapshots(machine),
         "Last backup": _format_last_backup(machine),
-        "Retention": " and ".join(machine.backup_retention),
     }
 
 
-def _format_row(machine: Machine, *more_cells: str) -> str:
-    """Format the columns of MACHINE_HEADER, and `more_cells`. An empty cell is shown as a dash."""
-    cpu = f"{machine.cpus:g}" if machine.cpus else ""
-    if cpu and machine.status != "stopped":
-        cpu = f"{'?' if machine.cpu is None else format_percent(machine.cpu)} of {cpu}"
-    cells = (
-        machine.short,
-        machine.node,
-        _format_status(machine),
-        cpu,
-        _format_memory(machine),
-        _format_details_column(machine),
-        *more_cells,
+def _format_size(machine: Machine) -> str:
+    return join_present(
+        machine.cpus and f"{machine.cpus:g} {'core' if machine.cpus == 1 else 'cores'}",
+        machine.memory_total and format_bytes(machine.memory_total),
     )
-    return " | ".join([cell.replace("|", "/") or EMPTY_CELL for cell in cells])
 
 
-def _format_memory(machine: Machine) -> str:
-    """Format a machine's memory. Where two figures can be confused, say what each measures."""
-    total, used = machine.memory_total, machine.memory_used
+def _format_cpu(machine: Machine) -> str:
+    cores = f"{machine.cpus:g}" if machine.cpus else ""
+    if not cores or machine.status == "stopped":
+        return cores
+    return f"{'?' if machine.cpu is None else format_percent(machine.cpu)} of {cores}"
+
+
+def _format_memory(machine: Machine, wants_both_figures: bool) -> str:
+    total, used, on_node = machine.memory_total, machine.memory_used, machine.memory_on_node
     if not total:
         return ""
-    if not machine.memory_on_node:
-        is_stopped = machine.status == "stopped"
-        return format_bytes(total) if is_stopped else _format_used_of_total(total, used)
-    on_node = f"{format_bytes(machine.memory_on_node)} on the node"
-    if used is None:
-        return f"{on_node}, size {format_bytes(total)}"
-    return f"{format_bytes(total, used)} inside the guest, {on_node}"
+    if machine.status == "stopped":
+        return format_bytes(total)
+    if on_node and used is None:
+        return f"{format_bytes(total, on_node)} {ON_NODE}"
+    if on_node and (wants_both_figures or is_memory_on_node_notable(used, on_node)):
+        return f"{format_bytes(total, used)} ({format_bytes(on_node)} {ON_NODE})"
+    return _format_used_of_total(total, used)
 
 
 def _format_status(machine: Machine) -> str:

@@ -4,7 +4,6 @@ from dataclasses import fields
 from typing import Any
 
 from ..models import Machine, Usage
-from ..usage.figures import MIN_FULL_COVERAGE
 
 MAX_MACHINES_WITH_ALL_FIELDS = 50  # a longer list omits default values and repeated information
 REQUIRED_MACHINE_FIELDS = (  # programs expect these in every machine of a shorter list
@@ -20,6 +19,7 @@ REQUIRED_MACHINE_FIELDS = (  # programs expect these in every machine of a short
     "live",
 )
 MACHINE_DEFAULTS = {field.name: field.default for field in fields(Machine)}
+MIN_FULL_COVERAGE = 0.95  # the newest RRD row is up to one step old, so some data is always missing
 REQUIRED_USAGE_FIELDS = ("cpu_average", "cpu_peak")
 # With these limits, the rows of a list with a period fit into one answer.
 MAX_MACHINES_WITH_ALL_PEAK_TIMES = 35  # a longer list has only the CPU peak's time, as text
@@ -68,8 +68,6 @@ def _to_usage_row(usage: Usage, list_length: int) -> dict[str, Any]:
         return row
     if usage.coverage >= MIN_FULL_COVERAGE:
         del row["coverage"]
-    if usage.running_share == 1:
-        del row["running_share"]
     omitted_suffixes: tuple[str, ...] = ("_peak_at", "_peak_time")
     kept = "cpu_peak_time"
     if list_length > MAX_MACHINES_WITH_ALL_PEAKS:

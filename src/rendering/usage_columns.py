@@ -1,41 +1,33 @@
 """The columns in which a long list of machines shows their usage in a past period."""
 
-from dataclasses import replace
-
-from ..models import Usage
+from ..models import Period, Usage
 from ..text.formatting import join_present
 from ..usage.figures import (
-    INSIDE_GUEST,
     METRIC_LABELS,
     ON_NODE,
-    format_change,
+    format_data_limits,
     format_memory_remark,
+    format_running_share,
     format_statistic,
-    format_usage,
     format_value,
 )
 from ..usage.samples import Metric
 
 # A peak is shown only if it exceeds the average by this factor, and by its metric's amount.
-MIN_PEAK_RATIO = 1.25
+MIN_PEAK_RATIO = 1.1
 MIN_PEAK_EXCESS = {Metric.CPU: 0.05, Metric.MEMORY: 64e6, Metric.DISK: 1e6, Metric.NETWORK: 1e6}
 
 
-def format_usage_cells(usage: Usage) -> dict[str, str]:
+def format_usage_cells(usage: Usage, period: Period) -> dict[str, str]:
     """Return a machine's cells by heading. Peaks that are close to the average are left out."""
     cells = {
-        f"Average {METRIC_LABELS[metric]} (and peak, if far above)": _format_cell(usage, metric)
+        f"Average {METRIC_LABELS[metric]} (and peak, if higher)": _format_cell(usage, metric)
         for metric in MIN_PEAK_EXCESS
     }
-    rest = replace(
-        usage,
-        cpu_average=None,
-        memory_average=None,
-        disk_average=None,
-        network_average=None,
-        running_share=None if usage.running_share == 1 else usage.running_share,
-    )
-    return cells | {"In the period": format_usage(rest)}
+    return cells | {
+        "Running time": format_running_share(usage),
+        "Data": format_data_limits(usage, period),
+    }
 
 
 def _format_cell(usage: Usage, metric: Metric) -> str:
@@ -47,8 +39,7 @@ def _format_cell(usage: Usage, metric: Metric) -> str:
     text = format_statistic(metric, average, peak, time).removeprefix("average ")
     if peak is not None and peak < max(MIN_PEAK_RATIO * average, average + MIN_PEAK_EXCESS[metric]):
         text = format_value(metric, average)
-    if metric is Metric.MEMORY and usage.memory_is_on_node:
-        text += f" {ON_NODE}"
-    elif metric is Metric.MEMORY and usage.memory_on_node_average:
-        text += f" {INSIDE_GUEST} {format_memory_remark(usage)}"
-    return join_present(text, format_change(usage, metric), separator="; ")
+    if metric is not Metric.MEMORY:
+        return text
+    place = usage.memory_is_on_node and ON_NODE
+    return join_present(place, text, format_memory_remark(usage), separator=" ")

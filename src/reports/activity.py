@@ -5,20 +5,11 @@ from collections.abc import Collection
 
 from ..text.times import DAY
 from ..timeline.build import fetch_destroyed_machine_ids, fetch_timeline
-from .period import PERIOD_ACTIVITY, fetch_period_timeline
-from .selection import Details, Selection
+from .period import fetch_period_timeline
+from .selection import MAX_MACHINES_WITH_FULL_HISTORY, Details, Selection
 
 VM_ID = re.compile(r"[0-9]{3,9}")
-MAX_MACHINES_WITH_FULL_HISTORY = 3  # the timeline of more machines covers only the last 24 hours
-MAX_RECENT_EVENTS = 5  # in the timeline of more machines
-CONFIG_CHANGES_NOTE = "Most configuration changes leave no task."
-
-
-def format_timeline_title(selection: Selection) -> str:
-    if selection.period:
-        return PERIOD_ACTIVITY
-    is_full_history = len(selection.shown) <= MAX_MACHINES_WITH_FULL_HISTORY
-    return "History" if is_full_history else "Recent activity (last 24 hours)"
+MAX_RECENT_EVENTS = 5  # in the timeline of a longer list, which only the structured content has
 
 
 def fetch_activity(selection: Selection) -> Details:
@@ -71,5 +62,6 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
             limit=MAX_RECENT_EVENTS,
             include_routine_backups=False,  # each row has the machine's last backup
         )
-    notes = [*timeline.notes, CONFIG_CHANGES_NOTE] if selection.period else timeline.notes
-    return Details(timeline=timeline.events, activity=notes)
+    return Details(
+        timeline=timeline.events, failed_backups=timeline.failed_backups, activity=timeline.notes
+    )

@@ -12,7 +12,7 @@ from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
-from .past_details import fetch_backup_details, fetch_stop_details
+from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
 from .reboot import fetch_reboot_impact_details
 from .sections import format_problems, record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
@@ -23,6 +23,7 @@ Fetcher = Callable[[Selection], Details]
 DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     fetch_stop_details,
     fetch_backup_details,
+    fetch_retention_details,
     machine_details.fetch_node_load,
     machine_details.fetch_guest_details,
     machine_details.fetch_config_details,
@@ -60,7 +61,9 @@ def fetch_details(selection: Selection) -> Details:
         details = run_fetcher(machine_details.fetch_live_states, selection)
         selection = selection.with_details(details)  # everything else depends on the status
     workers = [reader.api.submit(run_fetcher, f, selection) for f in _choose_fetchers(selection)]
-    details.problems += format_problems(run_rules(rules, _build_rule_context(selection)))
+    findings = run_rules(rules, _build_rule_context(selection))
+    details.problems += format_problems(findings)
+    details.problem_times += [time for finding in findings for time in finding.times]
     for worker in workers:
         details.merge(worker.result())
     if selection.is_detailed or selection.filters.selects_stopped_machines or selection.period:
@@ -83,7 +86,7 @@ def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
 
 def _choose_fetchers(selection: Selection) -> list[Fetcher]:
     fetchers: list[Fetcher] = [machine_details.fetch_load_explanations]
-    if selection.filters.node_to_reboot:
+    if selection.filters.whole_node and not selection.period:
         fetchers.append(fetch_reboot_impact_details)
     if selection.is_detailed:
         fetchers += DETAIL_FETCHERS
@@ -100,7 +103,7 @@ def _choose_rules(selection: Selection) -> list[Rule]:
     rules = [*LIST_MACHINES_RULES]
     if selection.is_detailed:
         rules += MACHINE_DETAILS_RULES
-    if selection.filters.node_to_reboot:
+    if selection.filters.whole_node:
         rules += SINGLE_NODE_RULES
     return rules
 
@@ -108,10 +111,10 @@ def _choose_rules(selection: Selection) -> list[Rule]:
 def _build_rule_context(selection: Selection) -> RuleContext:
     """Return the nodes and machines that the health rules should check.
 
-    Normally, the rules check the listed machines and their nodes. If the answer describes the
-    impact of a node reboot, they check that node and all its machines.
+    Normally, the rules check the listed machines and their nodes. If the answer is about a
+    whole node, they check that node and all its machines.
     """
-    reader, node = selection.reader, selection.filters.node_to_reboot
+    reader, node = selection.reader, selection.filters.whole_node
     if node:
         machines = [machine for machine in selection.all_machines if machine.node == node]
         return RuleContext(reader, {node}, machines, history=selection.history)

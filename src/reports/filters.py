@@ -52,11 +52,8 @@ class Filters:
     pool: str | None = None  # includes nested pools: lab also matches lab/web
 
     @property
-    def node_to_reboot(self) -> str | None:
-        """The node whose reboot impact list_machines should describe, or None.
-
-        The value is a node only if the filters select all running machines of that node.
-        """
+    def whole_node(self) -> str | None:
+        """The node whose running machines are all selected. The answer is about that node too."""
         wants_running = self.status in (None, "running")
         return self.node if wants_running and not (self.name or self.tag or self.pool) else None
 
@@ -195,7 +192,9 @@ def _find_similar_names(wanted: str, names: Iterable[str | None]) -> list[str]:
     return [names_by_key[key] for key in dict.fromkeys(keys)][:MAX_SUGGESTIONS]
 
 
-def describe_filter_caveats(filters: Filters, machines: list[Machine]) -> list[str]:
+def describe_filter_caveats(
+    filters: Filters, machines: list[Machine], has_matches: bool
+) -> list[str]:
     """Return notes about machines that do not match the filters but may still be relevant."""
     candidates = filters.select_on_node(machines)
     notes = []
@@ -209,9 +208,11 @@ def describe_filter_caveats(filters: Filters, machines: list[Machine]) -> list[s
         if frozen:
             notes.append(f"Not running, but still using memory: {join_truncated(frozen)}.")
     unnamed = [str(machine.vm_id) for machine in candidates if machine.name is None]
-    # IDs are unique, so a match by ID means that no machine was missed.
-    matched_by_id = any(map(filters.matches_id, candidates))
-    if unnamed and not matched_by_id and (filters.name or filters.tag or filters.pool):
+    # IDs and addresses are unique, so a match means that no machine was missed.
+    is_found = any(map(filters.matches_id, candidates)) or (
+        has_matches and IPV4_ADDRESS.fullmatch(filters.name or "")
+    )
+    if unnamed and not is_found and (filters.name or filters.tag or filters.pool):
         notes.append(_describe_machines_without_name(unnamed))
     return notes
 

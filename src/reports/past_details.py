@@ -20,7 +20,7 @@ from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason
 from ..tasks.history import find_last_failed_start
 from ..tasks.task import Task
-from ..text.formatting import join_present, join_truncated
+from ..text.formatting import format_names_or_ids, join_present, join_truncated
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_text
 from .selection import Details, Selection
@@ -77,6 +77,24 @@ def _fetch_failed_start(reader: ClusterReader, machine: Machine, start: Task) ->
     return details
 
 
+def fetch_retention_details(selection: Selection) -> Details:
+    """Find the retention of the jobs that back up the machines. A note gives it once per job."""
+    details = Details()
+    machines = [machine for machine in selection.shown if not machine.template]
+    machines_by_retention = defaultdict(list)
+    for machine in machines:
+        retentions = tuple(fetch_retentions(selection.reader, machine))
+        if not selection.has_many_machines:
+            details.update(machine, backup_retention=retentions)
+        for retention in retentions:
+            machines_by_retention[retention].append(machine)
+    if selection.has_few_machines or selection.wants_details:
+        for retention, covered in machines_by_retention.items():
+            subject = "" if covered == machines else f" for {format_names_or_ids(covered)}"
+            details.notes.append(f"Backup retention{subject}: {retention}.")
+    return details
+
+
 def fetch_backup_details(selection: Selection) -> Details:
     """Find each machine's last successful backup. If a later backup failed, add its error."""
     details, reader, history = Details(), selection.reader, selection.history
@@ -110,7 +128,5 @@ def fetch_backup_details(selection: Selection) -> Details:
         if latest.error and not latest.is_good:
             error_time = times.format_with_age(latest.end_time)
             details.update(machine, backup_error=latest.error, backup_error_time=error_time)
-        if not selection.has_many_machines:
-            details.update(machine, backup_retention=tuple(fetch_retentions(reader, machine)))
     details.notes += [note.format(join_truncated(names)) for note, names in names_by_note.items()]
     return details

@@ -19,7 +19,9 @@ from .sections import Section
 
 MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters
 PEAKS, PERIOD_ACTIVITY = "Peaks", "Activity in this period"
-NO_EVENTS_NOTE = "No events are on record for this period."
+NO_EVENTS_NOTE = (
+    "No events are on record for this period. Most configuration changes leave no task."
+)
 NO_KNOWN_EVENTS_NOTE = "What happened in this period is unknown, because tasks may be missing."
 
 
@@ -59,7 +61,7 @@ def fetch_period_timeline(
     if timeline.events:
         return timeline
     note = NO_EVENTS_NOTE if timeline.is_complete else NO_KNOWN_EVENTS_NOTE
-    return Timeline([], [note, *timeline.notes])
+    return timeline._replace(notes=[note, *timeline.notes])
 
 
 def describe_period(

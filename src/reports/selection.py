@@ -11,6 +11,8 @@ from ..text.period import Span
 from ..transport.reader import ClusterReader
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS, Filters
 
+MAX_MACHINES_WITH_FULL_HISTORY = 3  # the timeline of more machines covers only the last 24 hours
+
 
 @dataclass(kw_only=True)
 class Details:
@@ -18,14 +20,22 @@ class Details:
 
     fields: dict[int, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
     problems: list[str] = field(default_factory=list)
+    problem_times: list[float] = field(default_factory=list)  # see Finding.times
     reboot: list[str] = field(default_factory=list)
     load: list[str] = field(default_factory=list)
     timeline: list[Event] = field(default_factory=list)
+    failed_backups: list[Event] = field(default_factory=list)  # see Timeline
     activity: list[str] = field(default_factory=list)  # notes on the timeline
     notes: list[str] = field(default_factory=list)
     usage: list[str] = field(default_factory=list)
     peaks: list[str] = field(default_factory=list)
     resolution: int | None = None  # of the RRD data behind `usage` and `peaks`
+
+    def is_problem(self, event: Event) -> bool:
+        """Whether an event is a failed backup that `problems` reports too."""
+        return event in self.failed_backups and any(
+            event.time <= time <= (event.end_time or 0) for time in self.problem_times
+        )
 
     def update(self, machine: Machine, **values: object) -> None:
         """Record new values for fields of a machine, without modifying the machine."""
@@ -65,6 +75,11 @@ class Selection:
     def live(self) -> list[Machine]:
         """The shown machines whose node has responded, so that details can be requested."""
         return [machine for machine in self.shown if machine.live]
+
+    @property
+    def has_few_machines(self) -> bool:
+        """Whether the answer has room for the whole history of each machine."""
+        return len(self.shown) <= MAX_MACHINES_WITH_FULL_HISTORY
 
     @property
     def has_many_machines(self) -> bool:

@@ -2,18 +2,15 @@
 
 from typing import NamedTuple
 
-from ..history.outages import fetch_outages
 from ..history.runs import fetch_runs
-from ..history.stop_times import choose_timeframes
 from ..inventory.storages import fetch_zfs_node_names
 from ..models import Usage
 from ..rules.base import RuleContext, record_errors_as_unchecked
 from ..text.period import Span
-from ..text.times import MINUTE
 from ..transport.connection import parse_node_from_path
 from ..usage import rankings
 from ..usage.analysis import fetch_analysis, fetch_usage
-from ..usage.running_time import fetch_running_time, fetch_stopped_before
+from ..usage.running_time import fetch_running_share, fetch_stopped_before
 from .selection import Details, Selection
 
 
@@ -54,34 +51,25 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     hosts = {run.node for run in runs if period.overlap(run.start, run.end)}
     nodes = reader.nodes.keys() & hosts.union(machine.node for machine in machines)
     analysis = fetch_analysis(history, period, nodes, selection.all_machines, machines)
-    step = analysis.resolution or MINUTE
     usage_by_path = fetch_usage(reader, period, analysis.machines)
-    timeframes = list(choose_timeframes(reader.now, period.start))
-    outages = fetch_outages(history, nodes, period.start, timeframes)
-    stopped_ids = fetch_stopped_before(history, machines if step > MINUTE else [], period.start)
+    stopped_ids = fetch_stopped_before(history, machines, period.start)
 
     details = Details(peaks=analysis.peaks, resolution=analysis.resolution)
     measured = []
     for machine in machines:
         if usage := usage_by_path.get(machine.path):
             summary = analysis.machines[machine.path].summary
-            usage.running_share, is_complete = fetch_running_time(
-                history, outages, machine, summary, machine.vm_id in stopped_ids
+            usage.running_share = fetch_running_share(
+                history, machine, summary, machine.vm_id in stopped_ids
             )
             if usage.running_share is None and usage.coverage and not summary.running_seconds:
                 usage.may_have_run = True
-            measured.append(rankings.MachineUsage(machine, summary, usage, is_complete))
+            measured.append(rankings.MachineUsage(machine, summary, usage))
             details.update(machine, usage=usage)
 
-    data_end = reader.now - reader.now % step  # Proxmox returns only the rows that are finished
-    scope = ""
-    if data_end < period.end - MINUTE:
-        scope = f" (data until {reader.fetch_time_formatter().format(data_end)})"
     if len(measured) > 1:
         details.usage += rankings.describe_busiest_machines(measured, len(machines))
-        details.usage += rankings.describe_unused_memory(measured, scope)
     if selection.has_many_machines:  # a short list has the changes in its rows
         details.usage += rankings.describe_changes(measured)
     details.usage += rankings.describe_missing_disk_io(measured, fetch_zfs_node_names(reader))
-    details.usage += rankings.describe_idle_machines(measured, len(machines), scope)
     return details

@@ -74,7 +74,8 @@ def _check_last_backups(
     problems += find_failed_outcomes(context.fetch_machines(), logs, since)
     for group in _group_by_cause(problems):
         text = _describe_backup_problem(group, times)
-        yield _build_outcome_finding(Severity.WARNING, text, group)
+        failure_times = [outcome.last.end_time for outcome in group if outcome.last.error]
+        yield _build_outcome_finding(Severity.WARNING, text, group)._replace(times=failure_times)
     reported_errors = {outcome.last.error for outcome in problems}
     for log in find_failed_task_logs(logs, times.now - DAY):
         is_relevant = context.is_cluster_wide or any(
@@ -127,7 +128,7 @@ def _build_failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
     when = times.format_when(log.task.end_time)
     text = f"A backup task{target} failed on {log.task.node} {when}: {quote(log.error)}."
     storages = [log.storage] if log.storage else []
-    return Finding(Severity.WARNING, text, nodes=[log.task.node], storages=storages)
+    return Finding(Severity.WARNING, text, [], [log.task.node], storages, [log.task.end_time])
 
 
 def _summarize_outcomes(

@@ -137,13 +137,17 @@ class RuleCategory(Enum):
 
 
 class Finding(NamedTuple):
-    """One result of a health check, with the machines, nodes and storages that it concerns."""
+    """One result of a health check, with the machines, nodes and storages that it concerns.
+
+    `times` says when the reported events happened, if the timeline may have the same events.
+    """
 
     severity: Severity
     text: str
     vm_ids: Sequence[int] = ()
     nodes: Sequence[str] = ()
     storages: Sequence[str] = ()
+    times: Sequence[float] = ()
     category: RuleCategory | None = None  # filled in by `run_rules`
 
 

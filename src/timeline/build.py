@@ -23,6 +23,7 @@ from .sources import fetch_machine_entries, fetch_node_entries
 
 DEFAULT_MAX_EVENTS = 15  # events
 RELATED_TASK_LOOKBACK = HOUR  # how far before the period to look for the other tasks of an action
+NODE_SHUTDOWN_NOTE = "Proxmox does not record who rebooted or shut down a node."
 DESTROY_TYPES = ("qmdestroy", "vzdestroy")
 
 
@@ -31,6 +32,7 @@ class Timeline(NamedTuple):
 
     events: list[Event]
     notes: list[str]
+    failed_backups: list[Event]  # the events that consist of one failed backup task
     is_complete: bool = False  # no task of the period can be missing
 
     @property
@@ -88,7 +90,16 @@ def fetch_timeline(
     names_today = bool(groups) and not formatter.is_today(groups[0][0].time)
     events = [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
     notes = _describe_omissions(scope, unlisted) + _describe_discarded_tasks(scope)
-    return Timeline(events, notes, history.find_start_of_record(scope.nodes) <= start)
+    if any(group[0].is_node_shutdown for group in groups):
+        notes.append(NODE_SHUTDOWN_NOTE)
+    failed_backups = [
+        event
+        for event, (first, *others) in zip(events, groups, strict=True)
+        if first.type == "vzdump" and first.failed and not others
+    ]
+    return Timeline(
+        events, notes, failed_backups, history.find_start_of_record(scope.nodes) <= start
+    )
 
 
 def fetch_destroyed_machine_ids(

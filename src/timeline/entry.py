@@ -50,10 +50,12 @@ class Entry:
         is_idle: The task found the machine stopped, and did nothing.
         is_waiting: The task is a backup that waits for another backup.
         is_follow_up: The action is the successful retry of the machine's previous entry.
+        outlasts_period: The node was still down at the end of the timeline's period.
         former_machine: The machine that was acted on, if it has been destroyed since.
         window: The bounds of `time`, if that is an estimate.
         request: The HA request that `task` carried out.
-        subtasks: The successful or running tasks that ran as steps of this action.
+        subtasks: The successful or running tasks that ran as steps of this action. For the loss of
+            a node, the stops of its machines.
         parent: The action of which this entry is a subtask.
         lost_node: The node from which HA recovered the machine.
         job: The name of the backup job, if it is known.
@@ -71,6 +73,7 @@ class Entry:
     is_idle: bool = False
     is_waiting: bool = False
     is_follow_up: bool = False
+    outlasts_period: bool = False
     former_machine: Lifetime | None = None
     window: StopWindow | None = None
     request: Task | None = None
@@ -105,6 +108,11 @@ class Entry:
     def is_long(self) -> bool:
         """Whether the action has ended, and took long enough for its end time to matter."""
         return self.end_time - self.time >= LONG_ACTION_SECONDS and not self.is_running
+
+    @property
+    def is_node_shutdown(self) -> bool:
+        """Whether this entry is a node's shutdown, or a reboot that began with one."""
+        return self.type is InferredEvent.NODE_SHUTDOWN or bool(self.boot and self.boot.shutdown)
 
     @property
     def is_backup_job(self) -> bool:

@@ -100,8 +100,8 @@ def _build_action_key(entry: Entry) -> Hashable:
     if task is None or isinstance(entry.type, InferredEvent):
         boot = entry.boot and (entry.boot.is_crash, bool(entry.boot.shutdown), entry.is_long)
         node = entry.node if entry.type in TYPES_THAT_NAME_THEIR_NODE else None
-        # The line of a lost node gives the time of its next boot.
-        next_boot = entry.type is InferredEvent.NODE_LOSS and entry.boot
+        # If the next boot of a lost node has no line of its own, the loss's line gives its time.
+        next_boot = entry.outlasts_period and entry.boot
         is_precise = not entry.window or entry.window.is_precise
         return entry.type, boot, next_boot, entry.lost_node, node, entry.is_running, is_precise
     type_info = task.type_info

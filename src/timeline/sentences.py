@@ -36,7 +36,7 @@ SENTENCE_BY_EVENT_TYPE = {
         "HA restarted {machines}{count} after a stop that nobody had requested"
     ),
     InferredEvent.STOP_BY_BACKUP: "A backup stopped {machines}, and did not start it again",
-    InferredEvent.STOP_WITH_NODE: "{machines} went down with node {node}",
+    InferredEvent.STOP_WITH_NODE: "{machines} stopped when node {node} went down, or just before",
     InferredEvent.STOP_BEFORE_BOOT: (
         "{machines} stopped without a Proxmox task, before or when node {node} went down"
     ),
@@ -46,6 +46,11 @@ SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.RESTART_WITHOUT_TASK: (
         "{machines} restarted without a Proxmox task, as the uptime shows"
     ),
+}
+# RRD data cannot tell a stop with the node from one in the minutes before.
+WHEN_BY_STOP_TYPE = {
+    InferredEvent.STOP_WITH_NODE: "then or just before",
+    InferredEvent.STOP_BEFORE_BOOT: "then or earlier, without a Proxmox task",
 }
 
 
@@ -185,10 +190,14 @@ def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Tas
 
 def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
     nodes, boot = format_nodes(group), group[0].boot
-    if not boot:
-        return f"{nodes} went offline without a shutdown"
-    booted = formatter.times.format_moment(boot.time)
-    return f"{nodes} went down without a shutdown, and booted again {booted}"
+    text = f"{nodes} went {'down' if boot else 'offline'} without a shutdown"
+    text += format_repetitions(group)
+    if boot and group[0].outlasts_period:
+        text += f", and booted again {formatter.times.format_moment(boot.time)}"
+    for event_type, when in WHEN_BY_STOP_TYPE.items():
+        if stops := [s for entry in group for s in entry.subtasks if s.type is event_type]:
+            text += f"; {formatter.format_machines(stops)} stopped {when}"
+    return text
 
 
 def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
@@ -218,6 +227,4 @@ def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
             text += f"; {formatter.format_machines(entries)} {verb} {participle}"
     if boot and group[-1].is_running:
         text += "; the node is still starting its machines"
-    if not boot or boot.shutdown:
-        text += f". Proxmox does not record who {'rebooted' if boot else 'shut down'} a node"
     return text

@@ -2,7 +2,7 @@
 
 from collections.abc import Container, Iterable, Iterator
 
-from ..history.boots import Boot, fetch_boots, probe_booting
+from ..history.boots import fetch_boots, probe_booting
 from ..history.ha import fetch_ha_starts
 from ..history.lifetimes import find_lifetime
 from ..history.outages import fetch_outages
@@ -44,9 +44,12 @@ def fetch_machine_entries(
         if task in lost_nodes:
             entry.user, entry.lost_node = None, lost_nodes[task]
             entry.type = InferredEvent.HA_RECOVERY if entry.lost_node else InferredEvent.HA_RESTART
+    losses = [entry for entry in node_entries if entry.type is InferredEvent.NODE_LOSS]
+    stop_entries = _build_stop_entries(scope, stops, losses)
+    node_entries = [e for e in node_entries if e not in losses or _needs_loss_entry(e)]
     return [
         *attach_subtasks([*node_entries, *entries.values()], migration_by_step),
-        *_build_stop_entries(scope, stops),
+        *stop_entries,
         *_fetch_restarts_without_task(scope),
     ]
 
@@ -91,19 +94,19 @@ def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
         if shutdown and not next_boot:
             end_time = _get_end_time(shutdown, now)
             entries.append(Entry(InferredEvent.NODE_SHUTDOWN, shutdown.start_time, end_time, node))
-        elif not shutdown and _needs_loss_entry(scope, window, next_boot):
+        elif not shutdown and window.latest >= scope.start:
             entry = _build_estimated_entry(InferredEvent.NODE_LOSS, window, node)
             entry.boot = next_boot
+            entry.outlasts_period = not next_boot or next_boot.time > scope.end
             entries.append(entry)
     return entries
 
 
-def _needs_loss_entry(scope: TimelineScope, window: StopWindow, boot: Boot | None) -> bool:
+def _needs_loss_entry(loss: Entry) -> bool:
     """Whether a crash needs its own line, because the line about the next boot is not enough."""
-    if not boot:
+    if loss.subtasks or loss.outlasts_period or not (loss.boot and loss.window):
         return True
-    was_down_long = window.time and boot.time - window.latest >= LONG_ACTION_SECONDS
-    return bool(was_down_long) or boot.time > scope.end
+    return bool(loss.window.time) and loss.boot.time - loss.window.latest >= LONG_ACTION_SECONDS
 
 
 def _build_estimated_entry(
@@ -131,9 +134,18 @@ def _fetch_stops(scope: TimelineScope, ha_starts: Container[Task]) -> list[Stop]
     return stops + fetch_last_stops(history, stopped, timeframes, scope.start)
 
 
-def _build_stop_entries(scope: TimelineScope, stops: Iterable[Stop]) -> Iterator[Entry]:
+def _build_stop_entries(
+    scope: TimelineScope, stops: Iterable[Stop], losses: list[Entry]
+) -> list[Entry]:
+    """Return an entry for each stop without a task, unless it becomes part of its node's loss."""
+    losses_by_boot = {
+        (loss.node, loss.boot.time): loss
+        for loss in losses
+        if loss.boot and loss.bounds[0] <= scope.end
+    }
+    entries: list[Entry] = []
     for stop in stops:
-        window = stop.window
+        window, node = stop.window, stop.run.node
         if not window or stop.cause not in EVENT_TYPE_BY_STOP_CAUSE:
             continue
         # Without RRD data, the stop may lie anywhere in the run, which may have begun long ago.
@@ -144,7 +156,10 @@ def _build_stop_entries(scope: TimelineScope, stops: Iterable[Stop]) -> Iterator
             if stop.cause is StopCause.NO_STOP_TASK and stop.node_boot_time:
                 event_type = InferredEvent.STOP_BEFORE_BOOT
             window = window._replace(time=stop.time)
-            yield _build_estimated_entry(event_type, window, stop.run.node, stop.machine.vm_id)
+            loss = losses_by_boot.get((node, stop.node_boot_time))
+            entry = _build_estimated_entry(event_type, window, node, stop.machine.vm_id)
+            (loss.subtasks if loss else entries).append(entry)
+    return entries
 
 
 def _fetch_restarts_without_task(scope: TimelineScope) -> Iterator[Entry]:

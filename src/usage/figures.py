@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from ..models import Usage, UsageChange
+from ..models import Period, Usage, UsageChange
 from ..text.formatting import format_bytes, format_percent, format_rate, join_present
 from ..text.period import Span
-from ..text.times import TimeFormatter
+from ..text.times import MINUTE, TimeFormatter
 from .changes import Steps
 from .samples import Metric, UsageSummary
 
@@ -19,9 +19,11 @@ METRIC_LABELS = {
 }
 LABELS = METRIC_LABELS | {Metric.CORES: "CPU", Metric.MEMORY_RATIO: "memory"}
 FRACTION_METRICS = (Metric.CPU, Metric.IO_WAIT, Metric.MEMORY_RATIO)
-MIN_FULL_COVERAGE = 0.95  # the newest RRD row is up to one step old, so some data is always missing
-INSIDE_GUEST, ON_NODE = "inside the guest", "on the node"
-MIN_MEMORY_DIFFERENCE = 512 * 1024**2  # between these two figures; QEMU itself needs some memory
+MAX_UNMENTIONED_ROWS = 1.5  # the newest RRD row is unfinished, and the one before may be unwritten
+NEARLY_ALL = 0.97  # of a period
+ON_NODE = "on the node"
+MIN_MEMORY_DIFFERENCE = 512 * 1024**2  # inside a VM and on its node; QEMU itself needs some memory
+MIN_NOTABLE_MEMORY_EXCESS = 4 * 1024**3
 MIN_ZFS_CACHE = 1024**2  # the ZFS module has a tiny cache even without a pool
 MAX_PLATEAU_RATIO = 1.25  # a lower peak after a change is noise on the new level
 
@@ -56,30 +58,39 @@ def build_usage(summary: UsageSummary, steps: Steps, period: Span, times: TimeFo
     return usage
 
 
-def format_usage(usage: Usage) -> str:
+def format_usage(usage: Usage, period: Period) -> str:
     """Format usage as one line. Example: CPU average 12%, peak 97% at 02:10; memory ..."""
+    metrics = (_format_metric(usage, metric) for metric in METRIC_LABELS)
+    return join_present(*metrics, format_data_limits(usage, period), separator="; ")
+
+
+def format_data_limits(usage: Usage, period: Period) -> str:
+    """Say if the figures describe only a part of the period, or a longer time."""
     if not usage.coverage:
         return "no data for this period"
-    missing = format_percent(1 - usage.coverage)
+    missing = 1 - usage.coverage
+    missing_rows = missing * (period.until - period.since) / (period.resolution or MINUTE)
     return join_present(
         usage.covers and f"figures for {usage.covers}, because no finer data remains",
-        *(_format_metric(usage, metric) for metric in METRIC_LABELS),
-        format_running_share(usage),
-        usage.may_have_run and "no load was recorded, but short runs leave no data",
-        usage.coverage < MIN_FULL_COVERAGE and f"no data for {missing} of the period",
+        missing >= 1 - NEARLY_ALL
+        and missing_rows > MAX_UNMENTIONED_ROWS
+        and f"no data for {format_percent(missing)} of the period",
         separator="; ",
     )
 
 
 def format_running_share(usage: Usage) -> str:
-    """Say for how much of the time a machine ran, if that is known."""
+    """Say for how much of the period a machine ran."""
     share = usage.running_share
-    time = "recorded time" if usage.coverage < MIN_FULL_COVERAGE else "time"
+    if usage.may_have_run:
+        return "no load was recorded, but short runs leave no data"
     if share is None:
-        return ""
-    if not share:
-        return f"stopped the whole {time}"
-    return f"ran {format_percent(share) if share >= 0.01 else 'under 1%'} of the {time}"
+        return "running time unknown"
+    if share in (0, 1):
+        return f"{'ran' if share else 'stopped'} the whole period"
+    if share >= NEARLY_ALL:
+        return "ran all or nearly all of the period"
+    return f"ran about {format_percent(max(share, 0.01))} of the period"
 
 
 def format_change(usage: Usage, metric: Metric) -> str:
@@ -92,19 +103,23 @@ def format_change(usage: Usage, metric: Metric) -> str:
     return f"{_format_label(usage, metric)} {verb} {levels} at {change.since_time}"
 
 
+def is_memory_on_node_notable(inside: float | None, on_node: float | None) -> bool:
+    """Whether a VM occupies far more memory on its node than its guest uses."""
+    return bool(inside and on_node and on_node - inside >= max(inside, MIN_NOTABLE_MEMORY_EXCESS))
+
+
 def format_memory_remark(usage: Usage) -> str:
     """Say what else the memory figures include or leave out."""
-    if usage.memory_on_node_average:
-        return f"({format_bytes(usage.memory_on_node_average)} {ON_NODE})"
+    if is_memory_on_node_notable(usage.memory_average, usage.memory_on_node_average):
+        return f"({format_bytes(usage.memory_on_node_average or 0)} {ON_NODE})"
     if usage.zfs_cache_average:
         return f"(including {format_bytes(usage.zfs_cache_average)} of ZFS cache on average)"
     return "(including the ZFS cache)" if usage.has_zfs_cache else ""
 
 
 def _format_label(usage: Usage, metric: Metric) -> str:
-    if metric is Metric.MEMORY and (usage.memory_is_on_node or usage.memory_on_node_average):
-        return f"memory {ON_NODE if usage.memory_is_on_node else INSIDE_GUEST}"
-    return METRIC_LABELS[metric]
+    is_on_node = metric is Metric.MEMORY and usage.memory_is_on_node
+    return f"memory {ON_NODE}" if is_on_node else METRIC_LABELS[metric]
 
 
 def _format_metric(usage: Usage, metric: Metric) -> str:

@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from enum import StrEnum, auto
 from itertools import compress
-from operator import add, mul, sub
+from operator import add, mul, ne, sub
 from types import NoneType
 from typing import Any, NamedTuple
 
@@ -71,6 +71,7 @@ class UsageSummary(NamedTuple):
     statistics: dict[Metric, Statistic]
     measured_seconds: float
     running_seconds: float
+    state_changes: int  # how often the rows switch between running and stopped
     step: int  # the resolution in seconds, or 0 without samples
     has_exact_peaks: bool  # the peaks are one-minute values, not averages of coarser rows
     span: Span  # see Samples
@@ -214,21 +215,24 @@ def summarize(samples: Samples) -> UsageSummary:
     """Compute each metric's average and peak. Rows without a value do not count for the average."""
     durations = list(map(sub, samples.ends, samples.starts))
     statistics = {}
-    running_seconds = 0.0
+    running_seconds, state_changes = 0.0, 0
     for metric, column in samples.values.items():
         values = [value for value in column if value is not None]
         if not values:
             continue
-        weights = list(compress(durations, [value is not None for value in column]))
+        has_value = [value is not None for value in column]
+        weights = list(compress(durations, has_value))
         average = sum(map(mul, values, weights)) / sum(weights)
         peak = max(values)
         statistics[metric] = Statistic(average, peak, samples.starts[column.index(peak)])
         if metric is Metric.CPU:
             running_seconds = sum(weights)
+            state_changes = sum(map(ne, has_value, has_value[1:]))
     return UsageSummary(
         statistics,
         sum(durations),
         running_seconds,
+        state_changes,
         samples.step,
         samples.step <= MINUTE,
         samples.span,

@@ -259,13 +259,32 @@ def test_a_search_for_an_id_finds_the_failed_attempt_to_create_it(ask, failure):
     assert "similar" not in text
 
 
-def test_a_job_without_retention_shows_that_of_its_storage(ask):
-    storage = set_row("/storage", "storage", "nas", **{"prune-backups": "keep-daily=7,keep-last=3"})
-    (machine,) = ask(storage, tool="list_machines", name="web").data["machines"]
+PBS_REMARK = "; the Backup Server's own pruning is unknown"
+FROM_STORAGE = ', as set on storage "nas", unless vzdump.conf sets a retention'
+
+
+@pytest.mark.parametrize(
+    ("job", "storage", "expected"),
+    [
+        ({"prune-backups": {"keep-daily": "7"}}, {}, "keeps daily 7"),
+        ({"prune-backups": {"keep-daily": "7"}, "remove": 0}, {}, "prunes nothing"),
+        ({}, {}, "sets no retention, but vzdump.conf may"),
+        ({}, {"prune-backups": "keep-daily=7,keep-last=3"}, f"keeps daily 7, last 3{FROM_STORAGE}"),
+        (
+            {},
+            {"type": "pbs", "prune-backups": "keep-all=1"},
+            f"prunes nothing{FROM_STORAGE}{PBS_REMARK}",
+        ),
+    ],
+)
+def test_a_retention_says_which_setting_applies(ask, job, storage, expected):
+    settings = (
+        set_row("/cluster/backup", "id", "backup-nightly", **job),
+        set_row("/storage", "storage", "nas", **storage),
+    )
+    (machine,) = ask(*settings, tool="list_machines", name="web").data["machines"]
     assert machine["last_backup_storage"] == "nas"
-    assert machine["backup_retention"] == [
-        'not set in job "backup-nightly", but storage "nas" keeps daily 7, last 3'
-    ]
+    assert machine["backup_retention"] == [f'job "backup-nightly" {expected}']
 
 
 def test_a_stop_just_after_a_boot_is_not_part_of_the_boot(ask):
@@ -279,6 +298,24 @@ def test_a_stop_just_after_a_boot_is_not_part_of_the_boot(ask):
     assert any("root@pam force-stopped VM 105" in line for line in done)
 
 
+def test_a_crash_is_the_outage_with_its_machines_and_then_the_boot(ask):
+    answer = ask(
+        add_task_at(-2 * DAY, "qmstart", 102),
+        add_rrd_gap("pve1/qemu/102", FOUR_AM, NINE_AM, {}),
+        add_rrd_gap("pve1", FOUR_AM, NINE_AM, {}),
+        *add_crashes(NINE_AM),
+        since="03:00",
+        until="10:00",
+    )
+    assert answer.data["done"] == [
+        (
+            "About 04:00 pve1 went down without a shutdown; VM 102 (broken) stopped then or just "
+            "before."
+        ),
+        "09:00 pve1 booted without a prior shutdown, as after a crash or power failure.",
+    ]
+
+
 def test_many_machines_that_went_down_with_their_node_cost_no_rrd_requests(ask, monkeypatch):
     overrides = (
         add_task_at(-2 * DAY, "qmstart", 100),
@@ -286,8 +323,8 @@ def test_many_machines_that_went_down_with_their_node_cost_no_rrd_requests(ask, 
         add_rrd_gap("pve1/qemu/100", NINE_AM - 60, NINE_AM + HOUR, {}),
         *add_crashes(NINE_AM),
     )
-    assert "VM 100 (web) went down with node pve1" in ask(*overrides).text
+    assert "without a shutdown; VM 100 (web) stopped then or just before" in ask(*overrides).text
     monkeypatch.setattr("src.history.stops.MAX_EARLIER_STOPS", 0)
     text = ask(*overrides).text
-    assert "VM 100 (web) went down" not in text
+    assert "VM 100 (web) stopped" not in text
     assert "pve1 booted without a prior shutdown" in text

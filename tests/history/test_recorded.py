@@ -14,7 +14,7 @@ from tests.support.transcripts import run_scenario
 EVENT_BY_PROBLEM = {
     "HA restarted": "HA restarted",
     "HA recovered": "HA recovered",
-    "went down with the node": "went down with node",
+    "went down with the node": "stopped then or just before",
     "so the guest shut itself down": "stopped without a Proxmox task",
     "without a prior shutdown": "without a prior shutdown",
 }

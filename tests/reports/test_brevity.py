@@ -8,9 +8,9 @@ from itertools import permutations
 
 import pytest
 
-from src.models import Event, Machine, Storage, Totals, Usage, UsageChange
+from src.models import Event, Machine, Period, Storage, Totals, Usage
 from src.rendering.response import MAX_RESPONSE_CHARS, render
-from src.rendering.rows import MACHINE_HEADER, format_machine_table
+from src.rendering.rows import format_machine_table
 from src.reports.infrastructure import InfrastructureReport
 from src.reports.machines import MachineReport
 from src.reports.sections import Section, truncate_section
@@ -28,6 +28,7 @@ NOT_MOUNTED = (
     "unable to activate storage 'nas' - directory is expected to be a mount point but is not "
     "mounted: '/mnt/nas'"
 )
+PERIOD = Period(since=NOW - 3600, since_time="18:03", until=NOW, until_time="19:03", resolution=60)
 
 
 def call_in_state(patch, state, tool, **arguments):
@@ -78,7 +79,7 @@ def test_a_long_list_has_one_line_for_each_machine_and_no_empty_column(monkeypat
 @pytest.mark.parametrize(
     ("average", "peak", "cell"),
     [
-        (0.4, 0.45, "40%"),
+        (0.4, 0.44, "40%"),
         (0.01, 0.03, "1%"),
         (0.4, 0.9, "40%, peak 90% at 02:10"),
         (0.4, None, "40%, peak unknown"),
@@ -87,30 +88,63 @@ def test_a_long_list_has_one_line_for_each_machine_and_no_empty_column(monkeypat
 def test_a_long_list_leaves_out_peaks_that_are_close_to_the_average(average, peak, cell):
     usage = Usage(cpu_average=average, cpu_peak=peak, cpu_peak_time=peak and "02:10")
     machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", usage=usage)
-    header, rows = format_machine_table([machine] * 11)
-    assert header == f"{MACHINE_HEADER} | Average CPU (and peak, if far above)"
-    assert rows[0].endswith(f" | {cell}")
+    header, rows = format_machine_table([machine] * 11, PERIOD)
+    assert header.endswith(" | details | Average CPU (and peak, if higher) | Running time")
+    assert rows[0].endswith(f" | {cell} | running time unknown")
 
 
 @pytest.mark.parametrize(
     ("fields", "cells"),
     [
-        ({"memory_is_on_node": True}, "2.0 GiB on the node"),
-        ({"memory_on_node_average": 8 * GIB}, "2.0 GiB inside the guest (8.0 GiB on the node)"),
+        ({"memory_is_on_node": True}, "on the node 2.0 GiB | ran the whole period"),
+        ({"memory_on_node_average": 4 * GIB}, "2.0 GiB | ran the whole period"),
         (
-            {"memory_change": UsageChange(GIB, 2 * GIB, NOW, "19:11")},
-            "2.0 GiB; memory rose from 1.0 GiB to 2.0 GiB at 19:11",
+            {"memory_on_node_average": 8 * GIB},
+            "2.0 GiB (8.0 GiB on the node) | ran the whole period",
         ),
         (
-            {"covers": "13:00 to 13:30", "running_share": 1},
-            "2.0 GiB | figures for 13:00 to 13:30, because no finer data remains",
+            {"covers": "13:00 to 13:30"},
+            "figures for 13:00 to 13:30, because no finer data remains",
         ),
     ],
 )
 def test_the_usage_columns_keep_what_qualifies_a_figure(fields, cells):
-    usage = Usage(memory_average=2 * GIB, memory_peak=2 * GIB, **fields)
+    usage = Usage(memory_average=2 * GIB, memory_peak=2 * GIB, running_share=1, **fields)
     machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", usage=usage)
-    assert format_machine_table([machine] * 11)[1][0].endswith(f" | {cells}")
+    assert format_machine_table([machine] * 11, PERIOD)[1][0].endswith(f" | {cells}")
+
+
+@pytest.mark.parametrize(
+    ("count", "on_node", "cell"),
+    [
+        (1, 4, "2.0 of 16.0 GiB (4.0 GiB on the node)"),
+        (4, 4, "2.0 of 16.0 GiB"),
+        (4, 15, "2.0 of 16.0 GiB (15.0 GiB on the node)"),
+    ],
+)
+def test_a_row_has_the_memory_on_the_node_only_where_it_matters(count, on_node, cell):
+    memory = {"memory_used": 2 * GIB, "memory_total": 16 * GIB, "memory_on_node": on_node * GIB}
+    machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", **memory)
+    header, rows = format_machine_table([machine] * count)
+    assert "| memory (as seen inside the guest, unless marked) |" in header
+    assert f"| {cell} |" in rows[0]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "count"), [({"node": "pve2"}, 1), ({"node": "pve3"}, 0), ({"details": True}, 1)]
+)
+def test_the_text_has_a_retention_once_and_only_for_few_machines(monkeypatch, arguments, count):
+    result = run_scenario(healthy_scenario("", "list_machines", **arguments), monkeypatch)[0]
+    assert result.text.count("sets no retention") == count
+    assert ("backup_retention" in result.data["machines"][0]) == ("node" in arguments)
+
+
+def test_a_failed_backup_under_problems_is_not_repeated_in_the_history(monkeypatch):
+    failures = [add_backup_task(NOW - 3600, 100, _100="no space left on device")]
+    scenario = healthy_scenario("", "list_machines", *failures, name="web")
+    result = run_scenario(scenario, monkeypatch)[0]
+    assert result.text.count("no space left on device") == 1
+    assert [event["succeeded"] for event in result.data["timeline"]] == [True, False]
 
 
 def test_the_impact_of_a_reboot_lists_many_machines_by_id(monkeypatch):

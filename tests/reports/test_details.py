@@ -10,7 +10,7 @@ from aiohttp import web
 from mcp import Client
 
 from src import server
-from src.models import FileSystem, Machine, Machines, Usage
+from src.models import FileSystem, Machine, Machines, Period, Usage
 from src.rendering.response import MAX_RESPONSE_CHARS, render
 from src.reports.details import describe_missing_addresses
 from src.reports.machines import summarize_machine_details
@@ -142,9 +142,9 @@ def test_a_guest_on_a_silent_node_is_not_said_to_be_stopped_in_an_address_search
     ]
 
 
-def render_machines(machines):
+def render_machines(machines, period=None):
     """Render `machines` and 5,000 characters of notes. Assert that the answer is not too large."""
-    text, data = render(Machines(summary="", notes=["x" * 5000], machines=machines))
+    text, data = render(Machines(summary="", notes=["x" * 5000], machines=machines, period=period))
     assert max(len(text), len(json.dumps(data, default=vars))) <= MAX_RESPONSE_CHARS
     return text, data
 
@@ -159,7 +159,8 @@ def test_up_to_100_machines_with_usage_fit_within_the_size_limit(count, peak_fie
         fields |= {f"{metric}_average": value, f"{metric}_peak": 2 * value}
         fields |= {f"{metric}_peak_at": NOW, f"{metric}_peak_time": "Thu 02:10"}
     usage = Usage(running_share=1, coverage=0.9995, **fields)
-    text, data = render_machines([build_vm(100 + n, usage=usage) for n in range(count)])
+    period = Period(since=NOW - 86_400, since_time="", until=NOW, until_time="", resolution=60)
+    text, data = render_machines([build_vm(100 + n, usage=usage) for n in range(count)], period)
     assert data["not_shown"] == 0
     assert sum("_peak" in key for key in data["machines"][0]["usage"]) == peak_fields
     assert text.count("| 3.0 GiB, peak 6.0 GiB at Thu 02:10 |") == count

@@ -1,6 +1,7 @@
 """Test the data that comes from guests: IP addresses, disk usage, and search by address."""
 
 import asyncio
+import re
 from collections import Counter
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
@@ -163,7 +164,7 @@ def test_a_search_by_ip_address_stops_querying_a_node_once_two_requests_hang(
     result = call("list_machines", name="10.0.0.12")
     assert hanging == {"pve01": 2, "pve02": 2}
     assert result.data["total"] == 4
-    assert "the guest agent did not respond" in result.text
+    assert not re.search("No IP address is known|might also match", result.text)
     is_over = True
     wait_for(lambda: not hanging.total())
     call("list_machines")  # leaves time for any stray request to arrive

@@ -4,7 +4,7 @@ import pytest
 
 from src.inventory.parsing import parse_storage_resource
 from src.models import Machine, Storage
-from src.rendering.rows import format_machine, format_storage
+from src.rendering.rows import format_machine_table, format_storage
 from tests.support.cluster import GIB
 from tests.support.overrides import ensure_response, set_resource, set_response, set_row
 from tests.support.scenarios import NOW, healthy_scenario, infrastructure_scenario
@@ -23,13 +23,13 @@ def test_each_row_of_the_machine_table_has_as_many_columns_as_the_header(monkeyp
 
 def test_a_pipe_in_a_machine_name_does_not_add_a_column():
     machine = Machine(vm_id=100, name="a | b", node="pve1", type="qemu", status="stopped")
-    assert format_machine(machine).startswith("VM 100 (a / b) | pve1 | ")
+    assert format_machine_table([machine])[1][0].startswith("VM 100 (a / b) | pve1 | ")
 
 
 def test_unknown_usage_is_not_shown_as_zero():
     machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", cpus=2)
     machine.memory_total = GIB
-    assert " | ? of 2 | ? of 1.0 GiB | " in format_machine(machine)
+    assert " | ? of 2 | ? of 1.0 GiB | " in format_machine_table([machine])[1][0]
     storage = Storage(storage="nas", type="nfs", nodes=["pve1"], total=GIB)
     assert ", ? of 1.0 GiB used" in format_storage(storage)
 
@@ -119,10 +119,10 @@ def test_a_storage_that_the_cluster_has_not_measured_has_unknown_usage():
 @pytest.mark.parametrize(
     ("figures", "cell", "on_node"),
     [
-        ({"mem": 17 * GIB, "memhost": 17 * GIB}, "17.0 GiB on the node, size 16.0 GiB", 17 * GIB),
+        ({"mem": 17 * GIB, "memhost": 17 * GIB}, "17.0 of 16.0 GiB on the node", 17 * GIB),
         (
             {"mem": 2 * GIB, "memhost": 16 * GIB},
-            "2.0 of 16.0 GiB inside the guest, 16.0 GiB on the node",
+            "2.0 of 16.0 GiB (16.0 GiB on the node)",
             16 * GIB,
         ),
         ({"mem": 15 * GIB, "memhost": 16 * GIB}, "15.0 of 16.0 GiB", None),
@@ -166,10 +166,8 @@ def test_of_many_snapshots_the_newest_are_named(monkeypatch):
     assert '"auto2"), the oldest from' in text
 
 
-def test_the_last_backup_has_its_storage_and_retention():
+def test_the_last_backup_has_its_storage():
     machine = Machine(vm_id=100, node="pve1", type="qemu", status="stopped")
     machine.last_backup_time, machine.last_backup_storage = "02:00 (5 h ago)", "nas"
-    machine.backup_retention = ('job "nightly" keeps daily 7',)
-    assert format_machine(machine).endswith(
-        'Last backup: 02:00 (5 h ago) to "nas"; Retention: job "nightly" keeps daily 7'
-    )
+    _, (row,) = format_machine_table([machine])
+    assert row.endswith('Last backup: 02:00 (5 h ago) to "nas"')

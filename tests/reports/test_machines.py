@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from src.inventory.parsing import parse_machine
-from src.rendering.rows import MACHINE_HEADER, format_machine
+from src.rendering.rows import format_machine_table
 from src.reports.filters import Filters
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
@@ -327,7 +327,7 @@ def test_conditions_that_do_not_affect_a_node_reboot_are_not_reported(
 
 def test_the_table_has_a_header_even_for_a_single_machine(monkeypatch: Patch) -> None:
     result, _ = run_scenario(healthy_scenario("", TOOL, name="db"), monkeypatch)
-    assert f"{MACHINE_HEADER}\nVM " in result.text
+    assert " | details\nVM " in result.text
 
 
 def test_quorum_is_not_mentioned_for_a_standalone_host(monkeypatch: Patch) -> None:
@@ -344,11 +344,9 @@ def test_text_and_structured_content_give_the_time_of_the_last_backup(monkeypatc
 
 
 def test_reboot_impact_is_shown_only_if_all_running_machines_of_a_node_are_listed() -> None:
-    assert (
-        Filters("pve3").node_to_reboot == Filters("pve3", status="running").node_to_reboot == "pve3"
-    )
+    assert Filters("pve3").whole_node == Filters("pve3", status="running").whole_node == "pve3"
     for field in fields(Filters)[1:]:
-        assert Filters("pve3", **{field.name: "other"}).node_to_reboot is None
+        assert Filters("pve3", **{field.name: "other"}).whole_node is None
 
 
 TEXT_FIELDS = ("name", "lock", "tags", "pool", "hastate", "qmpstatus")
@@ -374,7 +372,7 @@ def test_arbitrary_api_values_are_parsed_into_a_valid_machine(
     """The machine must be formatted as a single line. Unknown metrics must be None instead of 0."""
     identity = {"vmid": 100, "node": "pve1", "type": kind, "status": "running"}
     machine = parse_machine(live | identity, cached | identity)
-    assert format_machine(machine).isprintable()
+    assert format_machine_table([machine])[1][0].isprintable()
     assert Filters(name="100").match(machine)
     sizes = (machine.memory_used, machine.memory_total, machine.disk_used, machine.disk_total)
     assert 0 not in sizes

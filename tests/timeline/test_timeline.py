@@ -16,8 +16,6 @@ from tests.support.scenarios import healthy_scenario
 from tests.support.tasks import DAY, HOUR, add_backup_task
 from tests.support.transcripts import run_scenario
 
-REBOOT_USER_NOTE = "Proxmox does not record who rebooted a node."
-
 
 def record_requests(monkeypatch):
     """Start recording requests. Return the list to which each request's URL is appended."""
@@ -67,7 +65,7 @@ def test_a_reboot_soon_after_a_crash_is_a_separate_event(call_on_healthy_cluster
             "18:00 pve1 booted without a prior shutdown, as after a crash or power failure; "
             "VM 100 (web) was started."
         ),
-        f"18:03 pve1 rebooted; VM 100 (web) was shut down and started again. {REBOOT_USER_NOTE}",
+        "18:03 pve1 rebooted; VM 100 (web) was shut down and started again.",
     ]
     (crash,) = [
         line for line in call_on_healthy_cluster(*overrides).data["attention"] if "crash" in line
@@ -257,7 +255,22 @@ def test_a_broken_pipe_during_a_node_shutdown_is_not_a_failure(fetch_timeline):
         add_task_at(0, "stopall", user=ROOT, status="broken pipe"),
         add_task_at(80, "startall", user=ROOT, uptime=20),
         set_boot_time(60),
-    ) == [f"18:00 pve1 rebooted. {REBOOT_USER_NOTE}"]
+    ) == ["18:00 pve1 rebooted."]
+
+
+def test_an_answer_says_once_that_nobody_is_on_record_for_a_reboot(call_on_healthy_cluster):
+    reboots = [
+        override
+        for at, node in ((0, "pve1"), (900, "pve2"))
+        for override in (
+            add_task_at(at, "stopall", user=ROOT, node=node),
+            add_task_at(at + 80, "startall", user=ROOT, node=node, uptime=20),
+            set_boot_time(at + 60, node),
+        )
+    ]
+    text = call_on_healthy_cluster(*reboots).text
+    assert len(re.findall(r"pve\d rebooted", text)) == 2
+    assert text.count("Proxmox does not record who") == 1
 
 
 def test_a_running_bulk_shutdown_by_root_is_shown_as_a_possible_node_shutdown(fetch_timeline):
@@ -343,7 +356,9 @@ def test_a_machines_timeline_has_only_the_backups_of_that_machine(call_on_health
     assert backups == ['Mon 18:00 alice@pve backed up VM 100 (web) to storage "nas".']
 
 
-def test_only_important_events_are_shown_if_several_machines_are_listed(call_on_healthy_cluster):
+def test_only_the_content_has_the_recent_events_of_several_machines(
+    call_on_healthy_cluster,
+):
     routine = [add_task_at(100 + n * 50, "qmsnapshot", 100, f"user{n}@pve") for n in range(10)]
     result = call_on_healthy_cluster(
         add_task_at(0, "qmrollback", 100),
@@ -355,9 +370,9 @@ def test_only_important_events_are_shown_if_several_machines_are_listed(call_on_
     events = [event["text"] for event in result.data["timeline"]]
     assert len(events) == 5
     assert events[0] == "18:00 alice@pve rolled back VM 100 (web) to a snapshot."
-    assert "Backup job" not in result.text
-    (note,) = [note for note in result.data["notes"] if note.startswith("Not listed: 6 routine")]
-    assert note in result.text
+    assert not any("Backup job" in event for event in events)
+    assert any(note.startswith("Not listed: 6 routine") for note in result.data["notes"])
+    assert not re.search("rolled back|Not listed", result.text)
 
 
 def test_the_search_for_a_destroyed_machine_requests_at_most_20_task_logs(

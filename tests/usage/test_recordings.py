@@ -1,5 +1,7 @@
 """Test the usage and peaks of a real node against what really happened there."""
 
+import re
+
 import pytest
 
 from tests.support.periods import build_period_scenarios
@@ -32,10 +34,9 @@ def test_a_machine_that_explains_a_peak_is_called_the_busiest(replay_call):
     assert peak.endswith("Busiest: CT 102 (jellyfin), 3.6 cores. No task was running.")
 
 
-@pytest.mark.parametrize(("position", "share"), [(1, 1.5 / 4), (3, 1 - 2.5 / 168)])
-def test_a_machine_does_not_run_while_its_node_is_off(replay_call, position, share):
-    (machine,) = replay_call("node-off-for-hours", position).data["machines"]
-    assert machine["usage"]["running_share"] == pytest.approx(share, abs=1 / 200)  # about one row
+def test_the_running_time_is_unknown_if_the_node_was_off(replay_call):
+    text = replay_call("node-off-for-hours", 1).text
+    assert "no data for 62% of the period; running time unknown" in text
 
 
 def test_ten_minutes_in_coarse_data_show_their_peak_and_the_time_of_the_figures(replay_call):
@@ -45,4 +46,4 @@ def test_ten_minutes_in_coarse_data_show_their_peak_and_the_time_of_the_figures(
     assert "CT 104 (postgres)" in peak
     assert "CT 105 (ci-runner)" in peak
     assert result.data["nodes"][0]["usage"]["covers"] == "Mon 03:00 to 03:30"
-    assert "Mon 03:00 to 03:30, because no finer data remains; CPU average 40%" in result.text
+    assert re.search("CPU average 40%.*; figures for Mon 03:00 to 03:30, because no", result.text)

@@ -1,5 +1,6 @@
 """Test the usage and peaks that the tools report when they are called with `since` and `until`."""
 
+import re
 from statistics import fmean
 from urllib.parse import parse_qsl
 
@@ -227,10 +228,9 @@ def test_peaks_are_unknown_if_the_request_for_rrd_maxima_fails(call_and_track):
         get_machine_usage(result, 100)["cpu_peak"],
     ) == (0.01, None)
     assert "usage peaks on pve1" in result.text
-    assert "Idle throughout" not in result.text
 
 
-def test_a_machine_with_mostly_missing_rrd_data_is_not_called_idle(call_and_track):
+def test_the_running_time_is_unknown_if_the_rrd_data_has_gaps(call_and_track):
     result = call_and_track(
         "list_machines",
         set_guest_rrd_data("pve1/qemu/100", UsageEpisode(*PEAK_SPAN, None), cpu=0.01),
@@ -238,16 +238,17 @@ def test_a_machine_with_mostly_missing_rrd_data_is_not_called_idle(call_and_trac
     )
     assert get_machine_usage(result, 100)["cpu_average"] == 0.01
     assert get_machine_usage(result, 100)["coverage"] == pytest.approx(1 / 3, abs=0.01)
-    assert "Idle throughout" not in result.text
+    assert "running_share" not in get_machine_usage(result, 100)
+    assert "| running time unknown | no data for 67% of the period" in result.text
 
 
-def test_a_machine_that_was_mostly_stopped_is_not_called_idle(call_and_track):
+def test_rrd_rows_without_gaps_give_the_running_time(call_and_track):
     history = set_guest_rrd_data("pve1/qemu/100", stopped_episode(0, PEAK_SPAN[1]), cpu=0.01)
     result = call_and_track(
         "list_machines", history, set_node_rrd_data("pve1"), name="web", since="1h"
     )
     assert get_machine_usage(result, 100)["running_share"] == pytest.approx(13 / 60, abs=0.01)
-    assert "Idle" not in result.text
+    assert "ran about 22% of the period" in result.text
     assert "The data of pve1 shows no peak above 80% CPU or 15% IO wait" in result.text
 
 
@@ -264,7 +265,7 @@ def test_the_usage_of_a_recorded_vm_matches_its_rrd_data(call_and_track):
     assert usage["cpu_average"] == round(fmean(recorded["cpu"] for recorded in running), 4)
     assert usage["memory_peak"] == round(max(recorded["mem"] for recorded in running))
     assert usage["cpu_peak_at"] == busiest["time"] - MINUTE
-    assert usage["running_share"] == round(len(running) / len(measured), 4) < 1
+    assert "running_share" not in usage  # too few rows were measured
     assert usage["coverage"] == round(len(measured) / 60, 4)
     assert "disk_average" not in usage  # the VM had no disk
 
@@ -483,7 +484,7 @@ def test_memory_figures_say_what_they_measure(call_and_track):
 
     machines = [set_memory(100, 2.5, 16), set_memory(103, 8, 8)]
     result = call_and_track("list_machines", *machines, node="pve1", status="running", since="1h")
-    assert "memory inside the guest steady at 2.5 GiB (16.0 GiB on the node)" in result.text
+    assert "memory steady at 2.5 GiB (16.0 GiB on the node)" in result.text
     assert "memory on the node steady at 8.0 GiB;" in result.text
     assert "Heaviest memory use: VM 100 (web) on the node steady at 16.0 GiB" in result.text
     assert get_machine_usage(result, 100)["memory_on_node_average"] == 16 * GIB
@@ -502,40 +503,28 @@ def test_the_past_memory_of_a_node_names_its_zfs_cache(call_and_track, version, 
     assert "ZFS" not in get_node_line(result, "pve2")
 
 
-@pytest.mark.parametrize(
-    ("episode", "is_ranked"),
-    [
-        (UsageEpisode(0, 0, {}), True),
-        (UsageEpisode(LAST_HOUR - MINUTE, LAST_HOUR, {"mem": 15 * GIB}), False),
-        (UsageEpisode(*PEAK_SPAN, None), False),
-        (stopped_episode(*PEAK_SPAN), False),
-        (UsageEpisode(0, NOW, {"memhost": 2 * GIB}), False),
-    ],
-)
-def test_memory_is_called_never_used_only_with_complete_data(call_and_track, episode, is_ranked):
+def test_a_row_has_the_size_the_average_and_the_peak_but_no_verdict(call_and_track):
     size = set_row("/nodes/pve1/qemu", "vmid", 100, maxmem=16 * GIB)
-    history = set_guest_rrd_data("pve1/qemu/100", episode)
+    burst = UsageEpisode(LAST_HOUR - MINUTE, LAST_HOUR, {"mem": 2.4 * GIB})
+    history = set_guest_rrd_data("pve1/qemu/100", burst, cpu=0.01)
     text = call_and_track("list_machines", size, history, since="1h").text
-    assert ("not even at a peak: VM 100 (web) 14.0 of 16.0 GiB." in text) == is_ranked
-    assert ("never used" in text) == is_ranked
+    assert "\nmachine | node | status | size | details | Average CPU" in text
+    assert "| 1 core, 16.0 GiB | tags front, prod | 1% | 2.0 GiB, peak 2.4 GiB at 18:59 |" in text
+    assert not re.search("(?i)idle|throughout|never used", text)
 
 
-def test_a_frozen_vm_is_not_idle(call_and_track):
+def test_the_running_time_of_a_frozen_vm_is_unknown(call_and_track):
     overrides = (
         set_resource("qemu/103", status="io-error"),
         set_guest_rrd_data("pve1/qemu/103", cpu=0),
     )
     result = call_and_track("list_machines", *overrides, name="pausable", since="1h")
-    assert "Idle" not in result.text
     assert "running_share" not in get_machine_usage(result, 103)
 
 
-@pytest.mark.parametrize(
-    ("has_shutdowns", "expected"),
-    [(True, "ran under 1% of the time"), (False, "no load was recorded, but short runs leave")],
-)
+@pytest.mark.parametrize("has_shutdowns", [True, False])
 def test_a_machine_that_runs_briefly_each_night_is_not_called_stopped(
-    call_and_track, has_shutdowns, expected
+    call_and_track, has_shutdowns
 ):
     overrides = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/105", stopped_episode(0))
     for start in (NOW - 30 * HOUR, NOW - 6 * HOUR):
@@ -544,18 +533,22 @@ def test_a_machine_that_runs_briefly_each_night_is_not_called_stopped(
             overrides.append(
                 add_successful_task("qmshutdown", 105, "pve1", start + 600, start + 609)
             )
-    assert expected in call_and_track("list_machines", *overrides, name="noos", since="2d").text
-    assert "Stopped throughout" not in call_and_track("list_machines", *overrides, since="2d").text
+    result = call_and_track("list_machines", *overrides, name="noos", since="2d")
+    assert "no load was recorded, but short runs leave no data" in result.text
+    assert "running_share" not in get_machine_usage(result, 105)
 
 
 def test_coarse_data_without_tasks_does_not_show_that_a_machine_was_stopped(call_and_track):
     overrides = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/105", stopped_episode(0))
     assert (
-        "Stopped throughout: VM 105" in call_and_track("list_machines", *overrides, since="2d").text
+        "stopped the whole period" in call_and_track("list_machines", *overrides, since="2d").text
     )
     overrides.append(set_response("/nodes/pve1/tasks?source=all", None, 500, "failed"))
     overrides.append(set_response("/cluster/tasks", []))
-    assert "Stopped throughout" not in call_and_track("list_machines", *overrides, since="2d").text
+    assert (
+        "stopped the whole period"
+        not in call_and_track("list_machines", *overrides, since="2d").text
+    )
 
 
 def test_a_peak_names_a_backup_job_but_no_short_task(call_and_track):
@@ -581,7 +574,7 @@ def test_a_task_in_a_peak_is_not_given_the_name_of_a_later_machine(call_and_trac
     assert "Running: restore of VM 106 by anna@pve." in peak
 
 
-def test_a_machine_does_not_run_between_a_crash_of_its_node_and_the_next_boot(call_and_track):
+def test_tasks_do_not_supply_the_running_time_that_an_outage_hides(call_and_track):
     crash, boot = LAST_HOUR - 5 * HOUR, LAST_HOUR - 3 * HOUR
     outage = UsageEpisode(crash, boot, None)
     result = call_and_track(
@@ -596,7 +589,7 @@ def test_a_machine_does_not_run_between_a_crash_of_its_node_and_the_next_boot(ca
         name="web",
         since="20h",
     )
-    assert get_machine_usage(result, 100)["running_share"] == pytest.approx(0.9, abs=0.005)
+    assert "no data for 10% of the period; running time unknown" in result.text
 
 
 def add_start(vm_id, time):
@@ -616,7 +609,7 @@ def test_a_machine_that_stopped_without_a_task_may_have_run_in_the_first_row(
         "list_machines", *rows, add_start(105, start - 5 * HOUR), name="noos", **period
     )
     assert get_machine_usage(result, 105).get("running_share") == share
-    assert ("stopped the whole time" in result.text) == (share == 0)
+    assert ("stopped the whole period" in result.text) == (share == 0)
 
 
 def test_a_crash_that_is_too_short_for_a_row_rules_out_running_all_the_time(call_and_track):
@@ -631,7 +624,8 @@ def test_a_crash_that_is_too_short_for_a_row_rules_out_running_all_the_time(call
         since="2d",
     )
     assert get_machine_usage(result, 100)["cpu_average"] == 0.1
-    assert "ran 100%" not in result.text
+    assert 0.99 < get_machine_usage(result, 100)["running_share"] < 1
+    assert "ran all or nearly all of the period" in result.text
 
 
 def test_the_time_before_a_machine_was_created_does_not_count_as_stopped(call_and_track):
@@ -645,23 +639,39 @@ def test_the_time_before_a_machine_was_created_does_not_count_as_stopped(call_an
         name="web",
         since="2d",
     )
-    assert "ran 99% of the recorded time; no data for 79% of the period" in result.text
+    assert "no data for 79% of the period; running time unknown" in result.text
 
 
 def test_a_ranking_counts_the_machines_without_data(call_and_track):
     result = call_and_track(
         "list_machines", *BUSY_HOUR_OVERRIDES, node="pve1", status="running", since="1h"
     )
-    ranking = next(line for line in result.text.splitlines() if "Heaviest CPU use" in line)
-    assert ranking.endswith("Not counted: 1 machine without data.")
+    assert result.text.count("Not ranked: 1 machine without data.") == 1
 
 
-@pytest.mark.parametrize(("until", "scope"), [("now", " (data until 19:00)"), ("1h", "")])
-def test_idle_throughout_says_when_the_data_ends(call_and_track, until, scope):
-    rows = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/100", cpu=0.01)
-    uptime = set_row("/nodes/pve1/qemu", "vmid", 100, uptime=3 * DAY)
-    result = call_and_track("list_machines", *rows, uptime, name="web", since="2d", until=until)
-    assert f"Idle throughout{scope}: VM 100 (web)." in result.text
+@pytest.mark.parametrize(("uptime", "share"), [(3 * DAY, 1), (HOUR, 0.9999)])
+def test_a_machine_without_a_start_task_gets_its_running_time_from_the_rows(
+    call_and_track, uptime, share
+):
+    rows = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/100")
+    set_uptime = set_row("/nodes/pve1/qemu", "vmid", 100, uptime=uptime)
+    result = call_and_track("list_machines", *rows, set_uptime, name="web", since="2d")
+    assert get_machine_usage(result, 100)["running_share"] == share
+    assert ("ran the whole period" in result.text) == (share == 1)
+
+
+def test_many_restarts_rule_out_a_running_time(call_and_track):
+    starts = [add_start(100, LAST_HOUR - minutes * MINUTE) for minutes in range(1, 7)]
+    rows = set_guest_rrd_data("pve1/qemu/100")
+    result = call_and_track("list_machines", rows, *starts, name="web", since="1h")
+    assert "running_share" not in get_machine_usage(result, 100)
+
+
+def test_the_unfinished_newest_row_is_not_called_missing_data(call_and_track):
+    rows = set_guest_rrd_data("pve1/qemu/100")
+    result = call_and_track("list_machines", rows, name="web", since="3m")
+    assert get_machine_usage(result, 100)["coverage"] < 0.9
+    assert "no data" not in result.text
 
 
 def test_a_stop_task_does_not_prove_that_a_vm_ran_until_then(call_and_track):
