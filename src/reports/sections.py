@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import timezone
 from itertools import accumulate
 from typing import NamedTuple
+from zoneinfo import available_timezones
 
 from ..models import ProxmoxError
 from ..rules.base import Finding, Severity
@@ -21,8 +22,8 @@ MAX_SECTION_LINES, MAX_SECTION_CHARS = 20, 10_000
 PROBLEMS, NOTES, NOT_CHECKED = "Problems", "Notes", "Not checked"
 LESS_SEVERE_REMARK = "none of them more severe"  # for the problems that a section omits
 FIXED_OFFSET_REMARK = (
-    "Python has no time zone database here, so all times use the current offset, even those before "
-    "a clock change"
+    "so all times use the current offset, even those before a clock change; to fix this, install "
+    "or update the Python package tzdata"
 )
 # If the token lacks the privilege on one of these paths, Proxmox omits rows without an error.
 PRIVILEGE_AND_HIDDEN_DATA_BY_PATH = {
@@ -79,7 +80,8 @@ def explain_local_time(reader: ClusterReader) -> str:
         return f"{now} (the cluster's time zone is unknown: {reason})"
     remarks = [] if zone.name in UTC_NAMES else [zone.name]
     if remarks and isinstance(zone.zone, timezone):
-        remarks.append(FIXED_OFFSET_REMARK)
+        missing = "this time zone" if available_timezones() else "a time zone database"
+        remarks.append(f"Python lacks {missing} here, {FIXED_OFFSET_REMARK}")
     if zone.other_zones:
         remarks.append(join_truncated(f"{n} uses {name}" for n, name in zone.other_zones.items()))
     return f"{now} ({'; '.join(remarks)})" if remarks else now

@@ -17,12 +17,18 @@ SECONDS_BY_UNIT_PATTERN = {
     "y(?:ears?|rs?)?": 365 * DAY,
 }
 DURATION_PART = rf"(\d{{1,6}}(?:\.\d{{1,3}})?) ?({'|'.join(SECONDS_BY_UNIT_PATTERN)})"
-DURATION = re.compile(rf"(?ai)(?:-|last |past )?(?:{DURATION_PART} ?)+(?:ago)?")
+DURATION = re.compile(rf"(?ai)(?!0\d ?h$)(?:-|last |past )?(?:{DURATION_PART} ?)+(?:ago)?")
+CLOCK_BY_PATTERN = {
+    r"\b(0\d) ?h$": r"\1:00",  # French notation. Without a leading zero, 3h is a duration.
+    r"\b(0\d)h(\d\d)$": r"\1:\2",
+    r"\bnoon\b": "12:00",
+    "^midnight$": "00:00",  # with a day, it could mean that day's start or its end
+}
 UNIX_TIME = re.compile(r"[0-9]{9,10}")
 # A day, a clock time or both. The optional words and remarks are those that our answers print.
 CALENDAR_TIME = re.compile(
     r"""(?aix)
-    (?:on\ )?
+    (?:on\ | (?P<last>last)\ (?=mon|tue|wed|thu|fri|sat|sun))?
     (?:(?P<day_name>[a-z]{3,9}) (?:,?\ |$))?
     (?:(?P<date>\d{4}-\d\d-\d\d) (?:[T\ ]|$))?
     (?:
@@ -98,10 +104,8 @@ def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
         after -= 1  # equal clock times are one moment, and not a day apart
     end = _parse_argument("until", until or "now", now, zone, after)
     if start >= end:
-        times = TimeFormatter(now, zone)
-        raise _InvalidTimeError(
-            f"since ({times.format(start)}) must be before until ({times.format(end)})"
-        )
+        first, second = (TimeFormatter(moment, zone).format_now() for moment in (start, end))
+        raise _InvalidTimeError(f"since ({first}) must be before until ({second})")
     return Span(start, end)
 
 
@@ -133,6 +137,8 @@ def _parse_time(text: str, now: float, zone: tzinfo, after: float) -> float:
             for pattern, seconds in SECONDS_BY_UNIT_PATTERN.items()
             if re.fullmatch(pattern, unit, re.IGNORECASE)
         )
+    for pattern, replacement in CLOCK_BY_PATTERN.items():
+        text = re.sub(pattern, replacement, text, flags=re.IGNORECASE)
     match = CALENDAR_TIME.fullmatch(text)
     if not match:
         raise _InvalidTimeError(UNKNOWN_FORM)
@@ -141,6 +147,8 @@ def _parse_time(text: str, now: float, zone: tzinfo, after: float) -> float:
         # This is the first moment of a day even if a clock change skips or repeats midnight.
         return datetime.combine(day + ONE_DAY if after else day, time(), zone).timestamp()
     clock = _parse_clock(match, zone)
+    if day and match["hour"] == "24":
+        day += ONE_DAY
     local = datetime.combine(day, clock) if day else _choose_occurrence(clock, now, after)
     return _to_timestamp(local, match["zone_name"])
 
@@ -156,6 +164,8 @@ def _parse_day(match: re.Match[str], today: date) -> date | None:
     days_ago = days_ago_by_name.get(match["day_name"].lower())
     if days_ago is None:
         raise _InvalidTimeError(UNKNOWN_FORM)
+    if match["last"] and not days_ago:
+        days_ago = 7
     named_day = today - days_ago * ONE_DAY
     if day and day.weekday() != named_day.weekday():
         raise _InvalidTimeError("has a weekday that does not match its date")
@@ -169,6 +179,8 @@ def _parse_clock(match: re.Match[str], zone: tzinfo) -> time:
         if hour > 12:
             raise ValueError(hour)
         hour = hour % 12 + (12 if match["half"].lower() == "pm" else 0)
+    elif hour == 24 and not match["minutes"].strip(":.0"):  # Python accepts 24:00 only since 3.14
+        hour = 0
     offset = "Z" if match["utc"] else match["offset"] or ""
     clock = time.fromisoformat(f"{hour:02}{match['minutes'] or ''}{offset}")
     return clock.replace(tzinfo=clock.tzinfo or zone)

@@ -60,7 +60,8 @@ def choose_time_zone(results: Mapping[str, NodeTime | ProxmoxError]) -> ClusterZ
 def _parse_zone(name: str, response: NodeTime) -> tzinfo:
     """Return the time zone with this name.
 
-    Without a time zone database, as on Windows, fall back to the node's current UTC offset.
+    If Python lacks that zone, or any time zone database as on Windows without the package tzdata,
+    fall back to the node's current UTC offset.
     """
     try:
         return ZoneInfo(name)

@@ -1,12 +1,13 @@
 """Test the README's installation step, without installing anything."""
 
+import re
 import sys
 from unittest.mock import Mock
 
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.tools import install
+from tests.tools import bundle, install
 
 
 @pytest.mark.parametrize("is_missing", [False, True])
@@ -21,3 +22,11 @@ def test_the_installer_prints_a_message_only_if_a_package_is_missing(
     assert output.startswith("Checking the packages")  # the check can take seconds
     assert ("Installing packages" in output) == is_missing
     assert call.call_count == (3 if is_missing else 1)
+
+
+def test_the_bundle_and_the_demo_add_a_time_zone_database_only_on_windows() -> None:
+    config = bundle.build_manifest()["server"]["mcp_config"]
+    run, *arguments = config["args"]
+    assert config["platform_overrides"]["win32"]["args"] == [run, "--with", "tzdata", *arguments]
+    requirements = (install.PROJECT / "tests/requirements-demo.txt").read_text()
+    assert re.search(r'(?m)^tzdata==\S+; sys_platform == "win32"$', requirements)

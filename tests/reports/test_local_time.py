@@ -66,12 +66,28 @@ def test_without_a_zone_database_the_offset_of_the_node_is_used(monkeypatch):
         raise ZoneInfoNotFoundError(name)
 
     monkeypatch.setattr("src.transport.time_zone.ZoneInfo", missing)
+    monkeypatch.setattr("src.reports.sections.available_timezones", set)
     india = [set_time_zone(node, "Asia/Kolkata", 5 * HOUR + 1800) for node in NODES]
     result = call_on_healthy_cluster(monkeypatch, "list_storage", *india)
     assert result.data["local_time"].startswith("Fri 2026-12-18 00:33 UTC+05:30 (Asia/Kolkata; ")
     assert "all times use the current offset, even those before a clock change" in result.text
+    assert "Python lacks a time zone database" in result.text
+    assert "tzdata" in result.text
     on_utc = call_on_healthy_cluster(monkeypatch, "list_storage")
     assert on_utc.data["local_time"] == "Thu 2026-12-17 19:03 UTC"
+
+
+def test_a_zone_that_the_database_lacks_is_not_blamed_on_a_missing_database(monkeypatch):
+    unknown = [set_time_zone(node, "Europe/Atlantis") for node in NODES]
+    result = call_on_healthy_cluster(monkeypatch, "list_storage", *unknown)
+    assert "20:03 UTC+01:00 (Europe/Atlantis; Python lacks this time zone" in result.text
+    assert "tzdata" in result.text
+
+
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
+def test_until_now_without_since_asks_for_the_present(monkeypatch, tool):
+    result = call_on_healthy_cluster(monkeypatch, tool, until="Now")
+    assert result.text == call_on_healthy_cluster(monkeypatch, tool).text
 
 
 def test_times_are_in_utc_if_the_token_may_not_read_the_time_zone(monkeypatch):

@@ -48,6 +48,8 @@ def build_manifest() -> dict[str, Any]:
         "description": "Disable the tools that start, stop and reboot machines.",
         "default": False,
     }
+    arguments = ["--directory", "${__dirname}", "src/server.py"]
+    arguments.append("--read-only=${user_config.read_only}")
     tools = asyncio.run(server.mcp.list_tools())
     return {
         "manifest_version": "0.4",
@@ -61,10 +63,9 @@ def build_manifest() -> dict[str, Any]:
             "entry_point": "src/server.py",
             "mcp_config": {
                 "command": "uv",
-                "args": [
-                    *("run", "--directory", "${__dirname}", "src/server.py"),
-                    "--read-only=${user_config.read_only}",
-                ],
+                "args": ["run", *arguments],
+                # Windows has no time zone database that Python can use.
+                "platform_overrides": {"win32": {"args": ["run", "--with", "tzdata", *arguments]}},
                 "env": {name: f"${{user_config.{name.lower()}}}" for name in SETTINGS_FORM_FIELDS},
             },
         },
