@@ -19,9 +19,9 @@ RENEW_CA_STEPS = (
     f"move {PROXMOX_CA_FILE} out of the way on one node, then run pvecm updatecerts --force and "
     "systemctl reload-or-restart pveproxy on each node"
 )
-# A PEM file in base64, or the body of a certificate. With `docker --env-file` or single quotes,
-# line breaks arrive as a literal \n.
-BASE64_CERTIFICATE = r"(LS0t|MII)([A-Za-z0-9+/=\s]|\\[nr])*"
+# Matches even a damaged certificate: the start of a PEM file, of that file in base64 or of its
+# body, or else more base64 than a file name has.
+INLINE_CERTIFICATE = r"^(-----|LS0t|MII[A-Za-z0-9+/]{20})|[A-Za-z0-9+]{100}"
 PEM_BLOCK = r"(?s)-----BEGIN CERTIFICATE-----(.+?)-----END CERTIFICATE-----"
 # In .env, the path "C:\Users\bob\new.pem" gets a backspace and a newline.
 RESTORE_BACKSLASHES_TABLE = str.maketrans(
@@ -32,8 +32,7 @@ UUID = r"[\da-fA-F]{8}(-[\da-fA-F]{4}){3}-[\da-fA-F]{12}"
 
 def is_file_path(value: str) -> bool:
     """Return True if a value of PROXMOX_VERIFY_SSL is a path, not a boolean or a certificate."""
-    is_certificate = value.startswith("-----") or re.fullmatch(BASE64_CERTIFICATE, value)
-    return not is_certificate and value.lower() not in ("", "true", "false")
+    return not re.search(INLINE_CERTIFICATE, value) and value.lower() not in ("", "true", "false")
 
 
 def load_ca(value: str) -> str:
@@ -50,8 +49,8 @@ def load_ca(value: str) -> str:
         return _parse_certificates(value)
     except (OSError, ValueError):  # email programs wrap the long line
         raise ValueError(
-            "PROXMOX_VERIFY_SSL contains an incomplete certificate. Put the whole certificate on "
-            "one line."
+            "PROXMOX_VERIFY_SSL contains an incomplete or damaged certificate. Copy the whole "
+            "certificate again, and keep it on one line."
         ) from None
 
 
@@ -87,6 +86,7 @@ def _normalize_pem(text: str) -> str:
     The text may lack its line breaks or its BEGIN and END lines, or be a base64-encoded PEM file.
     """
     bodies = re.findall(PEM_BLOCK, text) or [text]
+    # With `docker --env-file` or single quotes, line breaks arrive as a literal \n.
     decoded = [b64decode(re.sub(r"\\[nr]|\s", "", body), validate=True) for body in bodies]
     if decoded[0].startswith(b"-----"):
         return _normalize_pem(decoded[0].decode())
