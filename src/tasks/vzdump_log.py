@@ -11,9 +11,9 @@ from ..transport.values import parse_text
 from .failure_reasons import parse_failure_reason
 from .task import MAX_STATUS_CHARS, ROOT_USER, Task, parse_log_lines
 
-STORAGE_LINE = re.compile(
-    r"(?:--storage|--dumpdir|activate storage|storage information for) '?([^' ]+)"
-)
+STORAGE_LINE = re.compile(r"(?:--storage|activate storage|storage information for) '?([^' ]+)")
+# The logged command line omits --stdout.
+NO_STORAGE_LINE = re.compile(r"( --dumpdir |^INFO: sending archive to stdout)")
 COMMAND_LINE = re.compile(r"^INFO: starting new backup job: (.*)")
 START_LINE = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
 FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
@@ -62,7 +62,7 @@ class BackupLog(NamedTuple):
     """The parsed log of a backup task."""
 
     task: Task
-    storage: str  # empty if the task failed before it logged the storage
+    storage: str  # empty if the task wrote to no storage, or failed before it logged one
     results: dict[int, BackupResult]  # by vm_id
     error: str  # why the whole task failed; it may not have reached all of its machines
     stopped_ids: set[int]  # the machines that were shut down for the backup (stop mode)
@@ -100,7 +100,8 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     if ending:
         end_times = (result.end_time for result in results.values())
         task = task._replace(end_time=max(end_times, default=task.start_time))
-    storage = _find_first(STORAGE_LINE, lines) or ("local" if results else "")
+    uses_default = results and not _find_first(NO_STORAGE_LINE, lines)
+    storage = _find_first(STORAGE_LINE, lines) or ("local" if uses_default else "")
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
     vm_id, status = _parse_section_status(section)
     if not results and task.vm_id:

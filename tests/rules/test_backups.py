@@ -685,3 +685,30 @@ def test_a_failed_manual_backup_is_not_reported_after_the_next_job_succeeds(
     overrides = NIGHTLY_JOB, manual, add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP
     result, _ = run_scenario(backup_scenario("", THIS_MORNING, *overrides), monkeypatch)
     assert not result.data["attention"]
+
+
+@pytest.mark.parametrize(
+    ("options", "line", "storage"),
+    [
+        (" --dumpdir /tmp", "INFO: sending archive to stdout", ""),
+        ("", "INFO: sending archive to stdout", ""),
+        (" --dumpdir /tmp", "INFO: ionice priority: 7", ""),
+        ("", "INFO: ionice priority: 7", "local"),
+    ],
+)
+def test_a_backup_to_a_directory_or_to_stdout_goes_to_no_storage(
+    options: str, line: str, storage: str
+) -> None:
+    lines = [
+        f"INFO: starting new backup job: vzdump 100{options}",
+        "INFO: Starting Backup of VM 100 (qemu)",
+        "INFO: Backup started at 2026-12-17 20:00:00",
+        line,
+        "INFO: Finished Backup of VM 100 (00:00:06)",
+        "INFO: Backup finished at 2026-12-17 20:00:06",
+        "TASK OK",
+    ]
+    row = {"upid": "UPID:pve1:1", "node": "pve1", "type": "vzdump", "id": "100", "status": "OK"}
+    task = parse_task(row | {"starttime": LAST_NIGHT, "endtime": LAST_NIGHT + 6})
+    log = parse_backup_log(task, [{"n": n, "t": text} for n, text in enumerate(lines, 1)])
+    assert (log.storage, log.results[100].is_good) == (storage, True)
