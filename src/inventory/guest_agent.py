@@ -5,11 +5,12 @@ from collections.abc import Iterable
 
 from ..models import FileSystem, Machine, ProxmoxError
 from ..text.sanitize import sanitize
-from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Row, parse_int, parse_rows
 from .guest_config import fetch_machines_with_configs, parse_ip, parse_mac
 
+ADDRESS_TIMEOUT = 3.4  # Proxmox pings a guest agent for 3 s before it says that none is running
 ADDRESS_SEARCH_TIMEOUT = 8.0
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
 # Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
@@ -26,7 +27,7 @@ AddressResponses = dict[int, tuple[str, ...] | ProxmoxError]  # by vm_id
 def fetch_addresses(
     reader: ClusterReader,
     machines: Iterable[Machine],
-    timeout: float = DETAIL_TIMEOUT,
+    timeout: float = ADDRESS_TIMEOUT,
     throttle: bool = False,
 ) -> AddressResponses:
     """Fetch IP addresses from each VM's guest agent and from each container's node."""
@@ -37,7 +38,7 @@ def fetch_addresses(
 
 
 def build_addresses_endpoint(
-    machine: Machine, timeout: float = DETAIL_TIMEOUT, throttle: bool = False
+    machine: Machine, timeout: float = ADDRESS_TIMEOUT, throttle: bool = False
 ) -> Endpoint[tuple[str, ...]]:
     """Return the API endpoint that lists a guest's IP addresses."""
     resource = "agent/network-get-interfaces" if machine.type == "qemu" else "interfaces"

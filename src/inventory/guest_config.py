@@ -224,7 +224,12 @@ def _parse_configured_addresses(interfaces: list[Properties]) -> list[str]:
 
 
 def _format_network(interface: Properties) -> str:
-    return sanitize(join_present(interface["bridge"], interface.get("tag"), separator=" VLAN "), 40)
+    """Format a network device. Example: vmbr0 VLAN 20 with tagged VLANs 30/40 (disconnected)"""
+    text = join_present(interface["bridge"], interface.get("tag"), separator=" VLAN ")
+    if trunks := interface.get("trunks"):
+        text += f" with tagged VLANs {trunks.replace(';', '/')}"
+    state = " (disconnected)" if parse_bool(interface.get("link_down")) else ""
+    return sanitize(text, MAX_VALUE_CHARS) + state
 
 
 def parse_mac(value: object) -> str | None:

@@ -5,6 +5,7 @@ from collections import Counter
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
+import pytest
 from aiohttp import web
 from hypothesis import given
 from hypothesis import strategies as st
@@ -12,6 +13,7 @@ from hypothesis import strategies as st
 from src.inventory.guest_agent import parse_addresses, parse_file_systems
 from src.inventory.guest_config import parse_ip
 from tests.support.cluster import Cluster, populate_large_cluster
+from tests.support.faults import delay_response
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import (
     ETHERNET,
@@ -27,7 +29,7 @@ from tests.support.random_values import HYPOTHESIS_SETTINGS, UNUSUAL_TEXT
 from tests.support.replay import Row
 from tests.support.scenarios import NOW, Scenario, healthy_scenario
 from tests.support.tasks import add_task
-from tests.support.transcripts import assert_golden
+from tests.support.transcripts import assert_golden, run_scenario
 
 GIB = 1 << 30
 INTERFACES_PATH = "/nodes/{}/qemu/{}/agent/network-get-interfaces"
@@ -137,6 +139,29 @@ def test_guest_addresses_and_disk_usage_are_reported(monkeypatch: Patch) -> None
     assert_golden("guests", SCENARIOS, monkeypatch)
 
 
+def test_a_container_with_only_local_addresses_is_said_to_have_none(monkeypatch: Patch) -> None:
+    interfaces = [{"name": "lo", "inet": "127.0.0.1/8"}, {"name": "eth0", "inet6": "fe80::1/64"}]
+    override = set_response("/nodes/pve1/lxc/200/interfaces", interfaces)
+    result, _ = run_scenario(build_list_machines_scenario("", override, name="200"), monkeypatch)
+    assert "No IP address is known for CT 200 (ct): the guest reports none." in result.text
+
+
+@pytest.mark.parametrize(
+    ("message", "seconds", "reason"),
+    [
+        ("No QEMU guest agent configured", 60, "Proxmox did not respond in time"),
+        ("QEMU guest agent is not running", 3.2, 'Proxmox says: "QEMU guest agent is not running"'),
+    ],
+)
+def test_only_proxmox_can_blame_the_guest_agent_for_a_missing_address(
+    monkeypatch: Patch, message: str, seconds: float, reason: str
+) -> None:
+    path = INTERFACES_PATH.format("pve1", 100)
+    overrides = set_response(path, None, 500, message), delay_response(path, seconds)
+    result, _ = run_scenario(build_list_machines_scenario("", *overrides, name="100"), monkeypatch)
+    assert f"No IP address is known for VM 100 (web): {reason}." in result.text
+
+
 def test_a_search_by_ip_address_stops_querying_a_node_once_two_requests_hang(
     call: Call, cluster: Cluster, monkeypatch: Patch
 ) -> None:
@@ -163,7 +188,7 @@ def test_a_search_by_ip_address_stops_querying_a_node_once_two_requests_hang(
     result = call("list_machines", name="10.0.0.12")
     assert hanging == {"pve01": 2, "pve02": 2}
     assert result.data["total"] == 4
-    assert "the guest agent did not respond" in result.text
+    assert "Proxmox did not respond in time" in result.text
     is_over = True
     wait_for(lambda: not hanging.total())
     call("list_machines")  # leaves time for any stray request to arrive

@@ -139,6 +139,20 @@ def test_the_memory_of_a_vm_says_what_it_measures(monkeypatch, figures, cell, on
     assert result.data["machines"][0].get("memory_on_node") == on_node
 
 
+def test_a_network_shows_its_trunks_and_that_it_is_disconnected(monkeypatch):
+    config = {
+        "net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0,link_down=1",
+        "net1": "virtio=BC:24:11:00:00:02,bridge=vmbr1,link_down=0,tag=20,trunks=30;40-49",
+    }
+    override = set_response("/nodes/pve2/qemu/300/config?current=1", config)
+    result, _ = run_scenario(
+        healthy_scenario("", "list_machines", override, name="db"), monkeypatch
+    )
+    networks = ["vmbr0 (disconnected)", "vmbr1 VLAN 20 with tagged VLANs 30/40-49"]
+    assert result.data["machines"][0]["networks"] == networks
+    assert f"Network: {', '.join(networks)};" in result.text
+
+
 def test_a_short_list_shows_the_networks_and_the_load_of_the_node(monkeypatch):
     config = {
         "net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0,firewall=1,tag=20",
