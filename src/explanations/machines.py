@@ -1,11 +1,11 @@
 """Text about machine problems: abnormal states, stale locks, and removed or isolated nodes."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from ..inventory.machines import CREATION_LOCKS
 from ..models import KINDS, Machine
-from ..text.formatting import join_truncated
+from ..text.formatting import MAX_NAMES, join_truncated
 
 PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
 
@@ -18,6 +18,13 @@ class ProblemWithAdvice(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.cause} {self.advice}"
+
+
+def format_names_or_count(machines: Collection[Machine]) -> str:
+    """Name the machines, or only count them if they are too many to name. Example: 38 machines."""
+    if len(machines) > MAX_NAMES:
+        return f"{len(machines)} machines"
+    return ", ".join(machine.short for machine in machines)
 
 
 def format_qemu_state(status: str) -> str:
@@ -55,10 +62,10 @@ def describe_orphaned_machines(node: str, machines: list[Machine]) -> ProblemWit
     """Describe machines whose configuration files belong to a node that has left the cluster."""
     unmanaged = [machine for machine in machines if not machine.managed]
     if not unmanaged:
-        names = join_truncated(machine.short for machine in machines)
+        names = format_names_or_count(machines)
         cause = f"Node {node} is no longer in the cluster, and HA is moving {names} to another one."
         return ProblemWithAdvice(cause, "Check again in 3 minutes.")
-    names = join_truncated(machine.short for machine in unmanaged)
+    names = format_names_or_count(unmanaged)
     files = join_truncated(
         f"/etc/pve/nodes/{node}/{KINDS[machine.type].folder}/{machine.vm_id}.conf"
         for machine in unmanaged

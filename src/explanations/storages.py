@@ -68,11 +68,10 @@ def explain_disk_storages(
     problems = fetch_storage_problems(reader, {machine.node for machine in machines})
     descriptions = {}
     for machine in machines:
-        if machine.vm_id not in configs:
-            continue
-        names = []
-        for storage in configs[machine.vm_id].storages:
-            problem = problems.get((storage, machine.node))
-            names.append(f"{storage} ({problem})" if problem else storage)
-        descriptions[machine.vm_id] = " and ".join(names) or "no storage"
+        if config := configs.get(machine.vm_id):
+            names = []
+            for storage in config.storages:
+                problem = problems.get((storage, machine.node))
+                names.append(f"{storage} ({problem})" if problem else storage)
+            descriptions[machine.vm_id] = " and ".join(names) or "no storage"
     return descriptions

@@ -8,7 +8,7 @@ from typing import NamedTuple, TypedDict
 
 from ..models import Disk, ProxmoxError
 from ..text.sanitize import sanitize
-from ..transport.cache import Ttl
+from ..transport.cache import Ttl, is_answered
 from ..transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, Row, parse_bool, parse_int, parse_rows, parse_text
@@ -28,7 +28,7 @@ class DiskRow(TypedDict, total=False):
     wearout: Number
     used: str
     osdid: Number
-    smart_problems: Future[list[str]]  # added by `start_smart_queries`
+    smart_problems: Future[tuple[str, ...]]  # added by `start_smart_queries`
 
 
 class DeviceTree(TypedDict, total=False):
@@ -64,8 +64,13 @@ class CephMetadata(TypedDict, total=False):
 WORN_OUT_RATIO = 0.85  # of an SSD's rated life
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
 UNREADABLE_SMART_STATES = ("SMART Disabled", "UNKNOWN!")  # Proxmox passes these on from smartctl
-# These SATA SSDs report the used share of their life as `wearout`. Some always report 100.
-INVERTED_WEAROUT_MODELS = re.compile(r"(WDC?|SanDisk)[ _]", re.IGNORECASE)
+# These SATA SSDs report the used share of their life as `wearout`, or always 100. The names are
+# from smartmontools' drivedb.h. Others, such as the first SanDisk Extreme, report the life left.
+INVERTED_WEAROUT_MODELS = re.compile(
+    r"WDC?[ _]+(WDS|WDBNCE|Blue|Green|Red)"
+    r"|SanDisk[ _](SD[5-9]|SDSSD([AHPR]|XP)|SSD|Ultra|(Extreme.)?Portable)",
+    re.IGNORECASE,
+)
 # smartctl wakes sleeping disks and takes 10 s for a disk that hangs. A late response is cached for
 # the next call. Only list_storage needs a recent response; the other tools use CACHED_DISK_LIST.
 RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
@@ -109,6 +114,7 @@ def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
 
 def parse_disk(node: str, row: DiskRow) -> Disk:
     health = sanitize(row.get("health") or "UNKNOWN", 100)
+    query = row.get("smart_problems")
     return Disk(
         node=node,
         device=sanitize(row.get("devpath"), 40),
@@ -118,6 +124,7 @@ def parse_disk(node: str, row: DiskRow) -> Disk:
         size=parse_int(row.get("size")),
         health="UNKNOWN" if health in UNREADABLE_SMART_STATES else health,
         worn=_parse_wear(row),
+        smart_problems=query.result() if query and is_answered(query) else None,
     )
 
 

@@ -3,11 +3,13 @@
 from collections.abc import Iterator
 from typing import TypedDict
 
+from ..explanations.machines import format_names_or_count
 from ..inventory.disks import (
     CACHED_DISK_LIST,
     CEPH_HOSTS,
     CEPH_STATUS,
     HEALTHY_SMART_STATES,
+    WORN_OUT_RATIO,
     ZFS_POOLS,
     DeviceTree,
     DiskRow,
@@ -20,6 +22,7 @@ from ..inventory.disks import (
     parse_disk,
 )
 from ..inventory.guest_config import fetch_machines_with_configs
+from ..inventory.smart import TEMPERATURE_WARNING
 from ..inventory.storages import STORAGE_CONFIGS
 from ..models import Disk, ProxmoxError, share
 from ..text.formatting import format_percent, join_present, join_truncated, pluralize
@@ -38,7 +41,6 @@ from .base import (
     Severity,
     format_command_advice,
     inflect,
-    join_machine_names,
 )
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
@@ -80,46 +82,50 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     wait_for_all(
         [row["smart_problems"] for _, row in rows if "smart_problems" in row], SMART_TIMEOUT
     )
-    failing: dict[object, tuple[Disk, DiskRow, str]] = {}
+    failing: dict[object, tuple[Disk, DiskRow]] = {}
     for node, row in rows:
+        _record_unread_smart_attributes(reader, node, row)
         disk = parse_disk(node, row)
-        if text := _describe_disk_problems(disk, _collect_smart_problems(reader, node, row)):
+        if is_failing(disk) or disk.smart_problems:
             # Multipath lists a disk twice, with the same serial number.
-            failing.setdefault(disk.serial or (node, disk.device), (disk, row, text))
+            failing.setdefault(disk.serial or (node, disk.device), (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
-    for disk, row, text in disks[:MAX_DISK_FINDINGS]:
-        advice = "It is unused. Replace it."
-        if usage := _explain_disk_contents(context, disk.node, row):
-            advice = f"It is used for {usage}. Back up its data, then replace it."
-        yield Finding(Severity.WARNING, f"Disk {text}. {advice}", nodes=[disk.node])
-    if others := disks[MAX_DISK_FINDINGS:]:
-        problems = join_truncated((text for _, _, text in others), "; ")
-        text = f"More disks need to be backed up and replaced: {problems}."
-        yield Finding(Severity.WARNING, text, nodes=sorted({disk.node for disk, _, _ in others}))
+    for disk, row in disks[:MAX_DISK_FINDINGS]:
+        contents = _explain_disk_contents(context, disk.node, row)
+        usage = f"used for {contents}" if contents else "unused"
+        text = f"Disk {_describe_disk_problems(disk)}. It is {usage}. {_advise(disk, contents)}"
+        yield Finding(Severity.WARNING, text, nodes=[disk.node])
+    if others := [disk for disk, _ in disks[MAX_DISK_FINDINGS:]]:
+        problems = join_truncated(map(_describe_disk_problems, others), "; ")
+        text = f"More disks have problems: {problems}."
+        yield Finding(Severity.WARNING, text, nodes=sorted({disk.node for disk in others}))
 
 
-def _collect_smart_problems(reader: ClusterReader, node: str, row: DiskRow) -> list[str]:
-    """Return the problems in a disk's SMART attributes, or record why they are not available."""
+def _record_unread_smart_attributes(reader: ClusterReader, node: str, row: DiskRow) -> None:
     query = row.get("smart_problems")
     if query and not query.done():
         reader.gaps.add("SMART attributes", "still being read, try again in a minute", node)
-    elif query:
-        result = wait_for_result(query, 0)
-        if not isinstance(result, ProxmoxError):
-            return result
-        reader.gaps.add("SMART attributes", result, node, DISK_QUERY_ADVICE)
-    return []
+    elif query and isinstance(error := wait_for_result(query, 0), ProxmoxError):
+        reader.gaps.add("SMART attributes", error, node, DISK_QUERY_ADVICE)
 
 
-def _describe_disk_problems(disk: Disk, smart_problems: list[str]) -> str:
-    """Say what is wrong with a disk. Returns "" for a healthy disk."""
+def _describe_disk_problems(disk: Disk) -> str:
     problems = []
     if disk.health not in HEALTHY_SMART_STATES:
         problems.append(f"SMART status {quote(disk.health)}")
-    elif is_failing(disk):
-        problems.append(f"used {format_percent(disk.worn or 0)} of its rated life")
-    text = " and ".join(problems + smart_problems)
-    return text and f"{disk.device} on {disk.node} has {text}"
+    if disk.worn and disk.worn >= WORN_OUT_RATIO:
+        problems.append(f"used {format_percent(disk.worn)} of its rated life")
+    problems += disk.smart_problems or ()
+    return f"{disk.device} on {disk.node} has {' and '.join(problems)}"
+
+
+def _advise(disk: Disk, contents: str) -> str:
+    if disk.smart_problems == (TEMPERATURE_WARNING,):
+        return "Check its cooling."
+    # Heat alone can fail an NVMe disk's status.
+    if disk.type == "nvme" and disk.health == "FAILED!" and disk.smart_problems is None:
+        return "Check its temperature and errors with smartctl -a."
+    return "Back up its data, then replace it." if contents else "Replace it."
 
 
 def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> str:
@@ -146,12 +152,12 @@ def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> st
     noun = inflect(storages, "storage", "storages")
     text += f", which holds {noun} {join_truncated(map(quote, storages))}"
     machines = [machine for machine in context.fetch_machines() if machine.node == node]
-    affected = join_machine_names(
+    affected = [
         machine
         for machine, config in fetch_machines_with_configs(context.reader, machines)
         if set(storages).intersection(config.storages)
-    )
-    return f"{text} with {affected}" if affected else text
+    ]
+    return join_present(text, format_names_or_count(affected), separator=" with ")
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:

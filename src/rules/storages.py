@@ -4,8 +4,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
 
+from ..explanations.machines import format_names_or_count
 from ..explanations.storages import format_days_left, format_usage_trend
-from ..inventory.guest_config import VolumeKind, fetch_configs, fetch_machines_with_configs
+from ..inventory.guest_config import VolumeKind, fetch_machines_with_configs
 from ..inventory.nodes import probe_unresponsive
 from ..inventory.parsing import parse_node
 from ..inventory.storages import (
@@ -32,7 +33,6 @@ from .base import (
     build_machine_finding,
     format_command_advice,
     inflect,
-    join_machine_names,
 )
 
 GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
@@ -103,12 +103,10 @@ def _describe_usage(group: list[Storage]) -> str:
 
 
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:
-    """Name the largest disks on a full file system, or advise how to free space on it."""
+    """Name the largest guest disks on a full file system."""
     names = {storage.storage for storage in group if _holds_guest_disks(storage)}
-    if group[0].type == "pbs":
-        return ["To free space, prune old backups, then run garbage collection."]
     if not names:
-        return ["It holds no guest disks, so look for old backups, ISO images and logs."]
+        return ["It holds no guest disks."]
     if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
         return ["Call list_storage to see its largest disks."]
     machines = [
@@ -129,39 +127,27 @@ def _explain_largest_disks(
     """Name the largest guest disks and the unused guest disks on the given storages."""
     # The sizes come from the configurations. To see actual disk usage and backup files, a token
     # needs write access to the storage content.
-    configs = fetch_configs(reader, machines)
-    disks: list[tuple[int, Machine]] = []
-    unused: list[str] = []
-    for machine in machines:
-        volumes = configs[machine.vm_id].volumes if machine.vm_id in configs else []
-        for volume in volumes:
+    disks, unused, with_snapshots = [], [], []
+    for machine, config in fetch_machines_with_configs(reader, machines):
+        for volume in config.volumes:
             if volume.storage not in storages:
                 continue
             if volume.kind is VolumeKind.UNUSED:
                 unused.append(f"{volume.option} of {machine.short}")
             elif volume.kind is VolumeKind.DISK and volume.size:
-                disks.append((volume.size, machine))
+                disks.append((volume.size, machine.short))
+        if config.has_snapshots and storages.intersection(config.storages):
+            with_snapshots.append(machine.short)
     disks.sort(key=lambda disk: -disk[0])
     sentences = []
     if unused:
         sentences.append(f"Unused disks of unknown size: {join_truncated(unused)}.")
     if disks:
-        sentences.append(f"Largest disks by configured size: {_format_largest_disks(disks)}.")
-    if stopped := [(size, machine) for size, machine in disks if machine.status == "stopped"]:
-        sentences.append(f"Largest disks of stopped machines: {_format_largest_disks(stopped)}.")
-    with_snapshots = [machine.short for _, machine in disks if configs[machine.vm_id].has_snapshots]
+        largest = (f"{name} {format_bytes(size)}" for size, name in disks[:MAX_DISKS_LISTED])
+        sentences.append(f"Largest disks by configured size: {', '.join(largest)}.")
     if with_snapshots:
-        sentences.append(
-            f"Machines with snapshots: {join_truncated(dict.fromkeys(with_snapshots))}."
-        )
-    if sentences:
-        sentences.append("This token cannot see actual disk usage or backup files.")
+        sentences.append(f"Machines with snapshots: {join_truncated(with_snapshots)}.")
     return sentences
-
-
-def _format_largest_disks(disks: list[tuple[int, Machine]]) -> str:
-    largest = disks[:MAX_DISKS_LISTED]
-    return ", ".join(f"{machine.short} {format_bytes(size)}" for size, machine in largest)
 
 
 def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
@@ -227,7 +213,7 @@ def _check_machines_on_inactive_storages(
             affected.append(machine)
             storages |= missing
     if affected:
-        names = join_machine_names(affected)
+        names = format_names_or_count(affected)
         verb, noun = inflect(affected, "is", "are"), inflect(storages, "storage", "storages")
         storage_names = join_truncated(map(quote, sorted(storages)))
         text = f"{names} {verb} running with disks on inactive {noun} {storage_names}."

@@ -197,5 +197,4 @@ def test_storages_on_one_full_file_system_are_reported_as_one_finding(monkeypatc
     result, _ = run_scenario(infrastructure_scenario("", fill_root_disk), monkeypatch)
     text = 'Storage "backup" on pve1 is 95% full, and its usage trend is unknown. It shares its '
     text += 'file system with storage "iso", storage "local", the root disk.'
-    advice = "It holds no guest disks, so look for old backups, ISO images and logs."
-    assert result.data["attention"] == [f"WARNING: {text} {advice}"]
+    assert result.data["attention"] == [f"WARNING: {text} It holds no guest disks."]

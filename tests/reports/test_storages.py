@@ -5,6 +5,7 @@ from collections.abc import Iterable
 import pytest
 
 from src.explanations.storages import fetch_storage_problems
+from src.inventory.disks import parse_disk
 from src.transport.endpoints import RESOURCES
 from src.transport.reader import ClusterReader
 from tests.rules.test_disks import ONE_DISK, set_smart_attributes
@@ -91,6 +92,19 @@ def test_storages_and_disks_are_listed_with_their_state(monkeypatch: Patch, name
     assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
 
 
+@pytest.mark.parametrize(
+    ("model", "worn"),
+    [
+        ("SanDisk SDSSDX240GG25", 0.03),
+        ("SanDisk_SDSSDX120GG25", 0.03),
+        ("WDC  WDS500G2B0A-00SM50", 0.97),
+        ("SanDisk SSD PLUS 1000GB", 0.97),
+    ],
+)
+def test_wear_is_inverted_only_for_the_models_known_to_need_it(model: str, worn: float) -> None:
+    assert parse_disk("pve1", {"type": "ssd", "model": model, "wearout": 97}).worn == worn
+
+
 def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
     full = {"type": "dir", "content": "images", "active": 1, "used": 8 << 30, "total": 10 << 30}
     tank = set_row("/nodes/pve3/storage", "storage", "tank", **full)
@@ -102,10 +116,12 @@ def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
     ("overrides", "problems"),
     [
         ([set_smart_attributes(Current_Pending_Sector="8")], ["8 pending sectors"]),
+        ([set_smart_attributes(Pending_Sector_Count="16")], ["16 pending sectors"]),
         ([set_smart_attributes(Current_Pending_Sector="0")], []),
+        ([set_response("/nodes/pve1/disks/smart?disk=/dev/sda", {"health": "UNKNOWN"})], None),
         ([set_response("/nodes/pve1/disks/smart?disk=/dev/sda", None, 500)], None),
     ],
-    ids=["pending sectors", "healthy", "unreadable"],
+    ids=["pending sectors", "Intel", "healthy", "smartctl fails", "unreadable"],
 )
 def test_a_disk_that_passes_smart_shows_its_serial_number_only_if_it_has_bad_sectors(
     monkeypatch: Patch, overrides: list[Override], problems: list[str] | None

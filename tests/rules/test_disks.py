@@ -102,6 +102,15 @@ def set_nvme_media_errors(recorded: Row) -> None:
     set_smart_data("/dev/sda", data | {"text": text})(recorded)
 
 
+def set_nvme_warning(bits: str, *reasons: str) -> Override:
+    """Give /dev/nvme0n1 a critical warning, with the reasons that smartctl prints for its bits."""
+    text = "".join(f"- {reason}\n" for reason in reasons)
+    text += f"\nSMART/Health Information (NVMe Log 0x02)\nCritical Warning: {bits:>22}\n"
+    return set_smart_data("/dev/nvme0n1", {"health": "FAILED!", "type": "text", "text": text})
+
+
+TEMPERATURE_REASON = "temperature is above or below threshold"
+FAILED_NVME = set_disk_list(build_ssd_row("/dev/nvme0n1", "NVME1", type="nvme", health="FAILED!"))
 ONE_DISK = set_disk_list(build_ssd_row("/dev/sda", "SSD1"))
 STORAGES = set_response(
     "/storage",
@@ -153,6 +162,15 @@ SCENARIOS = {
             node="pve1",
         ),
         infrastructure_scenario(
+            "the disks hold too many machines to name",
+            *FAILING_DISKS,
+            *(
+                set_response(f"/nodes/pve1/{guest}/config{query}", {"mp0": "fast:disk,size=1G"})
+                for guest in (*(f"qemu/{n}" for n in (*range(100, 109), 112)), "lxc/200")
+                for query in ("", "?current=1")
+            ),
+        ),
+        infrastructure_scenario(
             "a disk with two paths is beyond its rated life",
             set_disk_list(
                 *(build_ssd_row(f"/dev/sd{letter}", "SSD1", wearout=-4) for letter in "ab")
@@ -184,6 +202,19 @@ SCENARIOS = {
             set_smart_attributes(Offline_Uncorrectable="1", Reallocated_Sector_Ct="200 (0 8)"),
         ),
         infrastructure_scenario("NVMe media errors", ONE_DISK, set_nvme_media_errors),
+        infrastructure_scenario(
+            "an NVMe disk is too hot", FAILED_NVME, set_nvme_warning("0x02", TEMPERATURE_REASON)
+        ),
+        infrastructure_scenario(
+            "an NVMe disk is too hot, and has become read-only",
+            FAILED_NVME,
+            set_nvme_warning("0x0a", TEMPERATURE_REASON, "media has been placed in read only mode"),
+        ),
+        infrastructure_scenario(
+            "an NVMe disk has failed, and smartctl cannot read why",
+            FAILED_NVME,
+            set_smart_data("/dev/nvme0n1", {"health": "UNKNOWN"}),
+        ),
         infrastructure_scenario(
             "the query of one disk hangs",
             set_disk_list(build_ssd_row("/dev/sda", "SSD1"), build_ssd_row("/dev/sdb", "SSD2")),

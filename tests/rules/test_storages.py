@@ -83,6 +83,16 @@ def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scen
     assert_no_findings(scenario, monkeypatch)
 
 
+def test_many_machines_on_an_inactive_storage_are_counted(monkeypatch: Patch) -> None:
+    overrides = [
+        fail_shared_storage,
+        set_row("/nodes/pve2/storage", "storage", "nas", content="images"),
+        *(set_resource(f"qemu/{vm_id}", status="running") for vm_id in range(500, 540)),
+    ]
+    result, _ = run_scenario(infrastructure_scenario("", *overrides), monkeypatch)
+    assert ': 40 machines are running with disks on inactive storage "nas".' in result.text
+
+
 def add_local_storage(name: str, type_: str, used: int, free: int) -> Override:
     """Add an active storage to pve1. Sizes are in GiB."""
     sizes = {"used": used << 30, "avail": free << 30, "total": (used + free) << 30}
