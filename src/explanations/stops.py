@@ -2,6 +2,7 @@
 
 import math
 
+from ..history.lifetimes import format_user
 from ..history.stops import Stop, StopCause
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
@@ -10,7 +11,7 @@ from ..text.times import MINUTE
 from ..transport.reader import ClusterReader
 
 STOP_CAUSE_TEXTS = {
-    StopCause.NEVER_RAN: "has never run",
+    StopCause.NEVER_RAN: "no start is on record",
     StopCause.RESTORED: "not started since it was restored",
     StopCause.DURING_TASK: "a task is still running and may start the guest again",
     StopCause.WITH_NODE: "went down with the node, or just before it",
@@ -43,7 +44,7 @@ def explain_stop(reader: ClusterReader, stop: Stop) -> str:
 
 def format_stop_margin(stop: Stop) -> str:
     """Say how far off a coarse estimate of a stop's time can be. Example: ", give or take 6 h"."""
-    if not stop.window or stop.window.is_precise:
+    if not stop.window or stop.window.is_exact:
         return ""
     margin = max(stop.time - stop.window.earliest, stop.window.latest - stop.time)
     return f", give or take {format_duration(math.ceil(margin / MINUTE) * MINUTE)}"
@@ -52,9 +53,9 @@ def format_stop_margin(stop: Stop) -> str:
 def _describe_cause(stop: Stop) -> str:
     task = stop.task
     if task and stop.cause is StopCause.IN_BULK:
-        return f"{_describe_stop_task(task)} in a bulk shutdown"
+        return f"{_describe_stop_task(task, task.user)} in a bulk shutdown"
     if task and stop.cause is StopCause.BY_TASK:
-        return _describe_stop_task(task)
+        return _describe_stop_task(task, format_user(task, stop.machine))
     if task and stop.cause is StopCause.BY_BACKUP:
         return f"{NO_STOP_TASK}, but a backup by {task.user} had shut the guest down"
     if stop.cause is not StopCause.NO_STOP_TASK:
@@ -64,9 +65,9 @@ def _describe_cause(stop: Stop) -> str:
     return f"{NO_STOP_TASK}, so the guest shut itself down or its process exited"
 
 
-def _describe_stop_task(task: Task) -> str:
+def _describe_stop_task(task: Task, user: str) -> str:
     if verb := STOP_VERBS.get(task.operation):
-        return f"{verb} by {task.user}"
+        return f"{verb} by {user}"
     # A migration, reboot or rollback stops a machine only as one of its steps.
     label = f"failed {task.label}" if task.failed else task.label
-    return f"left stopped after a {label} by {task.user}"
+    return f"left stopped after a {label} by {user}"

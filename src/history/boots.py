@@ -12,14 +12,17 @@ from typing import NamedTuple
 from ..tasks.history import CLUSTER_TASKS, TaskHistory, once_per_call
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
-from ..text.times import MINUTE
+from ..text.times import DAY, MINUTE
 from ..transport.reader import ClusterReader
+from .stretches import build_stretches_endpoint
 
 SAME_BOOT_TOLERANCE = 30  # seconds between two estimates of one boot time
 CLOCK_TOLERANCE = 5 * MINUTE  # the cluster's data on a node may be this old, or a clock may be off
 MAX_UPTIME_AT_STARTALL = 15 * MINUTE  # allows for slow hardware and the node's start delay option
 MAX_UPTIME_WITHOUT_STARTALL = 2 * MINUTE  # until then, a node is still expected to run the task
-MAX_SHUTDOWN_DELAY = 10 * MINUTE  # after the stopall task, HA may still be stopping its machines
+MAX_SHUTDOWN_DELAY = 10 * MINUTE  # from the last machine's departure until the node is off
+# After the stopall task, HA stops its machines or moves them away, with no time limit.
+DEPARTURES = (Operation.MIGRATE, Operation.SHUTDOWN, Operation.STOP)
 
 
 class Boot(NamedTuple):
@@ -72,7 +75,7 @@ def _classify_boot(history: TaskHistory, node: str, time: float, startup: Task |
     jobs = [job for job in history.list_jobs(node) if job.start_time < up_since]
     # Only the tasks since the last stopall show whether the node shut down.
     since = max((job.start_time for job in jobs if is_shutdown_task(job)), default=up_since)
-    shutdown = _find_shutdown(history.list_node_tasks(node, since, up_since))
+    shutdown = _fetch_shutdown(history.reader, history.list_node_tasks(node, since, up_since), time)
     # A newly installed node has no shutdown task either. A list of tasks may also begin just after
     # the stopall, with the shutdowns of the machines.
     ran_before = any(job.start_time < time - MINUTE for job in jobs) or any(
@@ -89,25 +92,45 @@ def is_shutdown_task(task: Task) -> bool:
     return task.type == "stopall" and task.user == ROOT_USER
 
 
-def _find_shutdown(tasks: Iterable[Task]) -> Task | None:
-    """Return the stopall task with which a node's tasks end. `tasks` must be oldest first."""
-    shutdown = None
+def _fetch_shutdown(reader: ClusterReader, tasks: Iterable[Task], until: float) -> Task | None:
+    """Return the stopall task with which a node's tasks end, unless the node went on running.
+
+    `tasks` must be oldest first. `until` is the node's next boot, or the current time.
+    """
+    shutdown, deadline = None, 0.0
     for task in tasks:
         if is_shutdown_task(task):
             shutdown = task
+        if task == shutdown or task.operation in DEPARTURES:
+            deadline = max(deadline, (task.end_time or task.start_time) + MAX_SHUTDOWN_DELAY)
         elif shutdown:
-            delay = task.start_time - (shutdown.end_time or math.inf)
-            has_started_machine = task.operation is Operation.START and delay > 0
-            if task.type == "startall" or has_started_machine or delay > MAX_SHUTDOWN_DELAY:
-                shutdown = None  # the node went on running
-    return shutdown
+            is_after = task.start_time > (shutdown.end_time or math.inf)
+            has_started_machine = is_after and task.operation is Operation.START
+            if (
+                task.type == "startall"
+                or has_started_machine
+                or (is_after and task.start_time > deadline)
+            ):
+                shutdown = None
+    return None if shutdown and _probe_running(reader, shutdown.node, deadline, until) else shutdown
+
+
+def _probe_running(reader: ClusterReader, node: str, start: float, end: float) -> bool:
+    """Whether the last week's RRD data shows that a node ran for a whole row between two times."""
+    if start >= end or end < reader.now - 7 * DAY:
+        return False
+    timeframe = "day" if start > reader.now - DAY else "week"
+    return any(
+        stretch.is_running and min(stretch.end, end) - max(stretch.start, start) > stretch.step
+        for stretch in reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", timeframe))
+    )
 
 
 def fetch_last_shutdown(reader: ClusterReader, node: str) -> Task | None:
     """Return the stopall task of a node that is down, or None if the node did not shut down."""
     # TaskHistory omits the tasks that were still running when their node went down.
     tasks = [task for task in reader.fetch_list(CLUSTER_TASKS) if task.node == node]
-    return _find_shutdown(sorted(tasks, key=lambda task: task.start_time))
+    return _fetch_shutdown(reader, sorted(tasks, key=lambda task: task.start_time), reader.now)
 
 
 def fetch_next_boot(history: TaskHistory, node: str, time: float) -> Boot | None:

@@ -11,12 +11,23 @@ from functools import cached_property
 from ..models import Machine
 from ..tasks.history import TaskHistory, once_per_call
 from ..tasks.log_details import CLONE_TYPES
-from ..tasks.task import ROOT_USER, Task
+from ..tasks.task import HA_OR_ROOT, ROOT_USER, Task
 from ..tasks.task_types import MACHINE_SUBJECT, Operation
+from ..text.times import MINUTE
 
 ORIGIN_TYPES = ("qmcreate", "vzcreate", "qmrestore", "vzrestore")
 LIFECYCLE_TYPES = frozenset((*ORIGIN_TYPES, "qmdestroy", "vzdestroy"))
+START_TYPES = ("qmstart", "vzstart")
+SHUTDOWN_TYPES = ("qmshutdown", "vzshutdown")
+STOP_TYPES = (*SHUTDOWN_TYPES, "qmstop", "vzstop")
 MIGRATION_TYPES = ("qmigrate", "vzmigrate")
+# A request to HA ends at once. HA then carries it out as root, with a task of one of these types.
+HA_REQUEST_BY_TYPE = (
+    dict.fromkeys(START_TYPES, "hastart")
+    | dict.fromkeys(STOP_TYPES, "hastop")
+    | dict.fromkeys(MIGRATION_TYPES, "hamigrate")
+)
+MAX_HA_DELAY = 10 * MINUTE  # HA usually reacts within 20 s, but runs only four actions at a time
 # A migration starts the machine on its target node, and cleans up there if it fails.
 MIGRATION_STEP_TYPES = ("qmstart", "vzstart", "qmresume", "qmstop", "imgdel")
 
@@ -77,6 +88,19 @@ class Lifetime:
             and task.user == ROOT_USER
             and migration.start_time <= task.start_time <= (migration.end_time or math.inf)
         }
+
+    @cached_property
+    def request_by_task(self) -> dict[Task, Task]:
+        """The request to HA that each task carried out."""
+        requests, open_requests = {}, {}
+        for task in self.tasks:
+            if task.type.startswith("ha") and task.succeeded:
+                open_requests[task.type] = task
+            elif task.user == ROOT_USER and task not in self.migration_by_step:
+                request = open_requests.pop(HA_REQUEST_BY_TYPE.get(task.type, ""), None)
+                if request and task.start_time - request.end_time <= MAX_HA_DELAY:
+                    requests[task] = request
+        return requests
 
     @property
     def current_tasks(self) -> list[Task]:
@@ -141,17 +165,43 @@ def find_lifetime(
     return None
 
 
-def was_in_place_at(
-    history: TaskHistory, machine: Machine, time: float, seen_at: float = 0
-) -> bool:
-    """Whether a machine was on its present node at `time`.
+def may_be_by_ha(task: Task, machine: Machine) -> bool:
+    """Whether HA may have run a task. Only the log tells HA's tasks from those of root."""
+    return machine.managed and task.user == ROOT_USER and task.type in HA_REQUEST_BY_TYPE
 
-    The result is False if the machine may have been created, cloned or moved since. `seen_at` is
-    an earlier time at which the machine is known to have existed, or 0.
+
+def format_user(task: Task, machine: Machine) -> str:
+    """Name who ran a task on a machine, for callers that do not read the task's log."""
+    return HA_OR_ROOT if may_be_by_ha(task, machine) else task.user
+
+
+def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | None:
+    """Return the node that a machine was on at `time` if it existed, or None if that is unknown."""
+    lifetime = get_lifetime(history, machine)
+    steps = lifetime.migration_by_step
+    tasks = [task for task in lifetime.tasks if task.guest_type and task not in steps]
+    before = next((task for task in reversed(tasks) if task.start_time <= time), None)
+    after = next((task for task in tasks if task.start_time > time), None)
+    if before and not (before.type in MIGRATION_TYPES and 0 < before.end_time <= time):
+        return before.node
+    if not after:
+        return machine.node
+    # HA recovers a machine on another node with only a start task.
+    if after.type in START_TYPES and may_be_by_ha(after, machine) and not before:
+        return None
+    return after.node
+
+
+def was_on_node_at(
+    history: TaskHistory, machine: Machine, node: str, time: float, seen_at: float = 0
+) -> bool:
+    """Whether a machine was on a node at `time`.
+
+    The result is False if the machine may have been created or cloned since. `seen_at` is an
+    earlier time at which the machine is known to have existed, or 0.
     """
     lifetime = get_lifetime(history, machine)
-    later = [task for task in lifetime.tasks if task.end_time > time and task.guest_type]
-    if time < lifetime.start or any(task.node != machine.node for task in later):
+    if time < lifetime.start or find_node_at(history, machine, time) != node:
         return False
     first = lifetime.first_task
     if seen_at or (first and first.start_time <= time):

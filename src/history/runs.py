@@ -17,11 +17,16 @@ from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, MINUTE
 from .boots import fetch_next_boot
-from .lifetimes import LIFECYCLE_TYPES, MIGRATION_TYPES, Lifetime, get_lifetime
+from .lifetimes import (
+    LIFECYCLE_TYPES,
+    MAX_HA_DELAY,
+    MIGRATION_TYPES,
+    START_TYPES,
+    Lifetime,
+    get_lifetime,
+)
 
-START_TYPES = ("qmstart", "vzstart")
 TYPES_NEEDING_RUNNING_VM = ("qmreset", "qmpause", "qmresume")
-MAX_HA_DELAY = 10 * MINUTE  # HA usually reacts within 20 s, but runs only four actions at a time
 MAX_RESTART_DELAY = 15  # the reboot task of a VM only shuts it down; a start task follows
 MAX_BACKUP_DURATION = DAY
 UPTIME_TOLERANCE = 2 * MINUTE  # between a task and the start that a machine's uptime shows
@@ -170,7 +175,6 @@ class _RunTracker:
     def __init__(self, history: TaskHistory, lifetime: Lifetime) -> None:
         self._history = history
         self._lifetime = lifetime
-        self._request: Task | None = None  # the last request to HA
         self._next_boot = math.inf  # of the current run's node
         self.runs: list[Run] = []
         self.current: Run | None = None
@@ -184,8 +188,6 @@ class _RunTracker:
         elif not task.succeeded:
             if task.type in START_TYPES and not self.current and self.may_run_since is None:
                 self.may_run_since = task.start_time  # a start can work although its task fails
-        elif task.type in ("hastart", "hastop"):
-            self._request = task
         elif task.type in TYPES_NEEDING_RUNNING_VM or task.found_machine_running:
             self._confirm_running(task)
         elif task.type in START_TYPES:
@@ -194,7 +196,7 @@ class _RunTracker:
             self._confirm_running(task)
             self._end_run(task.start_time, Ending.BY_TASK, task)
             self._begin_run(Run(task.node, task.start_time, task))
-        elif task.type in TYPES_LEAVING_MACHINE_STOPPED:
+        elif task.type in TYPES_LEAVING_MACHINE_STOPPED and task.guest_type:  # not a request to HA
             self._follow_stop(task)
         elif task.type in LIFECYCLE_TYPES:
             self._end_run(task.start_time, Ending.NO_TASK)
@@ -207,7 +209,7 @@ class _RunTracker:
             self._end_run(self._next_boot, Ending.NO_TASK)
 
     def _follow_start(self, task: Task) -> None:
-        is_unrequested = task.user == ROOT_USER and not self._take_request(task, "hastart")
+        is_unrequested = task.user == ROOT_USER and task not in self._lifetime.request_by_task
         lost_node = self.current.node if self.current else ""
         # HA recovers a machine after two minutes, by when its node may have booted again.
         if not self.current and self.runs and self._was_cut_off_on_other_node(task):
@@ -228,7 +230,7 @@ class _RunTracker:
         )
 
     def _follow_stop(self, task: Task) -> None:
-        request = task.user == ROOT_USER and self._take_request(task, "hastop")
+        request = self._lifetime.request_by_task.get(task)
         if not request and find_backups_during(self._history, self._lifetime, task):
             self._confirm_running(task)  # a backup starts the VM again, without a task
             return
@@ -303,12 +305,6 @@ class _RunTracker:
         else:  # the tasks of the target node may be missing
             self._end_run(task.end_time, Ending.UNKNOWN)
             self.may_run_since = task.end_time
-
-    def _take_request(self, task: Task, request_type: str) -> Task | None:
-        """Return the request to HA that a task carries out, if any."""
-        request, self._request = self._request, None
-        is_recent = request and task.start_time - request.end_time <= MAX_HA_DELAY
-        return request if request and is_recent and request.type == request_type else None
 
     def _confirm_running(self, task: Task) -> None:
         """Begin a run without a start task, unless the machine is known to run on a task's node."""

@@ -1,39 +1,21 @@
 """Estimates from RRD data when a machine or a node stopped without leaving a task."""
 
 import math
-from collections.abc import Iterator, Sequence
-from itertools import groupby, pairwise
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from ..models import ProxmoxError
 from ..tasks.task import Task
-from ..text.times import DAY, HOUR, MINUTE
-from ..transport.cache import Ttl
+from ..text.times import MINUTE
 from ..transport.connection import parse_node_from_path
-from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.endpoints import CLUSTER_STATUS
 from ..transport.reader import ClusterReader
-from ..transport.values import parse_rows
+from ..transport.values import parse_bool
 from .runs import Run
+from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint
 
-# How far back each timeframe reaches at least, finest first. Proxmox VE 8 reaches a little further.
-REACH_BY_TIMEFRAME = {
-    "hour": HOUR,
-    "day": DAY,
-    "week": 7 * DAY,
-    "month": 30 * DAY,
-    "year": 365 * DAY,
-}
 MAX_EXACT_WINDOW = 3 * MINUTE
 MAX_PRECISE_WINDOW = 30 * MINUTE  # one row of the day's data in Proxmox VE 8
-
-
-class Stretch(NamedTuple):
-    """Consecutive rows of RRD data with one state. A row has the state of most of its step."""
-
-    start: int
-    end: int
-    step: int
-    is_running: bool | None  # None if nothing was measured, as while the node is off
 
 
 class StopWindow(NamedTuple):
@@ -74,18 +56,6 @@ class StopQuery(NamedTuple):
     backups: Sequence[Task] = ()  # the backup of a stopped VM starts QEMU, which then has metrics
 
 
-def choose_timeframes(now: float, since: float, use_hour: bool = False) -> Iterator[str]:
-    """Yield the timeframes that are needed to look back to `since`, finest first.
-
-    The last hour has finer data only in Proxmox VE 8, and costs one more request for each machine.
-    """
-    for timeframe, reach in REACH_BY_TIMEFRAME.items():
-        if timeframe != "hour" or use_hour:
-            yield timeframe
-            if now - reach <= since:
-                return
-
-
 def fetch_stop_windows(
     reader: ClusterReader, queries: Sequence[StopQuery], timeframes: Sequence[str]
 ) -> list[StopWindow]:
@@ -95,7 +65,7 @@ def fetch_stop_windows(
     for timeframe in timeframes:
         finer_since, covered_since = covered_since, reader.now - REACH_BY_TIMEFRAME[timeframe]
         endpoints = {
-            position: _build_endpoint(query.path, timeframe)
+            position: build_stretches_endpoint(query.path, timeframe)
             for position, (query, window) in enumerate(zip(queries, windows, strict=True))
             if not (window.time or window.is_unread) and query.run.end > covered_since
             if window.earliest < finer_since or window.latest == query.run.end
@@ -103,7 +73,8 @@ def fetch_stop_windows(
         for position, response in reader.fetch_many(endpoints).items():
             query = queries[position]
             if not isinstance(response, ProxmoxError):
-                windows[position] = _narrow_window(windows[position], query, response)
+                window = _narrow_window(windows[position], query, response)
+                windows[position] = _fetch_window_beyond_gaps(reader, window, query, timeframe)
             elif "No such file" not in response.detail:  # without metrics, there is no RRD file
                 reader.gaps.add("stop times", response, parse_node_from_path(query.path))
                 windows[position] = windows[position]._replace(is_unread=True)
@@ -112,34 +83,31 @@ def fetch_stop_windows(
     ]
 
 
+def fetch_serving_node(reader: ClusterReader) -> str:
+    """Return the node that we connect to, or "" if that is unknown. It serves all RRD data."""
+    rows = reader.fetch_list(CLUSTER_STATUS)
+    return next((row["name"] for row in rows if parse_bool(row.get("local"))), "")
+
+
+def _fetch_window_beyond_gaps(
+    reader: ClusterReader, window: StopWindow, query: StopQuery, timeframe: str
+) -> StopWindow:
+    """Widen a window if another node's metrics ended only because the serving node was down."""
+    if window.metrics_end >= window.latest:
+        return window
+    node = fetch_serving_node(reader)
+    if node in ("", query.run.node):
+        return window
+    for gap in reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", timeframe)):
+        if gap.is_running is None and gap.start - gap.step <= window.metrics_end <= gap.end:
+            return window._replace(metrics_end=min(window.latest, gap.end + gap.step))
+    return window
+
+
 def _date_short_run(window: StopWindow) -> StopWindow:
     """Give a time to the end of a run that was too short to appear in the RRD data."""
     is_short = not window.time and window.latest - window.earliest <= MAX_EXACT_WINDOW
     return window._replace(time=int(window.earliest + window.latest) // 2) if is_short else window
-
-
-def _build_endpoint(path: str, timeframe: str) -> Endpoint[list[Stretch]]:
-    return Endpoint(
-        f"{path}/rrddata?timeframe={timeframe}",
-        timeout=DETAIL_TIMEOUT,
-        cache_ttl=Ttl.STOP_TIME,
-        throttle_per_node=True,
-        parse=_parse_stretches,
-    )
-
-
-def _parse_stretches(data: object) -> list[Stretch]:
-    """Parse an RRD response. A row has `cpu` while running, and `maxcpu` whenever measured."""
-    steps = [
-        (earlier["time"], row["time"], "cpu" in row if "cpu" in row or "maxcpu" in row else None)
-        for earlier, row in pairwise(parse_rows(data))
-        if earlier["time"] < row["time"]  # after an upgrade, new rows overlap the last old one
-    ]
-    stretches = []
-    for (length, is_running), group in groupby(steps, lambda step: (step[1] - step[0], step[2])):
-        members = list(group)
-        stretches.append(Stretch(members[0][0], members[-1][1], length, is_running))
-    return stretches
 
 
 def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch]) -> StopWindow:

@@ -13,9 +13,8 @@ from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.times import DAY, HOUR, MINUTE
 from .boots import fetch_boots, fetch_next_boot
-from .lifetimes import get_lifetime
+from .lifetimes import START_TYPES, get_lifetime
 from .runs import (
-    START_TYPES,
     Ending,
     Run,
     fetch_runs,

@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import TypedDict
 from urllib.parse import quote as escape
 
-from ..history.lifetimes import get_lifetime, owns_backup, was_in_place_at
+from ..history.lifetimes import get_lifetime, owns_backup, was_on_node_at
 from ..history.runs import list_backup_jobs
 from ..models import Machine
 from ..tasks.history import TaskHistory, once_per_call
@@ -121,7 +121,7 @@ def probe_backup_covered(
     """
     if task.id:
         return task.vm_id == machine.vm_id
-    if task.node != machine.node or not was_in_place_at(history, machine, task.start_time):
+    if not was_on_node_at(history, machine, task.node, task.start_time):
         return False
     if log and log.command:
         return _job_includes_machine(_parse_command(log.command), machine)

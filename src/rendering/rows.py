@@ -8,6 +8,7 @@ from ..explanations.storages import format_days_left, format_usage_trend
 from ..inventory.disks import is_failing
 from ..models import Disk, Machine, Node, Period, Storage, share
 from ..reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
+from ..tasks.task import ROOT_USER
 from ..text.formatting import (
     format_bytes,
     format_duration,
@@ -165,7 +166,8 @@ def _format_details_column(machine: Machine) -> str:
         lock = f"{lock} but no task is running"
     task = None
     if machine.task:
-        user = f" by {machine.task.user}" if machine.task.user else ""
+        may_be_ha = machine.managed and machine.task.user == ROOT_USER
+        user = f" by {machine.task.user}" if machine.task.user and not may_be_ha else ""
         task = f"{machine.task.type}{user} running since {machine.task.since_time}"
     waits = [f"for {resource} {format_percent(ratio)}" for resource, ratio in machine.waits.items()]
     return join_present(

@@ -47,7 +47,9 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
     reader, history, machines = selection.reader, selection.history, selection.all_machines
     # A list of all machines also shows what happened to nodes and destroyed machines.
     scope = None if selection.filters.is_empty else vm_ids
-    if selection.period:
+    if selection.period and (node := selection.filters.whole_node):
+        timeline = fetch_period_timeline(reader, history, machines, selection.period, node=node)
+    elif selection.period:
         timeline = fetch_period_timeline(reader, history, machines, selection.period, scope)
     elif len(vm_ids) <= MAX_MACHINES_WITH_FULL_HISTORY:
         timeline = fetch_timeline(reader, history, machines, 0, reader.now, vm_ids=vm_ids)

@@ -6,8 +6,8 @@ from ..explanations.start_failures import explain_start_error
 from ..explanations.stops import explain_stop, format_stop_margin
 from ..history.boots import probe_booting
 from ..history.lifetimes import get_lifetime
-from ..history.stop_times import REACH_BY_TIMEFRAME
 from ..history.stops import StopCause, fetch_last_stops
+from ..history.stretches import REACH_BY_TIMEFRAME
 from ..inventory.backups import (
     NO_BACKUP,
     fetch_backup_logs,
@@ -18,7 +18,7 @@ from ..inventory.backups import (
 )
 from ..models import Machine
 from ..tasks.failure_reasons import fetch_failure_reason
-from ..tasks.history import find_last_failed_start
+from ..tasks.history import TaskHistory, find_last_failed_start
 from ..tasks.task import Task
 from ..text.formatting import format_names_or_ids, join_present, join_truncated
 from ..transport.reader import ClusterReader
@@ -116,17 +116,29 @@ def fetch_backup_details(selection: Selection) -> Details:
                 backup_leaves_out=good.excluded_disks,
             )
         elif good.is_good:
-            when = times.format_when(good.end_time)
-            names_by_note[
-                f"A backup of {{}} ended {when}. Later ones could not be checked."
-            ].append(machine.short)
+            when, reason = (
+                times.format_when(good.end_time),
+                _describe_missing_backups(history, machine),
+            )
+            note = f"A backup of {{}} ended {when}. Later ones could not be checked: {reason}."
+            names_by_note[note].append(machine.short)
         elif known_since is None:
-            names_by_note["The backups of {} could not be checked."].append(machine.short)
+            note = f"The backups of {{}} could not be checked: {_describe_missing_backups(history, machine)}."
+            names_by_note[note].append(machine.short)
         elif not results:
-            limit = f" since {times.format(known_since)}" if known_since else ""
-            names_by_note[f"No backup of {{}} is on record{limit}."].append(machine.short)
+            limit = f", but the records reach back only to {times.format(known_since)}"
+            note = f"No backup of {{}} is on record{limit if known_since else ''}."
+            names_by_note[note].append(machine.short)
         if latest.error and not latest.is_good:
             error_time = times.format_with_age(latest.end_time)
             details.update(machine, backup_error=latest.error, backup_error_time=error_time)
     details.notes += [note.format(join_truncated(names)) for note, names in names_by_note.items()]
     return details
+
+
+def _describe_missing_backups(history: TaskHistory, machine: Machine) -> str:
+    if history.is_hidden:
+        return "the token cannot see the tasks"
+    if nodes := sorted({machine.node, *history.reader.nodes} - history.indexes.keys()):
+        return f"the tasks of {join_truncated(nodes)} are unavailable"
+    return "a backup's log could not be read"

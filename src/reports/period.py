@@ -53,10 +53,18 @@ def fetch_period_timeline(
     machines: list[Machine],
     period: Span,
     vm_ids: Collection[int] | None = None,
+    node: str | None = None,
 ) -> Timeline:
     """Return the timeline of a period. If the period has no events, a note says so."""
     timeline = fetch_timeline(
-        reader, history, machines, *period, vm_ids=vm_ids, limit=MAX_PERIOD_EVENTS
+        reader,
+        history,
+        machines,
+        *period,
+        vm_ids=vm_ids,
+        node=node,
+        limit=MAX_PERIOD_EVENTS,
+        is_period=True,
     )
     if timeline.events:
         return timeline

@@ -49,7 +49,8 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     machines = [machine for machine in selection.shown if not machine.template]
     runs = [run for machine in machines for run in fetch_runs(history, machine)]
     hosts = {run.node for run in runs if period.overlap(run.start, run.end)}
-    nodes = reader.nodes.keys() & hosts.union(machine.node for machine in machines)
+    node = selection.filters.whole_node
+    nodes = {node} if node else reader.nodes.keys() & hosts.union(m.node for m in machines)
     analysis = fetch_analysis(history, period, nodes, selection.all_machines, machines)
     usage_by_path = fetch_usage(reader, period, analysis.machines)
     stopped_ids = fetch_stopped_before(history, machines, period.start)
@@ -69,6 +70,9 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
 
     if len(measured) > 1:
         details.usage += rankings.describe_busiest_machines(measured, len(machines))
+    if selection.filters.node and len(reader.nodes) > 1:
+        where = selection.filters.node
+        details.usage.append(f"Rankings and rows cover only the machines that are on {where} now.")
     if selection.has_many_machines:  # a short list has the changes in its rows
         details.usage += rankings.describe_changes(measured)
     details.usage += rankings.describe_missing_disk_io(measured, fetch_zfs_node_names(reader))

@@ -7,7 +7,7 @@ it was scheduled or manual.
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ..history.lifetimes import get_lifetime, was_in_place_at
+from ..history.lifetimes import get_lifetime, was_on_node_at
 from ..inventory.backups import (
     NO_BACKUP,
     BackupJob,
@@ -89,14 +89,16 @@ def _find_unfinished_run(
 ) -> BackupLog | None:
     """Return the log of the job's latest run if that run has not backed up the machine.
 
-    Only a run that failed or may still be running counts. A machine that may have been created
-    or moved after the run gives None.
+    Only a run that failed or may still be running counts. The machine must have been on the run's
+    node at that time.
     """
     if last.end_time >= job.last_due:
         return None
-    run = next((log for log in logs if _is_unfinished_run(log, job, machine)), None)
-    if run and was_in_place_at(history, machine, run.task.start_time, last.end_time):
-        return run
+    for log in logs:
+        if _is_unfinished_run(log, job, machine) and was_on_node_at(
+            history, machine, log.task.node, log.task.start_time, last.end_time
+        ):
+            return log
     return None
 
 
@@ -108,7 +110,6 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
     delay = log.task.start_time - job.last_due
     return (
         delay >= 0
-        and log.task.node == machine.node
         and log.task.id in ("", str(machine.vm_id))
         and bool(log.error or log.fetch_error or log.task.is_running)
         # Until a task logs its storage, only its start time links it to a job.

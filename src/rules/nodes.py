@@ -214,7 +214,8 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
             )
             command = "journalctl -b -1 -e" if is_last_boot else "journalctl --list-boots"
             text += f" {format_command_advice(nodes, command)}"
-        yield Finding(severity, text, nodes=nodes)
+        times = [boot.time for crashes in crashes_by_node.values() for boot in crashes]
+        yield Finding(severity, text, nodes=nodes, times=times)
 
 
 def _describe_crashes(crashes_by_node: dict[str, list[Boot]], times: TimeFormatter) -> str:

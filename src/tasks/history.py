@@ -71,9 +71,10 @@ def parse_task_index(data: object) -> NodeTaskIndex:
     by_vm_id: dict[int | None, list[Task]] = defaultdict(list)
     for task in tasks:
         by_vm_id[task.vm_id].append(task)
-    lines = [f"{row.get('upid')}{row.get('status')}".encode() for row in parse_rows(data)]
+    rows = parse_rows(data)
+    lines = [f"{row.get('upid')}{row.get('status')}".encode() for row in rows]
     size = sum(map(len, lines)) + len(lines) * INDEX_LINE_OVERHEAD
-    since = tasks[-1].end_time if tasks and size >= INDEX_ROTATION_BYTES else 0
+    since = parse_task(rows[-1]).end_time if size >= INDEX_ROTATION_BYTES else 0
     failed = frozenset(task.vm_id for task in tasks if task.failed)
     joins = (task.start_time for task in tasks if task.type == "clusterjoin" and task.succeeded)
     return NodeTaskIndex(dict(by_vm_id), since, failed, join_time=next(joins, 0))

@@ -12,6 +12,7 @@ from .task_types import MACHINE_SUBJECT, OPERATION_BY_TYPE, Operation, TaskType,
 
 MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
 ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
+HA_OR_ROOT = f"HA or {ROOT_USER}"
 ALREADY_RUNNING = "already running"
 GUEST_TYPE_BY_PREFIX = {kind.task: guest_type for guest_type, kind in KINDS.items()}
 UPTIME_TICKS_PER_SECOND = 100

@@ -105,10 +105,10 @@ _TASK_TYPE_TABLE = {
     ),
     # Lifecycle
     "qmcreate vzcreate": _define_guest_task(
-        "creation", "create {}", "created", CHANGE, operation=Operation.CREATE
+        "creation", "create {}", "created", ROUTINE, operation=Operation.CREATE
     ),
     "qmclone vzclone": _define_guest_task(
-        "clone", "clone {}", "cloned", CHANGE, operation=Operation.CLONE
+        "clone", "clone {}", "cloned", ROUTINE, operation=Operation.CLONE
     ),
     "qmdestroy vzdestroy": _define_guest_task(
         "deletion", "destroy {}", "destroyed", LOSS, operation=Operation.DESTROY
@@ -117,7 +117,7 @@ _TASK_TYPE_TABLE = {
         "template conversion",
         "convert {} to a template",
         "converted",
-        CHANGE,
+        ROUTINE,
         operation=Operation.CONVERT_TO_TEMPLATE,
     ),
     "qmigrate vzmigrate hamigrate": _define_guest_task(

@@ -101,7 +101,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         end_times = (result.end_time for result in results.values())
         task = task._replace(end_time=max(end_times, default=task.start_time))
     uses_default = results and not _find_first(NO_STORAGE_LINE, lines)
-    storage = _find_first(STORAGE_LINE, lines) or ("local" if uses_default else "")
+    storage = parse_storage_name(lines) or ("local" if uses_default else "")
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
     vm_id, status = _parse_section_status(section)
     if not results and task.vm_id:
@@ -119,6 +119,11 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         command=_find_first(COMMAND_LINE, lines),
         current=_parse_current_backup(section, known_offset) if task.is_running else None,
     )
+
+
+def parse_storage_name(lines: list[str]) -> str:
+    """Return the storage that a backup's log or exit status names, or "" if it names none."""
+    return _find_first(STORAGE_LINE, lines)
 
 
 def _find_first(pattern: re.Pattern[str], lines: list[str]) -> str:

@@ -4,6 +4,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from ..tasks.failure_reasons import normalize_error
+from ..tasks.vzdump_log import parse_storage_name
 from ..text.sanitize import quote, sanitize
 from .entry import Entry
 from .merging import EntryGroup
@@ -33,7 +34,7 @@ class MachineBackup(NamedTuple):
 
 
 def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
-    """Describe a group of backup tasks. Example: Backup job "nightly": 7 of 7 succeeded."""
+    """Describe a group of backup tasks. Example: Backup job "daily": 7 of 7 backups ..."""
     first = group[0]
     results = [
         MachineBackup(vm_id, entry, result.is_good, result.error)
@@ -43,8 +44,6 @@ def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
     ]
     if not results or not all(entry.backup for entry in group):
         return _describe_backups_without_results(formatter, group)
-    # The backup rules do not count templates, and both counts appear in the same answer.
-    results = [r for r in results if r.error or r.vm_id not in formatter.template_ids] or results
     failures = [result for result in results if not result.is_complete]
     machine_count = len(formatter.list_names((result.vm_id, result.entry) for result in results))
     if machine_count <= MAX_NAMES_IN_ROUTINE_EVENT and len(failures) in (0, len(results)):
@@ -57,7 +56,9 @@ def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
             text += f" ({len(results)} backups)"
         text += _format_failure_reason(failures) + _format_stop_mode_note(group, machine_count)
     else:
-        text = _describe_success_count(formatter, group, len(results) - len(failures), len(results))
+        # The backup rules do not count templates, and both counts appear in the same answer.
+        total = sum(bool(r.error) or r.vm_id not in formatter.template_ids for r in results)
+        text = _describe_success_count(formatter, group, total - len(failures), total)
         text += _format_stop_mode_note(group, machine_count)
         if failures:
             failed_names = _format_machine_names(formatter, failures)
@@ -79,9 +80,22 @@ def _describe_success_count(
 ) -> str:
     title = _format_backup_title(formatter, group)
     place = _format_storage_and_nodes(formatter, group)
-    if runs := _format_run_count(group):
-        return f"{title} ran{runs}{place}: {successes} of {total} backups succeeded"
-    return f"{title}{place}: {successes} of {total} succeeded"
+    runs = _format_run_count(group)
+    count = f"{successes} of {total} backups succeeded{_format_other_runs(formatter, group)}"
+    return f"{title}{runs and f' ran{runs}'}{place}: {count}"
+
+
+def _format_other_runs(formatter: NameFormatter, group: EntryGroup) -> str:
+    """Say if a line about backup jobs leaves out runs that had another outcome.
+
+    A run that fails on its storage does not log which job it belongs to, so any run may be one.
+    """
+    if not group[0].is_backup_job:
+        return ""
+    others = [entry for entry in formatter.backup_jobs if entry not in group]
+    if group[0].failed:
+        return " (not counting other runs)" if others and len(group) > 1 else ""
+    return " (not counting the runs that failed)" if any(entry.failed for entry in others) else ""
 
 
 def _describe_backups_without_results(formatter: NameFormatter, group: EntryGroup) -> str:
@@ -104,7 +118,8 @@ def _describe_backups_without_results(formatter: NameFormatter, group: EntryGrou
     if first.is_running:
         return f"{title}{place} began{STILL_RUNNING_SUFFIX}"
     outcome = "failed" if first.failed else "succeeded"
-    return f"{title}{place} {outcome}{_format_run_count(group)}{error}"
+    runs = _format_run_count(group)
+    return f"{title}{place} {outcome}{runs}{runs and _format_other_runs(formatter, group)}{error}"
 
 
 def _format_run_count(group: EntryGroup) -> str:
@@ -144,7 +159,7 @@ def _format_storage(group: EntryGroup) -> str:
 
     Return "" if the backup job has a name, or if the backups used different storages.
     """
-    storages = {entry.backup.storage if entry.backup else "" for entry in group}
+    storages = {e.backup.storage if e.backup else parse_storage_name([e.error]) for e in group}
     if group[0].job or len(storages) > 1 or "" in storages:
         return ""
     return f" to storage {quote(sanitize(storages.pop(), 80))}"

@@ -3,7 +3,9 @@
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
-from ..history.lifetimes import find_lifetime
+from ..history.lifetimes import find_lifetime, was_on_node_at
+from ..history.outages import fetch_outages
+from ..history.stop_times import fetch_serving_node
 from ..inventory.backups import probe_backup_covered
 from ..models import Event, Machine
 from ..tasks.history import TaskHistory
@@ -48,8 +50,10 @@ def fetch_timeline(
     end: float,
     *,
     vm_ids: Collection[int] | None = None,
+    node: str | None = None,
     limit: int = DEFAULT_MAX_EVENTS,
     include_routine_backups: bool = True,
+    is_period: bool = False,
 ) -> Timeline:
     """Return the events that overlap a period. Times are in seconds since 1970.
 
@@ -57,12 +61,14 @@ def fetch_timeline(
         machines: All machines of the cluster.
         start: The start of the period, or 0 for the whole history of `vm_ids`.
         vm_ids: The machines to report on. By default, the timeline covers the cluster.
+        node: Report on this node and on the machines that are on it, instead of the cluster.
         limit: The maximum number of events. Important events may exceed the limit by a third.
         include_routine_backups: Whether to include the backup jobs that succeeded.
+        is_period: Whether the user chose the period. The answer then has usage figures too.
     """
     machines_by_id = {machine.vm_id: machine for machine in machines}
     scope = TimelineScope(
-        reader, history, machines_by_id, start, end, vm_ids, include_routine_backups
+        reader, history, machines_by_id, start, end, vm_ids, node, include_routine_backups
     )
     logs = LogReader(scope)
     entries = _fetch_entries(scope, logs)
@@ -82,14 +88,17 @@ def fetch_timeline(
     unlisted = [entry for entry in unlisted if not _is_unconfirmed_backup(scope, entry)]
 
     names = MachineNames(scope, entries, logs)
-    formatter = NameFormatter(
-        reader, names, {m.vm_id for m in scope.machines.values() if m.template}
-    )
+    formatter = NameFormatter(scope, names, entries + unlisted)
     groups.sort(key=lambda group: _get_time_sort_key(group[0]))
     # After a line that names a day, a time without one would read as the same day.
     names_today = bool(groups) and not formatter.is_today(groups[0][0].time)
     events = [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
     notes = _describe_omissions(scope, unlisted) + _describe_discarded_tasks(scope)
+    lists_backups = is_period or any(map(_is_routine_backup, entries))
+    if vm_ids is not None and lists_backups and logs.has_unread_backup_jobs():
+        notes.append("Not every successful backup job is listed.")
+    if is_period or any(entry.window and not entry.window.is_exact for entry in entries):
+        notes += _explain_rrd_gap(scope)
     if any(group[0].is_node_shutdown for group in groups):
         notes.append(NODE_SHUTDOWN_NOTE)
     failed_backups = [
@@ -141,6 +150,10 @@ def _is_in_scope(scope: TimelineScope, entry: Entry) -> bool:
         return False  # a period that ends now includes tasks from a clock that is ahead
     if not scope.include_routine_backups and _is_routine_backup(entry):
         return False
+    if scope.node:
+        nodes = {step.node for step in (entry, *entry.subtasks)} | {entry.lost_node}
+        machine = scope.machines.get(entry.vm_id or 0)
+        return scope.node in nodes or bool(machine and machine.node == scope.node)
     if scope.vm_ids is None or entry.vm_id:
         return True
     if all(end < lifetimes[0].start for lifetimes in scope.lifetimes.values()):
@@ -151,8 +164,10 @@ def _is_in_scope(scope: TimelineScope, entry: Entry) -> bool:
             return bool(entry.vm_ids or (entry.backup.error and is_recent))
         return is_recent or entry.failed or not entry.is_backup_job
     if entry.type in NODE_EVENT_TYPES and is_recent:
-        nodes = {machine.node for machine in scope.selected_machines}
-        return bool(entry.vm_ids) or entry.node in nodes
+        return bool(entry.vm_ids) or any(
+            was_on_node_at(scope.history, machine, entry.node, end if entry.window else start)
+            for machine in scope.selected_machines
+        )
     return bool(entry.vm_ids)
 
 
@@ -200,12 +215,13 @@ def _get_time_sort_key(entry: Entry) -> tuple[int, str]:
 
 def _build_event(group: EntryGroup, text: str) -> Event:
     first = group[0]
+    actor = first.parent or first
     is_running = any(entry.is_running for entry in group)
     return Event(
         time=first.time,
         end_time=None if is_running else max(entry.end_time for entry in group),
         node=first.node,
-        user=(first.parent or first).user or None,
+        user=None if actor.may_be_by_ha else actor.user or None,
         vm_ids=sorted(set().union(*(entry.vm_ids for entry in group))),
         succeeded=None if is_running and not first.failed else not first.failed,
         text=text,
@@ -223,6 +239,15 @@ def _describe_omissions(scope: TimelineScope, unlisted: list[Entry]) -> list[str
     is_one_machine = scope.vm_ids is not None and len(scope.vm_ids) == 1
     alternative = "" if is_one_machine else ", or call list_machines with a name"
     return [f"Not listed: {events}. To see more, set since and until{alternative}."]
+
+
+def _explain_rrd_gap(scope: TimelineScope) -> list[str]:
+    """Return a note if the node that serves the RRD data of a cluster was down in the period."""
+    node = fetch_serving_node(scope.reader) if len(scope.reader.nodes) > 1 else ""
+    outages = fetch_outages(scope.history, [node], scope.routine_event_cutoff) if node else []
+    if not any(outage.window.earliest <= scope.end for outage in outages):
+        return []
+    return [f"RRD data comes from {node}, so all nodes and machines have a gap while it was down."]
 
 
 def _describe_discarded_tasks(scope: TimelineScope) -> list[str]:

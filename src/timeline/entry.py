@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from ..history.boots import Boot
-from ..history.lifetimes import Lifetime
+from ..history.lifetimes import START_TYPES, Lifetime
 from ..history.stop_times import StopWindow
 from ..tasks.log_details import LogDetails
 from ..tasks.task import Task
@@ -47,9 +47,10 @@ class Entry:
         end_time: The current time if the action is still running.
         user: Who asked for the action, or None if nobody is known to have asked.
         is_managed: HA manages the machine now.
+        may_be_by_ha: Either HA or root ran the task, and no log has shown which.
         is_idle: The task found the machine stopped, and did nothing.
         is_waiting: The task is a backup that waits for another backup.
-        is_follow_up: The action is the successful retry of the machine's previous entry.
+        min_rank: The rank of the failure or stop that this action ended.
         outlasts_period: The node was still down at the end of the timeline's period.
         former_machine: The machine that was acted on, if it has been destroyed since.
         window: The bounds of `time`, if that is an estimate.
@@ -70,9 +71,10 @@ class Entry:
     task: Task | None = None
     user: str | None = None
     is_managed: bool = False
+    may_be_by_ha: bool = False
     is_idle: bool = False
     is_waiting: bool = False
-    is_follow_up: bool = False
+    min_rank: Importance = Importance.ROUTINE
     outlasts_period: bool = False
     former_machine: Lifetime | None = None
     window: StopWindow | None = None
@@ -115,6 +117,11 @@ class Entry:
         return self.type is InferredEvent.NODE_SHUTDOWN or bool(self.boot and self.boot.shutdown)
 
     @property
+    def is_ha_start(self) -> bool:
+        """Whether HA may have started a machine on its own, as it does after a node's shutdown."""
+        return self.type in START_TYPES and (self.may_be_by_ha or self.user is None)
+
+    @property
     def is_backup_job(self) -> bool:
         """Whether this entry is a scheduled backup, as opposed to a manual one."""
         return self.type == "vzdump" and self.user is None
@@ -139,8 +146,8 @@ class Entry:
 
     @property
     def rank(self) -> Importance:
-        """The priority for a place in the timeline. A failure misleads without its follow-up."""
-        return max(self.importance, Importance.DISRUPTION) if self.is_follow_up else self.importance
+        """The priority for a place in the timeline. A failure or stop misleads without its end."""
+        return max(self.importance, self.min_rank)
 
     @property
     def vm_ids(self) -> set[int]:

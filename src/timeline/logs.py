@@ -4,18 +4,17 @@ from collections.abc import Iterable
 from itertools import zip_longest
 
 from ..history.lifetimes import MIGRATION_TYPES, may_have_created
-from ..history.runs import START_TYPES, list_backup_jobs
+from ..history.runs import list_backup_jobs
 from ..inventory.backups import fetch_backup_job_name
 from ..tasks.failure_reasons import is_status_vague, parse_failure_reason
 from ..tasks.log_details import CLONE_TYPES, LOG_HEAD_LINES, TYPES_WITH_DETAILS, parse_log_details
 from ..tasks.logs import WHOLE_LOG, build_log_endpoint, fetch_vzdump_logs
-from ..tasks.task import ROOT_USER, Task, parse_log_lines
+from ..tasks.task import Task, parse_log_lines
 from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog
 from ..transport.endpoint import Endpoint
 from .entry import Entry
 from .scope import TimelineScope
-from .subtasks import STOP_TASK_TYPES
 
 MAX_LOG_REQUESTS = 20  # per call
 MAX_CLONE_LOG_REQUESTS = 10  # to find the clones that created the selected machines
@@ -32,6 +31,7 @@ class LogReader:
         self._scope = scope
         self._reader = scope.reader
         self._reserved: set[Task] = set()
+        self._read_backups: set[Task] = set()
         # A tool call about a destroyed machine uses two LogReaders, for its name and its history.
         self._budget = MAX_LOG_REQUESTS if scope.selected_machines else MAX_LOG_REQUESTS // 2
 
@@ -109,6 +109,18 @@ class LogReader:
         )
         return {task: log for task, log in logs.items() if not log.fetch_error}
 
+    def has_unread_backup_jobs(self) -> bool:
+        """Whether a successful job of the period may have backed up a selected machine unseen."""
+        scope = self._scope
+        created = min((lifetimes[0].start for lifetimes in scope.lifetimes.values()), default=0)
+        return any(
+            job.succeeded
+            and job.overlaps(max(scope.start, created), scope.end)
+            and job not in self._read_backups
+            for node in scope.nodes
+            for job in list_backup_jobs(scope.history, node)
+        )
+
     def _keep_tasks_of_reachable_nodes(self, tasks: Iterable[Task]) -> list[Task]:
         """Drop the tasks of nodes that are offline or did not return their task list."""
         return [task for task in tasks if task.node in self._scope.history.indexes]
@@ -128,6 +140,7 @@ class LogReader:
         return {task: lines for task, lines in responses.items() if isinstance(lines, list)}
 
     def _add_backup_log(self, entry: Entry, log: BackupLog) -> None:
+        self._read_backups.add(log.task)
         if log.command:
             entry.user = None if log.is_scheduled else log.task.user
             entry.job = fetch_backup_job_name(self._reader, log) if log.is_scheduled else ""
@@ -144,11 +157,10 @@ class LogReader:
 
 def _may_need_log(entry: Entry) -> bool:
     """Whether the task's log may contain details that the timeline would show for this entry."""
-    may_be_ha = entry.is_managed and entry.user == ROOT_USER and not entry.request
     return (
         entry.type == "vzdump"
         or entry.type in TYPES_WITH_DETAILS
-        or (may_be_ha and entry.type in (*START_TYPES, *STOP_TASK_TYPES))
+        or entry.may_be_by_ha
         or (entry.failed and is_status_vague(entry.error))
     )
 
@@ -181,5 +193,7 @@ def _add_log_details(entry: Entry, task: Task, lines: list[str]) -> None:
     entry.details = parse_log_details(task, lines[:LOG_HEAD_LINES])
     if entry.failed:
         entry.error = parse_failure_reason(str(task.status), lines)
+    if entry.details.by_ha is not None:
+        entry.may_be_by_ha = False
     if entry.details.by_ha and not entry.request:
         entry.user = None

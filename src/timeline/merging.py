@@ -7,7 +7,9 @@ in quick succession. A regular series is a run of entries at a fixed interval.
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator
 from itertools import pairwise
+from operator import attrgetter
 
+from ..history.lifetimes import START_TYPES, STOP_TYPES
 from ..tasks.failure_reasons import normalize_error
 from ..tasks.task_types import MACHINE_SUBJECT, Importance, Operation
 from ..text.times import MINUTE
@@ -38,10 +40,18 @@ def group_and_limit_entries(
     """
     previous = _map_entries_to_predecessors(entries)
     by_action: dict[Hashable, EntryGroup] = defaultdict(list)
+    _raise_ranks_of_follow_ups(entries, previous)
+    # All repetitions for one machine get the same rank, so that a line counts them all.
+    repetitions: dict[tuple[Hashable, Hashable], EntryGroup] = defaultdict(list)
     for entry in entries:
-        entry.is_follow_up = entry in previous and _is_follow_up(entry, previous[entry])
-        by_action[_build_action_key(entry)].append(entry)
-    actions = sorted(by_action.values(), key=lambda action: (action[0].rank, -len(action)))
+        repetitions[_build_action_key(entry), entry.subject].append(entry)
+    for (key, _), group in repetitions.items():
+        rank = max(entry.rank for entry in group)
+        for entry in group:
+            entry.min_rank = rank
+        by_action[key, rank] += group
+    actions = [sorted(action, key=attrgetter("time")) for action in by_action.values()]
+    actions.sort(key=lambda action: (action[0].rank, -len(action)))
 
     # Repetitions in quick succession or at a fixed interval always share a line.
     lines = [
@@ -66,7 +76,21 @@ def group_and_limit_entries(
     return groups[:count], groups[count:]
 
 
-def _is_follow_up(entry: Entry, previous: Entry) -> bool:
+def _raise_ranks_of_follow_ups(entries: list[Entry], previous: dict[Entry, Entry]) -> None:
+    """Rank a start like the stop that it ended, and a successful retry like the failure."""
+    rank_by_stopped_machine: dict[Hashable, Importance] = {}
+    for entry in entries:
+        if entry in previous and _is_retry(entry, previous[entry]):
+            entry.min_rank = max(entry.min_rank, Importance.DISRUPTION)
+        for step in () if entry.type == "vzdump" else (entry, *entry.subtasks):
+            if step.type in STOP_TYPES or step.window:
+                rank_by_stopped_machine[step.subject] = entry.importance
+            elif step.task and step.task.type in START_TYPES and not step.failed:
+                stop_rank = rank_by_stopped_machine.pop(step.subject, Importance.ROUTINE)
+                entry.min_rank = max(entry.min_rank, stop_rank)
+
+
+def _is_retry(entry: Entry, previous: Entry) -> bool:
     """Whether an entry is a successful retry of a failed action on a machine."""
     if not (entry.vm_id and entry.task and previous.task and previous.failed) or entry.failed:
         return False
@@ -102,8 +126,8 @@ def _build_action_key(entry: Entry) -> Hashable:
         node = entry.node if entry.type in TYPES_THAT_NAME_THEIR_NODE else None
         # If the next boot of a lost node has no line of its own, the loss's line gives its time.
         next_boot = entry.outlasts_period and entry.boot
-        is_precise = not entry.window or entry.window.is_precise
-        return entry.type, boot, next_boot, entry.lost_node, node, entry.is_running, is_precise
+        is_exact = not entry.window or entry.window.is_exact
+        return entry.type, boot, next_boot, entry.lost_node, node, entry.is_running, is_exact
     type_info = task.type_info
     return (
         type_info.label,
@@ -113,14 +137,14 @@ def _build_action_key(entry: Entry) -> Hashable:
         task.is_running,
         entry.is_waiting,
         entry.is_idle,
-        entry.is_follow_up,
+        entry.may_be_by_ha,
         task.type in CREATION_TASK_TYPES and bool(entry.subtasks),
         task.type in HA_REQUEST_TYPES,
         bool(entry.request),
         entry.error and normalize_error(entry.error, entry.vm_id),
         parent and (parent.type, parent.user, parent.node),
-        # Names such as "sdb" only mean something together with their node.
-        entry.node if type_info.subject not in ("", MACHINE_SUBJECT) else None,
+        # Names such as "sdb" only mean something together with their node. HA chooses a node.
+        entry.node if type_info.subject not in ("", MACHINE_SUBJECT) or entry.is_ha_start else None,
         entry.vm_id if type_info.operation is Operation.CLONE else entry.vm_id is None,
     )
 

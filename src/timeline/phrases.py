@@ -1,15 +1,16 @@
 """Formats the users, machines, nodes, counts and errors in the timeline's sentences."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 
+from ..tasks.task import HA_OR_ROOT
 from ..tasks.task_types import Importance
 from ..text.formatting import format_duration, join_truncated, pluralize
 from ..text.sanitize import quote, sanitize
 from ..text.times import DAY, HOUR, MINUTE
-from ..transport.reader import ClusterReader
 from .entry import Entry
 from .merging import EntryGroup, find_regular_interval
 from .names import MachineNames
+from .scope import TimelineScope
 
 MAX_NAMES_IN_ROUTINE_EVENT = 4  # a routine action on more machines or nodes only counts them
 PHRASE_BY_INTERVAL = {HOUR: "once an hour", DAY: "once a day", 7 * DAY: "once a week"}
@@ -20,14 +21,14 @@ STILL_RUNNING_SUFFIX = "; the task is still running"
 class NameFormatter:
     """Formats the names of users and machines for the sentences of one timeline."""
 
-    def __init__(
-        self, reader: ClusterReader, names: MachineNames, template_ids: Collection[int]
-    ) -> None:
-        self.times = reader.fetch_time_formatter()
-        self.is_cluster = len(reader.nodes) > 1
-        self._token_id = reader.settings.token_id
+    def __init__(self, scope: TimelineScope, names: MachineNames, entries: list[Entry]) -> None:
+        """`entries` must include those that the timeline has no room for."""
+        self.times = scope.reader.fetch_time_formatter()
+        self.is_cluster = len(scope.reader.nodes) > 1
+        self.template_ids = {m.vm_id for m in scope.machines.values() if m.template}
+        self.backup_jobs = [entry for entry in entries if entry.is_backup_job]
+        self._token_id = scope.reader.settings.token_id
         self._names = names
-        self.template_ids = template_ids
 
     def is_today(self, time: float) -> bool:
         return self.times.to_local(time).date() == self.times.to_local(self.times.now).date()
@@ -36,6 +37,8 @@ class NameFormatter:
         """Name who requested an entry's action: a user, an API token or HA."""
         if entry.user is None:
             return "HA"
+        if entry.may_be_by_ha:
+            return HA_OR_ROOT
         if not entry.user:
             return "An unknown user"
         is_own_token = entry.user == self._token_id

@@ -24,6 +24,7 @@ class TimelineScope:
         machines: All machines of the cluster, by ID.
         start: The start of the period, or 0 for the whole history of the selected machines.
         vm_ids: The selected machines, which may have been destroyed. None selects the cluster.
+        node: Limits a timeline of the cluster to this node and the machines that are on it now.
         include_routine_backups: Whether to include the backup jobs that succeeded.
     """
 
@@ -33,6 +34,7 @@ class TimelineScope:
     start: float
     end: float
     vm_ids: Collection[int] | None = None
+    node: str | None = None
     include_routine_backups: bool = True
 
     @property

@@ -2,7 +2,7 @@
 
 from urllib.parse import unquote
 
-from ..history.runs import START_TYPES
+from ..history.lifetimes import START_TYPES, STOP_TYPES
 from ..tasks.task import ROOT_USER, Task
 from ..tasks.task_types import MACHINE_SUBJECT, Operation
 from ..text.formatting import join_truncated
@@ -25,7 +25,6 @@ from .subtasks import (
     CLUSTER_BULK_TYPES,
     CREATION_TASK_TYPES,
     HA_REQUEST_TYPES,
-    STOP_TASK_TYPES,
 )
 
 SENTENCE_BY_EVENT_TYPE = {
@@ -83,7 +82,7 @@ def _format_time(formatter: NameFormatter, group: EntryGroup, names_today: bool)
     """Format the time of a line, so that it covers all of the line's entries."""
     first = group[0]
     end = max(entry.end_time if entry.is_long or entry.window else entry.time for entry in group)
-    is_range = first.window and not first.window.is_precise
+    is_range = first.window and not first.window.is_exact
     text = formatter.times.format_span(first.time, end, "and" if is_range else "to")
     if names_today and formatter.is_today(first.time):
         text = f"today {text}"
@@ -136,7 +135,7 @@ def _format_action(formatter: NameFormatter, group: EntryGroup, task: Task) -> s
         action += f" from storage {quote(storages.pop())}"
     if clones := [(entry.details.new_vm_id, entry) for entry in group if entry.details.new_vm_id]:
         action += f" to {formatter.format_names(clones)}"
-    needs_node = (first.failed and formatter.is_cluster) or not first.vm_id
+    needs_node = ((first.failed or first.is_ha_start) and formatter.is_cluster) or not first.vm_id
     return f"{action} on {format_nodes(group)}" if needs_node and "{node}" not in phrase else action
 
 
@@ -208,13 +207,13 @@ def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
     elif boot.is_crash:
         action = f"booted{count} without a prior shutdown, as after a crash or power failure"
     elif boot.shutdown and boot.time - boot.shutdown.end_time >= LONG_ACTION_SECONDS:
-        action = f"shut down and later booted again{count}"
+        action = f"ran a bulk shutdown and later booted again{count}"
     else:
         action = f"{'rebooted' if boot.shutdown else 'booted'}{count}"
     text = f"{format_nodes(group)} {action}"
 
-    subtasks = [subtask for entry in group for subtask in entry.subtasks]
-    stopped = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in STOP_TASK_TYPES}
+    subtasks = [subtask for entry in group for subtask in entry.subtasks if not subtask.is_running]
+    stopped = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in STOP_TYPES}
     started = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in START_TYPES}
     clauses = {
         "shut down and started again": [started[id_] for id_ in started if id_ in stopped],

@@ -1,14 +1,16 @@
 """Creates the timeline's entries from tasks, and from the history of nodes and machines."""
 
 from collections.abc import Container, Iterable, Iterator
+from dataclasses import replace
 
 from ..history.boots import fetch_boots, probe_booting
-from ..history.ha import fetch_ha_starts
-from ..history.lifetimes import find_lifetime
+from ..history.ha import HaStart, fetch_ha_starts
+from ..history.lifetimes import MAX_HA_DELAY, find_lifetime, may_be_by_ha
 from ..history.outages import fetch_outages
 from ..history.runs import Ending, fetch_run_history, fetch_runs
-from ..history.stop_times import StopWindow, choose_timeframes
+from ..history.stop_times import StopWindow
 from ..history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
+from ..history.stretches import choose_timeframes
 from ..tasks.history import TYPES_LEAVING_MACHINE_STOPPED
 from ..tasks.task import ROOT_USER, Task
 from ..transport.endpoints import NODE_STATUS
@@ -28,24 +30,31 @@ def fetch_machine_entries(
 ) -> list[Entry]:
     """Return the entries for tasks and for stops without a task, merged with `node_entries`."""
     history = scope.history
-    starts = fetch_ha_starts(history, scope.selected_machines, scope.start, scope.end)
+    starts = fetch_ha_starts(
+        history, scope.selected_machines, scope.start, scope.end + MAX_HA_DELAY
+    )
     lost_nodes = {start.task: start.lost_node for start in starts if start.is_certain}
     stops = _fetch_stops(scope, lost_nodes)
     idle_tasks = {stop.run.stop_task for stop in stops if stop.window}
     entries = {task: _build_task_entry(scope, task) for task in tasks if not _is_noise(task)}
     migration_by_step = {}
-    for task, entry in entries.items():
+    for task, entry in list(entries.items()):
         if entry.vm_id and (lifetime := find_lifetime(history, entry.vm_id, entry.time, task)):
             migration_by_step.update(lifetime.migration_by_step)
             entry.former_machine = None if lifetime.is_current else lifetime
+            if request := lifetime.request_by_task.get(task):
+                entries.pop(request, None)
+                entry.request, entry.user, entry.time = request, request.user, request.start_time
+                entry.may_be_by_ha = False
             if task.type in TYPES_LEAVING_MACHINE_STOPPED:
                 is_idle = task in fetch_run_history(history, lifetime).idle_tasks
-                entry.is_idle = is_idle or task in idle_tasks
+                entry.is_idle = is_idle or (request or task) in idle_tasks
         if task in lost_nodes:
-            entry.user, entry.lost_node = None, lost_nodes[task]
+            entry.user, entry.may_be_by_ha, entry.lost_node = None, False, lost_nodes[task]
             entry.type = InferredEvent.HA_RECOVERY if entry.lost_node else InferredEvent.HA_RESTART
     losses = [entry for entry in node_entries if entry.type is InferredEvent.NODE_LOSS]
     stop_entries = _build_stop_entries(scope, stops, losses)
+    _add_recovered_machines(losses, starts)
     node_entries = [e for e in node_entries if e not in losses or _needs_loss_entry(e)]
     return [
         *attach_subtasks([*node_entries, *entries.values()], migration_by_step),
@@ -57,7 +66,8 @@ def fetch_machine_entries(
 def _build_task_entry(scope: TimelineScope, task: Task) -> Entry:
     end_time, vm_id = _get_end_time(task, int(scope.reader.now)), task.vm_id
     entry = Entry(task.type, task.start_time, end_time, task.node, vm_id, task)
-    entry.is_managed = vm_id in scope.machines and scope.machines[vm_id].managed
+    if machine := scope.machines.get(vm_id or 0):
+        entry.is_managed, entry.may_be_by_ha = machine.managed, may_be_by_ha(task, machine)
     entry.is_waiting = task in scope.history.waiting
     entry.error = str(task.status) if task.failed else ""
     # Until its log says otherwise, root's backup of several machines is a scheduled job.
@@ -102,6 +112,20 @@ def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
     return entries
 
 
+def _add_recovered_machines(losses: list[Entry], starts: list[HaStart]) -> None:
+    """Add the machines that HA recovered elsewhere to the loss of their node.
+
+    A node that is still offline is skipped, because its other machines cannot be listed.
+    """
+    for loss in losses:
+        loss.subtasks += (
+            replace(loss, type=InferredEvent.STOP_WITH_NODE, vm_id=start.machine.vm_id, subtasks=[])
+            for start in starts
+            if loss.boot and start.lost_node == loss.node
+            if loss.bounds[0] <= start.task.start_time <= loss.bounds[1] + MAX_HA_DELAY
+        )
+
+
 def _needs_loss_entry(loss: Entry) -> bool:
     """Whether a crash needs its own line, because the line about the next boot is not enough."""
     if loss.subtasks or loss.outlasts_period or not (loss.boot and loss.window):
@@ -113,7 +137,7 @@ def _build_estimated_entry(
     event_type: InferredEvent, window: StopWindow, node: str, vm_id: int | None = None
 ) -> Entry:
     start, end = int(window.earliest), int(window.latest)
-    if window.is_precise:
+    if window.is_exact:
         start = end = window.time
     return Entry(event_type, start, end, node, vm_id, window=window)
 

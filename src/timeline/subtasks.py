@@ -2,7 +2,8 @@
 
 One action often consists of several tasks. For example, a VM's reboot is followed by a start
 task. Proxmox does not record the parent of a task, and runs most subtasks as root@pam.
-SUBTASK_RULES therefore recognises a subtask by its type, machine, node, user and start time.
+`Lifetime` knows the steps of migrations and the tasks that HA ran on request. For other actions,
+SUBTASK_RULES recognises a subtask by its type, machine, node, user and start time.
 """
 
 from bisect import bisect_left, bisect_right
@@ -12,14 +13,19 @@ from enum import Flag, auto
 from operator import attrgetter
 from typing import NamedTuple
 
-from ..history.lifetimes import MIGRATION_TYPES, ORIGIN_TYPES
-from ..history.runs import MAX_HA_DELAY, MAX_RESTART_DELAY, START_TYPES
+from ..history.lifetimes import (
+    MAX_HA_DELAY,
+    MIGRATION_TYPES,
+    ORIGIN_TYPES,
+    SHUTDOWN_TYPES,
+    START_TYPES,
+    STOP_TYPES,
+)
+from ..history.runs import MAX_RESTART_DELAY
 from ..tasks.task import ROOT_USER, Task
 from ..text.times import MINUTE
 from .entry import Entry, InferredEvent
 
-SHUTDOWN_TASK_TYPES = ("qmshutdown", "vzshutdown")
-STOP_TASK_TYPES = (*SHUTDOWN_TASK_TYPES, "qmstop", "vzstop")
 CREATION_TASK_TYPES = (*ORIGIN_TYPES, "qmrollback", "vzrollback")
 HA_REQUEST_TYPES = ("hastart", "hastop", "hashutdown", "hamigrate")
 CLUSTER_BULK_TYPES = ("bulk-start", "bulk-shutdown", "bulk-suspend", "bulk-migrate")
@@ -46,7 +52,6 @@ class SubtaskRule(NamedTuple):
         after: How many seconds after the end of its parent a subtask may start.
         before: How many seconds before the start of its parent a subtask may start.
         single: Whether a parent has at most one matching subtask.
-        delegates: Whether the parent is a request to HA that the subtask carries out.
     """
 
     parent_types: tuple[str | InferredEvent, ...]
@@ -55,7 +60,6 @@ class SubtaskRule(NamedTuple):
     after: int = 0
     before: int = 0
     single: bool = False
-    delegates: bool = False
 
 
 # Proxmox runs the next step as root@pam
@@ -69,7 +73,7 @@ SUBTASK_RULES = (
     # HA moves a container by shutting it down, migrating it and starting it.
     SubtaskRule(
         ("vzmigrate",),
-        SHUTDOWN_TASK_TYPES,
+        SHUTDOWN_TYPES,
         BY_ROOT_ON_MACHINE | SubtaskCondition.MANAGED,
         before=MINUTE,
         single=True,
@@ -80,31 +84,6 @@ SUBTASK_RULES = (
         BY_ROOT_ON_TARGET_NODE | SubtaskCondition.MANAGED,
         after=30,
         single=True,
-    ),
-    # A request to HA ends at once. HA then carries it out as root.
-    SubtaskRule(
-        ("hastart",),
-        START_TYPES,
-        BY_ROOT_ON_MACHINE,
-        after=MAX_HA_DELAY,
-        single=True,
-        delegates=True,
-    ),
-    SubtaskRule(
-        ("hastop",),
-        STOP_TASK_TYPES,
-        BY_ROOT_ON_MACHINE,
-        after=MAX_HA_DELAY,
-        single=True,
-        delegates=True,
-    ),
-    SubtaskRule(
-        ("hamigrate",),
-        MIGRATION_TYPES,
-        BY_ROOT_ON_MACHINE,
-        after=MAX_HA_DELAY,
-        single=True,
-        delegates=True,
     ),
     # The reboot task of a VM only shuts it down. Proxmox starts it again in another task.
     SubtaskRule(
@@ -127,7 +106,7 @@ SUBTASK_RULES = (
     # A node stops and starts its machines itself, except for those that HA manages.
     SubtaskRule(
         (InferredEvent.NODE_BOOT,),
-        ("stopall", "startall", *STOP_TASK_TYPES, *START_TYPES),
+        ("stopall", "startall", *STOP_TYPES, *START_TYPES),
         BY_ROOT_ON_NODE,
     ),
     SubtaskRule(
@@ -138,18 +117,18 @@ SUBTASK_RULES = (
     ),
     SubtaskRule(
         (InferredEvent.NODE_SHUTDOWN,),
-        ("stopall", *STOP_TASK_TYPES),
+        ("stopall", *STOP_TYPES),
         BY_ROOT_ON_NODE,
         after=MAX_HA_DELAY,
     ),
     # Bulk actions on one node, and on the whole cluster. A request to HA becomes a subtask only
     # once HA carries it out.
     SubtaskRule(("startall",), START_TYPES, ON_NODE_BY_SAME_USER),
-    SubtaskRule(("stopall",), SHUTDOWN_TASK_TYPES, ON_NODE_BY_SAME_USER),
+    SubtaskRule(("stopall",), SHUTDOWN_TYPES, ON_NODE_BY_SAME_USER),
     SubtaskRule(("suspendall",), ("qmsuspend",), ON_NODE_BY_SAME_USER),
     SubtaskRule(("migrateall",), MIGRATION_TYPES, ON_NODE_BY_SAME_USER),
     SubtaskRule(("bulk-start",), (*START_TYPES, "qmresume"), SubtaskCondition.SAME_USER),
-    SubtaskRule(("bulk-shutdown",), SHUTDOWN_TASK_TYPES, SubtaskCondition.SAME_USER),
+    SubtaskRule(("bulk-shutdown",), SHUTDOWN_TYPES, SubtaskCondition.SAME_USER),
     SubtaskRule(("bulk-suspend",), ("qmsuspend", "qmpause"), SubtaskCondition.SAME_USER),
     SubtaskRule(("bulk-migrate",), MIGRATION_TYPES, SubtaskCondition.SAME_USER),
 )
@@ -175,24 +154,14 @@ def attach_subtasks(entries: list[Entry], migration_by_step: Mapping[Task, Task]
         _attach_matching_subtasks(
             rule, parents, _list_entries_without_parent(by_type, rule.subtask_types)
         )
-        if rule.delegates:  # a completed request now has the type of its subtask
-            for parent in parents:
-                if parent.request:
-                    by_type[parent.type].append(parent)
-    remaining = [entry for entry in entries if not entry.parent or entry.failed]
-    for entry in remaining:
-        # HA ran the parent as root@pam. Point to the HA request instead, which has the real user.
-        request = entry.parent.parent if entry.parent else None
-        if entry.parent and request and request.task == entry.parent.task:
-            entry.parent = request
-    return remaining
+    return [entry for entry in entries if not entry.parent or entry.failed]
 
 
 def _list_entries_without_parent(
     by_type: dict[str | InferredEvent, list[Entry]], types: Iterable[str | InferredEvent]
 ) -> list[Entry]:
     """Return the entries of the given types that are not yet attached to a parent, oldest first."""
-    entries = [e for type_ in types for e in by_type[type_] if e.type == type_ and not e.parent]
+    entries = [e for type_ in types for e in by_type[type_] if not e.parent]
     return sorted(entries, key=get_start_time)
 
 
@@ -211,7 +180,7 @@ def _attach_matching_subtasks(
         last = bisect_right(candidates, parent.end_time + rule.after, key=get_start_time)
         for subtask in candidates[first:last]:
             if not subtask.parent and _meets_conditions(rule.conditions, parent, subtask):
-                _attach_subtask(parent, subtask, rule.delegates)
+                _attach_subtask(parent, subtask)
                 if rule.single:
                     break
 
@@ -230,9 +199,7 @@ def _meets_conditions(conditions: SubtaskCondition, parent: Entry, subtask: Entr
     """
     return (
         parent.vm_id in (None, subtask.vm_id)
-        and not (
-            parent.boot and subtask.type in STOP_TASK_TYPES and subtask.time > parent.boot.time
-        )
+        and not (parent.boot and subtask.type in STOP_TYPES and subtask.time > parent.boot.time)
         and (SubtaskCondition.OTHER_NODE not in conditions or subtask.node != parent.node)
         and (SubtaskCondition.SAME_USER not in conditions or subtask.user == parent.user)
         and (SubtaskCondition.BY_ROOT not in conditions or subtask.user == ROOT_USER)
@@ -248,15 +215,9 @@ def _has_same_type_and_machine(subtask: Entry, other: Entry) -> bool:
     return subtask.type == other.type and subtask.vm_id == other.vm_id
 
 
-def _attach_subtask(parent: Entry, subtask: Entry, delegates: bool = False) -> None:
+def _attach_subtask(parent: Entry, subtask: Entry) -> None:
     subtask.parent = parent
     if subtask.type == "stopall" and subtask.error == STOPALL_INTERRUPTED_STATUS:
         subtask.error = ""
-    if delegates:
-        parent.request, parent.task = parent.task, subtask.task
-        parent.type, parent.node, parent.end_time = subtask.type, subtask.node, subtask.end_time
-        parent.subtasks, parent.error = subtask.subtasks, subtask.error
-        parent.is_idle = subtask.is_idle
-        subtask.error = ""  # the parent reports the failure
-    elif not (subtask.failed or subtask.is_idle):
+    if not (subtask.failed or subtask.is_idle):
         parent.subtasks.append(subtask)

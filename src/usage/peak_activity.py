@@ -2,7 +2,7 @@
 
 import math
 
-from ..history.lifetimes import Lifetime, find_lifetime, list_lifetimes
+from ..history.lifetimes import Lifetime, find_lifetime, format_user, list_lifetimes
 from ..history.runs import fetch_run_history
 from ..inventory.backups import fetch_backup_job_name
 from ..models import KINDS, Machine
@@ -76,7 +76,7 @@ def _fetch_task_name(history: TaskHistory, machines: list[Machine], task: Task) 
     if task.vm_id is None:
         return f"{task.label} by {task.user}"
     lifetime = find_lifetime(history, task.vm_id, task.start_time, task)
-    name = _format_former_machine(task.vm_id, lifetime)
-    if lifetime and lifetime.is_current:
-        name = next((machine.short for machine in machines if machine.vm_id == task.vm_id), name)
-    return f"{task.label} of {name} by {task.user}"
+    machine = next((machine for machine in machines if machine.vm_id == task.vm_id), None)
+    if machine and lifetime and lifetime.is_current:
+        return f"{task.label} of {machine.short} by {format_user(task, machine)}"
+    return f"{task.label} of {_format_former_machine(task.vm_id, lifetime)} by {task.user}"

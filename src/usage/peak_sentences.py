@@ -67,7 +67,8 @@ def explain_peak(
     levels = " and ".join(
         f"{LABELS[metric]} {format_percent(level)}" for metric, level in peak.levels.items()
     )
-    when = f"from {times.format_span(*peak.span)} ({format_duration(int(peak.span.duration))})"
+    duration = format_duration(int(peak.span.duration))
+    when = f"from {times.format_span(*peak.span)} ({duration}{' or longer' if peak.is_cut else ''})"
     if peak.is_brief:
         when = f"for part of the time between {times.format_span(*peak.span, 'and')}"
     loads = group.list_loads(records)

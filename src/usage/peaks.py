@@ -25,6 +25,7 @@ class Peak:
     busy_cores: float = 0  # on average, if the CPU was high
     # Only the maximum of a coarse row shows the peak. `span` is that row, and `levels` its maximum.
     is_brief: bool = False
+    is_cut: bool = False  # the peak reaches an edge of the period, or of the data
 
     @property
     def importance(self) -> float:
@@ -55,6 +56,8 @@ def detect_peaks(
         for metric, threshold in thresholds.items()
         if metric in summary.statistics
         for span in _find_spans_above_threshold(samples, samples.values[metric], threshold)
+        # Memory usage that is high all the time is a level, not a peak.
+        if metric in LOAD_METRICS or span != (samples.starts[0], samples.ends[-1])
     ]
     if maxima:
         for metric in LOAD_METRICS:
@@ -109,7 +112,9 @@ def _measure_peak(
         if metric is trigger or (metric in statistics and statistics[metric].average >= threshold)
     }
     cores = statistics.get(Metric.CORES)
-    return Peak(node, span, levels, cores.average if cores and Metric.CPU in levels else 0)
+    busy_cores = cores.average if cores and Metric.CPU in levels else 0
+    is_cut = span.start == samples.starts[0] or span.end == samples.ends[-1]
+    return Peak(node, span, levels, busy_cores, is_cut=is_cut)
 
 
 def _find_brief_peaks(node: str, samples: Samples, maxima: Samples, metric: Metric) -> list[Peak]:

@@ -8,7 +8,7 @@ from functools import partial
 from operator import add
 from typing import NamedTuple, TypedDict, TypeVar
 
-from ..history.stop_times import REACH_BY_TIMEFRAME
+from ..history.stretches import REACH_BY_TIMEFRAME
 from ..models import ProxmoxError
 from ..text.period import Span
 from ..text.times import DAY, HOUR, MINUTE

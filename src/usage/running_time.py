@@ -7,8 +7,8 @@ without a task, and nodes discard old tasks.
 
 from ..history.lifetimes import get_lifetime
 from ..history.runs import Ending, fetch_runs
-from ..history.stop_times import choose_timeframes
 from ..history.stops import fetch_last_stops
+from ..history.stretches import choose_timeframes
 from ..models import Machine
 from ..tasks.history import (
     TYPES_LEAVING_MACHINE_RUNNING,

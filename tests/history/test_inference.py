@@ -12,6 +12,7 @@ from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 from tests.support.transcripts import run_scenario
 
 NIGHT = {"since": "03:00", "until": "05:00"}
+GAP_NOTE = "RRD data comes from pve1, so all nodes and machines have a gap while it was down."
 FOUR_AM, NINE_AM = -14 * HOUR, -9 * HOUR
 
 
@@ -57,12 +58,13 @@ def test_a_crash_in_the_period_is_listed_although_the_machine_came_back_after_it
 def test_a_power_failure_in_the_period_is_listed_although_the_node_booted_after_it(ask):
     answer = ask(*add_crashes(NINE_AM), add_rrd_gap("pve1", FOUR_AM, NINE_AM, {}), **NIGHT)
     assert answer.data["done"] == [
-        "About 04:00 pve1 went down without a shutdown, and booted again at 09:00."
+        "About 04:00 pve1 went down without a shutdown, and booted again at 09:00.",
+        GAP_NOTE,
     ]
 
 
 def test_a_power_failure_without_rrd_data_gets_the_bounds_that_the_tasks_give(ask):
-    (line,) = ask(*add_crashes(NINE_AM), **NIGHT).data["done"]
+    line, _ = ask(*add_crashes(NINE_AM), **NIGHT).data["done"]
     assert line.startswith("Between Mon 19:03 and today 09:00 pve1 went down without a shutdown")
 
 
@@ -313,6 +315,7 @@ def test_a_crash_is_the_outage_with_its_machines_and_then_the_boot(ask):
             "before."
         ),
         "09:00 pve1 booted without a prior shutdown, as after a crash or power failure.",
+        GAP_NOTE,
     ]
 
 

@@ -130,7 +130,7 @@ def test_an_ha_recovery_names_the_failed_node_and_the_new_node(call_on_healthy_c
 
 
 @pytest.mark.parametrize(
-    ("log", "actor"), [([STARTED_BY_HA_LINE], "HA"), (["TASK OK"], ROOT), ([], ROOT)]
+    ("log", "actor"), [([STARTED_BY_HA_LINE], "HA"), (["TASK OK"], ROOT), ([], f"HA or {ROOT}")]
 )
 def test_a_stop_is_attributed_to_ha_only_if_the_task_log_says_so(fetch_timeline, log, actor):
     start = add_task_at(-60, "qmstart", 301, node="pve2")
