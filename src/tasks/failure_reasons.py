@@ -17,11 +17,13 @@ GENERIC_ERROR = re.compile(
 )
 # Messages that look like errors, but are harmless or only report the cleanup after a failure.
 HARMLESS_MESSAGE = re.compile(
-    r"\b(warning|WARNING): |socket ignored$|^umount: .* not mounted|^unable to cleanup"
-    r"|starting cleanup$|^could not notify|^error (before or during|after) data"
+    r"\b(info|warning|WARNING): |socket ignored$|^umount: .* not mounted|^unable to cleanup"
+    r"|starting cleanup$|^could not notify|^error (before or during|after) data|^stopping swtpm"
 )
 FAILURE_PHRASE = re.compile(
-    f"fail|error|cannot|can't|could not|unable to|{CAUSE_PHRASE.pattern}", re.IGNORECASE
+    "fail|error|cannot|can't|could not|unable to|invalid|unsupported|^no |is not |too (many|small)"
+    f"|{CAUSE_PHRASE.pattern}",
+    re.IGNORECASE,
 )
 # Captures the level and the message. Example: 2026-12-24 01:00:04 ERROR: no such volume
 LOG_LINE = re.compile(
@@ -128,17 +130,17 @@ def _parse_apt_errors(log: list[str]) -> list[str]:
 
 
 def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
-    """Return the log message that best explains a failure, or "" if there is none.
+    """Return the logged error that best explains a failure, or "" if there is none.
 
     Only the messages before the first generic error count. In order of preference, the result is a
-    message from one of `programs`, one marked as an error, one worded as a failure, or the last.
+    message from one of `programs`, one marked as an error, or the last one worded as a failure.
     """
     # A line that ends with a colon continues on the next line.
     text = re.sub(r":\n+(ERROR: )?", ": ", "\n".join(log))
-    program_message = first_error = last_failure = last_message = ""
+    program_message = first_error = last_failure = ""
     for level, message in LOG_LINE.findall(text):
         if GENERIC_ERROR.search(message):
-            return program_message or first_error or last_failure or last_message
+            return program_message or first_error or last_failure
         if HARMLESS_MESSAGE.search(message):
             continue
         prefix = message.partition(": ")[0]  # "mount" in "mount: unknown filesystem type"
@@ -146,10 +148,10 @@ def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
             program_message = message
         elif level in ("ERROR", "E"):
             first_error = first_error or message
-        elif level != "INFO" or " " not in prefix:  # other INFO lines only report progress
-            last_message = message
-            if level != "WARN" and FAILURE_PHRASE.search(message):
-                last_failure = message
+        elif level == "WARN" or (level == "INFO" and " " in prefix):
+            continue  # an INFO line only reports progress, unless it is a program's output
+        elif FAILURE_PHRASE.search(message):
+            last_failure = message
     return first_error  # a log without a failure belongs to a later, successful run
 
 

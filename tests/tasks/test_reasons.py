@@ -414,6 +414,31 @@ def test_a_log_without_the_final_error_line_still_gives_a_reason(status, log, re
     assert parse_failure_reason(status, log) == reason
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "generating cloud-init ISO",
+        "swtpm_setup: Not overwriting existing state file.",
+        "mdev instance '00000000-0000-0000-0000-000000000311' already existed, using it.",
+        "stopping swtpm instance (pid 4711) due to QEMU startup error",
+        "WARN: no efidisk configured! Using temporary efivars disk.",
+    ],
+)
+def test_a_line_that_is_not_an_error_does_not_replace_the_status(line):
+    assert parse_failure_reason(QEMU_EXITED, [line, f"TASK ERROR: {QEMU_EXITED}"]) == QEMU_EXITED
+
+
+def test_an_error_is_preferred_to_the_progress_and_cleanup_around_it():
+    error = "no physical interface on bridge 'vmbr0'"
+    log = [
+        "generating cloud-init ISO",
+        error,
+        "stopping swtpm instance (pid 4711) due to QEMU startup error",
+        f"TASK ERROR: {QEMU_EXITED}",
+    ]
+    assert parse_failure_reason(QEMU_EXITED, log) == error
+
+
 def load_failure_logs() -> set[tuple[str, ...]]:
     """Return the logs of all failed tasks in the recordings."""
     logs = set()
