@@ -20,7 +20,6 @@ from .overlap import PowerCall
 from .preflight import refuse_if_busy, refuse_if_impossible
 from .request import (
     ACTION_BY_TASK_TYPE,
-    TARGET_STATUS_BY_ACTION,
     PowerRequest,
     fetch_live_state,
     fetch_machine,
@@ -59,11 +58,13 @@ def execute_power_action(
         else:
             result = request.build_result(request.before, _describe_no_op(request.before))
     except BaseException as error:
+        call.close()
         call.outcome.set_exception(error)
         audit.close(
             f"error: {error.cause}" if isinstance(error, ProxmoxError) else UNEXPECTED_ERROR
         )
         raise
+    call.close()
     call.outcome.set_result(result)
     audit.close(result.message)
     return result
@@ -142,8 +143,8 @@ def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
     if latest.status != "OK" or latest.type not in TASK_TYPES_WITH_FOLLOW_UP:
         return None
     is_recent = abs(api.now - latest.end_time) < FOLLOW_UP_WINDOW
-    target_status = TARGET_STATUS_BY_ACTION[ACTION_BY_TASK_TYPE[latest.type]]
-    return latest if is_recent and machine.status != target_status else None
+    should_run = latest.type != "hastop"
+    return latest if is_recent and machine.runs != should_run else None
 
 
 def _describe_no_op(machine: Machine) -> str:

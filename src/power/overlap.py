@@ -3,29 +3,22 @@
 Proxmox's task list is not enough, because it shows an action only after the POST has arrived.
 """
 
+from collections import defaultdict
 from concurrent.futures import Future
 from threading import Lock
-from weakref import WeakValueDictionary
 
 from ..models import Action, PowerResult
 from .preflight import refuse_if_busy
 from .request import PowerRequest
 
-
-class _SharedState:
-    """What the concurrent calls for one machine have in common."""
-
-    last_sender: "PowerCall | None" = None
-
-
-# By PROXMOX_URL and machine ID. An entry lives only as long as its calls. The client does not hold
-# this table, because a change to .env replaces the client while calls are running.
-_states = WeakValueDictionary[object, _SharedState]()
+# The calls in progress, by PROXMOX_URL and machine ID. The client does not hold this table, because
+# a change to .env replaces the client while calls are running.
+_open_calls = defaultdict[object, list["PowerCall"]](list)
 _lock = Lock()
 
 
 class PowerCall:
-    """One call for a power action. Create it when the call arrives.
+    """One call for a power action. Create it when the call arrives, and `close` it at the end.
 
     Another call overlaps if it sends an action to the same machine and had no outcome when this
     call arrived, even if it has one by the time this call is ready to send.
@@ -37,31 +30,47 @@ class PowerCall:
     def __init__(self, urls: tuple[str, ...], vm_id: int, action: Action) -> None:
         self.action = action
         self.outcome: Future[PowerResult] = Future()
+        self._sent_request: PowerRequest | None = None
         with _lock:
-            self._state = _states.setdefault((urls, vm_id), _SharedState())
-        sender = self._state.last_sender
-        self._finished_sender = sender if sender and sender.outcome.done() else None
+            self._machine_calls = _open_calls[urls, vm_id]  # the senders are in order of sending
+            self._overlapping = [call for call in self._machine_calls if call._sent_request]
+            self._machine_calls.append(self)
 
     def join(self, request: PowerRequest) -> None:
-        """Attach the request to an overlapping call with the same action, if there is one."""
-        other = self._find_overlapping_call()
-        if other and other.action == self.action:
-            request.joined_outcome = other.outcome
+        """Attach the request to the latest overlapping call, if that call has the same action."""
+        if self._overlapping and (latest := self._overlapping[-1]).action == self.action:
+            request.joined_outcome = latest.outcome
             request.was_in_progress = True
 
     def admit(self, request: PowerRequest) -> None:
-        """Join an overlapping call, or become the sender if the request has to be sent.
+        """Join an overlapping call, or become a sender if the request has to be sent.
 
         Raises ProxmoxError if an overlapping call has a conflicting action.
         """
         with _lock:
-            other = self._find_overlapping_call()
-            if other and other.action != self.action:
-                refuse_if_busy(request, other.action)
             self.join(request)
+            # No other call holds up the forced stop of a machine that runs. For example, the call
+            # that started a VM keeps waiting after its task has ended if the VM has frozen.
+            if not (request.joined_outcome or (self.action == "stop" and request.before.runs)):
+                for other in self._overlapping:
+                    refuse_if_busy(request, other.action)
             if request.must_be_sent:
-                self._state.last_sender = self
+                self._machine_calls.remove(self)
+                for call in self._machine_calls:
+                    call._notice_sender(self)
+                self._machine_calls.append(self)
+                self._sent_request = request
 
-    def _find_overlapping_call(self) -> "PowerCall | None":
-        sender = self._state.last_sender
-        return None if sender is self._finished_sender else sender
+    def close(self) -> None:
+        """Hide this call from the calls that arrive from now on."""
+        with _lock:
+            self._machine_calls.remove(self)
+
+    def _notice_sender(self, sender: "PowerCall") -> None:
+        self._overlapping.append(sender)
+        if request := self._sent_request:  # only a forced stop is sent during another action
+            request.was_interrupted = True
+            # This call now waits in vain for the machine to run, and must not hold up the next
+            # start. If its task is still running, the next call finds it in Proxmox's task list.
+            if request.task and request.target_status == "running":
+                self._sent_request = None

@@ -19,7 +19,8 @@ from .request import PowerRequest, format_action
 def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     """Raise ProxmoxError to refuse a request while `active_action` is in progress.
 
-    A forced stop may interrupt a shutdown, and a reboot whose guest has not shut down yet.
+    A forced stop is sent during a shutdown, and during a reboot whose guest has not shut down yet.
+    It aborts a shutdown, but has to wait for the lock that a reboot holds.
     """
     machine = request.before
     is_interruptible = active_action == "shutdown" or (

@@ -38,6 +38,7 @@ class PowerRequest:
         reader: Holds the pending changes and the node's resources from before the action.
         task: The UPID of the task that carries out the action, or "" if there is none yet.
         was_in_progress: Whether the action was already in progress, so that this call sent nothing.
+        was_interrupted: Whether another call has sent a forced stop during the action.
         joined_outcome: The outcome of another call that has sent the same action, if there is one.
     """
 
@@ -46,6 +47,7 @@ class PowerRequest:
     reader: ClusterReader
     task: str = ""
     was_in_progress: bool = False
+    was_interrupted: bool = False
     joined_outcome: Future[PowerResult] | None = None
 
     @property

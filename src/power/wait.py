@@ -23,10 +23,11 @@ from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
 from .advice import (
     advise_after_failure,
+    advise_on_held_lock,
     describe_pending_outcome,
     describe_status,
 )
-from .request import PowerRequest, fetch_later_tasks, fetch_machine
+from .request import PowerRequest, fetch_later_tasks, fetch_machine, fetch_power_tasks
 
 POWER_TIMEOUT = 45.0  # seconds; MCP clients commonly give up after 60
 # A container whose start has failed briefly appears to run, so its status needs time to settle.
@@ -113,8 +114,8 @@ def _explain_success(
 ) -> str:
     """Return the message that reports a successful power action."""
     state = f"{after.label} is {after.status}"
-    # After a failed task, something else has brought the machine into this state.
-    if is_success(exit_status) and not request.was_in_progress:
+    # After a failed task or a forced stop, something else may have brought about this state.
+    if is_success(exit_status) and not (request.was_in_progress or request.was_interrupted):
         duration = f"the {request.action} took {max(1, round(elapsed))} s"
         state += ": it was forced off" if request.action == "stop" else f": {duration}"
     sentences = [f"{state}."]
@@ -172,8 +173,11 @@ def _explain_failure(
         else:
             explanation = explain_start_error(reader, after, reason)
         sentences += [explanation, *_explain_start_effects(api, request)]
-    advice = f"{describe_status(after)} {advise_after_failure(request, after, exit_status)}"
-    return ProxmoxError(" ".join(filter(None, sentences)), advice)
+    if "can't lock" in exit_status:
+        advice = advise_on_held_lock(request, fetch_power_tasks(api, after))
+    else:
+        advice = advise_after_failure(request, after, exit_status)
+    return ProxmoxError(" ".join(filter(None, sentences)), f"{describe_status(after)} {advice}")
 
 
 def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:

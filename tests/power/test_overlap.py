@@ -169,3 +169,13 @@ def test_an_action_that_finished_before_a_call_arrived_is_not_joined(calls: Call
         assert JOIN_NOTE not in calls.start("shutdown").result().message
     resume.set()
     assert calls.cluster.posts == 2 * [SHUTDOWN]
+
+
+def test_a_pending_shutdown_still_refuses_a_start_after_a_forced_stop(calls: Calls) -> None:
+    shutdown = calls.start("shutdown")
+    wait_for(lambda: calls.cluster.posts)
+    assert calls.start("stop").result().status == "stopped"
+    with pytest.raises(ProxmoxError, match=r"A shutdown .* in progress\. Nothing was sent"):
+        calls.start("start").result()
+    assert not shutdown.done()
+    assert calls.cluster.posts == [SHUTDOWN, "/pve1/qemu/100/status/stop"]
