@@ -6,9 +6,11 @@ from collections.abc import Collection, Iterable, Mapping
 from ..inventory.guest_config import fetch_configs
 from ..inventory.load import (
     NodeResource,
+    fetch_arc_sizes,
     fetch_current_usage,
     fetch_disk_rates,
     fetch_machines_sharing_storage,
+    fetch_measured_memory,
 )
 from ..inventory.parsing import parse_node
 from ..inventory.storages import fetch_shared_storage_names, fetch_zfs_node_names
@@ -22,7 +24,6 @@ from ..text.formatting import (
     pluralize,
 )
 from ..text.sanitize import quote
-from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
 
 MAX_TOP_CONSUMERS = 3
@@ -35,7 +36,7 @@ MIN_REPORTED_USAGE = {
 }
 TOP_CONSUMER_LABELS = {
     NodeResource.CPU: "Top CPU users",
-    NodeResource.MEMORY: "Top memory users",
+    NodeResource.MEMORY: "Top memory users (on the node)",
     NodeResource.DISK: "Top disk users (average since start)",
 }
 
@@ -59,7 +60,7 @@ def explain_busiest_machines(reader: ClusterReader, machines: Iterable[Machine])
     running = [machine for machine in machines if machine.runs]
     parts = [
         f"{TOP_CONSUMER_LABELS[resource]}: {consumers}."
-        for resource, usage in fetch_current_usage(reader).items()
+        for resource, usage in fetch_current_usage(reader, running).items()
         if (consumers := _explain_top_consumers(reader, running, resource, usage, with_node=True))
     ]
     return [" ".join(parts)] if parts else []
@@ -75,15 +76,26 @@ def _explain_top_consumers(
     """List the machines that use the most of a resource. Example: VM 101 (db) with 3.9 cores."""
     users = [m for m in machines if usage.get(m.vm_id, 0) > MIN_REPORTED_USAGE[resource]]
     users.sort(key=lambda machine: -usage[machine.vm_id])
-    # A VM's row can have the figure from inside the guest. Proxmox VE 8 has only one figure.
-    has_memhost = {int(row["vmid"]) for row in reader.fetch_list(RESOURCES) if row.get("memhost")}
-    entries = []
-    for machine in users[:MAX_TOP_CONSUMERS]:
-        name = machine.label if with_node else machine.short
-        entries.append(f"{name} with {_format_usage(resource, usage[machine.vm_id])}")
-        if resource is NodeResource.MEMORY and machine.vm_id in has_memhost:
-            entries[-1] += " on the node"
-    return ", ".join(entries)
+    return ", ".join(
+        f"{machine.label if with_node else machine.short} with "
+        + explain_total_usage(reader, [machine], resource, usage)
+        for machine in users[:MAX_TOP_CONSUMERS]
+    )
+
+
+def explain_total_usage(
+    reader: ClusterReader,
+    machines: Iterable[Machine],
+    resource: NodeResource,
+    usage: Mapping[int, float],
+) -> str:
+    """Add up the machines' usage. Examples: 3.9 cores, 5.0 GiB, up to 32.0 GiB."""
+    ids = {machine.vm_id for machine in machines}
+    is_upper_bound = resource is NodeResource.MEMORY and ids.difference(
+        fetch_measured_memory(reader)
+    )
+    total = _format_usage(resource, sum(usage[vm_id] for vm_id in ids))
+    return f"up to {total}" if is_upper_bound else total
 
 
 def _format_usage(resource: NodeResource, amount: float) -> str:
@@ -137,13 +149,14 @@ def _explain_machine_usage(
     reader: ClusterReader, machines: list[Machine], node: Node, resource: NodeResource
 ) -> list[str]:
     """Say how much of a resource a node's machines use, if known, and name the top consumers."""
-    usage = fetch_current_usage(reader)[resource]
-    measured = [m for m in machines if m.node == node.node and m.runs and m.vm_id in usage]
+    running = [machine for machine in machines if machine.node == node.node and machine.runs]
+    usage = fetch_current_usage(reader, running)[resource]
+    measured = [machine for machine in running if machine.vm_id in usage]
     if not measured:
         return []
     total = sum(usage[machine.vm_id] for machine in measured)
     text = join_present(
-        f"Machines on {node.node} use {_format_usage(resource, total)}",
+        f"Machines on {node.node} use {explain_total_usage(reader, measured, resource, usage)}",
         _explain_top_consumers(reader, measured, resource, usage),
         separator=", led by ",
     )
@@ -189,3 +202,21 @@ def explain_node_memory(
     return " ".join(
         [f"{text}.", *_explain_machine_usage(reader, machines, node, NodeResource.MEMORY)]
     )
+
+
+def explain_free_memory(reader: ClusterReader, nodes: set[str]) -> dict[str, str]:
+    """Describe the free memory of each node that reports it, by name.
+
+    Proxmox counts the ZFS cache as used. Example: 2.0 GiB (plus 30.0 GiB of ZFS cache).
+    """
+    arc_sizes = fetch_arc_sizes(reader, nodes & fetch_zfs_node_names(reader))
+    texts = {}
+    for name in sorted(nodes):
+        node = parse_node(reader.nodes[name])
+        if node.memory_total and node.memory_used:  # unknown without Sys.Audit
+            texts[name] = format_bytes(node.memory_total - node.memory_used)
+            if (arc_size := arc_sizes.get(name, 0)) is None:
+                texts[name] += " (plus a ZFS cache of unknown size)"
+            elif arc_size >= MIN_REPORTED_ZFS_CACHE * node.memory_total:
+                texts[name] += f" (plus {format_bytes(arc_size)} of ZFS cache)"
+    return texts

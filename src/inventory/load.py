@@ -18,7 +18,7 @@ from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_int, parse_number, parse_rows
 from .guest_config import fetch_configs
-from .parsing import RrdRow
+from .parsing import RrdRow, parse_memory_on_node
 from .storages import fetch_shared_storage_names
 
 
@@ -57,13 +57,20 @@ class NodeResource(StrEnum):
     DISK = "disk"
 
 
-def fetch_current_usage(reader: ClusterReader) -> dict[NodeResource, dict[int, float]]:
-    """Return the CPU, memory and disk usage of each running machine, by resource and vm_id.
+def fetch_current_usage(
+    reader: ClusterReader, machines: Iterable[Machine]
+) -> dict[NodeResource, dict[int, float]]:
+    """Return the CPU, memory and disk usage of running machines, by resource and vm_id.
 
-    CPU usage is in cores, and memory usage is in bytes. Disk usage is in bytes per second, averaged
-    over the machine's uptime.
+    CPU usage is in cores. Disk usage is in bytes per second, averaged over the machine's uptime.
+    Memory usage is in bytes on the node. It is never understated: if it was not measured, the
+    machine counts with its full size.
     """
     usage: dict[NodeResource, dict[int, float]] = {resource: {} for resource in NodeResource}
+    measured = fetch_measured_memory(reader)
+    for machine in machines:
+        size = max(machine.memory_total or 0, machine.memory_used or 0)
+        usage[NodeResource.MEMORY][machine.vm_id] = measured.get(machine.vm_id, size)
     for row in reader.fetch_list(RESOURCES):
         if row["type"] not in KINDS or not row.get("uptime"):
             continue
@@ -73,9 +80,14 @@ def fetch_current_usage(reader: ClusterReader) -> dict[NodeResource, dict[int, f
         bytes_written = parse_number(row.get("diskwrite")) or 0
         uptime = parse_number(row["uptime"]) or 1
         usage[NodeResource.CPU][vm_id] = cpu * (parse_number(row.get("maxcpu")) or 0)
-        usage[NodeResource.MEMORY][vm_id] = parse_number(row.get("memhost") or row.get("mem")) or 0
         usage[NodeResource.DISK][vm_id] = (bytes_read + bytes_written) / uptime
     return usage
+
+
+def fetch_measured_memory(reader: ClusterReader) -> dict[int, int]:
+    """Return the bytes that machines occupy on their nodes, by vm_id. Omits unknown figures."""
+    rows = (row for row in reader.fetch_list(RESOURCES) if row["type"] in KINDS)
+    return {int(row["vmid"]): size for row in rows if (size := parse_memory_on_node(row))}
 
 
 def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float]:

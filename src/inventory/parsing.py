@@ -22,7 +22,7 @@ from ..transport.values import (
 MIN_PRESSURE_PERCENT = 25.0
 TAG_PATTERN = re.compile(r"[^;,\s]+")
 # A VM's memory on the node is reported if it exceeds the guest's figure by this share of the VM's
-# size, and by more than QEMU's overhead. A lower figure misleads: `memhost` omits huge pages.
+# size, and by more than QEMU's overhead.
 MIN_MEMORY_DIFFERENCE_RATIO, MIN_MEMORY_DIFFERENCE = 0.1, 512 * 1024**2
 
 
@@ -170,6 +170,18 @@ def _parse_status(row: GuestStatus, resource: ResourceRow) -> str:
     return str(status)
 
 
+def parse_memory_on_node(row: ResourceRow) -> int | None:
+    """Return the bytes that a running machine occupies on its node, or None if that is unknown.
+
+    A VM's `mem` can be the figure from inside the guest, which may be far lower. The figure on the
+    node is `memhost`, which Proxmox VE 8 lacks. `memhost` omits huge pages and shared memory, so it
+    is not trusted if it is below `mem`.
+    """
+    used = parse_size(row.get("mem"))
+    on_node = used if row["type"] == "lxc" else parse_size(row.get("memhost"))
+    return on_node if on_node and on_node >= (used or 0) else None
+
+
 def _parse_memory(row: GuestStatus, resource: ResourceRow) -> tuple[int | None, int | None]:
     """Return `Machine.memory_used` and `Machine.memory_on_node`.
 
@@ -177,8 +189,8 @@ def _parse_memory(row: GuestStatus, resource: ResourceRow) -> tuple[int | None, 
     Proxmox VE 8 has no `memhost`, and does not say which of the two figures `mem` is.
     """
     source = resource if row["type"] == "qemu" and resource.get("mem") else row
-    used, on_node = parse_size(source.get("mem")), parse_size(source.get("memhost"))
-    if not on_node:
+    used, on_node = parse_size(source.get("mem")), parse_memory_on_node(source)
+    if not on_node or row["type"] == "lxc":
         return used, None
     if not used or used == on_node:  # the VM has no balloon driver
         return None, on_node

@@ -1,25 +1,17 @@
 """Predict how rebooting a node would affect its machines, HA and the cluster's quorum."""
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from enum import Enum, auto
 from typing import TypedDict
 
-from ..history.lifetimes import get_lifetime
 from ..models import Machine
-from ..tasks.history import TaskHistory, find_last_failed_start
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ..transport.endpoints import PERMISSIONS, QDEVICE, REPLICATION_JOBS, RESOURCES
+from ..transport.endpoints import HA_STATUS, PERMISSIONS, QDEVICE, RESOURCES
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, parse_bool, parse_int
-from .guest_config import (
-    DeviceKind,
-    GuestConfig,
-    VolumeKind,
-    build_config_endpoint,
-    parse_config,
-)
-from .storages import fetch_local_storage_names, fetch_node_storages, probe_lacks_storage_privilege
+from .guest_config import GuestConfig, VolumeKind
+from .storages import fetch_node_storages, probe_lacks_storage_privilege
 
 
 class ClusterOptions(TypedDict, total=False):
@@ -71,6 +63,9 @@ COROSYNC_NODES: Endpoint[list[CorosyncNode]] = Endpoint(
     "cluster/config/nodes", timeout=DETAIL_TIMEOUT
 )
 REBOOT_ENDPOINTS = (CLUSTER_OPTIONS, HA_RULES, COROSYNC_NODES, QDEVICE, PERMISSIONS)
+# In the status of a node's LRM. Older versions do not mention the watchdog, which an active LRM
+# always holds. An LRM stays active while its HA machines are stopped.
+ACTIVE_WATCHDOG_PATTERN = re.compile(r"watchdog active|\(active,")
 
 GuestConfigs = dict[int, GuestConfig]  # by vm_id
 
@@ -81,7 +76,6 @@ class RebootOutcome(Enum):
     IS_LOCKED = auto()  # the node does not start a locked machine
     LACKS_STORAGE = auto()  # a storage that it needs is unavailable
     LOSES_POWER = auto()  # it is paused or frozen, so it cannot shut down
-    MAY_FAIL = auto()  # it should start, but its last start failed
     RESTARTS = auto()
     GOES_DOWN = auto()  # whether it starts again is unknown
     STAYS_OFF = auto()
@@ -100,7 +94,6 @@ def fetch_predicted_reboot_outcomes(
     reader: ClusterReader,
     node: str,
     machines: list[Machine],
-    history: TaskHistory,
     configs: GuestConfigs,
 ) -> tuple[dict[RebootOutcome, list[Machine]], list[str]]:
     """Predict what would happen to each machine if its node were rebooted.
@@ -121,12 +114,6 @@ def fetch_predicted_reboot_outcomes(
             continue
         elif onboot and missing[machine.vm_id]:
             outcomes[RebootOutcome.LACKS_STORAGE].append(machine)
-        elif (
-            onboot
-            and not machine.runs
-            and find_last_failed_start(get_lifetime(history, machine).current_tasks)
-        ):
-            outcomes[RebootOutcome.MAY_FAIL].append(machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
             outcomes[outcome].append(machine)
     blocked = outcomes[RebootOutcome.LACKS_STORAGE]
@@ -137,53 +124,47 @@ def _fetch_missing_storages(
     reader: ClusterReader, node: str, configs: GuestConfigs
 ) -> dict[int, set[str]]:
     """Return each machine's required storages that are unavailable on `node`, by vm_id."""
-    storages = [s for s in fetch_node_storages(reader, [node]) if s.nodes[0] == node]
-    usable = {storage.storage for storage in storages if storage.active is not False}
-    inactive = {storage.storage for storage in storages if storage.active is False}
-    # An empty list means that the request failed.
-    if not storages or probe_lacks_storage_privilege(reader):
-        return {vm_id: config.required_storages & inactive for vm_id, config in configs.items()}
-    # The list is complete, so a storage that is not listed has been removed.
-    return {vm_id: config.required_storages - usable for vm_id, config in configs.items()}
+    storages = (s for s in fetch_node_storages(reader, [node]) if s.nodes[0] == node)
+    is_usable = {storage.storage: storage.active is not False for storage in storages}
+    # A storage that a complete list lacks has been removed. An empty list is a failed request.
+    may_be_hidden = not is_usable or probe_lacks_storage_privilege(reader)
+    return {
+        vm_id: {name for name in config.required_storages if not is_usable.get(name, may_be_hidden)}
+        for vm_id, config in configs.items()
+    }
 
 
-def fetch_node_dependencies(
-    reader: ClusterReader, machines: Iterable[Machine], configs: GuestConfigs
-) -> dict[str, list[Machine]]:
-    """Group machines by the passed-through devices and local ISOs that tie them to their node."""
-    groups: dict[str, list[Machine]] = {}
-    for machine in machines:
-        if config := configs.get(machine.vm_id):
-            labels = [device.label for device in config.devices] + _fetch_local_isos(reader, config)
-            if labels:
-                groups.setdefault(", ".join(labels), []).append(machine)
-    return groups
+def fetch_migration_obstacles(
+    reader: ClusterReader, machine: Machine, config: GuestConfig | None, unshared: set[str]
+) -> list[str]:
+    """Name what may keep a machine from migrating. An empty list does not prove that it can.
 
-
-def _fetch_local_isos(reader: ClusterReader, config: GuestConfig) -> list[str]:
-    local = fetch_local_storage_names(reader)
-    return [
-        f"ISO on {volume.storage}"
+    `unshared` has the storages that other nodes cannot use.
+    """
+    if not config:
+        return ["a configuration that could not be read"]
+    obstacles = [device.label for device in config.devices]
+    # An administrator can move disks to another storage during a migration, but HA cannot.
+    obstacles += [
+        f"{volume.kind.value} on unshared storage {volume.storage}"
         for volume in config.volumes
-        if volume.kind is VolumeKind.ISO and volume.storage in local
+        if volume.storage in unshared and (machine.managed or volume.kind is VolumeKind.ISO)
     ]
+    rules = fetch_ha_rules(reader, [machine]) if machine.managed else []
+    if any(parse_bool(r.get("strict")) or r.get("type") == "resource-affinity" for r in rules):
+        obstacles.append("an HA rule")
+    return list(dict.fromkeys(obstacles))
 
 
-def probe_unmovable(reader: ClusterReader, machine: Machine, targets: set[str]) -> bool:
-    """Return True if HA cannot migrate a running machine to any of the nodes in `targets`."""
-    for rule in fetch_ha_rules(reader, [machine]):
-        if parse_bool(rule.get("strict")):
-            nodes = {entry.partition(":")[0] for entry in rule["nodes"].split(",")}
-            targets = targets - nodes if rule.get("affinity") == "negative" else targets & nodes
-    # Proxmox migrates a container regardless of its device files and raw LXC mounts. A mapped PCI
-    # device may support live migration.
-    config = parse_config({**reader.fetch_dict(build_config_endpoint(machine)), "lxc": ()})
-    has_local_device = any(
-        device.kind is not DeviceKind.DEVICE_FILE
-        and not (device.kind is DeviceKind.PCI and device.is_mapping)
-        for device in config.devices
-    )
-    return bool(not targets or has_local_device or _fetch_local_isos(reader, config))
+def fetch_unshared_storages(reader: ClusterReader, node: str, targets: set[str]) -> set[str]:
+    """Return the storages of `node` that are local, or that one of the `targets` cannot use."""
+    storages = fetch_node_storages(reader, [])
+    usable = {(s.storage, s.nodes[0]) for s in storages if s.shared and s.active is not False}
+    return {
+        storage.storage
+        for storage in storages
+        if any((storage.storage, name) not in usable for name in {node, *targets})
+    }
 
 
 def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
@@ -205,28 +186,19 @@ def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]
     return remaining, votes.get(node, 0), total
 
 
-def fetch_nodes_in_maintenance(reader: ClusterReader) -> list[str]:
+def fetch_nodes_in_maintenance(reader: ClusterReader) -> set[str]:
     """Return the names of the nodes that are in HA maintenance mode."""
-    rows = [row for row in reader.fetch_list(RESOURCES) if row["type"] == "node"]
-    return sorted(row["node"] for row in rows if row.get("hastate") == "maintenance")
+    rows = reader.fetch_list(RESOURCES)
+    return {row["node"] for row in rows if row.get("hastate") == "maintenance"}
 
 
-def fetch_unreplicated_machines(
-    reader: ClusterReader, machines: Collection[Machine], configs: GuestConfigs
-) -> list[Machine]:
-    """Return the machines that have a local disk and no enabled replication job."""
-    local = fetch_local_storage_names(reader)
-    with_local_disks = [
-        m for m in machines if m.vm_id in configs and local.intersection(configs[m.vm_id].storages)
-    ]
-    if not with_local_disks or reader.fetch_error(REPLICATION_JOBS):
-        return []  # the replication jobs are unknown
-    replicated = {
-        str(job.get("guest"))
-        for job in reader.fetch_list(REPLICATION_JOBS)
-        if not parse_bool(job.get("disable"))
-    }
-    return [machine for machine in with_local_disks if str(machine.vm_id) not in replicated]
+def fetch_nodes_with_active_watchdog(reader: ClusterReader) -> set[str]:
+    """Return the online nodes that reset themselves about a minute after they lose quorum."""
+    return {
+        row["node"]
+        for row in reader.fetch_list(HA_STATUS)
+        if row.get("type") == "lrm" and ACTIVE_WATCHDOG_PATTERN.search(row["status"])
+    }.intersection(reader.online)
 
 
 def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[HaRule]:

@@ -279,9 +279,6 @@ def build_full_memory_scenario(title: str, arc_gib: int | None, *overrides: Over
     )
 
 
-FAILED_START = {"upid": "UPID:pve1:1:1:1:qmstart:104:", "type": "qmstart", "id": "104"}
-FAILED_START |= {"node": "pve1", "user": "root@pam", "status": "no such bridge"}
-FAILED_START |= {"starttime": 1797530000, "endtime": 1797530000}
 USB_STORAGE = {
     "type": "storage",
     "storage": "usb",
@@ -333,7 +330,6 @@ SCENARIOS = {
                 "/nodes/pve1/qemu/108/config", {"onboot": 1, "ide2": "old:iso/x,media=cdrom"}
             ),
             set_row("/nodes/pve1/qemu", "vmid", 103, status="paused"),
-            add_task(FAILED_START, []),
         ),
         build_node_reboot_scenario(
             "Ceph is degraded",
@@ -360,7 +356,7 @@ SCENARIOS = {
             set_response("/cluster/resources", None, 500, "got timeout"),
         ),
         build_node_reboot_scenario(
-            "HA can migrate only some of the machines",
+            "some HA machines have local devices",
             "pve3",
             set_response("/nodes/pve3/lxc/402/config?current=1", {"lxc": GPU_PASSTHROUGH}),
             add_shared_storage("nas"),
@@ -388,21 +384,17 @@ SCENARIOS = {
             policy="migrate",
         ),
         build_node_reboot_scenario(
-            "Proxmox VE 8 has groups, and a local disk is replicated",
+            "Proxmox VE 8 has groups",
             "pve3",
             set_response(
                 "/cluster/ha/rules", None, 501, "Method 'GET /cluster/ha/rules' not implemented"
             ),
             set_response("/cluster/ha/groups", HA_GROUPS),
             set_response("/cluster/ha/resources", HA_RESOURCES),
-            set_response(
-                "/cluster/replication",
-                [{"guest": 400, "target": "pve2"}, {"guest": 402, "target": "pve2", "disable": 1}],
-            ),
             policy="migrate",
         ),
         build_node_reboot_scenario(
-            "a PCI device blocks the migration, but a raw LXC mount does not",
+            "a PCI device and a raw LXC mount may block the migration",
             "pve3",
             set_response("/nodes/pve3/qemu/400/config?current=1", {"hostpci0": "0000:01:00.0"}),
             set_response(
@@ -417,12 +409,6 @@ SCENARIOS = {
             set_response("/cluster/ha/rules", HA_RULES[:1]),
             set_row("/nodes", "node", "pve2", status="offline"),
             set_response("/cluster/config/qdevice", LAST_MAN_STANDING_QDEVICE),
-            policy="migrate",
-        ),
-        build_node_reboot_scenario(
-            "the replication jobs are unavailable",
-            "pve3",
-            set_response("/cluster/replication", None, 500, "got timeout"),
             policy="migrate",
         ),
         build_node_reboot_scenario(
@@ -554,7 +540,7 @@ def test_the_top_resource_consumers_are_shown_if_many_machines_are_listed(
     result, _ = run_scenario(scenario, monkeypatch)
     assert (
         "Top CPU users: VM 100 (web) on pve1 with 2.0 cores, VM 300 (db) on pve2 with 0.9 cores. "
-        "Top memory users: VM 100 (web) on pve1 with 8.0 GiB on the node. "
+        "Top memory users (on the node): VM 100 (web) on pve1 with 8.0 GiB. "
         "Top disk users (average since start): VM 300 (db) on pve2 with 10.0 MiB/s, "
         "VM 100 (web) on pve1 with 2.0 MiB/s."
     ) in result.text

@@ -149,7 +149,7 @@ def test_the_impact_of_a_reboot_lists_many_machines_by_id(monkeypatch):
     overrides.append(set_response("/nodes/pve1/qemu", rows))
     scenario = healthy_scenario("", "list_machines", *overrides, node="pve1")
     text = run_scenario(scenario, monkeypatch)[0].text
-    assert re.search(r"\n- Machines [\d, ]*509, 510 will stay stopped after the reboot", text)
+    assert re.search(r"\n- After the reboot, machines [\d, ]*509, 510 will stay stopped", text)
 
 
 def test_a_node_without_machines_has_no_history(monkeypatch):

@@ -1,0 +1,216 @@
+"""Test that the advice on rebooting a node promises nothing that may turn out to be false."""
+
+import pytest
+
+from tests.support.cluster import GIB
+from tests.support.mcp_client import Patch
+from tests.support.overrides import (
+    NODES,
+    Override,
+    ensure_response,
+    set_resource,
+    set_response,
+    set_row,
+    set_vm_disks,
+)
+from tests.support.replay import Row
+from tests.support.scenarios import NOW, healthy_scenario
+from tests.support.transcripts import run_scenario
+
+HA_STATUS = "/cluster/ha/status/current"
+APP_CONFIG = "/nodes/pve3/qemu/400/config?current=1"
+MIGRATE_POLICY = set_response("/cluster/options", {"ha": {"shutdown_policy": "migrate"}})
+PVE2_OFFLINE = set_row("/nodes", "node", "pve2", status="offline")
+IDLE_LRM = "idle, watchdog standby"
+WAITS = "The shutdown of pve3 waits, with no time limit, for any machine that cannot move."
+
+
+def fetch_text(patch: Patch, node: str, *overrides: Override) -> str:
+    scenario = healthy_scenario("", "list_machines", *overrides, node=node)
+    return run_scenario(scenario, patch)[0].text
+
+
+def set_db_memory(used: int | None, on_node: int | None) -> Override:
+    """Give VM 300, the only running machine on pve2, a size of 32 GiB and these figures in GiB."""
+
+    def override(recorded: Row) -> None:
+        figures = {"mem": used and used * GIB, "memhost": on_node and on_node * GIB}
+        set_resource("qemu/300", maxmem=32 * GIB, **figures)(recorded)
+        set_row("/nodes/pve2/qemu", "vmid", 300, maxmem=32 * GIB, **figures)(recorded)
+
+    return override
+
+
+def add_shared_storage(*nodes: str) -> Override:
+    """Add the shared storage "nas" to these nodes, and move the running machines of pve3 to it."""
+
+    def override(recorded: Row) -> None:
+        for node in nodes:
+            fields = {"type": "storage", "storage": "nas", "node": node, "shared": 1}
+            set_resource(f"storage/{node}/nas", status="available", **fields)(recorded)
+        for machine in ("qemu/400", "lxc/402"):
+            set_vm_disks(machine, "nas", node="pve3")(recorded)
+
+    return override
+
+
+def set_lrm_status(node: str, status: str) -> Override:
+    return set_row(HA_STATUS, "id", f"lrm:{node}", status=f"{node} ({status}, Thu Dec 17 2026)")
+
+
+def keep_two_nodes(recorded: Row) -> None:
+    """Remove pve2 from the cluster."""
+    for path in ("/nodes", "/cluster/resources", "/cluster/config/nodes", HA_STATUS):
+        response = ensure_response(recorded, path)
+        response["data"] = [row for row in response["data"] if row.get("node") != "pve2"]
+
+
+@pytest.mark.parametrize(
+    ("used", "on_node", "expected"),
+    [
+        pytest.param(5, 31, "31.0 GiB", id="measured"),
+        pytest.param(22, 1, "up to 32.0 GiB", id="huge pages"),
+        pytest.param(5, None, "up to 32.0 GiB", id="Proxmox VE 8"),
+        pytest.param(0, 0, "up to 32.0 GiB", id="not measured yet"),
+    ],
+)
+def test_the_memory_on_a_node_is_never_understated(monkeypatch, used, on_node, expected):
+    memory = set_db_memory(used, on_node)
+    assert f"The running machines use {expected} of" in fetch_text(monkeypatch, "pve2", memory)
+    text = run_scenario(healthy_scenario("", "list_machines", memory), monkeypatch)[0].text
+    assert f"Top memory users (on the node): VM 300 (db) on pve2 with {expected}." in text
+
+
+def test_the_memory_of_machines_that_may_be_unable_to_move_is_stated(monkeypatch):
+    text = fetch_text(
+        monkeypatch,
+        "pve1",
+        set_resource("qemu/100", memhost=20 * GIB),
+        set_resource("qemu/112", memhost=8 * GIB),
+        set_response("/nodes/pve1/qemu/112/config?current=1", {"hostpci0": "0000:01:00.0"}),
+    )
+    assert "The running machines use 28.2 GiB of memory" in text
+    assert "Those that may be unable to migrate use 8.0 GiB." in text
+
+
+@pytest.mark.parametrize(
+    ("rrd_row", "expected"),
+    [
+        ({"arcsize": 4 * GIB}, " (plus 4.0 GiB of ZFS cache)"),
+        ({"arcsize": 1 << 20}, ""),
+        ({}, " (plus a ZFS cache of unknown size)"),
+    ],
+    ids=["large", "negligible", "Proxmox VE 8"],
+)
+def test_free_memory_does_not_hide_the_zfs_cache(monkeypatch, rrd_row, expected):
+    pool = {"type": "storage", "storage": "tank", "node": "pve1", "plugintype": "zfspool"}
+    text = fetch_text(
+        monkeypatch,
+        "pve2",
+        set_resource("storage/pve1/tank", status="available", **pool),
+        set_response("/nodes/pve1/rrddata?timeframe=hour", [{"time": NOW} | rrd_row]),
+    )
+    assert f"Free elsewhere: pve1 19.0 GiB{expected}, pve3 19.0 GiB." in text
+
+
+@pytest.mark.parametrize("status", ["active, watchdog active", "active"], ids=["9.2", "8.4"])
+def test_a_node_with_an_active_watchdog_is_reset_although_it_runs_no_ha_machine(
+    monkeypatch, status
+):
+    text = fetch_text(monkeypatch, "pve3", keep_two_nodes, set_lrm_status("pve1", status))
+    assert "the HA watchdog resets pve1 and all machines there." in text
+
+
+@pytest.mark.parametrize(
+    "overrides",
+    [
+        pytest.param([MIGRATE_POLICY], id="policy migrate"),
+        pytest.param([set_resource("node/pve3", hastate="maintenance")], id="maintenance"),
+        pytest.param([set_response("/cluster/options", None, 500)], id="unknown policy"),
+        pytest.param(
+            [set_resource("qemu/101", hastate="stopped"), set_response(HA_STATUS, None, 500)],
+            id="unknown watchdog",
+        ),
+    ],
+)
+def test_a_node_whose_watchdog_may_be_active_by_then_may_be_reset(monkeypatch, overrides):
+    idle = set_lrm_status("pve1", IDLE_LRM)
+    text = fetch_text(monkeypatch, "pve3", keep_two_nodes, idle, *overrides)
+    assert "HA may reset pve1 and all machines there" in text
+
+
+def test_an_idle_node_that_receives_no_ha_machine_is_not_reset(monkeypatch):
+    text = fetch_text(monkeypatch, "pve3", keep_two_nodes, set_lrm_status("pve1", IDLE_LRM))
+    assert "NO QUORUM without pve3" in text
+    assert "reset" not in text
+
+
+def test_any_node_can_restore_quorum_and_an_offline_node_is_not_reset(monkeypatch):
+    text = fetch_text(monkeypatch, "pve3", PVE2_OFFLINE, set_lrm_status("pve2", "active"))
+    assert "offline: pve2). No machine can start until quorum returns." in text
+    assert "resets pve1 and all machines there." in text
+
+
+SEPARATE_RULE = {"type": "resource-affinity", "affinity": "negative"}
+SEPARATE_RULE |= {"resources": "vm:100,vm:300,vm:400"}
+STRICT_RULE = {"type": "node-affinity", "resources": "vm:400", "nodes": "pve3", "strict": 1}
+OBSTACLES = {
+    "a rule keeps three machines apart": (
+        set_response("/cluster/ha/rules", [SEPARATE_RULE]),
+        "an HA rule",
+    ),
+    "a strict rule": (set_response("/cluster/ha/rules", [STRICT_RULE]), "an HA rule"),
+    "a local disk with a snapshot": (
+        set_response(APP_CONFIG, {"scsi0": "local:400/vm-400-disk-0.qcow2", "parent": "before"}),
+        "disk on unshared storage local",
+    ),
+    "a mapped PCI device": (
+        set_response(APP_CONFIG, {"hostpci0": "mapping=gpu"}),
+        "PCI device mapping gpu",
+    ),
+    "an unreadable configuration": (
+        set_response(APP_CONFIG, None, 500, "got timeout"),
+        "a configuration that could not be read",
+    ),
+}
+
+
+@pytest.mark.parametrize("case", OBSTACLES)
+@pytest.mark.parametrize(
+    "cause",
+    [MIGRATE_POLICY, set_resource("node/pve3", hastate="maintenance")],
+    ids=["policy migrate", "maintenance"],
+)
+def test_a_machine_that_may_block_the_shutdown_is_named(monkeypatch, cause, case):
+    override, obstacle = OBSTACLES[case]
+    text = fetch_text(monkeypatch, "pve3", cause, add_shared_storage(*NODES), override)
+    assert WAITS in text
+    assert f"Migration of VM 400 (app) may be prevented by: {obstacle}." in text
+
+
+def test_a_shared_storage_that_other_nodes_lack_may_block_the_shutdown(monkeypatch):
+    text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, add_shared_storage("pve3"))
+    assert "VM 400 (app), CT 402 (ct3) may be prevented by: disk on unshared storage nas." in text
+
+
+def test_no_migration_is_promised_even_without_a_known_obstacle(monkeypatch):
+    text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, add_shared_storage(*NODES))
+    assert "HA will try to migrate VM 400 (app), CT 402 (ct3)" in text
+    assert WAITS in text
+    assert "may be prevented" not in text
+
+
+@pytest.mark.parametrize(
+    ("policy", "expected"),
+    [
+        ("freeze", " until pve3 has rebooted"),
+        ("failover", ", and tries another node if pve3 stays down"),
+    ],
+)
+def test_the_shutdown_waits_for_no_migration_if_ha_stops_its_machines(
+    monkeypatch, policy, expected
+):
+    options = set_response("/cluster/options", {"ha": {"shutdown_policy": policy}})
+    text = fetch_text(monkeypatch, "pve3", options)
+    assert f"HA stops VM 400 (app), CT 402 (ct3){expected}" in text
+    assert WAITS not in text
