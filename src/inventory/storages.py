@@ -79,12 +79,6 @@ def probe_lacks_storage_privilege(reader: ClusterReader) -> bool:
     return bool(find_missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"}))
 
 
-def fetch_local_storage_names(reader: ClusterReader) -> set[str]:
-    """Return the names of the storages that are not shared."""
-    rows = (row for row in reader.fetch_list(CLUSTER_STORAGE) if row["type"] == "storage")
-    return {row["storage"] for row in rows if not parse_bool(row.get("shared"))}
-
-
 def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
     """Return the names of the shared storages."""
     return {row["storage"] for row in reader.fetch_list(RESOURCES) if parse_bool(row.get("shared"))}

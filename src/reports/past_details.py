@@ -115,16 +115,13 @@ def fetch_backup_details(selection: Selection) -> Details:
                 last_backup_storage=parse_text(log.storage),
                 backup_leaves_out=good.excluded_disks,
             )
-        elif good.is_good:
-            when, reason = (
-                times.format_when(good.end_time),
-                _describe_missing_backups(history, machine),
-            )
-            note = f"A backup of {{}} ended {when}. Later ones could not be checked: {reason}."
-            names_by_note[note].append(machine.short)
-        elif known_since is None:
-            note = f"The backups of {{}} could not be checked: {_describe_missing_backups(history, machine)}."
-            names_by_note[note].append(machine.short)
+        elif good.is_good or known_since is None:
+            note = "The backups of {} could not be checked"
+            if good.is_good:
+                when = times.format_when(good.end_time)
+                note = f"A backup of {{}} ended {when}. Later ones could not be checked"
+            reason = _describe_missing_backups(history, machine)
+            names_by_note[f"{note}: {reason}."].append(machine.short)
         elif not results:
             limit = f", but the records reach back only to {times.format(known_since)}"
             note = f"No backup of {{}} is on record{limit if known_since else ''}."
@@ -141,4 +138,4 @@ def _describe_missing_backups(history: TaskHistory, machine: Machine) -> str:
         return "the token cannot see the tasks"
     if nodes := sorted({machine.node, *history.reader.nodes} - history.indexes.keys()):
         return f"the tasks of {join_truncated(nodes)} are unavailable"
-    return "a backup's log could not be read"
+    return "some tasks or logs are missing"

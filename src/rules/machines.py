@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from ..explanations.machines import (
     PAUSED_STATES,
-    describe_isolated_node,
     describe_orphaned_machines,
+    format_names_or_count,
     format_qemu_state,
     format_unlock_advice,
 )
@@ -14,7 +14,7 @@ from ..inventory.guest_config import fetch_configs
 from ..inventory.machines import CREATION_LOCKS
 from ..models import BROKEN, FULL, HA_STATES, Machine, share
 from ..tasks.history import CLUSTER_TASKS
-from ..text.formatting import format_percent
+from ..text.formatting import MAX_NAMES, format_percent
 from ..text.sanitize import quote
 from ..transport.endpoints import PERMISSIONS, RESOURCES
 from .base import (
@@ -61,7 +61,9 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
     groups = group_by(abnormal, lambda m: (m.status, storages_by_id.get(m.vm_id)))
     for (status, storages), group in groups.items():
         disks = f", with disks on {storages}" if storages else ""
-        labels, verb = join_machine_labels(group), inflect(group, "is", "are")
+        is_storage_outage = storages and len(group) > MAX_NAMES
+        labels = format_names_or_count(group) if is_storage_outage else join_machine_labels(group)
+        verb = inflect(group, "is", "are")
         text = f"{labels} {verb} {format_qemu_state(status)}{disks}. {group[0].trouble}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
         yield build_machine_finding(severity, text, group)
@@ -117,9 +119,6 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
         machine for machine in context.fetch_machines() if machine.node not in context.reader.nodes
     ]
     if orphans and context.fetch_quorum() is False:  # the queried node cannot see the others
-        if not context.is_cluster_wide:
-            text = str(describe_isolated_node(context.reader.nodes))
-            yield build_machine_finding(Severity.CRITICAL, text, orphans)
         return
     for node, group in group_by(orphans, lambda machine: machine.node).items():
         if any(not machine.managed for machine in group):

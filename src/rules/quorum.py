@@ -3,20 +3,32 @@
 from collections.abc import Iterator
 
 from ..explanations.machines import describe_isolated_node
+from ..inventory.reboot_impact import fetch_nodes_with_active_watchdog
+from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
-from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, QDEVICE
+from ..transport.endpoints import CLUSTER_STATUS, QDEVICE
 from ..transport.failover import fetch_quorum
 from .base import Finding, Rule, RuleCategory, RuleContext, Severity
 
 
 def check_quorum(context: RuleContext) -> Iterator[Finding]:
-    cluster_name, quorate = fetch_quorum(context.reader)
-    if quorate is False and cluster_name:
+    reader = context.reader
+    cluster_name, quorate = fetch_quorum(reader)
+    if quorate is not False:
+        return
+    if cluster_name:
         text = "The cluster has NO QUORUM, so no machine can start. Run pvecm status on a node."
-        yield Finding(Severity.CRITICAL, text)
-    elif quorate is False:
-        text = str(describe_isolated_node(context.reader.nodes))
-        yield Finding(Severity.CRITICAL, text, nodes=sorted(context.reader.nodes))
+    else:
+        text = str(describe_isolated_node(reader.nodes))
+    if nodes := sorted(fetch_nodes_with_active_watchdog(reader)):
+        text += (
+            f" HA is about to reset {join_truncated(nodes)} and all machines there: an active "
+            "watchdog does so after about a minute without quorum."
+        )
+    yield Finding(Severity.CRITICAL, text, nodes=reader.online)
+
+
+def check_qdevice(context: RuleContext) -> Iterator[Finding]:
     # Proxmox returns {} if there is no QDevice, and also if the queried node does not run it.
     qdevice = context.reader.fetch_dict(QDEVICE)
     state = sanitize(qdevice.get("State", "Connected"), 60)
@@ -29,4 +41,5 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, text)
 
 
-RULES = (Rule(RuleCategory.QUORUM, "quorum", check_quorum, (CLUSTER_STATUS, HA_STATUS, QDEVICE)),)
+QUORUM_RULE = Rule(RuleCategory.QUORUM, "quorum", check_quorum, (CLUSTER_STATUS,))
+RULES = (QUORUM_RULE, Rule(RuleCategory.QUORUM, "QDevice", check_qdevice, (QDEVICE,)))

@@ -34,6 +34,6 @@ ALL_RULES = (
     *expiry.RULES,
     *updates.RULES,
 )
-LIST_MACHINES_RULES = machines.RULES  # every call of list_machines
+LIST_MACHINES_RULES = (quorum.QUORUM_RULE, *machines.RULES)  # every call of list_machines
 MACHINE_DETAILS_RULES = (*backups.RULES, *replication.RULES)  # list_machines with details
 SINGLE_NODE_RULES = (*nodes.RULES, *storages.RULES, *disks.RULES)  # list_machines for one node

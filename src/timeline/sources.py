@@ -130,7 +130,7 @@ def _needs_loss_entry(loss: Entry) -> bool:
     """Whether a crash needs its own line, because the line about the next boot is not enough."""
     if loss.subtasks or loss.outlasts_period or not (loss.boot and loss.window):
         return True
-    return bool(loss.window.time) and loss.boot.time - loss.window.latest >= LONG_ACTION_SECONDS
+    return 0 < loss.window.time <= loss.boot.time - LONG_ACTION_SECONDS
 
 
 def _build_estimated_entry(

@@ -298,7 +298,13 @@ BACKUP_PROBLEMS = [
     build_problem("NOTICE", [100], ["scsi7"], subject="backup"),
     build_problem("WARNING", [102], ["dataset is busy"], *FAILED_REPLICATION),
 ]
-SCENARIOS = {"nodes": NODE_PROBLEMS, "guests": GUEST_PROBLEMS, "backups": BACKUP_PROBLEMS}
+LOST_QUORUM = set_row("/cluster/status", "type", "cluster", quorate=0)
+SCENARIOS = {
+    "nodes": NODE_PROBLEMS,
+    "guests": GUEST_PROBLEMS,
+    "backups": BACKUP_PROBLEMS,
+    "quorum": [build_problem("CRITICAL", [], ["NO QUORUM"], LOST_QUORUM)],
+}
 
 
 class ProblemClusterReplay(Replay):

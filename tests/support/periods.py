@@ -1,4 +1,4 @@
-"""Scenarios for the recordings in tests/recordings/periods, which include RRD data."""
+"""Scenarios for the recordings in tests/recordings/periods and failover, which include RRD data."""
 
 import json
 from datetime import datetime
@@ -10,9 +10,9 @@ from tests.support.scenarios import Scenario
 PERIOD_NAMES = sorted(path.stem for path in RECORDINGS.glob("periods/*.json"))
 
 
-def build_period_scenarios(name: str) -> list[Scenario]:
+def build_period_scenarios(name: str, folder: str = "periods") -> list[Scenario]:
     """Return a scenario for each tool call of a recording."""
-    state = load_recording(f"periods/{name}")
+    state = load_recording(f"{folder}/{name}")
     scenarios = []
     for position, answer in enumerate(state["answers"]):
         before = {

@@ -141,14 +141,19 @@ def test_high_cpu_and_io_wait_at_the_same_time_are_one_peak():
     ("arc", "is_peak"), [({"arcsize": 0}, True), ({"arcsize": 40}, False), ({}, False)]
 )
 def test_full_memory_is_a_peak_only_if_the_zfs_cache_is_known_to_be_small(arc, is_peak):
-    assert (
-        bool(
-            detect_start_and_end_minutes_of_peaks(
-                build_minute_rows(*[95] * 5, field="memused", memtotal=100, **arc)
-            )
-        )
-        == is_peak
-    )
+    rows = build_minute_rows(50, *[95] * 5, field="memused", memtotal=100, **arc)
+    assert bool(detect_peaks_in_rows(rows)) == is_peak
+
+
+def test_memory_that_is_full_for_the_whole_period_is_no_peak():
+    rows = build_minute_rows(*[96] * 5, field="memused", memtotal=100, arcsize=0)
+    assert not detect_peaks_in_rows(rows)
+
+
+@pytest.mark.parametrize(("last", "is_cut"), [(0.9, True), (0.1, False)])
+def test_a_peak_that_reaches_the_edge_of_the_period_may_be_longer(last, is_cut):
+    (peak,) = detect_peaks_in_rows(build_minute_rows(0.1, *[0.9] * 5, last))
+    assert peak.is_cut == is_cut
 
 
 def test_the_highest_peak_of_every_node_is_ranked_before_the_remaining_peaks():
