@@ -8,6 +8,7 @@ from tests.tools.install import install_and_restart_in_venv
 
 if __name__ == "__main__":
     parser = ArgumentParser("python3 -m tests.demo", description="Show the server at work.")
+    parser.add_argument("--all", action="store_true", help="show all examples, not only five")
     parser.add_argument(
         "--serve", action="store_true", help="keep the fake cluster up, to try any client"
     )
@@ -23,4 +24,4 @@ if __name__ == "__main__":
 
     from tests.tools.demo import main  # needs the packages that were just installed
 
-    main(options.serve, options.at)
+    main(options.serve, options.at, options.all)

@@ -2,25 +2,31 @@
 
 import re
 import sys
+import time
+from datetime import datetime
 from io import StringIO
+from itertools import pairwise
 from subprocess import check_output
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 from xml.etree import ElementTree
 
 import anyio
 import anyio.to_thread
 import pytest
+import requests
 from dotenv import dotenv_values
 
 from src import server
 from src.client import ProxmoxClient
 from src.settings import Settings
-from tests.support.cluster import serve_cluster
+from src.text.times import DAY, HOUR, MINUTE
+from tests.support.cluster import SECRET, TOKEN, serve_cluster
 from tests.support.mcp_client import Patch
 from tests.support.process import ROOT
 from tests.tools import demo, install
 from tests.tools.demo_cluster import DemoCluster
-from tests.tools.picture import DEMO_COMMAND, PICTURE, draw_picture, select_examples
+from tests.tools.demo_usage import NODE_OWN_MEMORY
+from tests.tools.picture import DEMO_COMMAND, EXCERPTS, PICTURE, draw_picture, select_examples
 
 
 def extract_text_without_durations(picture):
@@ -30,33 +36,107 @@ def extract_text_without_durations(picture):
 
 
 def test_the_demo_output_matches_the_readme_picture() -> None:
-    output = check_output(DEMO_COMMAND, cwd=ROOT, text=True)
+    output = check_output([*DEMO_COMMAND, "--all"], cwd=ROOT, text=True)
     tools = {tool.name for tool in server.mcp._tool_manager.list_tools()}
     assert set(re.findall(r"(?m)^> (\w+)\(", output)) == tools
     assert "VM 106 (build) on pve2 is running: the start took" in output
     assert "Running: disk move of VM 104 (erp) by anna@pve." in output
+    assert "matches (name 10.0.0.12): 1 running" in output
+    assert "VM 101 (db) waited mainly for disk" in output
+    explained_errors = re.findall(r"(?m)^\(This error is intended: .+\nERROR: ", output)
+    assert len(explained_errors) == output.count("ERROR: ") == 3
     expected = extract_text_without_durations(draw_picture(select_examples(output)))
     actual = extract_text_without_durations(PICTURE.read_text(encoding="utf-8"))
     assert actual == expected, "Redraw the picture with python -m tests.picture."
 
 
-def test_node_and_machine_metrics_of_the_demo_cluster_are_consistent():
-    def fetch_lists(environ):
-        client = ProxmoxClient(Settings.parse(environ))
-        return client.get_overview(), client.get_all_machines(), client.get_all_storage()
+def test_by_default_the_demo_shows_five_examples_and_mentions_the_rest(
+    monkeypatch: Patch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(demo, "run_calls", run_calls := AsyncMock())
+    demo.main(serve=False)
+    _, examples = run_calls.call_args.args
+    assert len(examples) == 5
+    assert not any(example.intended_error for example in examples)
+    assert all(any(e.question.startswith(start) for e in examples) for start in EXCERPTS)
+    assert "--all" in capfd.readouterr().out
+
+
+def test_a_demo_node_uses_the_memory_of_its_machines_now_and_in_the_rrd_data() -> None:
+    def fetch_responses(environ):
+        def get(path):
+            headers = {"Authorization": f"PVEAPIToken={TOKEN}={SECRET}"}
+            url = f"{environ['PROXMOX_URL']}/api2/json/{path}"
+            response = requests.get(url, headers=headers, verify=environ["PROXMOX_VERIFY_SSL"])
+            return response.json()["data"]
+
+        resources = {row.get("id"): row for row in get("cluster/resources")}
+        paths = ("nodes/pve2", "nodes/pve2/qemu/101")
+        rrd_rows = [get(f"{path}/rrddata?timeframe=hour")[-1] for path in paths]
+        return resources, get("nodes/pve2/qemu"), *rrd_rows
 
     async def query_cluster():
         async with serve_cluster(DemoCluster()) as environ:
-            return await anyio.to_thread.run_sync(fetch_lists, environ)
+            return await anyio.to_thread.run_sync(fetch_responses, environ)
 
-    overview, machines, storages = anyio.run(query_cluster)
-    online_nodes = [node for node in overview.nodes if node.status == "online"]
-    assert len(online_nodes) == 2
-    for node in online_nodes:
-        running = [m for m in machines.machines if m.node == node.node and m.uptime]
-        assert max(machine.uptime for machine in running) < node.uptime
-        assert sum(m.memory_used for m in running) < node.memory_used < node.memory_total
-    assert all(storage.used for storage in storages.storages if storage.active)
+    resources, vms, node_rrd, vm_rrd = anyio.run(query_cluster)
+    node, db = resources["node/pve2"], resources["qemu/101"]
+    assert db["mem"] < db["memhost"] == vm_rrd["memhost"] < db["maxmem"]
+    assert node["mem"] == node_rrd["memused"] == sum(vm["memhost"] for vm in vms) + NODE_OWN_MEMORY
+    assert node["mem"] < node["maxmem"]
+    assert max(vm["uptime"] for vm in vms) < node["uptime"]
+    assert all(resources[f"storage/pve2/{name}"]["disk"] for name in ("local", "local-lvm", "nas"))
+
+
+def test_the_demo_cluster_records_a_reboot_and_a_stop_as_proxmox_does() -> None:
+    cluster = DemoCluster()
+    pve, vm = cluster.pve, cluster.pve.guest(100)
+
+    async def reboot_and_stop():
+        for action in (pve._do_reboot, pve._do_shutdown):
+            await action(vm, TOKEN, {})
+            while any(task["status"] == "running" for task in pve.tasklog):
+                await anyio.sleep(0.001)
+
+    anyio.run(reboot_and_stop)
+    assert [(task["type"], task["user"], task["exitstatus"]) for task in pve.tasklog[-3:]] == [
+        ("qmreboot", TOKEN, "OK"),
+        ("qmstart", "root@pam", "OK"),
+        ("qmshutdown", TOKEN, "OK"),
+    ]
+    metrics_at = cluster.history.build_guest_metrics(100)
+    assert "cpu" in metrics_at(cluster.now - MINUTE)
+    assert "cpu" not in metrics_at(time.time() + MINUTE)
+    assert vm.stats["memhost"] == 0
+
+
+@pytest.mark.parametrize("start", ["2026-12-22T01:10", "2026-12-22T04:30", "2027-03-28T09:30"])
+def test_the_past_of_the_demo_cluster_is_consistent(start: str, monkeypatch: Patch) -> None:
+    """The times are during the usual backup, just after the disk move, and after a DST change."""
+    now = datetime.fromisoformat(f"{start}+01:00").timestamp()
+    monkeypatch.setattr(time, "time", lambda: now)
+    cluster = DemoCluster()
+
+    def list_tasks(kind, node):
+        return [t for t in cluster.pve.tasklog if (t["type"], t["node"]) == (kind, node)]
+
+    assert max(task["endtime"] for task in cluster.pve.tasklog) <= now
+    backups = [task["starttime"] for task in list_tasks("vzdump", "pve1")]
+    assert not cluster.history.build_node_metrics("pve1")(backups[0] - DAY)
+    times = [*backups, cluster.rows["/cluster/backup"][0]["next-run"]]
+    assert all(later - earlier <= DAY + HOUR for earlier, later in pairwise(times))
+    assert times[-1] > now
+
+    (snapshot_task,) = list_tasks("qmsnapshot", "pve1")
+    (snapshot,) = cluster.pve.guest(int(snapshot_task["id"])).snapshots.values()
+    assert snapshot["snaptime"] == snapshot_task["starttime"]
+
+    logs = (
+        cluster.rows[f"/nodes/pve2/tasks/{t['upid']}/log"] for t in list_tasks("qmmove", "pve2")
+    )
+    volumes = [log[0]["t"].partition("(")[2] for log in logs]
+    volumes.append(cluster.pve.guest(104).config["scsi0"])
+    assert all(old.split(":")[0] != new.split(":")[0] for old, new in pairwise(volumes))
 
 
 def test_the_settings_printed_by_serve_mode_include_the_ca_certificate(

@@ -13,7 +13,7 @@ from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from subprocess import DEVNULL
-from typing import Any
+from typing import Any, NamedTuple
 
 from mcp import Client
 from mcp.client.stdio import StdioServerParameters, stdio_client
@@ -22,43 +22,77 @@ from tests.support.cluster import serve_cluster
 from tests.support.process import ROOT
 from tests.tools.demo_cluster import DemoCluster
 
+
+class Example(NamedTuple):
+    """A question and its tool call. If the call is meant to fail, `intended_error` says why."""
+
+    question: str
+    tool: str
+    arguments: dict[str, Any]
+    intended_error: str = ""
+
+
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
-EARLY_MORNING = {"since": "03:00", "until": "05:00"}
-EXAMPLE_CALLS: list[tuple[str, str, dict[str, Any]]] = [
-    ("Is anything wrong? Did last night's backups work?", "list_infrastructure", {}),
-    (
+DEFAULT_EXAMPLES = [
+    Example("Is anything wrong? Did last night's backups work?", "list_infrastructure", {}),
+    Example(
         "Everything was slow between 3 and 5 am. What happened?",
         "list_infrastructure",
-        EARLY_MORNING,
+        {"since": "03:00", "until": "05:00"},
     ),
-    ("Which machines are there?", "list_machines", {}),
-    ("Which machines are off, and who stopped them?", "list_machines", {"status": "off"}),
-    ("Start the build server.", "start_machine", {"vm_id": 106} | PVE2),
-    ("Start the archive server.", "start_machine", {"vm_id": 102} | PVE1),
-    ("Shut down the old Windows VM.", "stop_machine", {"vm_id": 105} | PVE1),
-    ("Then cut its power.", "stop_machine", {"vm_id": 105} | PVE1 | {"force": True}),
-    ("Reboot the DNS server.", "reboot_machine", {"vm_id": 200} | PVE1),
-    ("Reboot the test VM.", "reboot_machine", {"vm_id": 108} | PVE1),
-    ("Can I reboot pve2 tonight?", "list_machines", PVE2),
-    ("How full is the storage, and are the disks healthy?", "list_storage", {}),
+    Example("Can I reboot pve2 tonight? What goes down with it?", "list_machines", PVE2),
+    Example(
+        "Which machine is 10.0.0.12, and why is it slow?", "list_machines", {"name": "10.0.0.12"}
+    ),
+    Example("Start the build server.", "start_machine", {"vm_id": 106} | PVE2),
+]
+MORE_EXAMPLES = [
+    Example("Which machines are there?", "list_machines", {}),
+    Example("Which machines are off, and who stopped them?", "list_machines", {"status": "off"}),
+    Example(
+        "Start the archive server.",
+        "start_machine",
+        {"vm_id": 102} | PVE1,
+        intended_error="the VM's storage is offline",
+    ),
+    Example(
+        "Shut down the old Windows VM.",
+        "stop_machine",
+        {"vm_id": 105} | PVE1,
+        intended_error="the guest ignores shutdown requests",
+    ),
+    Example("Then cut its power.", "stop_machine", {"vm_id": 105} | PVE1 | {"force": True}),
+    Example("Reboot the DNS server.", "reboot_machine", {"vm_id": 200} | PVE1),
+    Example(
+        "Reboot the test VM.",
+        "reboot_machine",
+        {"vm_id": 108} | PVE1,
+        intended_error="the VM is paused",
+    ),
+    Example("How full is the storage, and are the disks healthy?", "list_storage", {}),
 ]
 
+MORE_EXAMPLES_HINT = (
+    f"Add --all for {len(MORE_EXAMPLES)} more examples, or --serve to ask your own."
+)
 CONTAINER_HINT = (
     "A container reaches it on Linux with docker run --network=host, and with Docker Desktop if "
     "you write host.docker.internal instead of 127.0.0.1."
 )
 
 
-async def run_calls(server: StdioServerParameters) -> None:
+async def run_calls(server: StdioServerParameters, examples: list[Example]) -> None:
     """Make the example calls, using the protocol version of desktop clients."""
     print("Each example has your question (#), the assistant's tool call (>) and the result.")
     async with Client(stdio_client(server, DEVNULL), mode="legacy") as client:
-        for question, tool, arguments in EXAMPLE_CALLS:
+        for question, tool, arguments, intended_error in examples:
             formatted = ", ".join(
                 f"{name}={json.dumps(value)}" for name, value in arguments.items()
             )
             print(f"\n# {question}\n> {tool}({formatted})", flush=True)
             result = await client.call_tool(tool, arguments)
+            if result.is_error and intended_error:
+                print(f"(This error is intended: {intended_error}.)")
             print("ERROR: " * bool(result.is_error) + result.content[0].text)
 
 
@@ -75,11 +109,14 @@ def print_settings(entry: dict[str, Any]) -> None:
     print(json.dumps({"mcpServers": {"proxmox": entry}}, indent=2))
 
 
-async def run(serve: bool) -> None:
+async def run(serve: bool, show_all: bool = False) -> None:
     async with serve_cluster(DemoCluster()) as environ:
         entry = build_client_config_entry(environ)
         if not serve:
-            await run_calls(StdioServerParameters(**entry))
+            examples = DEFAULT_EXAMPLES + MORE_EXAMPLES if show_all else DEFAULT_EXAMPLES
+            await run_calls(StdioServerParameters(**entry), examples)
+            if not show_all:
+                print(f"\n{MORE_EXAMPLES_HINT}")
             return
         print("A fake Proxmox cluster is up until you press Ctrl+C. For a .env:\n")
         print_settings(entry)
@@ -97,8 +134,8 @@ def shift_clock(start: datetime) -> None:
     time.time = lambda: real_time() + offset
 
 
-def main(serve: bool, start: datetime | None = None) -> None:
+def main(serve: bool, start: datetime | None = None, show_all: bool = False) -> None:
     if start:
         shift_clock(start)
     with suppress(KeyboardInterrupt):
-        asyncio.run(run(serve))
+        asyncio.run(run(serve, show_all))
