@@ -563,7 +563,7 @@ def test_a_ballooned_vm_shows_its_reduced_memory(monkeypatch: Patch) -> None:
 
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_answers_explain_the_cause_of_a_problem(monkeypatch: Patch, name: str) -> None:
-    assert_golden(f"causes/{name}", SCENARIOS[name], monkeypatch)
+    assert_golden(f"causes/{name}", SCENARIOS[name], monkeypatch, details=["Disks on"])
 
 
 def test_unknown_machine_usage_is_not_reported_as_zero(monkeypatch: Patch) -> None:

@@ -17,4 +17,5 @@ def test_the_tools_report_what_happened_on_the_recorded_cluster(
     monkeypatch: Patch, name: str
 ) -> None:
     state = load_recording(f"states/{name}")
-    assert_golden(f"states/{name}", build_scenarios(state), monkeypatch, state["about"])
+    scenarios, details = build_scenarios(state), state.get("details", ())
+    assert_golden(f"states/{name}", scenarios, monkeypatch, state["about"], details)

@@ -137,7 +137,7 @@ SCENARIOS = [
 
 
 def test_guest_addresses_and_disk_usage_are_reported(monkeypatch: Patch) -> None:
-    assert_golden("guests", SCENARIOS, monkeypatch)
+    assert_golden("guests", SCENARIOS, monkeypatch, details=["IP", "Network"])
 
 
 def test_a_container_with_only_local_addresses_is_said_to_have_none(monkeypatch: Patch) -> None:

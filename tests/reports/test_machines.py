@@ -290,7 +290,7 @@ UNKNOWN_NAME_SCENARIOS = [
 
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_machines_are_listed_with_their_state(monkeypatch: Patch, name: str) -> None:
-    assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
+    assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch, details=["IP"])
 
 
 def test_a_machine_with_missing_data_is_mentioned_as_a_possible_match_for_a_filter(

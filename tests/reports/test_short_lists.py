@@ -195,7 +195,8 @@ SCENARIOS = [
 
 
 def test_details_are_included_if_few_machines_are_listed(monkeypatch: Patch) -> None:
-    assert_golden("short-lists", SCENARIOS, monkeypatch)
+    details = ["IP", "Network", "Disks on", "Start at boot", "Snapshots", "Last backup"]
+    assert_golden("short-lists", SCENARIOS, monkeypatch, details=details)
 
 
 def test_text_and_structured_content_give_the_age_of_the_oldest_snapshot(

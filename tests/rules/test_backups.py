@@ -619,7 +619,7 @@ def test_the_last_backup_of_each_machine_is_shown_if_few_machines_are_listed(
             PVE2_OFFLINE,
         ),
     ]
-    assert_golden("backups/machines", scenarios, monkeypatch)
+    assert_golden("backups/machines", scenarios, monkeypatch, details=["Last backup"])
 
 
 LOG_LINE_STRATEGY = UNUSUAL_TEXT | st.sampled_from(

@@ -9,6 +9,7 @@ Markers replace the section titles and severities: "!!!" (critical), "!!" (warni
 """
 
 import re
+from collections.abc import Collection
 
 from src.rendering.rows import EMPTY_CELL
 from src.reports.infrastructure import NO_PROBLEMS
@@ -19,6 +20,7 @@ SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")
 QUOTE_PREFIX = quote_proxmox("").removesuffix('""')
 METRIC = re.compile(r"([\d.]+ of )?[\d.]+ ?(%|[KMGT]iB|days|h\b|min|s\b) ?|load .*")
 NODE_LOAD = re.compile(r"- Node \S+: CPU")  # compared like a row
+DETAIL = re.compile(r"(?!Stopped|Start failed|Pending until)([A-Z][\w ]+): ")  # Example: "IP: "
 SEVERITY_MARKERS = {"CRITICAL: ": "!!! ", "WARNING: ": "!! ", "NOTICE: ": "! "}
 ACTIVITY_MARKER = "~ "
 SECTION_MARKERS = {  # by the first word of the title
@@ -45,9 +47,14 @@ class BaselineDiffer:
             for name, *cells in rows:
                 self.rows.setdefault(name, set()).update(METRIC.sub("", cell) for cell in cells)
 
-    def diff(self, answer: Answer) -> list[str]:
-        """Return the lines of an answer that differ from the baseline."""
+    def diff(self, answer: Answer, details: Collection[str] | None = None) -> list[str]:
+        """Return the lines of an answer that differ from the baseline.
+
+        If `details` is given, rows keep only the details with these labels, such as "IP".
+        """
         lines, rows = split_answer(answer)
+        if details is not None:
+            rows = [[cell for cell in row if _is_wanted(cell, details)] for row in rows]
         new_lines = []
         for marker, text in lines:
             if new := [part for part in SENTENCE_BREAK.split(text) if part not in self.sentences]:
@@ -60,6 +67,11 @@ class BaselineDiffer:
         known = self.rows.get(name, set())
         new = [cell for cell in cells if cell != EMPTY_CELL and METRIC.sub("", cell) not in known]
         return " | ".join([name, *new]) if new else ""
+
+
+def _is_wanted(cell: str, details: Collection[str]) -> bool:
+    label = DETAIL.match(cell)
+    return not label or label[1] in details
 
 
 def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]]:

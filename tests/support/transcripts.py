@@ -5,6 +5,7 @@ cluster in full. The other golden files show only what differs from that baselin
 """
 
 import json
+from collections.abc import Collection
 from functools import cache
 
 import pytest
@@ -51,15 +52,22 @@ def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
     assert not [line for line in lines if not line.startswith((ACTIVITY_MARKER, "+ ", "i "))]
 
 
-def assert_golden(name: str, scenarios: list[Scenario], patch: Patch, about: str = "") -> None:
+def assert_golden(
+    name: str,
+    scenarios: list[Scenario],
+    patch: Patch,
+    about: str = "",
+    details: Collection[str] = (),
+) -> None:
     """Assert that the transcript of these scenarios equals tests/answers/NAME.txt.
 
     If `about` is given, the transcript includes only the answer lines that contain that text.
+    `details` has the labels of the machine details that matter here, such as "Last backup".
     """
     texts = []
     for scenario in scenarios:
         answer, replay = run_scenario(scenario, patch)
-        new = [line for line in _get_baseline_differ().diff(answer) if about in line]
+        new = [line for line in _get_baseline_differ().diff(answer, details) if about in line]
         texts.append("\n".join([*format_transcript_header(scenario, answer, replay), *new, ""]))
     assert_golden_text(name, "\n".join(texts))
 
