@@ -16,7 +16,7 @@ from ..tasks.task import ROOT_USER, Task
 from ..transport.endpoints import NODE_STATUS
 from .entry import LONG_ACTION_SECONDS, Entry, InferredEvent
 from .scope import TimelineScope
-from .subtasks import attach_subtasks
+from .subtasks import attach_subtask, attach_subtasks
 
 EVENT_TYPE_BY_STOP_CAUSE = {
     StopCause.NO_STOP_TASK: InferredEvent.STOP_WITHOUT_TASK,
@@ -37,10 +37,10 @@ def fetch_machine_entries(
     stops = _fetch_stops(scope, lost_nodes)
     idle_tasks = {stop.run.stop_task for stop in stops if stop.window}
     entries = {task: _build_task_entry(scope, task) for task in tasks if not _is_noise(task)}
-    migration_by_step = {}
     for task, entry in list(entries.items()):
         if entry.vm_id and (lifetime := find_lifetime(history, entry.vm_id, entry.time, task)):
-            migration_by_step.update(lifetime.migration_by_step)
+            if (migration := lifetime.migration_by_step.get(task)) and migration in entries:
+                attach_subtask(entries[migration], entry)
             entry.former_machine = None if lifetime.is_current else lifetime
             if request := lifetime.request_by_task.get(task):
                 entries.pop(request, None)
@@ -57,7 +57,7 @@ def fetch_machine_entries(
     _add_recovered_machines(losses, starts)
     node_entries = [e for e in node_entries if e not in losses or _needs_loss_entry(e)]
     return [
-        *attach_subtasks([*node_entries, *entries.values()], migration_by_step),
+        *attach_subtasks([*node_entries, *entries.values()]),
         *stop_entries,
         *_fetch_restarts_without_task(scope),
     ]
