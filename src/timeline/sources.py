@@ -99,7 +99,7 @@ def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
             if end_time >= scope.start:
                 entries.append(Entry(InferredEvent.NODE_BOOT, time, end_time, node, boot=boot))
     since = scope.routine_event_cutoff
-    timeframes = list(choose_timeframes(now, since))
+    timeframes = list(choose_timeframes(now, 0))  # an outage may have begun long before the period
     for node, shutdown, window, next_boot in fetch_outages(history, scope.nodes, since, timeframes):
         if shutdown and not next_boot:
             end_time = _get_end_time(shutdown, now)

@@ -11,7 +11,7 @@ from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.sanitize import quote
-from .peaks import Peak
+from .peaks import MIN_PEAK_DURATION, Peak
 
 MAX_NAMED_TASKS = 3
 MIN_TASK_SHARE = 0.1  # of a peak's duration
@@ -43,10 +43,12 @@ def explain_tasks(history: TaskHistory, machines: list[Machine], peak: Peak) -> 
         for task in history.list_tasks_active_since(peak.span.start)
         if task.overlaps(*peak.span) and _is_on_node(history, task, peak.node)
     }
+    # A brief peak is only a part of its span.
+    min_seconds = MIN_PEAK_DURATION if peak.is_brief else MIN_TASK_SHARE * peak.span.duration
     tasks = [
         task
         for task in sorted(seconds_by_task, key=lambda task: -seconds_by_task[task])
-        if seconds_by_task[task] >= MIN_TASK_SHARE * peak.span.duration
+        if seconds_by_task[task] >= min_seconds
     ]
     names = list(dict.fromkeys(_fetch_task_name(history, machines, task) for task in tasks))
     if len(names) > MAX_NAMED_TASKS:

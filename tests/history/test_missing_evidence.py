@@ -102,6 +102,21 @@ def test_the_gap_of_the_serving_node_does_not_date_the_crash_of_another_node(ask
     assert done[-1].startswith("RRD data comes from pve1")
 
 
+def test_a_node_that_went_offline_days_ago_is_no_event_of_the_last_day(ask):
+    rows = [
+        {"time": time} | ({"maxcpu": 1, "cpu": 0.1} if time <= START - 2 * DAY else {})
+        for time in range(START - 6 * DAY, START, 1800)
+    ]
+    text = ask(
+        set_row("/nodes", "node", "pve2", status="offline"),
+        set_response("/cluster/tasks", []),
+        add_task_at(-3 * DAY, "qmsnapshot", 300, node="pve2"),
+        set_response("/nodes/pve2/rrddata?timeframe=week", rows),
+    ).text
+    assert "Node pve2 is offline." in text
+    assert "went offline" not in text
+
+
 def test_a_task_list_that_consoles_have_filled_does_not_reach_back_further(ask):
     upid = "UPID:pve2:00000001:00000001:{:08X}:vncproxy:300:alice@pve:"
     rows = [

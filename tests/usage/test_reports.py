@@ -467,6 +467,19 @@ def test_the_maxima_of_machines_explain_a_short_peak_in_coarse_data(call_and_tra
     assert "VM 100 (web), 8.0 cores at its peak" in peak
 
 
+def test_a_short_peak_in_coarse_data_names_a_task_that_was_as_short(call_and_track):
+    start = LAST_HOUR - 2 * DAY
+    burst = UsageEpisode(start, start + 15 * MINUTE, {"cpu": 1.0})
+    (peak,) = call_and_track(
+        "list_infrastructure",
+        set_response("/version", {"version": "8.4.1"}),
+        *set_coarse_rrd_data(set_node_rrd_data, "pve1", burst, version=8),
+        add_successful_task("qmmove", 112, "pve1", burst.start, burst.end),
+        since="4d",
+    ).data["peaks"]
+    assert "Running: disk move of VM 112" in peak
+
+
 def test_a_counter_glitch_in_coarse_data_is_not_reported(call_and_track):
     glitch = UsageEpisode(LAST_HOUR - DAY, LAST_HOUR - DAY + MINUTE, {"diskread": 16 * GIB})
     responses = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/100", glitch)
