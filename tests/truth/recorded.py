@@ -3,6 +3,7 @@
 import json
 import re
 from functools import cache
+from pathlib import Path
 from urllib.parse import unquote
 
 from tests.support.periods import build_period_scenarios
@@ -10,10 +11,15 @@ from tests.support.replay import RECORDINGS, Row, load_recording
 
 UPID = re.compile(r"UPID:(\w+):(\w{8}):(\w{8,9}):(\w{8}):([\w-]+):(\w*):([\w@!-]+):")
 
+# Tasks and logs of three nodes with Proxmox VE 9.2.11 and HA: maintenance of pve2, a backup job
+# without its storage on pve3, and a reboot and a shutdown of pve1.
+FAILOVER = "failover"
+
 
 @cache
 def read_text(name: str) -> str:
-    return unquote((RECORDINGS / f"{name}.json").read_text())
+    folder = Path(__file__).parent if name == FAILOVER else RECORDINGS
+    return unquote((folder / f"{name}.json").read_text())
 
 
 @cache

@@ -1,5 +1,6 @@
 """Generated actions leave the same tasks and logs as on a real cluster."""
 
+import json
 import re
 from collections.abc import Callable
 from random import Random
@@ -30,6 +31,14 @@ class Example(NamedTuple):
 
 def _reboot_node(sim: Simulation, guest: Guest) -> None:
     node_actions.shut_down(sim, sim.history.nodes[guest.node], 30)
+
+
+def _shut_down_node(sim: Simulation, guest: Guest) -> None:
+    node_actions.shut_down(sim, sim.history.nodes[guest.node], FOREVER)
+
+
+def _begin_maintenance(sim: Simulation, guest: Guest) -> None:
+    node_actions.begin_maintenance(sim, sim.history.nodes[guest.node])
 
 
 def _cut_power(sim: Simulation, guest: Guest, seconds: int = 60) -> None:
@@ -110,6 +119,18 @@ EXAMPLES = {
         seconds=5,
     ),
     "reboot of a node": Example(_reboot_node, "states/after-node-reboot", ":stopall:", seconds=90),
+    "reboot of a node under HA": Example(
+        _reboot_node, recorded.FAILOVER, "6B2F4FA8:stopall:", ha_state="started", seconds=120
+    ),
+    "failover after a shutdown": Example(
+        _shut_down_node, recorded.FAILOVER, "6B2F5173:stopall:", ha_state="started", seconds=90
+    ),
+    "maintenance with a VM": Example(
+        _begin_maintenance, recorded.FAILOVER, "6B2F4AF3:qmigrate:", ha_state="started"
+    ),
+    "maintenance with a container": Example(
+        _begin_maintenance, recorded.FAILOVER, "6B2F4AF3:vzshutdown:", "lxc", "started"
+    ),
     "backup in stop mode": Example(
         _run_job_in_stop_mode, "states/morning-after-stop-mode-backup", "6B36FA91:vzdump:"
     ),
@@ -167,6 +188,42 @@ def test_the_only_trace_of_an_ha_recovery_is_a_start_on_another_node() -> None:
     assert not generated.startswith("UPID:pve1:")
 
 
+def test_ha_moves_a_guest_back_after_the_maintenance() -> None:
+    def maintain(sim: Simulation, guest: Guest) -> None:
+        _begin_maintenance(sim, guest)
+        node_actions.end_maintenance(sim, sim.history.nodes["pve1"])
+
+    _, upids = run(Example(maintain, "", "", "lxc", "started"))
+    real = recorded.list_upids(recorded.FAILOVER, "6B2F4AF3:vzshutdown:", 240)
+    assert outline(upids) == outline(real)
+
+
+def test_a_shutdown_waits_until_ha_has_moved_the_guests_away() -> None:
+    def shut_down_slowly(sim: Simulation, guest: Guest) -> None:
+        sim.history.shutdown_policy = "migrate"
+        node_actions.shut_down(sim, sim.history.nodes["pve1"], FOREVER, migration_seconds=900)
+
+    history, _ = run(Example(shut_down_slowly, "", "", ha_state="started"))
+    stopall, migration, start = history.tasks[-3:]
+    assert (stopall.type, migration.type, start.type) == ("stopall", "qmigrate", "qmstart")
+    assert stopall.span.end + 900 < migration.span.end < history.nodes["pve1"].uptimes[-1].end
+
+
+def test_a_job_without_its_storage_fails_on_that_node_and_logs_only_the_error() -> None:
+    def run_job(sim: Simulation, guest: Guest) -> None:
+        sim.history.nodes["pve1"].has_backup_storage = False
+        _run_job_in_stop_mode(sim, guest)
+
+    history, _ = run(Example(run_job, "", ""))
+    failed, *others = (task for task in history.tasks if task.type == "vzdump")
+    (real,) = (
+        t for t in json.loads(recorded.read_text(recorded.FAILOVER)) if "vzdump" in t["upid"]
+    )
+    assert failed.upid.split(":")[5:] == real["upid"].split(":")[5:]  # type, ID and user
+    assert (failed.status, failed.log) == (real["status"], [line["t"] for line in real["log"]])
+    assert [task.status for task in others] == ["OK", "OK"]
+
+
 def test_a_backup_that_dies_with_its_node_ends_when_the_node_is_back() -> None:
     def cut_power_during_backup(sim: Simulation, guest: Guest) -> None:
         backups.back_up_manually(sim, guest, USER)
@@ -202,7 +259,11 @@ def _mask(line: str) -> str:
 
 
 @pytest.mark.parametrize(
-    "name", ["live migration", "migration through HA", "start through HA", "backup in stop mode"]
+    "name",
+    [
+        *("live migration", "migration through HA", "start through HA", "backup in stop mode"),
+        *("maintenance with a VM", "maintenance with a container"),
+    ],
 )
 def test_the_lines_of_a_log_are_recorded_lines(name: str) -> None:
     history, _ = run(EXAMPLES[name])

@@ -10,14 +10,19 @@ from tests.truth.cluster.history import (
     Span,
     Task,
     Verb,
+    format_duration,
     format_time,
 )
 from tests.truth.cluster.simulation import Simulation
 
-STORAGE = "nas"
+STORAGE = "backup"
 FAILURE_PROBABILITY = 0.06  # of one guest's backup
 GUEST_ERROR = "zstd --threads=1 failed - wrong exit status 70"
 JOB_ERROR = "unable to find command 'lvcreate'"
+STORAGE_ERROR = (
+    "could not activate storage 'backup': unable to activate storage 'backup' - directory is "
+    "expected to be a mount point but is not mounted: '/mnt/backup'"
+)
 
 
 def run_job(sim: Simulation, fails_early: bool = False) -> None:
@@ -30,8 +35,8 @@ def run_job(sim: Simulation, fails_early: bool = False) -> None:
         if node.is_up and history.is_quorate and node.name not in sim.backup_queues:
             guests = [g for g in history.list_guests(node.name) if g.vm_id not in job.excluded]
             task = _begin_task(sim, node.name, guests, ROOT)
-            if fails_early:
-                _fail_before_first_guest(sim, task)
+            if fails_early or not node.has_backup_storage:
+                _fail_before_first_guest(sim, task, JOB_ERROR if fails_early else STORAGE_ERROR)
             else:
                 task.log.append(f"INFO: starting new backup job: vzdump {options}")
                 sim.schedule(sim.time + 1, _begin_next_guest, task, job.mode)
@@ -39,18 +44,24 @@ def run_job(sim: Simulation, fails_early: bool = False) -> None:
 
 def back_up_manually(sim: Simulation, guest: Guest, user: str) -> None:
     task = _begin_task(sim, guest.node, [guest], user)
+    if not sim.history.nodes[guest.node].has_backup_storage:
+        _fail_before_first_guest(sim, task, STORAGE_ERROR)
+        return
     options = f"--mode snapshot --storage {STORAGE} --compress zstd --node {guest.node}"
     task.log.append(f"INFO: starting new backup job: vzdump {guest.vm_id} {options}")
     _begin_next_guest(sim, task, "snapshot")
 
 
 def interrupt(sim: Simulation, node: str, outage: Span) -> None:
-    """Kill the backup of a node that loses its power. The log just ends."""
+    """Kill the backup of a node that loses its power. The log just ends.
+
+    The failures last as long as the task, which Proxmox ends when the node is back.
+    """
     if node not in sim.backup_queues:
         return
     task = _find_last_task(sim, node)
     for guest in sim.backup_queues.pop(node):
-        sim.record(Verb.BACKUP, guest, task.span.start, task.user, succeeded=False)
+        sim.history.facts.append(Fact(Verb.BACKUP, task.span, node, guest, task.user, False))
         for process in guest.backup_processes:
             process.end = min(process.end, outage.start)
     _record_task(sim, task, succeeded=False)
@@ -79,8 +90,9 @@ def _record_task(sim: Simulation, task: Task, succeeded: bool) -> None:
     sim.history.facts.append(fact)
 
 
-def _fail_before_first_guest(sim: Simulation, task: Task) -> None:
-    sim.end_task(task, JOB_ERROR)
+def _fail_before_first_guest(sim: Simulation, task: Task, error: str) -> None:
+    """End a task whose log has only the error, and so names neither its job nor its guests."""
+    sim.end_task(task, error)
     for guest in sim.backup_queues.pop(task.node):
         sim.record(Verb.BACKUP, guest, sim.time, task.user, succeeded=False)
     _record_task(sim, task, succeeded=False)
@@ -143,8 +155,7 @@ def _end_guest(sim: Simulation, task: Task, mode: str, began: int, was_stopped: 
         sim.begin_run(guest)
         task.log += ["INFO: restarting vm", f"INFO: guest is online again after {seconds} seconds"]
     if succeeded:
-        duration = f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
-        task.log.append(f"INFO: Finished Backup of VM {guest.vm_id} ({duration})")
+        task.log.append(f"INFO: Finished Backup of VM {guest.vm_id} ({format_duration(seconds)})")
         task.log.append(f"INFO: Backup finished at {format_time(sim.time)}")
     else:
         task.log.append(f"ERROR: Backup of VM {guest.vm_id} failed - {GUEST_ERROR}")

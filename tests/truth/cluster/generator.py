@@ -18,6 +18,7 @@ def generate_history(seed: int) -> History:
     names = [f"pve{number + 1}" for number in range(random.choice((1, 1, 2, 3, 3, 3)))]
     nodes = {name: Node(name) for name in names}
     history = History(random.choice((8, 9)), now - random.choice(LENGTHS), now, nodes)
+    history.shutdown_policy = random.choice(("conditional", "migrate"))
     sim = Simulation(history, random)
     _install(sim)
     if sim.chance(0.75):
@@ -57,6 +58,8 @@ def _schedule_backup_job(sim: Simulation) -> None:
     sim.history.job = job
     for due in list_daily_times(job.hour * HOUR, sim.time, sim.history.now):
         sim.schedule(due + sim.random.randint(1, 9), backups.run_job, sim.chance(0.06))
+        if sim.chance(0.25 if due > sim.history.now - DAY else 0.05):
+            sim.schedule(due - 30, incidents.lose_backup_storage)
         if sim.chance(0.03):
             sim.schedule(due + sim.random.randint(20, 200), incidents.lose_power)
 

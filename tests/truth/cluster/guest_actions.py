@@ -1,6 +1,15 @@
 """What happens to a guest, with the tasks that Proxmox runs for it."""
 
-from tests.truth.cluster.history import MIB, ROOT, Guest, Span, Verb, format_time
+from tests.truth.cluster.history import (
+    HA,
+    MIB,
+    ROOT,
+    Guest,
+    Span,
+    Verb,
+    format_duration,
+    format_time,
+)
 from tests.truth.cluster.simulation import Simulation
 
 NAMES = ("web", "db", "mail", "wiki", "git", "dns", "shop", "blog", "cache", "proxy", "erp")
@@ -57,6 +66,18 @@ def run_stop_task(sim: Simulation, guest: Guest, user: str | None, action: str) 
         sim.wait(1, 2 if action == "stop" else 12)
         if guest.is_running:
             sim.end_run(guest)
+
+
+def start_by_ha(sim: Simulation, guest: Guest, verb: Verb = Verb.START) -> None:
+    began = sim.time
+    run_start_task(sim, guest, None)
+    sim.record(verb, guest, began, HA)
+
+
+def stop_by_ha(sim: Simulation, guest: Guest) -> None:
+    began = sim.time
+    run_stop_task(sim, guest, None, "shutdown")
+    sim.record(Verb.SHUTDOWN, guest, began, HA)
 
 
 def _ask_ha(sim: Simulation, guest: Guest, user: str, request: str, target: str = "") -> None:
@@ -149,9 +170,7 @@ def exit_without_task(sim: Simulation, guest: Guest) -> None:
     sim.record(Verb.EXIT, guest, sim.time)
     if guest.ha_state:
         sim.wait(3, 12)
-        began = sim.time
-        run_start_task(sim, guest, None)
-        sim.record(Verb.HA_RESTART, guest, began)
+        start_by_ha(sim, guest, Verb.HA_RESTART)
 
 
 def reboot_from_inside(sim: Simulation, guest: Guest) -> None:
@@ -163,37 +182,54 @@ def reboot_from_inside(sim: Simulation, guest: Guest) -> None:
     sim.record(Verb.REBOOT_INSIDE, guest, began)
 
 
-def migrate(sim: Simulation, guest: Guest, user: str, target: str) -> None:
-    """Migrate a guest. A running VM moves live, and a running container is restarted."""
-    began, was_running = sim.time, guest.is_running
-    if guest.ha_state:
+def migrate(sim: Simulation, guest: Guest, user: str, target: str, seconds: int = 0) -> None:
+    """Migrate a guest. A running VM moves live, and a running container is restarted.
+
+    `user` can be HA. Copying a VM's memory takes `seconds` longer than usual.
+    """
+    began = sim.time
+    if guest.ha_state and user != HA:
         _ask_ha(sim, guest, user, "migrate", target)
-    with sim.guest_task(guest, "migrate", None if guest.ha_state else user) as task:
-        if was_running and guest.kind == "lxc":
+        sim.ha_homes.pop(guest, None)
+    if guest.ha_state and guest.kind == "lxc" and guest.is_running:  # HA uses three tasks
+        stop_by_ha(sim, guest)
+        _run_migration_task(sim, guest, None, target)
+        sim.wait(12, 15)
+        start_by_ha(sim, guest)
+    else:
+        _run_migration_task(sim, guest, None if guest.ha_state else user, target, seconds)
+    sim.record(Verb.MIGRATE, guest, began, user)
+
+
+def _run_migration_task(
+    sim: Simulation, guest: Guest, user: str | None, target: str, seconds: int = 0
+) -> None:
+    restarts = guest.is_running and guest.kind == "lxc"
+    with sim.guest_task(guest, "migrate", user) as task:
+        if restarts:
             task.log.append(f"{format_time(sim.time)} shutdown CT {guest.vm_id}")
             sim.wait(2, 8)
             sim.end_run(guest)
         task.log.append(_format_migration_start(sim, guest, target))
         sim.wait(1, 3)
         if guest.is_running:
-            _migrate_live(sim, guest, target, task.log)
+            _migrate_live(sim, guest, target, task.log, seconds)
         else:
             sim.move(guest, target)
-        if was_running and guest.kind == "lxc":
+        if restarts:
             task.log.append(f"{format_time(sim.time)} start container on target node")
             run_start_task(sim, guest, ROOT)
-        duration = f"00:00:{sim.time - task.span.start:02}"
+        duration = format_duration(sim.time - task.span.start)
         task.log.append(
             f"{format_time(sim.time)} migration finished successfully (duration {duration})"
         )
-    sim.record(Verb.MIGRATE, guest, began, user)
 
 
 def fail_to_migrate(sim: Simulation, guest: Guest, user: str, target: str) -> None:
     with sim.guest_task(guest, "migrate", user, "migration aborted") as task:
         task.log.append(_format_migration_start(sim, guest, target))
         sim.wait(0, 2)
-        summary = f"migration aborted (duration 00:00:{sim.time - task.span.start:02})"
+        summary = f"migration aborted (duration {format_duration(sim.time - task.span.start)})"
         task.log.append(f"{format_time(sim.time)} ERROR: {summary}: {MIGRATION_ERROR}")
     sim.record(Verb.MIGRATE, guest, task.span.start, user, succeeded=False)
 
@@ -203,12 +239,12 @@ def _format_migration_start(sim: Simulation, guest: Guest, target: str) -> str:
     return f"{format_time(sim.time)} starting migration of {route}"
 
 
-def _migrate_live(sim: Simulation, guest: Guest, target: str, log: list[str]) -> None:
+def _migrate_live(sim: Simulation, guest: Guest, target: str, log: list[str], seconds: int) -> None:
     log.append(f"{format_time(sim.time)} starting VM {guest.vm_id} on remote node '{target}'")
     start_task = sim.begin_task(target, "qmstart", guest.vm_id, ROOT)
     sim.wait(1, 3)
     sim.end_task(start_task)
-    sim.wait(2, 6)
+    sim.wait(seconds + 2, seconds + 6)
     sim.end_run(guest)
     sim.move(guest, target)
     sim.begin_run(guest)

@@ -9,6 +9,8 @@ MINUTE, HOUR, DAY = 60, 3600, 86_400
 MIB = 1024**2
 FOREVER = 2**40  # the end of whatever has not ended
 ROOT = "root@pam"
+HA = "HA"  # the actor of what HA does by itself, although its tasks run as root@pam
+HA_LOG_LINE = "task started by HA resource agent"
 ENTRY_NODE = "pve1"  # the node that the client talks to
 NODE_CORES = 8
 ZONE_NAME, ZONE = "Europe/Paris", timezone(timedelta(hours=1))  # all histories are in winter
@@ -17,6 +19,11 @@ ZONE_NAME, ZONE = "Europe/Paris", timezone(timedelta(hours=1))  # all histories 
 def format_time(time: float) -> str:
     """Format a time as a task log does. Example: 2027-01-05 10:00:11."""
     return f"{datetime.fromtimestamp(time, ZONE):%Y-%m-%d %H:%M:%S}"
+
+
+def format_duration(seconds: int) -> str:
+    """Format a duration as a task log does. Example: 00:11:05."""
+    return f"{seconds // HOUR:02}:{seconds // MINUTE % 60:02}:{seconds % MINUTE:02}"
 
 
 @dataclass
@@ -33,6 +40,12 @@ class Span:
 
     def touches(self, other: "Span") -> bool:
         return self.start <= other.end and other.start <= self.end
+
+    def contains(self, other: "Span") -> bool:
+        return self.start <= other.start and other.end <= self.end
+
+    def distance(self, other: "Span") -> int:
+        return max(self.start - other.end, other.start - self.end, 0)
 
     def overlap(self, other: "Span") -> int:
         return max(0, min(self.end, other.end) - max(self.start, other.start))
@@ -96,6 +109,14 @@ class Guest:
     def node_at(self, time: int) -> str:
         return [node for since, node in self.placements if since <= time][-1]
 
+    def was_on(self, node: str, span: Span) -> bool:
+        """Whether the guest was on a node at any time of a span, running or not."""
+        ends = [*(since for since, _ in self.placements[1:]), self.life.end]
+        return any(
+            place == node and Span(since, end).touches(span)
+            for (since, place), end in zip(self.placements, ends, strict=True)
+        )
+
     def cpu_at(self, time: int) -> float:
         """Return the fraction of its cores that the guest uses if it runs at that time."""
         if time >= self.frozen_since:
@@ -113,6 +134,8 @@ class Guest:
 class Node:
     name: str
     uptimes: list[Span] = field(default_factory=list)  # from each boot to the loss of power
+    in_maintenance: bool = False
+    has_backup_storage: bool = True
 
     @property
     def is_up(self) -> bool:
@@ -136,13 +159,16 @@ class Verb(Enum):
     STOP_FOR_BACKUP = auto()
     EXIT = auto()  # a crash or a shutdown from inside, which look alike in the API
     REBOOT_INSIDE = auto()
-    DOWN_WITH_NODE = auto()
+    DOWN_WITH_NODE = auto()  # in a power loss
+    SHUTDOWN_WITH_NODE = auto()
     HA_RESTART = auto()
     HA_RECOVERY = auto()
     # Nodes
     BOOT = auto()
     NODE_SHUTDOWN = auto()  # lasts until the next boot
     POWER_LOSS = auto()  # lasts until the next boot
+    CRASH = auto()  # the moment at which a power loss begins
+    BOOT_AFTER_CRASH = auto()  # the moment at which it ends
     BULK_START = auto()
     BULK_SHUTDOWN = auto()
     BACKUP_TASK = auto()
@@ -182,6 +208,10 @@ class Task:
     log: list[str] = field(default_factory=list)
 
     @property
+    def actor(self) -> str:
+        return HA if HA_LOG_LINE in self.log[:1] else self.user
+
+    @property
     def upid(self) -> str:
         numbers = f"{self.pid:08X}:{self.pstart:08X}:{self.span.start:08X}"
         return f"UPID:{self.node}:{numbers}:{self.type}:{self.id}:{self.user}:"
@@ -202,6 +232,7 @@ class History:
     now: int
     nodes: dict[str, Node]
     job: BackupJob | None = None
+    shutdown_policy: str = "conditional"  # of HA; or "migrate"
     guests: list[Guest] = field(default_factory=list)
     locked: set[Guest] = field(default_factory=set)  # by a backup
     facts: list[Fact] = field(default_factory=list)

@@ -1,6 +1,8 @@
 """The random incidents of a history. Each picks its subject, and does nothing if none fits."""
 
 from collections.abc import Callable
+from datetime import datetime
+from functools import partial
 
 from tests.truth.cluster import backups, guest_actions, node_actions
 from tests.truth.cluster.history import (
@@ -10,6 +12,7 @@ from tests.truth.cluster.history import (
     HOUR,
     MINUTE,
     ROOT,
+    ZONE,
     Burst,
     Guest,
     Node,
@@ -22,6 +25,7 @@ MAX_GUESTS = 7
 DELAYS = (20, 3 * MINUTE, 40 * MINUTE, 5 * HOUR, 2 * DAY)  # until somebody reacts
 OUTAGE_SECONDS = (30, 70, 6 * MINUTE, 40 * MINUTE, 150 * MINUTE, 14 * HOUR, FOREVER)
 MIN_AGE_OF_OUTAGE = 15 * MINUTE  # by then the cluster has dropped the node's last figures
+SLOW_MIGRATION_SECONDS = (11 * MINUTE, 25 * MINUTE)  # the least and the most
 
 
 def _pick_guests(sim: Simulation, fits: Callable[[Guest], object]) -> list[Guest]:
@@ -140,12 +144,19 @@ def crash(sim: Simulation) -> None:
             _schedule_reaction(sim, shut_down_node)
 
 
+def crash_repeatedly(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, lambda guest: guest.is_running and guest.ha_state):
+        for _ in range(sim.random.randint(2, 4)):
+            guest_actions.exit_without_task(sim, guest)
+            sim.wait(10, 25)
+
+
 def migrate(sim: Simulation) -> None:
-    for guest in _pick_guests(sim, lambda guest: guest.kind == "qemu" or not guest.ha_state):
+    for guest in _pick_guests(sim, lambda guest: True):
         for target in _pick_nodes(sim, allow_backup=True):
             fails = guest.kind == "qemu" and not guest.ha_state and sim.chance(0.15)
             action = guest_actions.fail_to_migrate if fails else guest_actions.migrate
-            if target.name != guest.node:
+            if target.name != guest.node and not target.in_maintenance:
                 action(sim, guest, _pick_user(sim), target.name)
 
 
@@ -154,7 +165,8 @@ def put_under_ha(sim: Simulation) -> None:
     job = sim.history.job
     if len(sim.history.nodes) == 3 and not (job and job.mode == "stop"):
         for guest in _pick_guests(sim, lambda guest: guest.is_running):
-            guest.ha_state = "started"
+            if not sim.history.nodes[guest.node].in_maintenance:
+                guest.ha_state = "started"
 
 
 def back_up(sim: Simulation) -> None:
@@ -169,29 +181,83 @@ def bulk_start(sim: Simulation) -> None:
 
 
 def bulk_shutdown(sim: Simulation) -> None:
+    """Shut a node's guests down. root@pam's task is the same as in a shutdown of the node."""
     for node in _pick_nodes(sim):
-        node_actions.bulk_shutdown(sim, node, sim.random.choice(PEOPLE))
-        _schedule_reaction(sim, bulk_start)
+        user = ROOT if sim.chance(0.6) else sim.random.choice(PEOPLE)
+        node_actions.bulk_shutdown(sim, node, user)
+        if sim.chance(0.5):
+            _schedule_reaction(sim, bulk_start)
+        else:
+            delay = sim.random.choice((15 * MINUTE, 50 * MINUTE, 3 * HOUR, 20 * HOUR))
+            sim.schedule(sim.time + delay, _begin_outage, node_actions.lose_power, node)
 
 
-def _begin_outage(sim: Simulation, action: Callable[..., None], allow_backup: bool) -> None:
-    """Take one node down. No other node is down, and the entry node is back in time to answer."""
-    seconds_left = sim.history.now - MIN_AGE_OF_OUTAGE - sim.time
+def _begin_outage(
+    sim: Simulation, action: Callable[..., None], node: Node, seconds_to_stop: int = 0
+) -> None:
+    """Take a node down. No other node is down, and the entry node is back in time to answer."""
+    seconds_left = sim.history.now - MIN_AGE_OF_OUTAGE - seconds_to_stop - sim.time
     seconds_off = sim.random.choice(OUTAGE_SECONDS)
-    if seconds_left < 0 or not all(node.is_up for node in sim.history.nodes.values()):
+    if seconds_left < 0 or not all(other.is_up for other in sim.history.nodes.values()):
         return
-    for node in _pick_nodes(sim, allow_backup):
-        if seconds_off > seconds_left and (node.name == ENTRY_NODE or seconds_left > 2 * DAY):
-            seconds_off = OUTAGE_SECONDS[0]
-        action(sim, node, seconds_off)
+    if seconds_off > seconds_left and (node.name == ENTRY_NODE or seconds_left > 2 * DAY):
+        seconds_off = OUTAGE_SECONDS[0]
+    action(sim, node, seconds_off)
+
+
+def _shut_down(sim: Simulation, node: Node, migration_seconds: int = 0) -> None:
+    if node.name not in sim.backup_queues:
+        action = partial(node_actions.shut_down, migration_seconds=migration_seconds)
+        _begin_outage(sim, action, node, migration_seconds)
 
 
 def shut_down_node(sim: Simulation) -> None:
-    _begin_outage(sim, node_actions.shut_down, allow_backup=False)
+    for node in _pick_nodes(sim):
+        _shut_down(sim, node)
+
+
+def shut_down_ha_node(sim: Simulation) -> None:
+    """Shut down a node that runs a guest of HA. If HA migrates a VM, that is often slow."""
+    for guest in _pick_guests(sim, lambda guest: guest.is_running and guest.ha_state):
+        # Nothing else happens during an action, so a slow one would delay the backup job.
+        job, hour = sim.history.job, datetime.fromtimestamp(sim.time, ZONE).hour
+        is_slow = sim.chance(0.7) and not (job and (hour + 1) % 24 == job.hour)
+        seconds = sim.random.randint(*SLOW_MIGRATION_SECONDS) if is_slow else 0
+        _shut_down(sim, sim.history.nodes[guest.node], seconds)
+
+
+def maintain_node(sim: Simulation) -> None:
+    """Put a node that runs a guest of HA in maintenance for a while, and often shut it down."""
+    nodes = sim.history.nodes
+    if any(node.in_maintenance or not node.is_up for node in nodes.values()):
+        return
+    for guest in _pick_guests(sim, lambda guest: guest.is_running and guest.ha_state):
+        node = nodes[guest.node]
+        if node.name not in sim.backup_queues:
+            node_actions.begin_maintenance(sim, node)
+            sim.wait(20, 60)
+            if sim.chance(0.6):
+                _shut_down(sim, node)
+            _schedule_reaction(sim, node_actions.end_maintenance, node)
 
 
 def lose_power(sim: Simulation) -> None:
-    _begin_outage(sim, node_actions.lose_power, allow_backup=True)
+    for node in _pick_nodes(sim, allow_backup=True):
+        _begin_outage(sim, node_actions.lose_power, node)
+
+
+def lose_backup_storage(sim: Simulation) -> None:
+    """Let one node lose the mount of the backup storage. A crash can then move its guests."""
+    for node in _pick_nodes(sim):
+        node.has_backup_storage = False
+        sim.schedule(sim.time + sim.random.choice(DELAYS[2:]), _mount_backup_storage, node)
+        if sim.chance(0.3):
+            delay = sim.random.choice(DELAYS[1:4])
+            sim.schedule(sim.time + delay, _begin_outage, node_actions.lose_power, node)
+
+
+def _mount_backup_storage(_: Simulation, node: Node) -> None:
+    node.has_backup_storage = True
 
 
 def _add_burst(sim: Simulation, guest: Guest, start: int) -> None:
@@ -238,12 +304,15 @@ WEIGHT_BY_INCIDENT: dict[Callable[[Simulation], None], float] = {
     stop_with_complication: 2,
     reboot: 3,
     crash: 5,
+    crash_repeatedly: 1,
     migrate: 4,
     put_under_ha: 2,
     back_up: 2,
     bulk_start: 1,
-    bulk_shutdown: 0.7,
+    bulk_shutdown: 1.5,
     shut_down_node: 2,
+    shut_down_ha_node: 3,
+    maintain_node: 3,
     lose_power: 2.5,
     burst: 5,
     remove_osd: 0.3,

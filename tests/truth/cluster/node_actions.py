@@ -1,48 +1,97 @@
 """What happens to a node, and to all of its guests at once."""
 
 from tests.truth.cluster import backups, guest_actions
-from tests.truth.cluster.history import FOREVER, ROOT, Fact, Guest, Node, Span, Verb
+from tests.truth.cluster.history import FOREVER, HA, ROOT, Fact, Guest, Node, Span, Verb
 from tests.truth.cluster.simulation import Simulation
 
 FENCING_SECONDS = 130  # until HA starts the guests of a lost node elsewhere
+FAILOVER_SECONDS = 55  # the same after a shutdown, in which the node releases its lock
 MAX_REBOOT_SECONDS = 100  # HA leaves the guests of a node that is back by then
 
 
 def boot(sim: Simulation, node: Node, outage: Span | None = None) -> None:
-    """Boot a node. HA starts its guests, and a bulk start by root@pam those with `onboot`."""
+    """Boot a node. A bulk start by root@pam starts the guests with `onboot`, and HA its own."""
     began = sim.time
     if outage:
         outage.end = began
+        if Fact(Verb.POWER_LOSS, outage, node.name) in sim.history.facts:
+            sim.history.facts.append(Fact(Verb.BOOT_AFTER_CRASH, Span(began, began), node.name))
     node.uptimes.append(Span(began))
+    node.has_backup_storage = True
     sim.wait(12, 35)
     for task in sim.history.tasks:
         if task.node == node.name and not task.status:  # its end is noticed only now
             task.span.end, task.status = sim.time, "unexpected status"
     guests = sim.history.list_guests(node.name)
     sim.history.locked -= set(guests)
-    for guest in guests:
-        if guest.ha_state == "started":
-            since = sim.time
-            guest_actions.run_start_task(sim, guest, None)
-            sim.record(Verb.START, guest, since, ROOT)
-    _start_all(sim, node, ROOT, [guest for guest in guests if guest.onboot])
+    bulk_start(sim, node, ROOT, [guest for guest in guests if guest.onboot])
+    ha_guests = [guest for guest in guests if guest.ha_state == "started"]
+    if ha_guests:
+        sim.wait(5, 9)
+    for guest in ha_guests:
+        guest_actions.start_by_ha(sim, guest)
     sim.history.facts.append(Fact(Verb.BOOT, Span(began, sim.time), node.name))
+    sim.schedule(sim.time + 20, _bring_back_ha_guests, node)
 
 
-def shut_down(sim: Simulation, node: Node, seconds_off: int) -> None:
-    """Shut a node down, or reboot it. A bulk shutdown by root@pam and then HA stop its guests."""
+def shut_down(sim: Simulation, node: Node, seconds_off: int, migration_seconds: int = 0) -> None:
+    """Shut a node down, or reboot it.
+
+    A bulk shutdown by root@pam skips HA's guests. HA then stops them or, with the policy
+    "migrate", moves them away. The node waits for that, however long it takes.
+    """
     outage = Span(sim.time)
     running = [guest for guest in sim.history.list_guests(node.name) if guest.is_running]
-    _stop_all(sim, node, ROOT)
+    bulk_shutdown(sim, node, ROOT)
+    if any(guest.ha_state for guest in running):
+        sim.wait(5, 11)
+    if sim.history.shutdown_policy == "migrate":
+        _evacuate(sim, node, migration_seconds)
     for guest in running:
-        if guest.ha_state:
-            since = sim.time
-            guest_actions.run_stop_task(sim, guest, None, "shutdown")
-            sim.record(Verb.SHUTDOWN, guest, since, ROOT)
-        sim.record(Verb.DOWN_WITH_NODE, guest, outage.start)
+        if guest.node == node.name:
+            if guest.ha_state:
+                guest_actions.stop_by_ha(sim, guest)
+            sim.record(Verb.SHUTDOWN_WITH_NODE, guest, outage.start)
     sim.wait(3, 10)
     sim.history.facts.append(Fact(Verb.NODE_SHUTDOWN, outage, node.name))
-    _power_off(sim, node, outage, seconds_off)
+    _power_off(sim, node, outage, seconds_off, FAILOVER_SECONDS)
+
+
+def begin_maintenance(sim: Simulation, node: Node) -> None:
+    """Put a node in HA's maintenance mode. Only the migrations leave tasks."""
+    node.in_maintenance = True
+    sim.wait(15, 25)
+    _evacuate(sim, node)
+
+
+def end_maintenance(sim: Simulation, node: Node) -> None:
+    node.in_maintenance = False
+    sim.wait(15, 25)
+    _bring_back_ha_guests(sim, node)
+
+
+def _pick_ha_target(sim: Simulation, source: Node) -> str:
+    nodes = [node for node in sim.history.nodes.values() if node is not source and node.is_up]
+    return sim.random.choice([node.name for node in nodes if not node.in_maintenance])
+
+
+def _evacuate(sim: Simulation, node: Node, migration_seconds: int = 0) -> None:
+    """Let HA move its running guests away. The first VM takes `migration_seconds` longer."""
+    for guest in sim.history.list_guests(node.name):
+        if guest.ha_state and guest.is_running:
+            sim.ha_homes.setdefault(guest, node.name)
+            guest_actions.migrate(sim, guest, HA, _pick_ha_target(sim, node), migration_seconds)
+            if guest.kind == "qemu":
+                migration_seconds = 0
+
+
+def _bring_back_ha_guests(sim: Simulation, node: Node) -> None:
+    if not node.is_up or node.in_maintenance:
+        return
+    for guest in [guest for guest, home in sim.ha_homes.items() if home == node.name]:
+        del sim.ha_homes[guest]
+        if guest.is_running and guest.node != node.name and sim.can_change(guest):
+            guest_actions.migrate(sim, guest, HA, node.name)
 
 
 def lose_power(sim: Simulation, node: Node, seconds_off: int) -> None:
@@ -53,58 +102,46 @@ def lose_power(sim: Simulation, node: Node, seconds_off: int) -> None:
             sim.end_run(guest)
             sim.record(Verb.DOWN_WITH_NODE, guest, sim.time)
     sim.history.facts.append(Fact(Verb.POWER_LOSS, outage, node.name))
-    _power_off(sim, node, outage, seconds_off)
+    sim.history.facts.append(Fact(Verb.CRASH, Span(sim.time, sim.time), node.name))
+    _power_off(sim, node, outage, seconds_off, FENCING_SECONDS)
 
 
-def _power_off(sim: Simulation, node: Node, outage: Span, seconds_off: int) -> None:
+def _power_off(sim: Simulation, node: Node, outage: Span, seconds_off: int, ha_delay: int) -> None:
     node.uptimes[-1].end = sim.time
     if seconds_off > MAX_REBOOT_SECONDS:
-        sim.schedule(sim.time + FENCING_SECONDS, _recover_ha_guests, node)
+        sim.schedule(sim.time + ha_delay, _recover_ha_guests, node)
     if seconds_off != FOREVER:
         sim.schedule(sim.time + seconds_off, boot, node, outage)
 
 
 def _recover_ha_guests(sim: Simulation, lost: Node) -> None:
     """Move the HA guests of a fenced node. The only trace is a start on the new node."""
-    targets = [node.name for node in sim.history.nodes.values() if node.is_up]
     for guest in sim.history.list_guests(lost.name):
         if guest.ha_state:
-            since = sim.time
-            sim.move(guest, sim.random.choice(targets))
+            sim.move(guest, _pick_ha_target(sim, lost))
             sim.history.locked.discard(guest)
             if guest.ha_state == "started":
-                guest_actions.run_start_task(sim, guest, None)
-                sim.record(Verb.HA_RECOVERY, guest, since)
+                guest_actions.start_by_ha(sim, guest, Verb.HA_RECOVERY)
 
 
 def bulk_start(sim: Simulation, node: Node, user: str, guests: list[Guest]) -> None:
-    began = sim.time
-    _start_all(sim, node, user, guests)
-    sim.history.facts.append(Fact(Verb.BULK_START, Span(began, sim.time), node.name, user=user))
-
-
-def bulk_shutdown(sim: Simulation, node: Node, user: str) -> None:
-    began = sim.time
-    _stop_all(sim, node, user)
-    sim.history.facts.append(Fact(Verb.BULK_SHUTDOWN, Span(began, sim.time), node.name, user=user))
-
-
-def _start_all(sim: Simulation, node: Node, user: str, guests: list[Guest]) -> None:
     task = sim.begin_task(node.name, "startall", "", user)
     for guest in guests:
         if not (guest.is_running or guest.ha_state):
             task.log.append(f"Starting {guest.noun} {guest.vm_id}")
             guest_actions.start(sim, guest, user)
     sim.end_task(task)
+    sim.history.facts.append(Fact(Verb.BULK_START, task.span, node.name, user=user))
 
 
-def _stop_all(sim: Simulation, node: Node, user: str) -> None:
+def bulk_shutdown(sim: Simulation, node: Node, user: str) -> None:
     task = sim.begin_task(node.name, "stopall", "", user)
     for guest in reversed(sim.history.list_guests(node.name)):
         if guest.is_running and not guest.ha_state:
             task.log.append(f"Stopping {guest.noun} {guest.vm_id} (timeout = 180 seconds)")
             guest_actions.stop(sim, guest, user)
     sim.end_task(task)
+    sim.history.facts.append(Fact(Verb.BULK_SHUTDOWN, task.span, node.name, user=user))
 
 
 def fail_to_remove_osd(sim: Simulation, node: Node, user: str, osd_id: int) -> None:

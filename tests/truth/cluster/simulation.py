@@ -7,9 +7,18 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from tests.truth.cluster.history import FOREVER, ROOT, Fact, Guest, History, Run, Span, Task, Verb
-
-HA_LOG_LINE = "task started by HA resource agent"
+from tests.truth.cluster.history import (
+    FOREVER,
+    HA_LOG_LINE,
+    ROOT,
+    Fact,
+    Guest,
+    History,
+    Run,
+    Span,
+    Task,
+    Verb,
+)
 
 
 class Simulation:
@@ -23,6 +32,7 @@ class Simulation:
         self.random = random
         self.time = history.start
         self.backup_queues: dict[str, list[Guest]] = {}  # by node, while a backup runs there
+        self.ha_homes: dict[Guest, str] = {}  # the nodes to which HA will move guests back
         self._agenda: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
         self._order = count()
 
@@ -43,7 +53,10 @@ class Simulation:
 
     def can_change(self, guest: Guest) -> bool:
         """Whether a user can act on a guest now."""
-        is_reachable = self.history.nodes[guest.node].is_up and self.history.is_quorate
+        node = self.history.nodes[guest.node]
+        if guest.ha_state and node.in_maintenance:
+            return False
+        is_reachable = node.is_up and self.history.is_quorate
         return guest.exists and is_reachable and guest not in self.backup_queues.get(guest.node, ())
 
     def begin_task(self, node: str, type_: str, id_: int | str, user: str) -> Task:

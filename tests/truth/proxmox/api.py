@@ -82,7 +82,7 @@ class Api:
             case ["time"]:
                 return {"time": history.now, "localtime": history.now + HOUR, "timezone": ZONE_NAME}
             case ["storage"]:
-                return inventory.render_storages()
+                return inventory.render_storages(history.nodes[node])
             case ["tasks"]:
                 return task_lists.render_node_tasks(self.retained[node], query)
             case ["tasks", upid, "log"]:

@@ -19,7 +19,8 @@ from tests.truth.cluster.history import (
 from tests.truth.proxmox.metrics import DISK_SIZE, NODE_MEMORY, measure_guest, measure_node
 
 VERSIONS = {8: "8.4.21", 9: "9.2.11"}
-STORAGE_CONTENT, STORAGE_SIZE = "rootdir,images,backup", 100 * DISK_SIZE
+DISK_STORAGE, STORAGE_SIZE = "nas", 100 * DISK_SIZE
+CONTENT_BY_STORAGE = {DISK_STORAGE: "rootdir,images", STORAGE: "backup"}
 
 
 def render_node(history: History, node: Node) -> Row:
@@ -93,7 +94,7 @@ def render_guest_status(history: History, guest: Guest) -> Row:
 
 
 def render_config(guest: Guest) -> Row:
-    disk = f"{STORAGE}:{guest.vm_id}/vm-{guest.vm_id}-disk-0.raw,size=32G"
+    disk = f"{DISK_STORAGE}:{guest.vm_id}/vm-{guest.vm_id}-disk-0.raw,size=32G"
     row: Row = {"cores": guest.cores, "memory": 4096} | ({"onboot": 1} if guest.onboot else {})
     if guest.kind == "lxc":
         return row | {"hostname": guest.name, "rootfs": disk}
@@ -104,13 +105,20 @@ def render_config(guest: Guest) -> Row:
 def render_resources(history: History) -> list[Row]:
     rows = [_render_guest_resource(history, guest) for guest in history.list_guests()]
     for node in history.nodes.values():
-        storage: Row = {"id": f"storage/{node.name}/{STORAGE}", "type": "storage", "shared": 1}
-        storage |= {"storage": STORAGE, "node": node.name, "status": "unknown"}
-        storage |= {"plugintype": "dir", "content": STORAGE_CONTENT}
-        if node.is_up:
-            storage |= {"status": "available", "disk": DISK_SIZE, "maxdisk": STORAGE_SIZE}
-        rows += [render_node(history, node) | {"cgroup-mode": 2}, storage]
+        ha = {"hastate": "maintenance"} if node.in_maintenance else {}
+        rows.append(render_node(history, node) | {"cgroup-mode": 2} | ha)
+        rows += [_render_storage_resource(node, storage) for storage in CONTENT_BY_STORAGE]
     return rows
+
+
+def _render_storage_resource(node: Node, storage: str) -> Row:
+    """Return a row that stays "available" for a while if only the mount is lost."""
+    row: Row = {"id": f"storage/{node.name}/{storage}", "type": "storage", "shared": 1}
+    row |= {"storage": storage, "node": node.name, "status": "unknown"}
+    row |= {"plugintype": "dir", "content": CONTENT_BY_STORAGE[storage]}
+    if node.is_up:
+        row |= {"status": "available", "disk": DISK_SIZE, "maxdisk": STORAGE_SIZE}
+    return row
 
 
 def _render_guest_resource(history: History, guest: Guest) -> Row:
@@ -127,10 +135,15 @@ def _render_guest_resource(history: History, guest: Guest) -> Row:
     return row | {"status": find_qemu_status(guest), "maxcpu": guest.cores, "template": 0}
 
 
-def render_storages() -> list[Row]:
-    row = {"storage": STORAGE, "type": "dir", "content": STORAGE_CONTENT, "shared": 1}
-    row |= {"total": STORAGE_SIZE, "used": DISK_SIZE, "avail": STORAGE_SIZE - DISK_SIZE}
-    return [row | {"enabled": 1, "active": 1, "used_fraction": DISK_SIZE / STORAGE_SIZE}]
+def render_storages(node: Node) -> list[Row]:
+    active: Row = {"active": 1, "total": STORAGE_SIZE, "used": DISK_SIZE}
+    active |= {"avail": STORAGE_SIZE - DISK_SIZE, "used_fraction": DISK_SIZE / STORAGE_SIZE}
+    inactive = dict.fromkeys(("active", "total", "used", "avail"), 0)
+    return [
+        {"storage": storage, "type": "dir", "content": content, "shared": 1, "enabled": 1}
+        | (active if node.has_backup_storage or storage != STORAGE else inactive)
+        for storage, content in CONTENT_BY_STORAGE.items()
+    ]
 
 
 def render_ha_status(history: History) -> list[Row]:
@@ -142,7 +155,8 @@ def render_ha_status(history: History) -> list[Row]:
         return [quorum]
     rows = [quorum, _render_ha_daemon("master", "master", ENTRY_NODE, "active", history.now)]
     for name, node in history.nodes.items():
-        state = "active" if node.is_up else "old timestamp - dead?"
+        state = "maintenance mode" if node.in_maintenance else "active"
+        state = state if node.is_up else "old timestamp - dead?"
         timestamp = min(history.now, node.uptimes[-1].end)
         rows.append(_render_ha_daemon(f"lrm:{name}", "lrm", name, state, timestamp))
     for guest in guests:
