@@ -6,13 +6,14 @@ from typing import NamedTuple
 
 from src import calls
 from tests.support.mcp_client import Patch, call_tool
-from tests.truth.checks import backups, completeness, events, machines, peaks, usage
+from tests.truth.checks import backups, completeness, events, machines, peaks, usage, wording
 from tests.truth.checks.case import Case, Fault
-from tests.truth.cluster.history import DAY, HOUR, MINUTE, Guest, History, Span, Verb, format_time
+from tests.truth.cluster.history import DAY, HOUR, MINUTE, Guest, History, Span, Verb
 from tests.truth.proxmox.api import Api
 from tests.truth.proxmox.replay import HistoryReplay, Loss
 
 CHECKS = (
+    wording.check_wording,
     events.check_timeline,
     events.check_findings,
     events.check_backups_concern_the_machine,
@@ -20,15 +21,18 @@ CHECKS = (
     machines.check_machine_list,
     backups.check_backup_fields,
     backups.check_backup_sentences,
+    backups.check_machine_tallies,
+    backups.check_failed_backups_are_reported,
     usage.check_machine_usage,
     usage.check_node_usage,
     usage.check_stated_shares,
-    usage.check_throughout,
+    usage.check_ranked_figures,
     usage.check_ranking,
     peaks.check_peaks,
     completeness.check_timeline_is_complete,
     completeness.check_no_events,
     completeness.check_failed_start_is_not_the_last_word,
+    completeness.check_stop_is_not_the_last_word,
     completeness.check_problems_are_reported,
 )
 LOSSES = (  # a pattern of paths, and the share of their responses that is lost
@@ -42,7 +46,6 @@ LOSSES = (  # a pattern of paths, and the share of their responses that is lost
 )
 PERIOD_LENGTHS = (20 * MINUTE, 2 * HOUR, 8 * HOUR, DAY, 3 * DAY, 7 * DAY, 30 * DAY)
 LOSS_PROBABILITY = 0.35  # of a call
-MAX_FACTS_SHOWN = 20
 
 
 class Call(NamedTuple):
@@ -114,24 +117,9 @@ def make_call(api: Api, call: Call, patch: Patch) -> Case:
 def find_faults(case: Case) -> list[Fault]:
     if case.answer.is_error:
         return [Fault("the call failed", case.answer.text, case.last_day)]
-    return [fault for check in CHECKS for fault in check(case)]
+    faults = (fault for check in CHECKS for fault in check(case))
+    return [*{(fault.statement, fault.reason): fault for fault in faults}.values()]
 
 
-def describe_fault(history: History, call: Call, fault: Fault) -> str:
-    """Describe a fault, with the facts that are nearest to it in time."""
-    facts = [
-        fact
-        for fact in history.facts
-        if not (fault.vm_id and fact.guest) or fact.guest.vm_id == fault.vm_id
-    ]
-    facts.sort(key=lambda f: max(f.span.start - fault.span.end, fault.span.start - f.span.start, 0))
-    nearest = sorted(facts[:MAX_FACTS_SHOWN], key=lambda fact: fact.span.start)
-    return "\n".join(
-        [
-            f"Call:   {call}",
-            f"Answer: {fault.statement}",
-            f"Fault:  {fault.reason}",
-            f"Truth:  version {history.version}, now {format_time(history.now)} (local times)",
-            *(f"  {fact}" for fact in nearest),
-        ]
-    )
+def format_fault(seed: int, call: Call, fault: Fault) -> str:
+    return f"{fault.kind.name} | seed {seed} | {call} | {fault.statement} | {fault.reason}"

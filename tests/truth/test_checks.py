@@ -7,10 +7,10 @@ import pytest
 from tests.support.mcp_client import Answer
 from tests.support.replay import Row
 from tests.truth.calls import find_faults
-from tests.truth.checks.case import Case
+from tests.truth.checks.case import Case, Kind
 from tests.truth.cluster import backups, guest_actions, node_actions
 from tests.truth.cluster.generator import EARLIEST_NOW
-from tests.truth.cluster.history import DAY, HOUR, Burst, History, Node, Span
+from tests.truth.cluster.history import DAY, HOUR, BackupJob, Burst, History, Node, Span
 from tests.truth.cluster.simulation import Simulation
 from tests.truth.proxmox.api import Api
 
@@ -41,6 +41,38 @@ def api() -> Api:
     return Api(sim.history)
 
 
+@pytest.fixture(scope="module")
+def ha_api() -> Api:
+    """Provide a cluster with the VMs 100 (web-00, under HA) and 101 (db-01) on pve1.
+
+    The job backed up both at 01:00, and failed on pve1's storage at 02:00. HA restarted VM 100
+    three times at 03:00, and moved it to pve2 at 04:00. root@pam ran a bulk shutdown on pve1 at
+    05:00. bob started VM 101 at 06:00. It exited at 07:00, a minute before pve1 lost power.
+    """
+    nodes = {name: Node(name) for name in ("pve1", "pve2")}
+    sim = Simulation(History(9, MIDNIGHT - 2 * DAY, NOW, nodes), Random(1))
+    sim.history.job, node = BackupJob(1, "snapshot", ()), nodes["pve1"]
+    for other in nodes.values():
+        node_actions.boot(sim, other)
+    web, db = (guest_actions.create(sim, "pve1", "bob@pve", "qemu", starts=True) for _ in range(2))
+    web.ha_state, db.onboot = "started", False
+    agenda = [
+        (1, backups.run_job),
+        (1.9, lambda _: setattr(node, "has_backup_storage", False)),
+        (2, backups.run_job),
+        *3 * [(3, guest_actions.exit_without_task, web)],
+        (4, node_actions.begin_maintenance, node),
+        (5, node_actions.bulk_shutdown, node, "root@pam"),
+        (6, guest_actions.start, db, "bob@pve"),
+        (7, guest_actions.exit_without_task, db),
+        (7 + 1 / 60, node_actions.lose_power, node, HOUR),
+    ]
+    for hour, *action in agenda:
+        sim.schedule(MIDNIGHT + round(hour * HOUR), *action)
+    sim.run_until(NOW)
+    return Api(sim.history)
+
+
 def note(text: str) -> Row:
     return {"notes": [text]}
 
@@ -50,10 +82,10 @@ def machine(**fields: object) -> Row:
     return {"summary": "", "machines": [row | fields]}
 
 
-def event(hour: int, text: str) -> Row:
-    time = MIDNIGHT + hour * HOUR
-    row = {"time": time, "end_time": time + 60, "user": None, "vm_ids": [100], "succeeded": True}
-    return {"timeline": [row | {"text": f"{hour:02}:00 {text}."}]}
+def event(hour: int, text: str, until: int = 0, **fields: object) -> Row:
+    time, end = MIDNIGHT + hour * HOUR, MIDNIGHT + (until or hour) * HOUR + 60
+    row = {"time": time, "end_time": end, "user": None, "vm_ids": [100, 101], "succeeded": None}
+    return {"timeline": [row | fields | {"text": f"{hour:02}:00 {text}."}]}
 
 
 PEAK = "pve1: CPU 91% from 01:00 to 02:00 (1 h)."
@@ -63,32 +95,90 @@ TRUE_AND_FALSE = {
     "count": [event(4, f"bob@pve backed up VM 100 (db-01){count}") for count in ("", " twice")],
     "crash": [event(8, f"pve1 {v}") for v in ("rebooted", "booted without a prior shutdown")],
     "exit": [event(6, f"VM 100 (db-01) {v}") for v in ("was shut down", "stopped without a task")],
-    "wording": [event(6, f"bob@pve {verb} VM 100 (db-01)") for verb in ("shut down", "parked")],
     "HA": [note(f"HA {v} VM 100 (db-01) at 03:00.") for v in ("may have restarted", "restarted")],
     "cause": [machine(stopped_by=t) for t in ("shut down by bob@pve", "went down with the node")],
     "stop time": [machine(off_since=MIDNIGHT + hour * HOUR) for hour in (6, 8)],
     "last backup": [machine(last_backup=MIDNIGHT + hour * HOUR) for hour in (5, 4)],
     "no backup": [note(""), note("No backup of VM 100 (db-01) is on record.")],
-    "share": [machine(usage={"running_share": share}) for share in (0.33, 1)],
+    "share": [machine(usage={"running_share": share}) for share in (0.33, 0.4)],
+    "whole time": [machine(usage={"running_share": share}) for share in (None, 1)],
+    "no time": [machine(usage={"running_share": share}) for share in (None, 0)],
+    "undated": [note(f"VM 100 (db-01) was {verb}.") for verb in ("shut down", "migrated")],
+    "unnamed": [event(6, f"{u} shut down VM 100 (name unknown)") for u in ("bob@pve", "root@pam")],
     "peak": [machine(usage={"cpu_peak": cpu}) for cpu in (None, 0.9)],
-    "stopped": [note(f"Stopped throughout: {names}.") for names in ("none", "VM 100 (db-01)")],
     "busiest": [note(f"{PEAK} Busiest: VM 100 ({n}), 7.2 cores.") for n in ("web-00", "db-01")],
-    "unexplained": [note(f"{PEAK} 7.2 cores are unexplained."), note(PEAK)],
 }
+WEB, DB = "VM 100 (web-00)", "VM 101 (db-01)"
+TRUE_AND_FALSE_UNDER_HA = {
+    "actor": [event(4, f"{actor} migrated {WEB}") for actor in ("HA", "root@pam")],
+    "actor in a field": [event(4, f"{WEB} was migrated", user=u) for u in (None, "root@pam")],
+    "root is not HA": [event(5, f"{actor} shut down {DB}") for actor in ("root@pam", "HA")],
+    "source": [event(4, f"HA migrated {WEB} from {node}") for node in ("pve1", "pve2")],
+    "destination": [event(4, f"HA migrated {WEB} to {node}") for node in ("pve2", "pve1")],
+    "low count": [event(3, f"HA restarted {WEB} {count}") for count in ("3 times", "twice")],
+    "lower bound": [event(3, f"HA restarted {WEB} at least {n} times") for n in (2, 4)],
+    "count in a finding": [note(f"HA restarted {WEB} {n} times at 03:00.") for n in (3, 2)],
+    "total": [event(1, f"Backup jobs: 2 of {n} backups succeeded", until=2) for n in (4, 2)],
+    "failed machines": [
+        note(f"0 of 2 machines were backed up at 02:00; {count} failed.") for count in (2, 1)
+    ],
+    "bulk shutdown": [
+        event(5, text) for text in ("root@pam ran a bulk shutdown on pve1", "pve1 shut down")
+    ],
+    "exit before a crash": [
+        event(7, f"{DB} {verb}") for verb in ("stopped without a task", "went down with node pve1")
+    ],
+    "time of a crash": [event(hour, "pve1 went down without a shutdown") for hour in (7, 8)],
+}
+OMISSION_NOTE = "Not listed: 9 more events, including 2 failed or disruptive."
 
 
-def list_reasons(api: Api, data: Row, text: str) -> list[str]:
+def list_kinds(api: Api, data: Row, text: str = OMISSION_NOTE, vm_id: int = 0) -> set[Kind]:
     answer = Answer(text, False, {"timeline": [], "period": None} | data)
-    return [fault.reason for fault in find_faults(Case(api, answer, Span(MIDNIGHT, NOW), None, []))]
+    case = Case(api, answer, Span(MIDNIGHT, NOW), api.history.find_guest(vm_id), [])
+    return {fault.kind for fault in find_faults(case)}
 
 
-@pytest.mark.parametrize("name", TRUE_AND_FALSE)
-def test_a_true_statement_passes_and_its_false_twin_fails(api: Api, name: str) -> None:
-    true, false = TRUE_AND_FALSE[name]
-    omission = "Not listed: 9 more events, including 2 failed or disruptive."
-    assert list_reasons(api, true, omission) == []
-    assert list_reasons(api, false, omission)
+@pytest.mark.parametrize("name", TRUE_AND_FALSE | TRUE_AND_FALSE_UNDER_HA)
+def test_a_true_statement_passes_and_its_false_twin_fails(api: Api, ha_api: Api, name: str) -> None:
+    api = api if name in TRUE_AND_FALSE else ha_api
+    true, false = (TRUE_AND_FALSE | TRUE_AND_FALSE_UNDER_HA)[name]
+    assert list_kinds(api, true) == set()
+    assert Kind.FALSE in list_kinds(api, false)
 
 
-def test_an_empty_timeline_lacks_the_reboot(api: Api) -> None:
-    assert any("NODE_SHUTDOWN" in reason for reason in list_reasons(api, {}, ""))
+def test_the_history_of_a_machine_has_no_crash_of_a_node_that_it_had_left(ha_api: Api) -> None:
+    crash = event(7, "pve1 went down without a shutdown")
+    assert list_kinds(ha_api, crash, vm_id=101) == set()
+    assert list_kinds(ha_api, crash, vm_id=100) == {Kind.FALSE}
+
+
+@pytest.mark.parametrize(
+    ("data", "text"),
+    [
+        (event(6, "bob@pve parked VM 100 (db-01)"), ""),
+        (event(6, "bob@pve shut down VM 100 (db-01) and parked it"), ""),
+        ({"observations": ["VM 100 (db-01) was busy all night."]}, ""),
+        (machine(stopped_by="parked by bob@pve"), ""),
+        ({}, "VM 100 (db-01) | pve1\n  Usage: CPU steady at 1%; ran most of the time"),
+    ],
+)
+def test_an_unknown_claim_about_the_past_is_unreadable(api: Api, data: Row, text: str) -> None:
+    assert list_kinds(api, data, f"{text}\n{OMISSION_NOTE}") == {Kind.UNREADABLE}
+
+
+@pytest.mark.parametrize(
+    ("data", "text"),
+    [
+        ({}, ""),
+        (note(PEAK), OMISSION_NOTE),
+        ({}, f"No events. Not checked: disks. {OMISSION_NOTE}"),
+    ],
+    ids=["reboot", "busiest machine", "events"],
+)
+def test_a_missing_statement_is_an_omission(api: Api, data: Row, text: str) -> None:
+    assert list_kinds(api, data, text) == {Kind.OMISSION}
+
+
+def test_a_stop_without_the_start_that_ended_it_is_an_omission(ha_api: Api) -> None:
+    assert list_kinds(ha_api, event(3, f"{WEB} stopped without a task")) == {Kind.OMISSION}

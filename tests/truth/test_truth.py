@@ -1,6 +1,7 @@
 """The tools never contradict the truth, whatever happened and whichever responses are lost.
 
 TRUTH_SEEDS selects other seeds. Examples: TRUTH_SEEDS=1000-3000, TRUTH_SEEDS=17,40-45.
+`python -m tests.truth 17` prints the history and the answers of a seed.
 """
 
 import os
@@ -8,7 +9,7 @@ import os
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.truth.calls import choose_calls, describe_fault, find_faults, make_call
+from tests.truth.calls import choose_calls, find_faults, format_fault, make_call
 from tests.truth.cluster.generator import generate_history
 from tests.truth.proxmox.api import Api
 
@@ -25,13 +26,16 @@ def list_seeds() -> list[int]:
 
 
 @pytest.mark.parametrize("seed", list_seeds())
-def test_the_answers_agree_with_the_true_history(monkeypatch: Patch, seed: int) -> None:
+def test_the_answers_agree_with_the_true_history(
+    monkeypatch: Patch, request: pytest.FixtureRequest, seed: int
+) -> None:
     history = generate_history(seed)
     api = Api(history)
-    reports = [
-        describe_fault(history, call, fault)
+    faults = [
+        (fault.kind.value, format_fault(seed, call, fault))
         for call in choose_calls(history, seed)
         for fault in find_faults(make_call(api, call, monkeypatch))
     ]
-    if reports:
-        pytest.fail("\n\n".join([f"TRUTH_SEEDS={seed}", *reports]), pytrace=False)
+    request.node.user_properties += faults  # for the summary in conftest.py
+    if faults:
+        pytest.fail("\n".join(line for _, line in faults), pytrace=False)

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from tests.truth.checks import phrases
-from tests.truth.checks.case import Case, Fault
-from tests.truth.cluster.history import MINUTE, Fact, Guest, Span, Verb, format_time
+from tests.truth.checks.case import Case, Fault, Kind
+from tests.truth.cluster.history import DAY, MINUTE, ROOT, Fact, Guest, Span, Verb, format_time
 
 
 def _list_backups(case: Case, guest: Guest, succeeded: bool) -> list[Fact]:
@@ -70,12 +70,75 @@ def check_backup_sentences(case: Case) -> Iterator[Fault]:
             if (last := phrases.LAST_GOOD_BACKUP.search(text)) and case.parse_span(last[0]):
                 stated = case.parse_span(last[0])
                 yield from _check_last_backup(case, guest, stated, text, bool(last["known"]))
+            if ended := phrases.ENDED_BACKUP.search(text):
+                stated = case.parse_span(ended[0])
+                yield from _check_last_backup(case, guest, stated, text, is_qualified=True)
             if (missed := phrases.MISSED_BACKUP.search(text)) and case.parse_span(missed[0]):
                 yield from _check_missed_backup(case, guest, case.parse_span(missed[0]), text)
 
 
 def _check_missed_backup(case: Case, guest: Guest, due: Span, text: str) -> Iterator[Fault]:
     run = Span(due.start, due.end + 60 * MINUTE)
-    backups = [fact for fact in _list_backups(case, guest, True) if fact.user == "root@pam"]
+    backups = [fact for fact in _list_backups(case, guest, True) if fact.user == ROOT]
     if any(run.has(fact.span.start) for fact in backups):
         yield Fault(f"the job backed up {guest}", text, due, guest.vm_id)
+
+
+def _has_readable_log(case: Case, backup: Fact) -> bool:
+    return case.history.nodes[backup.node].is_up and any(
+        f"/nodes/{task.node}/tasks/{task.upid}/log" not in case.lost
+        for task in case.list_visible_tasks(backup.node)
+        if task.type == "vzdump" and task.span.contains(backup.span)
+    )
+
+
+def _count_failed(case: Case, guests: list[Guest], needs_log: bool) -> int:
+    backups = [_find_last_backup(case, guest, needs_log) for guest in guests]
+    return sum(not backup.succeeded for backup in backups if backup)
+
+
+def _find_last_backup(case: Case, guest: Guest, needs_log: bool = False) -> Fact | None:
+    backups = _list_backups(case, guest, True) + _list_backups(case, guest, False)
+    backups = [backup for backup in backups if not needs_log or _has_readable_log(case, backup)]
+    return max(backups, key=lambda fact: fact.span.start, default=None)
+
+
+def check_machine_tallies(case: Case) -> Iterator[Fault]:
+    """Check "6 of 11 machines were backed up; 5 failed", which is about the job or all machines."""
+    guests, job = case.history.list_guests(), case.history.job
+    covered = [guest for guest in guests if job and guest.vm_id not in job.excluded] or guests
+    for text in case.sentences:
+        if not (tally := phrases.MACHINE_TALLY.search(text)):
+            continue
+        span = case.parse_span(tally[0]).widen(MINUTE)
+        if int(tally["all"]) not in (len(covered), len(guests)):
+            yield Fault(f"the job covers {len(covered)} of {len(guests)} machines", text, span)
+        good = sum(
+            any(
+                (_find_task_span(case, backup) or backup.span).touches(span)
+                for backup in _list_backups(case, guest, True)
+            )
+            for guest in guests
+        )
+        if int(tally["good"]) > good:
+            yield Fault(f"{good} of these machines had a good backup then", text, span)
+        if stated := sum(map(int, phrases.FAILED_MACHINES.findall(text))):
+            unknown = sum(map(int, phrases.UNKNOWN_MACHINES.findall(text)))
+            counts = [_count_failed(case, covered, needs_log) for needs_log in (False, True)]
+            if not any(stated <= count <= stated + unknown for count in counts):
+                yield Fault(f"the last backup of {counts[0]} machines failed", text, span)
+
+
+def check_failed_backups_are_reported(case: Case) -> Iterator[Fault]:
+    """Check that the overview names each machine whose last backup failed, wherever it is now."""
+    if case.is_impaired or "attention" not in case.answer.data:
+        return
+    warnings = " ".join(filter(phrases.BACKUP.search, case.get_list("attention")))
+    for guest in case.history.list_guests():
+        last = _find_last_backup(case, guest)
+        if not last or last.succeeded or last.span.start < case.history.now - DAY + MINUTE:
+            continue
+        is_settled = all(task.status for task in case.history.tasks if task.type == "vzdump")
+        is_named = guest in case.find_named_guests(warnings)
+        if is_settled and not is_named and case.sees_all_tasks(last.span.start):
+            yield Fault(f"missing: {last}", "(attention)", last.span, guest.vm_id, Kind.OMISSION)

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
-from itertools import pairwise
+from enum import Enum
 from typing import NamedTuple
 
 from tests.support.mcp_client import Answer
@@ -16,13 +16,20 @@ SENTENCE_FIELDS = ("attention", "observations", "good_news", "notes", "peaks", "
 WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 
 
-class Fault(NamedTuple):
-    """A statement that is false or missing. The report shows the truth around `span`."""
+class Kind(Enum):
+    FALSE = "false statements"
+    OMISSION = "omissions"
+    UNREADABLE = "unreadable statements"  # which may be false
 
-    reason: str
+
+class Fault(NamedTuple):
+    """A statement that is false or missing, and the time and the guest that it is about."""
+
+    reason: str  # what is true instead
     statement: str
     span: Span
     vm_id: int | None = None
+    kind: Kind = Kind.FALSE
 
 
 @dataclass
@@ -84,23 +91,6 @@ class Case:
         """Whether the call could list every task of the cluster that ended after `since`."""
         visible = {task for node in self.history.nodes for task in self.list_visible_tasks(node)}
         return all(task in visible for task in self.history.tasks if task.span.end >= since)
-
-    def hides_reuse(self, vm_id: int) -> bool:
-        """Whether an ID passed to another guest, and the call could list neither of the two tasks.
-
-        The answer can then only say that its task history is incomplete.
-        """
-        namesakes = [guest for guest in self.history.guests if guest.vm_id == vm_id]
-        if len(namesakes) == 1 or not phrases.MISSING_DATA.search(self.answer.text):
-            return False
-        times = [
-            task.span.start
-            for node in self.history.nodes
-            for task in self.list_visible_tasks(node)
-            if task.id == str(vm_id) and task.type[2:] in ("create", "destroy")
-        ]
-        gaps = [Span(old.life.end, new.life.start).widen(5) for old, new in pairwise(namesakes)]
-        return any(not any(map(gap.has, times)) for gap in gaps)
 
     def parse_times(self, text: str) -> list[int]:
         """Return the times in a text. The end of a range is on the day of its start by default."""

@@ -1,16 +1,20 @@
 """Read from a statement what it claims has happened, and look for those facts in the history."""
 
-import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case
-from tests.truth.cluster.history import HOUR, ROOT, Fact, Guest, Span, Verb
-from tests.truth.proxmox.metrics import HEARTBEAT
+from tests.truth.checks.wording import read_clause, split_clauses
+from tests.truth.cluster.history import FOREVER, HA, HOUR, Fact, Guest, Span, Verb
 
 CLOCK_TOLERANCE = 60  # seconds; the text has minutes
 STARTS_BY_HA = (Verb.HA_RESTART, Verb.HA_RECOVERY)
+# A start or a stop during one of these is a step of it, and need not be counted.
+NODE_ACTIONS = (Verb.BOOT, Verb.NODE_SHUTDOWN, Verb.BULK_START, Verb.BULK_SHUTDOWN)
+GUEST_ACTIONS = (Verb.CREATE, Verb.MIGRATE, Verb.BACKUP)
+STEPS = (Verb.START, Verb.SHUTDOWN, Verb.STOP_FOR_BACKUP)
 # What a task says by itself. This is all that is known when the action's other tasks are missing.
 VERB_BY_TASK_TYPE = {
     "qmstart": Verb.START,
@@ -21,7 +25,7 @@ VERB_BY_TASK_TYPE = {
     "qmstop": Verb.FORCE_STOP,
     "vzstop": Verb.FORCE_STOP,
     "qmigrate": Verb.MIGRATE,
-    "stopall": Verb.BULK_SHUTDOWN,
+    "vzmigrate": Verb.MIGRATE,
 }
 
 
@@ -52,113 +56,183 @@ class Claim:
     verbs: set[Verb]
     subjects: list[Subject] | list[str]
     span: Span
-    user: str | None = None
+    user: str | None = None  # or HA
     succeeded: bool = True
-    count: int = 1
-    is_total: bool = False  # `count` is the sum over all subjects
+    least: int = 1  # how often
+    most: int = FOREVER
+    is_total: bool = False  # the count is the sum over all subjects
+    places: Sequence[str] = ()  # it happened to a guest on one of these nodes
+    destinations: Sequence[str] = ()  # of a migration
 
 
 def parse_subjects(text: str) -> list[Subject]:
     return [Subject(int(m["id"]), m["noun"], m["name"]) for m in phrases.GUEST.finditer(text)]
 
 
-def parse_claims(case: Case, text: str, default: Claim, has_own_times: bool) -> Iterator[Claim]:
+def parse_claims(case: Case, text: str, default: Claim, is_event: bool = False) -> Iterator[Claim]:
     """Yield the claims of each clause. `default` supplies whatever a clause leaves out.
 
-    If `has_own_times` is set, the times in a clause replace the default span. A hedged clause
-    yields a claim without verbs.
+    The first clause of an event keeps the default span, which is more precise than its text.
+    A hedged clause yields a claim without verbs.
     """
-    for clause in phrases.CLAUSE_END.split(phrases.QUOTE.sub("", text)):
-        if phrases.HEDGE.search(clause):
+    nodes = phrases.NODE.findall(text) if len(case.history.nodes) > 1 else [*case.history.nodes]
+    for position, clause in enumerate(map(read_clause, split_clauses(text))):
+        if clause.is_hedged:
             yield replace(default, verbs=set())
+        if not (clause.node_phrases or clause.guest_phrases):
             continue
-        claim = _parse_circumstances(clause, default)
-        if has_own_times and (span := case.parse_span(clause)):
-            claim.span = span
-        claim.span = claim.span.widen(case.parse_margin(text, claim.span.start))
-        yield from _parse_verbs(case, clause, claim, bool(phrases.BACKUP.search(text)))
+        claim = _parse_circumstances(clause.text, default, is_event)
+        if position or not is_event:
+            claim.span = case.parse_span(clause.text) or claim.span
+        if not (position and case.parse_times(clause.text)):
+            claim.span = claim.span.widen(case.parse_margin(text, claim.span.start))
+        for verbs, named in clause.node_phrases:
+            subjects = phrases.NODE.findall(named or clause.text) or nodes
+            whole = replace(claim, verbs=verbs, subjects=[*dict.fromkeys(subjects)], places=())
+            yield from _split_list(case, clause.text, whole)
+        for verbs in clause.guest_phrases:
+            yield from _split_list(case, clause.text, replace(claim, verbs=verbs))
 
 
-def _parse_circumstances(clause: str, default: Claim) -> Claim:
-    user, count = phrases.USER.search(clause), phrases.COUNT.search(clause)
+def _parse_circumstances(clause: str, default: Claim, is_event: bool) -> Claim:
     subjects = parse_subjects(clause) or default.subjects
     if phrases.UNNAMED_GUESTS.search(clause) and not parse_subjects(clause):
         subjects = [s for s in default.subjects if not s.noun]
-    return replace(
+    users = phrases.USER.findall(clause) or phrases.BY_HA.findall(clause) or [default.user]
+    # Outside the timeline, "VM 100 on pve1" says where the machine is now.
+    places = (phrases.PLACE if is_event else phrases.PLACE_OF_FAILURE).findall(clause)
+    claim = replace(
         default,
         subjects=subjects,
-        user=user[0] if user else None,
+        user=users[0],
         succeeded=not phrases.FAILED.search(clause),
-        count=int(count["count"] or 2) if count else 1,
-        is_total=default.is_total or bool(phrases.TOTAL.search(clause)),
+        places=phrases.NODE.findall(" ".join(places)),
+        destinations=phrases.NODE.findall(" ".join(phrases.DESTINATION.findall(clause))),
     )
+    return _parse_count(clause, claim)
 
 
-def _parse_verbs(case: Case, clause: str, claim: Claim, is_about_backup: bool) -> Iterator[Claim]:
-    rest = clause
-    for pattern, verbs in phrases.NODE_PHRASES.items():
-        if match := re.search(pattern, rest):
-            nodes = phrases.NODE.findall(match["nodes"] or clause)
-            if len(case.history.nodes) == 1:  # a single node often goes unnamed
-                nodes = [*case.history.nodes]
-            if not phrases.BACKUP_TALLY.search(clause):
-                yield replace(claim, verbs=verbs, subjects=nodes)
-            rest = rest.replace(match[0], "")
-    for pattern, verbs in phrases.GUEST_PHRASES.items():
-        rest, matches = re.subn(pattern, "", rest)
-        if matches and verbs:
-            yield replace(claim, verbs=verbs)
-    if rest == clause and is_about_backup and not claim.succeeded and parse_subjects(clause):
-        yield replace(claim, verbs={Verb.BACKUP})  # "3 of 4 succeeded; VM 100 (web) failed"
+def _parse_count(text: str, claim: Claim) -> Claim:
+    if not (count := phrases.COUNT.search(text)):
+        return replace(claim, least=1, most=FOREVER)
+    least = int(count["least"] or 2)
+    most = FOREVER if phrases.AT_LEAST.search(text) else int(count["most"] or least)
+    return replace(claim, least=least, most=most, is_total=bool(phrases.TOTAL.search(text)))
 
 
-def find_unsupported_subjects(case: Case, claim: Claim) -> list[Subject | str]:
-    """Return the subjects of which a claim is false."""
-    if not claim.verbs:
-        return []
-    counts = [_count_support(case, claim, subject) for subject in claim.subjects]
-    if claim.is_total and 0 not in counts:
-        return [*claim.subjects] if sum(counts) < claim.count else []
-    needed = 1 if claim.is_total else claim.count
+def _split_list(case: Case, clause: str, claim: Claim) -> list[Claim]:
+    """Split a list whose items have their own times, such as "pve1 twice ..., pve2 at 09:00"."""
+    is_about_nodes = any(isinstance(subject, str) for subject in claim.subjects)
+    pattern = phrases.NODE if is_about_nodes else phrases.GUEST
+    starts = [match.start() for match in pattern.finditer(clause)]
+    items = [clause[start:end] for start, end in pairwise([*starts, len(clause)])]
+    if len(items) < 2 or not all(map(case.parse_times, items)):
+        return [claim]
     return [
-        subject for subject, count in zip(claim.subjects, counts, strict=True) if count < needed
+        replace(
+            _parse_count(item, claim),
+            subjects=(pattern.findall(item) if is_about_nodes else parse_subjects(item)),
+            span=case.parse_span(item).widen(case.parse_margin(item, claim.span.start)),
+        )
+        for item in items
     ]
 
 
-def _count_support(case: Case, claim: Claim, subject: Subject | str) -> int:
-    if isinstance(subject, Subject) and case.hides_reuse(subject.vm_id):
-        subject = Subject(subject.vm_id)
+def find_contradictions(case: Case, claim: Claim, others: Sequence[Claim] = ()) -> Iterator[str]:
+    """Say why a claim is false. Its count may leave out the facts that `others` report."""
+    if not (claim.verbs and claim.subjects):
+        return
+    supported = [_list_support(case, claim, subject) for subject in claim.subjects]
+    for subject, facts in zip(claim.subjects, supported, strict=True):
+        if not facts:
+            yield f"no {_describe(claim, [subject])}{_describe_nearest(case, claim, subject)}"
+    if not all(supported):
+        return
+    groups = [([subject], facts) for subject, facts in zip(claim.subjects, supported, strict=True)]
+    if claim.is_total:  # "CT 100" and "CT 100 (web)" can fit the same fact
+        groups = [(claim.subjects, [*{id(f): f for facts in supported for f in facts}.values()])]
+    for subjects, facts in groups:
+        if len(facts) < claim.least:
+            yield f"only {len(facts)} {_describe(claim, subjects)}"
+        if len(facts) > claim.most:
+            count = sum(_must_be_counted(case, claim, fact, others) for fact in facts)
+            if count > claim.most:
+                yield f"{count} {_describe(claim, subjects)} that no other event reports"
+
+
+def _describe(claim: Claim, subjects: Sequence[Subject | str]) -> str:
+    verbs = " or ".join(sorted(verb.name for verb in claim.verbs))
+    text = f"{'' if claim.succeeded else 'failed '}{verbs} of {', '.join(map(str, subjects))}"
+    return f"{text} by {claim.user}" if claim.user else text
+
+
+def _describe_nearest(case: Case, claim: Claim, subject: Subject | str) -> str:
+    """Describe what happened to the subject, or to another guest with its ID, nearest in time."""
+    subject = subject if isinstance(subject, str) else Subject(subject.vm_id)
+    facts = [fact for fact in case.history.facts if is_about(fact, subject)]
+    facts.sort(key=lambda fact: (fact.span.distance(claim.span), fact.verb not in claim.verbs))
+    return f"; nearest: {facts[0]}" if facts else ""
+
+
+def _list_support(case: Case, claim: Claim, subject: Subject | str) -> list[Fact]:
     facts = [fact for fact in case.history.facts if supports(fact, claim, subject)]
-    if not facts and Verb.DOWN_WITH_NODE in claim.verbs:
-        facts = [fact for fact in _list_exits_at_power_loss(case) if supports(fact, claim, subject)]
-    if len(facts) >= claim.count or case.sees_all_tasks(claim.span.start - HOUR):
-        return len(facts)
+    if len(facts) >= claim.least:
+        return facts
+    # HA also carries out what users ask for, so its tasks always support "HA started".
+    if claim.user != HA and case.sees_all_tasks(claim.span.start - HOUR):
+        return facts
     literal = [fact for fact in _read_tasks_literally(case) if supports(fact, claim, subject)]
-    return max(len(facts), len(literal))
+    return max(facts, literal, key=len)
+
+
+def _must_be_counted(case: Case, claim: Claim, fact: Fact, others: Sequence[Claim]) -> bool:
+    if fact.verb not in claim.verbs or not claim.span.contains(fact.span) or _is_step(case, fact):
+        return False
+    parts = [fact]
+    if fact.verb is Verb.BACKUP_TASK:
+        parts += [
+            f for f in case.history.facts if f.node == fact.node and fact.span.contains(f.span)
+        ]
+    return not any(
+        supports(part, other, subject)
+        for part in parts
+        for other in others
+        for subject in other.subjects
+        if part is fact or part.verb is Verb.BACKUP
+    )
+
+
+def _is_step(case: Case, step: Fact) -> bool:
+    return step.verb in STEPS and any(
+        fact.span.contains(step.span)
+        for fact in case.history.facts
+        if (fact.verb in NODE_ACTIONS and fact.node == step.node)
+        or (fact.verb in GUEST_ACTIONS and fact.guest is step.guest)
+    )
+
+
+def is_about(fact: Fact, subject: Subject | str) -> bool:
+    if isinstance(subject, str):
+        return not fact.guest and fact.node == subject
+    return subject.fits(fact.guest)
 
 
 def supports(fact: Fact, claim: Claim, subject: Subject | str) -> bool:
-    if fact.verb in STARTS_BY_HA and Verb.START in claim.verbs:
-        fact = fact._replace(verb=Verb.START, user=ROOT)
     return (
-        fact.verb in claim.verbs
-        and (fact.node == subject if isinstance(subject, str) else subject.fits(fact.guest))
+        (fact.verb in claim.verbs or (fact.verb in STARTS_BY_HA and Verb.START in claim.verbs))
+        and is_about(fact, subject)
         and claim.user in (None, fact.user or claim.user)
         and fact.succeeded == claim.succeeded
         and fact.span.touches(claim.span.widen(CLOCK_TOLERANCE))
+        and fact.node in (claim.places or [fact.node])
+        and _reached_destination(fact, claim)
     )
 
 
-def _list_exits_at_power_loss(case: Case) -> list[Fact]:
-    """Return the exits so close to a power loss that no RRD data separates the two."""
-    facts = case.history.facts
-    losses = [(fact.node, fact.span.start) for fact in facts if fact.verb is Verb.POWER_LOSS]
-    return [
-        fact._replace(verb=Verb.DOWN_WITH_NODE)
-        for fact in facts
-        if fact.verb is Verb.EXIT
-        if any(node == fact.node and 0 <= t - fact.span.end <= HEARTBEAT for node, t in losses)
-    ]
+def _reached_destination(fact: Fact, claim: Claim) -> bool:
+    if fact.verb is Verb.MIGRATE and fact.succeeded and claim.destinations:
+        return fact.guest.node_at(fact.span.end) in claim.destinations
+    return True
 
 
 def _read_tasks_literally(case: Case) -> Iterator[Fact]:
@@ -166,4 +240,4 @@ def _read_tasks_literally(case: Case) -> Iterator[Fact]:
         if verb := VERB_BY_TASK_TYPE.get(task.type):
             guests = [g for g in case.history.guests if g.life.has(task.span.start)]
             guest = next((guest for guest in guests if str(guest.vm_id) == task.id), None)
-            yield Fact(verb, task.span, task.node, guest, task.user, task.status == "OK")
+            yield Fact(verb, task.span, task.node, guest, task.actor, task.status == "OK")

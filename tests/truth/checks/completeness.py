@@ -3,14 +3,21 @@
 from collections.abc import Iterator
 
 from tests.truth.checks import phrases
-from tests.truth.checks.case import Case, Fault, find_event_span
-from tests.truth.checks.claims import Claim, Subject
+from tests.truth.checks.case import Case, Fault, Kind, find_event_span
+from tests.truth.checks.claims import Claim, Subject, is_about
 from tests.truth.checks.events import parse_event
-from tests.truth.cluster.history import HOUR, MINUTE, ROOT, Fact, Guest, Span, Verb
+from tests.truth.cluster.history import HA, HOUR, MINUTE, ROOT, Fact, Guest, Span, Verb
 
 OUTAGES = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN}
+STOPS = {Verb.SHUTDOWN, Verb.FORCE_STOP, Verb.EXIT, Verb.DOWN_WITH_NODE}
+STARTS = {Verb.START, Verb.HA_RESTART, Verb.HA_RECOVERY, Verb.REBOOT}
 # What a user does to one guest. An answer that says nothing of omissions lists all of these.
 ACTIONS = {Verb.CREATE, Verb.DESTROY, Verb.START, Verb.SHUTDOWN, Verb.FORCE_STOP, Verb.MIGRATE}
+
+
+def _omit(fact: Fact, statement: str) -> Fault:
+    moment, vm_id = Span(fact.span.start, fact.span.start), fact.guest and fact.guest.vm_id
+    return Fault(f"missing: {fact}", statement, moment, vm_id, Kind.OMISSION)
 
 
 def _find_window(case: Case) -> Span | None:
@@ -39,13 +46,22 @@ def _is_revealed_by_rrd(case: Case, fact: Fact, window: Span) -> bool:
     return all("cpu" in v for v in ran) and all(v and "cpu" not in v for v in stopped)
 
 
+def _find_power_loss(case: Case, fact: Fact) -> Fact:
+    losses = (other for other in case.history.facts if other.verb is Verb.POWER_LOSS)
+    return next(loss for loss in losses if loss.span.start == fact.span.start)
+
+
 def _is_revealed(case: Case, fact: Fact, window: Span) -> bool:
     """Whether the data shows an outage, a crash or a failure beyond doubt."""
     if fact.verb is Verb.EXIT:
         restart = fact.span.widen(MINUTE)
         facts = [other for other in case.history.facts if other.guest is fact.guest]
         by_ha = any(f.verb is Verb.HA_RESTART and f.span.touches(restart) for f in facts)
+        began = max(run.start for run in fact.guest.runs if run.start <= fact.span.start)
+        by_ha = by_ha and case.sees_all_tasks(began - MINUTE)  # else it is just a start by HA
         return by_ha or (fact.guest.exists and _is_revealed_by_rrd(case, fact, window))
+    if fact.verb is Verb.DOWN_WITH_NODE:
+        return bool(case.selected) and _is_revealed(case, _find_power_loss(case, fact), window)
     if fact.verb is Verb.POWER_LOSS:  # only the boot is exact; the loss is a gap in the RRD data
         step = case.find_step(window.start)
         is_gap = fact.span.seconds > 3 * step + 3 * MINUTE and window.widen(-step).has(
@@ -60,30 +76,28 @@ def _is_listed(case: Case, claims: list[Claim], fact: Fact) -> bool:
     if fact.verb is Verb.BACKUP_TASK:
         failures = [event for event in case.events if event["succeeded"] is False]
         return any(find_event_span(event).touches(fact.span) for event in failures)
+    if fact.verb is Verb.DOWN_WITH_NODE:
+        crashes = [claim for claim in claims if claim.verbs != OUTAGES]  # not "after losing node"
+        if _is_listed(case, crashes, _find_power_loss(case, fact)):
+            return True
     verbs = {fact.verb}
     if fact.verb is Verb.EXIT:
         verbs |= {Verb.HA_RESTART, Verb.DOWN_WITH_NODE}
     elif fact.verb in OUTAGES:
-        verbs |= {Verb.BOOT}
+        verbs |= {Verb.BOOT, Verb.CRASH, Verb.BOOT_AFTER_CRASH}
     return any(
         (claim.verbs & verbs or not claim.verbs)
         and claim.succeeded == fact.succeeded
         and claim.span.touches(fact.span.widen(MINUTE))
-        and (not claim.subjects or any(_is_subject(s, fact) for s in claim.subjects))
+        and (not claim.subjects or any(is_about(fact, s) for s in claim.subjects))
         for claim in claims
     )
-
-
-def _is_subject(subject: Subject | str, fact: Fact) -> bool:
-    if isinstance(subject, str):
-        return not fact.guest and subject == fact.node
-    return bool(fact.guest) and subject.vm_id == fact.guest.vm_id
 
 
 def _is_request(case: Case, fact: Fact) -> bool:
     """Whether a fact is a user's action with a good task. root@pam's can be steps of a boot."""
     has_failed_task = fact._replace(succeeded=False) in case.history.facts
-    return fact.verb in ACTIONS and fact.user != ROOT and not has_failed_task
+    return fact.verb in ACTIONS and fact.user not in (ROOT, HA) and not has_failed_task
 
 
 def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
@@ -99,18 +113,16 @@ def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
         if not is_required or _is_listed(case, claims, fact):
             continue
         if case.sees_all_tasks(fact.span.start - HOUR):
-            statement = "No events" if phrases.NO_EVENTS.search(text) else "(the timeline)"
-            moment, vm_id = Span(fact.span.start, fact.span.start), fact.guest and fact.guest.vm_id
-            yield Fault(f"missing: {fact}", statement, moment, vm_id)
+            yield _omit(fact, "No events" if phrases.NO_EVENTS.search(text) else "(the timeline)")
 
 
 def check_no_events(case: Case) -> Iterator[Fault]:
     """Check that "no events" is not said without a reservation if tasks could not be listed."""
     text = case.answer.text
-    if case.period and phrases.NO_EVENTS.search(text) and not phrases.MISSING_DATA.search(text):
+    if case.period and phrases.NO_EVENTS.search(text) and not phrases.MISSING_TASKS.search(text):
         for fact in _list_facts_in_scope(case, case.period):
             if fact.verb in ACTIONS:
-                yield Fault(f"missing: {fact}", "No events", fact.span)
+                yield _omit(fact, "No events")
 
 
 def check_failed_start_is_not_the_last_word(case: Case) -> Iterator[Fault]:
@@ -123,7 +135,31 @@ def check_failed_start_is_not_the_last_word(case: Case) -> Iterator[Fault]:
         if claims and not any(claim.succeeded for claim in claims):
             retry = Span(last["end_time"] + 1, min(last["end_time"] + MINUTE, window.end - 5))
             if any(retry.has(run.start - 1) and retry.has(run.start) for run in guest.runs):
-                yield Fault("a good start followed at once", last["text"], retry, guest.vm_id)
+                reason = "a good start followed at once"
+                yield Fault(reason, last["text"], retry, guest.vm_id, Kind.OMISSION)
+
+
+def check_stop_is_not_the_last_word(case: Case) -> Iterator[Fault]:
+    """Check that the timeline of a running machine does not end with its stop."""
+    if case.lost or (case.period and case.period.end < case.history.now):
+        return
+    claims = [(event, claim) for event in case.events for claim in parse_event(case, event)]
+    for guest in case.history.list_guests():
+        own = [(e, c) for e, c in claims if any(_is_guest(s, guest) for s in c.subjects)]
+        stops = [(e, c) for e, c in own if c.verbs & STOPS and c.succeeded]
+        stops = [(e, c) for e, c in stops if find_event_span(e).end >= guest.life.start]
+        if not (stops and guest.is_running):
+            continue
+        event, stop = max(stops, key=lambda pair: pair[1].span.start)
+        starts = [c for _, c in own if c.verbs & STARTS or not c.verbs]
+        is_started = any(claim.span.end >= stop.span.start for claim in starts)
+        if not is_started and case.sees_all_tasks(stop.span.start):
+            reason = f"{guest} was started again"
+            yield Fault(reason, event["text"], stop.span, guest.vm_id, Kind.OMISSION)
+
+
+def _is_guest(subject: Subject | str, guest: Guest) -> bool:
+    return isinstance(subject, Subject) and subject.fits(guest)
 
 
 def _was_asked_to_stop(case: Case, guest: Guest) -> bool:
@@ -141,7 +177,9 @@ def check_problems_are_reported(case: Case) -> Iterator[Fault]:
     findings = " ".join(case.get_list("attention") + case.get_list("observations"))
     for name, node in case.history.nodes.items():
         if not node.is_up and name not in findings:
-            yield Fault(f"missing: {name} is offline", "(attention)", case.last_day)
+            yield Fault(
+                f"missing: {name} is offline", "(attention)", case.last_day, kind=Kind.OMISSION
+            )
     if case.is_impaired or not case.sees_all_tasks(0):
         return
     for fact in _list_facts_in_scope(case, case.last_day):
@@ -150,4 +188,4 @@ def check_problems_are_reported(case: Case) -> Iterator[Fault]:
             is_named = fact.guest in case.find_named_guests(findings)
             is_unreported = is_still_down and not (is_named or _was_asked_to_stop(case, fact.guest))
             if is_unreported and _is_revealed(case, fact, case.last_day):
-                yield Fault(f"missing: {fact}", "(attention)", fact.span, fact.guest.vm_id)
+                yield _omit(fact, "(attention)")

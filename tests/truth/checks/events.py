@@ -1,55 +1,76 @@
 """Check that what the timeline and the findings say has happened did happen."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from tests.support.replay import Row
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, find_event_span
 from tests.truth.checks.claims import (
+    CLOCK_TOLERANCE,
     Claim,
     Subject,
-    find_unsupported_subjects,
+    find_contradictions,
     parse_claims,
     parse_subjects,
 )
-from tests.truth.cluster.history import HOUR, MINUTE, Verb
+from tests.truth.cluster.history import HOUR, MINUTE, ROOT, Span, Verb
 
 MAX_UNSTATED_SECONDS = 15 * MINUTE  # by which a range may end before its last action ended
+NODE_EVENTS = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN, Verb.BOOT, Verb.CRASH, Verb.BOOT_AFTER_CRASH}
 
 
 def parse_event(case: Case, event: Row) -> list[Claim]:
     named = parse_subjects(event["text"])
     unnamed = [Subject(id_) for id_ in event["vm_ids"] if all(s.vm_id != id_ for s in named)]
     subjects = named + unnamed if phrases.UNNAMED_GUESTS.search(event["text"]) else named or unnamed
-    default = Claim(set(), subjects, find_event_span(event))
-    return list(parse_claims(case, event["text"], default, has_own_times=False))
+    default = Claim(set(), subjects, find_event_span(event), event["user"])
+    return list(parse_claims(case, event["text"], default, is_event=True))
 
 
-def check_claims(case: Case, text: str, claims: Iterable[Claim]) -> Iterator[Fault]:
+def check_claims(
+    case: Case, text: str, claims: Iterable[Claim], others: Sequence[Claim] = ()
+) -> Iterator[Fault]:
     for claim in claims:
-        for subject in find_unsupported_subjects(case, claim):
-            verbs = " or ".join(sorted(verb.name for verb in claim.verbs))
-            outcome = "" if claim.succeeded else "failed "
-            amount = "no" if claim.count == 1 else "too few"
-            reason = f"{amount} {outcome}{verbs} of {subject} by {claim.user or 'anybody'}"
-            yield Fault(reason, text, claim.span, getattr(subject, "vm_id", None))
+        vm_id = getattr(claim.subjects[0], "vm_id", None) if len(claim.subjects) == 1 else None
+        for reason in find_contradictions(case, claim, others):
+            yield Fault(reason, text, claim.span, vm_id)
 
 
 def check_timeline(case: Case) -> Iterator[Fault]:
-    for event in case.events:
-        text, span = event["text"], find_event_span(event)
-        claims = parse_event(case, event)
-        if not (claims or phrases.BACKUP_TALLY.search(text)):
-            yield Fault("checks/phrases.py does not know this wording", text, span)
-        yield from check_claims(case, text, claims)
+    readings = [(event, parse_event(case, event)) for event in case.events]
+    guests = [Subject(guest.vm_id) for guest in case.history.guests]
+    tallies = [
+        Claim({Verb.BACKUP}, guests, find_event_span(event))
+        for event in case.events
+        if phrases.BACKUP_TALLY.search(event["text"])
+    ]
+    for event, claims in readings:
+        others = tallies + [c for other, claims in readings if other is not event for c in claims]
+        yield from check_claims(case, event["text"], claims, others)
         yield from _check_fields_agree_with_text(case, event)
         yield from _check_backup_tally(case, event)
+        yield from _check_stop_mode_tally(case, event)
+        yield from _check_machine_was_on_node(case, event["text"], claims)
+
+
+def _check_machine_was_on_node(case: Case, text: str, claims: list[Claim]) -> Iterator[Fault]:
+    """Check that a machine's history has only the boots and outages of its node at that time."""
+    if not (guest := case.selected):
+        return
+    for claim in claims:
+        for node in claim.subjects if claim.verbs & NODE_EVENTS else ():
+            spans = [f.span for f in case.history.facts if f.verb in NODE_EVENTS and f.node == node]
+            spans = [span for span in spans if span.touches(claim.span.widen(CLOCK_TOLERANCE))]
+            if spans and not any(guest.was_on(node, span) for span in spans):
+                yield Fault(f"{guest} was not on {node} then", text, claim.span, guest.vm_id)
 
 
 def _check_fields_agree_with_text(case: Case, event: Row) -> Iterator[Fault]:
     text, span = event["text"], find_event_span(event)
     users = phrases.USER.findall(text)
     if users and event["user"] and event["user"] not in users:
+        yield Fault(f"the event's user is {event['user']}", text, span)
+    if event["user"] and not users and phrases.BY_HA.search(text):
         yield Fault(f"the event's user is {event['user']}", text, span)
     if {subject.vm_id for subject in parse_subjects(text)} - set(event["vm_ids"]):
         yield Fault(f"the event's vm_ids are {event['vm_ids']}", text, span)
@@ -66,29 +87,46 @@ def _check_fields_agree_with_text(case: Case, event: Row) -> Iterator[Fault]:
 
 
 def _check_backup_tally(case: Case, event: Row) -> Iterator[Fault]:
-    if not (tally := phrases.BACKUP_TALLY.search(event["text"])):
+    """Check "21 of 26 succeeded". The total includes the guests that a failed run never reached."""
+    text, span = event["text"], find_event_span(event)
+    if not (tally := phrases.BACKUP_TALLY.search(text)):
         return
-    span, nodes = find_event_span(event), phrases.NODE.findall(event["text"])
-    outcomes = [
-        fact.succeeded
+    title = text[: tally.start()]
+    nodes = phrases.NODE.findall(title) or [*case.history.nodes]
+    user = next(iter(phrases.USER.findall(title)), ROOT)
+    backups = [
+        fact
         for fact in case.history.facts
-        if fact.verb is Verb.BACKUP and fact.span.touches(span)
-        if not nodes or fact.node in nodes
+        if fact.verb is Verb.BACKUP and fact.user == user
+        if fact.node in nodes and fact.span.touches(span)
     ]
-    good, bad = int(tally["good"]), int(tally["all"]) - int(tally["good"])
-    if good > outcomes.count(True) or bad > outcomes.count(False):
-        reason = f"{outcomes.count(True)} of {len(outcomes)} backups succeeded"
-        yield Fault(reason, event["text"], span)
+    good, total = int(tally["good"]), int(tally["all"])
+    true_good, true_total = sum(fact.succeeded for fact in backups), len(backups)
+    own = [fact.succeeded for fact in backups if fact.guest is case.selected]
+    if phrases.PARTIAL_TALLY.search(text):
+        is_true = good <= true_good and total - good <= true_total - true_good
+    else:
+        is_true = (good, total) in ((true_good, true_total), (sum(own), len(own)))
+    if not is_true:
+        yield Fault(f"{true_good} of {true_total} backups succeeded", text, span)
+
+
+def _check_stop_mode_tally(case: Case, event: Row) -> Iterator[Fault]:
+    if tally := phrases.STOP_MODE_TALLY.search(event["text"]):
+        span = find_event_span(event)
+        stops = [fact for fact in case.history.facts if fact.verb is Verb.STOP_FOR_BACKUP]
+        count = len({fact.guest for fact in stops if fact.span.touches(span)})
+        if count < int(tally["count"].replace("it", "1")):
+            yield Fault(f"the backups stopped {count} machines", event["text"], span)
 
 
 def _parse_findings(case: Case) -> Iterator[tuple[str, list[Claim]]]:
-    """Yield the dated statements outside the timeline, such as warnings, with their claims."""
+    """Yield the statements outside the timeline, such as warnings, with their claims."""
     event_texts = {event["text"] for event in case.events}
     for text in case.sentences:
-        span = case.parse_span(text)
-        if span and text not in event_texts and not phrases.CPU_PEAK.search(text):
-            default = Claim(set(), parse_subjects(text), span, is_total=True)
-            yield text, list(parse_claims(case, text, default, has_own_times=True))
+        if text not in event_texts:
+            span = case.parse_span(text) or Span(case.history.start, case.history.now)
+            yield text, list(parse_claims(case, text, Claim(set(), parse_subjects(text), span)))
 
 
 def check_findings(case: Case) -> Iterator[Fault]:

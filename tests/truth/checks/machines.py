@@ -49,7 +49,7 @@ def _check_identity(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
 
 def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
     off_since, cause = row.get("off_since"), row.get("stopped_by") or ""
-    if not (off_since or cause) or case.hides_reuse(guest.vm_id):
+    if not (off_since or cause):
         return
     text = f"{guest} off since {row.get('off_since_time')}: {cause}"
     if guest.is_running or bool(guest.runs) == bool(phrases.NEVER_RAN.search(cause)):
@@ -60,7 +60,7 @@ def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
         if off_since and abs(off_since - stop.start) > tolerance:
             yield Fault("the machine stopped at another time", text, stop, guest.vm_id)
         default = Claim(set(), [Subject(guest.vm_id, guest.noun, guest.name)], stop)
-        yield from check_claims(case, text, parse_claims(case, cause, default, True))
+        yield from check_claims(case, text, parse_claims(case, cause, default))
 
 
 def _check_start_error(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from tests.truth.checks import phrases
-from tests.truth.checks.case import Case, Fault
+from tests.truth.checks.case import Case, Fault, Kind
 from tests.truth.checks.claims import Subject, parse_subjects
 from tests.truth.checks.usage import list_loads, sum_core_seconds
 from tests.truth.cluster.history import MINUTE, NODE_CORES, Span
@@ -24,6 +24,8 @@ def check_peaks(case: Case) -> Iterator[Fault]:
                 *_check_tasks(case, text, node, span),
             ]
             yield from (Fault(reason, text, span) for reason in reasons)
+            for reason in _check_busiest_are_named(case, text, node, span):
+                yield Fault(reason, text, span, kind=Kind.OMISSION)
         if no_peak := phrases.NO_PEAK.search(text):
             yield from _check_no_peak(case, text, int(no_peak["percent"]) / 100)
 
@@ -47,36 +49,41 @@ def _check_names(case: Case, text: str, span: Span) -> Iterator[str]:
     if not case.sees_all_tasks(span.start):  # a later creation can be unknown
         text = phrases.NOT_COUNTED.sub("", text)
     for subject in parse_subjects(text):
-        if not (any(map(subject.fits, guests)) or case.hides_reuse(subject.vm_id)):
+        if not any(map(subject.fits, guests)):
             yield f"{subject} did not exist then"
 
 
 def _check_busiest(case: Case, text: str, node: str, span: Span) -> Iterator[str]:
     history, outer = case.history, span.widen(case.find_step(span.start))
-    subjects = []
     for match in phrases.BUSIEST.finditer(text):
         subject = Subject(int(match["id"]), match["noun"], match["name"])
-        if case.hides_reuse(subject.vm_id):
-            subject = Subject(subject.vm_id)
-        subjects.append(subject)
         guests = filter(subject.fits, history.guests)
         levels = [g.cores * cpu for g in guests for _, cpu in list_loads(case, g, outer, node)]
         if float(match["cores"]) > max(levels, default=0) + CORES_TOLERANCE:
             yield f"{subject} used at most {max(levels, default=0):.1f} cores of {node}"
-    if phrases.MISSING_DATA.search(text):
+
+
+def _check_busiest_are_named(case: Case, text: str, node: str, span: Span) -> Iterator[str]:
+    if phrases.MISSING_LOADS.search(text):
         return
-    subjects += parse_subjects(" ".join(phrases.DESTROYED_SINCE.findall(text)))
-    for guest in history.guests:
+    subjects = parse_subjects(phrases.RUNNING_TASKS.sub("", text))
+    for guest in case.history.guests:
         cores = sum_core_seconds(case, guest, span, node) / span.seconds
         if cores > NODE_CORES / 3 and not any(subject.fits(guest) for subject in subjects):
             yield f"{guest} used {cores:.1f} cores and is not named"
 
 
 def _check_tasks(case: Case, text: str, node: str, span: Span) -> Iterator[str]:
-    if phrases.NO_TASK_RAN.search(text):
-        for task in case.history.tasks:
-            if task.node == node and task.span.overlap(span) > 2 * MINUTE:
-                yield f"{task.upid} was running"
+    tasks = [task for task in case.history.tasks if task.span.touches(span.widen(MINUTE))]
+    for task in (task for task in tasks if task.node == node):
+        seconds = task.span.overlap(span)
+        if phrases.NO_TASK_RAN.search(text) and seconds > 2 * MINUTE:
+            yield f"{task.upid} was running"
+        if phrases.ONLY_SHORT_TASKS.search(text) and seconds > span.seconds / 2:
+            yield f"{task.upid} ran for {seconds} s"
+    for user in phrases.USER.findall(" ".join(phrases.RUNNING_TASKS.findall(text))):
+        if all(task.actor != user for task in tasks):
+            yield f"no task of {user} was running"
 
 
 def _check_no_peak(case: Case, text: str, threshold: float) -> Iterator[Fault]:

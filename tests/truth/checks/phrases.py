@@ -1,4 +1,10 @@
-"""The product's wording, as far as the checks depend on it. All other files read structure."""
+"""The product's wording, as far as the checks depend on it. All other files read structure.
+
+An answer is split into clauses, without its quotations. READ_ELSEWHERE, NO_CLAIM, NODE_PHRASES and
+GUEST_PHRASES are then applied in this order, and the text that one pattern matches is not read
+again. If something about the past is left over, the clause is unreadable: add its wording to the
+table that fits.
+"""
 
 import re
 
@@ -8,93 +14,145 @@ _NODES = r"(?P<nodes>pve\d(?:(?:,| and|, and) pve\d)*)"
 _ON_NODES = rf"(?: .*?on {_NODES})?"
 _OUTAGE = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN}
 _WITHOUT_TASK = {Verb.EXIT, Verb.DOWN_WITH_NODE, Verb.STOP_FOR_BACKUP}
-_NO_SHUTDOWN = r"\b(?:booted|went \w+).* without a (?:prior )?shutdown"
+_ANY_STOP = _WITHOUT_TASK | {Verb.SHUTDOWN, Verb.FORCE_STOP}
 _TO = r"(?:(?:failed|began|asked HA) to )"
+_BACKUP_TASK = r"[Bb]ackup (?:job|task)s?"
 
-# What a clause says has happened: one of these verbs, to its guests or to the nodes in the phrase.
-# The first phrases win: the text that one matches is not read again. An empty set claims nothing.
+# What a clause says has happened: one of these verbs, to the nodes in the phrase or in the clause.
+NODE_PHRASES: dict[str, set[Verb]] = {
+    rf"losing node {_NODES}": _OUTAGE,
+    r"booted(?=.* without a prior shutdown)": {Verb.BOOT_AFTER_CRASH},
+    rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
+    rf"{_NODES} (?:rebooted|shut down(?: and later booted)?)": {Verb.NODE_SHUTDOWN},
+    rf"{_NODES} is offline after a shutdown": {Verb.NODE_SHUTDOWN},
+    rf"{_NODES} (?:was|were|went) (?:off|offline|down)\b": _OUTAGE,
+    rf"(?:{_NODES} |^)booted": {Verb.BOOT},
+    rf"(?:ran|began) (?:a|\d+) bulk starts?{_ON_NODES}": {Verb.BULK_START},
+    rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
+    rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
+    rf"{_BACKUP_TASK}(?= .*(?:succeeded|failed(?! to))){_ON_NODES}": {Verb.BACKUP_TASK},
+    rf"A task on {_NODES} failed": {Verb.BACKUP_TASK},  # no other task names a storage that exists
+    rf"A backup on {_NODES} has been running": {Verb.UNFINISHED_BACKUP},
+    rf"{_BACKUP_TASK}(?= .*began(?! to)){_ON_NODES}": {Verb.UNFINISHED_BACKUP},
+    rf"(?:failed to destroy Ceph )?OSD{_ON_NODES}": {Verb.OSD_REMOVAL},
+}
+# The same for the guests in a clause.
 GUEST_PHRASES: dict[str, set[Verb]] = {
-    r"does not record.*|set to start at boot|not started since.*|still starting": set(),
-    r"of \d+ machines? \w+ backed up": set(),
     r"asked to shut down.* found (?:it|them) stopped": {Verb.NEEDLESS_SHUTDOWN},
     r"asked to reboot.* found (?:it|them) stopped": {Verb.NEEDLESS_REBOOT},
     r"HA recovered": {Verb.HA_RECOVERY},
     r"HA restarted.*": {Verb.HA_RESTART},
     r"restarted without.*": {Verb.REBOOT_INSIDE},
-    r"(?:down|stopped) with (?:the |its |their )?(?:node|pve\d)": {Verb.DOWN_WITH_NODE},
-    r"backup .*(?:stopped|shut the guest down)|stopped by a backup": {Verb.STOP_FOR_BACKUP},
-    r"shut (?:itself|themselves) down|(?:shut ?down )?from inside": {Verb.EXIT},
-    r"no stop task|without a (?:Proxmox |stop )?task": _WITHOUT_TASK,
+    r"(?:went down|stopped) with (?:the |its |their )?(?:node|pve\d)": {
+        Verb.DOWN_WITH_NODE,
+        Verb.SHUTDOWN_WITH_NODE,
+    },
+    r"backup .*(?:stopped|shut the guest down).*": {Verb.STOP_FOR_BACKUP},
+    r"shut itself down or its process exited|shutdown from inside": {Verb.EXIT},
+    r"no stop task|stopped without a (?:Proxmox |stop )?task": _WITHOUT_TASK,
     rf"\bcreated|{_TO}create|creation of": {Verb.CREATE},
     rf"destroyed (?=VM|CT|\d+ machines)|{_TO}destroy": {Verb.DESTROY},
     rf"\bstarted|{_TO}start|[Ss]tart of": {Verb.START},
     rf"force-stopped|forced off|{_TO}force-stop": {Verb.FORCE_STOP},
     r"stopped through HA|asked HA to stop": {Verb.SHUTDOWN, Verb.FORCE_STOP},
     rf"{_TO}?shut down|Shutdown of": {Verb.SHUTDOWN, Verb.NEEDLESS_SHUTDOWN, Verb.STOP_FOR_BACKUP},
-    rf"rebooted|{_TO}reboot|after a reboot": {Verb.REBOOT},
-    rf"migrated|{_TO}migrate|after a migration|Migration of": {Verb.MIGRATE},
+    rf"rebooted|{_TO}reboot|(?:left stopped )?after a reboot": {Verb.REBOOT},
+    rf"migrated|{_TO}migrate|(?:left stopped )?after a migration|Migration of": {Verb.MIGRATE},
     r"began to back up": {Verb.UNFINISHED_BACKUP, Verb.BACKUP},
-    rf"(?<!not )backed up|{_TO}back up|Backup of": {Verb.BACKUP},
-    r"(?i:osd removal) of": {Verb.OSD_REMOVAL},
+    rf"(?<!not )backed up|{_TO}back up|Backup of|^(?:VM|CT).* failed": {Verb.BACKUP},
+    r"\bstopped": _ANY_STOP,
 }
-NODE_PHRASES: dict[str, set[Verb]] = {
-    rf"losing node {_NODES}": _OUTAGE,
-    rf"{_NODES}?\W*(?:{_NO_SHUTDOWN}|crashed|lost (?:its )?power)": {Verb.POWER_LOSS},
-    rf"{_NODES} (?:rebooted|shut down|is offline after a shutdown)": {Verb.NODE_SHUTDOWN},
-    rf"{_NODES} (?:was|were|is|are|went) (?:off|offline|down)\b": _OUTAGE,
-    rf"{_NODES} booted": {Verb.BOOT},
-    rf"(?:ran|began) (?:a|\d+) bulk starts?{_ON_NODES}": {Verb.BULK_START},
-    rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
-    rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
-    rf"[Bb]ackup (?:job|task)s?(?= .*(?:succeeded|failed(?! to))){_ON_NODES}": {Verb.BACKUP_TASK},
-    rf"[Bb]ackup (?:job|task)s?(?= .*began){_ON_NODES}": {Verb.UNFINISHED_BACKUP},
-    rf"OSD{_ON_NODES}": {Verb.OSD_REMOVAL},
-}
+# A clause is about the past if it has such a verb or, unless a phrase was found, such a hint.
+PAST_VERB = re.compile(
+    r"\b(?!failed|succeeded|need|speed)[A-Za-z]{2,}ed\b|"
+    r"\b(?:ran|went|came|took|lost|left|froze|rose|fell|shut|reset|did|never|throughout|whole)\b"
+)
+PAST_HINT = re.compile(r"\d\d:\d\d|\b(?:was|were|had|been|began|failed|succeeded|ago|on record)\b")
+# A guess claims nothing, from its first word on. Nor does a clause that calls something unknown.
+HEDGE = re.compile(
+    r"\b(?:may|might|probably|possibly|perhaps|either|unless)\b.*|"
+    r".*\b(?:(?<!name )unknown|not known)\b.*"
+)
 
 GUEST = re.compile(r"\b(?P<noun>VM|CT|machine) (?P<id>\d{3})(?: \((?P<name>[a-z]+-\d\d)\))?")
 UNNAMED_GUESTS = re.compile(r"\d+ machines")
 NODE = re.compile(r"pve\d")
+PLACE = re.compile(rf"\b(?:on|from|with node) {_NODES}")
+PLACE_OF_FAILURE = re.compile(rf"failed on {_NODES}")
+DESTINATION = re.compile(rf"\bto {_NODES}")
 USER = re.compile(r"\w+@p(?:am|ve)(?:!\w+)?")
+BY_HA = re.compile(r"(?<!through )\bHA\b")
 QUOTE = re.compile(r'"[^"]*"')
-CLAUSE_END = re.compile(r"; |\.(?: |$)")
+CLAUSE_END = re.compile(r"; |\.(?: |$)| \| |, and (?=booted)")
 TIME = re.compile(
     r"(?:(?P<day>[Tt]oday|[MTWFS][a-z]{2}|\d{4}-\d\d-\d\d) (?:at )?(?:about )?)?"
     r"(?P<hour>\d\d):(?P<minute>\d\d)"
 )
 RANGE_JOINER = re.compile(r" (?:to|and) ")
-COUNT = re.compile(r"(?P<count>\d+)(?: to \d+)? times|twice")
-TOTAL = re.compile(r"in total")
+COUNT = re.compile(r"(?P<least>\d+)(?: to (?P<most>\d+))? (?:times|backups\))|twice")
+AT_LEAST = re.compile(r"[Aa]t least")
+TOTAL = re.compile(r"in total|\d backups\)")
 FAILED = re.compile(r"\bfailed")
 ESTIMATE = re.compile(r"\b[Aa]bout")
 MARGIN = re.compile(r"give or take (?:(\d+) days? ?)?(?:(\d+) h ?)?(?:(\d+) min)?")
-HEDGE = re.compile(r"\b(?:may|might|probably|possibly|perhaps|either|unless|unknown|not known)\b")
-MISSING_DATA = re.compile(
-    r"[Nn]ot (?:checked|counted|explained)|[Uu]nexplained|incomplete|complete only|[Tt]oo little|"
-    r"no response|not be (?:read|checked)|unavailable|timed out|offline|unknown|not known|missing|"
-    r"No machine has data"
+MISSING_TASKS = re.compile(
+    r"tasks[^:\n]*: (?:no response|offline)|task history|tasks may be missing"
 )
+MISSING_LOADS = re.compile(r"Not (?:checked|counted)|Unexplained|No machine has data|incomplete")
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
-NO_EVENTS = re.compile(r"No events")
+NO_EVENTS = re.compile(r"No events(?: are on record)?")
 NEVER_RAN = re.compile(r"never (?:run|ran)")
 
-BACKUP_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) (?:backups )?succeeded")
 BACKUP = re.compile(r"[Bb]ackup")
+BACKUP_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) (?:backups )?succeeded")
+STOP_MODE_TALLY = re.compile(r"(?P<count>\d+|it) w\w+ stopped [\w ]*\(stop mode\)")
+PARTIAL_TALLY = re.compile(r"other runs?|[Aa]t least|still running")
+MACHINE_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) machines? \w+ backed up[^;.]*")
+FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
+UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result)")
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record")
-NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup")
+NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup.* is known")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
+ENDED_BACKUP = re.compile(r"A backup of .* ended [^.]*")
 MISSED_BACKUP = re.compile(r"missed the backup[^.]*")
 
-STOPPED_THROUGHOUT = re.compile(r"Stopped throughout: [^.]*")
-IDLE_THROUGHOUT = re.compile(r"Idle throughout(?P<until> \(data until [^)]*\))?: [^.]*")
-RUNNING_SHARE = re.compile(r"ran (?P<percent>\d+)% of the time|stopped the whole time")
+RUNNING_SHARE = re.compile(
+    r"(?P<verb>ran|stopped) (?:the whole|(?P<under>under )?(?P<percent>\d+)% of the) "
+    r"(?P<recorded>recorded )?time"
+)
 HEAVIEST_CPU = re.compile(r"Heaviest CPU use: .*")
+RANKED_CORES = re.compile(rf"{GUEST.pattern}[^;]*? (?:average|steady at) (?P<cores>\d+\.\d) cores")
 CPU_PEAK = re.compile(
     r"(?P<node>pve\d): CPU (?P<percent>\d+)%[^.]*? (?:from|between) (?P<times>[^(.]*)"
 )
 BUSIEST = re.compile(rf"{GUEST.pattern}(?P<remark>[^;.]*?), (?P<cores>\d+\.\d) cores")
-DESTROYED_SINCE = re.compile(r"destroyed since: [^.]*")
 NOT_COUNTED = re.compile(r"Not counted: [^.]*")
 NO_PEAK = re.compile(r"no peak above (?P<percent>\d+)% CPU")
 NO_TASK_RAN = re.compile(r"No task was running")
+ONLY_SHORT_TASKS = re.compile(r"Only short tasks ran")
+RUNNING_TASKS = re.compile(r"Running: [^.]*")
 MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")
+
+# What the other checks read.
+READ_ELSEWHERE = (
+    rf".*{BACKUP_TALLY.pattern}",
+    *(STOP_MODE_TALLY, MACHINE_TALLY, FAILED_MACHINES, NO_BACKUP_ON_RECORD, NO_KNOWN_BACKUP),
+    *(LAST_GOOD_BACKUP, ENDED_BACKUP, MISSED_BACKUP, NEVER_RAN, MACHINE_COUNT, RUNNING_SHARE),
+    *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
+    r"Also running then, and destroyed since",
+    # The text of fields. The checks read the fields.
+    r"^Stopped(?: since|:)|^Start failed|^Last backup: |^\w+ by \S+ running since",
+    r"(?:average|peak|steady at) (?:\d|unknown)|(?:rose|fell) from .*",
+    r"(?:Idle|Stopped|idle) throughout.*|Memory never used.*|Too little is known.*",
+)
+# What looks like a claim about the past, but is about the present or about what the answer lacks.
+NO_CLAIM = (
+    r"^Local time: .*|^This answer covers .*|^Its figures are .*|figures for .*|^Measured: ",
+    r"^Not listed: .*|[Nn]ot (?:checked|counted|explained).*|could not be checked|Unexplained",
+    r"is (?:in)?complete .*|no load was recorded.*|No task shows who .*|Nodes keep only .*",
+    r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
+    r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
+    r"set to start at boot|not started since.*|^If the shutdown was not intended",
+    r"\d+ (?:missed|not backed up yet)|No recent backup is known|No machine with data shows",
+)

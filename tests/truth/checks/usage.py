@@ -1,4 +1,4 @@
-"""Check averages, running shares, rankings, and what is called idle or stopped throughout."""
+"""Check averages, running shares and rankings."""
 
 from collections.abc import Iterator
 from itertools import pairwise
@@ -9,10 +9,11 @@ from tests.truth.checks.case import Case, Fault
 from tests.truth.cluster.history import MINUTE, Guest, Span
 from tests.truth.proxmox import metrics
 
-SHARE_TOLERANCE = 0.1
+SHARE_TOLERANCE = 0.05
+MAX_UNSEEN_SECONDS = 5  # a container that reboots from inside leaves no task and no gap
 CPU_TOLERANCE = 0.02
+CORES_TOLERANCE = 0.1
 LEAST_PRINTED_CORES = 0.05  # less is printed as 0.0 cores
-BUSY_CPU = 0.3  # no definition of "idle" allows this
 SHORTEST_VISIBLE = 2 * MINUTE  # shorter runs, stops and bursts can vanish in one-minute rows
 
 
@@ -42,14 +43,9 @@ def _find_lived_part(guest: Guest, period: Span) -> Span:
     return Span(min(max(period.start, guest.life.start), period.end), period.end)
 
 
-def _find_distinct_guests(case: Case, text: str) -> list[Guest]:
-    """Return the guests in a text, except those that the data cannot tell from an earlier one."""
-    return [guest for guest in case.find_named_guests(text) if not case.hides_reuse(guest.vm_id)]
-
-
 def check_machine_usage(case: Case) -> Iterator[Fault]:
     for row, guest in case.machines:
-        if (usage := row.get("usage")) and not case.hides_reuse(guest.vm_id):
+        if usage := row.get("usage"):
             fields = {k: v for k, v in usage.items() if k.startswith(("cpu", "run", "cov", "mem"))}
             for reason in (*_check_figures(case, usage, guest), *_check_share(case, usage, guest)):
                 yield Fault(reason, f"{guest}: {fields}", case.period, guest.vm_id)
@@ -92,37 +88,51 @@ def _check_figures_of_steady_run(
 
 
 def _check_share(case: Case, usage: Row, guest: Guest) -> Iterator[str]:
-    """Check `running_share`, which may refer to the measured time, the life or the period."""
-    share, life = usage.get("running_share"), _find_lived_part(guest, case.period)
-    last_row = case.history.now - case.history.now % case.find_step(life.start)
-    measured = _list_measured(case, guest.vm_id, Span(life.start, min(life.end, last_row)))
-    if share is None:
-        return
-    true_shares = _list_true_shares(case, guest)
-    if seconds := sum(part.seconds for part in measured):
-        true_shares.append(sum(guest.running_seconds(part) for part in measured) / seconds)
-    if not _fits_share(case, guest, share, true_shares):
-        yield f"the machine ran {true_shares[-1]:.1%} of the measured time"
+    if (share := usage.get("running_share")) is not None:
+        yield from _check_running_time(case, guest, share, of_recorded_time=True)
 
 
-def _list_true_shares(case: Case, guest: Guest) -> list[float]:
-    spans = (case.period, _find_lived_part(guest, case.period))
-    return [guest.running_seconds(span) / span.seconds for span in spans if span.seconds]
+def _find_described_period(case: Case, guest: Guest) -> Span:
+    """Return the period, or the time that a row's figures cover instead."""
+    usages = [row.get("usage") or {} for row, other in case.machines if other is guest]
+    times = case.parse_times(usages[0].get("covers") or "") if usages else []
+    return Span(*times) if times else case.period
 
 
-def _fits_share(case: Case, guest: Guest, share: float, true_shares: list[float]) -> bool:
-    """Whether a stated share is true. "Never" and "always" must be exact, and the rest roughly."""
-    life = _find_lived_part(guest, case.period)
-    if not life.seconds:
-        return share == 0
-    least, most = min(true_shares), max(true_shares)
-    if share == 0:
-        return guest.running_seconds(life) <= SHORTEST_VISIBLE
-    if share == 1:
-        return most >= 0.99 - SHORTEST_VISIBLE / life.seconds
-    backups = sum(process.overlap(life) for process in guest.backup_processes)
-    tolerance = SHARE_TOLERANCE + (case.find_step(life.start) + backups) / life.seconds
-    return least - tolerance <= share <= most + tolerance
+def _check_running_time(
+    case: Case, guest: Guest, share: float, of_recorded_time: bool
+) -> Iterator[str]:
+    """Check a share of the guest's life in the period, or of the part that its RRD data covers.
+
+    0 and 1 must be exact, apart from the first and the last minute.
+    """
+    period, now = _find_described_period(case, guest), case.history.now
+    life = _find_lived_part(guest, period)
+    last_row = now - now % case.find_step(life.start)
+    recorded = _list_measured(case, guest.vm_id, Span(life.start, min(life.end, last_row)))
+    wholes = [[period], [life], recorded if of_recorded_time else []]
+    if not any(_fits_share(guest, share, parts, period.widen(-MINUTE)) for parts in wholes):
+        running, seconds = _sum_running_seconds(guest, recorded)
+        yield (
+            f"it ran for {guest.running_seconds(life)} of {life.seconds} s, "
+            f"and for {running} of the {seconds} s with data"
+        )
+
+
+def _sum_running_seconds(guest: Guest, parts: list[Span]) -> tuple[int, int]:
+    """Return the seconds of these parts in which a guest ran, and all their seconds."""
+    return sum(map(guest.running_seconds, parts)), sum(max(part.seconds, 0) for part in parts)
+
+
+def _fits_share(guest: Guest, share: float, parts: list[Span], inner: Span) -> bool:
+    running, seconds = _sum_running_seconds(guest, parts)
+    if not seconds:
+        return False
+    if 0 < share < 1:
+        return abs(share - running / seconds) <= SHARE_TOLERANCE
+    parts = [Span(max(part.start, inner.start), min(part.end, inner.end)) for part in parts]
+    running, seconds = _sum_running_seconds(guest, parts)
+    return seconds - running <= MAX_UNSEEN_SECONDS if share else not running
 
 
 def check_node_usage(case: Case) -> Iterator[Fault]:
@@ -145,37 +155,21 @@ def check_stated_shares(case: Case) -> Iterator[Fault]:
     text = case.answer.text
     for match in phrases.RUNNING_SHARE.finditer(text):
         last_mention = [*phrases.GUEST.finditer(text, 0, match.start())][-1][0]
-        for guest in _find_distinct_guests(case, last_mention):
-            share, true_shares = int(match["percent"] or 0) / 100, _list_true_shares(case, guest)
-            is_rounded = match["percent"] and any(abs(share - s) < 0.005 for s in true_shares)
-            if not (is_rounded or _fits_share(case, guest, share, true_shares)):
-                reason = f"the machine ran {true_shares[-1]:.1%} of the time"
+        share = int(match["percent"] or 100) / 100 if match["verb"] == "ran" else 0
+        for guest in case.find_named_guests(last_mention):
+            for reason in _check_running_time(case, guest, share, bool(match["recorded"])):
                 yield Fault(reason, f"{guest} {match[0]}", case.period, guest.vm_id)
 
 
-def check_throughout(case: Case) -> Iterator[Fault]:
-    for text in case.sentences:
-        if match := phrases.STOPPED_THROUGHOUT.search(text):
-            for guest in _find_distinct_guests(case, match[0]):
-                if guest.running_seconds(case.period) > SHORTEST_VISIBLE:
-                    yield Fault(f"{guest} ran", match[0], case.period, guest.vm_id)
-        if match := phrases.IDLE_THROUGHOUT.search(text):
-            for guest in _find_distinct_guests(case, match[0]):
-                if reason := _find_why_not_idle(case, guest, bool(match["until"])):
-                    yield Fault(f"{guest} {reason}", match[0], case.period, guest.vm_id)
-
-
-def _find_why_not_idle(case: Case, guest: Guest, ends_with_last_row: bool) -> str:
-    period, now = case.period, case.history.now
-    if ends_with_last_row:
-        period = Span(period.start, min(period.end, now - now % case.find_step(period.start)))
-    loads = list_loads(case, guest, period)
-    if any(cpu > BUSY_CPU and part.seconds > SHORTEST_VISIBLE for part, cpu in loads):
-        return "was busy"
-    if guest.frozen_since < case.period.end and "/cluster/resources" not in case.lost:
-        return "was frozen"
-    life = _find_lived_part(guest, case.period)
-    return "was mostly stopped" if guest.running_seconds(life) <= life.seconds / 2 else ""
+def check_ranked_figures(case: Case) -> Iterator[Fault]:
+    for text in filter(phrases.HEAVIEST_CPU.search, case.sentences):
+        outer = case.period.widen(case.find_step(case.period.start))
+        for match in phrases.RANKED_CORES.finditer(text):
+            for guest in case.find_named_guests(match[0]):
+                most = max((cpu for _, cpu in list_loads(case, guest, outer)), default=0)
+                if float(match["cores"]) > most * guest.cores + CORES_TOLERANCE:
+                    reason = f"{guest} used at most {most * guest.cores:.1f} cores"
+                    yield Fault(reason, text, case.period, guest.vm_id)
 
 
 def check_ranking(case: Case) -> Iterator[Fault]:
@@ -183,7 +177,7 @@ def check_ranking(case: Case) -> Iterator[Fault]:
     for text in case.sentences:
         ranking = phrases.HEAVIEST_CPU.search(text)
         named = case.find_named_guests(ranking[0]) if ranking else []
-        if not named or case.hides_reuse(named[0].vm_id) or phrases.MISSING_DATA.search(text):
+        if not named or phrases.MISSING_LOADS.search(text):
             continue
         step = case.find_step(case.period.start)
         most = sum_core_seconds(case, named[0], case.period.widen(step))

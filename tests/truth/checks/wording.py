@@ -1,0 +1,57 @@
+"""Split statements into clauses, and check that the tables of phrases cover each of them."""
+
+import re
+from collections.abc import Iterator
+from functools import cache
+from typing import NamedTuple
+
+from tests.truth.checks import phrases
+from tests.truth.checks.case import Case, Fault, Kind
+from tests.truth.cluster.history import Verb
+
+
+class Clause(NamedTuple):
+    """The phrases that were found in a clause. `text` lacks the parts that claim nothing."""
+
+    text: str
+    node_phrases: list[tuple[set[Verb], str]]  # each with the nodes that it names
+    guest_phrases: list[set[Verb]]
+    is_hedged: bool
+    is_readable: bool
+
+
+def split_clauses(statement: str) -> list[str]:
+    return phrases.CLAUSE_END.split(phrases.QUOTE.sub("", statement))
+
+
+@cache
+def read_clause(clause: str) -> Clause:
+    text = clause
+    for pattern in (*phrases.READ_ELSEWHERE, *phrases.NO_CLAIM):
+        text = re.sub(pattern, "", text)
+    text, hedges = phrases.HEDGE.subn("", text)
+    rest, node_phrases, guest_phrases = text, [], []
+    for pattern, verbs in phrases.NODE_PHRASES.items():
+        if match := re.search(pattern, rest):
+            node_phrases.append((verbs, match.groupdict().get("nodes") or ""))
+            rest = rest.replace(match[0], "")
+    for pattern, verbs in phrases.GUEST_PHRASES.items():
+        rest, matches = re.subn(pattern, "", rest)
+        if matches:
+            guest_phrases.append(verbs)
+    is_unread = phrases.PAST_VERB.search(rest) or (
+        rest == clause and phrases.PAST_HINT.search(rest)
+    )
+    return Clause(text, node_phrases, guest_phrases, bool(hedges), not is_unread)
+
+
+def check_wording(case: Case) -> Iterator[Fault]:
+    """Check that no claim about the past escapes the other checks, in the text or in a field."""
+    statements = [line.lstrip("- ") for line in case.answer.text.splitlines()]
+    statements += [*case.sentences, *(event["text"] for event in case.events)]
+    statements += [row.get("stopped_by") or "" for row in case.get_list("machines")]
+    clauses = {clause: text for text in statements for clause in split_clauses(text)}
+    for clause, text in clauses.items():
+        if not read_clause(clause).is_readable:
+            reason = f"checks/phrases.py does not know {clause!r}"
+            yield Fault(reason, text, case.last_day, kind=Kind.UNREADABLE)
