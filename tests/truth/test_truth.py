@@ -12,6 +12,7 @@ from tests.support.mcp_client import Patch
 from tests.truth.calls import choose_calls, find_faults, format_fault, make_call
 from tests.truth.cluster.generator import generate_history
 from tests.truth.proxmox.api import Api
+from tests.truth.situations import SITUATIONS, find_situations
 
 # Together, these seeds have the situations that are easiest to misreport. A change to the generator
 # gives each seed another history, so choose them again after such a change.
@@ -20,12 +21,17 @@ DEFAULT_SEEDS = (
 )
 
 
-def list_seeds() -> list[int]:
-    ranges = [part.split("-") for part in os.environ.get("TRUTH_SEEDS", DEFAULT_SEEDS).split(",")]
+def parse_seeds(text: str) -> list[int]:
+    ranges = [part.split("-") for part in text.split(",")]
     return [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
 
 
-@pytest.mark.parametrize("seed", list_seeds())
+def test_the_default_seeds_have_each_situation() -> None:
+    histories = map(generate_history, parse_seeds(DEFAULT_SEEDS))
+    assert {name for history in histories for name in find_situations(history)} == SITUATIONS
+
+
+@pytest.mark.parametrize("seed", parse_seeds(os.environ.get("TRUTH_SEEDS", DEFAULT_SEEDS)))
 def test_the_answers_agree_with_the_true_history(
     monkeypatch: Patch, request: pytest.FixtureRequest, seed: int
 ) -> None:

@@ -89,6 +89,8 @@ def parse_claims(case: Case, text: str, default: Claim, is_event: bool = False) 
         for verbs, named in clause.node_phrases:
             subjects = phrases.NODE.findall(named or clause.text) or nodes
             whole = replace(claim, verbs=verbs, subjects=[*dict.fromkeys(subjects)], places=())
+            if phrases.BEFORE_OUTAGE.search(clause.text):
+                whole.span = Span(claim.span.start)
             yield from _split_list(case, clause.text, whole)
         for verbs in clause.guest_phrases:
             yield from _split_list(case, clause.text, replace(claim, verbs=verbs))

@@ -25,6 +25,7 @@ MAX_GUESTS = 7
 DELAYS = (20, 3 * MINUTE, 40 * MINUTE, 5 * HOUR, 2 * DAY)  # until somebody reacts
 OUTAGE_SECONDS = (30, 70, 6 * MINUTE, 40 * MINUTE, 150 * MINUTE, 14 * HOUR, FOREVER)
 MIN_AGE_OF_OUTAGE = 15 * MINUTE  # by then the cluster has dropped the node's last figures
+MAX_SHUTDOWN_SECONDS = 5 * MINUTE  # from the end of its last task until a node is off
 SLOW_MIGRATION_SECONDS = (11 * MINUTE, 25 * MINUTE)  # the least and the most
 
 
@@ -189,7 +190,7 @@ def bulk_shutdown(sim: Simulation) -> None:
             _schedule_reaction(sim, bulk_start)
         else:
             delay = sim.random.choice((15 * MINUTE, 50 * MINUTE, 3 * HOUR, 20 * HOUR))
-            sim.schedule(sim.time + delay, _begin_outage, node_actions.lose_power, node)
+            sim.schedule(sim.time + delay, _cut_power, node)
 
 
 def _begin_outage(
@@ -209,6 +210,16 @@ def _shut_down(sim: Simulation, node: Node, migration_seconds: int = 0) -> None:
     if node.name not in sim.backup_queues:
         action = partial(node_actions.shut_down, migration_seconds=migration_seconds)
         _begin_outage(sim, action, node, migration_seconds)
+
+
+def _cut_power(sim: Simulation, node: Node) -> None:
+    """Cut a node's power, except right after root@pam's bulk shutdown: that is a node shutdown."""
+    since = max(node.uptimes[-1].start, sim.time - MAX_SHUTDOWN_SECONDS)
+    if not any(
+        (task.node, task.type, task.user) == (node.name, "stopall", ROOT) and task.span.end > since
+        for task in sim.history.tasks
+    ):
+        _begin_outage(sim, node_actions.lose_power, node)
 
 
 def shut_down_node(sim: Simulation) -> None:
@@ -243,7 +254,7 @@ def maintain_node(sim: Simulation) -> None:
 
 def lose_power(sim: Simulation) -> None:
     for node in _pick_nodes(sim, allow_backup=True):
-        _begin_outage(sim, node_actions.lose_power, node)
+        _cut_power(sim, node)
 
 
 def lose_backup_storage(sim: Simulation) -> None:
@@ -253,7 +264,7 @@ def lose_backup_storage(sim: Simulation) -> None:
         sim.schedule(sim.time + sim.random.choice(DELAYS[2:]), _mount_backup_storage, node)
         if sim.chance(0.3):
             delay = sim.random.choice(DELAYS[1:4])
-            sim.schedule(sim.time + delay, _begin_outage, node_actions.lose_power, node)
+            sim.schedule(sim.time + delay, _cut_power, node)
 
 
 def _mount_backup_storage(_: Simulation, node: Node) -> None:

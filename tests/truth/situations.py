@@ -1,0 +1,59 @@
+"""Recognize the situations in a history that are easiest to misreport."""
+
+from collections.abc import Iterator
+from itertools import pairwise
+
+from tests.truth.cluster.backups import STORAGE_ERROR
+from tests.truth.cluster.history import DAY, HA, MINUTE, ROOT, Fact, History, Verb
+
+SITUATIONS = {
+    "maintenance",
+    "migration back by HA",
+    "slow migration during a shutdown",
+    "failover after a shutdown",
+    "recovery after a crash",
+    "logs of HA on an offline node",
+    "backup job without its storage",
+    "crash after a bulk shutdown by root",
+    "reused ID",
+}
+
+
+def find_situations(history: History) -> Iterator[str]:
+    """Yield the situations of the last day, which every call without a period is about."""
+    facts = [fact for fact in history.facts if fact.span.end > history.now - DAY]
+    tasks = [task for task in history.tasks if task.span.end > history.now - DAY]
+    shutdowns = [fact for fact in facts if fact.verb is Verb.NODE_SHUTDOWN]
+    if any(node.in_maintenance for node in history.nodes.values()):
+        yield "maintenance"
+    for fact in facts:
+        is_in_shutdown = any(shutdown.span.has(fact.span.start) for shutdown in shutdowns)
+        if fact.verb is Verb.HA_RECOVERY:
+            yield "failover after a shutdown" if is_in_shutdown else "recovery after a crash"
+        if fact.verb is Verb.MIGRATE and is_in_shutdown and fact.span.seconds > 10 * MINUTE:
+            yield "slow migration during a shutdown"
+        if fact.verb is Verb.MIGRATE and fact.user == HA and _is_return(fact, facts):
+            yield "migration back by HA"
+        if (
+            fact.verb is Verb.CREATE
+            and sum(g.vm_id == fact.guest.vm_id for g in history.guests) > 1
+        ):
+            yield "reused ID"
+    if any(task.actor == HA and not history.nodes[task.node].is_up for task in tasks):
+        yield "logs of HA on an offline node"
+    if len(history.nodes) > 1 and any(t.status == STORAGE_ERROR and not t.id for t in tasks):
+        yield "backup job without its storage"
+    for node in history.nodes:
+        own = [f for f in facts if f.node == node and not f.guest and f.verb is not Verb.CRASH]
+        for first, second in pairwise(own):
+            if (first.verb, first.user, second.verb) == (Verb.BULK_SHUTDOWN, ROOT, Verb.POWER_LOSS):
+                yield "crash after a bulk shutdown by root"
+
+
+def _is_return(migration: Fact, facts: list[Fact]) -> bool:
+    target = migration.guest.node_at(migration.span.end)
+    return any(
+        (fact.verb, fact.guest, fact.user, fact.node) == (Verb.MIGRATE, migration.guest, HA, target)
+        for fact in facts
+        if fact.span.start < migration.span.start
+    )
