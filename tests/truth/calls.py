@@ -30,6 +30,7 @@ CHECKS = (
     usage.check_ranking,
     peaks.check_peaks,
     completeness.check_timeline_is_complete,
+    completeness.check_crashes_name_all_machines,
     completeness.check_no_events,
     completeness.check_failed_start_is_not_the_last_word,
     completeness.check_stop_is_not_the_last_word,
@@ -45,6 +46,13 @@ LOSSES = (  # a pattern of paths, and the share of their responses that is lost
     (r"^/nodes/\w+/(?!time)|^/cluster/(?!resources|status)", 0.15),
 )
 PERIOD_LENGTHS = (20 * MINUTE, 2 * HOUR, 8 * HOUR, DAY, 3 * DAY, 7 * DAY, 30 * DAY)
+# Each of these facts begins together with another one.
+ACCOMPANYING_VERBS = (
+    Verb.NEEDLESS_REBOOT,
+    Verb.CRASH,
+    Verb.BOOT_AFTER_CRASH,
+    Verb.STOP_BEFORE_CRASH,
+)
 LOSS_PROBABILITY = 0.35  # of a call
 
 
@@ -92,7 +100,7 @@ def _choose_period(history: History, random: Random, guest: Guest | None) -> Spa
     if random.random() < 0.35:
         return Span(history.now - length, history.now)
     facts = [fact for fact in history.facts if guest in (None, fact.guest)]
-    facts = [fact for fact in facts if fact.verb is not Verb.NEEDLESS_REBOOT]  # has a shutdown
+    facts = [fact for fact in facts if fact.verb not in ACCOMPANYING_VERBS]
     moments = [*{f.verb: f.span.start for f in random.sample(facts, len(facts))}.values()]
     moments += 3 * [fact.span.start for fact in facts if fact.verb in (Verb.EXIT, Verb.POWER_LOSS)]
     moments += [burst.start for other in history.guests for burst in other.bursts]

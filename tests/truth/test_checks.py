@@ -100,7 +100,7 @@ TRUE_AND_FALSE = {
     "stop time": [machine(off_since=MIDNIGHT + hour * HOUR) for hour in (6, 8)],
     "last backup": [machine(last_backup=MIDNIGHT + hour * HOUR) for hour in (5, 4)],
     "no backup": [note(""), note("No backup of VM 100 (db-01) is on record.")],
-    "share": [machine(usage={"running_share": share}) for share in (0.33, 0.4)],
+    "share": [machine(usage={"running_share": share}) for share in (0.25, 0.31)],
     "whole time": [machine(usage={"running_share": share}) for share in (None, 1)],
     "no time": [machine(usage={"running_share": share}) for share in (None, 0)],
     "undated": [note(f"VM 100 (db-01) was {verb}.") for verb in ("shut down", "migrated")],
@@ -126,7 +126,7 @@ TRUE_AND_FALSE_UNDER_HA = {
         event(5, text) for text in ("root@pam ran a bulk shutdown on pve1", "pve1 shut down")
     ],
     "exit before a crash": [
-        event(7, f"{DB} {verb}") for verb in ("stopped without a task", "went down with node pve1")
+        event(7, f"{DB} {verb}") for verb in ("stopped then or just before", "went down with pve1")
     ],
     "time of a crash": [event(hour, "pve1 went down without a shutdown") for hour in (7, 8)],
 }

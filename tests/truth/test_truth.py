@@ -14,11 +14,9 @@ from tests.truth.cluster.generator import generate_history
 from tests.truth.proxmox.api import Api
 from tests.truth.situations import SITUATIONS, find_situations
 
-# Together, these seeds have the situations that are easiest to misreport. A change to the generator
-# gives each seed another history, so choose them again after such a change.
-DEFAULT_SEEDS = (
-    "1,2,8,17,18,26,47,82,145,146,151,191,234,291,350,469,548,708,993,1194,1428,1892,2169,2170"
-)
+# These seeds have each of the SITUATIONS, and most of them have revealed a fault. A change to the
+# generator can give each seed another history, so choose them again after such a change.
+DEFAULT_SEEDS = "1,3,6,8,13,23,27,29,42,44,60,82,91,111,117,132,156,186,191,237,254,288"
 
 
 def parse_seeds(text: str) -> list[int]:

@@ -7,7 +7,7 @@ from itertools import pairwise
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case
 from tests.truth.checks.wording import read_clause, split_clauses
-from tests.truth.cluster.history import FOREVER, HA, HOUR, Fact, Guest, Span, Verb
+from tests.truth.cluster.history import FOREVER, HA, HOUR, ROOT, Fact, Guest, Span, Verb
 
 CLOCK_TOLERANCE = 60  # seconds; the text has minutes
 STARTS_BY_HA = (Verb.HA_RESTART, Verb.HA_RECOVERY)
@@ -63,6 +63,7 @@ class Claim:
     is_total: bool = False  # the count is the sum over all subjects
     places: Sequence[str] = ()  # it happened to a guest on one of these nodes
     destinations: Sequence[str] = ()  # of a migration
+    error: str = ""  # the count is that of the failures with this message
 
 
 def parse_subjects(text: str) -> list[Subject]:
@@ -76,6 +77,7 @@ def parse_claims(case: Case, text: str, default: Claim, is_event: bool = False) 
     A hedged clause yields a claim without verbs.
     """
     nodes = phrases.NODE.findall(text) if len(case.history.nodes) > 1 else [*case.history.nodes]
+    default = replace(default, error="".join(phrases.ONLY_ERROR.findall(text)[:1]))
     for position, clause in enumerate(map(read_clause, split_clauses(text))):
         if clause.is_hedged:
             yield replace(default, verbs=set())
@@ -92,6 +94,8 @@ def parse_claims(case: Case, text: str, default: Claim, is_event: bool = False) 
             if phrases.BEFORE_OUTAGE.search(clause.text):
                 whole.span = Span(claim.span.start)
             yield from _split_list(case, clause.text, whole)
+        if phrases.OR_EARLIER.search(clause.text):
+            claim = replace(claim, span=Span(case.history.start, claim.span.end))
         for verbs in clause.guest_phrases:
             yield from _split_list(case, clause.text, replace(claim, verbs=verbs))
 
@@ -100,7 +104,8 @@ def _parse_circumstances(clause: str, default: Claim, is_event: bool) -> Claim:
     subjects = parse_subjects(clause) or default.subjects
     if phrases.UNNAMED_GUESTS.search(clause) and not parse_subjects(clause):
         subjects = [s for s in default.subjects if not s.noun]
-    users = phrases.USER.findall(clause) or phrases.BY_HA.findall(clause) or [default.user]
+    users = phrases.USER.findall(clause) or phrases.BY_HA.findall(clause)
+    users.append(ROOT if phrases.BY_JOB.search(clause) else default.user)
     # Outside the timeline, "VM 100 on pve1" says where the machine is now.
     places = (phrases.PLACE if is_event else phrases.PLACE_OF_FAILURE).findall(clause)
     claim = replace(
@@ -190,18 +195,20 @@ def _list_support(case: Case, claim: Claim, subject: Subject | str) -> list[Fact
 def _must_be_counted(case: Case, claim: Claim, fact: Fact, others: Sequence[Claim]) -> bool:
     if fact.verb not in claim.verbs or not claim.span.contains(fact.span) or _is_step(case, fact):
         return False
+    if not fact.succeeded and not any(
+        task.node == fact.node and task.span.touches(fact.span) and claim.error in "".join(task.log)
+        for task in case.history.tasks
+    ):
+        return False
     parts = [fact]
     if fact.verb is Verb.BACKUP_TASK:
-        parts += [
-            f for f in case.history.facts if f.node == fact.node and fact.span.contains(f.span)
-        ]
-    return not any(
-        supports(part, other, subject)
-        for part in parts
-        for other in others
-        for subject in other.subjects
-        if part is fact or part.verb is Verb.BACKUP
-    )
+        backups = (f for f in case.history.facts if f.verb is Verb.BACKUP and f.node == fact.node)
+        parts += [backup for backup in backups if fact.span.contains(backup.span)]
+    return not any(is_reported(part, others) for part in parts)
+
+
+def is_reported(fact: Fact, claims: Sequence[Claim]) -> bool:
+    return any(supports(fact, claim, subject) for claim in claims for subject in claim.subjects)
 
 
 def _is_step(case: Case, step: Fact) -> bool:

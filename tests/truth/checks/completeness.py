@@ -76,7 +76,7 @@ def _is_listed(case: Case, claims: list[Claim], fact: Fact) -> bool:
     if fact.verb is Verb.BACKUP_TASK:
         failures = [event for event in case.events if event["succeeded"] is False]
         return any(find_event_span(event).touches(fact.span) for event in failures)
-    if fact.verb is Verb.DOWN_WITH_NODE:
+    if fact.verb is Verb.DOWN_WITH_NODE and case.selected:
         crashes = [claim for claim in claims if claim.verbs != OUTAGES]  # not "after losing node"
         if _is_listed(case, crashes, _find_power_loss(case, fact)):
             return True
@@ -114,6 +114,20 @@ def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
             continue
         if case.sees_all_tasks(fact.span.start - HOUR):
             yield _omit(fact, "No events" if phrases.NO_EVENTS.search(text) else "(the timeline)")
+
+
+def check_crashes_name_all_machines(case: Case) -> Iterator[Fault]:
+    """Check that a list of the machines that went down with a node has those that HA recovered."""
+    if case.is_impaired or case.selected or not case.period:
+        return
+    claims = [claim for event in case.events for claim in parse_event(case, event)]
+    stops = [fact for fact in case.history.facts if fact.verb is Verb.DOWN_WITH_NODE]
+    lists = [claim for claim in claims if Verb.STOP_BEFORE_CRASH in claim.verbs]
+    times = {fact.span.start for fact in stops if _is_listed(case, lists, fact)}
+    for fact in stops:
+        is_due = fact.span.start in times and fact.guest.exists and case.sees_all_tasks(0)
+        if is_due and not _is_listed(case, claims, fact):
+            yield _omit(fact, "(the machines that went down with the node)")
 
 
 def check_no_events(case: Case) -> Iterator[Fault]:

@@ -10,6 +10,7 @@ from tests.truth.checks.claims import (
     Claim,
     Subject,
     find_contradictions,
+    is_reported,
     parse_claims,
     parse_subjects,
 )
@@ -45,10 +46,10 @@ def check_timeline(case: Case) -> Iterator[Fault]:
         if phrases.BACKUP_TALLY.search(event["text"])
     ]
     for event, claims in readings:
-        others = tallies + [c for other, claims in readings if other is not event for c in claims]
-        yield from check_claims(case, event["text"], claims, others)
+        others = [claim for other, claims in readings if other is not event for claim in claims]
+        yield from check_claims(case, event["text"], claims, others + tallies)
         yield from _check_fields_agree_with_text(case, event)
-        yield from _check_backup_tally(case, event)
+        yield from _check_backup_tally(case, event, others)
         yield from _check_stop_mode_tally(case, event)
         yield from _check_machine_was_on_node(case, event["text"], claims)
 
@@ -86,8 +87,12 @@ def _check_fields_agree_with_text(case: Case, event: Row) -> Iterator[Fault]:
         yield Fault("the event is outside the period", text, span)
 
 
-def _check_backup_tally(case: Case, event: Row) -> Iterator[Fault]:
-    """Check "21 of 26 succeeded". The total includes the guests that a failed run never reached."""
+def _check_backup_tally(case: Case, event: Row, others: list[Claim]) -> Iterator[Fault]:
+    """Check "21 of 26 succeeded", which is about all machines or about the listed ones.
+
+    The total can lack the good backups that other events report, but no failure. A guest that a
+    failed run never reached counts as a failure.
+    """
     text, span = event["text"], find_event_span(event)
     if not (tally := phrases.BACKUP_TALLY.search(text)):
         return
@@ -100,15 +105,17 @@ def _check_backup_tally(case: Case, event: Row) -> Iterator[Fault]:
         if fact.verb is Verb.BACKUP and fact.user == user
         if fact.node in nodes and fact.span.touches(span)
     ]
-    good, total = int(tally["good"]), int(tally["all"])
-    true_good, true_total = sum(fact.succeeded for fact in backups), len(backups)
-    own = [fact.succeeded for fact in backups if fact.guest is case.selected]
-    if phrases.PARTIAL_TALLY.search(text):
-        is_true = good <= true_good and total - good <= true_total - true_good
-    else:
-        is_true = (good, total) in ((true_good, true_total), (sum(own), len(own)))
-    if not is_true:
-        yield Fault(f"{true_good} of {true_total} backups succeeded", text, span)
+    listed = {row["vm_id"] for row in case.get_list("machines")}
+    good, bad = int(tally["good"]), int(tally["all"]) - int(tally["good"])
+    for scope in (backups, [fact for fact in backups if fact.guest.vm_id in listed]):
+        successes = [fact for fact in scope if fact.succeeded]
+        unreported = sum(not is_reported(fact, others) for fact in successes)
+        failures = len(scope) - len(successes)
+        is_whole = phrases.PARTIAL_TALLY.search(text) or (good >= unreported and bad == failures)
+        if is_whole and good <= len(successes) and bad <= failures:
+            return
+    reason = f"{sum(fact.succeeded for fact in backups)} of {len(backups)} backups succeeded"
+    yield Fault(reason, text, span)
 
 
 def _check_stop_mode_tally(case: Case, event: Row) -> Iterator[Fault]:

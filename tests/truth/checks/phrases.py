@@ -31,6 +31,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
     rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"{_BACKUP_TASK}(?= .*(?:succeeded|failed(?! to))){_ON_NODES}": {Verb.BACKUP_TASK},
+    r"then the task failed": {Verb.BACKUP_TASK},
     rf"A task on {_NODES} failed": {Verb.BACKUP_TASK},  # no other task names a storage that exists
     rf"A backup on {_NODES} has been running": {Verb.UNFINISHED_BACKUP},
     rf"{_BACKUP_TASK}(?= .*began(?! to)){_ON_NODES}": {Verb.UNFINISHED_BACKUP},
@@ -43,6 +44,8 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     r"HA recovered": {Verb.HA_RECOVERY},
     r"HA restarted.*": {Verb.HA_RESTART},
     r"restarted without.*": {Verb.REBOOT_INSIDE},
+    r"stopped (?:then|when node.*) or just before": {Verb.DOWN_WITH_NODE, Verb.STOP_BEFORE_CRASH},
+    r"stopped then or earlier, without a Proxmox task": _WITHOUT_TASK,
     r"(?:went down|stopped) with (?:the |its |their )?(?:node|pve\d)": {
         Verb.DOWN_WITH_NODE,
         Verb.SHUTDOWN_WITH_NODE,
@@ -82,6 +85,8 @@ PLACE_OF_FAILURE = re.compile(rf"failed on {_NODES}")
 DESTINATION = re.compile(rf"\bto {_NODES}")
 USER = re.compile(r"\w+@p(?:am|ve)(?:!\w+)?")
 BY_HA = re.compile(r"(?<!through )\bHA\b")
+BY_JOB = re.compile(r"[Bb]ackup job")
+ONLY_ERROR = re.compile(r'(?<!last error): "([^"]*)"')
 QUOTE = re.compile(r'"[^"]*"')
 CLAUSE_END = re.compile(r"; |\.(?: |$)| \| |, and (?=booted)")
 TIME = re.compile(
@@ -91,6 +96,7 @@ TIME = re.compile(
 RANGE_JOINER = re.compile(r" (?:to|and) ")
 COUNT = re.compile(r"(?P<least>\d+)(?: to (?P<most>\d+))? (?:times|backups\))|twice")
 BEFORE_OUTAGE = re.compile(r"before or when")
+OR_EARLIER = re.compile(r"or earlier")
 AT_LEAST = re.compile(r"[Aa]t least")
 TOTAL = re.compile(r"in total|\d backups\)")
 FAILED = re.compile(r"\bfailed")
@@ -119,9 +125,10 @@ ENDED_BACKUP = re.compile(r"A backup of .* ended [^.]*")
 MISSED_BACKUP = re.compile(r"missed the backup[^.]*")
 
 RUNNING_SHARE = re.compile(
-    r"(?P<verb>ran|stopped) (?:the whole|(?P<under>under )?(?P<percent>\d+)% of the) "
-    r"(?P<recorded>recorded )?time"
+    r"(?P<always>ran the whole)|(?P<never>stopped the whole)|"
+    r"ran (?:about (?P<percent>\d+)%|all or nearly all) of the"
 )
+NOT_RANKED = re.compile(r"Not ranked")
 HEAVIEST_CPU = re.compile(r"Heaviest CPU use: .*")
 RANKED_CORES = re.compile(rf"{GUEST.pattern}[^;]*? (?:average|steady at) (?P<cores>\d+\.\d) cores")
 CPU_PEAK = re.compile(
@@ -144,16 +151,15 @@ READ_ELSEWHERE = (
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     r"^Stopped(?: since|:)|^Start failed|^Last backup: |^\w+ by \S+ running since",
-    r"(?:average|peak|steady at) (?:\d|unknown)|(?:rose|fell) from .*",
-    r"(?:Idle|Stopped|idle) throughout.*|Memory never used.*|Too little is known.*",
+    r"(?:average|peak|steady at) (?:\d|unknown)|(?:rose|fell) from .*|while it ran",
 )
 # What looks like a claim about the past, but is about the present or about what the answer lacks.
 NO_CLAIM = (
     r"^Local time: .*|^This answer covers .*|^Its figures are .*|figures for .*|^Measured: ",
-    r"^Not listed: .*|[Nn]ot (?:checked|counted|explained).*|could not be checked|Unexplained",
+    r"^Not listed: .*|[Nn]ot (?:checked|counted|explained|ranked).*|could not be checked",
     r"is (?:in)?complete .*|no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
-    r"set to start at boot|not started since.*|^If the shutdown was not intended",
+    r"set to start at boot|not started since.*|^If the shutdown was not intended|Unexplained",
     r"\d+ (?:missed|not backed up yet)|No recent backup is known|No machine with data shows",
 )

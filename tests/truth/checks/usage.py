@@ -9,7 +9,8 @@ from tests.truth.checks.case import Case, Fault
 from tests.truth.cluster.history import MINUTE, Guest, Span
 from tests.truth.proxmox import metrics
 
-SHARE_TOLERANCE = 0.05
+SHARE_TOLERANCE = 0.04
+NEARLY_ALL_PERCENT = 98
 MAX_UNSEEN_SECONDS = 5  # a container that reboots from inside leaves no task and no gap
 CPU_TOLERANCE = 0.02
 CORES_TOLERANCE = 0.1
@@ -39,15 +40,12 @@ def _list_measured(case: Case, subject: int | str, span: Span) -> list[Span]:
     return [part for part in parts if part.seconds > 0]
 
 
-def _find_lived_part(guest: Guest, period: Span) -> Span:
-    return Span(min(max(period.start, guest.life.start), period.end), period.end)
-
-
 def check_machine_usage(case: Case) -> Iterator[Fault]:
     for row, guest in case.machines:
         if usage := row.get("usage"):
             fields = {k: v for k, v in usage.items() if k.startswith(("cpu", "run", "cov", "mem"))}
-            for reason in (*_check_figures(case, usage, guest), *_check_share(case, usage, guest)):
+            share = usage.get("running_share")
+            for reason in (*_check_figures(case, usage, guest), *_check_share(case, guest, share)):
                 yield Fault(reason, f"{guest}: {fields}", case.period, guest.vm_id)
 
 
@@ -87,52 +85,22 @@ def _check_figures_of_steady_run(
         yield f"the true cpu_peak is {true_peak}"
 
 
-def _check_share(case: Case, usage: Row, guest: Guest) -> Iterator[str]:
-    if (share := usage.get("running_share")) is not None:
-        yield from _check_running_time(case, guest, share, of_recorded_time=True)
-
-
-def _find_described_period(case: Case, guest: Guest) -> Span:
-    """Return the period, or the time that a row's figures cover instead."""
-    usages = [row.get("usage") or {} for row, other in case.machines if other is guest]
-    times = case.parse_times(usages[0].get("covers") or "") if usages else []
-    return Span(*times) if times else case.period
-
-
-def _check_running_time(
-    case: Case, guest: Guest, share: float, of_recorded_time: bool
-) -> Iterator[str]:
-    """Check a share of the guest's life in the period, or of the part that its RRD data covers.
-
-    0 and 1 must be exact, apart from the first and the last minute.
-    """
-    period, now = _find_described_period(case, guest), case.history.now
-    life = _find_lived_part(guest, period)
-    last_row = now - now % case.find_step(life.start)
-    recorded = _list_measured(case, guest.vm_id, Span(life.start, min(life.end, last_row)))
-    wholes = [[period], [life], recorded if of_recorded_time else []]
-    if not any(_fits_share(guest, share, parts, period.widen(-MINUTE)) for parts in wholes):
-        running, seconds = _sum_running_seconds(guest, recorded)
-        yield (
-            f"it ran for {guest.running_seconds(life)} of {life.seconds} s, "
-            f"and for {running} of the {seconds} s with data"
-        )
-
-
-def _sum_running_seconds(guest: Guest, parts: list[Span]) -> tuple[int, int]:
-    """Return the seconds of these parts in which a guest ran, and all their seconds."""
-    return sum(map(guest.running_seconds, parts)), sum(max(part.seconds, 0) for part in parts)
-
-
-def _fits_share(guest: Guest, share: float, parts: list[Span], inner: Span) -> bool:
-    running, seconds = _sum_running_seconds(guest, parts)
-    if not seconds:
-        return False
-    if 0 < share < 1:
-        return abs(share - running / seconds) <= SHARE_TOLERANCE
-    parts = [Span(max(part.start, inner.start), min(part.end, inner.end)) for part in parts]
-    running, seconds = _sum_running_seconds(guest, parts)
-    return seconds - running <= MAX_UNSEEN_SECONDS if share else not running
+def _check_share(case: Case, guest: Guest, share: float | None) -> Iterator[str]:
+    """Check a share of the period. 0 and 1 must be exact, apart from its first and last minute."""
+    if share is None:
+        return
+    usage = next((row.get("usage", {}) for row, other in case.machines if other is guest), {})
+    covered = case.parse_times(usage.get("covers") or "")
+    period = Span(*covered) if covered else case.period
+    inner, running = period.widen(-MINUTE), guest.running_seconds(period)
+    if share == 0:
+        is_true = not guest.running_seconds(inner)
+    elif share == 1:
+        is_true = inner.seconds - guest.running_seconds(inner) <= MAX_UNSEEN_SECONDS
+    else:
+        is_true = abs(share - running / period.seconds) <= SHARE_TOLERANCE
+    if not is_true:
+        yield f"it ran for {running} of {period.seconds} s"
 
 
 def check_node_usage(case: Case) -> Iterator[Fault]:
@@ -151,13 +119,14 @@ def check_node_usage(case: Case) -> Iterator[Fault]:
 
 
 def check_stated_shares(case: Case) -> Iterator[Fault]:
-    """Check "ran 40% of the time" in the text. The phrase is about the guest named before it."""
+    """Check "ran about 40% of the period" in the text, which is about the guest named last."""
     text = case.answer.text
     for match in phrases.RUNNING_SHARE.finditer(text):
         last_mention = [*phrases.GUEST.finditer(text, 0, match.start())][-1][0]
-        share = int(match["percent"] or 100) / 100 if match["verb"] == "ran" else 0
+        share = int(match["percent"] or NEARLY_ALL_PERCENT) / 100
+        share = 1 if match["always"] else 0 if match["never"] else share
         for guest in case.find_named_guests(last_mention):
-            for reason in _check_running_time(case, guest, share, bool(match["recorded"])):
+            for reason in _check_share(case, guest, share):
                 yield Fault(reason, f"{guest} {match[0]}", case.period, guest.vm_id)
 
 
@@ -177,7 +146,7 @@ def check_ranking(case: Case) -> Iterator[Fault]:
     for text in case.sentences:
         ranking = phrases.HEAVIEST_CPU.search(text)
         named = case.find_named_guests(ranking[0]) if ranking else []
-        if not named or phrases.MISSING_LOADS.search(text):
+        if not named or phrases.NOT_RANKED.search(case.answer.text):
             continue
         step = case.find_step(case.period.start)
         most = sum_core_seconds(case, named[0], case.period.widen(step))

@@ -160,6 +160,7 @@ class Verb(Enum):
     EXIT = auto()  # a crash or a shutdown from inside, which look alike in the API
     REBOOT_INSIDE = auto()
     DOWN_WITH_NODE = auto()  # in a power loss
+    STOP_BEFORE_CRASH = auto()  # lasts from a stop to its node's power loss, minutes later
     SHUTDOWN_WITH_NODE = auto()
     HA_RESTART = auto()
     HA_RECOVERY = auto()

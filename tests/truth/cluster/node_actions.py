@@ -1,11 +1,12 @@
 """What happens to a node, and to all of its guests at once."""
 
 from tests.truth.cluster import backups, guest_actions
-from tests.truth.cluster.history import FOREVER, HA, ROOT, Fact, Guest, Node, Span, Verb
+from tests.truth.cluster.history import FOREVER, HA, MINUTE, ROOT, Fact, Guest, Node, Span, Verb
 from tests.truth.cluster.simulation import Simulation
 
 FENCING_SECONDS = 130  # until HA starts the guests of a lost node elsewhere
 FAILOVER_SECONDS = 55  # the same after a shutdown, in which the node releases its lock
+JUST_BEFORE_SECONDS = 5 * MINUTE
 MAX_REBOOT_SECONDS = 100  # HA leaves the guests of a node that is back by then
 
 
@@ -101,6 +102,8 @@ def lose_power(sim: Simulation, node: Node, seconds_off: int) -> None:
         if guest.is_running:
             sim.end_run(guest)
             sim.record(Verb.DOWN_WITH_NODE, guest, sim.time)
+        elif guest.runs and sim.time - (end := guest.runs[-1].end) <= JUST_BEFORE_SECONDS:
+            sim.record(Verb.STOP_BEFORE_CRASH, guest, end)
     sim.history.facts.append(Fact(Verb.POWER_LOSS, outage, node.name))
     sim.history.facts.append(Fact(Verb.CRASH, Span(sim.time, sim.time), node.name))
     _power_off(sim, node, outage, seconds_off, FENCING_SECONDS)
