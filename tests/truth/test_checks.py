@@ -97,6 +97,7 @@ TRUE_AND_FALSE = {
     "exit": [event(6, f"VM 100 (db-01) {v}") for v in ("was shut down", "stopped without a task")],
     "HA": [note(f"HA {v} VM 100 (db-01) at 03:00.") for v in ("may have restarted", "restarted")],
     "cause": [machine(stopped_by=t) for t in ("shut down by bob@pve", "went down with the node")],
+    "no start": [machine(stopped_by=text) for text in (None, "no start is on record")],
     "stop time": [machine(off_since=MIDNIGHT + hour * HOUR) for hour in (6, 8)],
     "last backup": [machine(last_backup=MIDNIGHT + hour * HOUR) for hour in (5, 4)],
     "no backup": [note(""), note("No backup of VM 100 (db-01) is on record.")],
@@ -112,6 +113,7 @@ WEB, DB = "VM 100 (web-00)", "VM 101 (db-01)"
 TRUE_AND_FALSE_UNDER_HA = {
     "actor": [event(4, f"{actor} migrated {WEB}") for actor in ("HA", "root@pam")],
     "actor in a field": [event(4, f"{WEB} was migrated", user=u) for u in (None, "root@pam")],
+    "two actors": [event(4, f"{a} or root@pam migrated {WEB}") for a in ("HA", "bob@pve")],
     "root is not HA": [event(5, f"{actor} shut down {DB}") for actor in ("root@pam", "HA")],
     "source": [event(4, f"HA migrated {WEB} from {node}") for node in ("pve1", "pve2")],
     "destination": [event(4, f"HA migrated {WEB} to {node}") for node in ("pve2", "pve1")],
@@ -119,6 +121,10 @@ TRUE_AND_FALSE_UNDER_HA = {
     "lower bound": [event(3, f"HA restarted {WEB} at least {n} times") for n in (2, 4)],
     "count in a finding": [note(f"HA restarted {WEB} {n} times at 03:00.") for n in (3, 2)],
     "total": [event(1, f"Backup jobs: 2 of {n} backups succeeded", until=2) for n in (4, 2)],
+    "total of good runs": [
+        event(1, f"Backup jobs: {n} of {n} succeeded (not counting the runs that failed)", until=2)
+        for n in (2, 1)
+    ],
     "failed machines": [
         note(f"0 of 2 machines were backed up at 02:00; {count} failed.") for count in (2, 1)
     ],

@@ -62,7 +62,10 @@ def check_backup_sentences(case: Case) -> Iterator[Fault]:
     for text in case.sentences:
         for guest in case.find_named_guests(text):
             recorded = _list_recorded_backups(case, guest)
-            denies_backups = phrases.NO_BACKUP_ON_RECORD.search(text) or (
+            denial = phrases.NO_BACKUP_ON_RECORD.search(text)
+            if denial and (limit := case.parse_span(denial[0])):  # where the records begin
+                recorded = [backup for backup in recorded if backup.span.start > limit.end]
+            denies_backups = denial or (
                 phrases.NO_KNOWN_BACKUP.search(text) and not case.is_impaired
             )
             if recorded and denies_backups:

@@ -11,6 +11,7 @@ from tests.truth.cluster.history import FOREVER, HA, HOUR, ROOT, Fact, Guest, Sp
 
 CLOCK_TOLERANCE = 60  # seconds; the text has minutes
 STARTS_BY_HA = (Verb.HA_RESTART, Verb.HA_RECOVERY)
+NODE_EVENTS = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN, Verb.BOOT, Verb.CRASH, Verb.BOOT_AFTER_CRASH}
 # A start or a stop during one of these is a step of it, and need not be counted.
 NODE_ACTIONS = (Verb.BOOT, Verb.NODE_SHUTDOWN, Verb.BULK_START, Verb.BULK_SHUTDOWN)
 GUEST_ACTIONS = (Verb.CREATE, Verb.MIGRATE, Verb.BACKUP)
@@ -56,7 +57,7 @@ class Claim:
     verbs: set[Verb]
     subjects: list[Subject] | list[str]
     span: Span
-    user: str | None = None  # or HA
+    actors: Sequence[str] = ()  # one of these users did it, or HA
     succeeded: bool = True
     least: int = 1  # how often
     most: int = FOREVER
@@ -104,14 +105,15 @@ def _parse_circumstances(clause: str, default: Claim, is_event: bool) -> Claim:
     subjects = parse_subjects(clause) or default.subjects
     if phrases.UNNAMED_GUESTS.search(clause) and not parse_subjects(clause):
         subjects = [s for s in default.subjects if not s.noun]
-    users = phrases.USER.findall(clause) or phrases.BY_HA.findall(clause)
-    users.append(ROOT if phrases.BY_JOB.search(clause) else default.user)
+    actors = phrases.BY_HA.findall(clause) + phrases.USER.findall(clause)
+    if not actors:
+        actors = [ROOT] if phrases.BY_JOB.search(clause) else default.actors
     # Outside the timeline, "VM 100 on pve1" says where the machine is now.
     places = (phrases.PLACE if is_event else phrases.PLACE_OF_FAILURE).findall(clause)
     claim = replace(
         default,
         subjects=subjects,
-        user=users[0],
+        actors=actors,
         succeeded=not phrases.FAILED.search(clause),
         places=phrases.NODE.findall(" ".join(places)),
         destinations=phrases.NODE.findall(" ".join(phrases.DESTINATION.findall(clause))),
@@ -161,8 +163,10 @@ def find_contradictions(case: Case, claim: Claim, others: Sequence[Claim] = ()) 
     for subjects, facts in groups:
         if len(facts) < claim.least:
             yield f"only {len(facts)} {_describe(claim, subjects)}"
-        if len(facts) > claim.most:
-            count = sum(_must_be_counted(case, claim, fact, others) for fact in facts)
+        if claim.most < FOREVER:
+            own = replace(claim, subjects=subjects)
+            true = [fact for fact in case.history.facts if is_reported(fact, [own])]
+            count = sum(_must_be_counted(case, claim, fact, others) for fact in true)
             if count > claim.most:
                 yield f"{count} {_describe(claim, subjects)} that no other event reports"
 
@@ -170,7 +174,7 @@ def find_contradictions(case: Case, claim: Claim, others: Sequence[Claim] = ()) 
 def _describe(claim: Claim, subjects: Sequence[Subject | str]) -> str:
     verbs = " or ".join(sorted(verb.name for verb in claim.verbs))
     text = f"{'' if claim.succeeded else 'failed '}{verbs} of {', '.join(map(str, subjects))}"
-    return f"{text} by {claim.user}" if claim.user else text
+    return f"{text} by {' or '.join(claim.actors)}" if claim.actors else text
 
 
 def _describe_nearest(case: Case, claim: Claim, subject: Subject | str) -> str:
@@ -186,7 +190,7 @@ def _list_support(case: Case, claim: Claim, subject: Subject | str) -> list[Fact
     if len(facts) >= claim.least:
         return facts
     # HA also carries out what users ask for, so its tasks always support "HA started".
-    if claim.user != HA and case.sees_all_tasks(claim.span.start - HOUR):
+    if HA not in claim.actors and case.sees_all_tasks(claim.span.start - HOUR):
         return facts
     literal = [fact for fact in _read_tasks_literally(case) if supports(fact, claim, subject)]
     return max(facts, literal, key=len)
@@ -195,6 +199,8 @@ def _list_support(case: Case, claim: Claim, subject: Subject | str) -> list[Fact
 def _must_be_counted(case: Case, claim: Claim, fact: Fact, others: Sequence[Claim]) -> bool:
     if fact.verb not in claim.verbs or not claim.span.contains(fact.span) or _is_step(case, fact):
         return False
+    if fact.succeeded and fact._replace(succeeded=False) in case.history.facts:
+        return False  # a start that worked although its task failed
     if not fact.succeeded and not any(
         task.node == fact.node and task.span.touches(fact.span) and claim.error in "".join(task.log)
         for task in case.history.tasks
@@ -204,6 +210,9 @@ def _must_be_counted(case: Case, claim: Claim, fact: Fact, others: Sequence[Clai
     if fact.verb is Verb.BACKUP_TASK:
         backups = (f for f in case.history.facts if f.verb is Verb.BACKUP and f.node == fact.node)
         parts += [backup for backup in backups if fact.span.contains(backup.span)]
+    if fact.verb in NODE_EVENTS:  # an outage and the boot that ends it are one event
+        events = (f for f in case.history.facts if f.verb in NODE_EVENTS and f.node == fact.node)
+        parts += [event for event in events if event.span.touches(fact.span)]
     return not any(is_reported(part, others) for part in parts)
 
 
@@ -230,7 +239,7 @@ def supports(fact: Fact, claim: Claim, subject: Subject | str) -> bool:
     return (
         (fact.verb in claim.verbs or (fact.verb in STARTS_BY_HA and Verb.START in claim.verbs))
         and is_about(fact, subject)
-        and claim.user in (None, fact.user or claim.user)
+        and (not (claim.actors and fact.user) or fact.user in claim.actors)
         and fact.succeeded == claim.succeeded
         and fact.span.touches(claim.span.widen(CLOCK_TOLERANCE))
         and fact.node in (claim.places or [fact.node])

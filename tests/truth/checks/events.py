@@ -7,6 +7,7 @@ from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, find_event_span
 from tests.truth.checks.claims import (
     CLOCK_TOLERANCE,
+    NODE_EVENTS,
     Claim,
     Subject,
     find_contradictions,
@@ -17,14 +18,14 @@ from tests.truth.checks.claims import (
 from tests.truth.cluster.history import HOUR, MINUTE, ROOT, Span, Verb
 
 MAX_UNSTATED_SECONDS = 15 * MINUTE  # by which a range may end before its last action ended
-NODE_EVENTS = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN, Verb.BOOT, Verb.CRASH, Verb.BOOT_AFTER_CRASH}
 
 
 def parse_event(case: Case, event: Row) -> list[Claim]:
     named = parse_subjects(event["text"])
     unnamed = [Subject(id_) for id_ in event["vm_ids"] if all(s.vm_id != id_ for s in named)]
     subjects = named + unnamed if phrases.UNNAMED_GUESTS.search(event["text"]) else named or unnamed
-    default = Claim(set(), subjects, find_event_span(event), event["user"])
+    actors = [event["user"]] if event["user"] else []
+    default = Claim(set(), subjects, find_event_span(event), actors)
     return list(parse_claims(case, event["text"], default, is_event=True))
 
 
@@ -71,7 +72,7 @@ def _check_fields_agree_with_text(case: Case, event: Row) -> Iterator[Fault]:
     users = phrases.USER.findall(text)
     if users and event["user"] and event["user"] not in users:
         yield Fault(f"the event's user is {event['user']}", text, span)
-    if event["user"] and not users and phrases.BY_HA.search(text):
+    if event["user"] and phrases.BY_HA.search(text):
         yield Fault(f"the event's user is {event['user']}", text, span)
     if {subject.vm_id for subject in parse_subjects(text)} - set(event["vm_ids"]):
         yield Fault(f"the event's vm_ids are {event['vm_ids']}", text, span)
@@ -105,6 +106,13 @@ def _check_backup_tally(case: Case, event: Row, others: list[Claim]) -> Iterator
         if fact.verb is Verb.BACKUP and fact.user == user
         if fact.node in nodes and fact.span.touches(span)
     ]
+    if phrases.WITHOUT_FAILED_RUNS.search(text):
+        runs = [f for f in case.history.facts if f.verb is Verb.BACKUP_TASK and not f.succeeded]
+        backups = [
+            backup
+            for backup in backups
+            if not any(run.node == backup.node and run.span.contains(backup.span) for run in runs)
+        ]
     listed = {row["vm_id"] for row in case.get_list("machines")}
     good, bad = int(tally["good"]), int(tally["all"]) - int(tally["good"])
     for scope in (backups, [fact for fact in backups if fact.guest.vm_id in listed]):

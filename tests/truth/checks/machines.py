@@ -52,15 +52,26 @@ def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
     if not (off_since or cause):
         return
     text = f"{guest} off since {row.get('off_since_time')}: {cause}"
-    if guest.is_running or bool(guest.runs) == bool(phrases.NEVER_RAN.search(cause)):
+    if phrases.NO_START.search(cause) and not guest.is_running:
+        yield from _check_no_start_is_on_record(case, guest, text)
+    elif guest.is_running or not guest.runs:
         yield Fault(f"the machine has had {len(guest.runs)} runs", text, case.last_day, guest.vm_id)
-    elif guest.runs and not phrases.HEDGE.search(row.get("off_since_time") or ""):
+    elif not phrases.HEDGE.search(row.get("off_since_time") or ""):
         stop = Span(guest.runs[-1].end, guest.runs[-1].end)
         tolerance = 2 * MINUTE + case.parse_margin(row.get("off_since_time") or "", stop.start)
         if off_since and abs(off_since - stop.start) > tolerance:
             yield Fault("the machine stopped at another time", text, stop, guest.vm_id)
         default = Claim(set(), [Subject(guest.vm_id, guest.noun, guest.name)], stop)
         yield from check_claims(case, text, parse_claims(case, cause, default))
+
+
+def _check_no_start_is_on_record(case: Case, guest: Guest, text: str) -> Iterator[Fault]:
+    for node in case.history.nodes:
+        for task in case.list_visible_tasks(node):
+            is_start = (task.type, task.id) == (guest.task_type("start"), str(guest.vm_id))
+            if is_start and task.status == "OK" and guest.life.has(task.span.start):
+                yield Fault(f"{task.upid} is on record", text, task.span, guest.vm_id)
+                return
 
 
 def _check_start_error(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:

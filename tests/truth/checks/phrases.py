@@ -23,10 +23,11 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"losing node {_NODES}": _OUTAGE,
     r"booted(?=.* without a prior shutdown)": {Verb.BOOT_AFTER_CRASH},
     rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
-    rf"{_NODES} (?:rebooted|shut down(?: and later booted)?)": {Verb.NODE_SHUTDOWN},
+    rf"{_NODES} (?:rebooted|shut down)": {Verb.NODE_SHUTDOWN},
     rf"{_NODES} is offline after a shutdown": {Verb.NODE_SHUTDOWN},
+    rf"RRD data comes from {_NODES}.* was down": _OUTAGE,
     rf"{_NODES} (?:was|were|went) (?:off|offline|down)\b": _OUTAGE,
-    rf"(?:{_NODES} |^)booted": {Verb.BOOT},
+    rf"(?:{_NODES} |^|and later )booted": {Verb.BOOT},
     rf"(?:ran|began) (?:a|\d+) bulk starts?{_ON_NODES}": {Verb.BULK_START},
     rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
     rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
@@ -84,7 +85,7 @@ PLACE = re.compile(rf"\b(?:on|from|with node) {_NODES}")
 PLACE_OF_FAILURE = re.compile(rf"failed on {_NODES}")
 DESTINATION = re.compile(rf"\bto {_NODES}")
 USER = re.compile(r"\w+@p(?:am|ve)(?:!\w+)?")
-BY_HA = re.compile(r"(?<!through )\bHA\b")
+BY_HA = re.compile(r"(?<!through )(?<!asked )\bHA\b")
 BY_JOB = re.compile(r"[Bb]ackup job")
 ONLY_ERROR = re.compile(r'(?<!last error): "([^"]*)"')
 QUOTE = re.compile(r'"[^"]*"')
@@ -97,9 +98,9 @@ RANGE_JOINER = re.compile(r" (?:to|and) ")
 COUNT = re.compile(r"(?P<least>\d+)(?: to (?P<most>\d+))? (?:times|backups\))|twice")
 BEFORE_OUTAGE = re.compile(r"before or when")
 OR_EARLIER = re.compile(r"or earlier")
-AT_LEAST = re.compile(r"[Aa]t least")
+AT_LEAST = re.compile(r"[Aa]t least|not counting other runs")
 TOTAL = re.compile(r"in total|\d backups\)")
-FAILED = re.compile(r"\bfailed")
+FAILED = re.compile(r"(?<!runs that )\bfailed")
 ESTIMATE = re.compile(r"\b[Aa]bout")
 MARGIN = re.compile(r"give or take (?:(\d+) days? ?)?(?:(\d+) h ?)?(?:(\d+) min)?")
 MISSING_TASKS = re.compile(
@@ -109,16 +110,17 @@ MISSING_LOADS = re.compile(r"Not (?:checked|counted)|Unexplained|No machine has 
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
 NO_EVENTS = re.compile(r"No events(?: are on record)?")
-NEVER_RAN = re.compile(r"never (?:run|ran)")
+NO_START = re.compile(r"no start is on record")
 
 BACKUP = re.compile(r"[Bb]ackup")
 BACKUP_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) (?:backups )?succeeded")
 STOP_MODE_TALLY = re.compile(r"(?P<count>\d+|it) w\w+ stopped [\w ]*\(stop mode\)")
-PARTIAL_TALLY = re.compile(r"other runs?|[Aa]t least|still running")
+PARTIAL_TALLY = re.compile(r"[Aa]t least|not counting other runs|still running")
+WITHOUT_FAILED_RUNS = re.compile(r"not counting the runs that failed")
 MACHINE_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) machines? \w+ backed up[^;.]*")
 FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result)")
-NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record")
+NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
 NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup.* is known")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 ENDED_BACKUP = re.compile(r"A backup of .* ended [^.]*")
@@ -146,11 +148,12 @@ MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")
 READ_ELSEWHERE = (
     rf".*{BACKUP_TALLY.pattern}",
     *(STOP_MODE_TALLY, MACHINE_TALLY, FAILED_MACHINES, NO_BACKUP_ON_RECORD, NO_KNOWN_BACKUP),
-    *(LAST_GOOD_BACKUP, ENDED_BACKUP, MISSED_BACKUP, NEVER_RAN, MACHINE_COUNT, RUNNING_SHARE),
+    *(LAST_GOOD_BACKUP, ENDED_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
+    WITHOUT_FAILED_RUNS,
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
-    r"^Stopped(?: since|:)|^Start failed|^Last backup: |^\w+ by \S+ running since",
+    r"^Stopped(?: since|:)|^Start failed|^Last backup: |^\w+(?: by \S+)? running since",
     r"(?:average|peak|steady at) (?:\d|unknown)|(?:rose|fell) from .*|while it ran",
 )
 # What looks like a claim about the past, but is about the present or about what the answer lacks.
@@ -161,5 +164,6 @@ NO_CLAIM = (
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
     r"set to start at boot|not started since.*|^If the shutdown was not intended|Unexplained",
-    r"\d+ (?:missed|not backed up yet)|No recent backup is known|No machine with data shows",
+    r"\d+ (?:missed|not backed up yet)|^Not every .* is listed|No recent backup is known",
+    r"No machine with data shows",
 )
