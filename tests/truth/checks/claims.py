@@ -210,7 +210,7 @@ def _must_be_counted(case: Case, claim: Claim, fact: Fact, others: Sequence[Clai
     if fact.verb is Verb.BACKUP_TASK:
         backups = (f for f in case.history.facts if f.verb is Verb.BACKUP and f.node == fact.node)
         parts += [backup for backup in backups if fact.span.contains(backup.span)]
-    if fact.verb in NODE_EVENTS:  # an outage and the boot that ends it are one event
+    if fact.verb in (*NODE_EVENTS, Verb.BULK_SHUTDOWN):  # the steps of a reboot are one event
         events = (f for f in case.history.facts if f.verb in NODE_EVENTS and f.node == fact.node)
         parts += [event for event in events if event.span.touches(fact.span)]
     return not any(is_reported(part, others) for part in parts)
