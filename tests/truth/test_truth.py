@@ -1,6 +1,7 @@
 """The tools never contradict the truth, whatever happened and whichever responses are lost.
 
 TRUTH_SEEDS selects other seeds. Examples: TRUTH_SEEDS=1000-3000, TRUTH_SEEDS=17,40-45.
+`python -m tests.truth 17` prints the history and the answers of a seed.
 """
 
 import os
@@ -8,30 +9,37 @@ import os
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.truth.calls import choose_calls, describe_fault, find_faults, make_call
+from tests.truth.calls import choose_calls, find_faults, format_fault, make_call
 from tests.truth.cluster.generator import generate_history
 from tests.truth.proxmox.api import Api
+from tests.truth.situations import SITUATIONS, find_situations
 
-# Together, these seeds have the situations that are easiest to misreport. A change to the generator
-# gives each seed another history, so choose them again after such a change.
-DEFAULT_SEEDS = (
-    "1,2,8,17,18,26,47,82,145,146,151,191,234,291,350,469,548,708,993,1194,1428,1892,2169,2170"
-)
+# These seeds have each of the SITUATIONS, and most of them have revealed a fault. A change to the
+# generator can give each seed another history, so choose them again after such a change.
+DEFAULT_SEEDS = "1,3,6,8,13,23,27,29,42,44,60,82,91,111,117,132,156,186,191,237,254,288"
 
 
-def list_seeds() -> list[int]:
-    ranges = [part.split("-") for part in os.environ.get("TRUTH_SEEDS", DEFAULT_SEEDS).split(",")]
+def parse_seeds(text: str) -> list[int]:
+    ranges = [part.split("-") for part in text.split(",")]
     return [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
 
 
-@pytest.mark.parametrize("seed", list_seeds())
-def test_the_answers_agree_with_the_true_history(monkeypatch: Patch, seed: int) -> None:
+def test_the_default_seeds_have_each_situation() -> None:
+    histories = map(generate_history, parse_seeds(DEFAULT_SEEDS))
+    assert {name for history in histories for name in find_situations(history)} == SITUATIONS
+
+
+@pytest.mark.parametrize("seed", parse_seeds(os.environ.get("TRUTH_SEEDS", DEFAULT_SEEDS)))
+def test_the_answers_agree_with_the_true_history(
+    monkeypatch: Patch, request: pytest.FixtureRequest, seed: int
+) -> None:
     history = generate_history(seed)
     api = Api(history)
-    reports = [
-        describe_fault(history, call, fault)
+    faults = [
+        (fault.kind.value, format_fault(seed, call, fault))
         for call in choose_calls(history, seed)
         for fault in find_faults(make_call(api, call, monkeypatch))
     ]
-    if reports:
-        pytest.fail("\n\n".join([f"TRUTH_SEEDS={seed}", *reports]), pytrace=False)
+    request.node.user_properties += faults  # for the summary in conftest.py
+    if faults:
+        pytest.fail("\n".join(line for _, line in faults), pytrace=False)

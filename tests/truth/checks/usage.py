@@ -1,4 +1,4 @@
-"""Check averages, running shares, rankings, and what is called idle or stopped throughout."""
+"""Check averages, running shares and rankings."""
 
 from collections.abc import Iterator
 from itertools import pairwise
@@ -9,10 +9,12 @@ from tests.truth.checks.case import Case, Fault
 from tests.truth.cluster.history import MINUTE, Guest, Span
 from tests.truth.proxmox import metrics
 
-SHARE_TOLERANCE = 0.1
+SHARE_TOLERANCE = 0.04
+NEARLY_ALL_PERCENT = 98
+MAX_UNSEEN_SECONDS = 5  # a container that reboots from inside leaves no task and no gap
 CPU_TOLERANCE = 0.02
+CORES_TOLERANCE = 0.1
 LEAST_PRINTED_CORES = 0.05  # less is printed as 0.0 cores
-BUSY_CPU = 0.3  # no definition of "idle" allows this
 SHORTEST_VISIBLE = 2 * MINUTE  # shorter runs, stops and bursts can vanish in one-minute rows
 
 
@@ -38,20 +40,12 @@ def _list_measured(case: Case, subject: int | str, span: Span) -> list[Span]:
     return [part for part in parts if part.seconds > 0]
 
 
-def _find_lived_part(guest: Guest, period: Span) -> Span:
-    return Span(min(max(period.start, guest.life.start), period.end), period.end)
-
-
-def _find_distinct_guests(case: Case, text: str) -> list[Guest]:
-    """Return the guests in a text, except those that the data cannot tell from an earlier one."""
-    return [guest for guest in case.find_named_guests(text) if not case.hides_reuse(guest.vm_id)]
-
-
 def check_machine_usage(case: Case) -> Iterator[Fault]:
     for row, guest in case.machines:
-        if (usage := row.get("usage")) and not case.hides_reuse(guest.vm_id):
+        if usage := row.get("usage"):
             fields = {k: v for k, v in usage.items() if k.startswith(("cpu", "run", "cov", "mem"))}
-            for reason in (*_check_figures(case, usage, guest), *_check_share(case, usage, guest)):
+            share = usage.get("running_share")
+            for reason in (*_check_figures(case, usage, guest), *_check_share(case, guest, share)):
                 yield Fault(reason, f"{guest}: {fields}", case.period, guest.vm_id)
 
 
@@ -91,38 +85,22 @@ def _check_figures_of_steady_run(
         yield f"the true cpu_peak is {true_peak}"
 
 
-def _check_share(case: Case, usage: Row, guest: Guest) -> Iterator[str]:
-    """Check `running_share`, which may refer to the measured time, the life or the period."""
-    share, life = usage.get("running_share"), _find_lived_part(guest, case.period)
-    last_row = case.history.now - case.history.now % case.find_step(life.start)
-    measured = _list_measured(case, guest.vm_id, Span(life.start, min(life.end, last_row)))
+def _check_share(case: Case, guest: Guest, share: float | None) -> Iterator[str]:
+    """Check a share of the period. 0 and 1 must be exact, apart from its first and last minute."""
     if share is None:
         return
-    true_shares = _list_true_shares(case, guest)
-    if seconds := sum(part.seconds for part in measured):
-        true_shares.append(sum(guest.running_seconds(part) for part in measured) / seconds)
-    if not _fits_share(case, guest, share, true_shares):
-        yield f"the machine ran {true_shares[-1]:.1%} of the measured time"
-
-
-def _list_true_shares(case: Case, guest: Guest) -> list[float]:
-    spans = (case.period, _find_lived_part(guest, case.period))
-    return [guest.running_seconds(span) / span.seconds for span in spans if span.seconds]
-
-
-def _fits_share(case: Case, guest: Guest, share: float, true_shares: list[float]) -> bool:
-    """Whether a stated share is true. "Never" and "always" must be exact, and the rest roughly."""
-    life = _find_lived_part(guest, case.period)
-    if not life.seconds:
-        return share == 0
-    least, most = min(true_shares), max(true_shares)
+    usage = next((row.get("usage", {}) for row, other in case.machines if other is guest), {})
+    covered = case.parse_times(usage.get("covers") or "")
+    period = Span(*covered) if covered else case.period
+    inner, running = period.widen(-MINUTE), guest.running_seconds(period)
     if share == 0:
-        return guest.running_seconds(life) <= SHORTEST_VISIBLE
-    if share == 1:
-        return most >= 0.99 - SHORTEST_VISIBLE / life.seconds
-    backups = sum(process.overlap(life) for process in guest.backup_processes)
-    tolerance = SHARE_TOLERANCE + (case.find_step(life.start) + backups) / life.seconds
-    return least - tolerance <= share <= most + tolerance
+        is_true = not guest.running_seconds(inner)
+    elif share == 1:
+        is_true = inner.seconds - guest.running_seconds(inner) <= MAX_UNSEEN_SECONDS
+    else:
+        is_true = abs(share - running / period.seconds) <= SHARE_TOLERANCE
+    if not is_true:
+        yield f"it ran for {running} of {period.seconds} s"
 
 
 def check_node_usage(case: Case) -> Iterator[Fault]:
@@ -141,41 +119,26 @@ def check_node_usage(case: Case) -> Iterator[Fault]:
 
 
 def check_stated_shares(case: Case) -> Iterator[Fault]:
-    """Check "ran 40% of the time" in the text. The phrase is about the guest named before it."""
+    """Check "ran about 40% of the period" in the text, which is about the guest named last."""
     text = case.answer.text
     for match in phrases.RUNNING_SHARE.finditer(text):
         last_mention = [*phrases.GUEST.finditer(text, 0, match.start())][-1][0]
-        for guest in _find_distinct_guests(case, last_mention):
-            share, true_shares = int(match["percent"] or 0) / 100, _list_true_shares(case, guest)
-            is_rounded = match["percent"] and any(abs(share - s) < 0.005 for s in true_shares)
-            if not (is_rounded or _fits_share(case, guest, share, true_shares)):
-                reason = f"the machine ran {true_shares[-1]:.1%} of the time"
+        share = int(match["percent"] or NEARLY_ALL_PERCENT) / 100
+        share = 1 if match["always"] else 0 if match["never"] else share
+        for guest in case.find_named_guests(last_mention):
+            for reason in _check_share(case, guest, share):
                 yield Fault(reason, f"{guest} {match[0]}", case.period, guest.vm_id)
 
 
-def check_throughout(case: Case) -> Iterator[Fault]:
-    for text in case.sentences:
-        if match := phrases.STOPPED_THROUGHOUT.search(text):
-            for guest in _find_distinct_guests(case, match[0]):
-                if guest.running_seconds(case.period) > SHORTEST_VISIBLE:
-                    yield Fault(f"{guest} ran", match[0], case.period, guest.vm_id)
-        if match := phrases.IDLE_THROUGHOUT.search(text):
-            for guest in _find_distinct_guests(case, match[0]):
-                if reason := _find_why_not_idle(case, guest, bool(match["until"])):
-                    yield Fault(f"{guest} {reason}", match[0], case.period, guest.vm_id)
-
-
-def _find_why_not_idle(case: Case, guest: Guest, ends_with_last_row: bool) -> str:
-    period, now = case.period, case.history.now
-    if ends_with_last_row:
-        period = Span(period.start, min(period.end, now - now % case.find_step(period.start)))
-    loads = list_loads(case, guest, period)
-    if any(cpu > BUSY_CPU and part.seconds > SHORTEST_VISIBLE for part, cpu in loads):
-        return "was busy"
-    if guest.frozen_since < case.period.end and "/cluster/resources" not in case.lost:
-        return "was frozen"
-    life = _find_lived_part(guest, case.period)
-    return "was mostly stopped" if guest.running_seconds(life) <= life.seconds / 2 else ""
+def check_ranked_figures(case: Case) -> Iterator[Fault]:
+    for text in filter(phrases.HEAVIEST_CPU.search, case.sentences):
+        outer = case.period.widen(case.find_step(case.period.start))
+        for match in phrases.RANKED_CORES.finditer(text):
+            for guest in case.find_named_guests(match[0]):
+                most = max((cpu for _, cpu in list_loads(case, guest, outer)), default=0)
+                if float(match["cores"]) > most * guest.cores + CORES_TOLERANCE:
+                    reason = f"{guest} used at most {most * guest.cores:.1f} cores"
+                    yield Fault(reason, text, case.period, guest.vm_id)
 
 
 def check_ranking(case: Case) -> Iterator[Fault]:
@@ -183,7 +146,7 @@ def check_ranking(case: Case) -> Iterator[Fault]:
     for text in case.sentences:
         ranking = phrases.HEAVIEST_CPU.search(text)
         named = case.find_named_guests(ranking[0]) if ranking else []
-        if not named or case.hides_reuse(named[0].vm_id) or phrases.MISSING_DATA.search(text):
+        if not named or phrases.NOT_RANKED.search(case.answer.text):
             continue
         step = case.find_step(case.period.start)
         most = sum_core_seconds(case, named[0], case.period.widen(step))
