@@ -7,7 +7,7 @@ from ..history.stops import Stop, StopCause
 from ..tasks.task import Task
 from ..tasks.task_types import Operation
 from ..text.formatting import format_duration
-from ..text.times import MINUTE
+from ..text.times import DAY, HOUR, MINUTE
 from ..transport.reader import ClusterReader
 
 STOP_CAUSE_TEXTS = {
@@ -47,7 +47,8 @@ def format_stop_margin(stop: Stop) -> str:
     if not stop.window or stop.window.is_exact:
         return ""
     margin = max(stop.time - stop.window.earliest, stop.window.latest - stop.time)
-    return f", give or take {format_duration(math.ceil(margin / MINUTE) * MINUTE)}"
+    unit = DAY if margin > DAY else HOUR if margin > HOUR else MINUTE
+    return f", give or take {format_duration(math.ceil(margin / unit) * unit)}"
 
 
 def _describe_cause(stop: Stop) -> str:

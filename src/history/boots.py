@@ -21,6 +21,7 @@ CLOCK_TOLERANCE = 5 * MINUTE  # the cluster's data on a node may be this old, or
 MAX_UPTIME_AT_STARTALL = 15 * MINUTE  # allows for slow hardware and the node's start delay option
 MAX_UPTIME_WITHOUT_STARTALL = 2 * MINUTE  # until then, a node is still expected to run the task
 MAX_SHUTDOWN_DELAY = 10 * MINUTE  # from the last machine's departure until the node is off
+MAX_METRICS_DELAY = 3 * MINUTE  # pvestatd stops early in a node's shutdown
 # After the stopall task, HA stops its machines or moves them away, with no time limit.
 DEPARTURES = (Operation.MIGRATE, Operation.SHUTDOWN, Operation.STOP)
 
@@ -77,9 +78,9 @@ def _classify_boot(history: TaskHistory, node: str, time: float, startup: Task |
     since = max((job.start_time for job in jobs if is_shutdown_task(job)), default=up_since)
     shutdown = _fetch_shutdown(history.reader, history.list_node_tasks(node, since, up_since), time)
     # A newly installed node has no shutdown task either. A list of tasks may also begin just after
-    # the stopall, with the shutdowns of the machines.
+    # the stopall, with the departures of the machines.
     ran_before = any(job.start_time < time - MINUTE for job in jobs) or any(
-        task.operation is not Operation.SHUTDOWN
+        task.operation not in DEPARTURES
         for task in history.list_node_tasks(node, end=time - MINUTE)
     )
     return Boot(
@@ -97,22 +98,22 @@ def _fetch_shutdown(reader: ClusterReader, tasks: Iterable[Task], until: float) 
 
     `tasks` must be oldest first. `until` is the node's next boot, or the current time.
     """
-    shutdown, deadline = None, 0.0
+    shutdown, last_activity = None, 0
     for task in tasks:
         if is_shutdown_task(task):
             shutdown = task
         if task == shutdown or task.operation in DEPARTURES:
-            deadline = max(deadline, (task.end_time or task.start_time) + MAX_SHUTDOWN_DELAY)
+            last_activity = max(last_activity, task.end_time or task.start_time)
         elif shutdown:
-            is_after = task.start_time > (shutdown.end_time or math.inf)
-            has_started_machine = is_after and task.operation is Operation.START
-            if (
-                task.type == "startall"
-                or has_started_machine
-                or (is_after and task.start_time > deadline)
-            ):
+            is_late = task.start_time > last_activity + MAX_SHUTDOWN_DELAY
+            is_resumed = is_late or task.operation is Operation.START
+            has_ended = task.start_time > (shutdown.end_time or math.inf)
+            if task.type == "startall" or (has_ended and is_resumed):
                 shutdown = None
-    return None if shutdown and _probe_running(reader, shutdown.node, deadline, until) else shutdown
+    metrics_end = last_activity + MAX_METRICS_DELAY
+    if shutdown and _probe_running(reader, shutdown.node, metrics_end, until):
+        return None
+    return shutdown
 
 
 def _probe_running(reader: ClusterReader, node: str, start: float, end: float) -> bool:

@@ -24,7 +24,7 @@ class HaStart(NamedTuple):
     machine: Machine
     task: Task
     lost_node: str  # empty for a restart on the same node
-    is_certain: bool = True  # False if a log could not be read
+    is_certain: bool = True  # False if a log or a task list could not be read
 
 
 def fetch_ha_starts(
@@ -55,5 +55,7 @@ def fetch_ha_starts(
                 is_certain = False
             elif parse_log_details(candidate.task, lines).by_ha is False:
                 break  # HA did not manage the machine yet
-            results.append(candidate._replace(is_certain=is_certain))
+            # An earlier recovery may be among the missing tasks of the machine's new node.
+            may_be_restart = candidate.lost_node and candidate.task.node not in history.indexes
+            results.append(candidate._replace(is_certain=is_certain and not may_be_restart))
     return results

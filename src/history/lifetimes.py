@@ -182,14 +182,16 @@ def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | N
     tasks = [task for task in lifetime.tasks if task.guest_type and task not in steps]
     before = next((task for task in reversed(tasks) if task.start_time <= time), None)
     after = next((task for task in tasks if task.start_time > time), None)
-    if before and not (before.type in MIGRATION_TYPES and 0 < before.end_time <= time):
-        return before.node
-    if not after:
-        return machine.node
-    # HA recovers a machine on another node with only a start task.
-    if after.type in START_TYPES and may_be_by_ha(after, machine) and not before:
+    next_node = after.node if after else machine.node
+    has_left = before and before.type in MIGRATION_TYPES and 0 < before.end_time <= time
+    if before and before.node == next_node and not has_left:
+        return next_node
+    if history.find_start_of_record(history.reader.nodes) > time:
         return None
-    return after.node
+    # HA recovers a machine on another node with only a start task.
+    if after and after.type in START_TYPES and may_be_by_ha(after, machine) and not has_left:
+        return before.node if before else None
+    return next_node
 
 
 def was_on_node_at(
@@ -206,9 +208,7 @@ def was_on_node_at(
     first = lifetime.first_task
     if seen_at or (first and first.start_time <= time):
         return True
-    # The first task may be a restore, or the machine's arrival from a node whose tasks are missing.
-    is_complete = history.find_start_of_record(history.reader.nodes) <= time
-    if first and (first.operation is Operation.RESTORE or not is_complete):
+    if first and first.operation is Operation.RESTORE:
         return False
     clones = history.list_tasks_active_since(time, CLONE_TYPES)
     return not any(may_have_created(clone, lifetime) for clone in clones)

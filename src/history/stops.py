@@ -157,7 +157,8 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
     since = runs[-1].end if runs else lifetime.start
     is_complete = history.find_start_of_record(history.reader.nodes) <= since
     # After its last run, the machine may have moved to a node whose tasks are missing.
-    if runs and (runs[-1].node == machine.node or is_complete):
+    may_have_returned = machine.managed and history.reader.nodes.keys() - history.indexes.keys()
+    if runs and (is_complete or (runs[-1].node == machine.node and not may_have_returned)):
         return runs[-1]
     ending = Ending.NO_TASK if is_complete else Ending.UNKNOWN
     return Run(machine.node, since, end=history.reader.now, ending=ending)
@@ -247,7 +248,7 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if boot_time and window.cut_off.is_exact and not (boot and boot.shutdown):
         time = int(min(window.time, boot_time))
         return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
-    if boot_time and machine.managed and on_record_since > run.start:
+    if machine.managed and on_record_since > (run.start if boot_time else window.earliest):
         return stop  # HA may have recovered it on a node whose tasks are missing
     if machine.task and is_last:
         return stop._replace(cause=StopCause.DURING_TASK)

@@ -226,8 +226,11 @@ def format_command_advice(nodes: Sequence[str], command: str) -> str:
 
 
 def format_occasions(moments: Sequence[float], times: TimeFormatter) -> str:
-    """Say how often and when. Example: 3 times between 01:01 and 01:44 (7 h ago)."""
-    count = f"{len(moments)} times " if len(moments) > 1 else ""
+    """Say how often and when. Example: at least 3 times between 01:01 and 01:44 (7 h ago).
+
+    The count is a minimum, because tasks and logs can be missing or ambiguous.
+    """
+    count = f"at least {len(moments)} times " if len(moments) > 1 else ""
     return count + times.format_when(*moments)
 
 

@@ -121,10 +121,9 @@ def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
 
 def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     """Report the running machines that HA restarted or recovered in the last day."""
-    history, times = context.fetch_history(), context.reader.fetch_time_formatter()
-    since = times.now - DAY
+    times = context.reader.fetch_time_formatter()
     running = [machine for machine in context.fetch_machines() if machine.runs]
-    ha_starts = fetch_ha_starts(history, running, since)
+    ha_starts = fetch_ha_starts(context.fetch_history(), running, times.now - DAY)
     starts_by_cause = group_by(ha_starts, lambda start: (start.lost_node, start.is_certain))
     for (lost_node, is_certain), starts in sorted(starts_by_cause.items()):
         actor = "HA" if is_certain else "HA probably"
@@ -136,7 +135,7 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
             text = f"{actor} recovered {names} {when} after losing node {lost_node}."
         else:
             names = join_truncated(
-                f"{name} {_format_task_times(history, [start.task for start in group], since)}"
+                f"{name} {format_occasions([start.task.start_time for start in group], times)}"
                 for name, group in starts_by_name.items()
             )
             pronoun = inflect(starts_by_name, "it", "they")
@@ -144,17 +143,10 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
         yield build_machine_finding(Severity.WARNING, text, machines)
 
 
-def _format_task_times(history: TaskHistory, tasks: list[Task], since: float) -> str:
-    """Say how often and when. The count is a minimum if tasks after `since` may be missing."""
-    times = history.reader.fetch_time_formatter()
-    text = format_occasions([task.start_time for task in tasks], times)
-    is_incomplete = history.find_start_of_record(task.node for task in tasks) > since
-    return f"at least {text}" if is_incomplete and len(tasks) > 1 else text
-
-
 def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
     """Report the machines that were reset or restarted again and again in the last day."""
-    history, since = context.fetch_history(), context.reader.now - DAY
+    history, times = context.fetch_history(), context.reader.fetch_time_formatter()
+    since = times.now - DAY
     task_counts = Counter(task.vm_id for task in history.list_tasks_active_since(since))
     descriptions, machines = [], []
     for machine in context.fetch_machines():
@@ -162,7 +154,7 @@ def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
             continue
         restarts = [task for task in _fetch_restarts(history, machine) if task.start_time > since]
         if len(restarts) >= MIN_REPORTED_RESTARTS:
-            occasions = _format_task_times(history, restarts, since)
+            occasions = format_occasions([task.start_time for task in restarts], times)
             users = join_truncated(
                 sorted({sanitize(format_user(task, machine), 80) for task in restarts})
             )

@@ -14,6 +14,7 @@ from .phrases import (
     NameFormatter,
     choose_was_or_were,
     format_error,
+    format_minimum,
     format_nodes,
     format_repeat_count,
     format_repetitions,
@@ -51,9 +52,9 @@ def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
         actor = _format_backup_initiator(formatter, first)
         text = f"{actor} {verb} {_format_machine_names(formatter, results)}{_format_storage(group)}"
         if machine_count == 1:
-            text += format_repeat_count(len(results))
+            text += format_repeat_count(len(results), group)
         elif len(results) > machine_count:
-            text += f" ({len(results)} backups)"
+            text += f" ({format_minimum(group)}{len(results)} backups)"
         text += _format_failure_reason(failures) + _format_stop_mode_note(group, machine_count)
     else:
         # The backup rules do not count templates, and both counts appear in the same answer.
@@ -81,7 +82,11 @@ def _describe_success_count(
     title = _format_backup_title(formatter, group)
     place = _format_storage_and_nodes(formatter, group)
     runs = _format_run_count(group)
-    count = f"{successes} of {total} backups succeeded{_format_other_runs(formatter, group)}"
+    # A run that failed as a whole may not have reached all of its machines.
+    minimum = "at least " if any(entry.backup and entry.backup.error for entry in group) else ""
+    count = (
+        f"{successes} of {minimum}{total} backups succeeded{_format_other_runs(formatter, group)}"
+    )
     return f"{title}{runs and f' ran{runs}'}{place}: {count}"
 
 
@@ -95,7 +100,9 @@ def _format_other_runs(formatter: NameFormatter, group: EntryGroup) -> str:
     others = [entry for entry in formatter.backup_jobs if entry not in group]
     if group[0].failed:
         return " (not counting other runs)" if others and len(group) > 1 else ""
-    return " (not counting the runs that failed)" if any(entry.failed for entry in others) else ""
+    return (
+        " (counting only the runs without errors)" if any(entry.failed for entry in others) else ""
+    )
 
 
 def _describe_backups_without_results(formatter: NameFormatter, group: EntryGroup) -> str:
@@ -126,8 +133,8 @@ def _format_run_count(group: EntryGroup) -> str:
     """Say how often a backup job ran, or "" for once. Each run creates one task on every node."""
     counts = Counter(entry.node for entry in group).values()
     if min(counts) < max(counts):
-        return f" {min(counts)} to {max(counts)} times per node"
-    return format_repeat_count(max(counts))
+        return f" {format_minimum(group)}{min(counts)} to {max(counts)} times per node"
+    return format_repeat_count(max(counts), group)
 
 
 def _format_machine_names(formatter: NameFormatter, results: list[MachineBackup]) -> str:

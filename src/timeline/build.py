@@ -87,15 +87,18 @@ def fetch_timeline(
     unlisted = [e for group in omitted + more_omitted for e in group]
     unlisted = [entry for entry in unlisted if not _is_unconfirmed_backup(scope, entry)]
 
+    lacks_backups = vm_ids is not None and logs.has_unread_backup_jobs()
+    _mark_incomplete_counts(history, entries, unlisted, lacks_backups)
+
     names = MachineNames(scope, entries, logs)
     formatter = NameFormatter(scope, names, entries + unlisted)
     groups.sort(key=lambda group: _get_time_sort_key(group[0]))
     # After a line that names a day, a time without one would read as the same day.
     names_today = bool(groups) and not formatter.is_today(groups[0][0].time)
     events = [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
-    notes = _describe_omissions(scope, unlisted) + _describe_discarded_tasks(scope)
-    lists_backups = is_period or any(map(_is_routine_backup, entries))
-    if vm_ids is not None and lists_backups and logs.has_unread_backup_jobs():
+    oldest_time = start if is_period else min((event.time for event in events), default=end)
+    notes = _describe_omissions(scope, unlisted) + _describe_missing_tasks(scope, oldest_time)
+    if lacks_backups and (is_period or any(map(_is_routine_backup, entries))):
         notes.append("Not every successful backup job is listed.")
     if is_period or any(entry.window and not entry.window.is_exact for entry in entries):
         notes += _explain_rrd_gap(scope)
@@ -165,10 +168,18 @@ def _is_in_scope(scope: TimelineScope, entry: Entry) -> bool:
         return is_recent or entry.failed or not entry.is_backup_job
     if entry.type in NODE_EVENT_TYPES and is_recent:
         return bool(entry.vm_ids) or any(
-            was_on_node_at(scope.history, machine, entry.node, end if entry.window else start)
-            for machine in scope.selected_machines
+            _was_present(scope.history, machine, entry) for machine in scope.selected_machines
         )
     return bool(entry.vm_ids)
+
+
+def _was_present(history: TaskHistory, machine: Machine, event: Entry) -> bool:
+    """Whether a machine that a node's boot or outage does not involve was on that node."""
+    if machine.managed:  # HA moves stopped machines off and back onto a node without a task
+        return machine.node == event.node and not event.boot
+    return was_on_node_at(
+        history, machine, event.node, event.end_time if event.window else event.time
+    )
 
 
 def _is_routine_backup(entry: Entry) -> bool:
@@ -207,6 +218,18 @@ def _is_caused_by_backup(subtask: Entry, log: BackupLog) -> bool:
     if subtask.type in ("qmshutdown", "qmstart"):
         return subtask.vm_id in log.stopped_ids
     return subtask.vm_id in log.results or log.task.is_running  # a pause or resume in suspend mode
+
+
+def _mark_incomplete_counts(
+    history: TaskHistory, entries: list[Entry], unlisted: list[Entry], lacks_backups: bool
+) -> None:
+    """Mark the entries whose action may have happened more often than the timeline shows."""
+    omitted = {(entry.type, entry.vm_id) for entry in unlisted}
+    if lacks_backups:
+        omitted.add(("vzdump", None))
+    on_record_since = history.find_start_of_record(history.reader.nodes)
+    for entry in entries:
+        entry.may_have_more = (entry.type, entry.vm_id) in omitted or entry.time < on_record_since
 
 
 def _get_time_sort_key(entry: Entry) -> tuple[int, str]:
@@ -250,16 +273,18 @@ def _explain_rrd_gap(scope: TimelineScope) -> list[str]:
     return [f"RRD data comes from {node}, so all nodes and machines have a gap while it was down."]
 
 
-def _describe_discarded_tasks(scope: TimelineScope) -> list[str]:
-    """Return a note if nodes have discarded tasks of the period."""
-    indexes = scope.history.indexes
-    starts = {node: indexes[node].complete_since for node in scope.nodes if node in indexes}
-    truncated = {node: time for node, time in starts.items() if time > scope.start}
-    if not truncated:
+def _describe_missing_tasks(scope: TimelineScope, oldest_time: float) -> list[str]:
+    """Return a note if nodes have discarded tasks of the period, or have not listed them.
+
+    `oldest_time` is the time of the oldest event or usage figure in the answer.
+    """
+    history, reader = scope.history, scope.reader
+    nodes = sorted(n for n in reader.nodes if history.find_start_of_record([n]) > scope.start)
+    if not nodes:
         return []
-    nodes, time = (
-        join_truncated(truncated),
-        scope.reader.fetch_time_formatter().format(max(truncated.values())),
-    )
-    note = f"The task history of {nodes} is complete only from {time} on"
-    return [f"{note}: Proxmox discards older tasks."]
+    start = min(history.find_start_of_record(nodes), reader.now)
+    time = reader.fetch_time_formatter().format(start)
+    note = f"The task history of {join_truncated(nodes)} is incomplete before {time}."
+    if oldest_time < start:
+        note += " Older events and usage may be those of an earlier machine with the same ID."
+    return [note]

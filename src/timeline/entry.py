@@ -33,6 +33,7 @@ class InferredEvent(Enum):
 
 
 LONG_ACTION_SECONDS = 15 * MINUTE
+MAX_REBOOT_PAUSE = 5 * MINUTE
 NO_DETAILS = LogDetails()
 NODE_EVENT_TYPES = (InferredEvent.NODE_BOOT, InferredEvent.NODE_SHUTDOWN, InferredEvent.NODE_LOSS)
 NODE_OUTAGE_TYPES = (*NODE_EVENT_TYPES, InferredEvent.HA_RECOVERY)
@@ -51,6 +52,7 @@ class Entry:
         is_idle: The task found the machine stopped, and did nothing.
         is_waiting: The task is a backup that waits for another backup.
         min_rank: The rank of the failure or stop that this action ended.
+        may_have_more: The timeline may lack some repetitions of this action.
         outlasts_period: The node was still down at the end of the timeline's period.
         former_machine: The machine that was acted on, if it has been destroyed since.
         window: The bounds of `time`, if that is an estimate.
@@ -75,6 +77,7 @@ class Entry:
     is_idle: bool = False
     is_waiting: bool = False
     min_rank: Importance = Importance.ROUTINE
+    may_have_more: bool = False
     outlasts_period: bool = False
     former_machine: Lifetime | None = None
     window: StopWindow | None = None
@@ -120,6 +123,14 @@ class Entry:
     def is_ha_start(self) -> bool:
         """Whether HA may have started a machine on its own, as it does after a node's shutdown."""
         return self.type in START_TYPES and (self.may_be_by_ha or self.user is None)
+
+    @property
+    def is_reboot(self) -> bool:
+        """Whether a node booted too soon after its shutdown task to have run on and crashed."""
+        boot = self.boot
+        return bool(
+            boot and boot.shutdown and boot.time <= boot.shutdown.end_time + MAX_REBOOT_PAUSE
+        )
 
     @property
     def is_backup_job(self) -> bool:

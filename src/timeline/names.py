@@ -31,9 +31,10 @@ class MachineNames:
     def format(self, vm_id: int, entry: Entry) -> str:
         """Name a machine that an entry mentions. Examples: VM 100 (web), CT 102, machine 103."""
         lifetime = self._find_lifetime(vm_id, entry)
-        if lifetime and lifetime.is_current and vm_id in self._scope.machines:
-            return self._scope.machines[vm_id].short
-        kind = (lifetime and lifetime.kind) or (entry.task and entry.task.guest_type)
+        kind = (entry.task and entry.task.guest_type) or (lifetime and lifetime.kind)
+        machine = self._scope.machines.get(vm_id)
+        if machine and lifetime and lifetime.is_current and kind in (None, machine.type):
+            return machine.short
         name = self._former_names.get(lifetime) if lifetime else None
         return f"{KINDS[kind].noun if kind else 'machine'} {vm_id}{f' ({name})' if name else ''}"
 

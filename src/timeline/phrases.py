@@ -91,14 +91,20 @@ def format_repetitions(group: EntryGroup) -> str:
     if len(subjects) == len(group):
         return ""
     if len(subjects) > 1:
-        return f" ({len(group)} times in total)"
+        return f" ({format_repeat_count(len(group), group).strip()} in total)"
     interval = find_regular_interval(group)
-    return format_repeat_count(len(group)) + (f", {_format_interval(interval)}" if interval else "")
+    count = format_repeat_count(len(group), group)
+    return f"{count}, {_format_interval(interval)}" if interval else count
 
 
-def format_repeat_count(count: int) -> str:
+def format_repeat_count(count: int, group: EntryGroup) -> str:
     """Format a number of repetitions, or nothing for a single occurrence. Example: " twice"."""
-    return {1: "", 2: " twice"}.get(count, f" {count} times")
+    times = "twice" if count == 2 else f"{count} times"
+    return f" {format_minimum(group)}{times}" if count > 1 else ""
+
+
+def format_minimum(group: EntryGroup) -> str:
+    return "at least " if any(entry.may_have_more for entry in group) else ""
 
 
 def _format_interval(seconds: float) -> str:

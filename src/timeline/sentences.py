@@ -8,7 +8,7 @@ from ..tasks.task_types import MACHINE_SUBJECT, Operation
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 from .backup_sentences import describe_backups
-from .entry import LONG_ACTION_SECONDS, NODE_EVENT_TYPES, Entry, InferredEvent
+from .entry import NODE_EVENT_TYPES, Entry, InferredEvent
 from .merging import EntryGroup
 from .phrases import (
     MAX_NAMES_IN_ROUTINE_EVENT,
@@ -206,7 +206,7 @@ def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
         action = "shut down"
     elif boot.is_crash:
         action = f"booted{count} without a prior shutdown, as after a crash or power failure"
-    elif boot.shutdown and boot.time - boot.shutdown.end_time >= LONG_ACTION_SECONDS:
+    elif boot.shutdown and not group[0].is_reboot:
         action = f"ran a bulk shutdown and later booted again{count}"
     else:
         action = f"{'rebooted' if boot.shutdown else 'booted'}{count}"

@@ -136,6 +136,8 @@ def _meets_conditions(rule: SubtaskRule, parent: Entry, subtask: Entry) -> bool:
     steps = ((other.type, other.vm_id) for other in parent.subtasks)
     if rule.by_ha and (not subtask.is_managed or (subtask.type, subtask.vm_id) in steps):
         return False
+    if rule.by_ha and parent.is_node_shutdown and subtask.vm_id not in parent.vm_ids:
+        return False  # HA is bringing the machine back from another node
     user = ROOT_USER if rule.by_root else parent.user
     return parent.vm_id in (None, subtask.vm_id) and subtask.user == user
 

@@ -52,7 +52,7 @@ def test_a_gap_in_the_usage_names_the_node_that_serves_the_data(replay_call):
 
 def test_a_backup_total_says_that_it_leaves_out_a_failed_run(replay_call):
     text = replay_call("backup-fails-on-one-node", 0).text
-    assert "21 of 21 backups succeeded (not counting the runs that failed)." in text
+    assert "21 of 21 backups succeeded (counting only the runs without errors)." in text
 
 
 def test_a_restart_loop_leaves_the_running_time_unknown(replay_call):

@@ -92,6 +92,21 @@ class Case:
         visible = {task for node in self.history.nodes for task in self.list_visible_tasks(node)}
         return all(task in visible for task in self.history.tasks if task.span.end >= since)
 
+    def admits_reuse(self, vm_id: int | None, time: int) -> bool:
+        """Whether an ID was reused after `time`, no task shows it, and the answer allows it."""
+        warning = phrases.UNCERTAIN_IDS.search(self.answer.text)
+        guest = self.history.find_guest(vm_id)
+        if not (warning and guest and time < guest.life.start <= self.parse_span(warning[0]).end):
+            return False
+        tasks = (task for node in self.history.nodes for task in self.list_visible_tasks(node))
+        is_reused = any(other.vm_id == vm_id and not other.exists for other in self.history.guests)
+        return is_reused and not any(
+            task.id == str(vm_id)
+            and task.type.endswith("create")
+            and task.span.start >= guest.life.start - MINUTE
+            for task in tasks
+        )
+
     def parse_times(self, text: str) -> list[int]:
         """Return the times in a text. The end of a range is on the day of its start by default."""
         today = datetime.fromtimestamp(self.history.now, ZONE).date()

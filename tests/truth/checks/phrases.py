@@ -100,12 +100,13 @@ BEFORE_OUTAGE = re.compile(r"before or when")
 OR_EARLIER = re.compile(r"or earlier")
 AT_LEAST = re.compile(r"[Aa]t least|not counting other runs")
 TOTAL = re.compile(r"in total|\d backups\)")
-FAILED = re.compile(r"(?<!runs that )\bfailed")
+FAILED = re.compile(r"\bfailed")
 ESTIMATE = re.compile(r"\b[Aa]bout")
 MARGIN = re.compile(r"give or take (?:(\d+) days? ?)?(?:(\d+) h ?)?(?:(\d+) min)?")
 MISSING_TASKS = re.compile(
     r"tasks[^:\n]*: (?:no response|offline)|task history|tasks may be missing"
 )
+UNCERTAIN_IDS = re.compile(r"incomplete before .* an earlier machine with the same ID")
 MISSING_LOADS = re.compile(r"Not (?:checked|counted)|Unexplained|No machine has data|incomplete")
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
@@ -113,10 +114,10 @@ NO_EVENTS = re.compile(r"No events(?: are on record)?")
 NO_START = re.compile(r"no start is on record")
 
 BACKUP = re.compile(r"[Bb]ackup")
-BACKUP_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) (?:backups )?succeeded")
+BACKUP_TALLY = re.compile(r"(?P<good>\d+) of (?:at least )?(?P<all>\d+) (?:backups )?succeeded")
 STOP_MODE_TALLY = re.compile(r"(?P<count>\d+|it) w\w+ stopped [\w ]*\(stop mode\)")
 PARTIAL_TALLY = re.compile(r"[Aa]t least|not counting other runs|still running")
-WITHOUT_FAILED_RUNS = re.compile(r"not counting the runs that failed")
+WITHOUT_FAILED_RUNS = re.compile(r"counting only the runs without errors")
 MACHINE_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) machines? \w+ backed up[^;.]*")
 FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result)")
@@ -160,7 +161,7 @@ READ_ELSEWHERE = (
 NO_CLAIM = (
     r"^Local time: .*|^This answer covers .*|^Its figures are .*|figures for .*|^Measured: ",
     r"^Not listed: .*|[Nn]ot (?:checked|counted|explained|ranked).*|could not be checked",
-    r"is (?:in)?complete .*|no load was recorded.*|No task shows who .*|Nodes keep only .*",
+    r"is incomplete .*|^Older events and usage|no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
     r"set to start at boot|not started since.*|^If the shutdown was not intended|Unexplained",

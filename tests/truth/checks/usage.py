@@ -42,7 +42,7 @@ def _list_measured(case: Case, subject: int | str, span: Span) -> list[Span]:
 
 def check_machine_usage(case: Case) -> Iterator[Fault]:
     for row, guest in case.machines:
-        if usage := row.get("usage"):
+        if (usage := row.get("usage")) and not case.admits_reuse(guest.vm_id, case.period.start):
             fields = {k: v for k, v in usage.items() if k.startswith(("cpu", "run", "cov", "mem"))}
             share = usage.get("running_share")
             for reason in (*_check_figures(case, usage, guest), *_check_share(case, guest, share)):
@@ -126,6 +126,8 @@ def check_stated_shares(case: Case) -> Iterator[Fault]:
         share = int(match["percent"] or NEARLY_ALL_PERCENT) / 100
         share = 1 if match["always"] else 0 if match["never"] else share
         for guest in case.find_named_guests(last_mention):
+            if case.admits_reuse(guest.vm_id, case.period.start):
+                continue
             for reason in _check_share(case, guest, share):
                 yield Fault(reason, f"{guest} {match[0]}", case.period, guest.vm_id)
 
