@@ -6,7 +6,6 @@ from typing import NamedTuple
 
 from ..models import ProxmoxError
 from ..text.sanitize import sanitize
-from ..text.times import DAY, HOUR, MINUTE
 from ..transport.values import parse_text
 from .failure_reasons import parse_failure_reason
 from .task import MAX_STATUS_CHARS, ROOT_USER, Task, parse_log_lines
@@ -21,10 +20,6 @@ FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
 TIMESTAMP_LINE = re.compile(
     r"INFO: (Backup started|Backup finished|Failed) at (\d{4}-[01]\d-[0-3]\d [0-2]\d:\d\d:\d\d)$"
 )
-DURATION_LINE = re.compile(r"INFO: Finished Backup of VM \d+ \((\d{1,6}):(\d\d):(\d\d)\)$")
-# Only a VM's backup logs its progress. Example: INFO:  42% (43.0 GiB of 100.0 GiB) in 1h 3m 5s, ...
-PROGRESS_LINE = re.compile(r"INFO: +(\d{1,3})% \(.*?\) in ((?:\d{1,6}[dhm] )*\d{1,6}[dhms]),")
-SECONDS_BY_UNIT = {"d": DAY, "h": HOUR, "m": MINUTE, "s": 1}
 EXIT_STATUS_LINE = re.compile(r"TASK (?:ERROR: )?(.+)")
 LOCK_WAIT_LINE = "INFO: trying to get global lock - waiting..."
 LOCK_ACQUIRED_LINE = "INFO: got global lock"  # logged only after waiting for another backup
@@ -45,17 +40,6 @@ class BackupResult(NamedTuple):
     is_good: bool = False  # the archive is complete, even if a later step failed
     name: str = ""  # the machine's name at the time, if the log has it
     excluded_disks: tuple[str, ...] = ()  # includes mount points. Examples: scsi1, mp0
-    duration: int | None = None  # in seconds
-
-
-class CurrentBackup(NamedTuple):
-    """The machine that a running backup task is working on."""
-
-    vm_id: int
-    local_start_time: int | None  # by the node's wall clock, as if that were UTC
-    utc_offset: int | None  # add it to get UTC; unknown if the task waited for another backup
-    percent: int | None = None  # the last progress that was logged
-    seconds_to_percent: int = 0  # how long the backup took to reach `percent`
 
 
 class BackupLog(NamedTuple):
@@ -69,7 +53,6 @@ class BackupLog(NamedTuple):
     fetch_error: ProxmoxError | None = None  # why the log could not be fetched
     is_waiting: bool = False  # the task is waiting for another backup to finish
     command: str = ""  # the vzdump command line, if the task got as far as logging it
-    current: CurrentBackup | None = None
 
     @property
     def is_scheduled(self) -> bool:
@@ -108,7 +91,6 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         vm_id = task.vm_id  # a single-machine backup may fail before it logs the ID
     if vm_id and error:
         results[vm_id] = _parse_result(section, task.start_time, status or str(task.status))
-    known_offset = None if LOCK_ACQUIRED_LINE in lines else offset
     return BackupLog(
         task,
         storage,
@@ -117,7 +99,6 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         stopped_ids=stopped,
         is_waiting=task.is_running and lines[-1:] == [LOCK_WAIT_LINE],
         command=_find_first(COMMAND_LINE, lines),
-        current=_parse_current_backup(section, known_offset) if task.is_running else None,
     )
 
 
@@ -129,19 +110,6 @@ def parse_storage_name(lines: list[str]) -> str:
 def _find_first(pattern: re.Pattern[str], lines: list[str]) -> str:
     """Return what the pattern captures in the first matching line, or "" if no line matches."""
     return next((match[1] for line in lines if (match := pattern.search(line))), "")
-
-
-def _parse_current_backup(section: list[str], utc_offset: int | None) -> CurrentBackup | None:
-    """Parse which machine a running backup task is backing up, and how far it has got."""
-    vm_id, _ = _parse_section_status(section)
-    current = CurrentBackup(vm_id, None, utc_offset)
-    for line in section:
-        if match := TIMESTAMP_LINE.match(line):
-            current = current._replace(local_start_time=_parse_local_time(match))
-        elif match := PROGRESS_LINE.match(line):
-            seconds = sum(int(part[:-1]) * SECONDS_BY_UNIT[part[-1]] for part in match[2].split())
-            current = current._replace(percent=int(match[1]), seconds_to_percent=seconds)
-    return current if vm_id else None
 
 
 def _parse_section_status(lines: list[str]) -> tuple[int, str]:
@@ -168,15 +136,7 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         is_good=not status or any(map(COMPLETION_LINE.match, lines)),
         name=parse_text(_find_first(NAME_LINE, lines)) or "",
         excluded_disks=tuple(excluded_disks),
-        duration=_parse_duration(lines),
     )
-
-
-def _parse_duration(lines: list[str]) -> int | None:
-    for line in reversed(lines):
-        if match := DURATION_LINE.match(line):
-            return int(match[1]) * HOUR + int(match[2]) * MINUTE + int(match[3])
-    return None
 
 
 def _infer_utc_offset(task: Task, lines: list[str]) -> int:

@@ -1,4 +1,4 @@
-"""Test that a stuck backup is reported, and that slow or first backups are not called stuck."""
+"""Test that a running backup is mentioned, and is a warning once it has run for more than a day."""
 
 from tests.support.backup_nights import (
     LAST_NIGHT,
@@ -7,92 +7,50 @@ from tests.support.backup_nights import (
     PVE2_BACKUP,
     backup_scenario,
 )
-from tests.support.overrides import set_response
+from tests.support.overrides import set_resource
 from tests.support.tasks import DAY, HOUR, add_backup_task, format_log_time
 from tests.support.transcripts import run_scenario
 
-
-def add_running_backup(vm_id, *lines, waited=0):
-    """Add a running backup task that has finished VM 100 and is now backing up `vm_id`."""
-    section = (
-        f"INFO: Starting Backup of VM {vm_id} (qemu)",
-        f"INFO: Backup started at {format_log_time(LAST_NIGHT + waited + 60)}",
-        *lines,
-    )
-    return add_backup_task(
-        LAST_NIGHT, 100, status="RUNNING", endtime=None, end=section, waited=waited
-    )
-
-
-def format_progress_line(percent, elapsed):
-    return f"INFO:  {percent}% (1.0 TiB of 2.0 TiB) in {elapsed}, read: 9 MiB/s, write: 9 MiB/s"
+SECOND_MACHINE_LINES = (
+    "INFO: Starting Backup of VM 101 (qemu)",
+    f"INFO: Backup started at {format_log_time(LAST_NIGHT + 60)}",
+)
+RUNNING_BACKUP = (  # it has finished VM 100, and is now backing up VM 101
+    add_backup_task(LAST_NIGHT, 100, status="RUNNING", endtime=None, end=SECOND_MACHINE_LINES),
+    set_resource("qemu/101", lock="backup"),
+)
+WARNING = (
+    "WARNING: A backup on pve1 has been running since Thu 20:00 (26 h ago). It may be stuck. "
+    "Check its task log."
+)
 
 
-def call_list_infrastructure_after(monkeypatch, seconds, *overrides):
-    scenario = backup_scenario("", LAST_NIGHT + seconds, NIGHTLY_JOB, PVE2_BACKUP, *overrides)
-    return run_scenario(scenario, monkeypatch)[0].data
+def build_scenario(seconds, *overrides):
+    return backup_scenario("", LAST_NIGHT + seconds, NIGHTLY_JOB, PVE2_BACKUP, *overrides)
 
 
-def test_a_stuck_backup_warning_names_the_current_and_the_waiting_machines(monkeypatch):
-    data = call_list_infrastructure_after(
-        monkeypatch, 5 * HOUR + 60, *PREVIOUS_BACKUPS, add_running_backup(200)
-    )
-    assert data["attention"] == [
-        (
-            "WARNING: The backup of CT 200 (web) on pve1 has been running for 5 h, but took "
-            "1 min last time. It may be stuck. Check its task log. CT 201 (mail), CT 202 (old) are "
-            "still waiting for a backup."
-        )
-    ]
-
-
-def test_list_machines_warns_about_a_stuck_backup_only_for_a_listed_machine(monkeypatch):
-    overrides = NIGHTLY_JOB, *PREVIOUS_BACKUPS, add_running_backup(200)
-    scenario = backup_scenario("", LAST_NIGHT + 5 * HOUR, *overrides)
-    for name, is_stuck in (("200", True), ("100", False)):
-        listing = scenario._replace(tool="list_machines", arguments={"name": name})
-        assert ("It may be stuck" in run_scenario(listing, monkeypatch)[0].text) is is_stuck
-
-
-def test_a_backup_without_progress_for_hours_is_reported_as_stuck(monkeypatch):
-    stuck = add_running_backup(101, format_progress_line(3, "5s"))
-    (finding,) = call_list_infrastructure_after(monkeypatch, 5 * HOUR, *PREVIOUS_BACKUPS, stuck)[
-        "attention"
-    ]
-    assert finding.startswith("WARNING: The backup of VM 101 (files)")
-
-
-def test_a_slow_backup_that_progresses_is_only_a_notice(monkeypatch):
-    slow = add_running_backup(101, format_progress_line(50, "4h 55m 2s"))
-    (finding,) = call_list_infrastructure_after(monkeypatch, 5 * HOUR, *PREVIOUS_BACKUPS, slow)[
-        "attention"
-    ]
-    assert finding.startswith("NOTICE: The backup of VM 101 (files)")
-    assert "50% done" in finding
-
-
-def test_a_normally_running_backup_is_shown_with_its_current_machine(monkeypatch):
-    data = call_list_infrastructure_after(
-        monkeypatch, 600, *PREVIOUS_BACKUPS, add_running_backup(101)
-    )
+def test_a_backup_that_takes_much_longer_than_last_time_is_no_problem(monkeypatch):
+    scenario = build_scenario(5 * HOUR, *PREVIOUS_BACKUPS, *RUNNING_BACKUP)
+    data = run_scenario(scenario, monkeypatch)[0].data
     assert not data["attention"]
-    assert "is now at VM 101 (files)." in data["good_news"][0]
+    assert "A backup on pve1 has been running since Thu 20:00 (5 h ago)." in data["good_news"]
 
 
-def test_a_long_first_backup_is_not_reported_while_it_makes_progress(monkeypatch):
-    first = add_running_backup(101, format_progress_line(80, "1d 1h 50m 0s"))
-    data = call_list_infrastructure_after(monkeypatch, DAY + 2 * HOUR, first)
-    assert not [line for line in data["attention"] if "VM 101" in line]
-    assert "is now at VM 101 (files), 80% done." in data["good_news"][0]
+def test_a_backup_that_has_run_for_more_than_a_day_is_a_warning(monkeypatch):
+    scenario = build_scenario(DAY + 2 * HOUR, *RUNNING_BACKUP)
+    assert WARNING in run_scenario(scenario, monkeypatch)[0].data["attention"]
 
 
-def test_a_backup_duration_excludes_the_time_spent_waiting_for_another_backup(monkeypatch):
-    def attention(seconds):
-        clock = set_response("/nodes/pve1/time", {"localtime": LAST_NIGHT + seconds + HOUR})
-        delayed = add_running_backup(101, waited=2 * HOUR)
-        return call_list_infrastructure_after(
-            monkeypatch, seconds, *PREVIOUS_BACKUPS, delayed, clock
-        )["attention"]
+def test_a_backup_that_has_waited_for_more_than_a_day_is_not_called_stuck(monkeypatch):
+    log = ("INFO: trying to get global lock - waiting...",)
+    waiting = add_backup_task(LAST_NIGHT, status="RUNNING", endtime=None, end=log)
+    text = run_scenario(build_scenario(DAY + 2 * HOUR, waiting), monkeypatch)[0].text
+    assert "A backup on pve1 has been waiting for another backup since Thu 20:00" in text
+    assert "stuck" not in text
 
-    assert not attention(2 * HOUR + 600)
-    assert "running for 3 h," in attention(5 * HOUR + 60)[0]
+
+def test_list_machines_warns_only_if_the_backup_is_working_on_a_listed_machine(monkeypatch):
+    scenario = build_scenario(DAY + 2 * HOUR, *RUNNING_BACKUP)
+    for name, is_stuck in (("101", True), ("100", False)):
+        listing = scenario._replace(tool="list_machines", arguments={"name": name})
+        assert (WARNING in run_scenario(listing, monkeypatch)[0].text) is is_stuck
