@@ -1,23 +1,12 @@
 """Text about machine problems: abnormal states, stale locks, and removed or isolated nodes."""
 
 from collections.abc import Collection, Iterable
-from typing import NamedTuple
 
 from ..inventory.machines import CREATION_LOCKS
-from ..models import KINDS, Machine
+from ..models import KINDS, Machine, ProxmoxError
 from ..text.formatting import MAX_NAMES, join_truncated
 
 PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
-
-
-class ProblemWithAdvice(NamedTuple):
-    """A description of a problem and advice on how to fix it, each in complete sentences."""
-
-    cause: str
-    advice: str
-
-    def __str__(self) -> str:
-        return f"{self.cause} {self.advice}"
 
 
 def format_names_or_count(machines: Collection[Machine]) -> str:
@@ -44,13 +33,13 @@ def format_unlock_advice(*machines: Machine) -> str:
     return f"Check what the last task left unfinished, then run on the node: {', '.join(commands)}."
 
 
-def describe_isolated_node(nodes: Iterable[str]) -> ProblemWithAdvice:
+def describe_isolated_node(nodes: Iterable[str]) -> ProxmoxError:
     """Describe a node that has lost contact with its cluster.
 
     `nodes` contains only the name of that node, because an isolated node lists no other nodes.
     """
     name = join_truncated(nodes)
-    return ProblemWithAdvice(
+    return ProxmoxError(
         f"Node {name} is cut off from its cluster: it sees no other node and cannot start "
         "machines. The state of the other nodes is unknown.",
         f"Run systemctl status corosync on {name}. Do not move any machine's configuration file: "
@@ -58,19 +47,19 @@ def describe_isolated_node(nodes: Iterable[str]) -> ProblemWithAdvice:
     )
 
 
-def describe_orphaned_machines(node: str, machines: list[Machine]) -> ProblemWithAdvice:
+def describe_orphaned_machines(node: str, machines: list[Machine]) -> ProxmoxError:
     """Describe machines whose configuration files belong to a node that has left the cluster."""
     unmanaged = [machine for machine in machines if not machine.managed]
     if not unmanaged:
         names = format_names_or_count(machines)
         cause = f"Node {node} is no longer in the cluster, and HA is moving {names} to another one."
-        return ProblemWithAdvice(cause, "Check again in 3 minutes.")
+        return ProxmoxError(cause, "Check again in 3 minutes.")
     names = format_names_or_count(unmanaged)
     files = join_truncated(
         f"/etc/pve/nodes/{node}/{KINDS[machine.type].folder}/{machine.vm_id}.conf"
         for machine in unmanaged
     )
-    return ProblemWithAdvice(
+    return ProxmoxError(
         f"Node {node} is no longer in the cluster, but still holds the configuration of {names}.",
         f"If {node} is permanently off or was renamed, move {files} to the matching directory "
         "of the node that has the disks. Do this as root on a node with quorum.",

@@ -10,9 +10,7 @@ from dataclasses import replace
 from ..history.boots import probe_booting
 from ..models import KINDS, Machine, RunningTask
 from ..tasks.history import TaskHistory
-from ..tasks.task import Task
 from ..tasks.task_types import Operation
-from ..text.times import TimeFormatter
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
@@ -70,18 +68,14 @@ def fetch_machines_with_tasks(
         if machine.lock == "backup" or (machine.type == "lxc" and machine.lock in SNAPSHOT_LOCKS):
             task = task or backup_jobs.get(machine.node)
         if task:
-            result.append(
-                replace(machine, task=_convert_to_running_task(task, reader.fetch_time_formatter()))
-            )
+            since = reader.fetch_time_formatter().format(task.start_time)
+            running_task = RunningTask(task.label, task.start_time, task.user, since)
+            result.append(replace(machine, task=running_task))
         elif _probe_stale_lock(machine, history):
             result.append(replace(machine, lock_without_task=True))
         else:
             result.append(machine)
     return result
-
-
-def _convert_to_running_task(task: Task, times: TimeFormatter) -> RunningTask:
-    return RunningTask(task.label, task.start_time, task.user, times.format(task.start_time))
 
 
 def _probe_stale_lock(machine: Machine, history: TaskHistory) -> bool:

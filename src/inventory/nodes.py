@@ -18,7 +18,7 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
     Values from nodes/{node}/status take precedence over values from the cluster's node list.
     """
     reader.prefetch(NODE_STATUS, nodes=names)
-    rows = {row["node"]: row for row in reader.fetch_list(RESOURCES) if row["type"] == "node"}
+    in_maintenance = fetch_nodes_in_maintenance(reader)
     nodes = []
     for name in sorted(names):
         status = reader.fetch_dict(NODE_STATUS, name) if name in reader.online else {}
@@ -29,9 +29,15 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
             node.status = "online"
             node.cpu = None  # only pvestatd measures it; the node's own value starts at 0
         node.status = sanitize(node.status, 20)
-        node.maintenance = rows.get(name, {}).get("hastate") == "maintenance"
+        node.maintenance = name in in_maintenance
         nodes.append(node)
     return nodes
+
+
+def fetch_nodes_in_maintenance(reader: ClusterReader) -> set[str]:
+    """Return the names of the nodes that are in HA maintenance mode."""
+    rows = reader.fetch_list(RESOURCES)
+    return {row["node"] for row in rows if row.get("hastate") == "maintenance"}
 
 
 def fetch_cluster_members(reader: ClusterReader) -> dict[str, ClusterStatusRow]:

@@ -20,6 +20,8 @@ from ..transport.values import (
 # Lower pressure is not reported. Linux averages over the last 10 s, so a harmless stall of 2 s,
 # such as a program starting, already shows as 18%.
 MIN_PRESSURE_PERCENT = 25.0
+# Linux's pressure stall percentages in a guest's status, since Proxmox VE 9.
+PRESSURE_KEYS = {"CPU": "pressurecpusome", "disk": "pressureiosome", "memory": "pressurememorysome"}
 TAG_PATTERN = re.compile(r"[^;,\s]+")
 # A VM's memory on the node is reported if it exceeds the guest's figure by this share of the VM's
 # size, and by more than QEMU's overhead.
@@ -32,10 +34,6 @@ class GuestStatus(ResourceRow, total=False):
     cpus: Number
     qmpstatus: str
     ha: dict[str, Flag]
-    # Since Proxmox VE 9
-    pressurecpusome: Number
-    pressureiosome: Number
-    pressurememorysome: Number
 
 
 class StorageRow(TypedDict, total=False):
@@ -74,23 +72,16 @@ class RrdRow(TypedDict, total=False):
     used: float
 
 
-def _parse_pressure(value: Number | None) -> float | None:
-    """Convert a Linux pressure stall percentage to a fraction, or None if it is negligible."""
-    percent = parse_number(value) if value else None
-    return round(percent / 100, 4) if percent and percent >= MIN_PRESSURE_PERCENT else None
-
-
 def parse_waits(row: GuestStatus) -> dict[str, float]:
     """Return the fraction of time that a guest spent waiting for CPU, disk and memory.
 
     Resources with a negligible wait are omitted.
     """
-    shares = {
-        "CPU": _parse_pressure(row.get("pressurecpusome")),
-        "disk": _parse_pressure(row.get("pressureiosome")),
-        "memory": _parse_pressure(row.get("pressurememorysome")),
+    return {
+        resource: round(percent / 100, 4)
+        for resource, key in PRESSURE_KEYS.items()
+        if (percent := parse_number(row.get(key))) and percent >= MIN_PRESSURE_PERCENT
     }
-    return {resource: share for resource, share in shares.items() if share}
 
 
 def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
@@ -134,6 +125,7 @@ def parse_machine(
     # Proxmox knows how full a container's disk is, but not a VM's.
     disk_used = parse_size(row.get("disk")) if is_running and row["type"] == "lxc" else None
     memory_used, memory_on_node = _parse_memory(row, resource) if is_running else (None, None)
+    waits = parse_waits(row)
     return Machine(
         vm_id=int(row["vmid"]),
         name=parse_text(row.get("name")),
@@ -149,9 +141,9 @@ def parse_machine(
         disk_used=disk_used,
         disk_total=parse_size(row.get("maxdisk")) if disk_used else None,
         uptime=parse_int(row.get("uptime")) if is_running else None,
-        waits_for_cpu=_parse_pressure(row.get("pressurecpusome")),
-        waits_for_disk=_parse_pressure(row.get("pressureiosome")),
-        waits_for_memory=_parse_pressure(row.get("pressurememorysome")),
+        waits_for_cpu=waits.get("CPU"),
+        waits_for_disk=waits.get("disk"),
+        waits_for_memory=waits.get("memory"),
         template=parse_bool(row.get("template")),
         lock=parse_text(row.get("lock")),
         tags=tuple(sanitize(tag, 80) for tag in TAG_PATTERN.findall(str(row.get("tags") or ""))),

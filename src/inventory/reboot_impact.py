@@ -7,7 +7,7 @@ from typing import TypedDict
 
 from ..models import Machine
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ..transport.endpoints import HA_STATUS, PERMISSIONS, QDEVICE, RESOURCES
+from ..transport.endpoints import HA_STATUS, PERMISSIONS, QDEVICE
 from ..transport.reader import ClusterReader
 from ..transport.values import Flag, Number, parse_bool, parse_int
 from .guest_config import GuestConfig, VolumeKind
@@ -184,12 +184,6 @@ def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]
         total += qdevice_votes
         remaining += qdevice_votes if qdevice.get("State") == "Connected" else 0
     return remaining, votes.get(node, 0), total
-
-
-def fetch_nodes_in_maintenance(reader: ClusterReader) -> set[str]:
-    """Return the names of the nodes that are in HA maintenance mode."""
-    rows = reader.fetch_list(RESOURCES)
-    return {row["node"] for row in rows if row.get("hastate") == "maintenance"}
 
 
 def fetch_nodes_with_active_watchdog(reader: ClusterReader) -> set[str]:

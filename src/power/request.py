@@ -133,8 +133,8 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
     machine = parse_machine(None, matches[0]) if matches else None
     if machine and machine.node not in node_statuses:
         if not connect_to_quorate_node(api):
-            raise ProxmoxError(*describe_isolated_node(node_statuses))
-        raise ProxmoxError(*describe_orphaned_machines(machine.node, [machine]))
+            raise describe_isolated_node(node_statuses)
+        raise describe_orphaned_machines(machine.node, [machine])
     if node and node not in node_statuses:
         raise build_unknown_node_error(node, node_statuses)
     if not machine:

@@ -14,9 +14,7 @@ from ..tasks.history import TaskHistory, fetch_history
 from ..text.formatting import MAX_NAMES, join_truncated
 from ..text.times import TimeFormatter
 from ..transport.endpoint import Endpoint
-from ..transport.endpoints import PERMISSIONS
 from ..transport.failover import fetch_quorum
-from ..transport.permissions import find_missing_privileges
 from ..transport.reader import ClusterReader
 
 K = TypeVar("K")
@@ -93,13 +91,6 @@ class RuleContext:
         """Return whether the cluster has quorum, or None on a standalone host."""
         _, is_quorate = fetch_quorum(self.reader)
         return is_quorate
-
-    def fetch_task_access(self) -> bool:
-        """Return whether the token has the privilege to list tasks.
-
-        Without the privilege, Proxmox returns an empty task list instead of an error.
-        """
-        return not find_missing_privileges(self.reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
 
     def covers(self, vm_id: int) -> bool:
         """Return True if the rules should report on the machine with this ID.

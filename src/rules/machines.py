@@ -17,6 +17,8 @@ from ..tasks.history import CLUSTER_TASKS
 from ..text.formatting import MAX_NAMES, format_percent
 from ..text.sanitize import quote
 from ..transport.endpoints import PERMISSIONS, RESOURCES
+from ..transport.permissions import find_missing_privileges
+from ..transport.reader import ClusterReader
 from .base import (
     Finding,
     Rule,
@@ -55,8 +57,7 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
         machine
         for machine in context.fetch_machines()
         # A task can cause an abnormal state. For example, a backup starts the QEMU of a stopped VM.
-        if machine.trouble
-        and (machine.status in BROKEN or _probe_no_task_running(context, machine))
+        if machine.trouble and (machine.status in BROKEN or _probe_no_task_running(reader, machine))
     ]
     groups = group_by(abnormal, lambda m: (m.status, storages_by_id.get(m.vm_id)))
     for (status, storages), group in groups.items():
@@ -69,10 +70,13 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
         yield build_machine_finding(severity, text, group)
 
 
-def _probe_no_task_running(context: RuleContext, machine: Machine) -> bool:
+def _probe_no_task_running(reader: ClusterReader, machine: Machine) -> bool:
     """Return True if no task is running on a machine, and False if one is or might be."""
-    sees_tasks = context.fetch_task_access() and not context.reader.fetch_error(CLUSTER_TASKS)
-    return sees_tasks and machine.task is None and machine.node not in context.reader.offline
+    # Without the privilege, Proxmox returns an empty task list instead of an error.
+    lacks_privilege = find_missing_privileges(reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
+    if lacks_privilege or reader.fetch_error(CLUSTER_TASKS):
+        return False
+    return machine.task is None and machine.node not in reader.offline
 
 
 def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:

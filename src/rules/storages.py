@@ -32,6 +32,7 @@ from .base import (
     Severity,
     build_machine_finding,
     format_command_advice,
+    group_by,
     inflect,
 )
 
@@ -158,11 +159,11 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         for storage in fetch_node_storages(reader, online)
         if storage.active is False and storage.nodes[0] in online
     ]
-    for name, type_ in sorted({storage.storage: storage.type for storage in inactive}.items()):
-        nodes = sorted(storage.nodes[0] for storage in inactive if storage.storage == name)
+    for name, group in sorted(group_by(inactive, lambda storage: storage.storage).items()):
+        nodes = sorted(storage.nodes[0] for storage in group)
         reason = _explain_inactive_storage(reader, name, nodes)
-        text = f"Storage {quote(name)} ({type_}) is inactive on {join_truncated(nodes)}. {reason}"
-        yield Finding(Severity.WARNING, text, nodes=nodes, storages=[name])
+        text = f"Storage {quote(name)} ({group[0].type}) is inactive on {join_truncated(nodes)}."
+        yield Finding(Severity.WARNING, f"{text} {reason}", nodes=nodes, storages=[name])
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
     elif nodes := [node for node in online if _probe_storage_list_timed_out(reader, node)]:

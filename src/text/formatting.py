@@ -16,9 +16,9 @@ def join_truncated(names: Iterable[str], separator: str = ", ") -> str:
     return separator.join(names[:MAX_NAMES]) + rest
 
 
-def format_names_or_ids(machines: Collection[Machine], max_names: int = MAX_NAMES) -> str:
-    """List all machines by name, or only by ID if there are more than `max_names`."""
-    if len(machines) > max_names:
+def format_names_or_ids(machines: Collection[Machine]) -> str:
+    """List all machines by name, or only by ID if there are more than MAX_NAMES."""
+    if len(machines) > MAX_NAMES:
         return f"machines {', '.join(str(machine.vm_id) for machine in machines)}"
     return ", ".join(machine.short for machine in machines)
 
