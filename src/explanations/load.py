@@ -37,7 +37,6 @@ MIN_REPORTED_USAGE = {
 TOP_CONSUMER_LABELS = {
     NodeResource.CPU: "Top CPU users",
     NodeResource.MEMORY: "Top memory users (on the node)",
-    NodeResource.DISK: "Top disk users (average since start)",
 }
 
 
@@ -53,16 +52,16 @@ def format_node_cpu(node: Node) -> str:
 
 
 def explain_busiest_machines(reader: ClusterReader, machines: Iterable[Machine]) -> list[str]:
-    """Name the machines that use the most CPU, memory and disk I/O.
+    """Name the machines that use the most CPU and memory.
 
     Returns a list with one line of text, or an empty list if no machine is busy.
     """
     running = [machine for machine in machines if machine.runs]
-    parts = [
-        f"{TOP_CONSUMER_LABELS[resource]}: {consumers}."
-        for resource, usage in fetch_current_usage(reader, running).items()
-        if (consumers := _explain_top_consumers(reader, running, resource, usage, with_node=True))
-    ]
+    parts = []
+    for resource, label in TOP_CONSUMER_LABELS.items():
+        usage = fetch_current_usage(reader, running, resource)
+        if consumers := _explain_top_consumers(reader, running, resource, usage, with_node=True):
+            parts.append(f"{label}: {consumers}.")
     return [" ".join(parts)] if parts else []
 
 
@@ -150,7 +149,7 @@ def _explain_machine_usage(
 ) -> list[str]:
     """Say how much of a resource a node's machines use, if known, and name the top consumers."""
     running = [machine for machine in machines if machine.node == node.node and machine.runs]
-    usage = fetch_current_usage(reader, running)[resource]
+    usage = fetch_current_usage(reader, running, resource)
     measured = [machine for machine in running if machine.vm_id in usage]
     if not measured:
         return []
@@ -197,8 +196,6 @@ def explain_node_memory(
         text += f", including {format_bytes(arc_size)} of ZFS cache"
     elif arc_size is None and node.node in fetch_zfs_node_names(reader):
         text += ". The ZFS cache size is unknown"
-    if not any(machine.node == node.node and machine.runs for machine in machines):
-        return f"{text}. No machine is running on {node.node}."
     return " ".join(
         [f"{text}.", *_explain_machine_usage(reader, machines, node, NodeResource.MEMORY)]
     )

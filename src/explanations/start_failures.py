@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from ..inventory.guest_config import GuestConfig, VolumeKind, fetch_configs
+from ..inventory.guest_config import fetch_configs
 from ..inventory.parsing import parse_machine, parse_node, parse_storage_resource
 from ..inventory.storages import NODE_STORAGE
 from ..models import KINDS, Machine
@@ -39,22 +39,23 @@ def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
 def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) -> str:
     """Explain the error message `reason` of a failed start.
 
-    The message may mention memory, another machine, a storage, a disk or a directory. The result
-    describes the current state of that item, or is "" if the message mentions none.
+    The message may mention memory, another machine, LXC, an ISO image or a storage. The result
+    describes the current state of that item or gives advice, or is "" if the message mentions none.
     """
     if holder := DEVICE_HOLDER_PATTERN.search(reason):
         return _describe_vm_using_device(int(holder[1]), reader.fetch_list(RESOURCES))
     if "Cannot allocate memory" in reason:
         is_short, text = _compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
         return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
-    config = fetch_configs(reader, [machine]).get(machine.vm_id)
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
+        config = fetch_configs(reader, [machine]).get(machine.vm_id)
         devices = config.devices if config else []
         required = join_truncated(device.label for device in devices if not device.is_optional)
         needs = f"The container requires {required}. " if required else ""
         return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} for details."
-    volumes = _describe_mentioned_volumes(config, reason) if config else ""
-    return f"{volumes} {explain_recovered_storage(reader, machine.node, reason)}".strip()
+    if ":iso/" in reason:
+        return "Eject the ISO if it is not needed."
+    return explain_recovered_storage(reader, machine.node, reason)
 
 
 def _describe_vm_using_device(vm_id: int, resources: list[ResourceRow]) -> str:
@@ -67,22 +68,6 @@ def _describe_vm_using_device(vm_id: int, resources: list[ResourceRow]) -> str:
                 f"{ASK_BEFORE_STOPPING_ADVICE}"
             )
     return ""
-
-
-def _describe_mentioned_volumes(config: GuestConfig, reason: str) -> str:
-    """Name the machine's volumes whose name or storage appears in the error message `reason`."""
-    volumes = [
-        volume
-        for volume in config.volumes
-        if f"'{volume.storage}'" in reason or volume.name.partition(":")[2] in reason
-    ]
-    if not volumes:
-        return ""
-    names = join_truncated(f"{volume.kind.value} {volume.option}" for volume in volumes)
-    text = f"The error concerns the machine's {names}."
-    if any(volume.kind is VolumeKind.ISO for volume in volumes):
-        text += " Eject the ISO if it is not needed."
-    return text
 
 
 def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> str:

@@ -58,29 +58,21 @@ class NodeResource(StrEnum):
 
 
 def fetch_current_usage(
-    reader: ClusterReader, machines: Iterable[Machine]
-) -> dict[NodeResource, dict[int, float]]:
-    """Return the CPU, memory and disk usage of running machines, by resource and vm_id.
+    reader: ClusterReader, machines: Iterable[Machine], resource: NodeResource
+) -> dict[int, float]:
+    """Return the CPU or memory usage of running machines, by vm_id.
 
-    CPU usage is in cores. Disk usage is in bytes per second, averaged over the machine's uptime.
-    Memory usage is in bytes on the node. It is never understated: if it was not measured, the
-    machine counts with its full size.
+    CPU usage is in cores. Memory usage is in bytes on the node. It is never understated: if it was
+    not measured, the machine counts with its full size.
     """
-    usage: dict[NodeResource, dict[int, float]] = {resource: {} for resource in NodeResource}
-    measured = fetch_measured_memory(reader)
-    for machine in machines:
-        size = max(machine.memory_total or 0, machine.memory_used or 0)
-        usage[NodeResource.MEMORY][machine.vm_id] = measured.get(machine.vm_id, size)
+    if resource is NodeResource.MEMORY:
+        sizes = {m.vm_id: max(m.memory_total or 0, m.memory_used or 0) for m in machines}
+        return {**sizes, **fetch_measured_memory(reader)}
+    usage = {}
     for row in reader.fetch_list(RESOURCES):
-        if row["type"] not in KINDS or not row.get("uptime"):
-            continue
-        vm_id = int(row["vmid"])
-        cpu = parse_number(row.get("cpu")) or 0
-        bytes_read = parse_number(row.get("diskread")) or 0
-        bytes_written = parse_number(row.get("diskwrite")) or 0
-        uptime = parse_number(row["uptime"]) or 1
-        usage[NodeResource.CPU][vm_id] = cpu * (parse_number(row.get("maxcpu")) or 0)
-        usage[NodeResource.DISK][vm_id] = (bytes_read + bytes_written) / uptime
+        if row["type"] in KINDS and row.get("uptime"):
+            cpu = parse_number(row.get("cpu")) or 0
+            usage[int(row["vmid"])] = cpu * (parse_number(row.get("maxcpu")) or 0)
     return usage
 
 

@@ -98,7 +98,7 @@ def _check_live_state(api: Api, request: PowerRequest) -> None:
 
     Raises ProxmoxError if the action cannot work.
     """
-    machine, live_status = fetch_live_state(api, request.before)
+    machine, _ = fetch_live_state(api, request.before)
     request.before = machine
     if request.must_be_sent and request.target_status == "running":
         # The action changes both responses, so request them now. The POST does not wait for them.
@@ -110,7 +110,7 @@ def _check_live_state(api: Api, request: PowerRequest) -> None:
         else:
             refuse_if_busy(request, ACTION_BY_TASK_TYPE[task.type])
     if request.must_be_sent:
-        refuse_if_impossible(api, request, live_status)
+        refuse_if_impossible(api, request)
 
 
 def _wait_for_joined_action(api: Api, request: PowerRequest, start_time: float) -> PowerResult:

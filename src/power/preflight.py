@@ -11,7 +11,6 @@ from ..text.sanitize import quote
 from ..transport.api import Api
 from ..transport.failover import connect_to_quorate_node
 from ..transport.reader import ClusterReader
-from ..transport.values import Row
 from .advice import HA_ERROR_ADVICE, advise_forced_stop
 from .request import PowerRequest, format_action
 
@@ -33,11 +32,11 @@ def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     )
 
 
-def refuse_if_impossible(api: Api, request: PowerRequest, live_status: Row) -> None:
+def refuse_if_impossible(api: Api, request: PowerRequest) -> None:
     """Raise ProxmoxError if the action cannot work in the machine's current state.
 
-    `live_status` is the response of status/current. Details that only explain a refusal are
-    fetched after the decision, so that they never delay an action.
+    Details that only explain a refusal are fetched after the decision, so that they never delay an
+    action.
     """
     action, machine = request.action, request.before
     if machine.template:
@@ -58,7 +57,7 @@ def refuse_if_impossible(api: Api, request: PowerRequest, live_status: Row) -> N
     if machine.lock and machine.lock != "mounted":
         raise _explain_lock(ClusterReader(api), request)
     if machine.trouble and action != "stop":
-        raise _explain_halted_guest(api, request, live_status)
+        raise _explain_halted_guest(request)
     if action == "reboot" and not connect_to_quorate_node(api):
         raise ProxmoxError(
             f"The cluster has no quorum, so {machine.label} would shut down and stay off",
@@ -94,7 +93,7 @@ def _explain_lock(reader: ClusterReader, request: PowerRequest) -> ProxmoxError:
     return ProxmoxError(f"{locked}. {refusal}")
 
 
-def _explain_halted_guest(api: Api, request: PowerRequest, live_status: Row) -> ProxmoxError:
+def _explain_halted_guest(request: PowerRequest) -> ProxmoxError:
     """Return the error for a VM whose QEMU process exists, but whose guest is not running."""
     machine = request.before
     if machine.status == "io-error":
@@ -110,9 +109,4 @@ def _explain_halted_guest(api: Api, request: PowerRequest, live_status: Row) -> 
         f"{machine.label} is {format_qemu_state(machine.status)}, so a {request.action} would not "
         f"work. {machine.trouble}"
     )
-    # In state io-error, the last disk access is the time at which QEMU froze the VM.
-    disks = live_status.get("blockstat", {}).values()
-    if idle_seconds := [disk["idle_time_ns"] / 1e9 for disk in disks if "idle_time_ns" in disk]:
-        times = ClusterReader(api).fetch_time_formatter()
-        cause += f" The last disk access was {times.format_when(times.now - min(idle_seconds))}."
     return ProxmoxError(cause, advice)

@@ -124,7 +124,6 @@ def _explain_success(
         if addresses and isinstance(addresses, tuple):
             label = "IP address" if len(addresses) == 1 else "IP addresses"
             sentences.append(f"{label}: {join_truncated(addresses)}.")
-        sentences.append("Services in the guest may still be starting.")
         sentences += _explain_start_effects(api, request)
     if exit_status != "OK":
         reason = fetch_failure_reason(

@@ -52,7 +52,9 @@ def format_node(node: Node) -> str:
     )
 
 
-def format_machine_table(machines: list[Machine], period: Period | None) -> tuple[str, list[str]]:
+def format_machine_table(
+    machines: list[Machine], period: Period | None = None
+) -> tuple[str, list[str]]:
     """Return the header and the rows of a list of machines.
 
     In a long list, details and past usage are columns, unless they are empty for all machines.

@@ -540,9 +540,7 @@ def test_the_top_resource_consumers_are_shown_if_many_machines_are_listed(
     result, _ = run_scenario(scenario, monkeypatch)
     assert (
         "Top CPU users: VM 100 (web) on pve1 with 2.0 cores, VM 300 (db) on pve2 with 0.9 cores. "
-        "Top memory users (on the node): VM 100 (web) on pve1 with 8.0 GiB. "
-        "Top disk users (average since start): VM 300 (db) on pve2 with 10.0 MiB/s, "
-        "VM 100 (web) on pve1 with 2.0 MiB/s."
+        "Top memory users (on the node): VM 100 (web) on pve1 with 8.0 GiB.\n"
     ) in result.text
 
 
