@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 
-from ..inventory.guest_config import fetch_configs
+from ..inventory.guest_config import fetch_config
 from ..inventory.load import (
     NodeResource,
     fetch_arc_sizes,
@@ -90,11 +90,10 @@ def explain_total_usage(
 ) -> str:
     """Add up the machines' usage. Examples: 3.9 cores, 5.0 GiB, up to 32.0 GiB."""
     ids = {machine.vm_id for machine in machines}
-    is_upper_bound = resource is NodeResource.MEMORY and ids.difference(
-        fetch_measured_memory(reader)
-    )
     total = _format_usage(resource, sum(usage[vm_id] for vm_id in ids))
-    return f"up to {total}" if is_upper_bound else total
+    if resource is NodeResource.MEMORY and ids.difference(fetch_measured_memory(reader)):
+        return f"up to {total}"
+    return total
 
 
 def _format_usage(resource: NodeResource, amount: float) -> str:
@@ -119,7 +118,7 @@ def explain_waits(
         else:
             sentences = _explain_node_load(reader, machines, machine.node, resource)
         if resource is NodeResource.CPU:
-            config = fetch_configs(reader, [machine]).get(machine.vm_id)
+            config = fetch_config(reader, machine)
             if config and config.cpu_limit:
                 sentences.insert(0, f"The configured CPU limit is {config.cpu_limit:g} cores.")
         names_by_cause[resource, " ".join(sentences)].append(machine.short)
@@ -168,7 +167,7 @@ def _explain_disk_load(
     reader: ClusterReader, machines: list[Machine], waiting: Machine
 ) -> list[str]:
     """Name the storages that the `waiting` machine uses, and the busiest machines using them."""
-    config = fetch_configs(reader, [waiting]).get(waiting.vm_id)
+    config = fetch_config(reader, waiting)
     if not config or not (storages := config.storages):
         return ["The storage of the disks is unknown."]
     is_local = fetch_shared_storage_names(reader).isdisjoint(storages)

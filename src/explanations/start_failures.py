@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from ..inventory.guest_config import fetch_configs
+from ..inventory.guest_config import fetch_config
 from ..inventory.parsing import parse_machine, parse_node, parse_storage_resource
 from ..inventory.storages import NODE_STORAGE
 from ..models import KINDS, Machine
@@ -48,7 +48,7 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
         is_short, text = _compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
         return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
-        config = fetch_configs(reader, [machine]).get(machine.vm_id)
+        config = fetch_config(reader, machine)
         devices = config.devices if config else []
         required = join_truncated(device.label for device in devices if not device.is_optional)
         needs = f"The container requires {required}. " if required else ""

@@ -75,13 +75,9 @@ class Volume(NamedTuple):
     """A storage volume that a machine uses: a disk, an ISO image or a saved memory state."""
 
     option: str  # Example: scsi0, ide2, rootfs
-    name: str  # Example: local:100/vm-100-disk-0.qcow2
+    storage: str
     kind: VolumeKind
     size: int | None  # as configured, in bytes
-
-    @property
-    def storage(self) -> str:
-        return self.name.partition(":")[0]
 
 
 class Device(NamedTuple):
@@ -144,6 +140,11 @@ def fetch_configs(
     }
 
 
+def fetch_config(reader: ClusterReader, machine: Machine) -> GuestConfig | None:
+    """Return one machine's configuration, or None if the request fails."""
+    return fetch_configs(reader, [machine]).get(machine.vm_id)
+
+
 def fetch_machines_with_configs(
     reader: ClusterReader, machines: Collection[Machine], subject: str = ""
 ) -> list[tuple[Machine, GuestConfig]]:
@@ -180,7 +181,8 @@ def parse_config(config: Row) -> GuestConfig:
             devices.append(Device(DeviceKind.CD_DRIVE))
         elif not name.startswith("/"):
             kind = _parse_volume_kind(prefix, properties, name)
-            volumes.append(Volume(option, name, kind, _parse_volume_size(properties)))
+            storage = name.partition(":")[0]  # Example: local:100/vm-100-disk-0.qcow2
+            volumes.append(Volume(option, storage, kind, _parse_volume_size(properties)))
         elif not parse_bool(properties.get("shared")):  # a shared path exists on all nodes
             devices.append(
                 Device(DeviceKind.DIRECTORY if prefix == "mp" else DeviceKind.DISK, name)

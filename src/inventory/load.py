@@ -40,7 +40,6 @@ class MetricsExport(TypedDict, total=False):
 NODE_RRD_HOUR: Endpoint[list[RrdRow]] = Endpoint(
     "nodes/{node}/rrddata?timeframe=hour", "ZFS cache size", DETAIL_TIMEOUT, Ttl.NODE_METRICS
 )
-METRICS_PATH = "cluster/metrics/export?history=1&start-time={since}"
 METRICS_WINDOW = 30  # seconds; Proxmox takes a sample every 10 s
 MAX_BUSY_MACHINES = 20  # each costs one request for the machine's configuration
 RESTORED_VOLUME_PATTERN = re.compile("new volume ID is '([^:]+):")  # a line in a restore log
@@ -104,7 +103,7 @@ def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float
 
 def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample]:
     """Fetch the latest metrics of one node, or of all nodes if `node` is None."""
-    path = METRICS_PATH.format(since=int(reader.now) - METRICS_WINDOW)
+    path = f"cluster/metrics/export?history=1&start-time={int(reader.now) - METRICS_WINDOW}"
     endpoint: Endpoint[MetricsExport] = Endpoint(path, timeout=DETAIL_TIMEOUT)
     # `node-list` limits the request to one node. Without it, one pveproxy worker queries every node
     # in turn, and waits up to 20 s for each node that hangs. A standalone host rejects the

@@ -24,7 +24,6 @@ NODE_STORAGE: Endpoint[list[StorageRow]] = Endpoint(
 )
 # The storage rows alone are faster to fetch than all of /cluster/resources.
 CLUSTER_STORAGE = replace(RESOURCES, path="cluster/resources?type=storage")
-STORAGE_RRD_PATH = "nodes/{node}/storage/{storage}/rrddata?timeframe=week"
 TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
 FORECAST_HORIZON_DAYS = 365
 # Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
@@ -114,7 +113,7 @@ def fetch_storages_with_forecasts(reader: ClusterReader, storages: list[Storage]
     """Return the storages with `full_in_days` and `usage_trend` set from a week of RRD data."""
     endpoints: dict[int, Endpoint[list[RrdRow]]] = {
         index: Endpoint(
-            STORAGE_RRD_PATH.format(node=storage.nodes[0], storage=storage.storage),
+            f"nodes/{storage.nodes[0]}/storage/{storage.storage}/rrddata?timeframe=week",
             "storage forecasts",
             timeout=DETAIL_TIMEOUT,
             cache_ttl=Ttl.STORAGE_GROWTH,

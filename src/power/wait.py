@@ -10,7 +10,7 @@ from ..explanations.start_failures import (
     explain_start_error,
 )
 from ..inventory.guest_agent import fetch_addresses
-from ..inventory.guest_config import build_pending_changes_endpoint, fetch_configs
+from ..inventory.guest_config import build_pending_changes_endpoint, fetch_config
 from ..inventory.machines import build_live_status_endpoint, parse_live_status
 from ..models import Machine, PowerResult, ProxmoxError
 from ..tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
@@ -191,7 +191,7 @@ def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
         verdict = "Changes still pending" if remaining else "Changes applied"
         notes.append(f"{verdict}: {join_truncated(remaining or changes)}.")
     if request.action == "start":
-        config = fetch_configs(reader, [machine]).get(machine.vm_id)
+        config = fetch_config(reader, machine)
         storages = config.storages if config else ()
         notes += describe_resource_shortages(machine, storages, reader.fetch_list(RESOURCES))
     return notes

@@ -7,6 +7,7 @@ from difflib import get_close_matches
 from string import punctuation
 
 from ..models import RUN_STATES, Machine, ProxmoxError
+from ..rules.base import inflect
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 
@@ -213,12 +214,9 @@ def describe_filter_caveats(
         has_matches and IPV4_ADDRESS.fullmatch(filters.name or "")
     )
     if unnamed and not is_found and (filters.name or filters.tag or filters.pool):
-        notes.append(_describe_machines_without_name(unnamed))
+        noun = inflect(unnamed, "Machine", "Machines")
+        fields = inflect(unnamed, "its name, tags and pool", "their names, tags and pools")
+        notes.append(
+            f"{noun} {join_truncated(unnamed)} might also match: {fields} are unavailable."
+        )
     return notes
-
-
-def _describe_machines_without_name(vm_ids: list[str]) -> str:
-    if len(vm_ids) == 1:
-        return f"Machine {vm_ids[0]} might also match: its name, tags and pool are unavailable."
-    ids = join_truncated(vm_ids)
-    return f"Machines {ids} might also match: their names, tags and pools are unavailable."

@@ -43,8 +43,8 @@ def list_device_labels(config: GuestConfig) -> list[str]:
 def test_storage_volumes_are_distinguished_from_a_passed_through_disk() -> None:
     parsed = parse_recorded_config(700, current="1")
     assert parsed.disks == [
-        Volume("scsi0", "local:700/vm-700-disk-0.raw", VolumeKind.DISK, GIB),
-        Volume("virtio1", "local:700/vm-700-disk-1.qcow2", VolumeKind.DISK, 10486 * 1024),
+        Volume("scsi0", "local", VolumeKind.DISK, GIB),
+        Volume("virtio1", "local", VolumeKind.DISK, 10486 * 1024),
     ]
     assert parsed.storages == ["local"]
     assert list_device_labels(parsed) == ["disk /dev/loop5"]
