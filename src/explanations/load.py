@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 
-from ..inventory.guest_config import fetch_configs
+from ..inventory.guest_config import fetch_config
 from ..inventory.load import (
     NodeResource,
     fetch_arc_sizes,
@@ -37,7 +37,6 @@ MIN_REPORTED_USAGE = {
 TOP_CONSUMER_LABELS = {
     NodeResource.CPU: "Top CPU users",
     NodeResource.MEMORY: "Top memory users (on the node)",
-    NodeResource.DISK: "Top disk users (average since start)",
 }
 
 
@@ -53,16 +52,16 @@ def format_node_cpu(node: Node) -> str:
 
 
 def explain_busiest_machines(reader: ClusterReader, machines: Iterable[Machine]) -> list[str]:
-    """Name the machines that use the most CPU, memory and disk I/O.
+    """Name the machines that use the most CPU and memory.
 
     Returns a list with one line of text, or an empty list if no machine is busy.
     """
     running = [machine for machine in machines if machine.runs]
-    parts = [
-        f"{TOP_CONSUMER_LABELS[resource]}: {consumers}."
-        for resource, usage in fetch_current_usage(reader, running).items()
-        if (consumers := _explain_top_consumers(reader, running, resource, usage, with_node=True))
-    ]
+    parts = []
+    for resource, label in TOP_CONSUMER_LABELS.items():
+        usage = fetch_current_usage(reader, running, resource)
+        if consumers := _explain_top_consumers(reader, running, resource, usage, with_node=True):
+            parts.append(f"{label}: {consumers}.")
     return [" ".join(parts)] if parts else []
 
 
@@ -91,11 +90,10 @@ def explain_total_usage(
 ) -> str:
     """Add up the machines' usage. Examples: 3.9 cores, 5.0 GiB, up to 32.0 GiB."""
     ids = {machine.vm_id for machine in machines}
-    is_upper_bound = resource is NodeResource.MEMORY and ids.difference(
-        fetch_measured_memory(reader)
-    )
     total = _format_usage(resource, sum(usage[vm_id] for vm_id in ids))
-    return f"up to {total}" if is_upper_bound else total
+    if resource is NodeResource.MEMORY and ids.difference(fetch_measured_memory(reader)):
+        return f"up to {total}"
+    return total
 
 
 def _format_usage(resource: NodeResource, amount: float) -> str:
@@ -120,7 +118,7 @@ def explain_waits(
         else:
             sentences = _explain_node_load(reader, machines, machine.node, resource)
         if resource is NodeResource.CPU:
-            config = fetch_configs(reader, [machine]).get(machine.vm_id)
+            config = fetch_config(reader, machine)
             if config and config.cpu_limit:
                 sentences.insert(0, f"The configured CPU limit is {config.cpu_limit:g} cores.")
         names_by_cause[resource, " ".join(sentences)].append(machine.short)
@@ -150,7 +148,7 @@ def _explain_machine_usage(
 ) -> list[str]:
     """Say how much of a resource a node's machines use, if known, and name the top consumers."""
     running = [machine for machine in machines if machine.node == node.node and machine.runs]
-    usage = fetch_current_usage(reader, running)[resource]
+    usage = fetch_current_usage(reader, running, resource)
     measured = [machine for machine in running if machine.vm_id in usage]
     if not measured:
         return []
@@ -169,7 +167,7 @@ def _explain_disk_load(
     reader: ClusterReader, machines: list[Machine], waiting: Machine
 ) -> list[str]:
     """Name the storages that the `waiting` machine uses, and the busiest machines using them."""
-    config = fetch_configs(reader, [waiting]).get(waiting.vm_id)
+    config = fetch_config(reader, waiting)
     if not config or not (storages := config.storages):
         return ["The storage of the disks is unknown."]
     is_local = fetch_shared_storage_names(reader).isdisjoint(storages)
@@ -197,8 +195,6 @@ def explain_node_memory(
         text += f", including {format_bytes(arc_size)} of ZFS cache"
     elif arc_size is None and node.node in fetch_zfs_node_names(reader):
         text += ". The ZFS cache size is unknown"
-    if not any(machine.node == node.node and machine.runs for machine in machines):
-        return f"{text}. No machine is running on {node.node}."
     return " ".join(
         [f"{text}.", *_explain_machine_usage(reader, machines, node, NodeResource.MEMORY)]
     )
