@@ -225,11 +225,13 @@ def _mark_incomplete_counts(
 ) -> None:
     """Mark the entries whose action may have happened more often than the timeline shows."""
     omitted = {(entry.type, entry.vm_id) for entry in unlisted}
-    if lacks_backups:
-        omitted.add(("vzdump", None))
     on_record_since = history.find_start_of_record(history.reader.nodes)
     for entry in entries:
-        entry.may_have_more = (entry.type, entry.vm_id) in omitted or entry.time < on_record_since
+        entry.may_have_more = (
+            (entry.type, entry.vm_id) in omitted
+            or entry.time < on_record_since
+            or (entry.type == "vzdump" and lacks_backups)
+        )
 
 
 def _get_time_sort_key(entry: Entry) -> tuple[int, str]:

@@ -161,7 +161,8 @@ READ_ELSEWHERE = (
 NO_CLAIM = (
     r"^Local time: .*|^This answer covers .*|^Its figures are .*|figures for .*|^Measured: ",
     r"^Not listed: .*|[Nn]ot (?:checked|counted|explained|ranked).*|could not be checked",
-    r"is incomplete .*|^Older events and usage|no load was recorded.*|No task shows who .*|Nodes keep only .*",
+    r"is incomplete .*|^Older events and usage",
+    r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
     r"set to start at boot|not started since.*|^If the shutdown was not intended|Unexplained",
