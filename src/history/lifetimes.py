@@ -186,7 +186,9 @@ def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | N
     has_left = before and before.type in MIGRATION_TYPES and 0 < before.end_time <= time
     if before and before.node == next_node and not has_left:
         return next_node
-    if history.find_start_of_record(history.reader.nodes) > time:
+    # A running machine that had arrived since would have a start task on its node.
+    witnesses = [machine.node] if machine.runs and not after else history.reader.nodes
+    if history.find_start_of_record(witnesses) > time:
         return None
     # HA recovers a machine on another node with only a start task.
     if after and after.type in START_TYPES and may_be_by_ha(after, machine) and not has_left:

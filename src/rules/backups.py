@@ -34,7 +34,6 @@ from .backup_outcomes import (
 from .base import (
     Finding,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     build_machine_finding,
@@ -198,4 +197,4 @@ def _check_unscheduled_backups(
 
 
 BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, NODE_STORAGE, CLUSTER_TASKS, NODE_TASKS)
-RULES = (Rule(RuleCategory.BACKUPS, "backups", check_backups, BACKUP_ENDPOINTS),)
+RULES = (Rule("backups", check_backups, BACKUP_ENDPOINTS),)

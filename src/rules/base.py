@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Sized
 from contextlib import contextmanager
-from enum import Enum, IntEnum, auto
+from enum import IntEnum
 from threading import RLock
 from typing import Any, NamedTuple, TypeVar
 
@@ -110,23 +110,6 @@ class Severity(IntEnum):
     OK = 4  # something that administrators ask about was checked and is healthy
 
 
-class RuleCategory(Enum):
-    """The category of a health check rule, such as nodes, storage or backups."""
-
-    QUORUM = auto()
-    NODES = auto()
-    MACHINES = auto()
-    HA = auto()
-    DISKS = auto()
-    STORAGE = auto()
-    TASKS = auto()
-    BACKUPS = auto()
-    REPLICATION = auto()
-    NETWORKS = auto()
-    EXPIRY = auto()
-    UPDATES = auto()
-
-
 class Finding(NamedTuple):
     """One result of a health check, with the machines, nodes and storages that it concerns.
 
@@ -139,7 +122,7 @@ class Finding(NamedTuple):
     nodes: Sequence[str] = ()
     storages: Sequence[str] = ()
     times: Sequence[float] = ()
-    category: RuleCategory | None = None  # filled in by `run_rules`
+    rule: "Rule | None" = None  # filled in by `run_rules`
 
 
 def build_machine_finding(
@@ -153,7 +136,6 @@ def build_machine_finding(
 class Rule(NamedTuple):
     """A health check for one kind of problem."""
 
-    category: RuleCategory
     subject: str  # listed as not checked if `check` raises an exception
     check: Callable[[RuleContext], Iterator[Finding]]
     endpoints: tuple[Endpoint[Any], ...] = ()  # prefetched before any rule runs
@@ -180,7 +162,7 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
     findings: list[Finding] = []
     with record_errors_as_unchecked(context.reader, rule.subject):
         findings.extend(rule.check(context))
-    return [finding._replace(category=rule.category) for finding in findings]
+    return [finding._replace(rule=rule) for finding in findings]
 
 
 @contextmanager

@@ -36,7 +36,6 @@ from ..transport.values import Number, Row, parse_bool, parse_int, parse_number,
 from .base import (
     Finding,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     format_command_advice,
@@ -296,9 +295,9 @@ def _describe_ceph_check(check: Row) -> str:
 
 
 RULES = (
-    Rule(RuleCategory.DISKS, "Ceph", check_ceph, (CEPH_STATUS, CEPH_HOSTS)),
-    Rule(RuleCategory.DISKS, "ZFS pools", check_zfs_pools, (ZFS_POOLS,)),
-    Rule(RuleCategory.DISKS, "thin pools", check_thin_pool_metadata, (THIN_POOLS,)),
-    Rule(RuleCategory.DISKS, "multipath LUNs", check_multipath, (SAN_STATUS,)),
-    Rule(RuleCategory.DISKS, "disk health", check_disk_health, (CACHED_DISK_LIST,)),
+    Rule("Ceph", check_ceph, (CEPH_STATUS, CEPH_HOSTS)),
+    Rule("ZFS pools", check_zfs_pools, (ZFS_POOLS,)),
+    Rule("thin pools", check_thin_pool_metadata, (THIN_POOLS,)),
+    Rule("multipath LUNs", check_multipath, (SAN_STATUS,)),
+    Rule("disk health", check_disk_health, (CACHED_DISK_LIST,)),
 )

@@ -13,7 +13,7 @@ from ..transport.cache import Ttl
 from ..transport.endpoint import Endpoint
 from ..transport.reader import ClusterReader
 from ..transport.values import Number, parse_number, parse_rows
-from .base import Finding, Rule, RuleCategory, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity
 
 PROXMOX_CA_FILE = "pve-root-ca.pem"
 DEFAULT_CERTIFICATE_FILE = "pve-ssl.pem"
@@ -138,6 +138,6 @@ def _fetch_user_and_token(reader: ClusterReader) -> tuple[UserRow, TokenRow]:
 
 
 RULES = (
-    Rule(RuleCategory.EXPIRY, "certificates", check_certificates, (CERTIFICATES,)),
-    Rule(RuleCategory.EXPIRY, "token expiry", check_token_expiry, (USERS,)),
+    Rule("certificates", check_certificates, (CERTIFICATES,)),
+    Rule("token expiry", check_token_expiry, (USERS,)),
 )

@@ -24,7 +24,6 @@ from .base import (
     Finding,
     MachinesById,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     group_by,
@@ -133,6 +132,6 @@ def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
 
 
 RULES = (
-    Rule(RuleCategory.TASKS, "failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),
-    Rule(RuleCategory.TASKS, "stuck starts", check_stuck_starts, (CLUSTER_TASKS,)),
+    Rule("failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),
+    Rule("stuck starts", check_stuck_starts, (CLUSTER_TASKS,)),
 )

@@ -14,7 +14,6 @@ from ..transport.values import parse_bool, parse_int
 from .base import (
     Finding,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     format_command_advice,
@@ -140,4 +139,4 @@ def _build_stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bo
     )
 
 
-RULES = (Rule(RuleCategory.HA, "HA", check_ha, (HA_STATUS,)),)
+RULES = (Rule("HA", check_ha, (HA_STATUS,)),)

@@ -22,7 +22,6 @@ from ..transport.reader import ClusterReader
 from .base import (
     Finding,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     build_machine_finding,
@@ -132,12 +131,11 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
 
 RULES = (
     Rule(
-        RuleCategory.MACHINES,
         "machines",
         check_machine_states,
         (RESOURCES, CLUSTER_TASKS, PERMISSIONS),
     ),
-    Rule(RuleCategory.MACHINES, "machines", check_root_disk_usage),
-    Rule(RuleCategory.MACHINES, "machines", check_orphaned_machines),
-    Rule(RuleCategory.MACHINES, "machines", check_stale_locks, (CLUSTER_TASKS,)),
+    Rule("machines", check_root_disk_usage),
+    Rule("machines", check_orphaned_machines),
+    Rule("machines", check_stale_locks, (CLUSTER_TASKS,)),
 )

@@ -25,7 +25,6 @@ from ..transport.values import parse_bool, parse_rows
 from .base import (
     Finding,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     format_command_advice,
@@ -289,15 +288,14 @@ def _is_service_down(service: ServiceRow) -> bool:
 
 RULES = (
     Rule(
-        RuleCategory.NODES,
         "nodes",
         check_node_availability,
         (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS),
     ),
-    Rule(RuleCategory.NODES, "node memory", check_node_memory, (NODE_STATUS,)),
-    Rule(RuleCategory.NODES, "node load", check_node_load, (NODE_STATUS,)),
-    Rule(RuleCategory.NODES, "nodes", check_shutdowns, (CLUSTER_TASKS,)),
-    Rule(RuleCategory.NODES, "node crashes", check_crashes, (CLUSTER_TASKS, NODE_TASKS)),
-    Rule(RuleCategory.NODES, "services", check_services, (SERVICES,)),
-    Rule(RuleCategory.QUORUM, "services", check_corosync, (SERVICES, CLUSTER_STATUS)),
+    Rule("node memory", check_node_memory, (NODE_STATUS,)),
+    Rule("node load", check_node_load, (NODE_STATUS,)),
+    Rule("nodes", check_shutdowns, (CLUSTER_TASKS,)),
+    Rule("node crashes", check_crashes, (CLUSTER_TASKS, NODE_TASKS)),
+    Rule("services", check_services, (SERVICES,)),
+    Rule("services", check_corosync, (SERVICES, CLUSTER_STATUS)),
 )

@@ -8,7 +8,7 @@ from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 from ..transport.endpoints import CLUSTER_STATUS, QDEVICE
 from ..transport.failover import fetch_quorum
-from .base import Finding, Rule, RuleCategory, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity
 
 
 def check_quorum(context: RuleContext) -> Iterator[Finding]:
@@ -41,5 +41,5 @@ def check_qdevice(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, text)
 
 
-QUORUM_RULE = Rule(RuleCategory.QUORUM, "quorum", check_quorum, (CLUSTER_STATUS,))
-RULES = (QUORUM_RULE, Rule(RuleCategory.QUORUM, "QDevice", check_qdevice, (QDEVICE,)))
+QUORUM_RULE = Rule("quorum", check_quorum, (CLUSTER_STATUS,))
+RULES = (QUORUM_RULE, Rule("QDevice", check_qdevice, (QDEVICE,)))

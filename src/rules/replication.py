@@ -15,7 +15,6 @@ from ..transport.values import parse_bool, parse_int, parse_rows
 from .base import (
     Finding,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     inflect,
@@ -112,4 +111,4 @@ def _describe_failing_job(
     return f"{name} from {node} to {sanitize(job.get('target'), 63)}, {sync}"
 
 
-RULES = (Rule(RuleCategory.REPLICATION, "replication", check_replication, (REPLICATION_JOBS,)),)
+RULES = (Rule("replication", check_replication, (REPLICATION_JOBS,)),)

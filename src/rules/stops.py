@@ -22,7 +22,6 @@ from ..transport.reader import ClusterReader
 from .base import (
     Finding,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     build_machine_finding,
@@ -178,7 +177,7 @@ def _fetch_restarts(history: TaskHistory, machine: Machine) -> list[Task]:
 
 
 RULES = (
-    Rule(RuleCategory.MACHINES, "unexpected stops", check_stopped_machines, (NODE_TASKS,)),
-    Rule(RuleCategory.MACHINES, "HA restarts", check_ha_restarts, (NODE_TASKS,)),
-    Rule(RuleCategory.MACHINES, "repeated restarts", check_repeated_restarts, (NODE_TASKS,)),
+    Rule("unexpected stops", check_stopped_machines, (NODE_TASKS,)),
+    Rule("HA restarts", check_ha_restarts, (NODE_TASKS,)),
+    Rule("repeated restarts", check_repeated_restarts, (NODE_TASKS,)),
 )

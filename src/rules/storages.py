@@ -27,7 +27,6 @@ from ..transport.reader import ClusterReader
 from .base import (
     Finding,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     build_machine_finding,
@@ -222,10 +221,8 @@ def _check_machines_on_inactive_storages(
 
 
 STORAGE_ENDPOINTS = (CLUSTER_STORAGE, NODE_STORAGE)
-USAGE_RULE = Rule(RuleCategory.STORAGE, "storage usage", check_storage_usage, STORAGE_ENDPOINTS)
-STATUS_RULE = Rule(
-    RuleCategory.STORAGE, "storage status", check_inactive_storages, STORAGE_ENDPOINTS
-)
+USAGE_RULE = Rule("storage usage", check_storage_usage, STORAGE_ENDPOINTS)
+STATUS_RULE = Rule("storage status", check_inactive_storages, STORAGE_ENDPOINTS)
 RULES = (USAGE_RULE, STATUS_RULE)
 # For list_storage. Naming the largest disks takes a request for each machine.
 DETAILED_RULES = (

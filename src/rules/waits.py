@@ -13,7 +13,6 @@ from ..transport.values import parse_rows
 from .base import (
     Finding,
     Rule,
-    RuleCategory,
     RuleContext,
     Severity,
     build_machine_finding,
@@ -77,7 +76,6 @@ def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
 
 RULES = (
     Rule(
-        RuleCategory.MACHINES,
         WAITS_CHECK_LABEL,
         check_resource_waits,
         (NODE_STATUS, *GUEST_WAIT_ENDPOINTS),

@@ -225,6 +225,8 @@ def _mark_incomplete_counts(
 ) -> None:
     """Mark the entries whose action may have happened more often than the timeline shows."""
     omitted = {(entry.type, entry.vm_id) for entry in unlisted}
+    # The backups whose logs were not read get a line of their own.
+    lacks_backups |= any(entry.type == "vzdump" and not entry.backup for entry in entries)
     on_record_since = history.find_start_of_record(history.reader.nodes)
     for entry in entries:
         entry.may_have_more = (
@@ -284,9 +286,9 @@ def _describe_missing_tasks(scope: TimelineScope, oldest_time: float) -> list[st
     nodes = sorted(n for n in reader.nodes if history.find_start_of_record([n]) > scope.start)
     if not nodes:
         return []
-    start = min(history.find_start_of_record(nodes), reader.now)
-    time = reader.fetch_time_formatter().format(start)
-    note = f"The task history of {join_truncated(nodes)} is incomplete before {time}."
+    start = history.find_start_of_record(nodes)
+    limit = f" before {reader.fetch_time_formatter().format(start)}" if start < reader.now else ""
+    note = f"The task history of {join_truncated(nodes)} is incomplete{limit}."
     if oldest_time < start:
         note += " Older events and usage may be those of an earlier machine with the same ID."
     return [note]

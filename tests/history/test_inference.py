@@ -193,8 +193,8 @@ def test_a_machine_that_keeps_restarting_is_a_problem(ask, count, is_problem):
         for delay, task_type in ((0, "qmstop"), (5, "qmstart"))
     ]
     expected = (
-        "WARNING: Reset or restarted again and again: VM 100 (web) 24 times between 06:30 and "
-        "18:00 (13 h to 1 h ago) by watchdog@pve."
+        "WARNING: Reset or restarted again and again: VM 100 (web) at least 24 times between "
+        "06:30 and 18:00 (13 h to 1 h ago) by watchdog@pve."
     )
     assert ask(*tasks).data["attention"] == [expected] * is_problem
 
@@ -212,7 +212,7 @@ def test_a_start_that_has_run_for_hours_is_a_problem(ask, at, is_problem):
     ("days_ago", "field", "phrase"),
     [
         ([3], "observations", "Node pve1 booted on Mon at 18:00"),
-        ([5, 3], "attention", "WARNING: Node pve1 booted 2 times between Sat 18:00 and Mon 18:00"),
+        ([5, 3], "attention", "WARNING: Node pve1 booted at least 2 times between Sat 18:00"),
     ],
 )
 def test_a_weeks_crashes_are_a_problem_only_if_they_repeat(ask, days_ago, field, phrase):

@@ -131,7 +131,7 @@ def test_a_task_list_that_consoles_have_filled_does_not_reach_back_further(ask):
 
 def test_a_period_shows_the_warning_about_its_crashes(ask):
     crashes = add_crashes(-5 * DAY, -4 * DAY, -3 * DAY)
-    assert "WARNING: Node pve1 booted 3 times" in ask(*crashes, since="7d").text
+    assert "WARNING: Node pve1 booted at least 3 times" in ask(*crashes, since="7d").text
     assert "1 non-critical problem" in ask(*crashes, since="2h").text
 
 
@@ -139,7 +139,7 @@ def test_repeated_failures_of_one_job_name_its_storage_even_without_logs(ask):
     error = "could not activate storage 'usb': storage 'usb' is not online"
     failures = [add_backup_task(START - n * 900, status=error) for n in range(30)]
     assert (
-        'Backup jobs to storage "usb" on pve1 failed 30 times (not counting other runs)'
+        'Backup jobs to storage "usb" on pve1 failed at least 30 times (not counting other runs)'
         in ask(*failures).text
     )
 

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from src.client import ProxmoxClient
-from src.rules.base import RuleCategory, RuleContext, Severity, run_rules
+from src.rules.base import RuleContext, Severity, run_rules
 from src.rules.registry import ALL_RULES
 from src.settings import Settings
 from src.transport.endpoints import RESOURCES
@@ -372,14 +372,12 @@ def test_every_rule_is_triggered_by_at_least_one_scenario(monkeypatch):
     assert not [rule.subject for rule in ALL_RULES if rule not in covered]
 
 
-def test_a_finding_has_the_category_of_its_rule(monkeypatch):
+def test_a_finding_names_its_rule(monkeypatch):
     replay = ProblemClusterReplay(BACKUP_PROBLEMS)
     replay.start(monkeypatch)
     replay.call_list_infrastructure({})
-    categories = [
-        next(filter(problem.matches, replay.findings)).category for problem in BACKUP_PROBLEMS
-    ]
-    assert categories == [RuleCategory.BACKUPS] * 4 + [RuleCategory.REPLICATION]
+    rules = [next(filter(problem.matches, replay.findings)).rule for problem in BACKUP_PROBLEMS]
+    assert [rule.subject for rule in rules] == ["backups"] * 4 + ["replication"]
 
 
 @pytest.mark.parametrize("fault", FAULTY_RESPONSES)

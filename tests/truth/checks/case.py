@@ -96,7 +96,9 @@ class Case:
         """Whether an ID was reused after `time`, no task shows it, and the answer allows it."""
         warning = phrases.UNCERTAIN_IDS.search(self.answer.text)
         guest = self.history.find_guest(vm_id)
-        if not (warning and guest and time < guest.life.start <= self.parse_span(warning[0]).end):
+        if not (warning and guest):
+            return False
+        if not time < guest.life.start <= (self.parse_span(warning[0]) or self.last_day).end:
             return False
         tasks = (task for node in self.history.nodes for task in self.list_visible_tasks(node))
         is_reused = any(other.vm_id == vm_id and not other.exists for other in self.history.guests)

@@ -106,7 +106,7 @@ MARGIN = re.compile(r"give or take (?:(\d+) days? ?)?(?:(\d+) h ?)?(?:(\d+) min)
 MISSING_TASKS = re.compile(
     r"tasks[^:\n]*: (?:no response|offline)|task history|tasks may be missing"
 )
-UNCERTAIN_IDS = re.compile(r"incomplete before .* an earlier machine with the same ID")
+UNCERTAIN_IDS = re.compile(r"is incomplete.* an earlier machine with the same ID")
 MISSING_LOADS = re.compile(r"Not (?:checked|counted)|Unexplained|No machine has data|incomplete")
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
@@ -161,7 +161,7 @@ READ_ELSEWHERE = (
 NO_CLAIM = (
     r"^Local time: .*|^This answer covers .*|^Its figures are .*|figures for .*|^Measured: ",
     r"^Not listed: .*|[Nn]ot (?:checked|counted|explained|ranked).*|could not be checked",
-    r"is incomplete .*|^Older events and usage",
+    r"is incomplete.*|^Older events and usage",
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",

@@ -137,6 +137,8 @@ def check_ranked_figures(case: Case) -> Iterator[Fault]:
         outer = case.period.widen(case.find_step(case.period.start))
         for match in phrases.RANKED_CORES.finditer(text):
             for guest in case.find_named_guests(match[0]):
+                if case.admits_reuse(guest.vm_id, case.period.start):
+                    continue
                 most = max((cpu for _, cpu in list_loads(case, guest, outer)), default=0)
                 if float(match["cores"]) > most * guest.cores + CORES_TOLERANCE:
                     reason = f"{guest} used at most {most * guest.cores:.1f} cores"
