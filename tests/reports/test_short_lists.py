@@ -6,7 +6,7 @@ The details include storages, the onboot option, snapshots and the tasks that ho
 from typing import Any
 from urllib.parse import urlencode
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import Cluster, add_fakepve_task
 from tests.support.mcp_client import Call, Patch, call_tool
 from tests.support.overrides import Override, set_resource, set_response, set_row
 from tests.support.replay import Row, load_recording, normalize_path
@@ -235,6 +235,7 @@ def test_a_malformed_detail_does_not_hide_the_other_details(monkeypatch: Patch) 
 
 
 def test_only_node_boots_in_the_last_day_are_reported(call: Call, sample_cluster: Cluster) -> None:
+    add_fakepve_task(sample_cluster, "pve1", "qmstart:100", int(time.time()) - 12 * DAY)
     assert "booted" not in call(TOOL, name="web").text
     sample_cluster.pve.nodes["pve1"]["usage"]["uptime"] = 7200
     assert "pve1 booted." in call(TOOL, name="web").text

@@ -122,7 +122,9 @@ TRUE_AND_FALSE_UNDER_HA = {
     "count in a finding": [note(f"HA restarted {WEB} {n} times at 03:00.") for n in (3, 2)],
     "total": [event(1, f"Backup jobs: 2 of {n} backups succeeded", until=2) for n in (4, 2)],
     "total of good runs": [
-        event(1, f"Backup jobs: {n} of {n} succeeded (not counting the runs that failed)", until=2)
+        event(
+            1, f"Backup jobs: {n} of {n} succeeded (counting only the runs without errors)", until=2
+        )
         for n in (2, 1)
     ],
     "failed machines": [
