@@ -298,7 +298,7 @@ def add_fakepve_task(
 def populate_large_cluster(pve: FakePve, nodes: int, machines: int) -> None:
     """Add this many nodes and machines. The last node is offline.
 
-    The machines are distributed evenly over the nodes.
+    The machines are distributed evenly over the nodes. On each node, every fourth is a container.
     """
     for n in range(1, nodes + 1):
         pve.add_node(f"pve{n:02}", online=n < nodes)
@@ -307,7 +307,7 @@ def populate_large_cluster(pve: FakePve, nodes: int, machines: int) -> None:
         running = n % 5 < 3
         config = {"memory": 4096, "cores": 4}
         node, status = f"pve{n % nodes + 1:02}", "running" if running else "stopped"
-        add = pve.add_ct if n % 4 == 3 else pve.add_vm
+        add = pve.add_ct if n // nodes % 4 == 3 else pve.add_vm
         guest = add(100 + n, f"app-{n:04}", node=node, status=status, config=config)
         if running:
             guest.started_at -= 86_400 * (n % 90 + 1)

@@ -2,8 +2,11 @@
 
 The tools are called over stdio. The fake cluster runs in its own process and adds 20 ms to each
 request. Times are medians, in milliseconds. When two checkouts are compared, their runs alternate,
-so that other load on the computer affects both equally. The last column is then this checkout's
-figure divided by the other checkout's.
+so that other load on the computer affects both equally. The last column is then the median of this
+checkout's figure divided by the other checkout's in the same round.
+
+The headline figures are those of a call after a pause. An assistant thinks between its calls, and
+Proxmox closes the idle connections meanwhile.
 """
 
 import re
@@ -19,18 +22,19 @@ from pathlib import Path
 import psutil
 
 from tests.support.process import ROOT, Server
-from tests.tools.large_cluster import serve_in_subprocess
+from tests.tools.large_cluster import KEEP_ALIVE_TIMEOUT, serve_in_subprocess
 from tests.tools.soak import run_soak
 
 LATENCY = 0.02
 ROUNDS = 30
+HEADLINE_TOOLS = ("list_machines", "list_infrastructure")
+REPEATED_ROUNDS = 20
+PAUSED_ROUNDS = 12  # even, because every second overview finds the task lists in the cache
 # The baseline for the start time: the SDK alone, configured as in this server.
 EMPTY_SERVER_SCRIPT = "from mcp.server import MCPServer; MCPServer(log_level=None).run()"
 CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, tool, arguments
-    (16, 400, "list_machines", {}),
     (16, 400, "list_machines", {"name": "app-0016"}),
     (16, 400, "list_machines", {"node": "pve01"}),
-    (16, 400, "list_infrastructure", {}),
     (16, 400, "list_storage", {}),
     (16, 10, "list_machines", {}),
 )
@@ -73,18 +77,30 @@ def call_tool(server: Server, tool: str, **arguments: str) -> None:
     assert not result.get("isError"), result
 
 
-def measure_median_times(runs: Sequence[Callable[[], None]], rounds: int = ROUNDS) -> list[float]:
-    """Call the functions alternately, and return the median duration of each in milliseconds.
+def measure_time(run: Callable[[], None]) -> float:
+    """Call the function, and return its duration in milliseconds."""
+    started = time.perf_counter()
+    run()
+    return 1000 * (time.perf_counter() - started)
+
+
+def measure_times(runs: Sequence[Callable[[], None]], rounds: int = ROUNDS) -> list[list[float]]:
+    """Call the functions alternately, and return their durations in each round.
 
     An extra first round warms up the caches and is not counted.
     """
-    times_by_run: list[list[float]] = [[] for _ in runs]
-    for _ in range(rounds + 1):
-        for run, times in zip(runs, times_by_run, strict=True):
-            started = time.perf_counter()
-            run()
-            times.append(1000 * (time.perf_counter() - started))
-    return [statistics.median(times[1:]) for times in times_by_run]
+    return [[measure_time(run) for run in runs] for _ in range(rounds + 1)][1:]
+
+
+def measure_call(server: Server, tool: str) -> dict[str, float]:
+    """Return a call's duration, the server's CPU time, and the connections that it leaves open."""
+    process = psutil.Process(server.process.pid)
+    cpu_before = sum(process.cpu_times()[:2])
+    return {
+        "time": measure_time(partial(call_tool, server, tool)),
+        "CPU time": 1000 * (sum(process.cpu_times()[:2]) - cpu_before),
+        "connections": len(process.net_connections("tcp")),
+    }
 
 
 def count_files_and_lines(checkout: Path) -> tuple[int, int]:
@@ -93,19 +109,54 @@ def count_files_and_lines(checkout: Path) -> tuple[int, int]:
     return len(files), sum(len(file.read_text().splitlines()) for file in files)
 
 
-def print_row(label: str, figures: Sequence[float]) -> None:
-    ratio = f"{figures[0] / figures[1]:8.2f}" if len(figures) > 1 else ""
-    print(f"{label:56}" + "".join(f"{figure:8,.0f}" for figure in figures) + ratio, flush=True)
+def print_row(label: str, rounds: Sequence[Sequence[float]]) -> None:
+    """Print each checkout's median. `rounds` has one figure per checkout for each round."""
+    medians = [statistics.median(figures) for figures in zip(*rounds, strict=True)]
+    row = f"{label:56}" + "".join(f"{median:8,.0f}" for median in medians)
+    if len(medians) > 1:
+        row += f"{statistics.median(ours / theirs for ours, theirs in rounds):8.2f}"
+    print(row, flush=True)
+
+
+def measure_headline_times(checkouts: list[Path]) -> None:
+    """Print the cost of the two main lists, both after a pause and repeated at once.
+
+    Each tool has its own servers, so that one server is measured while the others pause.
+    """
+    with serve_in_subprocess(16, 400, LATENCY) as environ, ExitStack() as stack:
+        servers_by_tool = {
+            tool: [stack.enter_context(start_server(path, environ)) for path in checkouts]
+            for tool in HEADLINE_TOOLS
+        }
+        for tool, servers in servers_by_tool.items():
+            runs = [partial(call_tool, server, tool) for server in servers]
+            print_row(f"{tool} repeated at once", measure_times(runs, REPEATED_ROUNDS))
+
+        def pause_and_measure(server: Server, tool: str) -> dict[str, float]:
+            time.sleep((KEEP_ALIVE_TIMEOUT + 0.2) / len(HEADLINE_TOOLS) / len(checkouts))
+            return measure_call(server, tool)
+
+        rounds = [
+            {
+                tool: [pause_and_measure(server, tool) for server in servers]
+                for tool, servers in servers_by_tool.items()
+            }
+            for _ in range(PAUSED_ROUNDS + 1)
+        ][1:]  # the first round follows no full pause
+    for tool in HEADLINE_TOOLS:
+        for name in rounds[0][tool][0]:
+            figures = [[call[name] for call in calls[tool]] for calls in rounds]
+            print_row(f"{tool} after a pause: {name}", figures)
 
 
 def measure_startup_times(checkouts: list[Path]) -> None:
     with serve_in_subprocess(1, 0, LATENCY) as environ:
         runs = [partial(start_and_list_tools, checkout, environ) for checkout in checkouts]
-        print_row("start to the tools/list response", measure_median_times(runs))
+        print_row("start to the tools/list response", measure_times(runs))
         runs = [runs[0], partial(start_and_list_tools, ROOT, environ, "-c", EMPTY_SERVER_SCRIPT)]
-        print_row("the same, against an empty SDK server", measure_median_times(runs))
+        print_row("the same, against an empty SDK server", measure_times(runs))
         runs = [partial(start_and_list_machines, checkout, environ) for checkout in checkouts]
-        print_row("start to the first list_machines", measure_median_times(runs))
+        print_row("start to the first list_machines", measure_times(runs))
 
 
 def measure_call_times(checkouts: list[Path]) -> None:
@@ -114,7 +165,7 @@ def measure_call_times(checkouts: list[Path]) -> None:
             servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
             runs = [partial(call_tool, server, tool, **arguments) for server in servers]
             call = " ".join([tool, *arguments])
-            print_row(f"{call}, {nodes} nodes, {machines} machines", measure_median_times(runs))
+            print_row(f"{call}, {nodes} nodes, {machines} machines", measure_times(runs))
 
 
 def measure_slow_calls(checkouts: list[Path]) -> None:
@@ -123,11 +174,11 @@ def measure_slow_calls(checkouts: list[Path]) -> None:
         with serve_in_subprocess(nodes, machines, LATENCY, True) as environ, ExitStack() as stack:
             servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
             runs = [partial(call_tool, server, tool, **arguments) for server in servers]
-            times = measure_median_times(runs, SLOW_CALL_ROUNDS)
+            times = measure_times(runs, SLOW_CALL_ROUNDS)
             call = " ".join([tool, *(f"{name}={value}" for name, value in arguments.items())])
             print_row(f"{call}, {nodes} nodes, {machines} machines", times)
             peaks = [read_peak_memory(server.process.pid) / 1024**2 for server in servers]
-            print_row("  peak memory (MiB)", peaks)
+            print_row("  peak memory (MiB)", [peaks])
 
 
 def read_peak_memory(pid: int) -> int:
@@ -146,14 +197,18 @@ def main() -> None:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("other", nargs="?", type=Path, help="another checkout to compare with")
     mode.add_argument("--soak", action="store_true", help="check for resource leaks instead")
+    parser.add_argument("--headline", action="store_true", help="measure only the headline figures")
     options = parser.parse_args()
     if options.soak:
         sys.exit(0 if run_soak() else 1)
 
     checkouts = [ROOT, options.other.resolve()] if options.other else [ROOT]
+    measure_headline_times(checkouts)
+    if options.headline:
+        return
     files, lines = zip(*map(count_files_and_lines, checkouts), strict=True)
-    print_row("files in src", files)
-    print_row("lines in src", lines)
+    print_row("files in src", [files])
+    print_row("lines in src", [lines])
     measure_startup_times(checkouts)
     measure_call_times(checkouts)
     measure_slow_calls(checkouts)

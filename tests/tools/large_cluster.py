@@ -24,6 +24,7 @@ from tests.support.rrd import (
     build_rrd_rows,
 )
 
+KEEP_ALIVE_TIMEOUT = 5  # seconds after which pveproxy closes an idle connection
 TASKS_PER_NODE = 1_200
 RECENT_TASKS_PER_NODE = 25  # also listed by cluster/tasks
 TASK_INTERVAL = 900  # seconds
@@ -161,7 +162,9 @@ def serve_in_subprocess(
 
 
 async def main(nodes: int, machines: int, latency: float, with_rrd: bool) -> None:
-    async with serve_cluster(build_cluster(nodes, machines, latency, with_rrd)) as environ:
+    cluster = build_cluster(nodes, machines, latency, with_rrd)
+    async with serve_cluster(cluster) as environ:
+        cluster.pve.runner.server._kwargs["keepalive_timeout"] = KEEP_ALIVE_TIMEOUT
         print(json.dumps(environ), flush=True)
         await asyncio.Event().wait()
 
