@@ -20,6 +20,7 @@ from ..text.times import DAY, MINUTE, TimeFormatter
 from ..transport.cache import Ttl
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS
+from ..transport.errors import TokenRejectedByNodeError
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_bool, parse_rows
 from .base import (
@@ -101,6 +102,9 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
             return NodeOutage(Severity.CRITICAL, problem, advice)
         return NodeOutage(Severity.CRITICAL, "offline", "Check power, console and network.")
     error = reader.fetch_error(NODE_STATUS, node.node)
+    if isinstance(error, TokenRejectedByNodeError):
+        problem = "rejecting the API token, although the cluster accepts it"
+        return NodeOutage(Severity.WARNING, problem, error.advice)
     if error and error.status == 596 and not error.lost:
         problem = f"rejected by the other nodes: {quote(error.detail)}"
         return NodeOutage(Severity.WARNING, problem, error.advice)

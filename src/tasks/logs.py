@@ -38,10 +38,7 @@ def fetch_vzdump_logs(
         task: build_log_endpoint(task, partial(parse_backup_log, task), gap_label=gap_label)
         for task in tasks
     }
-    logs = {}
-    for task, response in reader.fetch_many(endpoints).items():
-        if isinstance(response, ProxmoxError):
-            logs[task] = BackupLog(task, "", {}, "", set(), response)
-        else:
-            logs[task] = response
-    return logs
+    return {
+        task: BackupLog(task, "", {}, "", set(), log) if isinstance(log, ProxmoxError) else log
+        for task, log in reader.fetch_many(endpoints).items()
+    }

@@ -1,5 +1,6 @@
 """Send GET and POST requests to the Proxmox VE API, directly or in the background."""
 
+import json
 import logging
 from collections.abc import Collection, Mapping
 from concurrent.futures import Future, wait
@@ -16,6 +17,7 @@ from .cache import Request, ResponseCache
 from .connection import Connection, parse_node_from_path
 from .endpoint import Endpoint
 from .errors import (
+    TokenRejectedByNodeError,
     build_not_proxmox_error,
     error_from_exception,
     error_from_foreign_response,
@@ -38,6 +40,7 @@ class Api:
         self.settings = settings
         self.urls = list(settings.urls)  # requests go to the first one
         self.last_nodes: list[str] = []  # the nodes that were not offline in the previous call
+        self.last_nodes_expiry = 0.0  # on the monotonic clock
         self.clients_by_url = clients_by_url
         self._connection = Connection(settings)
         self._threads = WorkerPool(MAX_REQUEST_THREADS)
@@ -50,6 +53,8 @@ class Api:
             session.trust_env = False  # avoids scanning the environment for each request
             session.max_redirects = 0  # the API never redirects, and a POST must not be resent
             session.mount("https://", self._connection)
+            # For another service's JSON, proxmoxer's parser raises errors that look like our bugs.
+            client._store["serializer"].loads = partial(_parse_data, url)
 
     @property
     def now(self) -> float:
@@ -85,7 +90,7 @@ class Api:
                 raise
             data = self.get(endpoint.path, url)
         if endpoint.follow_up:
-            endpoint.follow_up(self, parse_node_from_path(endpoint.path), data)
+            endpoint.follow_up(self, endpoint.node, data)
         return endpoint.parse(data)
 
     def clean_up(self) -> None:
@@ -97,18 +102,26 @@ class Api:
         """Send one request to `url` and return its data. Raises ProxmoxError if it fails."""
         node = parse_node_from_path(path)
         try:
-            data = getattr(self.clients_by_url[url](path), method)(**params)
+            return getattr(self.clients_by_url[url](path), method)(**params)
         except ResourceException as error:
-            raise error_from_response(error, url, node, self.settings) from None
+            failure = error_from_response(error, url, node, self.settings)
         except requests.HTTPError as error:
-            raise error_from_foreign_response(error.response, url, self.settings) from None
-        except (requests.TooManyRedirects, KeyError, TypeError, AttributeError):
-            raise build_not_proxmox_error(url) from None  # a redirect, or another service's JSON
+            failure = error_from_foreign_response(error.response, url, self.settings)
+        except requests.TooManyRedirects:
+            failure = build_not_proxmox_error(url)
         except requests.RequestException as error:
-            raise error_from_exception(error, url, node, self.settings) from None
-        if isinstance(data, dict) and isinstance(data.get("errors"), bytes):  # a non-JSON body
-            raise build_not_proxmox_error(url)
-        return data
+            failure = error_from_exception(error, url, node, self.settings)
+        if isinstance(failure, TokenRejectedByNodeError):
+            self.get("version", url)  # raises the right error if the URL rejects the token too
+        raise failure
+
+
+def _parse_data(url: str, response: requests.Response) -> Any:
+    """Return the data of a successful response. Raises ProxmoxError if it has none."""
+    try:
+        return json.loads(response.content)["data"]
+    except (ValueError, KeyError, TypeError):
+        raise build_not_proxmox_error(url) from None
 
 
 def wait_for_all(requests: Collection[Future[T]], timeout: float) -> None:
@@ -118,7 +131,8 @@ def wait_for_all(requests: Collection[Future[T]], timeout: float) -> None:
 
 def wait_for_result(request: Future[T], timeout: float) -> T | ProxmoxError:
     """Wait for a request and return its result, or a ProxmoxError if it fails or times out."""
-    wait([request], max(timeout, 0))
+    if not request.done():  # most are, and `wait` is slow
+        wait([request], max(timeout, 0))
     if request.cancel() or not request.done():
         return ProxmoxError("Proxmox did not respond in time", "Try again in a minute.", lost=True)
     error = request.exception()

@@ -4,7 +4,8 @@ import re
 import time
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
-from threading import Lock
+from itertools import count
+from threading import Lock, Semaphore
 from typing import Any
 
 import requests
@@ -22,6 +23,11 @@ READ_TIMEOUT = 31.0  # just above the 30 s after which Proxmox reports that a no
 # Proxmox closes idle connections after 5 s. A laptop that was asleep at the time does not notice.
 MAX_IDLE_TIME = 4.0
 MAX_CONNECTIONS = 128  # the size of the keep-alive pool
+# A TLS handshake takes more CPU time than several requests, so the pool starts small and grows.
+# Session resumption would rarely work, because each pveproxy worker has its own ticket key.
+INITIAL_CONNECTIONS = 8
+REQUESTS_PER_NEW_CONNECTION = 8  # of those that find all connections busy
+MAX_WAIT_FOR_CONNECTION = 0.25  # seconds; the busy connections may all be waiting for a hung node
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )
@@ -34,6 +40,8 @@ class Connection(HTTPAdapter):
         self.date = ""  # the Date header of the latest response
         self._last_used = 0.0  # when something was last sent or received
         self._idle_lock = Lock()
+        self._free_connections = Semaphore(INITIAL_CONNECTIONS)
+        self._busy_count = count(1)  # counts the requests that find all connections busy
         self._tls_context = create_tls_context(
             settings.ca, settings.verify_ssl, DEFAULT_CA_BUNDLE_PATH
         )
@@ -46,16 +54,27 @@ class Connection(HTTPAdapter):
         return parsedate_to_datetime(date).timestamp() if date else time.time()
 
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # type: ignore[override]
-        """Send a request if the allowlist permits it. Retry a GET once if the connection breaks."""
+        """Send a request if the allowlist permits it. Retry a GET once if the connection breaks.
+
+        If all connections are busy, most requests wait briefly for one instead of opening another.
+        """
         if not ALLOWED_REQUESTS.fullmatch(f"{request.method} {request.url}"):
             raise ProxmoxError(f"This MCP server never sends {request.method} {request.url}")
         self._close_if_idle()
+        free_connections = self._free_connections  # read once, because a pause replaces it
+        all_busy = not free_connections.acquire(blocking=False)
+        if all_busy and next(self._busy_count) % REQUESTS_PER_NEW_CONNECTION:
+            free_connections.acquire(timeout=MAX_WAIT_FOR_CONNECTION)
         try:
-            response = super().send(request, **options)
-        except requests.ConnectionError as error:
-            if request.method != "GET" or not isinstance(error.__context__, ProtocolError):
-                raise
-            response = super().send(request, **options)
+            try:
+                response = super().send(request, **options)
+            except requests.ConnectionError as error:
+                if request.method != "GET" or not isinstance(error.__context__, ProtocolError):
+                    raise
+                response = super().send(request, **options)
+            _ = response.content  # reading the body returns the connection to the pool
+        finally:
+            free_connections.release()  # even if it was not acquired, as the pool has then grown
         self._last_used = time.time()
         self.date = response.headers.get("Date", "")
         if response.status_code >= 400:
@@ -77,6 +96,7 @@ class Connection(HTTPAdapter):
                 for manager in (self.poolmanager, *self.proxy_manager.values()):
                     for key in manager.pools.keys():  # noqa: SIM118 - the container is not iterable
                         manager.pools.pop(key).close()
+                self._free_connections = Semaphore(INITIAL_CONNECTIONS)
             self._last_used = time.time()
 
     def init_poolmanager(self, *args: Any, **options: Any) -> None:
@@ -95,10 +115,11 @@ def _is_proxmox_error(response: Response) -> bool:
     The Server header cannot decide this, because a reverse proxy replaces it in all responses.
     """
     status, body = response.status_code, response.text.strip()
-    if status == 401:  # pveproxy sends no challenge, and no body but its reason or its JSON
-        has_own_body = body in ("", response.reason) or '"data"' in body
-        return has_own_body and "WWW-Authenticate" not in response.headers
-    return (status in (400, 403, 500, 501) or status >= 595) and not body.startswith("<")
+    if status in (401, 403):
+        # pveproxy sends no challenge, and no body but its JSON or its reason, which is specific.
+        is_bare = body in ("", response.reason) and response.reason != "Forbidden"
+        return (is_bare or '"data"' in body) and "WWW-Authenticate" not in response.headers
+    return (status in (400, 500, 501) or status >= 595) and not body.startswith(("<", "[", '"'))
 
 
 def parse_node_from_path(path: str) -> str:

@@ -3,8 +3,10 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import IntEnum
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Any, Generic, TypeVar
+
+from .connection import parse_node_from_path
 
 T_co = TypeVar("T_co", covariant=True)
 CacheKey = tuple[str, object]
@@ -58,7 +60,12 @@ class Endpoint(Generic[T_co]):
         """Return the endpoint with the node's name filled in."""
         return _fill_in_node(self, node) if node and "{node}" in self.path else self
 
-    @property
+    @cached_property
+    def node(self) -> str:
+        """The node in the path, or "" for a cluster-wide path."""
+        return parse_node_from_path(self.path)
+
+    @cached_property
     def key(self) -> CacheKey:
         """The cache key. It includes the parser, since two endpoints may share a path."""
         return self.path, getattr(self.parse, "func", self.parse)

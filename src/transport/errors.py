@@ -110,6 +110,10 @@ class NotProxmoxError(ProxmoxError):
     """The response came from a proxy, a login page or another service."""
 
 
+class TokenRejectedByNodeError(ProxmoxError):
+    """A node answered 401 to a request that the node at the URL had accepted and forwarded."""
+
+
 def is_timeout(error: object) -> bool:
     """Whether Proxmox left a request unanswered. A proxy reports that with HTTP 504."""
     if isinstance(error, NotProxmoxError):
@@ -208,6 +212,13 @@ def _build_error_for_status(
     status: int, detail: str, url: str, node: str, settings: Settings
 ) -> ProxmoxError:
     quotation = quote_proxmox(detail) if detail else "Proxmox gave no reason"
+    if status == 401 and node:
+        return TokenRejectedByNodeError(
+            f"Node {node} rejected the API token {settings.token_id}, although {url} accepts it. "
+            f"{quotation}",
+            f"Run pvecm status on {node} to check that it is in sync with the cluster.",
+            status,
+        )
     if status == 401:
         if detail == "Unauthorized":  # pveproxy always gives a reason of its own
             quotation = 'A proxy sent or passed on the response "401 Unauthorized"'

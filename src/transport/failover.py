@@ -1,16 +1,21 @@
 """Choose which URL in PROXMOX_URL a tool call uses, preferring a node that has quorum."""
 
+import time
 from collections.abc import Collection
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from typing import Any
 
 from ..models import ProxmoxError
 from .api import Api
+from .cache import Ttl
 from .connection import CONNECT_TIMEOUT
 from .endpoint import Endpoint
 from .endpoints import CLUSTER_STATUS, HA_STATUS, NODES
 from .errors import NotProxmoxError
 from .reader import ClusterReader, matches_node_name
 from .values import parse_bool, parse_text
+
+HEAD_START = 1.0  # seconds for a URL to respond before the next URL is tried as well
 
 
 def open_reader(
@@ -25,12 +30,14 @@ def open_reader(
     reader.prefetch(NODES)
 
     def prefetch_from(nodes: list[str]) -> None:
-        if only_node is not None:
+        if only_node:
             nodes = [node for node in nodes if matches_node_name(node, only_node)]
         reader.prefetch(*endpoints, nodes=nodes)
 
-    prefetch_from(api.last_nodes)  # known from the previous call, so no need to wait for /nodes
+    if time.monotonic() < api.last_nodes_expiry:  # then there is no need to wait for /nodes
+        prefetch_from(api.last_nodes)
     api.last_nodes = reader.fetch_nodes()
+    api.last_nodes_expiry = time.monotonic() + Ttl.ONLINE_NODES
     prefetch_from(reader.online)
     reader.prefetch_time_zone()
     return reader
@@ -41,34 +48,48 @@ def fail_over(api: Api) -> None:
 
     Quorum matters because an isolated node wrongly reports all other nodes as offline.
     """
-    if len(api.settings.urls) > 1:
+    if len(api.urls) > 1:
         connect_to_quorate_node(api)
 
 
 def connect_to_quorate_node(api: Api) -> bool:
-    """Switch to the first URL whose node has quorum, and return True.
+    """Switch to the first URL to report that its node has quorum, and return True.
 
     If no node has quorum, switch to the first URL that responds, and return False. Raises
     ProxmoxError if no URL responds.
     """
+    untried = list(api.urls)
+    pending: dict[Future[Any], str] = {}
     urls_without_quorum = []
     failures = []
-    for url in list(api.urls):
-        reader = ClusterReader(api, CONNECT_TIMEOUT + 1, url)
-        error = reader.fetch_error(CLUSTER_STATUS)
-        if error and (isinstance(error, NotProxmoxError) or not 400 <= error.status < 500):
-            failures.append(error)
-        # Without Sys.Audit, quorum is unknown, and the URL is accepted.
-        elif not error and fetch_quorum(reader)[1] is False:
-            urls_without_quorum.append(url)
-        else:
-            api.prefer(url)
-            return True
+    while untried or pending:
+        if untried:
+            url = untried.pop(0)
+            pending[api.submit(_probe_quorum, api, url)] = url
+        finished, _ = wait(pending, HEAD_START, FIRST_COMPLETED)
+        for probe in finished:
+            url, result = pending.pop(probe), probe.result()
+            if isinstance(result, ProxmoxError):
+                failures.append(result)
+            elif result:
+                api.prefer(url)
+                return True
+            else:
+                urls_without_quorum.append(url)
     if not urls_without_quorum:
         causes = " ".join(failure.cause for failure in failures)
-        raise ProxmoxError(causes, failures[0].advice)
+        raise ProxmoxError(causes, failures[0].advice, failures[0].status)
     api.prefer(urls_without_quorum[0])
     return False
+
+
+def _probe_quorum(api: Api, url: str) -> bool | ProxmoxError:
+    """Return whether the node at `url` may have quorum, or the error if the URL is unusable."""
+    reader = ClusterReader(api, CONNECT_TIMEOUT + 1, url)
+    if error := reader.fetch_error(CLUSTER_STATUS):
+        # Without Sys.Audit, quorum is unknown, and the URL is accepted.
+        return (error.status == 403 and not isinstance(error, NotProxmoxError)) or error
+    return fetch_quorum(reader)[1] is not False
 
 
 def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:

@@ -1,13 +1,12 @@
 """Record the gaps of a tool call: the items that it could not check, and why."""
 
 from collections.abc import Iterator
-from threading import Lock
 from typing import NamedTuple
 
 from ..models import ProxmoxError
 from ..text.times import MINUTE
 from .cache import Ttl
-from .errors import NotProxmoxError, is_timeout
+from .errors import NotProxmoxError, TokenRejectedByNodeError, is_timeout
 
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 DISK_QUERY_ADVICE = (
@@ -33,8 +32,7 @@ class GapLog:
     """
 
     def __init__(self) -> None:
-        self._gaps: set[Gap] = set()
-        self._lock = Lock()
+        self._gaps: set[Gap] = set()  # needs no lock: adding to a set and copying it are atomic
 
     def add(
         self, subject: str, reason: ProxmoxError | str, node: str = "", advice: str = ""
@@ -47,21 +45,23 @@ class GapLog:
                 subject, "no response in time", node, advice or TIMEOUT_ADVICE, timed_out=True
             )
         else:
-            if reason.status >= 595 or isinstance(reason, NotProxmoxError):
+            if reason.status >= 595 or isinstance(
+                reason, NotProxmoxError | TokenRejectedByNodeError
+            ):
                 advice = advice or reason.advice
             gap = Gap(subject, _describe_error(reason), node, advice)
-        with self._lock:
-            self._gaps.add(gap)
+        self._gaps.add(gap)
 
     def __iter__(self) -> Iterator[Gap]:
-        with self._lock:
-            return iter(sorted(self._gaps))
+        return iter(sorted(self._gaps))
 
 
 def _describe_error(error: ProxmoxError) -> str:
     """Summarise in a few words why a request failed."""
     if error.privilege:
         return f"the token needs {error.privilege}"
+    if isinstance(error, TokenRejectedByNodeError):
+        return "the node rejects the API token"
     if error.status == 501:
         return "not supported by this Proxmox VE version"
     if error.status >= 595 and "certificate" in error.detail:

@@ -15,7 +15,6 @@ from ..models import ProxmoxError
 from ..text.times import TimeFormatter
 from .api import Api, wait_for_result
 from .cache import Request, Ttl, is_answered
-from .connection import parse_node_from_path
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Cost, Endpoint
 from .endpoints import NODE_STATUS, NODES, ResourceRow
 from .errors import NotProxmoxError, is_timeout
@@ -115,18 +114,18 @@ class ClusterReader:
 
     def prefetch(self, *endpoints: Endpoint[Any], nodes: Collection[str] = ()) -> None:
         """Start requests in the background. A path with {node} is requested from each node."""
-        online = [node for node in nodes if node not in self.offline]
         for endpoint in sorted(endpoints, key=lambda endpoint: endpoint.cost):
-            for node in online if "{node}" in endpoint.path else [""]:
-                self._start_request(endpoint.for_node(node))
+            for node in nodes if "{node}" in endpoint.path else [""]:
+                if not self._needs_offline_node(node_endpoint := endpoint.for_node(node)):
+                    self._start_request(node_endpoint)
 
     def fetch(self, endpoint: Endpoint[T], node: str = "") -> T | ProxmoxError:
         """Return the parsed response, or the error if the request fails.
 
         If the endpoint has a `gap_label`, a failure is also recorded as an unchecked item.
         """
-        endpoint, node = endpoint.for_node(node), node or parse_node_from_path(endpoint.path)
-        is_offline = node in self.offline and not LOCALLY_SERVED_RRD_PATH.match(endpoint.path)
+        endpoint, node = endpoint.for_node(node), node or endpoint.node
+        is_offline = self._needs_offline_node(endpoint)
         result = ProxmoxError("offline") if is_offline else self._wait_for_response(endpoint)
         if not isinstance(result, ProxmoxError):
             return result
@@ -181,8 +180,7 @@ class ClusterReader:
     def has_pvedaemon_responded(self, node: str) -> bool:
         """Whether a node's pvedaemon has answered a request during this call, or just before it."""
         with self._lock:
-            responses = list(self._pvedaemon_responses[node])
-        return any(map(is_answered, responses))
+            return any(map(is_answered, self._pvedaemon_responses[node]))
 
     def prefetch_time_zone(self) -> Future[ClusterZone]:
         """Start the lookup of the cluster's time zone in the background, once per tool call."""
@@ -207,6 +205,10 @@ class ClusterReader:
     def invalidate(self, endpoint: Endpoint[Any], node: str = "") -> None:
         """Remove an endpoint's cached response, so that the next tool call sends a new request."""
         self.api.cache.invalidate(endpoint.for_node(node))
+
+    def _needs_offline_node(self, endpoint: Endpoint[Any]) -> bool:
+        """Whether only an offline node could answer. pveproxy would wait for it for up to 30 s."""
+        return endpoint.node in self.offline and not LOCALLY_SERVED_RRD_PATH.match(endpoint.path)
 
     def _start_request(self, endpoint: Endpoint[Any]) -> PendingRequest:
         """Start a request, or return the existing one if this reader has already started it.

@@ -15,7 +15,6 @@ from dataclasses import dataclass
 from threading import Lock
 from typing import Any, TypeVar
 
-from .connection import parse_node_from_path
 from .endpoint import Cost, Endpoint
 from .workers import WorkerPool
 
@@ -57,7 +56,7 @@ class Scheduler:
         self, thread_pool: WorkerPool, endpoint: Endpoint[Any], send: Callable[[], T]
     ) -> Future[T]:
         """Call `send` in a worker thread, after any delay that the request's cost requires."""
-        request = _ScheduledRequest(parse_node_from_path(endpoint.path), endpoint.cost)
+        request = _ScheduledRequest(endpoint.node, endpoint.cost)
         future = thread_pool.submit(self._wait_and_send, request, send)
         with self._lock:
             self._futures[request.cost][request] = future
@@ -70,8 +69,7 @@ class Scheduler:
                 self._futures[cost] = {r: f for r, f in futures.items() if not f.done()}
 
     def _wait_and_send(self, request: _ScheduledRequest, send: Callable[[], T]) -> T:
-        if request.cost is not Cost.CHEAP:
-            self._wait_for_cheaper_requests(request)
+        self._wait_for_cheaper_requests(request)
         self._pause_after_slow_request(request)
         request.sent = time.monotonic()
         return send()

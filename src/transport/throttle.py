@@ -4,7 +4,6 @@ import re
 from collections import defaultdict
 from typing import Any
 
-from .connection import parse_node_from_path
 from .endpoint import Endpoint
 from .workers import WorkerPool
 
@@ -50,4 +49,4 @@ class Throttle:
             timeout = max(timeout, GUEST_QUEUE_TIMEOUT)
         elif not endpoint.throttle_per_node:
             return None, timeout
-        return self._thread_pools[parse_node_from_path(path)], timeout
+        return self._thread_pools[endpoint.node], timeout

@@ -6,7 +6,7 @@ always gives exactly the same answer.
 
 import json
 import re
-from concurrent.futures import Future
+from concurrent.futures import ALL_COMPLETED, Future
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -78,10 +78,13 @@ class Clock:
         self.now = max(self.now, future.end)
         return Future.result(future)
 
-    def wait(self, futures: Any, timeout: float) -> tuple[set[Any], set[Any]]:
+    def wait(
+        self, futures: Any, timeout: float, return_when: str = ALL_COMPLETED
+    ) -> tuple[set[Any], set[Any]]:
         """Return the futures that are done within the timeout, and those that are not."""
-        last_end = max([self.now, *(future.end for future in futures)])
-        self.now = min(last_end, self.now + timeout)
+        choose_end = max if return_when == ALL_COMPLETED else min
+        end = choose_end((future.end for future in futures), default=self.now)
+        self.now = min(max(self.now, end), self.now + timeout)
         done = {future for future in futures if future.done()}
         return done, set(futures) - done
 
@@ -117,6 +120,7 @@ class Replay:
             patch.setenv(name, value)
         modules = (
             "transport.cache",
+            "transport.failover",
             "transport.scheduler",
             "transport.reader",
             "transport.connection",
@@ -125,7 +129,7 @@ class Replay:
             patch.setattr(f"src.{module}.time", self.clock)
         for module in ("api", "throttle"):
             patch.setattr(f"src.transport.{module}.WorkerPool", lambda *_, **__: self.clock)
-        for module in ("api", "scheduler"):
+        for module in ("api", "failover", "scheduler"):
             patch.setattr(f"src.transport.{module}.wait", self.clock.wait)
         patch.setattr(ProxmoxHttpSession, "request", _send_through_adapter)
         patch.setattr(HTTPAdapter, "send", self.send)

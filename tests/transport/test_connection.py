@@ -23,6 +23,7 @@ from tests.support.certificates import serve_with_certificate_files
 from tests.support.cluster import NO_COROSYNC, SECRET, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
+from tests.support.process import HANG_TIMEOUT
 from tests.support.replay import Clock
 
 Connect = Callable[..., ProxmoxClient]
@@ -34,7 +35,9 @@ ERROR_RESPONSES = {
     "a login page": ("nodes", 200, "OK", "<html>Please log in</html>"),
     "a redirect": ("nodes", 302, "Found", ""),
     "another service": ("nodes", 200, "OK", '{"status": "up"}'),
+    "another service that sends a JSON array": ("nodes", 200, "OK", "[]"),
     "a wrong secret, or an expired token": ("nodes", 401, "Authentication failed!", ""),
+    "one node that rejects the token": (NODE_STATUS_PATH, 401, "Authentication failed!", ""),
     "a proxy that removes the token": ("nodes", 401, "No ticket", ""),
     "a disabled user, before 9.1.5": ("nodes", 401, "user 'mcp@pve' is disabled", ""),
     "an expired token, before 9.1.5": ("nodes", 401, "token 't' access expired", ""),
@@ -74,6 +77,14 @@ ERROR_RESPONSES = {
         "",
     ),
     "a web application firewall": ("nodes", 403, "Forbidden", "<html>"),
+    "a proxy's refusal in plain text": ("nodes", 403, "Forbidden", "Forbidden"),
+    "a proxy's refusal without a body": ("nodes", 403, "Forbidden", ""),
+    "a missing privilege, through a proxy that replaces the reason": (
+        NODE_STATUS_PATH,
+        403,
+        "Forbidden",
+        '{"data": null, "message": "Permission check failed (/nodes/pve1, Sys.Audit)\\n"}',
+    ),
     "an invalid parameter": (
         "nodes",
         400,
@@ -124,8 +135,10 @@ def other_node(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def connect(configured: dict[str, str]) -> Connect:
+def connect(configured: dict[str, str], monkeypatch: Patch) -> Connect:
     """Provide a function that creates a client for these URLs, or for the fake cluster."""
+    # On a busy computer, a slow first address must not cause a failover.
+    monkeypatch.setattr("src.transport.failover.HEAD_START", HANG_TIMEOUT)
 
     def connect(*urls: str, verify: str = "") -> ProxmoxClient:
         changes = {"PROXMOX_URL": ",".join(urls), "PROXMOX_VERIFY_SSL": verify}
@@ -176,6 +189,27 @@ def test_each_connection_error_says_how_to_fix_it(
     assert_golden_text(
         "connection", "\n".join(f"# {'; '.join(t)}\n{text}\n" for text, t in titles.items())
     )
+
+
+def test_a_wrong_secret_is_not_blamed_on_the_node_in_the_path(
+    cluster: Cluster, connect: Connect
+) -> None:
+    cluster.pve.apitokens.clear()
+    error = capture_request_error(connect(), NODE_STATUS_PATH)
+    assert error.cause.startswith(f"{cluster.pve.url} rejected the API token")
+
+
+@pytest.mark.parametrize("bug", [TypeError, KeyError, AttributeError])
+@pytest.mark.parametrize("tool", ["list_machines", "start_machine"])
+def test_a_bug_in_the_transport_is_logged_with_its_traceback(
+    call: Call, monkeypatch: Patch, caplog: pytest.LogCaptureFixture, tool: str, bug: type
+) -> None:
+    monkeypatch.setattr("src.transport.connection.Connection.send", Mock(side_effect=bug))
+    arguments = {"vm_id": 100, "node": "pve1"} if tool == "start_machine" else {}
+    text = call(tool, **arguments).text
+    assert "log" in text
+    assert "not from the Proxmox VE API" not in text
+    assert bug in [record.exc_info[0] for record in caplog.records if record.exc_info]
 
 
 @pytest.mark.parametrize("variable", ["ALL_PROXY", "all_proxy", "HTTPS_PROXY"])
@@ -378,8 +412,17 @@ def test_machines_are_listed_while_every_node_waits_for_a_dead_nfs_server(
         respond(500, "RPCEnvironment init failed", ""),
         respond(401, "Unauthorized", "<html>401 Unauthorized</html>"),
         respond(429, "Too Many Requests", "<html>"),
+        respond(403, "Forbidden", "Forbidden"),
+        respond(401, "Authentication failed!", ""),
     ],
-    ids=["a dropped connection", "a Proxmox error", "a proxy's login", "a proxy's rate limit"],
+    ids=[
+        "a dropped connection",
+        "a Proxmox error",
+        "a proxy's login",
+        "a proxy's rate limit",
+        "a proxy's refusal",
+        "a rejected token",
+    ],
 )
 def test_all_storages_are_listed_although_the_first_address_fails(
     cluster: Cluster, other_node: Cluster, connect: Connect, fail: Any

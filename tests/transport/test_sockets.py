@@ -1,13 +1,18 @@
-"""Test that the client does not leak sockets, over real connections."""
+"""Test that the client opens few sockets and leaks none, over real connections."""
+
+import asyncio
 
 import psutil
+from aiohttp import web
 
 from src.client import ProxmoxClient
 from src.settings import Settings
-from tests.support.process import wait_for
+from src.transport.connection import INITIAL_CONNECTIONS
+from tests.support.process import HANG_TIMEOUT, wait_for
 from tests.support.replay import Clock
 
 IDLE_TIMEOUT = 5  # seconds after which Proxmox closes an idle connection
+MAX_WAIT = "src.transport.connection.MAX_WAIT_FOR_CONNECTION"
 
 
 def count_sockets_to(port):
@@ -33,3 +38,41 @@ def test_idle_connections_are_closed_although_errors_are_cached(cluster, configu
         return count_sockets_to(cluster.pve.port) == 1
 
     wait_for(only_the_newest_socket_is_open)  # on a busy machine, requests may still be running
+
+
+def test_concurrent_requests_share_a_few_connections_after_each_pause(
+    cluster, configured, monkeypatch
+):
+    clock, client_ports = Clock(0), set()
+    monkeypatch.setattr("src.transport.connection.time", clock)
+    monkeypatch.setattr(MAX_WAIT, HANG_TIMEOUT)
+
+    async def respond(request):
+        client_ports.add(request.transport.get_extra_info("peername")[1])
+        await asyncio.sleep(0.05)
+        return web.json_response({"data": []})
+
+    cluster.raw["/nodes"] = respond
+    api = ProxmoxClient(Settings.parse(configured)).api
+    for _ in range(3):
+        requests = [api.submit(api.get, "nodes") for _ in range(32)]
+        assert [request.result() for request in requests] == [[]] * 32
+        assert len(client_ports) <= 12
+        client_ports.clear()
+        clock.sleep(IDLE_TIMEOUT)
+
+
+def test_requests_to_a_hung_node_do_not_block_other_requests(cluster, configured, monkeypatch):
+    monkeypatch.setattr("src.transport.connection.time", Clock(0))
+    cluster.held.add("/nodes/pve1/qemu")
+    api = ProxmoxClient(Settings.parse(configured)).api
+    hung = [api.submit(api.get, "nodes/pve1/qemu") for _ in range(2 * INITIAL_CONNECTIONS)]
+    wait_for(lambda: len(cluster.sent) == len(hung))
+
+    assert api.get("nodes")
+    monkeypatch.setattr(MAX_WAIT, HANG_TIMEOUT)  # from now on, a connection is free
+    assert api.get("nodes")
+
+    assert not any(request.done() for request in hung)
+    cluster.held.clear()
+    assert [request.result() for request in hung] == [[]] * len(hung)
