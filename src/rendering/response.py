@@ -16,7 +16,6 @@ from ..reports.filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
 from ..reports.sections import Layout
 from ..text.formatting import join_present, pluralize
 from . import rows
-from .messages import quote_messages_once
 from .structured import to_machine_row
 
 MAX_RESPONSE_CHARS = 40_000
@@ -61,7 +60,7 @@ def render(result: ToolResult) -> RenderedResult:
 
 def _render_machines(result: Machines) -> RenderedResult:
     machines = result.machines
-    header, lines = rows.format_machine_table(machines)
+    header, lines = rows.format_machine_table(machines, result.period)
     text_table = {f"Machines\n{header}": (lines, str)}
     content_table = {"machines": (machines, partial(to_machine_row, list_length=len(machines)))}
     ranking, hint = list(range(len(machines))), FILTER_HINT
@@ -113,7 +112,7 @@ def _render_list(
     content["notes"] = [result.summary, *content["notes"], UNTRUSTED_DATA_NOTE]
     if note:
         content["notes"].append(note)
-    return quote_messages_once(text), content
+    return text, content
 
 
 def _fit(

@@ -8,17 +8,15 @@ from itertools import permutations
 
 import pytest
 
-from src.models import Event, Machine, Storage, Totals, Usage, UsageChange
-from src.rendering.messages import quote_messages_once
+from src.models import Event, Machine, Period, Storage, Totals, Usage
 from src.rendering.response import MAX_RESPONSE_CHARS, render
-from src.rendering.rows import MACHINE_HEADER, format_machine_table
+from src.rendering.rows import format_machine_table
 from src.reports.infrastructure import InfrastructureReport
 from src.reports.machines import MachineReport
 from src.reports.sections import Section, truncate_section
 from src.reports.storages import StorageReport
 from tests.inventory.test_causes import fill_node_memory
 from tests.inventory.test_states import build_scenarios
-from tests.support.baseline import expand_references
 from tests.support.cluster import GIB
 from tests.support.overrides import NODES, set_resource, set_response
 from tests.support.replay import load_recording
@@ -30,7 +28,7 @@ NOT_MOUNTED = (
     "unable to activate storage 'nas' - directory is expected to be a mount point but is not "
     "mounted: '/mnt/nas'"
 )
-PREFIX = "could not activate storage 'nas':"
+PERIOD = Period(since=NOW - 3600, since_time="18:03", until=NOW, until_time="19:03", resolution=60)
 
 
 def call_in_state(patch, state, tool, **arguments):
@@ -38,37 +36,11 @@ def call_in_state(patch, state, tool, **arguments):
     return run_scenario(scenario._replace(tool=tool, arguments=arguments), patch)[0]
 
 
-def test_the_text_quotes_a_message_once_and_the_content_stays_complete(monkeypatch):
+def test_each_line_quotes_its_message_in_full(monkeypatch):
     result = call_in_state(monkeypatch, "failures-forgotten", "list_infrastructure")
-    assert result.text.count(NOT_MOUNTED) == 1
     complete_lines = result.data["attention"] + result.data["done"]
     assert sum(NOT_MOUNTED in line for line in complete_lines) > 2
-    assert all(line in expand_references(result.text) for line in complete_lines)
-
-
-@pytest.mark.parametrize(
-    ("first", "second", "reference"),
-    [
-        (NOT_MOUNTED, NOT_MOUNTED, "see message [1]"),
-        (NOT_MOUNTED, f"{PREFIX} {NOT_MOUNTED}", f'"{PREFIX}" followed by message [1]'),
-        (f"{PREFIX} {NOT_MOUNTED}", NOT_MOUNTED, f'what follows "{PREFIX}" in message [1]'),
-    ],
-)
-def test_a_reference_says_exactly_which_message_it_means(first, second, reference):
-    text = f'A: "got unexpected uuid". B: "{first}". C: "{second}".'
-    expected = f'A: "got unexpected uuid". B: "{first}" [1]. C: {reference}.'
-    assert quote_messages_once(text) == expected
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        'Backup job "weekly backup of all production machines" failed.',
-        'A start failed: "got timeout".',
-    ],
-)
-def test_names_and_messages_that_are_shorter_than_a_reference_are_repeated(line):
-    assert quote_messages_once(f"{line}\n{line}") == f"{line}\n{line}"
+    assert all(line in result.text for line in complete_lines)
 
 
 def test_an_overview_of_a_period_counts_the_problems_that_are_not_critical(monkeypatch):
@@ -107,7 +79,7 @@ def test_a_long_list_has_one_line_for_each_machine_and_no_empty_column(monkeypat
 @pytest.mark.parametrize(
     ("average", "peak", "cell"),
     [
-        (0.4, 0.45, "40%"),
+        (0.4, 0.44, "40%"),
         (0.01, 0.03, "1%"),
         (0.4, 0.9, "40%, peak 90% at 02:10"),
         (0.4, None, "40%, peak unknown"),
@@ -116,30 +88,63 @@ def test_a_long_list_has_one_line_for_each_machine_and_no_empty_column(monkeypat
 def test_a_long_list_leaves_out_peaks_that_are_close_to_the_average(average, peak, cell):
     usage = Usage(cpu_average=average, cpu_peak=peak, cpu_peak_time=peak and "02:10")
     machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", usage=usage)
-    header, rows = format_machine_table([machine] * 11)
-    assert header == f"{MACHINE_HEADER} | Average CPU (and peak, if far above)"
-    assert rows[0].endswith(f" | {cell}")
+    header, rows = format_machine_table([machine] * 11, PERIOD)
+    assert header.endswith(" | details | Average CPU (and peak, if higher) | Running time")
+    assert rows[0].endswith(f" | {cell} | running time unknown")
 
 
 @pytest.mark.parametrize(
     ("fields", "cells"),
     [
-        ({"memory_is_on_node": True}, "2.0 GiB on the node"),
-        ({"memory_on_node_average": 8 * GIB}, "2.0 GiB inside the guest (8.0 GiB on the node)"),
+        ({"memory_is_on_node": True}, "on the node 2.0 GiB | ran the whole period"),
+        ({"memory_on_node_average": 4 * GIB}, "2.0 GiB | ran the whole period"),
         (
-            {"memory_change": UsageChange(GIB, 2 * GIB, NOW, "19:11")},
-            "2.0 GiB; memory rose from 1.0 GiB to 2.0 GiB at 19:11",
+            {"memory_on_node_average": 8 * GIB},
+            "2.0 GiB (8.0 GiB on the node) | ran the whole period",
         ),
         (
-            {"covers": "13:00 to 13:30", "running_share": 1},
-            "2.0 GiB | figures for 13:00 to 13:30, because no finer data remains",
+            {"covers": "13:00 to 13:30"},
+            "figures for 13:00 to 13:30, because no finer data remains",
         ),
     ],
 )
 def test_the_usage_columns_keep_what_qualifies_a_figure(fields, cells):
-    usage = Usage(memory_average=2 * GIB, memory_peak=2 * GIB, **fields)
+    usage = Usage(memory_average=2 * GIB, memory_peak=2 * GIB, running_share=1, **fields)
     machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", usage=usage)
-    assert format_machine_table([machine] * 11)[1][0].endswith(f" | {cells}")
+    assert format_machine_table([machine] * 11, PERIOD)[1][0].endswith(f" | {cells}")
+
+
+@pytest.mark.parametrize(
+    ("count", "on_node", "cell"),
+    [
+        (1, 4, "2.0 of 16.0 GiB (4.0 GiB on the node)"),
+        (4, 4, "2.0 of 16.0 GiB"),
+        (4, 15, "2.0 of 16.0 GiB (15.0 GiB on the node)"),
+    ],
+)
+def test_a_row_has_the_memory_on_the_node_only_where_it_matters(count, on_node, cell):
+    memory = {"memory_used": 2 * GIB, "memory_total": 16 * GIB, "memory_on_node": on_node * GIB}
+    machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", **memory)
+    header, rows = format_machine_table([machine] * count)
+    assert "| memory (as seen inside the guest, unless marked) |" in header
+    assert f"| {cell} |" in rows[0]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "count"), [({"node": "pve2"}, 1), ({"node": "pve3"}, 0), ({"details": True}, 1)]
+)
+def test_the_text_has_a_retention_once_and_only_for_few_machines(monkeypatch, arguments, count):
+    result = run_scenario(healthy_scenario("", "list_machines", **arguments), monkeypatch)[0]
+    assert result.text.count("sets no retention") == count
+    assert ("backup_retention" in result.data["machines"][0]) == ("node" in arguments)
+
+
+def test_a_failed_backup_under_problems_is_not_repeated_in_the_history(monkeypatch):
+    failures = [add_backup_task(NOW - 3600, 100, _100="no space left on device")]
+    scenario = healthy_scenario("", "list_machines", *failures, name="web")
+    result = run_scenario(scenario, monkeypatch)[0]
+    assert result.text.count("no space left on device") == 1
+    assert [event["succeeded"] for event in result.data["timeline"]] == [True, False]
 
 
 def test_the_impact_of_a_reboot_lists_many_machines_by_id(monkeypatch):
