@@ -29,7 +29,7 @@ LATENCY = 0.02
 ROUNDS = 30
 HEADLINE_TOOLS = ("list_machines", "list_infrastructure")
 REPEATED_ROUNDS = 20
-PAUSED_ROUNDS = 12  # even, because every second overview finds the task lists in the cache
+PAUSED_ROUNDS = 10  # even, because every second overview finds the task lists in the cache
 # The baseline for the start time: the SDK alone, configured as in this server.
 EMPTY_SERVER_SCRIPT = "from mcp.server import MCPServer; MCPServer(log_level=None).run()"
 CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, tool, arguments
