@@ -9,7 +9,7 @@ RUN pip install --no-cache-dir --root-user-action=ignore -r requirements.txt
 # Make the files readable for the non-root user, whatever their modes in the checkout. Import all
 # modules to cache their bytecode, because the server cannot write files at run time.
 COPY src src
-RUN chmod -R a+rX . && python -c "import src.server, src.check, src.rendering.response"
+RUN chmod -R a+rX . && python -c "import src.server, src.app.check, src.app.rendering.response"
 
 USER 10001:10001
 

@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 
-from ..inventory.guest_config import build_pending_changes_endpoint
+from ..cluster.inventory.guest_config import build_pending_changes_endpoint
+from ..cluster.tasks.task import Task
 from ..models import Action, Machine, PowerResult, ProxmoxError
-from ..tasks.task import Task
 from ..transport.api import Api
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader

@@ -3,10 +3,10 @@
 If an error has no advice, the caller advises checking the machine again in a minute.
 """
 
-from ..explanations.machines import format_qemu_state, format_unlock_advice
-from ..inventory.machines import fetch_machines_with_tasks
+from ..cluster.inventory.machines import fetch_machines_with_tasks
+from ..cluster.tasks.task_lists import fetch_history
+from ..diagnostics.explanations.machines import format_qemu_state, format_unlock_advice
 from ..models import BROKEN, Action, ProxmoxError
-from ..tasks.history import fetch_history
 from ..text.sanitize import quote
 from ..transport.api import Api
 from ..transport.failover import connect_to_quorate_node

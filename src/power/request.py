@@ -3,12 +3,12 @@
 from concurrent.futures import Future
 from dataclasses import dataclass
 
-from ..explanations.machines import describe_isolated_node, describe_orphaned_machines
-from ..inventory.machines import parse_live_status
-from ..inventory.parsing import parse_machine
+from ..cluster.inventory.machines import parse_live_status
+from ..cluster.inventory.parsing import parse_machine
+from ..cluster.tasks.task import Task
+from ..cluster.tasks.task_lists import fetch_machine_tasks
+from ..diagnostics.explanations.machines import describe_isolated_node, describe_orphaned_machines
 from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
-from ..tasks.history import fetch_machine_tasks
-from ..tasks.task import Task
 from ..transport.api import Api
 from ..transport.endpoint import DETAIL_TIMEOUT
 from ..transport.endpoints import PERMISSIONS, ResourceRow

@@ -4,17 +4,17 @@ import time
 from dataclasses import replace
 from typing import TypedDict
 
-from ..explanations.start_failures import (
+from ..cluster.inventory.guest_agent import fetch_addresses
+from ..cluster.inventory.guest_config import build_pending_changes_endpoint, fetch_config
+from ..cluster.inventory.machines import build_live_status_endpoint, parse_live_status
+from ..cluster.tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
+from ..cluster.tasks.task import build_task_path, is_success
+from ..diagnostics.explanations.start_failures import (
     describe_resource_shortages,
     explain_last_start_failure,
     explain_start_error,
 )
-from ..inventory.guest_agent import fetch_addresses
-from ..inventory.guest_config import build_pending_changes_endpoint, fetch_config
-from ..inventory.machines import build_live_status_endpoint, parse_live_status
 from ..models import Machine, PowerResult, ProxmoxError
-from ..tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
-from ..tasks.task import build_task_path, is_success
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote_proxmox, sanitize
 from ..transport.api import Api, wait_for_result

@@ -3,8 +3,8 @@
 import re
 from collections.abc import Collection
 
+from ..diagnostics.timeline.build import fetch_destroyed_machine_ids, fetch_timeline
 from ..text.times import DAY
-from ..timeline.build import fetch_destroyed_machine_ids, fetch_timeline
 from .period import fetch_period_timeline
 from .selection import MAX_MACHINES_WITH_FULL_HISTORY, Details, Selection
 

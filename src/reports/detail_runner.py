@@ -6,8 +6,18 @@ A detail fetcher is a function that fetches one kind of extra data, such as back
 from collections.abc import Callable
 from functools import partial
 
-from ..rules.base import Rule, RuleContext, collect_endpoints, record_errors_as_unchecked, run_rules
-from ..rules.registry import LIST_MACHINES_RULES, MACHINE_DETAILS_RULES, SINGLE_NODE_RULES
+from ..diagnostics.rules.base import (
+    Rule,
+    RuleContext,
+    collect_endpoints,
+    record_errors_as_unchecked,
+    run_rules,
+)
+from ..diagnostics.rules.registry import (
+    LIST_MACHINES_RULES,
+    MACHINE_DETAILS_RULES,
+    SINGLE_NODE_RULES,
+)
 from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity

@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from string import punctuation
 
+from ..diagnostics.rules.base import inflect
 from ..models import RUN_STATES, Machine, ProxmoxError
-from ..rules.base import inflect
 from ..text.formatting import join_truncated
 from ..text.sanitize import quote, sanitize
 

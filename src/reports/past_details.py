@@ -2,13 +2,11 @@
 
 from collections import defaultdict
 
-from ..explanations.start_failures import explain_start_error
-from ..explanations.stops import explain_stop, format_stop_margin
-from ..history.boots import probe_booting
-from ..history.lifetimes import get_lifetime
-from ..history.stops import StopCause, fetch_last_stops
-from ..history.stretches import REACH_BY_TIMEFRAME
-from ..inventory.backups import (
+from ..cluster.history.boots import probe_booting
+from ..cluster.history.lifetimes import get_lifetime
+from ..cluster.history.stops import StopCause, fetch_last_stops
+from ..cluster.history.stretches import REACH_BY_TIMEFRAME
+from ..cluster.inventory.backups import (
     NO_BACKUP,
     fetch_backup_logs,
     fetch_retentions,
@@ -16,10 +14,12 @@ from ..inventory.backups import (
     find_start_of_backup_record,
     get_backup_results,
 )
+from ..cluster.tasks.failure_reasons import fetch_failure_reason
+from ..cluster.tasks.task import Task
+from ..cluster.tasks.task_lists import TaskHistory, find_last_failed_start
+from ..diagnostics.explanations.start_failures import explain_start_error
+from ..diagnostics.explanations.stops import explain_stop, format_stop_margin
 from ..models import Machine
-from ..tasks.failure_reasons import fetch_failure_reason
-from ..tasks.history import TaskHistory, find_last_failed_start
-from ..tasks.task import Task
 from ..text.formatting import format_names_or_ids, join_present, join_truncated
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_text

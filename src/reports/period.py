@@ -3,18 +3,18 @@
 from collections.abc import Collection
 from typing import Any
 
+from ..cluster.tasks.task_lists import TaskHistory
+from ..diagnostics.timeline.build import Timeline, fetch_timeline
+from ..diagnostics.usage.records import VERSION
+from ..diagnostics.usage.samples import is_too_coarse
 from ..models import Machine, Period
-from ..tasks.history import TaskHistory
 from ..text.formatting import format_duration
 from ..text.period import Span, parse_period
 from ..text.times import MINUTE, TimeFormatter
-from ..timeline.build import Timeline, fetch_timeline
 from ..transport.api import Api
 from ..transport.endpoint import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT, Endpoint
 from ..transport.failover import open_reader
 from ..transport.reader import ClusterReader, matches_node_name
-from ..usage.records import VERSION
-from ..usage.samples import is_too_coarse
 from .sections import Section
 
 MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters

@@ -8,8 +8,8 @@ from itertools import accumulate
 from typing import NamedTuple
 from zoneinfo import available_timezones
 
+from ..diagnostics.rules.base import Finding, Severity
 from ..models import ProxmoxError
-from ..rules.base import Finding, Severity
 from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
 from ..transport.endpoints import PERMISSIONS

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
+from ..cluster.tasks.task_lists import TaskHistory
 from ..models import Event, Machine
-from ..tasks.history import TaskHistory
 from ..text.period import Span
 from ..transport.reader import ClusterReader
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS, Filters

@@ -2,15 +2,15 @@
 
 from typing import NamedTuple
 
-from ..history.runs import fetch_runs
-from ..inventory.storages import fetch_zfs_node_names
+from ..cluster.history.runs import fetch_runs
+from ..cluster.inventory.storages import fetch_zfs_node_names
+from ..diagnostics.rules.base import RuleContext, record_errors_as_unchecked
+from ..diagnostics.usage import rankings
+from ..diagnostics.usage.analysis import fetch_analysis, fetch_usage
+from ..diagnostics.usage.running_time import fetch_running_share, fetch_stopped_before
 from ..models import Usage
-from ..rules.base import RuleContext, record_errors_as_unchecked
 from ..text.period import Span
 from ..transport.connection import parse_node_from_path
-from ..usage import rankings
-from ..usage.analysis import fetch_analysis, fetch_usage
-from ..usage.running_time import fetch_running_share, fetch_stopped_before
 from .selection import Details, Selection
 
 

@@ -8,15 +8,15 @@ from itertools import permutations
 
 import pytest
 
+from src.app.rendering.response import MAX_RESPONSE_CHARS, render
+from src.app.rendering.rows import format_machine_table
 from src.models import Event, Machine, Period, Storage, Totals, Usage
-from src.rendering.response import MAX_RESPONSE_CHARS, render
-from src.rendering.rows import format_machine_table
 from src.reports.infrastructure import InfrastructureReport
 from src.reports.machines import MachineReport
 from src.reports.sections import Section, truncate_section
 from src.reports.storages import StorageReport
-from tests.inventory.test_causes import fill_node_memory
-from tests.inventory.test_states import build_scenarios
+from tests.cluster.inventory.test_causes import fill_node_memory
+from tests.cluster.inventory.test_states import build_scenarios
 from tests.support.cluster import GIB
 from tests.support.overrides import NODES, set_resource, set_response
 from tests.support.replay import load_recording

@@ -10,8 +10,8 @@ from aiohttp import web
 from mcp import Client
 
 from src import server
+from src.app.rendering.response import MAX_RESPONSE_CHARS, render
 from src.models import FileSystem, Machine, Machines, Period, Usage
-from src.rendering.response import MAX_RESPONSE_CHARS, render
 from src.reports.details import describe_missing_addresses
 from src.reports.machines import summarize_machine_details
 from tests.support.overrides import (
@@ -118,7 +118,7 @@ def test_the_summary_still_covers_machines_that_were_dropped_to_fit_the_size_lim
     cluster, call, monkeypatch
 ):
     limit = MAX_RESPONSE_CHARS // 8
-    monkeypatch.setattr("src.rendering.response.MAX_RESPONSE_CHARS", limit)
+    monkeypatch.setattr("src.app.rendering.response.MAX_RESPONSE_CHARS", limit)
     add_machines(cluster, 12)
     result = call("list_machines", since="10m", details=True)
     assert max(len(result.text), len(json.dumps(result.data))) <= limit

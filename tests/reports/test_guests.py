@@ -11,8 +11,8 @@ from aiohttp import web
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.inventory.guest_agent import parse_addresses, parse_file_systems
-from src.inventory.guest_config import parse_ip
+from src.cluster.inventory.guest_agent import parse_addresses, parse_file_systems
+from src.cluster.inventory.guest_config import parse_ip
 from tests.support.cluster import Cluster, populate_large_cluster
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Call, Patch
@@ -183,9 +183,9 @@ def test_a_search_by_ip_address_stops_querying_a_node_once_two_requests_hang(
 
     for vm in cluster.pve.vms:
         cluster.raw[f"/nodes/{vm.node}/qemu/{vm.vmid}/agent/network-get-interfaces"] = respond
-    monkeypatch.setattr("src.inventory.guest_agent.ADDRESS_SEARCH_TIMEOUT", 2.0)
+    monkeypatch.setattr("src.cluster.inventory.guest_agent.ADDRESS_SEARCH_TIMEOUT", 2.0)
     # The requests for configurations queue behind the hanging ones, and always time out.
-    monkeypatch.setattr("src.inventory.guest_config.DETAIL_TIMEOUT", 0.1)
+    monkeypatch.setattr("src.cluster.inventory.guest_config.DETAIL_TIMEOUT", 0.1)
     result = call("list_machines", name="10.0.0.12")
     assert hanging == {"pve01": 2, "pve02": 2}
     assert result.data["total"] == 4

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from src import calls
+from src.app import calls
 from src.transport.endpoint import Endpoint
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Patch, call_tool

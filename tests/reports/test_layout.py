@@ -2,9 +2,9 @@
 
 import pytest
 
-from src.inventory.parsing import parse_storage_resource
+from src.app.rendering.rows import format_machine_table, format_storage
+from src.cluster.inventory.parsing import parse_storage_resource
 from src.models import Machine, Storage
-from src.rendering.rows import format_machine_table, format_storage
 from tests.support.cluster import GIB
 from tests.support.overrides import ensure_response, set_resource, set_response, set_row
 from tests.support.scenarios import NOW, healthy_scenario, infrastructure_scenario

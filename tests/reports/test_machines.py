@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from src.inventory.parsing import parse_machine
-from src.rendering.rows import format_machine_table
+from src.app.rendering.rows import format_machine_table
+from src.cluster.inventory.parsing import parse_machine
 from src.reports.filters import Filters
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (

@@ -238,4 +238,4 @@ def test_only_node_boots_in_the_last_day_are_reported(call: Call, sample_cluster
     add_fakepve_task(sample_cluster, "pve1", "qmstart:100", 1_700_000_000)
     assert "booted" not in call(TOOL, name="web").text
     sample_cluster.pve.nodes["pve1"]["usage"]["uptime"] = 7200
-    assert "pve1 booted." in call(TOOL, name="web").text
+    assert "pve1 booted" in call(TOOL, name="web").text

@@ -4,11 +4,11 @@ from collections.abc import Iterable
 
 import pytest
 
-from src.explanations.storages import fetch_storage_problems
-from src.inventory.disks import parse_disk
+from src.cluster.inventory.disks import parse_disk
+from src.diagnostics.explanations.storages import fetch_storage_problems
 from src.transport.endpoints import RESOURCES
 from src.transport.reader import ClusterReader
-from tests.rules.test_disks import ONE_DISK, set_smart_attributes
+from tests.diagnostics.rules.test_disks import ONE_DISK, set_smart_attributes
 from tests.support.cluster import Cluster, build_stub_reader
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import Override, set_response, set_row, use_health_recording

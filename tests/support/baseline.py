@@ -11,7 +11,7 @@ Markers replace the section titles and severities: "!!!" (critical), "!!" (warni
 import re
 from collections.abc import Collection
 
-from src.rendering.rows import EMPTY_CELL
+from src.app.rendering.rows import EMPTY_CELL
 from src.reports.infrastructure import NO_PROBLEMS
 from src.text.sanitize import quote_proxmox
 from tests.support.mcp_client import Answer

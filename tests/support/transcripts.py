@@ -10,7 +10,7 @@ from functools import cache
 
 import pytest
 
-from src import calls
+from src.app import calls
 from tests.support.baseline import ACTIVITY_MARKER, BaselineDiffer
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Answer, Patch, call_tool

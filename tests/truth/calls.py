@@ -4,7 +4,7 @@ from datetime import datetime, timedelta, timezone
 from random import Random
 from typing import NamedTuple
 
-from src import calls
+from src.app import calls
 from tests.support.mcp_client import Patch, call_tool
 from tests.truth.checks import backups, completeness, events, machines, peaks, usage, wording
 from tests.truth.checks.case import Case, Fault

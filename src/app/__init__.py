@@ -1,0 +1,1 @@
+"""Everything besides `server` that knows MCP or the terminal."""

@@ -1,0 +1,169 @@
+"""The parameters of the tools: their schemas and their validation.
+
+Input schemas have no bounds, unions or references, because some MCP clients cannot read these
+features. Other MCP clients silently replace a value that is out of bounds.
+"""
+
+import json
+import re
+from functools import partial
+from inspect import getdoc
+from typing import Annotated, Any
+
+from mcp.server import MCPServer
+from mcp.server.mcpserver.exceptions import ToolError
+from pydantic import Field
+from pydantic.json_schema import SkipJsonSchema
+
+from .. import models
+from ..text.sanitize import sanitize
+
+Schema = dict[str, Any]
+OptionalText = str | SkipJsonSchema[None]  # the schema has only the string, and thus no union
+
+VmId = Annotated[int, Field(description="The machine's ID (VMID), such as 100")]
+NodeName = Annotated[str, Field(description="The node that hosts the machine, from list_machines")]
+Force = Annotated[
+    bool,
+    Field(description="Cut the power at once. Unsaved data is lost, so ask the user first"),
+]
+# The filters of list_machines.
+NodeFilter = Annotated[OptionalText, Field(description="Only machines on this node, such as pve1")]
+StatusFilter = Annotated[
+    OptionalText,
+    Field(description="Only this status: running, stopped, unknown or a QEMU state such as paused"),
+]
+NameFilter = Annotated[
+    OptionalText,
+    Field(
+        description=(
+            "Part of a machine's name, or its full ID, IP address or MAC address. Names, tags "
+            "and pools ignore case, spaces and punctuation"
+        )
+    ),
+]
+TagFilter = Annotated[OptionalText, Field(description="Only machines with this tag")]
+PoolFilter = Annotated[OptionalText, Field(description="Only machines in this resource pool")]
+Since = Annotated[
+    OptionalText,
+    Field(description="Start of a past period: 24h, 7d, 02:00, Monday or 2026-12-24 02:00 (local)"),
+]
+Until = Annotated[
+    OptionalText, Field(description="End of the period; a day counts in full. Default: now")
+]
+DetailsFlag = Annotated[
+    bool, Field(description="Add addresses, disks, snapshots and backups for up to 100 machines")
+]
+
+# These tools ignore unknown arguments, because a filter that they lack can do no harm.
+TOOLS_IGNORING_UNKNOWN_ARGUMENTS = ("list_infrastructure", "list_storage")
+ARGUMENTS_ADDED_BY_CLIENTS = (  # arguments that MCP clients add to calls, and that we ignore
+    "toolCallId",  # n8n
+    "task_progress",  # Cline
+    "wait_for_previous",  # Gemini CLI
+    "_placeholder",  # opencode
+    "reason",
+    "random_string",  # Cursor
+)
+# The pattern of a valid value and its description, by parameter name or else by JSON type.
+ARGUMENT_FORMATS = {
+    "vm_id": (r"[1-9]\d{2,8}(\.0)?", "an integer from 100 to 999999999"),
+    # list_machines also accepts a fully qualified name, such as pve1.example.com.
+    "node": (
+        r"[A-Za-z0-9-]{1,63}(\.[A-Za-z][A-Za-z0-9.-]{0,99})?",
+        "a node name (letters, digits and hyphens)",
+    ),
+    # parse_period validates these, and its error has the accepted forms and the cluster's time.
+    **dict.fromkeys(("since", "until"), (r"(?s).{1,1000}", "a time such as 24h or 02:00")),
+    "string": (r"[^,;[\]{}]{1,100}", "a single value of at most 100 characters, without commas"),
+    "boolean": (r"true|false", "true or false"),  # not 1, "yes" or "True"
+}
+
+
+def parse_arguments(
+    schema: Schema, arguments: dict[str, Any], refused: list[str]
+) -> dict[str, Any]:
+    """Validate and convert a tool's arguments. Raises ToolError if any are invalid or `refused`.
+
+    An argument that is null, blank or "null" counts as missing. So does until="now", the default.
+    """
+    parameters = schema["properties"]
+    names = ", ".join(parameters)
+    problems = [f"{name[:40]!r} is not a parameter (valid: {names})" for name in refused]
+    parsed: dict[str, Any] = {}
+    for name, parameter in parameters.items():
+        value = arguments.get(name)
+        kind = parameter["type"]
+        # Many clients send numbers and booleans as strings.
+        text = value.strip() if isinstance(value, str) else json.dumps(value)
+        pattern, expected = ARGUMENT_FORMATS.get(name) or ARGUMENT_FORMATS[kind]
+        if text in ("", "null") or (name, text.lower()) == ("until", "now"):
+            if name in schema.get("required", []):
+                problems.append(f"{name} is required")
+        elif not re.fullmatch(pattern, text):
+            problems.append(f"{name} must be {expected}")
+        else:
+            parsed[name] = json.loads(text) if kind == "boolean" else text
+    if problems:
+        advice = ""
+        if "vm_id" in parameters:  # list_machines must not recommend itself
+            advice = " Use list_machines to find a machine's vm_id and node."
+        raise ToolError(f"Nothing was sent to Proxmox: {'; '.join(problems)}.{advice}")
+    return parsed
+
+
+def simplify_schema(schema: Schema, definitions: Schema) -> Schema:
+    """Return a JSON schema with its references inlined, and without titles and defaults."""
+    simplify = partial(simplify_schema, definitions=definitions)
+    result = {key: schema[key] for key in schema if key not in ("$defs", "title", "default")}
+    if "$ref" in result:
+        return simplify(definitions[result["$ref"].rpartition("/")[2]])
+    if "properties" in result:
+        result["properties"] = {name: simplify(item) for name, item in result["properties"].items()}
+    if "items" in result:
+        result["items"] = simplify(result["items"])
+    if "anyOf" in result:
+        result["anyOf"] = [simplify(option) for option in result["anyOf"]]
+    return result
+
+
+class StrictServer(MCPServer[Any]):
+    """An MCPServer that simplifies its schemas and validates tool arguments strictly.
+
+    It also removes the prefix that the SDK adds to a tool's error messages.
+    """
+
+    async def list_tools(self) -> Any:
+        tools = await super().list_tools()
+        for tool in tools:
+            output_schema = tool.output_schema or {}
+            tool.input_schema = simplify_schema(tool.input_schema, {})
+            tool.output_schema = simplify_schema(output_schema, output_schema.get("$defs", {}))
+            # The SDK keeps the docstrings of nested dataclasses, but drops that of the result.
+            tool.output_schema["description"] = getdoc(getattr(models, output_schema["title"]))
+            if tool.name not in TOOLS_IGNORING_UNKNOWN_ARGUMENTS:
+                tool.input_schema["additionalProperties"] = False
+        return tools
+
+    async def call_tool(self, name: str, arguments: Any, context: Any = None) -> Any:
+        schemas = {tool.name: tool.input_schema for tool in await super().list_tools()}
+        if name not in schemas:
+            problem = f"the tool does not exist. Available tools: {', '.join(schemas)}."
+            raise ToolError(f"Nothing was sent to Proxmox: {problem}")
+        known = (*schemas[name]["properties"], *ARGUMENTS_ADDED_BY_CLIENTS)
+        unknown = [argument for argument in arguments if argument not in known]
+        # Ignoring an argument can be dangerous: a caller who passes `dry_run` to stop_machine does
+        # not expect the machine to stop.
+        refused = [] if name in TOOLS_IGNORING_UNKNOWN_ARGUMENTS else unknown
+        parsed = parse_arguments(schemas[name], arguments, refused)
+        try:
+            result: Any = await super().call_tool(name, parsed, context)
+        except ToolError as error:
+            cause = error.__cause__  # the tool's own error, without the SDK's prefix
+            raise cause if isinstance(cause, ToolError) else error from None
+        if unknown:  # only a lenient tool gets here with unknown arguments
+            names = sanitize(", ".join(unknown), 60)
+            note = f"Ignored arguments: {names}. This list always covers all nodes."
+            result.content[0].text += f"\n\n{note}"
+            result.structured_content["notes"].append(note)
+        return result

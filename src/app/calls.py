@@ -1,0 +1,112 @@
+"""Run a tool call: load the settings, call the client in a thread, and render the result.
+
+The client and the renderer are imported by the first tool call. Listing the tools needs neither
+module, and importing them at start-up would make the start 25% slower.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Callable
+from functools import lru_cache
+from threading import Event, Lock
+from typing import TYPE_CHECKING
+
+import anyio
+import anyio.from_thread
+import anyio.to_thread
+from mcp.server.mcpserver import Context
+from mcp.server.mcpserver.exceptions import ToolError
+from mcp.types import CallToolResult, TextContent
+
+from ..models import Action, PowerResult, ProxmoxError
+from ..settings import Settings
+
+if TYPE_CHECKING:
+    from ..client import Progress, ProxmoxClient
+    from .rendering.response import RenderedResult, ToolResult
+
+INTERNAL_ERROR = (
+    "The MCP server could not process a response from Proxmox. Its log has the details. If this "
+    "was a start, stop or reboot, the outcome is unknown: check the machine before trying again."
+)
+# anyio's default limiter allows 40 threads, which the SDK also uses for stdin and stdout. With that
+# limiter, 40 calls that wait for Proxmox would block the whole server.
+UNLIMITED_THREADS = anyio.CapacityLimiter(math.inf)
+
+log = logging.getLogger("mcp-proxmox")
+_client_lock = Lock()  # concurrent calls must share one client
+
+
+async def run_tool(
+    call: Callable[[ProxmoxClient], ToolResult], logs_own_errors: bool = False
+) -> CallToolResult:
+    """Run a tool's client call in a thread, so that the server stays responsive.
+
+    Raises ToolError if `call` fails.
+    """
+    try:
+        text, content = await anyio.to_thread.run_sync(
+            _call_and_render, call, abandon_on_cancel=True, limiter=UNLIMITED_THREADS
+        )
+    except ProxmoxError as error:
+        if not logs_own_errors:  # otherwise the audit log already has the error
+            log.error("%s", error)
+        raise ToolError(str(error)) from None
+    except Exception:
+        log.exception("Unexpected error. Please report it as a bug:")
+        raise ToolError(INTERNAL_ERROR) from None
+    return CallToolResult(content=[TextContent(type="text", text=text)], structured_content=content)
+
+
+async def run_power_tool(ctx: Context, vm_id: int, node: str, action: Action) -> CallToolResult:
+    """Run a power action, with progress notifications and support for cancellation."""
+    cancelled = Event()
+
+    def set_state(proxmox: ProxmoxClient) -> PowerResult:
+        return proxmox.set_machine_state(
+            node, vm_id, action, create_progress_callback(ctx), cancelled.is_set
+        )
+
+    try:
+        return await run_tool(set_state, logs_own_errors=True)
+    finally:
+        cancelled.set()  # the thread outlives a cancelled call, and must not send anything more
+
+
+def _call_and_render(call: Callable[[ProxmoxClient], ToolResult]) -> RenderedResult:
+    from .rendering.response import render
+
+    return render(call(get_current_client()))
+
+
+def create_progress_callback(ctx: Context) -> Progress:
+    """Return a callback that sends MCP progress notifications from a worker thread.
+
+    Some MCP clients cancel a long tool call that reports no progress.
+    """
+    return lambda *report: anyio.from_thread.run(ctx.report_progress, *report)
+
+
+def get_current_client() -> ProxmoxClient:
+    """Reload the settings and return their ProxmoxClient. Editing .env thus needs no restart."""
+    settings = Settings.read()
+    with _client_lock:
+        return get_or_create_client(settings)
+
+
+@lru_cache(maxsize=1)
+def get_or_create_client(settings: Settings) -> ProxmoxClient:
+    """Return the ProxmoxClient for `settings`. The client is reused until the settings change."""
+    from ..client import ProxmoxClient
+
+    log_settings(settings)
+    return ProxmoxClient(settings)
+
+
+@lru_cache(maxsize=1)
+def log_settings(settings: Settings) -> None:
+    """Log the Proxmox URLs, once each time that the settings change."""
+    warning = "" if settings.verify_ssl else " (the certificate is NOT verified)"
+    log.info("Serving MCP over stdio for %s%s", ", ".join(settings.urls), warning)

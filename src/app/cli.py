@@ -1,0 +1,115 @@
+"""The command line, logging and signal handling of the server process."""
+
+import argparse
+import asyncio
+import logging
+import os
+import signal
+import sys
+from logging.handlers import QueueHandler, QueueListener
+from queue import Queue
+from threading import Event, Thread
+from typing import Any
+
+from ..models import ProxmoxError
+from ..power.audit import close_all_and_exit
+from ..settings import VARIABLES, Settings
+from ..version import VERSION
+from .arguments import StrictServer
+from .calls import log_settings
+
+HELP_EPILOG = f"Settings are read from the environment or a .env file: {', '.join(VARIABLES)}."
+MAX_WAITING_LOG_LINES = 10_000
+STDIN_ADVICE = "docker run needs -i, because MCP clients talk to this server over stdin."
+
+log = logging.getLogger("mcp-proxmox")
+_log_queue: Queue[logging.LogRecord] = Queue(MAX_WAITING_LOG_LINES)
+_message_received = Event()
+
+
+class NonBlockingHandler(QueueHandler):
+    """Passes log lines to a writer thread, so that an unread stderr pipe cannot block a call.
+
+    If the queue is full, new lines are dropped. A power action is sent even then: an emergency stop
+    must not depend on the log, and Proxmox records each action as a task.
+    """
+
+    def flush(self) -> None:
+        _log_queue.join()
+
+
+def run(mcp: StrictServer) -> None:
+    """Serve over stdio until stdin closes or a signal arrives. With --check, run the check."""
+    if not sys.stderr:  # closed by the client; a socket must not get its file descriptor
+        sys.stderr = open(os.devnull, "w")  # noqa: SIM115 - stays open until the exit
+    for stream in (sys.stdout, sys.stderr):  # clients expect UTF-8, not the Windows code page
+        stream.reconfigure(encoding="utf-8", errors="backslashreplace")  # type: ignore[union-attr]
+    options = _parse_command_line(mcp)
+    if options.check:
+        from .check import run_check
+
+        os._exit(0 if run_check() else 1)  # a normal exit would wait for hung requests
+    if "true" in options.watch_only:
+        for tool in asyncio.run(mcp.list_tools()):
+            if not tool.annotations.read_only_hint:
+                mcp.remove_tool(tool.name)
+    # Without -i, a container's stdin is the null device.
+    if os.getpid() == 1 and os.fstat(0).st_rdev == os.stat(os.devnull).st_rdev:
+        sys.exit(f"ERROR: {STDIN_ADVICE}")
+    QueueListener(_log_queue, logging.StreamHandler()).start()
+    logging.raiseExceptions = False  # a full queue would be reported on the blocked stderr
+    logging.basicConfig(
+        handlers=[NonBlockingHandler(_log_queue)],
+        level=logging.ERROR,
+        format="%(asctime)s %(levelname)s %(message)s",
+        datefmt="%Y-%m-%dT%H:%M:%S%z",
+    )
+    # PID 1 ignores signals for which it has no handler.
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(signal_number, _exit_now)
+    try:
+        log_settings(Settings.read())
+    except ProxmoxError as error:  # keep serving, so that each call can report the error
+        log.error("%s", error)
+    mcp.middleware.append(_record_message)
+    try:
+        mcp.run()
+        if not _message_received.is_set():
+            log.error("Stdin was closed before any message. Note that %s", STDIN_ADVICE)
+    except Exception:
+        log.exception("The connection to the MCP client failed:")
+    _exit_now()
+
+
+async def _record_message(ctx: Any, call_next: Any) -> Any:
+    _message_received.set()
+    return await call_next(ctx)
+
+
+def _exit_now(*_: object) -> None:
+    """Exit within half a second, even if a tool call is running or the log output is blocked."""
+    closer = Thread(target=close_all_and_exit)
+    closer.start()
+    closer.join(0.5)
+    os._exit(0)
+
+
+def _parse_command_line(mcp: StrictServer) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        prog="mcp-proxmox", description=mcp.description, epilog=HELP_EPILOG
+    )
+    parser.add_argument("--version", action="version", version=f"mcp-proxmox {VERSION}")
+    parser.add_argument(
+        "--check", action="store_true", help="test the connection and the token, then exit"
+    )
+    parser.add_argument(
+        "--watch-only",
+        "--read-only",
+        action="append",  # if the option is repeated, any "true" wins
+        nargs="?",
+        const="true",
+        default=[],
+        choices=("true", "false"),
+        help="offer only the three list tools, and none that start, stop or reboot machines",
+    )
+    return parser.parse_args()

@@ -1,0 +1,284 @@
+"""Format nodes, machines, storages and disks as text."""
+
+from collections import defaultdict
+from dataclasses import replace
+
+from ...cluster.inventory.disks import is_failing
+from ...cluster.tasks.task import ROOT_USER
+from ...diagnostics.explanations.load import format_node_cpu
+from ...diagnostics.explanations.storages import format_days_left, format_usage_trend
+from ...diagnostics.usage.figures import (
+    ON_NODE,
+    format_running_share,
+    format_usage,
+    is_memory_on_node_notable,
+)
+from ...models import Disk, Machine, Node, Period, Storage, share
+from ...reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
+from ...text.formatting import (
+    format_bytes,
+    format_duration,
+    format_percent,
+    join_present,
+    join_truncated,
+)
+from ...text.sanitize import quote
+from .usage_columns import format_usage_cells
+
+MAX_MACHINES_WITH_BOTH_MEMORY_FIGURES = 3
+MEMORY_EXPLANATION = "as seen inside the guest, unless marked"
+YES_OR_NO = {True: "yes", False: "no", None: ""}
+EMPTY_CELL = "-"
+# A node's line mentions these values only if they reach these fractions.
+SIGNIFICANT_ZFS_CACHE = 0.1  # of its memory
+SIGNIFICANT_SWAP = 0.25  # of its swap space
+
+
+def format_node(node: Node) -> str:
+    """Format a node as one line."""
+    memory = (
+        node.memory_total and f"memory {_format_used_of_total(node.memory_total, node.memory_used)}"
+    )
+    if node.zfs_cache and share(node.zfs_cache, node.memory_total) >= SIGNIFICANT_ZFS_CACHE:
+        memory = f"{memory} ({format_bytes(node.zfs_cache)} is ZFS cache)"
+    swap = None
+    if node.swap_total and share(node.swap_used, node.swap_total) >= SIGNIFICANT_SWAP:
+        swap = f"swap {format_bytes(node.swap_total, node.swap_used)}"
+    return join_present(
+        f"- {node.node}: {node.status}",
+        node.online_in_cluster and "not responding although the cluster reports it online",
+        node.maintenance and "in HA maintenance",
+        format_node_cpu(node),
+        memory,
+        swap,
+        node.disk_total and f"root disk {_format_used_of_total(node.disk_total, node.disk_used)}",
+        node.uptime and f"up {format_duration(node.uptime)}",
+        node.version and f"version {node.version}",
+    )
+
+
+def format_machine_table(
+    machines: list[Machine], period: Period | None = None
+) -> tuple[str, list[str]]:
+    """Return the header and the rows of a list of machines.
+
+    In a long list, details and past usage are columns, unless they are empty for all machines.
+    """
+    columns = _format_basic_columns(machines, period)
+    if len(machines) <= MAX_MACHINES_WITH_DEFAULT_DETAILS:
+        rows = map(_join_cells, *columns.values())
+        return " | ".join(columns), [
+            "\n  ".join([row, *_format_detail_lines(machine, period)])
+            for row, machine in zip(rows, machines, strict=True)
+        ]
+    optional: dict[str, list[str]] = defaultdict(lambda: [""] * len(machines))
+    for index, machine in enumerate(machines):
+        cells = _format_details(machine) | {"Remarks": "; ".join(_format_remarks(machine))}
+        if machine.usage and period:
+            cells |= format_usage_cells(machine.usage, period)
+        for heading, cell in cells.items():
+            optional[heading][index] = cell
+    columns |= {heading: column for heading, column in optional.items() if any(column)}
+    return " | ".join(columns), list(map(_join_cells, *columns.values()))
+
+
+def _format_basic_columns(machines: list[Machine], period: Period | None) -> dict[str, list[str]]:
+    """Return the columns that every list has. For a past period, sizes replace the current load."""
+    columns = {
+        "machine": [machine.short for machine in machines],
+        "node": [machine.node for machine in machines],
+        "status": list(map(_format_status, machines)),
+    }
+    if period:
+        columns["size"] = list(map(_format_size, machines))
+    else:
+        is_short = len(machines) <= MAX_MACHINES_WITH_BOTH_MEMORY_FIGURES
+        has_two_figures = any(machine.memory_on_node for machine in machines)
+        memory = f"memory ({MEMORY_EXPLANATION})" if has_two_figures else "memory"
+        columns["CPU cores"] = list(map(_format_cpu, machines))
+        columns[memory] = [_format_memory(machine, is_short) for machine in machines]
+    return columns | {"details": list(map(_format_details_column, machines))}
+
+
+def _join_cells(*cells: str) -> str:
+    return " | ".join([cell.replace("|", "/") or EMPTY_CELL for cell in cells])
+
+
+def _format_detail_lines(machine: Machine, period: Period | None) -> list[str]:
+    """Return the lines that follow a machine's row in a short list."""
+    details = (f"{label}: {text}" for label, text in _format_details(machine).items() if text)
+    lines = [*_format_remarks(machine), "; ".join(details)]
+    if machine.usage and period:
+        parts = format_usage(machine.usage, period), format_running_share(machine.usage)
+        lines.append(f"Usage: {join_present(*parts, separator='; ')}")
+    return list(filter(None, lines))
+
+
+def _format_details(machine: Machine) -> dict[str, str]:
+    """Return a machine's details by label. An unknown detail is ""."""
+    more_addresses = f" and {machine.more_addresses} more" if machine.more_addresses else ""
+    return {
+        "IP": ", ".join(machine.addresses) + more_addresses,
+        "Network": ", ".join(machine.networks),
+        "Disks on": machine.disks_on or "",
+        "Start at boot": YES_OR_NO[machine.starts_at_boot],
+        "Snapshots": _format_snapshots(machine),
+        "Last backup": _format_last_backup(machine),
+    }
+
+
+def _format_size(machine: Machine) -> str:
+    return join_present(
+        machine.cpus and f"{machine.cpus:g} {'core' if machine.cpus == 1 else 'cores'}",
+        machine.memory_total and format_bytes(machine.memory_total),
+    )
+
+
+def _format_cpu(machine: Machine) -> str:
+    cores = f"{machine.cpus:g}" if machine.cpus else ""
+    if not cores or machine.status == "stopped":
+        return cores
+    return f"{'?' if machine.cpu is None else format_percent(machine.cpu)} of {cores}"
+
+
+def _format_memory(machine: Machine, wants_both_figures: bool) -> str:
+    total, used, on_node = machine.memory_total, machine.memory_used, machine.memory_on_node
+    if not total:
+        return ""
+    if machine.status == "stopped":
+        return format_bytes(total)
+    if on_node and used is None:
+        return f"{format_bytes(total, on_node)} {ON_NODE}"
+    if on_node and (wants_both_figures or is_memory_on_node_notable(used, on_node)):
+        return f"{format_bytes(total, used)} ({format_bytes(on_node)} {ON_NODE})"
+    return _format_used_of_total(total, used)
+
+
+def _format_status(machine: Machine) -> str:
+    return join_present(
+        machine.status,
+        machine.uptime and f"up {format_duration(machine.uptime)}",
+        not machine.live and machine.status != "unknown" and "last known",
+    )
+
+
+def _format_details_column(machine: Machine) -> str:
+    """Format the last column of a machine's row: its lock, task, HA state, disks, tags and pool."""
+    lock = machine.lock and f"locked ({machine.lock})"
+    if machine.status == "stopped" and machine.lock == "suspended":
+        lock = "hibernated, resumes when started"
+    elif machine.lock_without_task:
+        lock = f"{lock} but no task is running"
+    task = None
+    if machine.task:
+        may_be_ha = machine.managed and machine.task.user == ROOT_USER
+        user = f" by {machine.task.user}" if machine.task.user and not may_be_ha else ""
+        task = f"{machine.task.type}{user} running since {machine.task.since_time}"
+    waits = [f"for {resource} {format_percent(ratio)}" for resource, ratio in machine.waits.items()]
+    return join_present(
+        machine.template and "template",
+        lock,
+        task,
+        machine.ha and f"HA {machine.ha}",
+        waits and f"waits {' and '.join(waits)} of the time",
+        machine.disk_total and f"root disk {format_bytes(machine.disk_total, machine.disk_used)}",
+        _format_fullest_disk(machine),
+        machine.tags and f"tags {', '.join(machine.tags)}",
+        machine.pool and f"pool {machine.pool}",
+        separator="; ",
+    )
+
+
+def _format_fullest_disk(machine: Machine) -> str:
+    """Format the fullest file system, unless it is the root disk."""
+    disk = machine.fullest_disk
+    if not disk or (disk.used, disk.total) == (machine.disk_used, machine.disk_total):
+        return ""
+    return f"fullest disk {quote(disk.mountpoint)} {format_bytes(disk.total, disk.used)}"
+
+
+def _format_remarks(machine: Machine) -> list[str]:
+    """Describe a machine's last stop, its failed start and its pending changes."""
+    remarks = []
+    if machine.off_since_time or machine.stopped_by:
+        stopped = join_present("Stopped", machine.off_since_time, separator=" since ")
+        remarks.append(join_present(stopped, machine.stopped_by, separator=": "))
+    if machine.start_error:
+        remarks.append(f"Start failed {machine.start_error_time}: {quote(machine.start_error)}")
+    if machine.pending_changes:
+        remarks.append(f"Pending until the next start: {join_truncated(machine.pending_changes)}")
+    return remarks
+
+
+def _format_last_backup(machine: Machine) -> str:
+    text = machine.last_backup_time or ""
+    if machine.last_backup_storage:
+        text += f" to {quote(machine.last_backup_storage)}"
+    if machine.backup_leaves_out:
+        text += f", without {', '.join(machine.backup_leaves_out)}"
+    return text
+
+
+def _format_snapshots(machine: Machine) -> str:
+    """Example: 2 ("patched", "clean"), the oldest from 13:56 (3 min ago)."""
+    if not machine.snapshots:
+        return "" if machine.snapshots is None else "none"
+    text = str(machine.snapshots)
+    if names := machine.snapshot_names:
+        newest = "newest: " if len(names) < machine.snapshots else ""
+        text += f" ({newest}{', '.join(map(quote, names))})"
+    if machine.oldest_snapshot_time:
+        oldest = "" if machine.snapshots == 1 else "the oldest "
+        text += f", {oldest}from {machine.oldest_snapshot_time}"
+    return text
+
+
+def format_storage(storage: Storage) -> str:
+    """Format a storage as one line."""
+    used = None
+    if storage.total:
+        percent = "?" if storage.used is None else format_percent(storage.fullness)
+        used = f"{percent} of {format_bytes(storage.total)} used"
+    free = storage.available is not None and f"{format_bytes(storage.available)} free"
+    if free and storage.shares_free_space_with:
+        same_pool = " and ".join(storage.shares_free_space_with)
+        free = f"{free} (shared with {same_pool} on the same ZFS pool)"
+    scope = "shared by" if storage.shared else "on each of" if len(storage.nodes) > 1 else "on"
+    state = join_present(
+        storage.state,
+        storage.inactive_on and f"not active on {' and '.join(storage.inactive_on)}",
+        used,
+        free,
+        storage.full_in_days is not None and format_days_left(storage.full_in_days),
+        format_usage_trend(storage),
+    )
+    content = f"; for {', '.join(storage.content)}" if storage.content else ""
+    where = f"{scope} {', '.join(storage.nodes)}"
+    return f"- {storage.storage} ({storage.type}) {where}: {state}{content}"
+
+
+def merge_identical_storages(storages: list[Storage]) -> list[Storage]:
+    """Merge local storages that differ only in their node, so that one line describes them."""
+    merged: dict[str, Storage] = {}
+    for storage in storages:
+        key = format_storage(replace(storage, nodes=[]))
+        earlier_nodes = merged[key].nodes if key in merged else []
+        merged[key] = replace(storage, nodes=earlier_nodes + storage.nodes)
+    return list(merged.values())
+
+
+def format_disk(disk: Disk) -> str:
+    """Format a physical disk as one line."""
+    return f"- {disk.device} on {disk.node}: " + join_present(
+        disk.type != "unknown" and disk.type,
+        disk.model,
+        disk.serial and (is_failing(disk) or disk.smart_problems) and f"serial {disk.serial}",
+        disk.size and format_bytes(disk.size),
+        "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
+        disk.worn is not None and f"{format_percent(disk.worn)} worn",
+    )
+
+
+def _format_used_of_total(total: int, used: int | None) -> str:
+    """Format used and total bytes, with a question mark if the usage is unknown."""
+    return f"? of {format_bytes(total)}" if used is None else format_bytes(total, used)

@@ -1,0 +1,76 @@
+"""Convert a machine to structured content. Large results omit some fields to save space."""
+
+from dataclasses import fields
+from typing import Any
+
+from ...models import Machine, Usage
+
+MAX_MACHINES_WITH_ALL_FIELDS = 50  # a longer list omits default values and repeated information
+REQUIRED_MACHINE_FIELDS = (  # programs expect these in every machine of a shorter list
+    "name",
+    "cpu",
+    "cpus",
+    "memory_used",
+    "memory_total",
+    "uptime",
+    "template",
+    "lock",
+    "tags",
+    "live",
+)
+MACHINE_DEFAULTS = {field.name: field.default for field in fields(Machine)}
+MIN_FULL_COVERAGE = 0.95  # the newest RRD row is up to one step old, so some data is always missing
+REQUIRED_USAGE_FIELDS = ("cpu_average", "cpu_peak")
+# With these limits, the rows of a list with a period fit into one answer.
+MAX_MACHINES_WITH_ALL_PEAK_TIMES = 35  # a longer list has only the CPU peak's time, as text
+MAX_MACHINES_WITH_ALL_PEAKS = 70  # a longer list has the CPU peak only, without its time
+
+
+def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
+    """Convert a machine to a dict. Optional fields are omitted if they have the default value."""
+    is_long = list_length > MAX_MACHINES_WITH_ALL_FIELDS
+    required = () if is_long else REQUIRED_MACHINE_FIELDS
+    row = {
+        key: value
+        for key, value in vars(machine).items()
+        if key in required or value != MACHINE_DEFAULTS[key]
+    }
+    if is_long:
+        for key in _find_redundant_fields(machine):
+            row.pop(key, None)
+    if machine.usage:
+        row["usage"] = _to_usage_row(machine.usage, list_length)
+    return row
+
+
+def _find_redundant_fields(machine: Machine) -> list[str]:
+    """Return the names of the fields that only repeat other fields of this machine."""
+    keys = ["last_backup_time", "oldest_snapshot_time"]
+    if machine.disks_on == " and ".join(machine.storages):  # none of them has a problem
+        keys.append("disks_on")
+    disk = machine.fullest_disk
+    if disk and (disk.used, disk.total) == (machine.disk_used, machine.disk_total):
+        keys.append("fullest_disk")
+    return keys
+
+
+def _to_usage_row(usage: Usage, list_length: int) -> dict[str, Any]:
+    """Convert usage to a dict. Optional fields are omitted if they are None.
+
+    If the result has many machines, most peak values and peak times are omitted too.
+    """
+    row = {
+        key: value
+        for key, value in vars(usage).items()
+        if value is not None or key in REQUIRED_USAGE_FIELDS
+    }
+    if list_length <= MAX_MACHINES_WITH_ALL_PEAK_TIMES:
+        return row
+    if usage.coverage >= MIN_FULL_COVERAGE:
+        del row["coverage"]
+    omitted_suffixes: tuple[str, ...] = ("_peak_at", "_peak_time")
+    kept = "cpu_peak_time"
+    if list_length > MAX_MACHINES_WITH_ALL_PEAKS:
+        omitted_suffixes += ("_peak",)
+        kept = "cpu_peak"
+    return {key: row[key] for key in row if key == kept or not key.endswith(omitted_suffixes)}

@@ -1,0 +1,1 @@
+"""The facts about the cluster and its past, as data."""

@@ -1,0 +1,149 @@
+"""When nodes booted, and whether a shutdown or a crash came before each boot.
+
+Proxmox does not record reboots, so they are inferred from tasks. A node runs a stopall task when it
+shuts down and a startall task when it boots, both as root@pam. Each task's UPID contains the node's
+uptime.
+"""
+
+import math
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from ...text.times import DAY, MINUTE
+from ...transport.reader import ClusterReader
+from ..tasks.task import ROOT_USER, Task
+from ..tasks.task_lists import CLUSTER_TASKS, TaskHistory, once_per_call
+from ..tasks.task_types import Operation
+from .stretches import build_stretches_endpoint
+
+SAME_BOOT_TOLERANCE = 30  # seconds between two estimates of one boot time
+CLOCK_TOLERANCE = 5 * MINUTE  # the cluster's data on a node may be this old, or a clock may be off
+MAX_UPTIME_AT_STARTALL = 15 * MINUTE  # allows for slow hardware and the node's start delay option
+MAX_UPTIME_WITHOUT_STARTALL = 2 * MINUTE  # until then, a node is still expected to run the task
+MAX_SHUTDOWN_DELAY = 10 * MINUTE  # from the last machine's departure until the node is off
+MAX_METRICS_DELAY = 3 * MINUTE  # pvestatd stops early in a node's shutdown
+# After the stopall task, HA stops its machines or moves them away, with no time limit.
+DEPARTURES = (Operation.MIGRATE, Operation.SHUTDOWN, Operation.STOP)
+
+
+class Boot(NamedTuple):
+    """One boot of a node."""
+
+    node: str
+    time: float  # seconds since 1970
+    is_crash: bool  # the node had run before, and no shutdown preceded the boot
+    shutdown: Task | None  # the stopall before the boot
+    startup: Task | None  # the startall after the boot
+
+
+@once_per_call
+def fetch_boots(history: TaskHistory, node: str) -> list[Boot]:
+    """Return every known boot of a node, oldest first."""
+    startups: list[tuple[float, Task | None]] = []
+    previous_start = 0
+    for task in history.list_jobs(node):
+        if task.type == "startall" and task.user == ROOT_USER:
+            boot_time = task.start_time - task.node_uptime
+            # A second startall since the same boot is a bulk start by root.
+            if task.node_uptime < MAX_UPTIME_AT_STARTALL and boot_time > previous_start:
+                startups.append((boot_time, task))
+            previous_start = task.start_time
+
+    last_boot = 0 if node in history.reader.offline else history.reader.fetch_boot_time(node)
+    if last_boot and not (startups and startups[-1][0] > last_boot - SAME_BOOT_TOLERANCE):
+        # The last boot has no startall yet, or one whose UPID disagrees with the node's uptime.
+        startup = _find_startall_near(history.list_jobs(node), last_boot)
+        startups = [*(pair for pair in startups if pair[1] != startup), (last_boot, startup)]
+    return [_classify_boot(history, node, time, startup) for time, startup in startups]
+
+
+def _find_startall_near(jobs: list[Task], boot_time: float) -> Task | None:
+    startup = None
+    for task in jobs:
+        if abs(task.start_time - boot_time) >= CLOCK_TOLERANCE or task.user != ROOT_USER:
+            continue
+        if task.type == "startall":
+            startup = task
+            if task.start_time >= boot_time:
+                break  # root may run another one by hand
+        elif task.type == "stopall" and task.start_time < boot_time:
+            startup = None  # that startall belongs to the previous boot
+    return startup
+
+
+def _classify_boot(history: TaskHistory, node: str, time: float, startup: Task | None) -> Boot:
+    up_since = min(time, startup.start_time) if startup else time
+    jobs = [job for job in history.list_jobs(node) if job.start_time < up_since]
+    # Only the tasks since the last stopall show whether the node shut down.
+    since = max((job.start_time for job in jobs if is_shutdown_task(job)), default=up_since)
+    shutdown = _fetch_shutdown(history.reader, history.list_node_tasks(node, since, up_since), time)
+    # A newly installed node has no shutdown task either. A list of tasks may also begin just after
+    # the stopall, with the departures of the machines.
+    ran_before = any(job.start_time < time - MINUTE for job in jobs) or any(
+        task.operation not in DEPARTURES
+        for task in history.list_node_tasks(node, end=time - MINUTE)
+    )
+    return Boot(
+        node, time, ran_before and not shutdown and not history.is_hidden, shutdown, startup
+    )
+
+
+def is_shutdown_task(task: Task) -> bool:
+    """Whether a task may be a node's own shutdown. A bulk shutdown by root looks the same."""
+    return task.type == "stopall" and task.user == ROOT_USER
+
+
+def _fetch_shutdown(reader: ClusterReader, tasks: Iterable[Task], until: float) -> Task | None:
+    """Return the stopall task with which a node's tasks end, unless the node went on running.
+
+    `tasks` must be oldest first. `until` is the node's next boot, or the current time.
+    """
+    shutdown, last_activity = None, 0
+    for task in tasks:
+        if is_shutdown_task(task):
+            shutdown = task
+        if task == shutdown or task.operation in DEPARTURES:
+            last_activity = max(last_activity, task.end_time or task.start_time)
+        elif shutdown:
+            is_late = task.start_time > last_activity + MAX_SHUTDOWN_DELAY
+            is_resumed = is_late or task.operation is Operation.START
+            has_ended = task.start_time > (shutdown.end_time or math.inf)
+            if task.type == "startall" or (has_ended and is_resumed):
+                shutdown = None
+    metrics_end = last_activity + MAX_METRICS_DELAY
+    if shutdown and _probe_running(reader, shutdown.node, metrics_end, until):
+        return None
+    return shutdown
+
+
+def _probe_running(reader: ClusterReader, node: str, start: float, end: float) -> bool:
+    """Whether the last week's RRD data shows that a node ran for a whole row between two times."""
+    if start >= end or end < reader.now - 7 * DAY:
+        return False
+    timeframe = "day" if start > reader.now - DAY else "week"
+    return any(
+        stretch.is_running and min(stretch.end, end) - max(stretch.start, start) > stretch.step
+        for stretch in reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", timeframe))
+    )
+
+
+def fetch_last_shutdown(reader: ClusterReader, node: str) -> Task | None:
+    """Return the stopall task of a node that is down, or None if the node did not shut down."""
+    # TaskHistory omits the tasks that were still running when their node went down.
+    tasks = [task for task in reader.fetch_list(CLUSTER_TASKS) if task.node == node]
+    return _fetch_shutdown(reader, sorted(tasks, key=lambda task: task.start_time), reader.now)
+
+
+def fetch_next_boot(history: TaskHistory, node: str, time: float) -> Boot | None:
+    """Return a node's first boot after `time`."""
+    return next((boot for boot in fetch_boots(history, node) if boot.time > time), None)
+
+
+def probe_booting(history: TaskHistory, node: str) -> bool:
+    """Return True if a node has just booted and has not finished starting its machines."""
+    if node in history.reader.offline or not (boots := fetch_boots(history, node)):
+        return False
+    last = boots[-1]
+    if last.startup:
+        return last.startup.is_running
+    return last.time > history.reader.now - MAX_UPTIME_WITHOUT_STARTALL

@@ -1,0 +1,61 @@
+"""Which starts were HA's own reaction to a failure.
+
+HA runs its tasks as root@pam, so they look like an administrator's. Only the first line of a task's
+log tells them apart.
+"""
+
+import math
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from ...models import Machine, ProxmoxError
+from ..tasks.log_details import LOG_HEAD_LINES, parse_log_details
+from ..tasks.logs import build_log_endpoint
+from ..tasks.task import Task, parse_log_lines
+from ..tasks.task_lists import TaskHistory
+from .runs import fetch_runs
+
+MAX_CHECKED_STARTS = 5  # per machine; older starts count if these were all HA's
+
+
+class HaStart(NamedTuple):
+    """A start with which HA restarted a stopped machine, or recovered it from a failed node."""
+
+    machine: Machine
+    task: Task
+    lost_node: str  # empty for a restart on the same node
+    is_certain: bool = True  # False if a log or a task list could not be read
+
+
+def fetch_ha_starts(
+    history: TaskHistory, machines: Iterable[Machine], start: float, end: float = math.inf
+) -> list[HaStart]:
+    """Return HA's restarts and recoveries in a period."""
+    candidates = [
+        [
+            HaStart(machine, run.start_task, "" if run.lost_node == run.node else run.lost_node)
+            for run in fetch_runs(history, machine)
+            if run.lost_node and run.start_task and run.start_task.overlaps(start, end)
+        ]
+        for machine in machines
+        if machine.managed
+    ]
+    endpoints = {
+        start.task: build_log_endpoint(start.task, parse_log_lines, LOG_HEAD_LINES)
+        for starts in candidates
+        for start in starts[-MAX_CHECKED_STARTS:]
+    }
+    logs = history.reader.fetch_many(endpoints)
+    results = []
+    for starts in candidates:
+        is_certain = True
+        for candidate in reversed(starts):
+            lines = logs.get(candidate.task, [])
+            if isinstance(lines, ProxmoxError):
+                is_certain = False
+            elif parse_log_details(candidate.task, lines).by_ha is False:
+                break  # HA did not manage the machine yet
+            # An earlier recovery may be among the missing tasks of the machine's new node.
+            may_be_restart = candidate.lost_node and candidate.task.node not in history.indexes
+            results.append(candidate._replace(is_certain=is_certain and not may_be_restart))
+    return results

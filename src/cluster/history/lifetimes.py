@@ -1,0 +1,239 @@
+"""Which machines have had an ID: when each was created and destroyed, and which tasks are its own.
+
+Proxmox offers the lowest free ID for a new machine, so IDs are often reused. Tasks, backups and RRD
+data are all filed under the ID.
+"""
+
+import math
+from dataclasses import dataclass
+from functools import cached_property
+
+from ...models import Machine
+from ...text.times import MINUTE
+from ..tasks.log_details import CLONE_TYPES
+from ..tasks.task import HA_OR_ROOT, ROOT_USER, Task
+from ..tasks.task_lists import TaskHistory, once_per_call
+from ..tasks.task_types import MACHINE_SUBJECT, Operation
+
+ORIGIN_TYPES = ("qmcreate", "vzcreate", "qmrestore", "vzrestore")
+LIFECYCLE_TYPES = frozenset((*ORIGIN_TYPES, "qmdestroy", "vzdestroy"))
+START_TYPES = ("qmstart", "vzstart")
+SHUTDOWN_TYPES = ("qmshutdown", "vzshutdown")
+STOP_TYPES = (*SHUTDOWN_TYPES, "qmstop", "vzstop")
+MIGRATION_TYPES = ("qmigrate", "vzmigrate")
+# A request to HA ends at once. HA then carries it out as root, with a task of one of these types.
+HA_REQUEST_BY_TYPE = (
+    dict.fromkeys(START_TYPES, "hastart")
+    | dict.fromkeys(STOP_TYPES, "hastop")
+    | dict.fromkeys(MIGRATION_TYPES, "hamigrate")
+)
+MAX_HA_DELAY = 10 * MINUTE  # HA usually reacts within 20 s, but runs only four actions at a time
+# A migration starts the machine on its target node, and cleans up there if it fails.
+MIGRATION_STEP_TYPES = ("qmstart", "vzstart", "qmresume", "qmstop", "imgdel")
+
+
+@dataclass(frozen=True, eq=False)
+class Lifetime:
+    """The time for which one machine had an ID. Times are in seconds since 1970.
+
+    Attributes:
+        start: The earliest time at which the machine may have existed, or 0 if nothing limits it.
+            A clone has no task of its own, so its lifetime starts when the ID became free.
+        end: When the machine was destroyed. Infinite for the last lifetime of an ID.
+        tasks: The machine's tasks, oldest first.
+        deletion: The task that destroyed the machine, if it is on record.
+    """
+
+    vm_id: int
+    start: float
+    end: float
+    tasks: list[Task]
+    deletion: Task | None = None
+
+    @property
+    def is_current(self) -> bool:
+        return self.end == math.inf
+
+    @property
+    def first_task(self) -> Task | None:
+        """The first task that proves that the machine existed."""
+        return next(filter(_proves_existence, self.tasks), None)
+
+    @property
+    def kind(self) -> str | None:
+        """The guest type, qemu or lxc, if a task shows it."""
+        return next(filter(None, (task.guest_type for task in reversed(self.tasks))), None)
+
+    @cached_property
+    def origin(self) -> Task | None:
+        """The task that created the machine or last restored it from a backup."""
+        origins = (t for t in reversed(self.tasks) if t.type in ORIGIN_TYPES and t.succeeded)
+        return next(origins, None)
+
+    @cached_property
+    def backups(self) -> list[Task]:
+        """The backup tasks for this machine alone."""
+        return [task for task in self.tasks if task.type == "vzdump"]
+
+    @cached_property
+    def migration_by_step(self) -> dict[Task, Task]:
+        """The migration that each task on a migration's target node belongs to."""
+        return {
+            task: migration
+            for migration in self.tasks
+            if migration.type in MIGRATION_TYPES
+            for task in self.tasks
+            if task.type in MIGRATION_STEP_TYPES
+            and task.node != migration.node
+            and task.user == ROOT_USER
+            and migration.start_time <= task.start_time <= (migration.end_time or math.inf)
+        }
+
+    @cached_property
+    def request_by_task(self) -> dict[Task, Task]:
+        """The request to HA that each task carried out."""
+        requests, open_requests = {}, {}
+        for task in self.tasks:
+            if task.type.startswith("ha") and task.succeeded:
+                open_requests[task.type] = task
+            elif task.user == ROOT_USER and task not in self.migration_by_step:
+                request = open_requests.pop(HA_REQUEST_BY_TYPE.get(task.type, ""), None)
+                if request and task.start_time - request.end_time <= MAX_HA_DELAY:
+                    requests[task] = request
+        return requests
+
+    @property
+    def current_tasks(self) -> list[Task]:
+        """The tasks since `origin`, without the steps of migrations that succeeded."""
+        tasks = self.tasks[self.tasks.index(self.origin) :] if self.origin else self.tasks
+        return [task for task in tasks if task.failed or task not in self.migration_by_step]
+
+
+@once_per_call
+def list_lifetimes(history: TaskHistory, vm_id: int) -> list[Lifetime]:
+    """Return the lifetimes of the machines that have had an ID, oldest first.
+
+    The last lifetime belongs to the machine that has the ID now. It is returned even if the ID is
+    free.
+    """
+    lifetimes = []
+    start: float = 0
+    tasks: list[Task] = []
+    for task in history.list_tasks(vm_id):
+        operation = task.operation if task.type in LIFECYCLE_TYPES and task.succeeded else None
+        has_existed = operation and any(map(_proves_existence, tasks))
+        if operation is Operation.CREATE:
+            if has_existed:  # the deletion is not on record
+                lifetimes.append(Lifetime(vm_id, start, task.start_time, tasks))
+            start, tasks = task.start_time, []
+        elif operation is Operation.RESTORE and lifetimes and not has_existed:
+            start = task.start_time
+        tasks.append(task)
+        if operation is Operation.DESTROY:
+            lifetimes.append(Lifetime(vm_id, start, task.end_time, tasks, task))
+            start, tasks = task.end_time, []
+
+    current = Lifetime(vm_id, start, math.inf, tasks)
+    created = history.creation_times.get(vm_id, 0)
+    if created > start and not (current.origin and current.origin.end_time >= int(created)):
+        older = [task for task in tasks if 0 < task.end_time < created]
+        lifetimes.append(Lifetime(vm_id, start, created, older))
+        current = Lifetime(vm_id, created, math.inf, [task for task in tasks if task not in older])
+    return [*lifetimes, current]
+
+
+def _proves_existence(task: Task) -> bool:
+    """Whether a task needs its machine to exist. A backup, for example, can be deleted later."""
+    return task.succeeded and task.type_info.subject == MACHINE_SUBJECT
+
+
+def get_lifetime(history: TaskHistory, machine: Machine) -> Lifetime:
+    """Return the lifetime of a machine that exists now."""
+    return list_lifetimes(history, machine.vm_id)[-1]
+
+
+def find_lifetime(
+    history: TaskHistory, vm_id: int, time: float, task: Task | None = None
+) -> Lifetime | None:
+    """Return the lifetime of the machine that had an ID at `time`, or None if the ID was free.
+
+    `task` is the task that ran at that time. It decides if the ID changed hands in that second.
+    """
+    for lifetime in list_lifetimes(history, vm_id):
+        if lifetime.start <= time and (time < lifetime.end or task in lifetime.tasks):
+            return lifetime
+    return None
+
+
+def may_be_by_ha(task: Task, machine: Machine) -> bool:
+    """Whether HA may have run a task. Only the log tells HA's tasks from those of root."""
+    return machine.managed and task.user == ROOT_USER and task.type in HA_REQUEST_BY_TYPE
+
+
+def format_user(task: Task, machine: Machine) -> str:
+    """Name who ran a task on a machine, for callers that do not read the task's log."""
+    return HA_OR_ROOT if may_be_by_ha(task, machine) else task.user
+
+
+def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | None:
+    """Return the node that a machine was on at `time` if it existed, or None if that is unknown."""
+    lifetime = get_lifetime(history, machine)
+    steps = lifetime.migration_by_step
+    tasks = [task for task in lifetime.tasks if task.guest_type and task not in steps]
+    before = next((task for task in reversed(tasks) if task.start_time <= time), None)
+    after = next((task for task in tasks if task.start_time > time), None)
+    next_node = after.node if after else machine.node
+    has_left = before and before.type in MIGRATION_TYPES and 0 < before.end_time <= time
+    if before and before.node == next_node and not has_left:
+        return next_node
+    # A running machine that had arrived since would have a start task on its node.
+    witnesses = [machine.node] if machine.runs and not after else history.reader.nodes
+    if history.find_start_of_record(witnesses) > time:
+        return None
+    # HA recovers a machine on another node with only a start task.
+    if after and after.type in START_TYPES and may_be_by_ha(after, machine) and not has_left:
+        return before.node if before else None
+    return next_node
+
+
+def was_on_node_at(
+    history: TaskHistory, machine: Machine, node: str, time: float, seen_at: float = 0
+) -> bool:
+    """Whether a machine was on a node at `time`.
+
+    The result is False if the machine may have been created or cloned since. `seen_at` is an
+    earlier time at which the machine is known to have existed, or 0.
+    """
+    lifetime = get_lifetime(history, machine)
+    if time < lifetime.start or find_node_at(history, machine, time) != node:
+        return False
+    first = lifetime.first_task
+    if seen_at or (first and first.start_time <= time):
+        return True
+    if first and first.operation is Operation.RESTORE:
+        return False
+    clones = history.list_tasks_active_since(time, CLONE_TYPES)
+    return not any(may_have_created(clone, lifetime) for clone in clones)
+
+
+def may_have_created(clone: Task, lifetime: Lifetime) -> bool:
+    """Whether a clone task ran at the right time to have created a machine.
+
+    A clone task is listed under the ID of its source. Only its log names the new machine.
+    """
+    first = lifetime.first_task
+    return clone.overlaps(lifetime.start, first.start_time if first else math.inf)
+
+
+def owns_backup(history: TaskHistory, machine: Machine, name: str, end_time: float) -> bool:
+    """Whether a backup belongs to this machine and not to an earlier one with the same ID.
+
+    `name` is the machine name in the backup's log, or empty if the log has none.
+    """
+    lifetime = get_lifetime(history, machine)
+    origin = lifetime.origin
+    if end_time >= (origin.end_time if origin else lifetime.start):
+        return True
+    # The backup is older than the machine. It can only belong to a restored machine.
+    was_restored = origin is not None and origin.operation is Operation.RESTORE
+    return was_restored and name in ("", machine.name)

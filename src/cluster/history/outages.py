@@ -1,0 +1,72 @@
+"""When nodes were down: from a shutdown, a crash or a power failure until the next boot."""
+
+import math
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from ...transport.reader import OPTIONAL_NODE_STATUS
+from ..tasks.task import Task
+from ..tasks.task_lists import TaskHistory
+from .boots import Boot, fetch_boots, fetch_last_shutdown
+from .runs import Run
+from .stop_times import StopQuery, StopWindow, fetch_stop_windows
+
+
+class Outage(NamedTuple):
+    """A time for which a node was down, or offline as seen from the cluster.
+
+    Attributes:
+        shutdown: The stopall task with which the outage began. None after a crash.
+        window: When the outage began. Without a shutdown, this is an estimate.
+        boot: The boot that ended the outage, or None if the node is still offline.
+    """
+
+    node: str
+    shutdown: Task | None
+    window: StopWindow
+    boot: Boot | None
+
+    @property
+    def end(self) -> float:
+        return self.boot.time if self.boot else math.inf
+
+
+def fetch_outages(
+    history: TaskHistory, nodes: Iterable[str], since: float, timeframes: Sequence[str] = ()
+) -> list[Outage]:
+    """Return the outages of the given nodes that ended after `since` or have not ended.
+
+    The start of an outage without a shutdown is estimated from the node's RRD data in `timeframes`.
+    """
+    reader = history.reader
+    ends: list[tuple[str, Task | None, Boot | None]] = []
+    for node in nodes:
+        boots = [boot for boot in fetch_boots(history, node) if boot.time > since]
+        ends += [(node, boot.shutdown, boot) for boot in boots if boot.shutdown or boot.is_crash]
+        shutdown = fetch_last_shutdown(reader, node)
+        # The cluster reports a node as offline only some time after it has shut down.
+        is_down = node in reader.offline or (
+            shutdown and reader.fetch_error(OPTIONAL_NODE_STATUS, node)
+        )
+        if is_down and history.list_node_tasks(node):  # otherwise a shutdown would not show
+            ends.append((node, shutdown, None))
+
+    queries = [_build_query(history, node, boot) for node, shutdown, boot in ends if not shutdown]
+    windows = iter(fetch_stop_windows(reader, queries, timeframes))
+    outages = []
+    for node, shutdown, boot in ends:
+        if shutdown:
+            time = shutdown.start_time
+            window = StopWindow(time, time, time, time)
+        else:
+            window = next(windows).cut_off
+        outages.append(Outage(node, shutdown, window, boot))
+    return outages
+
+
+def _build_query(history: TaskHistory, node: str, boot: Boot | None) -> StopQuery:
+    """Ask when a node stopped running, between its last task and its next boot."""
+    end = boot.time if boot else history.reader.now
+    tasks = history.list_node_tasks(node, end=end)
+    run = Run(node, tasks[-1].start_time, tasks[-1], end=end) if tasks else Run(node, 0, end=end)
+    return StopQuery(f"nodes/{node}", run)

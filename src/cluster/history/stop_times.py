@@ -1,0 +1,141 @@
+"""Estimates from RRD data when a machine or a node stopped without leaving a task."""
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from ...models import ProxmoxError
+from ...text.times import MINUTE
+from ...transport.connection import parse_node_from_path
+from ...transport.endpoints import CLUSTER_STATUS
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_bool
+from ..tasks.task import Task
+from .runs import Run
+from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint
+
+MAX_EXACT_WINDOW = 3 * MINUTE
+MAX_PRECISE_WINDOW = 30 * MINUTE  # one row of the day's data in Proxmox VE 8
+
+
+class StopWindow(NamedTuple):
+    """When a run ended, in seconds since 1970.
+
+    Attributes:
+        time: The best estimate, or 0 if the RRD data does not show the run.
+        earliest, latest: The bounds of the time.
+        metrics_end: The latest time, assuming that the run ended when its metrics did.
+        is_unread: The request for the RRD data failed.
+    """
+
+    time: int
+    earliest: float
+    latest: float
+    metrics_end: float
+    is_unread: bool = False
+
+    @property
+    def cut_off(self) -> "StopWindow":
+        """The window of a run that ended because its node went down."""
+        return self._replace(latest=self.metrics_end)
+
+    @property
+    def is_exact(self) -> bool:
+        return bool(self.time) and self.latest - self.earliest <= MAX_EXACT_WINDOW
+
+    @property
+    def is_precise(self) -> bool:
+        return bool(self.time) and self.latest - self.earliest <= MAX_PRECISE_WINDOW
+
+
+class StopQuery(NamedTuple):
+    """A run whose end is to be estimated."""
+
+    path: str  # the API path of the machine or node
+    run: Run
+    backups: Sequence[Task] = ()  # the backup of a stopped VM starts QEMU, which then has metrics
+
+
+def fetch_stop_windows(
+    reader: ClusterReader, queries: Sequence[StopQuery], timeframes: Sequence[str]
+) -> list[StopWindow]:
+    """Return a window for each query. A timeframe is fetched only if no finer one shows the run."""
+    windows = [StopWindow(0, run.start, run.end, run.end) for _, run, _ in queries]
+    covered_since = reader.now
+    for timeframe in timeframes:
+        finer_since, covered_since = covered_since, reader.now - REACH_BY_TIMEFRAME[timeframe]
+        endpoints = {
+            position: build_stretches_endpoint(query.path, timeframe)
+            for position, (query, window) in enumerate(zip(queries, windows, strict=True))
+            if not (window.time or window.is_unread) and query.run.end > covered_since
+            if window.earliest < finer_since or window.latest == query.run.end
+        }
+        for position, response in reader.fetch_many(endpoints).items():
+            query = queries[position]
+            if not isinstance(response, ProxmoxError):
+                window = _narrow_window(windows[position], query, response)
+                windows[position] = _fetch_window_beyond_gaps(reader, window, query, timeframe)
+            elif "No such file" not in response.detail:  # without metrics, there is no RRD file
+                reader.gaps.add("stop times", response, parse_node_from_path(query.path))
+                windows[position] = windows[position]._replace(is_unread=True)
+    return [
+        _date_short_run(w) if q.run.start_task else w for q, w in zip(queries, windows, strict=True)
+    ]
+
+
+def fetch_serving_node(reader: ClusterReader) -> str:
+    """Return the node that we connect to, or "" if that is unknown. It serves all RRD data."""
+    rows = reader.fetch_list(CLUSTER_STATUS)
+    return next((row["name"] for row in rows if parse_bool(row.get("local"))), "")
+
+
+def _fetch_window_beyond_gaps(
+    reader: ClusterReader, window: StopWindow, query: StopQuery, timeframe: str
+) -> StopWindow:
+    """Widen a window if another node's metrics ended only because the serving node was down."""
+    if window.metrics_end >= window.latest:
+        return window
+    node = fetch_serving_node(reader)
+    if node in ("", query.run.node):
+        return window
+    for gap in reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", timeframe)):
+        if gap.is_running is None and gap.start - gap.step <= window.metrics_end <= gap.end:
+            return window._replace(metrics_end=min(window.latest, gap.end + gap.step))
+    return window
+
+
+def _date_short_run(window: StopWindow) -> StopWindow:
+    """Give a time to the end of a run that was too short to appear in the RRD data."""
+    is_short = not window.time and window.latest - window.earliest <= MAX_EXACT_WINDOW
+    return window._replace(time=int(window.earliest + window.latest) // 2) if is_short else window
+
+
+def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch]) -> StopWindow:
+    _, run, backups = query
+    time, earliest = 0, run.start
+    stopped_at = unmeasured_at = math.inf
+    for stretch in stretches:
+        # Only the rows that lie within the run count: the others may show another run.
+        step = stretch.step
+        start = max(stretch.start, int(run.start + (stretch.start - run.start) % step))
+        end = min(stretch.end, int(run.end - (run.end - stretch.start) % step))
+        if run.start_task and stretch.start < run.start <= min(stretch.end, end):
+            time = start  # the machine ran at the start, even if too briefly for a row
+        if start >= end:
+            continue
+        is_backup = (stopped_at < math.inf or not time) and all(
+            any(backup.overlaps(row_start, row_start + step) for backup in backups)
+            for row_start in (start, end - step)
+        )
+        if stretch.is_running and not is_backup:
+            time, earliest = end, end - step / 2
+            stopped_at = unmeasured_at = math.inf
+        elif stretch.is_running is None:
+            # RRDtool writes a row at the next update, so a node that is still off lacks its last.
+            delay = step if stretch is stretches[-1] else step / 2
+            unmeasured_at = min(unmeasured_at, start + delay)
+        elif not stretch.is_running:
+            stopped_at = min(stopped_at, start + step / 2)
+    latest = min(window.latest, stopped_at)
+    metrics_end = min(latest, unmeasured_at) if time else latest
+    return StopWindow(int(min(time, latest)), min(earliest, latest), latest, metrics_end)

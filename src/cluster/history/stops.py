@@ -1,0 +1,281 @@
+"""When and why machines stopped, and when nodes went down without a shutdown."""
+
+import math
+from collections.abc import Container, Iterable, Sequence
+from enum import Enum, auto
+from itertools import pairwise
+from typing import NamedTuple
+
+from ...models import Machine
+from ...text.times import DAY, HOUR, MINUTE
+from ..tasks.logs import fetch_vzdump_logs
+from ..tasks.task import Task
+from ..tasks.task_lists import TaskHistory
+from ..tasks.task_types import Operation
+from .boots import fetch_boots, fetch_next_boot
+from .lifetimes import START_TYPES, get_lifetime
+from .runs import (
+    Ending,
+    Run,
+    fetch_runs,
+    find_backups_during,
+    is_instant,
+    list_backups,
+)
+from .stop_times import StopQuery, StopWindow, fetch_stop_windows
+
+# These tasks stop a machine without a separate stop task, and may fail to start it again.
+STOP_AND_START_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
+RRD_TOLERANCE = 2 * MINUTE  # Proxmox fills shorter gaps in the RRD data with the next values
+MAX_EARLIER_STOPS = 25  # each costs a request for RRD data
+MAX_LATE_SHUTDOWN = HOUR  # a guest may still obey a shutdown after its task has timed out
+
+
+class StopCause(Enum):
+    """Why a machine stopped."""
+
+    UNKNOWN = auto()  # the tasks have expired or are hidden from the token
+    NEVER_RAN = auto()
+    RESTORED = auto()  # restored from a backup and not started since
+    BY_TASK = auto()  # a stop task, or a task that failed to start it again
+    IN_BULK = auto()  # a bulk shutdown, which a node also runs before it shuts down
+    WITH_NODE = auto()  # the node crashed, lost power, or did not wait for the machine
+    BY_BACKUP = auto()  # a backup in stop mode did not start it again
+    DURING_TASK = auto()  # a task is still running and may start it again
+    NO_STOP_TASK = auto()  # shut down from inside, or its process exited
+
+
+class Stop(NamedTuple):
+    """When and why a run ended. Times are in seconds since 1970, and 0 means unknown.
+
+    Attributes:
+        task: The task that stopped the machine, or that tried to.
+        node_boot_time: The node's next boot, if that may be related. Infinite if it is offline.
+        window: The bounds of `time`, if that is an estimate.
+    """
+
+    machine: Machine
+    run: Run
+    cause: StopCause
+    time: int = 0
+    task: Task | None = None
+    node_boot_time: float = 0
+    window: StopWindow | None = None
+
+    @property
+    def was_intended(self) -> bool:
+        """True unless the stop is known to have been unintended."""
+        if self.cause is StopCause.NO_STOP_TASK:
+            return bool(self.task and self.task.operation is Operation.SHUTDOWN)
+        if self.cause is StopCause.IN_BULK:
+            return not self.node_boot_time
+        if self.cause is StopCause.BY_TASK:
+            return bool(
+                self.task and self.task.succeeded and self.task.operation is not Operation.ROLLBACK
+            )
+        return self.cause not in (StopCause.WITH_NODE, StopCause.BY_BACKUP)
+
+
+def fetch_last_stops(
+    history: TaskHistory, machines: Iterable[Machine], timeframes: Sequence[str], since: float = 0
+) -> list[Stop]:
+    """Return when and why each of the given stopped machines stopped.
+
+    `timeframes` are the RRD timeframes that may be fetched. If `since` is given, none are fetched
+    for a machine that has no run on record, unless its node has booted since.
+    """
+    traced, others = [], []
+    for machine in machines:
+        run = _fetch_last_run(history, machine)
+        has_record = run.start_task or run.stop_task or run.start > since
+        if has_record or (not history.is_hidden and fetch_next_boot(history, run.node, since)):
+            traced.append((machine, run))
+        else:
+            others.append((machine, run))
+    stops = _fetch_stops(history, traced, timeframes)
+    stops += _fetch_stops(history, others, () if since else timeframes)
+    # A start can work although its task fails. Only the RRD data then shows the run.
+    retries = [
+        (stop.machine, retry) for stop in stops if (retry := _find_failed_start(history, stop))
+    ]
+    for stop in _fetch_stops(history, retries, timeframes):
+        if stop.time or (stop.window and stop.window.is_unread):
+            stops.append(stop)
+    by_vm_id = {stop.machine.vm_id: stop for stop in stops}
+    return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
+
+
+def _find_failed_start(history: TaskHistory, stop: Stop) -> Run | None:
+    """Return the run that may have followed a stop, if a start has failed since."""
+    tasks = get_lifetime(history, stop.machine).tasks
+    starts = (t for t in tasks if t.start_time >= stop.run.end and t.type in START_TYPES)
+    start = next((task for task in starts if task.failed), None)
+    if not start:
+        return None
+    return Run(start.node, start.end_time, end=history.reader.now, ending=Ending.NO_TASK)
+
+
+def fetch_earlier_stops(
+    history: TaskHistory,
+    machines: Iterable[Machine],
+    timeframes: Sequence[str],
+    start: float,
+    end: float,
+    ha_starts: Container[Task],
+) -> list[Stop]:
+    """Return the stops without a task that may lie in a period, if the machine has run since.
+
+    A stop is omitted if one of `ha_starts` dates it, or if the machine was recovered elsewhere.
+    """
+    runs = [
+        (machine, run)
+        for machine in machines
+        for run, following in pairwise(fetch_runs(history, machine))
+        if run.ending is Ending.NO_TASK and run.start <= end and run.end >= start
+        if following.start_task not in ha_starts
+        if not following.lost_node or following.node == run.node
+    ]
+    if len(runs) > MAX_EARLIER_STOPS:  # the line about a node's boot accounts for its machines
+        runs = [(machine, run) for machine, run in runs if not _ends_at_boot(history, run)]
+    return _fetch_stops(history, runs, timeframes)
+
+
+def _ends_at_boot(history: TaskHistory, run: Run) -> bool:
+    return any(boot.time == run.end for boot in fetch_boots(history, run.node))
+
+
+def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
+    """Return a stopped machine's last run.
+
+    If that is not on record, the result covers the time in which the machine may have run.
+    """
+    lifetime = get_lifetime(history, machine)
+    runs, origin = fetch_runs(history, machine), lifetime.origin
+    if origin and not (runs and runs[-1].end > origin.start_time):
+        time = origin.end_time
+        runs = [Run(origin.node, time, end=time, ending=Ending.BY_TASK, stop_task=origin)]
+    since = runs[-1].end if runs else lifetime.start
+    is_complete = history.find_start_of_record(history.reader.nodes) <= since
+    # After its last run, the machine may have moved to a node whose tasks are missing.
+    may_have_returned = machine.managed and history.reader.nodes.keys() - history.indexes.keys()
+    if runs and (is_complete or (runs[-1].node == machine.node and not may_have_returned)):
+        return runs[-1]
+    ending = Ending.NO_TASK if is_complete else Ending.UNKNOWN
+    return Run(machine.node, since, end=history.reader.now, ending=ending)
+
+
+def _fetch_stops(
+    history: TaskHistory, runs: list[tuple[Machine, Run]], timeframes: Sequence[str]
+) -> list[Stop]:
+    stops = [_fetch_stop_by_task(history, machine, run) for machine, run in runs]
+    unverified = [stop for stop in stops if _needs_rrd_data(stop, history.reader.now)]
+    queries = [_build_query(history, stop) for stop in unverified]
+    windows = fetch_stop_windows(history.reader, queries, timeframes)
+    results = [stop for stop in stops if not _needs_rrd_data(stop, history.reader.now)]
+    for stop, window in zip(unverified, windows, strict=True):
+        if stop.time and not (window.time and window.latest + RRD_TOLERANCE < stop.time):
+            results.append(stop)
+        else:
+            results.append(_fetch_stop_without_task(history, stop, window))
+    return results
+
+
+def _needs_rrd_data(stop: Stop, now: float) -> bool:
+    """Whether no task stopped the machine, or the task may have found it stopped."""
+    if stop.cause is not StopCause.BY_TASK:
+        return stop.cause is StopCause.UNKNOWN
+    # Older RRD data is too coarse to verify a stop, and a node's clock may be ahead.
+    return bool(stop.task and is_instant(stop.task)) and now - DAY < stop.time < now
+
+
+def _build_query(history: TaskHistory, stop: Stop) -> StopQuery:
+    machine, run = stop.machine, stop.run
+    backups = list_backups(history, get_lifetime(history, machine), run.node, run.start, run.end)
+    return StopQuery(machine.path, run, backups if machine.type == "qemu" else [])
+
+
+def _fetch_stop_by_task(history: TaskHistory, machine: Machine, run: Run) -> Stop:
+    """Return the stop that the tasks show. Its cause is UNKNOWN if they show none."""
+    task, time = run.stop_task, int(run.end)
+    if not task and (task := _fetch_shutdown_beside_backup(history, machine, run)):
+        time = task.start_time
+    if not task:
+        return Stop(machine, run, StopCause.UNKNOWN)
+    if task.operation is Operation.CREATE:
+        return Stop(machine, run, StopCause.NEVER_RAN)
+    if task.operation is Operation.RESTORE:
+        return Stop(machine, run, StopCause.RESTORED)
+    for job in history.list_jobs(run.node):
+        if job.type == "stopall" and job.user == task.user and job.overlaps(time, time):
+            boot = fetch_next_boot(history, run.node, time)
+            boot_time = boot.time if boot and boot.shutdown == job else 0
+            return Stop(machine, run, StopCause.IN_BULK, time, task, boot_time)
+    return Stop(machine, run, StopCause.BY_TASK, time, task)
+
+
+def _fetch_shutdown_beside_backup(history: TaskHistory, machine: Machine, run: Run) -> Task | None:
+    """Return a run's last shutdown if it only coincided with a backup, as the log shows."""
+    lifetime = get_lifetime(history, machine)
+    for task in reversed(lifetime.tasks):
+        is_in_run = task.succeeded and run.start <= task.start_time <= run.end
+        if is_in_run and (backups := find_backups_during(history, lifetime, task)):
+            logs = fetch_vzdump_logs(history.reader, backups).values()
+            may_be_step = any(log.fetch_error or machine.vm_id in log.stopped_ids for log in logs)
+            return None if may_be_step else task
+    return None
+
+
+def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:
+    """Determine why a machine stopped, for a run that no successful stop task ended."""
+    machine, run = stop.machine, stop.run
+    stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
+    on_record_since = history.find_start_of_record(history.reader.nodes)
+    if run.ending is Ending.UNKNOWN:
+        if run.node not in history.indexes:  # backups and short runs mislead without their tasks
+            return stop._replace(time=0)
+        # The machine may have been stopped on another node, and moved since.
+        if not window.time or on_record_since > window.earliest:
+            return stop
+    if machine.lock == "suspended" and run.end >= history.reader.now:
+        return stop  # a VM never hibernates without a task
+
+    boot = fetch_next_boot(history, run.node, window.earliest)
+    boot_time = boot.time if boot and boot.time <= window.latest + RRD_TOLERANCE else 0
+    is_last = run.end >= history.reader.now
+    if is_last and run.node in history.reader.offline and not boot_time:
+        boot_time = math.inf
+    # A node that shuts down stops each running machine with a task.
+    if boot_time and window.cut_off.is_exact and not (boot and boot.shutdown):
+        time = int(min(window.time, boot_time))
+        return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
+    if machine.managed and on_record_since > (run.start if boot_time else window.earliest):
+        return stop  # HA may have recovered it on a node whose tasks are missing
+    if machine.task and is_last:
+        return stop._replace(cause=StopCause.DURING_TASK)
+    if not (run.start_task or window.time):  # a clone: the clone task has the ID of its source
+        return stop if window.is_unread else stop._replace(cause=StopCause.NEVER_RAN)
+    return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
+
+
+def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:
+    """Complete a stop with the task that may have led to it, such as a failed reboot."""
+    lifetime = get_lifetime(history, stop.machine)
+    failed = [task for task in lifetime.tasks if task.failed]
+    bounds = window.earliest, window.latest
+    if window.is_precise:
+        for task in failed:
+            if task.type in STOP_AND_START_TASK_TYPES and task.overlaps(*bounds):
+                return stop._replace(cause=StopCause.BY_TASK, task=task)
+        backups = list_backups(history, lifetime, stop.run.node, *bounds)
+        for task, log in fetch_vzdump_logs(history.reader, backups).items():
+            if log.fetch_error:
+                return stop
+            if stop.machine.vm_id in log.stopped_ids:
+                return stop._replace(cause=StopCause.BY_BACKUP, task=task)
+    shutdowns = [
+        task
+        for task in failed
+        if task.operation is Operation.SHUTDOWN
+        and task.overlaps(max(stop.run.start, window.earliest - MAX_LATE_SHUTDOWN), window.latest)
+    ]
+    return stop._replace(cause=StopCause.NO_STOP_TASK, task=shutdowns[-1] if shutdowns else None)

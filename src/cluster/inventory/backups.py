@@ -1,0 +1,348 @@
+"""Backup jobs, their schedules, and the results recorded in the logs of backup tasks."""
+
+import math
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import chain
+from operator import attrgetter
+from typing import TypedDict
+from urllib.parse import quote as escape
+
+from ...models import Machine
+from ...text.sanitize import quote, sanitize
+from ...text.times import DAY, HOUR
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.errors import is_timeout
+from ...transport.reader import ClusterReader
+from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
+from ..history.lifetimes import get_lifetime, owns_backup, was_on_node_at
+from ..history.runs import list_backup_jobs
+from ..tasks.logs import fetch_vzdump_logs
+from ..tasks.task import Task
+from ..tasks.task_lists import TaskHistory, once_per_call
+from ..tasks.task_types import Operation
+from ..tasks.vzdump_log import BackupLog, BackupResult
+from .storages import STORAGE_CONFIGS
+
+BackupJobRow = TypedDict(
+    "BackupJobRow",
+    {
+        "id": str,
+        "comment": str,
+        "enabled": Flag,
+        "schedule": str,
+        "next-run": Number,
+        "storage": str,
+        "node": str,
+        "pool": str,
+        "vmid": str,
+        "all": Flag,
+        "exclude": str,
+        "prune-backups": dict[str, Number],
+        "remove": Flag,
+    },
+    total=False,
+)
+
+BACKUP_JOBS: Endpoint[list[BackupJobRow]] = Endpoint("cluster/backup", "backup jobs")
+SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iterations=100"
+# Proxmox lists at most 100 runs of a schedule. That covers one day of a job that runs every
+# 15 minutes, or three months of a nightly job, so both periods are requested.
+SCHEDULE_LOOKBACK_DAYS = (1, 95)
+ANY_STORAGE = ""
+NO_PRUNING = "prunes nothing"
+NO_BACKUP = BackupResult(0, "")
+# Logs are fetched in growing batches, 30 in total: an hourly job for other machines leaves 24 logs
+# between two runs of a nightly job.
+LOG_BATCH_SIZES = (2, 4, 8, 16)
+
+
+@dataclass(frozen=True)
+class BackupJob:
+    """A scheduled backup job, as configured in Datacenter > Backup."""
+
+    id: str
+    name: str  # the ID and the comment. Example: nightly ("Offsite copies")
+    enabled: bool
+    storage: str
+    machines: list[Machine]
+    last_due: int  # 0 if unknown
+    missed_before: float  # a machine whose last backup ended before this time has missed one
+
+
+def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
+    """Return all backup jobs. `BackupJob.machines` contains only machines from `machines`."""
+    rows = reader.fetch_list(BACKUP_JOBS)
+    reader.prefetch(*(endpoint for row in rows for endpoint in _build_schedule_endpoints(row)))
+    return [_fetch_job(reader, row, machines) for row in rows]
+
+
+def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
+    """Return the comment or ID of the backup job that wrote a log, or "" if the job is unknown.
+
+    A vzdump log does not name its job, so the logged options are compared with each job's options.
+    """
+    rows = [row for row in reader.fetch_list(BACKUP_JOBS) if _job_matches_log(row, log)]
+    return _get_job_name(rows[0]) if len(rows) == 1 else ""
+
+
+def _job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
+    if job.get("node") not in (None, "", log.task.node):
+        return False
+    if str(job.get("storage") or "local") != log.storage:
+        return False
+    logged = _parse_command(log.command)
+    if job.get("pool"):
+        return logged["pool"] == str(job["pool"])
+    if job.get("vmid"):
+        return bool(logged["vmid"]) and _parse_vm_ids(logged["vmid"]) <= _parse_vm_ids(job["vmid"])
+    return parse_bool(logged["all"])
+
+
+def _parse_command(command: str) -> BackupJobRow:
+    """Parse which machines a vzdump command line selects."""
+    options = dict(re.findall(r"--([\w-]+) (\S+)", command))
+    return {
+        "vmid": command.partition("--")[0].removeprefix("vzdump").strip(),
+        "pool": options.get("pool", ""),
+        "all": options.get("all", ""),
+        "exclude": options.get("exclude", ""),
+    }
+
+
+def probe_backup_covered(
+    history: TaskHistory, task: Task, log: BackupLog | None, machine: Machine
+) -> bool:
+    """Whether a backup task that has no result for a machine was meant to back it up.
+
+    If the task did not log its command line, the configured jobs decide.
+    """
+    if task.id:
+        return task.vm_id == machine.vm_id
+    if not was_on_node_at(history, machine, task.node, task.start_time):
+        return False
+    if log and log.command:
+        return _job_includes_machine(_parse_command(log.command), machine)
+    return any(
+        _job_includes_machine(row, machine) for row in history.reader.fetch_list(BACKUP_JOBS)
+    )
+
+
+def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
+    """Describe the retention of each enabled job that covers a machine.
+
+    Example: job "nightly" keeps daily 7, weekly 4
+    """
+    for row in reader.fetch_list(BACKUP_JOBS):
+        if parse_bool(row.get("enabled", 1)) and _job_includes_machine(row, machine):
+            configs = {c.get("storage"): c for c in reader.fetch_list(STORAGE_CONFIGS)}
+            storage = configs.get(row.get("storage") or "local", {})
+            text = f"job {quote(_get_job_name(row))} {_describe_retention(row, storage)}"
+            is_pbs = storage.get("type") == "pbs"
+            yield f"{text}; the Backup Server's own pruning is unknown" if is_pbs else text
+
+
+def _describe_retention(job: BackupJobRow, storage: Mapping[str, object]) -> str:
+    """Describe the setting that applies: the job's, else vzdump.conf's, else the storage's."""
+    if not parse_bool(job.get("remove", 1)):
+        return NO_PRUNING
+    if retention := _format_retention(job):
+        return retention
+    if retention := _format_retention(storage):
+        name = quote(sanitize(storage["storage"], 80))
+        return f"{retention}, as set on storage {name}, unless vzdump.conf sets a retention"
+    return "sets no retention, but vzdump.conf may"
+
+
+def _format_retention(config: Mapping[str, object]) -> str:
+    """Format the option prune-backups, which is an object in a job and a string in a storage."""
+    counts = re.findall(r"keep-([a-z]+)\W+([1-9]\d*)", str(config.get("prune-backups")))
+    if ("all", "1") in counts:
+        return NO_PRUNING
+    text = ", ".join(f"{unit} {count}" for unit, count in sorted(counts))
+    return text and f"keeps {text}"
+
+
+def _get_job_name(row: BackupJobRow) -> str:
+    return sanitize(row.get("comment") or row.get("id"), 60)
+
+
+def _build_schedule_endpoints(row: BackupJobRow) -> list[Endpoint[list[int]]]:
+    """Return the endpoints that list a backup job's past run times, or [] for a disabled job."""
+    next_run = parse_int(row.get("next-run"))
+    if not next_run or not parse_bool(row.get("enabled", 1)):
+        return []
+    schedule = escape(str(row.get("schedule")), safe="")
+    return [
+        Endpoint(
+            SCHEDULE_PATH.format(schedule, next_run - days * DAY - HOUR),
+            "missed backups",
+            DETAIL_TIMEOUT,
+            Ttl.IMMUTABLE,
+            parse=_parse_run_times,
+        )
+        for days in SCHEDULE_LOOKBACK_DAYS
+    ]
+
+
+def _parse_run_times(data: object) -> list[int]:
+    return [parse_int(row.get("timestamp")) or 0 for row in parse_rows(data)]
+
+
+def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]) -> BackupJob:
+    job_id = sanitize(row.get("id"), 60)
+    comment = sanitize(row.get("comment") or "", 60)
+    next_run = parse_int(row.get("next-run")) or 0
+    times = chain.from_iterable(map(reader.fetch_list, _build_schedule_endpoints(row)))
+    last_due = max((time for time in times if time < next_run), default=0)
+    interval = next_run - last_due
+    return BackupJob(
+        id=job_id,
+        name=f"{job_id} ({quote(comment)})" if comment else job_id,
+        enabled=parse_bool(row.get("enabled", 1)),
+        storage=str(row.get("storage") or "local"),
+        machines=[machine for machine in machines if _job_includes_machine(row, machine)],
+        last_due=last_due,
+        # The job may have just started, or its schedule may be new. A backup therefore counts as
+        # current for one full interval.
+        missed_before=min(last_due, reader.now - interval - HOUR),
+    )
+
+
+def _job_includes_machine(job: BackupJobRow, machine: Machine) -> bool:
+    """Return True if a backup job includes a machine.
+
+    A job that backs up a pool does not include the machines in nested pools.
+    """
+    if job.get("node") not in (None, "", machine.node):
+        return False
+    if job.get("pool"):
+        return machine.pool == str(job["pool"])
+    if job.get("vmid"):
+        return machine.vm_id in _parse_vm_ids(job["vmid"])
+    return parse_bool(job.get("all")) and machine.vm_id not in _parse_vm_ids(job.get("exclude"))
+
+
+def _parse_vm_ids(text: object) -> set[int]:
+    return set(map(int, re.findall(r"\d+", str(text or ""))))
+
+
+def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
+    """Return the backup tasks that may have included a machine, newest first."""
+    nodes = frozenset(_list_nodes(history, machine) & history.indexes.keys())
+    own = [t for t in history.list_tasks(machine.vm_id) if t.type == "vzdump" and t.node in nodes]
+    jobs = _list_jobs_on_nodes(history, nodes)
+    return sorted(own + jobs, key=attrgetter("start_time"), reverse=True) if own else jobs
+
+
+@once_per_call
+def _list_jobs_on_nodes(history: TaskHistory, nodes: frozenset[str]) -> list[Task]:
+    jobs = [job for node in sorted(nodes) for job in list_backup_jobs(history, node)]
+    return sorted(jobs, key=attrgetter("start_time"), reverse=True)
+
+
+def _list_nodes(history: TaskHistory, machine: Machine) -> set[str]:
+    """Return the nodes on which a machine is known to have been."""
+    return {machine.node, *(task.node for task in history.list_tasks(machine.vm_id))}
+
+
+def fetch_backup_logs(
+    reader: ClusterReader,
+    history: TaskHistory,
+    machines: Collection[Machine],
+    due: Collection[tuple[int, str]] = (),
+) -> list[BackupLog]:
+    """Fetch enough backup logs to find each machine's last successful backup.
+
+    The logs are returned newest first. Pass (vm_id, storage) pairs as `due` to search for backups
+    on specific storages. By default, a backup on any storage ends the search for a machine.
+    """
+    tasks_by_vm_id = {machine.vm_id: list_backup_tasks(history, machine) for machine in machines}
+    # Always fetch the latest log of each node and machine, so that manual backups are reported too.
+    distinct = {id(tasks): tasks for tasks in tasks_by_vm_id.values()}  # most machines share a list
+    latest_tasks = {(t.node, t.id): t for tasks in distinct.values() for t in reversed(tasks)}
+    logs = fetch_vzdump_logs(reader, latest_tasks.values())
+    required = set(due or ((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id))
+    for log in logs.values():  # a failed backup is reported with the last good one
+        failed_ids = {vm_id for vm_id, result in log.results.items() if not result.is_good}
+        required.update((vm_id, log.storage) for vm_id in failed_ids & tasks_by_vm_id.keys())
+    pending = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
+    for size in LOG_BATCH_SIZES:
+        batch = {task for tasks in pending.values() for task in tasks[:size]}
+        logs |= fetch_vzdump_logs(reader, batch - logs.keys())
+        slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
+        for (vm_id, storage), tasks in list(pending.items()):
+            results = get_backup_results([logs[task] for task in tasks[:size]], vm_id, storage)
+            if find_last_good_backup(results) == NO_BACKUP:
+                pending[vm_id, storage] = [t for t in tasks[size:] if t.node not in slow_nodes]
+            else:
+                del pending[vm_id, storage]
+    machines_by_id = {machine.vm_id: machine for machine in machines}
+    filtered_logs = [_filter_log_to_machines(log, machines_by_id, history) for log in logs.values()]
+    return sorted(filtered_logs, key=lambda log: -log.task.start_time)
+
+
+def _filter_log_to_machines(
+    log: BackupLog, machines: dict[int, Machine], history: TaskHistory
+) -> BackupLog:
+    """Return a copy of a backup log that has only the results of the given machines."""
+    # A result may belong to a deleted machine that had the same ID.
+    results = {
+        vm_id: result
+        for vm_id, result in log.results.items()
+        if vm_id in machines and owns_backup(history, machines[vm_id], result.name, result.end_time)
+    }
+    return log._replace(results=results)
+
+
+def find_start_of_backup_record(
+    history: TaskHistory, logs: list[BackupLog], machine: Machine, since: float
+) -> float | None:
+    """Return the time from which `logs` include every backup of a machine.
+
+    Returns 0 if they include every backup after `since`, and None if one may be missing because a
+    request failed.
+    """
+    lifetime = get_lifetime(history, machine)
+    since = max(since, lifetime.start)
+    # A machine leaves a node with a migration task there, but may arrive without one.
+    # HA recovers it with only a start task.
+    moves = (Operation.MIGRATE, Operation.START) if machine.managed else (Operation.MIGRATE,)
+    has_left = any(task.operation in moves and task.end_time > since for task in lifetime.tasks)
+    nodes = _list_nodes(history, machine)
+    if has_left or not any(machine.vm_id in log.results for log in logs):
+        nodes.update(history.reader.nodes)
+    if history.is_hidden or not nodes <= history.indexes.keys():
+        return None
+    logs_by_task = {log.task: log for log in logs}
+    start = history.find_start_of_record(nodes)
+    for task in list_backup_tasks(history, machine):
+        if not task.overlaps(since, math.inf):
+            continue
+        if task not in logs_by_task:  # the search ended before it got this far
+            start = max(start, task.end_time)
+            break
+        if logs_by_task[task].fetch_error:
+            return None
+    return start if start > since else 0
+
+
+def get_backup_results(
+    logs: Iterable[BackupLog], vm_id: int, storage: str = ANY_STORAGE
+) -> list[BackupResult]:
+    """Return a machine's results from the given logs, optionally for only one storage.
+
+    The results are in the same order as `logs`.
+    """
+    return [
+        log.results[vm_id]
+        for log in logs
+        if vm_id in log.results and storage in (ANY_STORAGE, log.storage)
+    ]
+
+
+def find_last_good_backup(results: Iterable[BackupResult]) -> BackupResult:
+    """Return the newest successful backup, or NO_BACKUP. `results` must be newest first."""
+    return next((result for result in results if result.is_good), NO_BACKUP)

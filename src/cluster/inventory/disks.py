@@ -1,0 +1,217 @@
+"""Physical disks, ZFS pools, LVM volume groups and Ceph."""
+
+import re
+from collections.abc import Collection, Iterator
+from concurrent.futures import Future
+from dataclasses import replace
+from typing import NamedTuple, TypedDict
+
+from ...models import Disk, ProxmoxError
+from ...text.sanitize import sanitize
+from ...transport.cache import Ttl, is_answered
+from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ...transport.reader import ClusterReader
+from ...transport.values import Flag, Number, Row, parse_bool, parse_int, parse_rows, parse_text
+from .smart import start_smart_queries
+
+
+class DiskRow(TypedDict, total=False):
+    """A row of nodes/{node}/disks/list. Missing attributes have the value "unknown"."""
+
+    devpath: str
+    model: str
+    serial: str
+    wwn: str
+    type: str
+    size: Number
+    health: str
+    wearout: Number
+    used: str
+    osdid: Number
+    smart_problems: Future[tuple[str, ...]]  # added by `start_smart_queries`
+
+
+class DeviceTree(TypedDict, total=False):
+    """An entry in the device tree of a ZFS pool or an LVM volume group, such as a disk."""
+
+    name: str
+    leaf: Flag
+    children: list["DeviceTree"]
+    # ZFS only
+    health: str
+    state: str
+    status: str
+    action: str
+    errors: str
+    msg: str
+    read: Number
+    write: Number
+    cksum: Number
+
+
+class CephStatus(TypedDict, total=False):
+    """The response of ceph/status."""
+
+    health: Row
+
+
+class CephMetadata(TypedDict, total=False):
+    """The response of cluster/ceph/metadata."""
+
+    node: Row  # by the name of each node that has Ceph
+
+
+WORN_OUT_RATIO = 0.85  # of an SSD's rated life
+HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
+UNREADABLE_SMART_STATES = ("SMART Disabled", "UNKNOWN!")  # Proxmox passes these on from smartctl
+# These SATA SSDs report the used share of their life as `wearout`, or always 100. The names are
+# from smartmontools' drivedb.h. Others, such as the first SanDisk Extreme, report the life left.
+INVERTED_WEAROUT_MODELS = re.compile(
+    r"WDC?[ _]+(WDS|WDBNCE|Blue|Green|Red)"
+    r"|SanDisk[ _](SD[5-9]|SDSSD([AHPR]|XP)|SSD|Ultra|(Extreme.)?Portable)",
+    re.IGNORECASE,
+)
+# smartctl wakes sleeping disks and takes 10 s for a disk that hangs. A late response is cached for
+# the next call. Only list_storage needs a recent response; the other tools use CACHED_DISK_LIST.
+RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
+    "nodes/{node}/disks/list",
+    "disk health",
+    12.0,
+    cache_ttl=Ttl.DISKS,
+    max_age=Ttl.RECENT_DISK_LIST,
+    cost=Cost.WAKES_DISKS,
+    shows_problem=lambda rows: any(is_failing(parse_disk("", row)) for row in parse_rows(rows)),
+    follow_up=start_smart_queries,
+)
+CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
+ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
+    "nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS
+)
+VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
+# Only a node with Ceph installed can report its status, but every node knows the Ceph hosts.
+CEPH_STATUS: Endpoint[CephStatus] = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)
+# A node waits 5 s for Ceph before it responds with an error.
+NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint("nodes/{node}/ceph/status", timeout=8.0)
+CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
+    "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
+)
+CEPH_NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
+
+
+def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
+    """Return the nodes' physical disks. Disks that fail SMART come first, then the most worn."""
+    disks = [parse_disk(node, row) for node, row in reader.fetch_node_rows(RECENT_DISK_LIST, nodes)]
+    disks.sort(
+        key=lambda disk: (
+            disk.health in HEALTHY_SMART_STATES,
+            -(disk.worn or 0),
+            disk.node,
+            disk.device,
+        )
+    )
+    return disks
+
+
+def parse_disk(node: str, row: DiskRow) -> Disk:
+    health = sanitize(row.get("health") or "UNKNOWN", 100)
+    query = row.get("smart_problems")
+    return Disk(
+        node=node,
+        device=sanitize(row.get("devpath"), 40),
+        model=_parse_disk_attribute(row.get("model")),
+        serial=_parse_disk_attribute(row.get("serial")),
+        type=sanitize(row.get("type"), 20),
+        size=parse_int(row.get("size")),
+        health="UNKNOWN" if health in UNREADABLE_SMART_STATES else health,
+        worn=_parse_wear(row),
+        smart_problems=query.result() if query and is_answered(query) else None,
+    )
+
+
+def _parse_wear(row: DiskRow) -> float | None:
+    """Return the used fraction of an SSD's rated life, or None if unknown. It can exceed 1."""
+    wearout = re.fullmatch(r"-?\d+(\.\d+)?", str(row.get("wearout")))  # "N/A" if unknown
+    if not wearout:
+        return None
+    share = round(float(wearout[0]) / 100, 2)
+    # `wearout` is normally the percentage of life left, but some models report the percentage used.
+    if row.get("type") == "ssd" and INVERTED_WEAROUT_MODELS.match(str(row.get("model"))):
+        return share if share < 1 else None
+    return round(1 - share, 2)
+
+
+def _parse_disk_attribute(value: str | None) -> str | None:
+    return None if value == "unknown" else parse_text(value)
+
+
+def is_failing(disk: Disk) -> bool:
+    return disk.health not in HEALTHY_SMART_STATES or (disk.worn or 0) >= WORN_OUT_RATIO
+
+
+class ZfsPool(NamedTuple):
+    """A ZFS pool. `details` holds the pool's full status, or is empty if that request failed."""
+
+    node: str
+    name: str
+    health: str
+    details: DeviceTree
+
+
+def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
+    """Return the nodes' ZFS pools, each with its detailed status.
+
+    The detailed status is always fetched, because even an ONLINE pool can have damaged files.
+    """
+    rows = {
+        (node, sanitize(row.get("name"))): row
+        for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes)
+    }
+    endpoints: dict[tuple[str, str], Endpoint[DeviceTree]] = {
+        (node, name): Endpoint(
+            f"nodes/{node}/disks/zfs/{name}",
+            f"errors of ZFS pool {name}",
+            5.0,
+            Ttl.ZFS_POOL_DETAILS,
+        )
+        for node, name in rows
+    }
+    reader.prefetch(*endpoints.values())
+    return [
+        ZfsPool(*key, sanitize(rows[key].get("health")), reader.fetch_dict(endpoint))
+        for key, endpoint in endpoints.items()
+    ]
+
+
+def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
+    """Yield the disks in the nested device tree of a ZFS pool or a volume group."""
+    if parse_bool(group.get("leaf")):
+        yield group
+    for child in parse_rows(group.get("children")):
+        yield from iter_leaf_devices(child)
+
+
+def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> tuple[str, str] | None:
+    """Return the kind and name of the ZFS pool or LVM volume group that has a disk, if any."""
+    reader.prefetch(VOLUME_GROUPS, nodes=[node])
+    members = {("ZFS pool", pool.name): pool.details for pool in fetch_zfs_pools(reader, [node])}
+    for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
+        members["volume group", sanitize(row.get("name"))] = row
+    # A member disk is listed by device path, or by an ID that contains its serial number or WWN.
+    ids = {str(disk.get(key, "unknown")) for key in ("serial", "wwn")} - {"unknown"}
+    disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
+    for group, tree in members.items():
+        for device in iter_leaf_devices(tree):
+            name = str(device.get("name"))
+            if disk_or_partition.fullmatch(name) or any(disk_id in name for disk_id in ids):
+                return group
+    return None
+
+
+def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None:
+    """Return Ceph's status, or None if no node has Ceph. A failed request returns its error."""
+    status = reader.fetch(CEPH_STATUS)
+    if isinstance(status, ProxmoxError) and CEPH_NOT_INSTALLED_PATTERN.search(status.detail):
+        hosts = reader.fetch_dict(CEPH_HOSTS).get("node") or {}
+        host = next((node for node in reader.online if node in hosts), None)
+        return reader.fetch(NODE_CEPH_STATUS, host) if host else None
+    return status

@@ -1,0 +1,301 @@
+"""Guest configurations: volumes, passed-through devices, addresses and pending changes."""
+
+import re
+from collections.abc import Collection, Iterable
+from enum import Enum
+from ipaddress import ip_interface
+from typing import NamedTuple
+
+from ...models import Machine
+from ...text.formatting import join_present
+from ...text.sanitize import quote, sanitize
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.reader import ClusterReader
+from ...transport.values import Row, parse_bool, parse_number, parse_rows
+from ..tasks.log_details import PRIVATE_OPTIONS
+
+Properties = dict[str, str]  # the parts of a configuration option's value
+
+
+class VolumeKind(Enum):
+    """What a guest uses a volume for. Each value is the text that is shown to the user."""
+
+    DISK = "disk"
+    UNUSED = "unused disk"  # detached, but a snapshot may still need it
+    SAVED_MEMORY = "saved memory"  # of a hibernated VM
+    ISO = "ISO"
+    CLOUD_INIT = "cloud-init drive"
+
+
+class DeviceKind(Enum):
+    """The type of a passed-through device. Each value is the text that is shown to the user."""
+
+    PCI = "PCI device"
+    USB = "USB device"
+    SERIAL = "serial port"
+    PARALLEL = "parallel port"
+    DIRECTORY = "directory"
+    DISK = "disk"
+    CD_DRIVE = "CD drive"
+    DEVICE_FILE = "device"
+
+
+# Both tables are keyed by the name of a configuration option without its number.
+VOLUME_KINDS = {
+    **dict.fromkeys(("scsi", "virtio", "sata", "ide", "efidisk", "tpmstate"), VolumeKind.DISK),
+    **dict.fromkeys(("rootfs", "mp"), VolumeKind.DISK),
+    "unused": VolumeKind.UNUSED,
+    "vmstate": VolumeKind.SAVED_MEMORY,
+}
+DEVICE_KINDS = {
+    "hostpci": DeviceKind.PCI,
+    "usb": DeviceKind.USB,
+    "serial": DeviceKind.SERIAL,
+    "parallel": DeviceKind.PARALLEL,
+    "virtiofs": DeviceKind.DIRECTORY,
+    "dev": DeviceKind.DEVICE_FILE,
+}
+# Values that do not tie a guest to its node: no device, a virtual one, or one that all nodes have.
+NODE_INDEPENDENT_DEVICES = (
+    "none",
+    "socket",
+    "spice",
+    "/dev/fuse",
+    "/dev/kvm",
+    "/dev/net/tun",
+    "/lib/modules",
+)
+# The keys under which an option's main value may appear. Usually it has no key.
+MAIN_VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
+MAX_VALUE_CHARS = 80
+
+
+class Volume(NamedTuple):
+    """A storage volume that a machine uses: a disk, an ISO image or a saved memory state."""
+
+    option: str  # Example: scsi0, ide2, rootfs
+    storage: str
+    kind: VolumeKind
+    size: int | None  # as configured, in bytes
+
+
+class Device(NamedTuple):
+    """A host device, disk or directory that is passed through to a guest."""
+
+    kind: DeviceKind
+    name: str = ""
+    is_mapping: bool = False  # see Datacenter > Resource Mappings; other nodes may have it too
+    is_optional: bool = False  # the guest also starts if it is missing
+
+    @property
+    def label(self) -> str:
+        """The device's kind and name, for display. Example: PCI device 0000:01:00.0"""
+        return join_present(
+            self.kind.value, self.is_mapping and "mapping", self.name, separator=" "
+        )
+
+
+class GuestConfig(NamedTuple):
+    """The settings in a VM's or container's configuration that this server uses."""
+
+    volumes: list[Volume]
+    devices: list[Device]
+    starts_at_boot: bool  # `onboot`, which has no effect on machines that HA manages
+    addresses: list[str]  # MAC addresses, and static IP addresses
+    networks: tuple[str, ...]  # Example: vmbr0 VLAN 20
+    has_snapshots: bool
+    cpu_limit: float  # in cores, 0 if unlimited
+
+    @property
+    def disks(self) -> list[Volume]:
+        return [volume for volume in self.volumes if volume.kind is VolumeKind.DISK]
+
+    @property
+    def required_storages(self) -> set[str]:
+        """The storages that the machine needs in order to start, including ISO image storages."""
+        return {volume.storage for volume in self.volumes if volume.kind is not VolumeKind.UNUSED}
+
+    @property
+    def storages(self) -> list[str]:
+        """The storages of the machine's disks, without duplicates."""
+        return list(dict.fromkeys(disk.storage for disk in self.disks))
+
+
+def fetch_configs(
+    reader: ClusterReader, machines: Iterable[Machine], subject: str = ""
+) -> dict[int, GuestConfig]:
+    """Fetch the machines' configurations concurrently, and return them by vm_id.
+
+    A machine is omitted if its request fails. Pass `subject` to show such failures under that label
+    in the "Not checked" section of the tool's result.
+    """
+    responses = reader.fetch_many(
+        {machine.vm_id: build_config_endpoint(machine, subject) for machine in machines}
+    )
+    return {
+        vm_id: parse_config(response)
+        for vm_id, response in responses.items()
+        if isinstance(response, dict)
+    }
+
+
+def fetch_config(reader: ClusterReader, machine: Machine) -> GuestConfig | None:
+    """Return one machine's configuration, or None if the request fails."""
+    return fetch_configs(reader, [machine]).get(machine.vm_id)
+
+
+def fetch_machines_with_configs(
+    reader: ClusterReader, machines: Collection[Machine], subject: str = ""
+) -> list[tuple[Machine, GuestConfig]]:
+    """Like `fetch_configs`, but return each machine together with its configuration."""
+    configs = fetch_configs(reader, machines, subject)
+    return [(machine, configs[machine.vm_id]) for machine in machines if machine.vm_id in configs]
+
+
+def build_config_endpoint(machine: Machine, subject: str = "") -> Endpoint[Row]:
+    # Without `current`, Proxmox includes pending changes, which apply at the next start.
+    query = "?current=1" if machine.runs else ""
+    path = f"{machine.path}/config{query}"
+    return Endpoint(
+        path, subject, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.GUEST_CONFIG, throttle_per_node=True
+    )
+
+
+def parse_config(config: Row) -> GuestConfig:
+    """Parse the configuration of a VM or a container."""
+    volumes, devices = [], []
+    for option, value in sorted(config.items()):
+        prefix = option.rstrip("0123456789")
+        if prefix not in VOLUME_KINDS and prefix not in DEVICE_KINDS:
+            continue
+        properties = _parse_properties(value)
+        key = next((key for key in MAIN_VALUE_KEYS if key in properties), "")
+        name = sanitize(properties.get(key, ""))
+        if name in NODE_INDEPENDENT_DEVICES:
+            continue
+        if prefix in DEVICE_KINDS:
+            is_mapped = prefix == "virtiofs" or key == "mapping"
+            devices.append(Device(DEVICE_KINDS[prefix], name, is_mapped))
+        elif name == "cdrom":
+            devices.append(Device(DeviceKind.CD_DRIVE))
+        elif not name.startswith("/"):
+            kind = _parse_volume_kind(prefix, properties, name)
+            storage = name.partition(":")[0]  # Example: local:100/vm-100-disk-0.qcow2
+            volumes.append(Volume(option, storage, kind, _parse_volume_size(properties)))
+        elif not parse_bool(properties.get("shared")):  # a shared path exists on all nodes
+            devices.append(
+                Device(DeviceKind.DIRECTORY if prefix == "mp" else DeviceKind.DISK, name)
+            )
+    interfaces = [
+        _parse_properties(config[option])
+        for option in sorted(config)
+        if re.fullmatch(r"(net|ipconfig)\d+", option)  # ipconfig is for cloud-init
+    ]
+    return GuestConfig(
+        volumes,
+        devices + _parse_lxc_mounts(config),
+        starts_at_boot=parse_bool(config.get("onboot")),
+        addresses=_parse_configured_addresses(interfaces),
+        networks=tuple(_format_network(row) for row in interfaces if "bridge" in row),
+        has_snapshots="parent" in config,
+        cpu_limit=parse_number(config.get("cpulimit")) or 0,
+    )
+
+
+def _parse_lxc_mounts(config: Row) -> list[Device]:
+    """Return the host paths that a container mounts through raw lxc.mount.entry options."""
+    devices = []
+    for key, value in config.get("lxc") or ():
+        path = sanitize(str(value).partition(" ")[0])
+        if (
+            key == "lxc.mount.entry"
+            and path.startswith("/")
+            and path not in NODE_INDEPENDENT_DEVICES
+        ):
+            kind = DeviceKind.DEVICE_FILE if path.startswith("/dev/") else DeviceKind.DIRECTORY
+            # The fields are those of fstab: source, target, type and options.
+            is_optional = "optional" in re.split(r"[\s,]+", str(value))[3:]
+            devices.append(Device(kind, path, is_optional=is_optional))
+    return devices
+
+
+def _parse_configured_addresses(interfaces: list[Properties]) -> list[str]:
+    values = [text for row in interfaces for key, text in row.items() if key not in ("gw", "gw6")]
+    return list(filter(None, [*map(parse_mac, values), *map(parse_ip, values)]))
+
+
+def _format_network(interface: Properties) -> str:
+    """Format a network device. Example: vmbr0 VLAN 20 with tagged VLANs 30/40 (disconnected)"""
+    text = join_present(interface["bridge"], interface.get("tag"), separator=" VLAN ")
+    if trunks := interface.get("trunks"):
+        text += f" with tagged VLANs {trunks.replace(';', '/')}"
+    state = " (disconnected)" if parse_bool(interface.get("link_down")) else ""
+    return sanitize(text, MAX_VALUE_CHARS) + state
+
+
+def parse_mac(value: object) -> str | None:
+    """Normalise a MAC address, or return None if the value is not one.
+
+    Example: BC:24:11:00:00:01, bc-24-11-00-00-01 and bc24.1100.0001 are the same address.
+    """
+    text = str(value).lower()
+    return re.sub(r"\W", "", text) if re.fullmatch(r"([0-9a-f]{2}[:.-]?){6}", text) else None
+
+
+def parse_ip(value: object) -> str | None:
+    """Normalise an IP address. Returns None if it is invalid, loopback or link-local.
+
+    Example: 10.0.0.12, 10.0.0.13/24 and 2001:DB8:0::12%eth0 are accepted.
+    """
+    try:
+        address = ip_interface(str(value).partition("%")[0]).ip
+    except ValueError:
+        return None
+    if address.is_loopback or address.is_link_local or address.is_unspecified:
+        return None
+    return str(getattr(address, "ipv4_mapped", None) or address)  # as in ::ffff:10.0.0.12
+
+
+def _parse_properties(value: object) -> Properties:
+    """Parse "key=value,key=value". Text without "=" is a value with an empty key."""
+    parts = (part.partition("=") for part in str(value).split(","))
+    return dict((key, text) if equals else ("", key) for key, equals, text in parts)
+
+
+def _parse_volume_kind(prefix: str, properties: Properties, name: str) -> VolumeKind:
+    if properties.get("media") != "cdrom":
+        return VOLUME_KINDS[prefix]
+    return VolumeKind.ISO if ":iso/" in name else VolumeKind.CLOUD_INIT
+
+
+def _parse_volume_size(properties: Properties) -> int | None:
+    match = re.fullmatch(r"(\d+)([KMGT])", properties.get("size", ""))
+    return int(match[1]) * 1024 ** ("KMGT".index(match[2]) + 1) if match else None
+
+
+def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[str]]:
+    return Endpoint(f"{machine.path}/pending", timeout=DETAIL_TIMEOUT, parse=parse_pending_changes)
+
+
+def parse_pending_changes(data: object) -> list[str]:
+    """Describe each pending configuration change. Example: memory from "128" to "256".
+
+    Each row of the response has an option's `key` and current `value`. An option that will change
+    also has either a `pending` value or a `delete` flag.
+    """
+    changes = []
+    for row in parse_rows(data):
+        option = sanitize(row.get("key"), 40)
+        if row.get("delete"):
+            changes.append(f"{option} removed")
+        elif "pending" in row and option in PRIVATE_OPTIONS:
+            changes.append(f"{option} changed")
+        elif "pending" in row:
+            current = f" from {_quote_value(row['value'])}" if "value" in row else ""
+            changes.append(f"{option}{current} to {_quote_value(row['pending'])}")
+    return sorted(changes)
+
+
+def _quote_value(value: object) -> str:
+    return quote(sanitize(value, MAX_VALUE_CHARS))

@@ -1,0 +1,103 @@
+"""The list of machines, merged from /cluster/resources and each node's guest lists.
+
+Nodes broadcast their status every 10 s, but the data in /cluster/resources can still be five
+minutes old. A node's guest lists therefore take precedence.
+"""
+
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+
+from ...models import KINDS, Machine, RunningTask
+from ...transport.endpoint import Endpoint
+from ...transport.endpoints import RESOURCES
+from ...transport.reader import ClusterReader
+from ..history.boots import probe_booting
+from ..tasks.task_lists import TaskHistory
+from ..tasks.task_types import Operation
+from .parsing import GuestStatus, parse_machine
+
+# The whole request fails if a machine migrates away while the node builds the list.
+GUEST_LIST_ENDPOINTS: dict[str, Endpoint[list[GuestStatus]]] = {
+    kind: Endpoint(f"nodes/{{node}}/{kind}", "live machine status", retry_on_500=True)
+    for kind in KINDS
+}
+SNAPSHOT_LOCKS = ("snapshot", "snapshot-delete")
+LOCKS_HELD_WITHOUT_TASK = ("fstrim", "mounted", "suspended")  # pct fstrim, pct mount, hibernation
+CREATION_LOCKS = ("clone", "create")  # a restore also uses "create"
+
+
+def fetch_machines(reader: ClusterReader, live_status_nodes: Collection[str] = ()) -> list[Machine]:
+    """Return all machines, sorted by vm_id.
+
+    The nodes in `live_status_nodes` are queried for the live status of their machines. For other
+    nodes, the status comes from /cluster/resources.
+    """
+    resources = {
+        int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
+    }
+    live_rows: dict[int, GuestStatus] = {}
+    for kind, endpoint in GUEST_LIST_ENDPOINTS.items():
+        for node, row in reader.fetch_node_rows(endpoint, live_status_nodes):
+            vm_id = int(row["vmid"])
+            # A migrating machine may appear in the lists of both nodes.
+            if vm_id not in live_rows or resources.get(vm_id, {}).get("node") == node:
+                live_rows[vm_id] = {**row, "node": node, "type": kind}
+    machines = []
+    for vm_id in sorted(resources.keys() | live_rows.keys()):
+        resource = resources.get(vm_id, {})
+        is_node_offline = vm_id not in live_rows and resource["node"] not in reader.online
+        machines.append(parse_machine(live_rows.get(vm_id), resource, is_node_offline))
+    return machines
+
+
+def fetch_machines_with_tasks(
+    reader: ClusterReader, machines: Iterable[Machine], history: TaskHistory
+) -> list[Machine]:
+    """Return the machines with the fields `task` and `lock_without_task` filled in.
+
+    `task` is the machine's oldest running task.
+    """
+    running = [task for task in history.running if task not in history.waiting]
+    tasks_by_id = {task.vm_id: task for task in running}
+    backup_jobs = {t.node: t for t in running if t.type == "vzdump" and not t.id}
+    result = []
+    for machine in machines:
+        task = tasks_by_id.get(machine.vm_id)
+        # A machine that is locked by a backup may have no task of its own, so use the node's
+        # running backup job. The backup of a container also creates and deletes a snapshot.
+        if machine.lock == "backup" or (machine.type == "lxc" and machine.lock in SNAPSHOT_LOCKS):
+            task = task or backup_jobs.get(machine.node)
+        if task:
+            since = reader.fetch_time_formatter().format(task.start_time)
+            running_task = RunningTask(task.label, task.start_time, task.user, since)
+            result.append(replace(machine, task=running_task))
+        elif _probe_stale_lock(machine, history):
+            result.append(replace(machine, lock_without_task=True))
+        else:
+            result.append(machine)
+    return result
+
+
+def _probe_stale_lock(machine: Machine, history: TaskHistory) -> bool:
+    """Return True if a machine is locked but no running task holds the lock."""
+    if not machine.lock or machine.lock in LOCKS_HELD_WITHOUT_TASK:
+        return False
+    if machine.status == "unknown" or history.is_empty:  # a token without Sys.Audit sees no tasks
+        return False
+    if machine.lock == "backup" and probe_booting(history, machine.node):
+        return False  # Proxmox removes backup locks before it starts the machines
+    # A clone task has the ID of the source machine, so the new machine appears to have no task.
+    cloning_nodes = {task.node for task in history.running if task.operation is Operation.CLONE}
+    return machine.lock not in CREATION_LOCKS or machine.node not in cloning_nodes
+
+
+def build_live_status_endpoint(machine: Machine) -> Endpoint[GuestStatus]:
+    return Endpoint(f"{machine.path}/status/current", timeout=5.0)
+
+
+def parse_live_status(row: GuestStatus, machine: Machine) -> Machine:
+    """Parse a status/current response into an updated Machine.
+
+    The response lacks the node and the guest type, so both are copied from `machine`.
+    """
+    return parse_machine(row, {"node": machine.node, "type": machine.type, "vmid": machine.vm_id})

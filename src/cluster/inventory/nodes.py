@@ -1,0 +1,61 @@
+"""The status of nodes, and whether they respond."""
+
+from collections.abc import Collection
+
+from ...models import Node
+from ...text.sanitize import sanitize
+from ...transport.endpoints import CLUSTER_STATUS, NODE_STATUS, RESOURCES, ClusterStatusRow
+from ...transport.errors import is_timeout
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_bool
+from .disks import ZFS_POOLS
+from .parsing import parse_node
+
+
+def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
+    """Return the status of the named nodes.
+
+    Values from nodes/{node}/status take precedence over values from the cluster's node list.
+    """
+    reader.prefetch(NODE_STATUS, nodes=names)
+    in_maintenance = fetch_nodes_in_maintenance(reader)
+    nodes = []
+    for name in sorted(names):
+        status = reader.fetch_dict(NODE_STATUS, name) if name in reader.online else {}
+        node = parse_node(reader.nodes[name], status)
+        if probe_unreachable(reader, name):
+            node = Node(name, "unknown", online_in_cluster=name in fetch_cluster_members(reader))
+        elif node.status == "unknown" and status:
+            node.status = "online"
+            node.cpu = None  # only pvestatd measures it; the node's own value starts at 0
+        node.status = sanitize(node.status, 20)
+        node.maintenance = name in in_maintenance
+        nodes.append(node)
+    return nodes
+
+
+def fetch_nodes_in_maintenance(reader: ClusterReader) -> set[str]:
+    """Return the names of the nodes that are in HA maintenance mode."""
+    rows = reader.fetch_list(RESOURCES)
+    return {row["node"] for row in rows if row.get("hastate") == "maintenance"}
+
+
+def fetch_cluster_members(reader: ClusterReader) -> dict[str, ClusterStatusRow]:
+    """Return the nodes that corosync reports as online, by name."""
+    rows = reader.fetch_list(CLUSTER_STATUS)
+    return {row["name"]: row for row in rows if parse_bool(row.get("online"))}
+
+
+def probe_unreachable(reader: ClusterReader, node: str) -> bool:
+    """Return True if a node sent no response, not even an error, to a request for its status."""
+    error = reader.fetch_error(NODE_STATUS, node) if node in reader.online else None
+    return error is not None and (is_timeout(error) or error.status == 595)
+
+
+def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
+    """Return True if either pveproxy or pvedaemon does not respond on a node."""
+    # The request for ZFS pools tests pvedaemon. `probe_unreachable` tests pveproxy. A single
+    # timeout proves nothing, because the request may have waited behind a slow one in its worker.
+    has_timed_out = is_timeout(reader.fetch(ZFS_POOLS, node))
+    is_hung = has_timed_out and not reader.has_pvedaemon_responded(node)
+    return is_hung or probe_unreachable(reader, node)

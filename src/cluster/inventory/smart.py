@@ -1,0 +1,69 @@
+"""SMART attributes that reveal a failing disk, even if its overall SMART status is PASSED."""
+
+import re
+
+from ...models import ProxmoxError
+from ...text.formatting import pluralize
+from ...text.sanitize import quote, sanitize
+from ...transport.api import Api
+from ...transport.endpoint import Cost, Endpoint
+from ...transport.throttle import Throttle
+from ...transport.values import Row, parse_rows
+
+# smartd reports any pending or uncorrectable sector (smartd.conf, -C and -U). It defines no limit
+# for reallocated sectors, of which a few are harmless.
+MANY_REALLOCATED_SECTORS = 100
+# Like smartd, go by name: smartctl renames an ATA attribute that a vendor uses for something else.
+NOUN_AND_MINIMUM_BY_COUNTER = {
+    "Current_Pending_Sector": ("pending sector", 1),
+    "Pending_Sector_Count": ("pending sector", 1),  # Intel
+    "Offline_Uncorrectable": ("uncorrectable sector", 1),
+    "Reallocated_Sector_Ct": ("reallocated sector", MANY_REALLOCATED_SECTORS),
+    "Elements in grown defect list": ("reallocated sector", MANY_REALLOCATED_SECTORS),  # SAS
+    "Media and Data Integrity Errors": ("media error", 1),  # NVMe
+}
+# Some vendors pack several numbers into a raw value, which then has more digits than a count.
+RAW_COUNT = re.compile(r"\d{1,5}\b")
+# smartctl gives the reason for each bit of an NVMe disk's critical warning on a line of its own.
+WARNING_REASON = re.compile(r"^- (.+)", re.MULTILINE)
+TEMPERATURE_WARNING = 'critical warning "temperature is above or below threshold"'
+
+
+def start_smart_queries(api: Api, node: str, disk_rows: object) -> None:
+    """Query the SMART attributes of the disks that a new disk list has just woken.
+
+    Each row gets its pending result, which is therefore cached exactly as long as the list.
+    """
+    throttle = Throttle()
+    for row in parse_rows(disk_rows):
+        if row.get("health", "UNKNOWN") != "UNKNOWN":  # otherwise the disk lacks SMART or hangs
+            endpoint = Endpoint(
+                f"nodes/{node}/disks/smart?disk={row['devpath']}",
+                cost=Cost.WAKES_DISKS,
+                throttle_per_node=True,
+                parse=parse_smart_problems,
+            )
+            thread_pool, _ = throttle.choose_thread_pool_and_timeout(endpoint)
+            row["smart_problems"] = api.start_get(endpoint, thread_pool=thread_pool).response
+
+
+def parse_smart_problems(response: Row) -> tuple[str, ...]:
+    """List the problems in a response of nodes/{node}/disks/smart. Example: 16 pending sectors.
+
+    An ATA disk has `attributes`. For NVMe and SAS, Proxmox passes on smartctl's `text`.
+    Raises ProxmoxError if the response has neither, which means that smartctl failed.
+    """
+    if "attributes" not in response and "text" not in response:
+        raise ProxmoxError("smartctl could not read a disk")
+    text = str(response.get("text"))
+    counts = dict(re.findall(r"^(.+): +(\d+)$", text.replace(",", ""), re.MULTILINE))
+    for attribute in parse_rows(response.get("attributes")):
+        if raw := RAW_COUNT.match(str(attribute.get("raw"))):
+            counts[attribute.get("name")] = raw[0]
+    problems = [
+        pluralize(count, noun)
+        for name, (noun, minimum) in NOUN_AND_MINIMUM_BY_COUNTER.items()
+        if (count := int(counts.get(name, 0))) >= minimum
+    ]
+    problems += [f"critical warning {quote(sanitize(r))}" for r in WARNING_REASON.findall(text)]
+    return tuple(problems)

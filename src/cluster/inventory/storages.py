@@ -1,0 +1,240 @@
+"""Storages: their state on each node, the space that they share, and when they will be full."""
+
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+from typing import TypedDict
+
+from ...models import Storage
+from ...text.times import DAY
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ...transport.endpoints import PERMISSIONS, RESOURCES
+from ...transport.permissions import find_missing_privileges
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_bool, parse_number, parse_rows
+from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
+
+# A node checks its storages one by one, and needs 4 to 6 s to find out that an NFS server is gone.
+NODE_STORAGE: Endpoint[list[StorageRow]] = Endpoint(
+    "nodes/{node}/storage",
+    "storage status",
+    timeout=7.0,
+    cache_ttl=Ttl.STORAGE_STATUS,
+    cost=Cost.SLOW,
+)
+# The storage rows alone are faster to fetch than all of /cluster/resources.
+CLUSTER_STORAGE = replace(RESOURCES, path="cluster/resources?type=storage")
+TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
+FORECAST_HORIZON_DAYS = 365
+# Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
+FORECAST_MAX_USAGE_RATIO = 0.98
+TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
+STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
+# The types that can share a file system. "" stands for a node's root disk.
+FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
+# A node measures its storages one after the other, so their free space can differ slightly.
+MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
+
+
+class StorageConfig(TypedDict, total=False):
+    """A row of /storage."""
+
+    storage: str
+    vgname: str  # for LVM
+    pool: str  # for ZFS, such as rpool/data
+    nodes: str  # comma-separated; missing means all nodes
+
+
+STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint("storage", timeout=DETAIL_TIMEOUT)
+
+
+def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
+    """Return one Storage per node for each storage that is enabled on that node.
+
+    The given `nodes` are queried directly. The data for other nodes comes from /cluster/resources.
+    """
+    live_rows = {
+        (node, str(row["storage"])): row
+        for node, row in reader.fetch_node_rows(NODE_STORAGE, nodes)
+    }
+    storages = [
+        parse_storage(node, row)
+        for (node, _), row in live_rows.items()
+        if parse_bool(row.get("enabled", 1))  # 0 if disabled or restricted to other nodes
+    ]
+    for row in reader.fetch_list(CLUSTER_STORAGE):
+        if row["type"] == "storage" and (row["node"], row["storage"]) not in live_rows:
+            storage = parse_storage_resource(row)
+            # /cluster/resources shows a lost storage as "available" for five more minutes, so that
+            # status leaves `active` as None.
+            if row.get("status") != "available" and row["node"] in reader.reporting:
+                storage.active = False
+            storages.append(storage)
+    return storages
+
+
+def probe_lacks_storage_privilege(reader: ClusterReader) -> bool:
+    """Return True if some storages may be invisible to the token, because it lacks a privilege."""
+    return bool(find_missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"}))
+
+
+def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
+    """Return the names of the shared storages."""
+    return {row["storage"] for row in reader.fetch_list(RESOURCES) if parse_bool(row.get("shared"))}
+
+
+def fetch_zfs_node_names(reader: ClusterReader) -> set[str]:
+    """Return the names of the nodes that have a ZFS storage."""
+    return {
+        row["node"] for row in reader.fetch_list(RESOURCES) if row.get("plugintype") == "zfspool"
+    }
+
+
+def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
+    """Return each shared storage once, and each local storage once per node.
+
+    In a shared storage's `nodes` list, the nodes where the storage is active come first.
+    """
+    storages = fetch_node_storages(reader, nodes)
+    groups: dict[tuple[str, str], list[Storage]] = {}
+    for storage in sorted(storages, key=lambda storage: (storage.storage, storage.nodes)):
+        key = (storage.storage, "" if storage.shared else storage.nodes[0])
+        groups.setdefault(key, []).append(storage)
+    merged = []
+    for group in groups.values():
+        group.sort(key=lambda storage: (storage.active is not True, not storage.total))
+        inactive_on = [s.nodes[0] for s in group if s.active is False and group[0].active]
+        all_nodes = [storage.nodes[0] for storage in group]
+        merged.append(replace(group[0], nodes=all_nodes, inactive_on=inactive_on))
+    return merged
+
+
+def fetch_storages_with_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
+    """Return the storages with `full_in_days` and `usage_trend` set from a week of RRD data."""
+    endpoints: dict[int, Endpoint[list[RrdRow]]] = {
+        index: Endpoint(
+            f"nodes/{storage.nodes[0]}/storage/{storage.storage}/rrddata?timeframe=week",
+            "storage forecasts",
+            timeout=DETAIL_TIMEOUT,
+            cache_ttl=Ttl.STORAGE_GROWTH,
+        )
+        for index, storage in enumerate(storages)
+        if storage.active and storage.used and storage.fullness < FORECAST_MAX_USAGE_RATIO
+    }
+    result = list(storages)
+    for index, response in reader.fetch_many(endpoints).items():
+        storage = storages[index]
+        free = (storage.total or 0) - (storage.used or 0)
+        history = parse_rows(response)
+        days_left = forecast_days_left(history, free)
+        trend = None
+        if days_left is not None:
+            trend = "growing"
+        elif storage.fullness >= TREND_MIN_USAGE_RATIO:
+            trend = _classify_usage_trend(history, storage.total or 0)
+        result[index] = replace(storage, full_in_days=days_left, usage_trend=trend)
+    return result
+
+
+def _classify_usage_trend(history: list[RrdRow], total: int) -> str:
+    """Classify a storage's usage history as "steady", "falling", "irregular" or "unknown"."""
+    samples = _parse_usage_samples(history)
+    if not samples or samples[-1][0] - samples[0][0] < DAY:
+        return "unknown"
+    change = samples[-1][1] - samples[0][1]
+    if abs(change) <= STEADY_CHANGE_RATIO * total:
+        return "steady"
+    # Only a storage without a forecast is classified, so any growth counts as irregular.
+    return "falling" if change < 0 else "irregular"
+
+
+def _parse_usage_samples(history: list[RrdRow]) -> list[tuple[float, float]]:
+    """Return (time, bytes used) for each RRD row, skipping rows that lack either value."""
+    samples = []
+    for row in history:
+        time = parse_number(row.get("time"))
+        used = parse_number(row.get("used"))
+        if time and used is not None:
+            samples.append((time, used))
+    return samples
+
+
+def forecast_days_left(history: list[RrdRow], free: float) -> int | None:
+    """Estimate in how many days a storage will have used up its `free` bytes.
+
+    The growth rate is measured over the last day and the last six days, and the higher rate is
+    used. Returns None if the growth was not steady, or if the space will last for more than a year.
+    """
+    samples = _parse_usage_samples(history)
+    rate = max(_calculate_steady_growth_rate(samples, days) for days in TREND_DAYS)
+    return int(free / rate) if rate * FORECAST_HORIZON_DAYS > free else None
+
+
+def _calculate_steady_growth_rate(samples: list[tuple[float, float]], days: int) -> float:
+    """Return a storage's growth in bytes per day over the last `days` days.
+
+    Returns 0 if the growth was not steady.
+    """
+    end = samples[-1][0] if samples else 0
+    times = (end - days * DAY, end - days * DAY / 2, end)
+    first, midpoint, last = (
+        next((used for time, used in reversed(samples) if time <= wanted), None) for wanted in times
+    )
+    if first is None or midpoint is None or last is None:
+        return 0
+    growth = last - first
+    # Growth is steady if 20% to 80% of it happened in the first half of the period. This excludes
+    # one-off jumps, such as the creation of a disk.
+    return growth / days if growth / 5 < midpoint - first < growth * 4 / 5 else 0
+
+
+def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]:
+    """Group the storages that appear to share a file system: same nodes, size and usage."""
+    groups: dict[tuple[object, ...], list[Storage]] = {}
+    for storage in storages:
+        own_space = "" if storage.type in FILE_STORAGE_TYPES else storage.storage
+        key = (*storage.nodes, storage.total, round(storage.fullness, 3), own_space)
+        groups.setdefault(key, []).append(storage)
+    return groups.values()
+
+
+def fetch_storages_with_shared_free_space(
+    reader: ClusterReader, storages: list[Storage]
+) -> list[Storage]:
+    """Return the storages with the field `shares_free_space_with` filled in.
+
+    Storages share their free space if they are on the same ZFS pool.
+    """
+    candidates = [
+        s for s in storages if s.type in ("zfspool", "dir") and s.available and not s.shared
+    ]
+    zfs_storages = [storage for storage in candidates if storage.type == "zfspool"]
+    if not zfs_storages:
+        return storages
+    datasets = {row.get("storage"): row.get("pool") for row in reader.fetch_list(STORAGE_CONFIGS)}
+
+    def find_pool(storage: Storage) -> str | None:
+        if storage.type == "zfspool":
+            return (datasets.get(storage.storage) or f"pool of {storage.storage}").partition("/")[0]
+        # A directory storage's configuration names no ZFS pool. Assume a pool if it is the only one
+        # on the node with the same amount of free space.
+        pools = {find_pool(other) for other in zfs_storages if _has_same_free_space(storage, other)}
+        return pools.pop() if len(pools) == 1 else None
+
+    def list_sharers(storage: Storage) -> tuple[str, ...]:
+        if storage not in candidates or not (pool := find_pool(storage)):
+            return ()
+        return tuple(
+            other.storage
+            for other in candidates
+            if other is not storage
+            and _has_same_free_space(storage, other)
+            and find_pool(other) == pool
+        )
+
+    return [replace(storage, shares_free_space_with=list_sharers(storage)) for storage in storages]
+
+
+def _has_same_free_space(first: Storage, second: Storage) -> bool:
+    difference = abs((first.available or 0) - (second.available or 0))
+    return first.nodes == second.nodes and difference <= MAX_FREE_SPACE_DIFFERENCE

@@ -1,0 +1,167 @@
+"""Extracts the reason for a failure from an exit status or a task log."""
+
+import re
+from collections.abc import Iterable
+from itertools import dropwhile, takewhile
+
+from ...text.sanitize import CAUSE_PHRASE, sanitize
+from ...transport.endpoint import Endpoint
+from ...transport.reader import ClusterReader
+from .task import MAX_STATUS_CHARS, is_success, parse_log_lines
+
+# Messages that report a failure without its cause. The cause is earlier in the log.
+GENERIC_ERROR = re.compile(
+    r"exit code|exit status|exited with code|failed with status|previous errors|exiting now"
+    r"|check log|Broken pipe|got signal 13|- aborting$|migration (aborted|problems)|job errors"
+    r"|startup for container|^__lxc_start: |^unexpected status$|:$"
+)
+# Messages that look like errors, but are harmless or only report the cleanup after a failure.
+HARMLESS_MESSAGE = re.compile(
+    r"\b(info|warning|WARNING): |socket ignored$|^umount: .* not mounted|^unable to cleanup"
+    r"|starting cleanup$|^could not notify|^error (before or during|after) data|^stopping swtpm"
+)
+FAILURE_PHRASE = re.compile(
+    "fail|error|cannot|can't|could not|unable to|invalid|unsupported|^no |is not |too (many|small)"
+    f"|{CAUSE_PHRASE.pattern}",
+    re.IGNORECASE,
+)
+# Captures the level and the message. Example: 2026-12-24 01:00:04 ERROR: no such volume
+LOG_LINE = re.compile(
+    r"^(?:\d{4}-\d\d-\d\d [\d:]+ )?(?:\d+-\d+: )?(?:(INFO|WARN|ERROR|E): )?"
+    r"(?:migration aborted \(duration \S+ |Backup of VM \d+ failed - )?(.+)",
+    re.MULTILINE,
+)
+HELPER_PROGRAMS = ("kvm", "zstd")  # the exit status does not name these when they fail
+# Errors that are quoted together with the preceding lines, which may explain them: the output of a
+# hook script, or a warning that the guest agent is not running.
+ERROR_WITH_CONTEXT = re.compile(r"^hookscript error|powerdown failed")
+# Example: lxc_setup: 3948 Failed to run autodev hooks
+LXC_ERROR = re.compile(r"\w+: \d+ ")
+# LXC logs the cause first, and then a line for each caller that gives up. These add nothing.
+LXC_CALLER_ERROR = re.compile(r"Failed to (setup|spawn|initialize) container|in another process")
+# LXC also logs this for optional mounts. If the mount is required, the caller repeats the error.
+LXC_OPTIONAL_MOUNT_ERROR = re.compile(
+    r"^\w*safe_mount.*\n(?!(?!safe_mount).*Failed to mount)", re.MULTILINE
+)
+# Lines that only report progress or repeat the exit status. An empty log has the line "no content".
+ROUTINE_LINE = re.compile(r"INFO: |TASK |task started by HA|no content$")
+MAX_QUOTED_LINES = 3
+# The parts of a message that differ between two occurrences of the same error.
+UNIQUE_ID = (
+    r"(?<![a-z\d])(0x|[\da-f]{4}/)?[\da-f]{8,}(-[\da-f]+)*(?![a-z\d])"  # hash, chunk path or UUID
+    r"|\d{4}[-_]\d\d[-_]\d\d[-T ][\d_:.]+"  # a time, as in the name of a backup
+    r"|(tmp|pid |/dev/(rbd|loop|dm-))\d+"
+)
+
+
+def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> str:
+    """Return Proxmox's error message for a failed task or replication job.
+
+    The log at {path}/log is fetched only if the exit status does not give the reason.
+    """
+    exit_status = str(status)
+    log = _fetch_log(reader, path) if is_status_vague(exit_status) else []
+    return parse_failure_reason(exit_status, log)
+
+
+def is_status_vague(status: str) -> bool:
+    """Whether an exit status lacks the cause of a failure or warning, so that the log is needed."""
+    is_incomplete = GENERIC_ERROR.search(status) or ERROR_WITH_CONTEXT.search(status)
+    return bool(is_incomplete) or is_success(status)
+
+
+def fetch_log_tail(reader: ClusterReader, path: str) -> str:
+    """Return the last few lines that a running task has logged, or "" if there are none."""
+    return _join_lines(_parse_last_messages(_fetch_log(reader, path)))
+
+
+def _fetch_log(reader: ClusterReader, path: str) -> list[str]:
+    return reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=5.0, parse=parse_log_lines))
+
+
+def parse_failure_reason(status: str, log: list[str]) -> str:
+    """Return the reason for a task's failure or warning, from its exit status or its log.
+
+    If several log lines could be the reason, they are joined with " / ".
+    """
+    if is_success(status):
+        # The task ended with warnings. Return its log from the first warning on.
+        warnings = dropwhile(lambda line: not line.startswith("WARN"), log)
+        text = " ".join(line for line in warnings if not line.startswith(("INFO", "TASK ")))
+        return sanitize(text.removeprefix("WARN: ") or status, MAX_STATUS_CHARS)
+    if ERROR_WITH_CONTEXT.search(status):
+        context = takewhile(lambda line: status not in line, log)
+        return _join_lines([*_parse_last_messages(context), status])
+    if not GENERIC_ERROR.search(status):
+        return sanitize(status, MAX_STATUS_CHARS)
+    if "startup for container" in status and (errors := _parse_lxc_errors(log)):
+        return _join_lines(errors[:MAX_QUOTED_LINES])
+    if "apt-get update" in status and (errors := _parse_apt_errors(log)):
+        return _join_lines(errors[:MAX_QUOTED_LINES])
+    if status == "unexpected status":
+        status += ": its process was killed"
+    programs = [*re.findall(r"[\w.-]+", status), *HELPER_PROGRAMS]
+    return sanitize(_parse_root_cause(log, programs), MAX_STATUS_CHARS) or sanitize(status)
+
+
+def _join_lines(lines: Iterable[str]) -> str:
+    return " / ".join(sanitize(line) for line in lines)
+
+
+def _parse_last_messages(log: Iterable[str]) -> list[str]:
+    """Return the last few lines of a log, not counting blank and routine lines."""
+    messages = [line for line in log if line.strip() and not ROUTINE_LINE.match(line)]
+    return messages[-MAX_QUOTED_LINES:]
+
+
+def _parse_lxc_errors(log: list[str]) -> list[str]:
+    """Return the errors that LXC logged for a failed start, most specific first."""
+    lines = LXC_OPTIONAL_MOUNT_ERROR.sub("", "\n".join(log)).splitlines()
+    return [line for line in lines if LXC_ERROR.match(line) and not LXC_CALLER_ERROR.search(line)]
+
+
+def _parse_apt_errors(log: list[str]) -> list[str]:
+    """Return the downloads that failed in apt-get update, each with its reason, such as a 401."""
+    text = "\n".join(log)
+    # apt's first error may be only a consequence, such as "The repository is no longer signed". If
+    # the final summary lacks the reason, the line after "Err:" has it.
+    summary_errors = re.findall(r"^[EW]: (Failed to fetch .+)", text, re.MULTILINE)
+    return summary_errors or re.findall(r"^Err:\d+ (.+\n .+)", text, re.MULTILINE)
+
+
+def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
+    """Return the logged error that best explains a failure, or "" if there is none.
+
+    Only the messages before the first generic error count. In order of preference, the result is a
+    message from one of `programs`, one marked as an error, or the last one worded as a failure.
+    """
+    # A line that ends with a colon continues on the next line.
+    text = re.sub(r":\n+(ERROR: )?", ": ", "\n".join(log))
+    program_message = first_error = last_failure = ""
+    for level, message in LOG_LINE.findall(text):
+        if GENERIC_ERROR.search(message):
+            return program_message or first_error or last_failure
+        if HARMLESS_MESSAGE.search(message):
+            continue
+        prefix = message.partition(": ")[0]  # "mount" in "mount: unknown filesystem type"
+        if prefix in programs:
+            program_message = message
+        elif level in ("ERROR", "E"):
+            first_error = first_error or message
+        elif level == "WARN" or (level == "INFO" and " " in prefix):
+            continue  # an INFO line only reports progress, unless it is a program's output
+        elif FAILURE_PHRASE.search(message):
+            last_failure = message
+    return first_error  # a log without a failure belongs to a later, successful run
+
+
+def normalize_error(reason: str, vm_id: object) -> str:
+    """Remove hashes, times and IDs from an error message, so that errors can be compared by cause.
+
+    Quoted names that contain the machine's ID are removed too.
+    """
+    pattern = UNIQUE_ID
+    if vm_id:
+        whole_id = rf"(?<![\da-f]){re.escape(str(vm_id))}(?![\da-f])"  # not in a number or a hash
+        pattern += f"|'[^']*{whole_id}[^']*'|{whole_id}"
+    return re.sub(pattern, "", reason, flags=re.IGNORECASE)

@@ -1,0 +1,44 @@
+"""Requests for the logs of tasks."""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TypeVar
+
+from ...models import ProxmoxError
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.reader import ClusterReader
+from .task import Task
+from .vzdump_log import BackupLog, parse_backup_log
+
+T = TypeVar("T")
+
+WHOLE_LOG = 0
+
+
+def build_log_endpoint(
+    task: Task, parse: Callable[[object], T], max_lines: int = WHOLE_LOG, gap_label: str = ""
+) -> Endpoint[T]:
+    """Return the endpoint for a task's log. The log of a finished task is cached."""
+    return Endpoint(
+        f"{task.path}/log?limit={max_lines}",
+        gap_label,
+        timeout=DETAIL_TIMEOUT,
+        cache_ttl=0 if task.is_running else Ttl.IMMUTABLE,
+        throttle_per_node=True,
+        parse=parse,
+    )
+
+
+def fetch_vzdump_logs(
+    reader: ClusterReader, tasks: Iterable[Task], gap_label: str = "backups"
+) -> dict[Task, BackupLog]:
+    """Fetch and parse the log of each backup task. A failed request sets `fetch_error`."""
+    endpoints = {
+        task: build_log_endpoint(task, partial(parse_backup_log, task), gap_label=gap_label)
+        for task in tasks
+    }
+    return {
+        task: BackupLog(task, "", {}, "", set(), log) if isinstance(log, ProxmoxError) else log
+        for task, log in reader.fetch_many(endpoints).items()
+    }

@@ -1,0 +1,164 @@
+"""A Proxmox task, as the task lists report it."""
+
+import math
+import re
+from functools import lru_cache
+from typing import NamedTuple, TypedDict
+
+from ...models import KINDS
+from ...text.sanitize import sanitize
+from ...transport.values import Number, parse_int, parse_rows
+from .task_types import MACHINE_SUBJECT, OPERATION_BY_TYPE, Operation, TaskType, look_up_task_type
+
+MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
+ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
+HA_OR_ROOT = f"HA or {ROOT_USER}"
+ALREADY_RUNNING = "already running"
+GUEST_TYPE_BY_PREFIX = {kind.task: guest_type for guest_type, kind in KINDS.items()}
+UPTIME_TICKS_PER_SECOND = 100
+VM_ID_IN_TASK_ID = re.compile(r"(\d+)(?:$|@|-\w+>)", re.ASCII)
+
+
+class TaskRow(TypedDict, total=False):
+    """A row of /cluster/tasks or nodes/{node}/tasks."""
+
+    upid: str
+    type: str
+    status: str
+    starttime: Number
+    endtime: Number
+    node: str
+    id: str
+    user: str
+    tokenid: str
+
+
+class Task(NamedTuple):
+    """A running or finished Proxmox task.
+
+    Attributes:
+        status: The exit status, or None while the task is running.
+        start_time: Seconds since 1970, by the node's clock.
+        end_time: Seconds since 1970, or 0 while the task is running.
+        id: What the task works on, usually a machine's ID. Empty for a job on several machines.
+        user: A user, or an API token as user@realm!token.
+    """
+
+    upid: str
+    type: str
+    status: str | None
+    start_time: int
+    end_time: int
+    node: str
+    id: str
+    user: str
+
+    @property
+    def path(self) -> str:
+        return f"nodes/{self.node}/tasks/{self.upid}"
+
+    @property
+    def is_running(self) -> bool:
+        return self.status is None
+
+    @property
+    def succeeded(self) -> bool:
+        return self.status is not None and is_success(self.status)
+
+    @property
+    def failed(self) -> bool:
+        return self.status is not None and not is_success(self.status)
+
+    @property
+    def found_machine_running(self) -> bool:
+        """Whether this is a start that had nothing to do."""
+        return self.status is not None and self.status.endswith(ALREADY_RUNNING)
+
+    @property
+    def operation(self) -> Operation:
+        return OPERATION_BY_TYPE.get(self.type, Operation.OTHER)
+
+    @property
+    def equivalence_key(self) -> Operation | str:
+        """A key that is equal for equivalent task types, such as qmstart, vzstart and hastart."""
+        return OPERATION_BY_TYPE.get(self.type, self.type)
+
+    @property
+    def type_info(self) -> TaskType:
+        """The display text and the importance of this task's type."""
+        return look_up_task_type(self.type, self.id)
+
+    @property
+    def label(self) -> str:
+        """The task type as a noun for display, such as "backup". Use `operation` in logic."""
+        return self.type_info.label
+
+    @property
+    def vm_id(self) -> int | None:
+        """The ID of the machine that the task works on, if there is one."""
+        return _parse_vm_id(self.type, self.id)
+
+    @property
+    def guest_type(self) -> str | None:
+        """The type of the machine, qemu or lxc, if the task's type shows it."""
+        return None if self.type == "vzdump" else GUEST_TYPE_BY_PREFIX.get(self.type[:2])
+
+    @property
+    def node_uptime(self) -> float:
+        """The node's uptime in seconds when the task started, or infinity if it is unknown.
+
+        The fourth field of a UPID is the start time of the task's process, in ticks since the boot.
+        """
+        match = re.match(r"UPID:[^:]+:\w+:([0-9A-F]{8,}):", self.upid)
+        return int(match[1], 16) / UPTIME_TICKS_PER_SECOND if match else math.inf
+
+    def overlaps(self, start: float, end: float) -> bool:
+        """Whether the task was running at any time from `start` to `end`, both included."""
+        return self.start_time <= end and (self.end_time or math.inf) >= start
+
+
+@lru_cache(maxsize=8192)  # a cluster has thousands of tasks, but few distinct pairs
+def _parse_vm_id(task_type: str, task_id: str) -> int | None:
+    """Extract the machine ID from a task ID such as "104", "104@usb" or "104-scsi1>105-scsi1"."""
+    match = VM_ID_IN_TASK_ID.match(task_id)
+    # A pool, a storage or a Ceph OSD may have a number as its name.
+    names_machine = (
+        "@" in task_id or look_up_task_type(task_type, task_id).subject == MACHINE_SUBJECT
+    )
+    return int(match[1]) if match and names_machine else None
+
+
+def is_success(status: str) -> bool:
+    """Whether an exit status means success.
+
+    Examples: "OK", "WARNINGS: 2", "VM 100 already running".
+    """
+    return status == "OK" or status.startswith("WARNINGS") or status.endswith(ALREADY_RUNNING)
+
+
+def parse_task(row: TaskRow) -> Task:
+    """Parse a row of a task list. The exit status is free text, so it is sanitised."""
+    status = str(row.get("status") or "RUNNING")
+    user = str(row.get("user") or "")
+    if row.get("tokenid") and "!" not in user:  # a running task's user includes the token
+        user += f"!{row['tokenid']}"
+    return Task(
+        upid=str(row.get("upid") or ""),
+        type=str(row.get("type") or ""),
+        status=None if status == "RUNNING" else sanitize(status, MAX_STATUS_CHARS),
+        start_time=parse_int(row.get("starttime")) or 0,
+        end_time=parse_int(row.get("endtime")) or 0,
+        node=str(row.get("node") or ""),
+        id=str(row.get("id") or ""),
+        user=user,
+    )
+
+
+def parse_log_lines(data: object) -> list[str]:
+    """Parse the log of a task or a replication job into its lines."""
+    return [str(row.get("t")) for row in parse_rows(data)]
+
+
+def build_task_path(upid: str) -> str:
+    """Return the API path of a task. Only the node that ran the task can serve this path."""
+    return f"nodes/{upid.split(':')[1]}/tasks/{upid}"

@@ -1,0 +1,292 @@
+"""The tasks of machines and nodes, merged from all of Proxmox's task lists."""
+
+import math
+import re
+from collections import defaultdict
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
+from functools import wraps
+from itertools import chain
+from operator import attrgetter
+from typing import Any, NamedTuple, TypeVar, cast
+
+from ...models import Machine
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.endpoints import RESOURCES
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_number, parse_rows
+from .logs import fetch_vzdump_logs
+from .task import Task, parse_task
+from .task_types import Operation
+
+K = TypeVar("K", bound=Hashable)
+T = TypeVar("T")
+
+CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")
+TYPES_LEAVING_MACHINE_RUNNING = ("qmstart", "vzstart", "qmresume", "vzreboot")
+TYPES_LEAVING_MACHINE_STOPPED = (
+    *("qmshutdown", "vzshutdown", "qmstop", "vzstop", "hastop", "qmreboot", "qmsuspend"),
+    *("qmrollback", "vzrollback"),
+)
+# The types whose failures become findings. Other failures have their own rule, or are seen by
+# the user who started the task, as with uploads.
+REPORTED_FAILURE_TYPES = re.compile(
+    r"(qm|vz)start|vzdump|.*(migrate|restore|clone|snapshot|rollback)|startall|bulk.*|prune.*"
+    r"|qmmove|move_volume|resize|(qm|vz)(create|destroy|template)|acme.*|ceph.*"
+)
+# A node rotates its task index at this size and keeps one old file, so a smaller list has lost no
+# tasks. A line of the index has the UPID, the end time in eight digits, and the exit status.
+INDEX_ROTATION_BYTES = 50_000
+INDEX_LINE_OVERHEAD = len(" 00000000 \n")
+
+
+class NodeTaskIndex(NamedTuple):
+    """All tasks that one node retains.
+
+    Attributes:
+        tasks: The tasks by `Task.vm_id`, newest first.
+        complete_since: The end time of the oldest task, or 0 if the node has discarded no tasks.
+        failed_ids: The `vm_id` of each failed task.
+        join_time: When the node joined the cluster. Older tasks belong to other machines.
+    """
+
+    tasks: dict[int | None, list[Task]]
+    complete_since: int = 0
+    failed_ids: frozenset[int | None] = frozenset()
+    join_time: int = 0
+
+
+NO_INDEX = NodeTaskIndex({})
+
+
+def parse_tasks(data: object) -> list[Task]:
+    """Parse a task list, newest first, omitting console sessions."""
+    tasks = map(parse_task, parse_rows(data))
+    return [task for task in tasks if task.type not in CONSOLE_TYPES]
+
+
+def parse_task_index(data: object) -> NodeTaskIndex:
+    """Parse a node's full task list into an index."""
+    tasks = parse_tasks(data)
+    by_vm_id: dict[int | None, list[Task]] = defaultdict(list)
+    for task in tasks:
+        by_vm_id[task.vm_id].append(task)
+    rows = parse_rows(data)
+    lines = [f"{row.get('upid')}{row.get('status')}".encode() for row in rows]
+    size = sum(map(len, lines)) + len(lines) * INDEX_LINE_OVERHEAD
+    since = parse_task(rows[-1]).end_time if size >= INDEX_ROTATION_BYTES else 0
+    failed = frozenset(task.vm_id for task in tasks if task.failed)
+    joins = (task.start_time for task in tasks if task.type == "clusterjoin" and task.succeeded)
+    return NodeTaskIndex(dict(by_vm_id), since, failed, join_time=next(joins, 0))
+
+
+# All running tasks, and the last 25 finished tasks of each node, including offline nodes.
+CLUSTER_TASKS: Endpoint[list[Task]] = Endpoint("cluster/tasks", "tasks", parse=parse_tasks)
+# A node usually retains its last 500 to 1,200 tasks. Tasks that are newer than a cached response
+# are in CLUSTER_TASKS, unless more than 25 have finished since.
+NODE_TASKS: Endpoint[NodeTaskIndex] = Endpoint(
+    "nodes/{node}/tasks?source=all&limit=2000",
+    "older tasks and backups",
+    timeout=DETAIL_TIMEOUT,
+    cache_ttl=Ttl.NODE_TASKS,
+    parse=parse_task_index,
+)
+
+
+def once_per_call(derive: Callable[["TaskHistory", K], T]) -> Callable[["TaskHistory", K], T]:
+    """Store a function's result in the history, so that all parts of an answer share it.
+
+    The function's second argument names a node or a machine. Callers must not modify the result.
+    """
+
+    @wraps(derive)
+    def look_up(history: "TaskHistory", subject: K) -> T:
+        if (derive, subject) not in history.derived:
+            history.derived.setdefault((derive, subject), derive(history, subject))
+        return cast(T, history.derived[derive, subject])
+
+    return look_up
+
+
+class TaskHistory:
+    """A snapshot of the tasks of all machines and nodes, taken for one tool call.
+
+    Lists of tasks are sorted by start time, oldest first.
+
+    Attributes:
+        running: The running tasks, newest first.
+        waiting: The running backups that are waiting for another backup to finish.
+        creation_times: When each machine was created or restored; since Proxmox VE 9.3.
+        is_empty: /cluster/tasks failed or is empty, so the running tasks are unknown.
+        is_hidden: The token may lack Sys.Audit. It then sees only its own tasks on each node.
+        horizon: The start of the period that the call is about. Older runs are not derived.
+        derived: The results of the functions marked `once_per_call`.
+    """
+
+    def __init__(
+        self,
+        reader: ClusterReader,
+        recent: Iterable[Task],
+        indexes: Mapping[str, NodeTaskIndex],
+        creation_times: Mapping[int, float],
+        waiting: Collection[Task] = (),
+        horizon: float = 0,
+    ) -> None:
+        """Combine each node's cached task list with the newer rows of /cluster/tasks."""
+        recent = sorted(recent, key=lambda task: -task.start_time)
+        self.reader = reader
+        self.indexes = indexes
+        self.creation_times = creation_times
+        self.running = [task for task in recent if task.is_running]
+        self.waiting = waiting
+        self.horizon = horizon
+        self.is_empty = not recent
+        self.is_hidden = not recent and all(
+            task.user == reader.settings.token_id
+            for index in indexes.values()
+            for task in chain.from_iterable(index.tasks.values())
+        )
+        self.derived: dict[Hashable, Any] = {}
+        self.failed_ids = {task.vm_id for task in recent if task.failed}
+        self.failed_ids.update(*(index.failed_ids for index in indexes.values()))
+        self._recent: dict[str, dict[int | None, list[Task]]] = {}  # by node and vm_id
+        for task in recent:
+            self._recent.setdefault(task.node, {}).setdefault(task.vm_id, []).append(task)
+        self._nodes = sorted(self._recent.keys() | indexes.keys())
+
+    @once_per_call
+    def list_tasks(self, vm_id: int | None) -> list[Task]:
+        """Return the tasks of all machines that had an ID. None selects the tasks of no machine."""
+        tasks = []
+        for node in self._nodes:
+            indexed = self.indexes.get(node, NO_INDEX).tasks.get(vm_id, ())
+            recent = self._recent.get(node, {}).get(vm_id, ())
+            if indexed or recent:
+                tasks += self._merge(node, indexed, recent)
+        return _sort_by_start(tasks)
+
+    def list_node_tasks(self, node: str, start: float = 0, end: float = math.inf) -> list[Task]:
+        """Return the tasks of a node and its machines that ran after `start` and before `end`."""
+        indexed, recent = (
+            [
+                task
+                for tasks in by_vm_id.values()
+                for task in tasks
+                if (task.end_time or math.inf) >= start and task.start_time < end
+            ]
+            for by_vm_id in (self.indexes.get(node, NO_INDEX).tasks, self._recent.get(node, {}))
+        )
+        return _sort_by_start(self._merge(node, indexed, recent))
+
+    @once_per_call
+    def list_jobs(self, node: str) -> list[Task]:
+        """Return a node's tasks that have an empty `id`, such as backup jobs and bulk actions."""
+        indexed = self.indexes.get(node, NO_INDEX).tasks.get(None, ())
+        tasks = self._merge(node, indexed, self._recent.get(node, {}).get(None, ()))
+        return _sort_by_start(task for task in tasks if not task.id)
+
+    def list_tasks_active_since(self, time: float, types: Collection[str] = ()) -> list[Task]:
+        """Return the tasks that ended after `time` or are running, optionally only some types."""
+        return _sort_by_start(
+            task
+            for node in self._nodes
+            for task in self.list_node_tasks(node, time)
+            if not types or task.type in types
+        )
+
+    def _merge(self, node: str, indexed: Iterable[Task], recent: Iterable[Task]) -> list[Task]:
+        """Merge tasks from a node's own list with the node's tasks in /cluster/tasks."""
+        by_upid = {task.upid: task for task in recent}
+        for task in indexed:
+            # For a running task, /cluster/tasks has a fresher row, or the task has ended.
+            if not (task.status is None and node in self._recent):
+                # An old task carries the name that the node had before it was renamed.
+                by_upid[task.upid] = task if task.node == node else task._replace(node=node)
+        join_time = self.indexes.get(node, NO_INDEX).join_time
+        return [task for task in by_upid.values() if task.start_time >= join_time]
+
+    def find_start_of_record(self, nodes: Iterable[str]) -> float:
+        """Return the time from which no task of the given nodes is missing.
+
+        The result is 0 if the nodes have discarded no tasks, and infinite if no time qualifies.
+        """
+        return max(map(self._find_start_of_node_record, nodes), default=0)
+
+    @once_per_call
+    def _find_start_of_node_record(self, node: str) -> float:
+        if node in self.indexes and not self.is_hidden:
+            return self.indexes[node].complete_since
+        recent = chain.from_iterable(self._recent.get(node, {}).values())
+        return min((task.end_time for task in recent if task.end_time), default=math.inf)
+
+
+def _sort_by_start(tasks: Iterable[Task]) -> list[Task]:
+    """Sort tasks by start time. Within one second, the process ID in the UPID gives the order."""
+    return sorted(tasks, key=attrgetter("start_time", "upid"))
+
+
+def fetch_history(
+    reader: ClusterReader, nodes: Collection[str] = (), horizon: float = 0
+) -> TaskHistory:
+    """Fetch /cluster/tasks and the full task lists of the given nodes."""
+    reader.prefetch(CLUSTER_TASKS, NODE_TASKS, nodes=nodes)
+    recent = [
+        task
+        for task in reader.fetch_list(CLUSTER_TASKS)
+        if not (task.is_running and _probe_orphaned_task(reader, task))
+    ]
+    # While pvestatd is stopped, a finished backup stays listed as running. Its log shows the end.
+    backups = [task for task in recent if task.is_running and task.type == "vzdump" and task.upid]
+    logs = fetch_vzdump_logs(reader, backups, gap_label="")
+    recent = [logs[task].task if task in logs else task for task in recent]
+    responses = {node: reader.fetch(NODE_TASKS, node) for node in nodes}
+    indexes = {node: index for node, index in responses.items() if isinstance(index, NodeTaskIndex)}
+    creation_times = {
+        int(row["vmid"]): (parse_number(row["rtime"]) or 0) / 1000
+        for row in reader.fetch_list(RESOURCES)
+        if "rtime" in row
+    }
+    waiting = [task for task, log in logs.items() if log.is_waiting]
+    return TaskHistory(reader, recent, indexes, creation_times, waiting, horizon)
+
+
+def _probe_orphaned_task(reader: ClusterReader, task: Task) -> bool:
+    """Whether a task that is listed as running was cut off when its node went down."""
+    return task.node in reader.offline or task.start_time < reader.fetch_boot_time(task.node)
+
+
+def find_unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[Task]:
+    """Return the failed tasks that no later task of the same kind has superseded.
+
+    A failed start is ignored if the machine is running, because HA retries the start on another
+    node.
+    """
+    failed: dict[tuple[Operation | str, str], Task] = {}
+    for task in sorted(tasks, key=lambda task: task.end_time or math.inf):
+        if task.type in TYPES_LEAVING_MACHINE_STOPPED and task.succeeded:
+            failed.pop((Operation.START, task.id), None)  # a later stop supersedes a failed start
+        if REPORTED_FAILURE_TYPES.fullmatch(task.type):
+            key = (task.equivalence_key, task.id or task.node)
+            earlier = failed.pop(key, None)
+            if task.failed and not (task.operation is Operation.START and machine and machine.runs):
+                # A lock left by the first failure makes retries fail, so report the first.
+                failed[key] = earlier if earlier and "is locked" in str(task.status) else task
+    return list(failed.values())
+
+
+def find_last_failed_start(tasks: Iterable[Task]) -> Task | None:
+    """Return a machine's last start task if that start failed and the machine has not run since."""
+    finished = [task for task in tasks if task.status]
+    starts = [task for task in finished if task.type in TYPES_LEAVING_MACHINE_RUNNING]
+    stops = [
+        task for task in finished if task.type in TYPES_LEAVING_MACHINE_STOPPED and task.succeeded
+    ]
+    last = max(starts + stops, key=lambda task: task.start_time, default=None)
+    return last if last and last.failed else None
+
+
+def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task]:
+    """Fetch a machine's latest tasks, newest first, from its current node. Bypasses the cache."""
+    path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit=20"
+    tasks = reader.fetch_list(Endpoint(path, timeout=5.0, parse=parse_tasks))
+    return sorted(tasks, key=lambda task: -task.start_time)

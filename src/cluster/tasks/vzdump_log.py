@@ -1,0 +1,157 @@
+"""Parses the log of a backup (vzdump) task into a result for each machine."""
+
+import re
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from ...models import ProxmoxError
+from ...text.sanitize import sanitize
+from ...transport.values import parse_text
+from .failure_reasons import parse_failure_reason
+from .task import MAX_STATUS_CHARS, ROOT_USER, Task, parse_log_lines
+
+STORAGE_LINE = re.compile(r"(?:--storage|activate storage|storage information for) '?([^' ]+)")
+# The logged command line omits --stdout.
+NO_STORAGE_LINE = re.compile(r"( --dumpdir |^INFO: sending archive to stdout)")
+COMMAND_LINE = re.compile(r"^INFO: starting new backup job: (.*)")
+START_LINE = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
+FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
+# The date format is strict because a hook script may log the same words with another format.
+TIMESTAMP_LINE = re.compile(
+    r"INFO: (Backup started|Backup finished|Failed) at (\d{4}-[01]\d-[0-3]\d [0-2]\d:\d\d:\d\d)$"
+)
+EXIT_STATUS_LINE = re.compile(r"TASK (?:ERROR: )?(.+)")
+LOCK_WAIT_LINE = "INFO: trying to get global lock - waiting..."
+LOCK_ACQUIRED_LINE = "INFO: got global lock"  # logged only after waiting for another backup
+NAME_LINE = re.compile(r"^INFO: (?:VM|CT) Name: (.*)")
+GUEST_STOP_LINE = "INFO: stopping virtual guest"
+EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
+# Steps that vzdump takes only after the archive is complete, including the backup-end hook.
+COMPLETION_LINE = re.compile(
+    r"INFO: (archive file size:|adding notes|marking backup|prune older)|ERROR: .* backup-end "
+)
+
+
+class BackupResult(NamedTuple):
+    """The result of one machine's backup. `error` is empty if the backup succeeded."""
+
+    end_time: int
+    error: str
+    is_good: bool = False  # the archive is complete, even if a later step failed
+    name: str = ""  # the machine's name at the time, if the log has it
+    excluded_disks: tuple[str, ...] = ()  # includes mount points. Examples: scsi1, mp0
+
+
+class BackupLog(NamedTuple):
+    """The parsed log of a backup task."""
+
+    task: Task
+    storage: str  # empty if the task wrote to no storage, or failed before it logged one
+    results: dict[int, BackupResult]  # by vm_id
+    error: str  # why the whole task failed; it may not have reached all of its machines
+    stopped_ids: set[int]  # the machines that were shut down for the backup (stop mode)
+    fetch_error: ProxmoxError | None = None  # why the log could not be fetched
+    is_waiting: bool = False  # the task is waiting for another backup to finish
+    command: str = ""  # the vzdump command line, if the task got as far as logging it
+
+    @property
+    def is_scheduled(self) -> bool:
+        return self.task.user == ROOT_USER and "--quiet 1" in self.command  # the scheduler adds it
+
+
+def parse_backup_log(task: Task, data: object) -> BackupLog:
+    """Parse the log of a backup task, which may still be running."""
+    lines = parse_log_lines(data)
+    ending = EXIT_STATUS_LINE.match(lines[-1]) if lines and task.is_running else None
+    if ending:  # the task list is stale
+        task = task._replace(status=sanitize(ending[1], MAX_STATUS_CHARS))
+    results: dict[int, BackupResult] = {}
+    stopped: set[int] = set()
+    offset = _infer_utc_offset(task, lines)
+    section: list[str] = []  # the lines about the current machine
+    for line in lines:
+        section.append(line)
+        if line == GUEST_STOP_LINE:
+            stopped.add(_parse_section_status(section)[0])
+        if (match := TIMESTAMP_LINE.match(line)) and match[1] != "Backup started":
+            end_time = max(_parse_local_time(match) + offset, task.start_time)
+            end_time = min(end_time, task.end_time or end_time)  # the clock may have been changed
+            vm_id, status = _parse_section_status(section)
+            error = (status or "no reason given") if match[1] == "Failed" else ""
+            results[vm_id] = _parse_result(section[:-1], end_time, error)
+            section = []
+    if ending:
+        end_times = (result.end_time for result in results.values())
+        task = task._replace(end_time=max(end_times, default=task.start_time))
+    uses_default = results and not _find_first(NO_STORAGE_LINE, lines)
+    storage = parse_storage_name(lines) or ("local" if uses_default else "")
+    error = parse_failure_reason(str(task.status), section) if task.failed else ""
+    vm_id, status = _parse_section_status(section)
+    if not results and task.vm_id:
+        vm_id = task.vm_id  # a single-machine backup may fail before it logs the ID
+    if vm_id and error:
+        results[vm_id] = _parse_result(section, task.start_time, status or str(task.status))
+    return BackupLog(
+        task,
+        storage,
+        results,
+        error="" if task.status == "job errors" else error,
+        stopped_ids=stopped,
+        is_waiting=task.is_running and lines[-1:] == [LOCK_WAIT_LINE],
+        command=_find_first(COMMAND_LINE, lines),
+    )
+
+
+def parse_storage_name(lines: list[str]) -> str:
+    """Return the storage that a backup's log or exit status names, or "" if it names none."""
+    return _find_first(STORAGE_LINE, lines)
+
+
+def _find_first(pattern: re.Pattern[str], lines: list[str]) -> str:
+    """Return what the pattern captures in the first matching line, or "" if no line matches."""
+    return next((match[1] for line in lines if (match := pattern.search(line))), "")
+
+
+def _parse_section_status(lines: list[str]) -> tuple[int, str]:
+    """Parse the machine ID and the error message from the log lines of one machine's backup.
+
+    A failure line about another machine is ignored. The log includes errors from the guest agent,
+    so a guest could have forged that line.
+    """
+    vm_id, status = 0, ""
+    for line in lines:
+        if match := START_LINE.match(line):
+            vm_id = int(match[1])
+        elif (match := FAILURE_LINE.match(line)) and vm_id in (0, int(match[1])):
+            vm_id, status = int(match[1]), match[2]
+    return vm_id, status
+
+
+def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
+    # Excluded disks are logged twice if vzdump falls back to another mode.
+    excluded_disks = dict.fromkeys(EXCLUDED_DISK_LINE.findall("\n".join(lines)))
+    return BackupResult(
+        end_time,
+        error=parse_failure_reason(status, lines) if status else "",
+        is_good=not status or any(map(COMPLETION_LINE.match, lines)),
+        name=parse_text(_find_first(NAME_LINE, lines)) or "",
+        excluded_disks=tuple(excluded_disks),
+    )
+
+
+def _infer_utc_offset(task: Task, lines: list[str]) -> int:
+    """Return the seconds to add to the log's timestamps, which are in local time, to get UTC.
+
+    The first timestamp normally equals the task's start time. If the task waited for another backup
+    to finish, the last timestamp is compared with the task's end time instead.
+    """
+    times = [_parse_local_time(match) for line in lines if (match := TIMESTAMP_LINE.match(line))]
+    if not times:
+        return 0
+    if LOCK_ACQUIRED_LINE in lines and task.end_time:
+        return task.end_time - times[-1]
+    return task.start_time - times[0]
+
+
+def _parse_local_time(match: re.Match[str]) -> int:
+    return int(datetime.fromisoformat(match[2]).replace(tzinfo=UTC).timestamp())

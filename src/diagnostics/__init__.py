@@ -1,0 +1,1 @@
+"""What the facts mean: health checks, the timeline and past usage."""

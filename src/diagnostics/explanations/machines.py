@@ -1,0 +1,66 @@
+"""Text about machine problems: abnormal states, stale locks, and removed or isolated nodes."""
+
+from collections.abc import Collection, Iterable
+
+from ...cluster.inventory.machines import CREATION_LOCKS
+from ...models import KINDS, Machine, ProxmoxError
+from ...text.formatting import MAX_NAMES, join_truncated
+
+PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
+
+
+def format_names_or_count(machines: Collection[Machine]) -> str:
+    """Name the machines, or only count them if they are too many to name. Example: 38 machines."""
+    if len(machines) > MAX_NAMES:
+        return f"{len(machines)} machines"
+    return ", ".join(machine.short for machine in machines)
+
+
+def format_qemu_state(status: str) -> str:
+    """Format a QEMU state to complete "The VM is ...". Examples: "paused", "in state io-error"."""
+    return status if status in PAUSED_STATES else f"in state {status}"
+
+
+def format_unlock_advice(*machines: Machine) -> str:
+    """Return advice on how to clear the stale locks of the given machines.
+
+    Either all or none of the machines must have a lock from CREATION_LOCKS, because those locks
+    need different advice.
+    """
+    if machines[0].lock in CREATION_LOCKS:
+        return "An interrupted clone or restore leaves an incomplete machine. Remove or restore it."
+    commands = [f"{KINDS[machine.type].command} unlock {machine.vm_id}" for machine in machines]
+    return f"Check what the last task left unfinished, then run on the node: {', '.join(commands)}."
+
+
+def describe_isolated_node(nodes: Iterable[str]) -> ProxmoxError:
+    """Describe a node that has lost contact with its cluster.
+
+    `nodes` contains only the name of that node, because an isolated node lists no other nodes.
+    """
+    name = join_truncated(nodes)
+    return ProxmoxError(
+        f"Node {name} is cut off from its cluster: it sees no other node and cannot start "
+        "machines. The state of the other nodes is unknown.",
+        f"Run systemctl status corosync on {name}. Do not move any machine's configuration file: "
+        "the machine may still be running on its node.",
+    )
+
+
+def describe_orphaned_machines(node: str, machines: list[Machine]) -> ProxmoxError:
+    """Describe machines whose configuration files belong to a node that has left the cluster."""
+    unmanaged = [machine for machine in machines if not machine.managed]
+    if not unmanaged:
+        names = format_names_or_count(machines)
+        cause = f"Node {node} is no longer in the cluster, and HA is moving {names} to another one."
+        return ProxmoxError(cause, "Check again in 3 minutes.")
+    names = format_names_or_count(unmanaged)
+    files = join_truncated(
+        f"/etc/pve/nodes/{node}/{KINDS[machine.type].folder}/{machine.vm_id}.conf"
+        for machine in unmanaged
+    )
+    return ProxmoxError(
+        f"Node {node} is no longer in the cluster, but still holds the configuration of {names}.",
+        f"If {node} is permanently off or was renamed, move {files} to the matching directory "
+        "of the node that has the disks. Do this as root on a node with quorum.",
+    )

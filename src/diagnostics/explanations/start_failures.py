@@ -1,0 +1,125 @@
+"""Explain why a machine failed to start, and warn of low memory or storage space at a start."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+
+from ...cluster.inventory.guest_config import fetch_config
+from ...cluster.inventory.parsing import parse_machine, parse_node, parse_storage_resource
+from ...cluster.inventory.storages import NODE_STORAGE
+from ...cluster.tasks.failure_reasons import LXC_ERROR, fetch_failure_reason
+from ...cluster.tasks.task_lists import fetch_machine_tasks, find_last_failed_start
+from ...models import KINDS, Machine
+from ...text.formatting import format_bytes, format_percent, join_truncated
+from ...text.sanitize import quote
+from ...transport.endpoints import RESOURCES, ResourceRow
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_bool
+
+DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
+STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
+# Failures of LXC itself, of which only its debug log has all details.
+LXC_FAILURE_PATTERN = re.compile(f"lxc|startup for container|another process|^{LXC_ERROR.pattern}")
+ASK_BEFORE_STOPPING_ADVICE = "Ask the user before stopping another machine."
+# The request is slow if any storage is inactive, so it gets a short timeout.
+SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)
+
+
+def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
+    """Explain when and why a machine's last start failed. Return "" if no failure is on record."""
+    task = find_last_failed_start(fetch_machine_tasks(reader, machine))
+    if not task:
+        return ""
+    reason = fetch_failure_reason(reader, task.path, task.status)
+    when = reader.fetch_time_formatter().format_when(task.end_time)
+    explanation = explain_start_error(reader, machine, reason)
+    return f"The last start failed {when}: {quote(reason)}. {explanation}".strip()
+
+
+def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) -> str:
+    """Explain the error message `reason` of a failed start.
+
+    The message may mention memory, another machine, LXC, an ISO image or a storage. The result
+    describes the current state of that item or gives advice, or is "" if the message mentions none.
+    """
+    if holder := DEVICE_HOLDER_PATTERN.search(reason):
+        return _describe_vm_using_device(int(holder[1]), reader.fetch_list(RESOURCES))
+    if "Cannot allocate memory" in reason:
+        is_short, text = _compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
+        return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
+    if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
+        config = fetch_config(reader, machine)
+        devices = config.devices if config else []
+        required = join_truncated(device.label for device in devices if not device.is_optional)
+        needs = f"The container requires {required}. " if required else ""
+        return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} for details."
+    if ":iso/" in reason:
+        return "Eject the ISO if it is not needed."
+    return explain_recovered_storage(reader, machine.node, reason)
+
+
+def _describe_vm_using_device(vm_id: int, resources: list[ResourceRow]) -> str:
+    """Describe the VM that was using a required PCI device. Returns "" if the VM is not found."""
+    for row in resources:
+        if row.get("type") in KINDS and int(row["vmid"]) == vm_id:
+            holder = parse_machine(None, row)
+            return (
+                f"{holder.label} was using the device and is now {holder.status}. "
+                f"{ASK_BEFORE_STOPPING_ADVICE}"
+            )
+    return ""
+
+
+def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> str:
+    """Say that the storage named in the error message `reason` is active again.
+
+    Returns "" if the message names no storage, or if the storage is not active.
+    """
+    match = STORAGE_NAME_PATTERN.search(reason)
+    if not match:
+        return ""
+    storage = match[1]
+    rows = reader.fetch_list(SHORT_TIMEOUT_NODE_STORAGE, node)
+    is_active = any(row["storage"] == storage and parse_bool(row.get("active")) for row in rows)
+    return f"Storage {quote(storage)} is now active on {node}." if is_active else ""
+
+
+def describe_resource_shortages(
+    machine: Machine, storages: Iterable[str], resources: list[ResourceRow]
+) -> list[str]:
+    """Return warnings if a machine's node is low on memory or the machine's storage is nearly full.
+
+    `storages` names the storages that hold the machine's disks.
+    """
+    is_short, text = _compare_with_free_memory(machine, resources)
+    shortages = [text] if is_short else []
+    for row in resources:
+        if row["type"] == "storage" and row["node"] == machine.node:
+            storage = parse_storage_resource(row)
+            if storage.storage in storages and storage.is_full:
+                usage = format_percent(storage.fullness)
+                shortages.append(
+                    f"Storage {quote(storage.storage)} is {usage} full. The machine will freeze or "
+                    "fail if its disks cannot grow."
+                )
+    return shortages
+
+
+def _compare_with_free_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
+    """Compare a machine's maximum memory with its node's free memory.
+
+    Returns (True if the node has too little free memory, a sentence that states both amounts). The
+    sentence is empty if either amount is unknown.
+    """
+    node_rows = [row for row in resources if row.get("node") == machine.node]
+    node = next((parse_node(row) for row in node_rows if row["type"] == "node"), None)
+    if not (node and node.memory_used and node.memory_total and machine.memory_total):
+        return False, ""
+    free = node.memory_total - node.memory_used
+    text = (
+        f"The machine can use up to {format_bytes(machine.memory_total)} of memory, and "
+        f"{node.node} now has {format_bytes(free)} free"
+    )
+    if any(row.get("plugintype") == "zfspool" for row in node_rows):
+        text += ", not counting the ZFS cache, which can shrink"
+    return free < machine.memory_total, f"{text}."

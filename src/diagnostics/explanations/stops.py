@@ -1,0 +1,74 @@
+"""Descriptions of who or what stopped a machine."""
+
+import math
+
+from ...cluster.history.lifetimes import format_user
+from ...cluster.history.stops import Stop, StopCause
+from ...cluster.tasks.task import Task
+from ...cluster.tasks.task_types import Operation
+from ...text.formatting import format_duration
+from ...text.times import DAY, HOUR, MINUTE
+from ...transport.reader import ClusterReader
+
+STOP_CAUSE_TEXTS = {
+    StopCause.NEVER_RAN: "no start is on record",
+    StopCause.RESTORED: "not started since it was restored",
+    StopCause.DURING_TASK: "a task is still running and may start the guest again",
+    StopCause.WITH_NODE: "went down with the node, or just before it",
+}
+STOP_VERBS = {
+    Operation.SHUTDOWN: "shut down",
+    Operation.STOP: "forced off",
+    Operation.HA_STOP: "stopped through HA",
+    Operation.HIBERNATE: "hibernated",
+}
+NO_STOP_TASK = "no stop task in Proxmox"
+
+
+def explain_stop(reader: ClusterReader, stop: Stop) -> str:
+    """Describe who or what stopped a machine, or return "" if that is unknown.
+
+    The text omits the machine's name, so that one sentence can cover several machines.
+
+    Callers put the text after a colon. Example: shut down by ops@pve
+    """
+    node, clauses = stop.run.node, [_describe_cause(stop)]
+    if stop.node_boot_time == math.inf:
+        clauses.append(f"{node} is offline")
+    elif stop.node_boot_time:
+        clauses.append(
+            f"{node} booted {reader.fetch_time_formatter().format_when(stop.node_boot_time)}"
+        )
+    return "; ".join(clauses)
+
+
+def format_stop_margin(stop: Stop) -> str:
+    """Say how far off a coarse estimate of a stop's time can be. Example: ", give or take 6 h"."""
+    if not stop.window or stop.window.is_exact:
+        return ""
+    margin = max(stop.time - stop.window.earliest, stop.window.latest - stop.time)
+    unit = DAY if margin > DAY else HOUR if margin > HOUR else MINUTE
+    return f", give or take {format_duration(math.ceil(margin / unit) * unit)}"
+
+
+def _describe_cause(stop: Stop) -> str:
+    task = stop.task
+    if task and stop.cause is StopCause.IN_BULK:
+        return f"{_describe_stop_task(task, task.user)} in a bulk shutdown"
+    if task and stop.cause is StopCause.BY_TASK:
+        return _describe_stop_task(task, format_user(task, stop.machine))
+    if task and stop.cause is StopCause.BY_BACKUP:
+        return f"{NO_STOP_TASK}, but a backup by {task.user} had shut the guest down"
+    if stop.cause is not StopCause.NO_STOP_TASK:
+        return STOP_CAUSE_TEXTS.get(stop.cause, "")
+    if stop.node_boot_time:  # the machine may also have gone down with its node
+        return NO_STOP_TASK
+    return f"{NO_STOP_TASK}, so the guest shut itself down or its process exited"
+
+
+def _describe_stop_task(task: Task, user: str) -> str:
+    if verb := STOP_VERBS.get(task.operation):
+        return f"{verb} by {user}"
+    # A migration, reboot or rollback stops a machine only as one of its steps.
+    label = f"failed {task.label}" if task.failed else task.label
+    return f"left stopped after a {label} by {user}"

@@ -1,0 +1,142 @@
+"""Report backup jobs that cannot run, and the machines and disks that no job covers."""
+
+from collections.abc import Iterator
+from typing import TypedDict
+
+from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob
+from ...cluster.inventory.storages import CLUSTER_STORAGE, probe_lacks_storage_privilege
+from ...models import KINDS, Machine, ProxmoxError
+from ...text.formatting import join_truncated, pluralize
+from ...text.sanitize import quote, sanitize
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.reader import ClusterReader
+from ...transport.values import Flag, parse_bool, parse_int, parse_rows
+from .base import (
+    Finding,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    inflect,
+    join_machine_names,
+)
+
+
+class VolumeTree(TypedDict, total=False):
+    """An entry in the tree that a backup job's included_volumes endpoint returns.
+
+    The children of the root are guests, and the children of a guest are its volumes.
+    """
+
+    id: int | str  # 100 for a guest, 100:scsi0 for a volume
+    name: str
+    type: str  # "unknown" for a guest that no longer exists
+    included: Flag
+    children: list["VolumeTree"]
+
+
+def check_backup_jobs(
+    context: RuleContext, jobs: list[BackupJob], machines: list[Machine]
+) -> Iterator[Finding]:
+    enabled_jobs = [job for job in jobs if job.enabled]
+    yield from _check_job_storages(context.reader, enabled_jobs)
+    if disabled := [job.name for job in jobs if not job.enabled]:
+        noun, verb = inflect(disabled, "job", "jobs"), inflect(disabled, "is", "are")
+        text = f"Backup {noun} {join_truncated(disabled)} {verb} disabled."
+        yield Finding(Severity.NOTICE, text)
+    if (jobs or context.is_cluster_wide) and not context.reader.fetch_error(BACKUP_JOBS):
+        yield from _check_machines_without_job(enabled_jobs, machines)
+    yield from _check_job_contents(context, enabled_jobs)
+
+
+def _check_job_storages(reader: ClusterReader, jobs: list[BackupJob]) -> Iterator[Finding]:
+    """Report the backup jobs whose storage was renamed, removed or disabled."""
+    storages = {
+        row["storage"] for row in reader.fetch_list(CLUSTER_STORAGE) if row["type"] == "storage"
+    }
+    if not storages or probe_lacks_storage_privilege(reader):
+        return
+    for job in jobs:
+        if job.storage not in storages:
+            text = (
+                f"Backup job {job.name} cannot run: storage {quote(job.storage)} does not exist or "
+                "is disabled. Choose another storage in Datacenter > Backup."
+            )
+            yield build_machine_finding(Severity.WARNING, text, job.machines, [job.storage])
+
+
+def _check_machines_without_job(
+    jobs: list[BackupJob], machines: list[Machine]
+) -> Iterator[Finding]:
+    """Report the machines that none of the given backup jobs includes."""
+    covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
+    if uncovered := [machine for machine in machines if machine.vm_id not in covered_ids]:
+        names = join_machine_names(uncovered)
+        count = pluralize(len(uncovered), "machine")
+        text = f"{count} {inflect(uncovered, 'is', 'are')} not in any enabled backup job: {names}."
+        yield build_machine_finding(Severity.NOTICE, text, uncovered)
+
+
+def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
+    """Report the volumes that backup jobs exclude.
+
+    Also report each job that refers to a deleted pool or a deleted machine.
+    """
+    reader = context.reader
+    endpoints = {job.name: _build_included_volumes_endpoint(job) for job in jobs}
+    excluded: dict[str, int] = {}  # a dict, because several jobs may exclude the same volume
+    for job_name, tree in reader.fetch_many(endpoints).items():
+        if isinstance(tree, ProxmoxError):
+            if "does not exist" in tree.detail:
+                text = (
+                    f"Backup job {job_name} cannot run: {quote(tree.detail)}. Edit or remove the "
+                    "job in Datacenter > Backup."
+                )
+                yield Finding(Severity.WARNING, text)
+            else:
+                reader.gaps.add("disks excluded from backups", tree)
+            continue
+        for guest in parse_rows(tree.get("children") if tree else None):
+            vm_id = parse_int(guest.get("id")) or 0
+            if not context.covers(vm_id):
+                continue
+            if guest.get("type") == "unknown":
+                text = (
+                    f"Backup job {job_name} fails for machine {vm_id}, which no longer exists. "
+                    "Remove the machine from the job in Datacenter > Backup."
+                )
+                yield Finding(Severity.NOTICE, text, [vm_id])
+            for volume in _parse_excluded_volumes(guest):
+                excluded[f"{volume} of {_format_guest(guest)}"] = vm_id
+    if excluded:
+        text = f"Backups exclude {join_truncated(excluded)}."
+        yield Finding(Severity.NOTICE, text, sorted(set(excluded.values())))
+
+
+def _build_included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:
+    path = f"cluster/backup/{job.id}/included_volumes"
+    return Endpoint(
+        path, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.BACKUP_VOLUMES, shows_problem=_has_omissions
+    )
+
+
+def _has_omissions(tree: VolumeTree | None) -> bool:
+    return any(
+        guest.get("type") == "unknown" or any(_parse_excluded_volumes(guest))
+        for guest in parse_rows(tree and tree.get("children"))
+    )
+
+
+def _format_guest(guest: VolumeTree) -> str:
+    kind = KINDS.get(guest.get("type", ""))
+    noun = kind.noun if kind else "machine"
+    return f"{noun} {sanitize(guest.get('id'), 20)} ({sanitize(guest.get('name'), 40)})"
+
+
+def _parse_excluded_volumes(guest: VolumeTree) -> Iterator[str]:
+    """Yield the name of each guest volume that is excluded from backups. Example: scsi1."""
+    for volume in parse_rows(guest.get("children")):
+        option = sanitize(volume.get("id")).partition(":")[2]
+        # An EFI disk is excluded only if the VM has no UEFI firmware that would use it.
+        if not parse_bool(volume.get("included")) and not option.startswith("efidisk"):
+            yield option

@@ -1,0 +1,153 @@
+"""Decide whether the last backup of each machine succeeded, failed or was missed.
+
+Backups are evaluated per storage, not per job. Any successful backup to a storage counts, whether
+it was scheduled or manual.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from ...cluster.history.lifetimes import get_lifetime, was_on_node_at
+from ...cluster.inventory.backups import (
+    NO_BACKUP,
+    BackupJob,
+    find_last_good_backup,
+    find_start_of_backup_record,
+    get_backup_results,
+)
+from ...cluster.tasks.task_lists import TaskHistory
+from ...cluster.tasks.vzdump_log import BackupLog, BackupResult
+from ...models import Machine
+from ...text.times import MINUTE
+
+DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
+JOB_START_TOLERANCE = 2 * MINUTE
+
+
+class BackupOutcome(NamedTuple):
+    """The result of a machine's last backup to one storage."""
+
+    machine: Machine
+    storage: str  # empty if the task failed before it logged its storage
+    last: BackupResult  # for a missed backup, `end_time` is when it was due
+    last_good_time: int  # 0 if no good backup is known
+    was_missed: bool = False
+    is_up_to_date: bool = False  # the job's latest run is covered by a good backup
+
+    @property
+    def is_problem(self) -> bool:
+        return self.was_missed or bool(self.last.error)
+
+
+def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
+    """Return the backup job that was due most recently for each (vm_id, storage) pair.
+
+    Disabled jobs are ignored.
+    """
+    return {
+        (machine.vm_id, job.storage): (job, machine)
+        for job in sorted(jobs, key=lambda job: job.last_due)
+        for machine in job.machines
+        if job.enabled
+    }
+
+
+def fetch_backup_outcome(
+    history: TaskHistory, job: BackupJob, machine: Machine, logs: list[BackupLog]
+) -> BackupOutcome | None:
+    """Return the outcome of a machine's last backup to the job's storage.
+
+    Returns None if the outcome is unknown, for example because a backup is still running or a
+    node's task list is unavailable.
+    """
+    results = get_backup_results(logs, machine.vm_id, job.storage)
+    last = results[0] if results else NO_BACKUP
+    last_good_time = find_last_good_backup(results).end_time
+    is_up_to_date = last_good_time > job.last_due
+    run = _find_unfinished_run(history, job, machine, logs, last)
+    if run and run.error:
+        last = BackupResult(run.task.start_time, run.error)
+    elif last == NO_BACKUP or last.end_time < job.missed_before:
+        if run and run.task.is_running:
+            history.reader.gaps.add("backup results", "a backup is still running", machine.node)
+        record_start = find_start_of_backup_record(history, logs, machine, last.end_time)
+        if run or record_start is None or (last != NO_BACKUP and record_start > job.last_due):
+            return None
+        if last != NO_BACKUP and get_lifetime(history, machine).start <= job.last_due:
+            missed = BackupResult(job.last_due, "")
+            return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
+    is_up_to_date |= last.is_good
+    return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
+
+
+def _find_unfinished_run(
+    history: TaskHistory,
+    job: BackupJob,
+    machine: Machine,
+    logs: list[BackupLog],
+    last: BackupResult,
+) -> BackupLog | None:
+    """Return the log of the job's latest run if that run has not backed up the machine.
+
+    Only a run that failed or may still be running counts. The machine must have been on the run's
+    node at that time.
+    """
+    if last.end_time >= job.last_due:
+        return None
+    for log in logs:
+        if _is_unfinished_run(log, job, machine) and was_on_node_at(
+            history, machine, log.task.node, log.task.start_time, last.end_time
+        ):
+            return log
+    return None
+
+
+def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:
+    """Return True if a log belongs to the job's latest run, and that run may not have succeeded.
+
+    The run may have failed, may still be running, or may have a log that could not be fetched.
+    """
+    delay = log.task.start_time - job.last_due
+    return (
+        delay >= 0
+        and log.task.id in ("", str(machine.vm_id))
+        and bool(log.error or log.fetch_error or log.task.is_running)
+        # Until a task logs its storage, only its start time links it to a job.
+        and (log.storage == job.storage or (not log.storage and delay < JOB_START_TOLERANCE))
+    )
+
+
+def find_failed_outcomes(
+    machines: list[Machine], logs: list[BackupLog], since: float
+) -> Iterator[BackupOutcome]:
+    """Yield each machine's last backup to each storage, if that backup failed after `since`.
+
+    Manual backups are included.
+    """
+    for machine in machines:
+        machine_logs = [log for log in logs if machine.vm_id in log.results]
+        for storage in sorted({log.storage for log in machine_logs}):
+            results = get_backup_results(machine_logs, machine.vm_id, storage)
+            # A backup that failed before it logged its storage is superseded by any later one.
+            is_current = storage or not machine_logs[0].storage
+            if is_current and results[0].error and results[0].end_time > since:
+                yield BackupOutcome(
+                    machine, storage, results[0], find_last_good_backup(results).end_time
+                )
+
+
+def find_failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:
+    """Yield the logs of backup tasks that failed entirely after the time `since`.
+
+    Such a failure is not specific to one machine. Examples are a failed hook script and an
+    unreachable storage.
+    """
+    # Only the last task for each node and storage is considered.
+    last_by_storage = {(log.task.node, log.storage, log.task.id): log for log in reversed(logs)}
+    last_jobs = {log.task.node: log for log in reversed(logs) if not log.task.id}
+    for log in last_by_storage.values():
+        # A job that failed before it logged its storage is superseded by any later job. A task
+        # for a single machine is left to `find_failed_outcomes`.
+        is_current = log.storage or log is last_jobs.get(log.task.node)
+        if log.error and is_current and log.task.end_time > since:
+            yield log

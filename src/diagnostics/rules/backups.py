@@ -1,0 +1,200 @@
+"""Report failed, missed and successful backups."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+
+from ...cluster.inventory.backups import (
+    BACKUP_JOBS,
+    NO_BACKUP,
+    fetch_backup_jobs,
+    fetch_backup_logs,
+    find_last_good_backup,
+    get_backup_results,
+    probe_backup_covered,
+)
+from ...cluster.inventory.storages import NODE_STORAGE
+from ...cluster.tasks.failure_reasons import normalize_error
+from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
+from ...cluster.tasks.vzdump_log import BackupLog
+from ...models import Machine
+from ...text.formatting import join_truncated, pluralize
+from ...text.sanitize import quote
+from ...text.times import DAY, TimeFormatter
+from ...transport.endpoints import PERMISSIONS
+from ...transport.reader import ClusterReader
+from .backup_jobs import check_backup_jobs
+from .backup_outcomes import (
+    BackupOutcome,
+    DueBackups,
+    fetch_backup_outcome,
+    find_due_backups,
+    find_failed_outcomes,
+    find_failed_task_logs,
+)
+from .base import (
+    Finding,
+    Rule,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    group_by,
+    inflect,
+    join_machine_names,
+)
+from .running_backups import check_running_backups
+
+
+def check_backups(context: RuleContext) -> Iterator[Finding]:
+    machines = [machine for machine in context.fetch_machines() if not machine.template]
+    jobs = fetch_backup_jobs(context.reader, machines)
+    jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
+    due = find_due_backups(jobs)
+    logs = fetch_backup_logs(context.reader, context.fetch_history(), context.fetch_machines(), due)
+    yield from check_running_backups(context)
+    yield from _check_last_backups(context, due, logs)
+    if not due:
+        yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
+    yield from check_backup_jobs(context, jobs, machines)
+
+
+def _check_last_backups(
+    context: RuleContext, due: DueBackups, logs: list[BackupLog]
+) -> Iterator[Finding]:
+    """Report failed and missed backups, and the number of successful backups on each storage."""
+    history, times = context.fetch_history(), context.reader.fetch_time_formatter()
+    outcomes = [
+        outcome
+        for job, machine in due.values()
+        if (outcome := fetch_backup_outcome(history, job, machine, logs))
+    ]
+    # list_machines shows the failed backups of the listed machines, however old they are.
+    since = times.now - DAY if context.is_cluster_wide else 0
+    problems = [outcome for outcome in outcomes if outcome.is_problem]
+    problems += find_failed_outcomes(context.fetch_machines(), logs, since)
+    for group in _group_by_cause(problems):
+        text = _describe_backup_problem(group, times)
+        failure_times = [outcome.last.end_time for outcome in group if outcome.last.error]
+        yield _build_outcome_finding(Severity.WARNING, text, group)._replace(times=failure_times)
+    reported_errors = {outcome.last.error for outcome in problems}
+    for log in find_failed_task_logs(logs, times.now - DAY):
+        is_relevant = context.is_cluster_wide or any(
+            probe_backup_covered(history, log.task, log, machine)
+            for machine in context.fetch_machines()
+        )
+        if is_relevant and log.error not in reported_errors:
+            yield _build_failed_task_finding(log, times)
+    yield from _summarize_outcomes(context.reader, outcomes, due)
+
+
+def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
+    """Group failed and missed backups by storage and cause, so that each group is one finding."""
+    groups: dict[tuple[object, ...], dict[int, BackupOutcome]] = defaultdict(dict)
+    for outcome in problems:
+        vm_id, last = outcome.machine.vm_id, outcome.last
+        error = normalize_error(last.error, vm_id)
+        key = outcome.storage, outcome.was_missed, error, last.is_good, outcome.last_good_time > 0
+        groups[key].setdefault(vm_id, outcome)
+    return [list(group.values()) for group in groups.values()]
+
+
+def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -> str:
+    first = group[0]
+    names = join_truncated(outcome.machine.short for outcome in group)
+    target = _format_target_storage(first.storage)
+    when = times.format_when(*(outcome.last.end_time for outcome in group))
+    error = quote(first.last.error)
+    if first.last.is_good:
+        verb = inflect(group, "was", "were")
+        return f"{names} {verb} backed up{target} {when}, but a later step failed: {error}."
+    last_good = f"No good backup{target} is known."
+    if first.last_good_time:
+        good_times = times.format_range(outcome.last_good_time for outcome in group)
+        last_good = f"Last known good backup{target}: {good_times}."
+    if first.was_missed:
+        return (
+            f"{names} missed the backup{target} that was due {when}, unless added to the job "
+            f'since. {last_good} The job option "Repeat missed" catches up after node downtime.'
+        )
+    return f"Backup of {names}{target} failed {when}: {error}. {last_good}"
+
+
+def _format_target_storage(storage: str) -> str:
+    return f" to storage {quote(storage)}" if storage else ""
+
+
+def _build_failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
+    target = _format_target_storage(log.storage)
+    when = times.format_when(log.task.end_time)
+    text = f"A backup task{target} failed on {log.task.node} {when}: {quote(log.error)}."
+    storages = [log.storage] if log.storage else []
+    return Finding(Severity.WARNING, text, [], [log.task.node], storages, [log.task.end_time])
+
+
+def _summarize_outcomes(
+    reader: ClusterReader, outcomes: list[BackupOutcome], due: DueBackups
+) -> Iterator[Finding]:
+    """Report for each storage how many machines are backed up, and which have no backup yet."""
+    outcomes_by_key = {(outcome.machine.vm_id, outcome.storage): outcome for outcome in outcomes}
+    good = (outcome for outcome in outcomes if outcome.is_up_to_date)
+    for storage, group in group_by(good, lambda outcome: outcome.storage).items():
+        states = Counter(
+            _describe_backup_state(outcomes_by_key.get(key), machine.node in reader.offline)
+            for key, (job, machine) in due.items()
+            if job.storage == storage
+        )
+        count = f"{len(group)} of {pluralize(states.total(), 'machine')}"
+        verb = inflect(group, "was", "were")
+        when = reader.fetch_time_formatter().format_when(*(o.last_good_time for o in group))
+        text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
+        others = ", ".join(f"{number} {state}" for state, number in states.items() if state)
+        text += f"; {others}." if others else "."
+        yield _build_outcome_finding(Severity.OK, text, group)
+    never = (o for o in outcomes if o.last == NO_BACKUP and not o.was_missed)
+    for storage, group in group_by(never, lambda outcome: outcome.storage).items():
+        names = join_machine_names(outcome.machine for outcome in group)
+        verb = inflect(group, "has", "have")
+        text = f"{names} {verb} no known backup on storage {quote(storage)} yet."
+        yield _build_outcome_finding(Severity.OK, text, group)
+
+
+def _describe_backup_state(outcome: BackupOutcome | None, is_node_offline: bool) -> str:
+    """Say why a machine lacks a current backup, to follow a count. Returns "" if it has one."""
+    if not outcome:
+        return "on an offline node" if is_node_offline else "with no known result"
+    if outcome.is_up_to_date:
+        return ""
+    if outcome.is_problem:
+        return "missed" if outcome.was_missed else "failed"
+    return "not backed up yet"
+
+
+def _build_outcome_finding(severity: Severity, text: str, group: list[BackupOutcome]) -> Finding:
+    storages = [group[0].storage] if group[0].storage else []
+    return build_machine_finding(severity, text, [outcome.machine for outcome in group], storages)
+
+
+def _check_unscheduled_backups(
+    machines: list[Machine], logs: list[BackupLog], times: TimeFormatter
+) -> Iterator[Finding]:
+    """Report how many machines have a backup from the last week, although no job covers them.
+
+    For example, a script may run vzdump directly.
+    """
+    end_times, without_backup = [], []
+    for machine in machines:
+        end_time = find_last_good_backup(get_backup_results(logs, machine.vm_id)).end_time
+        if end_time and end_time > times.now - 7 * DAY:
+            end_times.append(end_time)
+        else:
+            without_backup.append(machine.short)
+    if end_times:
+        count = f"{len(end_times)} of {pluralize(len(machines), 'machine')}"
+        verb = inflect(end_times, "was", "were")
+        text = f"{count} {verb} backed up in the last week, {times.format_when(*end_times)}."
+        if without_backup:
+            text += f" No recent backup is known for {join_truncated(without_backup)}."
+        yield build_machine_finding(Severity.OK, text, machines)
+
+
+BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, NODE_STORAGE, CLUSTER_TASKS, NODE_TASKS)
+RULES = (Rule("backups", check_backups, BACKUP_ENDPOINTS),)

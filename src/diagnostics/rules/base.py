@@ -1,0 +1,239 @@
+"""What all health check rules share: their input, their findings, their runner and phrases."""
+
+import logging
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Sized
+from contextlib import contextmanager
+from enum import IntEnum
+from threading import RLock
+from typing import Any, NamedTuple, TypeVar
+
+from ...cluster.inventory.machines import fetch_machines, fetch_machines_with_tasks
+from ...cluster.inventory.nodes import fetch_nodes
+from ...cluster.tasks.task_lists import TaskHistory, fetch_history
+from ...models import Machine, Node, ProxmoxError
+from ...text.formatting import MAX_NAMES, join_truncated
+from ...text.times import TimeFormatter
+from ...transport.endpoint import Endpoint
+from ...transport.failover import fetch_quorum
+from ...transport.reader import ClusterReader
+
+K = TypeVar("K")
+T = TypeVar("T")
+MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
+
+log = logging.getLogger("mcp-proxmox")
+
+
+class RuleContext:
+    """The nodes and machines that the health check rules examine during one tool call.
+
+    A rule must not query or report on any other node or machine.
+    """
+
+    def __init__(
+        self,
+        reader: ClusterReader,
+        node_names: Collection[str],
+        selected_machines: list[Machine] | None = None,
+        *,
+        history: TaskHistory | None = None,
+        horizon: float | None = None,
+    ) -> None:
+        """Create a rule context. Without `selected_machines`, the whole cluster is examined.
+
+        `history` is the task history, if the caller has already fetched it. Otherwise, the
+        nodes' full task lists are fetched if `horizon`, the start of the period, is given.
+        """
+        self.reader = reader
+        self.node_names = node_names
+        self.selected_machines = selected_machines
+        self._horizon = horizon
+        # These are fetched on first use, so a rule waits only for the data that it needs.
+        self._history = history
+        self._machines: list[Machine] | None = None
+        self._lock = RLock()
+
+    @property
+    def is_cluster_wide(self) -> bool:
+        """True if the rules examine the whole cluster rather than selected machines."""
+        return self.selected_machines is None
+
+    @property
+    def online(self) -> list[str]:
+        """The names of the examined nodes that are online."""
+        return sorted(set(self.node_names) - self.reader.offline)
+
+    def fetch_history(self) -> TaskHistory:
+        with self._lock:
+            if self._history is None:
+                nodes = () if self._horizon is None else self.node_names
+                self._history = fetch_history(self.reader, nodes, self._horizon or 0)
+            return self._history
+
+    def fetch_machines(self) -> list[Machine]:
+        if self.selected_machines is not None:
+            return self.selected_machines
+        with self._lock:
+            if self._machines is None:
+                machines = fetch_machines(self.reader)
+                self._machines = fetch_machines_with_tasks(
+                    self.reader, machines, self.fetch_history()
+                )
+            return self._machines
+
+    def fetch_machines_by_id(self) -> MachinesById:
+        return {machine.vm_id: machine for machine in self.fetch_machines()}
+
+    def fetch_nodes(self) -> list[Node]:
+        return fetch_nodes(self.reader, self.node_names)
+
+    def fetch_quorum(self) -> bool | None:
+        """Return whether the cluster has quorum, or None on a standalone host."""
+        _, is_quorate = fetch_quorum(self.reader)
+        return is_quorate
+
+    def covers(self, vm_id: int) -> bool:
+        """Return True if the rules should report on the machine with this ID.
+
+        When the rules examine the whole cluster, the result is True even for a deleted machine.
+        """
+        return self.is_cluster_wide or vm_id in self.fetch_machines_by_id()
+
+
+class Severity(IntEnum):
+    """How serious a finding is. A lower value is more serious and is listed first."""
+
+    CRITICAL = 0  # nodes or machines are down, or HA does not protect them
+    WARNING = 1  # something has failed, is full, or will soon cause harm
+    NOTICE = 2  # the problem can wait, or may be intentional
+    INFO = 3  # not a problem, but worth a mention in list_infrastructure
+    OK = 4  # something that administrators ask about was checked and is healthy
+
+
+class Finding(NamedTuple):
+    """One result of a health check, with the machines, nodes and storages that it concerns.
+
+    `times` says when the reported events happened, if the timeline may have the same events.
+    """
+
+    severity: Severity
+    text: str
+    vm_ids: Sequence[int] = ()
+    nodes: Sequence[str] = ()
+    storages: Sequence[str] = ()
+    times: Sequence[float] = ()
+    rule: "Rule | None" = None  # filled in by `run_rules`
+
+
+def build_machine_finding(
+    severity: Severity, text: str, machines: Collection[Machine], storages: Sequence[str] = ()
+) -> Finding:
+    """Return a finding that concerns the given machines and their nodes."""
+    vm_ids = [machine.vm_id for machine in machines]
+    return Finding(severity, text, vm_ids, sorted({machine.node for machine in machines}), storages)
+
+
+class Rule(NamedTuple):
+    """A health check for one kind of problem."""
+
+    subject: str  # listed as not checked if `check` raises an exception
+    check: Callable[[RuleContext], Iterator[Finding]]
+    endpoints: tuple[Endpoint[Any], ...] = ()  # prefetched before any rule runs
+
+
+def collect_endpoints(rules: Iterable[Rule]) -> list[Endpoint[Any]]:
+    return [endpoint for rule in rules for endpoint in rule.endpoints]
+
+
+def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
+    """Run each rule in its own thread, and return all findings sorted by severity.
+
+    Findings of equal severity keep the order of `rules`.
+    """
+    rules = list(rules)
+    context.reader.prefetch(*collect_endpoints(rules), nodes=context.online)
+    workers = [context.reader.api.submit(_run_rule, rule, context) for rule in rules]
+    findings = [finding for worker in workers for finding in worker.result()]
+    return sorted(findings, key=lambda finding: finding.severity)
+
+
+def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
+    """Run one rule and return its findings. An exception does not discard earlier findings."""
+    findings: list[Finding] = []
+    with record_errors_as_unchecked(context.reader, rule.subject):
+        findings.extend(rule.check(context))
+    return [finding._replace(rule=rule) for finding in findings]
+
+
+@contextmanager
+def record_errors_as_unchecked(reader: ClusterReader, subject: str) -> Iterator[None]:
+    """Catch any exception in the `with` block, so that the tool can still return its report.
+
+    After an exception, the report shows `subject` in its "Not checked" section.
+    """
+    try:
+        yield
+    except ProxmoxError as error:
+        reader.gaps.add(subject, error)
+    except Exception:
+        log.exception("Unexpected error. Please report it:")
+        reader.gaps.add(subject, "unexpected response from Proxmox, see the server log")
+
+
+def group_by(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+    """Group items by a key, keeping their order, so that each group can become one finding."""
+    groups: dict[K, list[T]] = {}
+    for item in items:
+        groups.setdefault(key(item), []).append(item)
+    return groups
+
+
+def inflect(items: Sized, singular: str, plural: str) -> str:
+    """Return `singular` if there is exactly one item, otherwise `plural`."""
+    return singular if len(items) == 1 else plural
+
+
+def format_command_advice(nodes: Sequence[str], command: str) -> str:
+    """Return a sentence that advises running a command. Example: Run pvesm status on pve1."""
+    return f"Run {command} on {inflect(nodes, nodes[0], 'each affected node')}."
+
+
+def format_occasions(moments: Sequence[float], times: TimeFormatter) -> str:
+    """Say how often and when. Example: at least 3 times between 01:01 and 01:44 (7 h ago).
+
+    The count is a minimum, because tasks and logs can be missing or ambiguous.
+    """
+    count = f"at least {len(moments)} times " if len(moments) > 1 else ""
+    return count + times.format_when(*moments)
+
+
+def join_machine_names(machines: Iterable[Machine]) -> str:
+    """List machines without their nodes. Example: VM 100 (db), CT 200 (web)."""
+    return join_truncated(machine.short for machine in machines)
+
+
+def join_machine_labels(machines: Sequence[Machine]) -> str:
+    """List machines, grouped by node. Example: VM 100 (db), CT 200 (web) on pve1."""
+    if len({machine.node for machine in machines}) == 1:
+        return f"{join_machine_names(machines)} on {machines[0].node}"
+    by_node = group_by(machines[:MAX_NAMES], lambda machine: machine.node)
+    groups = [f"{join_machine_names(group)} on {node}" for node, group in by_node.items()]
+    if len(machines) > MAX_NAMES:
+        groups.append(f"{len(machines) - MAX_NAMES} more")
+    return " and ".join(groups)
+
+
+def describe_shared_problem(
+    machines: Sequence[Machine], problem: str, details: Iterable[str]
+) -> str:
+    """Describe a problem that several machines share, with one detail for each machine.
+
+    Example: 2 machines on pve1 stopped: VM 100 (db) at 13:55, CT 200 (web) at 13:57.
+    """
+    is_one_node = len({machine.node for machine in machines}) == 1
+    location = f" on {machines[0].node}" if is_one_node else ""
+    items = join_truncated(
+        f"{machine.short if is_one_node else machine.label} {detail}"
+        for machine, detail in zip(machines, details, strict=True)
+    )
+    return f"{len(machines)} machines{location} {problem}: {items}."

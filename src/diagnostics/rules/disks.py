@@ -1,0 +1,303 @@
+"""Report failing disks, and problems of ZFS pools, thin pools, multipath LUNs and Ceph."""
+
+from collections.abc import Iterator
+from typing import TypedDict
+
+from ...cluster.inventory.disks import (
+    CACHED_DISK_LIST,
+    CEPH_HOSTS,
+    CEPH_STATUS,
+    HEALTHY_SMART_STATES,
+    WORN_OUT_RATIO,
+    ZFS_POOLS,
+    DeviceTree,
+    DiskRow,
+    ZfsPool,
+    fetch_ceph_status,
+    fetch_disk_group,
+    fetch_zfs_pools,
+    is_failing,
+    iter_leaf_devices,
+    parse_disk,
+)
+from ...cluster.inventory.guest_config import fetch_machines_with_configs
+from ...cluster.inventory.smart import TEMPERATURE_WARNING
+from ...cluster.inventory.storages import STORAGE_CONFIGS
+from ...models import Disk, ProxmoxError, share
+from ...text.formatting import format_percent, join_present, join_truncated, pluralize
+from ...text.sanitize import quote, sanitize
+from ...transport.api import wait_for_all, wait_for_result
+from ...transport.cache import Ttl
+from ...transport.endpoint import Endpoint
+from ...transport.gaps import DISK_QUERY_ADVICE
+from ...transport.reader import ClusterReader
+from ...transport.values import Number, Row, parse_bool, parse_int, parse_number, parse_rows
+from ..explanations.machines import format_names_or_count
+from .base import (
+    Finding,
+    Rule,
+    RuleContext,
+    Severity,
+    format_command_advice,
+    inflect,
+)
+
+MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
+SMART_TIMEOUT = 1.0  # later results serve the next call
+ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
+NO_ZFS_ERRORS_MESSAGE = "No known data errors"
+HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
+FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
+METADATA_WARNING_RATIO = 0.8  # a thin pool with full metadata accepts no more writes
+ALL_PATHS_LOST_STATES = ("failed", "missing")
+
+
+class ThinPoolRow(TypedDict, total=False):
+    vg: str
+    lv: str
+    metadata_used: Number
+    metadata_size: Number
+
+
+LunRow = TypedDict(
+    "LunRow",
+    {"name": str, "wwid": str, "used-by-storage": str, "nodes": dict[str, dict[str, str]]},
+    total=False,
+)
+
+THIN_POOLS: Endpoint[list[ThinPoolRow]] = Endpoint(
+    "nodes/{node}/disks/lvmthin", "thin pools", timeout=5.0, cache_ttl=Ttl.THIN_POOLS
+)
+# Available since Proxmox VE 9.3.
+SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
+    "cluster/san/status", timeout=5.0, cache_ttl=Ttl.MULTIPATH_STATUS
+)
+
+
+def check_disk_health(context: RuleContext) -> Iterator[Finding]:
+    """Report each failing or worn-out physical disk, with the storages and machines that use it."""
+    reader = context.reader
+    rows = list(reader.fetch_node_rows(CACHED_DISK_LIST, context.online))
+    wait_for_all(
+        [row["smart_problems"] for _, row in rows if "smart_problems" in row], SMART_TIMEOUT
+    )
+    failing: dict[object, tuple[Disk, DiskRow]] = {}
+    for node, row in rows:
+        _record_unread_smart_attributes(reader, node, row)
+        disk = parse_disk(node, row)
+        if is_failing(disk) or disk.smart_problems:
+            # Multipath lists a disk twice, with the same serial number.
+            failing.setdefault(disk.serial or (node, disk.device), (disk, row))
+    disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
+    for disk, row in disks[:MAX_DISK_FINDINGS]:
+        contents = _explain_disk_contents(context, disk.node, row)
+        usage = f"used for {contents}" if contents else "unused"
+        text = f"Disk {_describe_disk_problems(disk)}. It is {usage}. {_advise(disk, contents)}"
+        yield Finding(Severity.WARNING, text, nodes=[disk.node])
+    if others := [disk for disk, _ in disks[MAX_DISK_FINDINGS:]]:
+        problems = join_truncated(map(_describe_disk_problems, others), "; ")
+        text = f"More disks have problems: {problems}."
+        yield Finding(Severity.WARNING, text, nodes=sorted({disk.node for disk in others}))
+
+
+def _record_unread_smart_attributes(reader: ClusterReader, node: str, row: DiskRow) -> None:
+    query = row.get("smart_problems")
+    if query and not query.done():
+        reader.gaps.add("SMART attributes", "still being read, try again in a minute", node)
+    elif query and isinstance(error := wait_for_result(query, 0), ProxmoxError):
+        reader.gaps.add("SMART attributes", error, node, DISK_QUERY_ADVICE)
+
+
+def _describe_disk_problems(disk: Disk) -> str:
+    problems = []
+    if disk.health not in HEALTHY_SMART_STATES:
+        problems.append(f"SMART status {quote(disk.health)}")
+    if disk.worn and disk.worn >= WORN_OUT_RATIO:
+        problems.append(f"used {format_percent(disk.worn)} of its rated life")
+    problems += disk.smart_problems or ()
+    return f"{disk.device} on {disk.node} has {' and '.join(problems)}"
+
+
+def _advise(disk: Disk, contents: str) -> str:
+    if disk.smart_problems == (TEMPERATURE_WARNING,):
+        return "Check its cooling."
+    # Heat alone can fail an NVMe disk's status.
+    if disk.type == "nvme" and disk.health == "FAILED!" and disk.smart_problems is None:
+        return "Check its temperature and errors with smartctl -a."
+    return "Back up its data, then replace it." if contents else "Replace it."
+
+
+def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> str:
+    """Name the ZFS pool or volume group, the storages and the machines that use a disk.
+
+    Returns "" for an unused disk.
+
+    Example: ZFS pool "tank", which holds storage "fast" with VM 100 (db), CT 201 (web)
+    """
+    if (osd := parse_int(disk.get("osdid"))) is not None:
+        return f"Ceph OSD {osd}"
+    if not (group := fetch_disk_group(context.reader, node, disk)):
+        return sanitize(disk.get("used") or "")
+    kind, name = group
+    text = f"{kind} {quote(name)}"
+    storages = sorted(
+        str(row["storage"])
+        for row in context.reader.fetch_list(STORAGE_CONFIGS)
+        if name in (row.get("vgname"), str(row.get("pool")).partition("/")[0])
+        and node in str(row.get("nodes") or node).split(",")
+    )
+    if not storages:
+        return text
+    noun = inflect(storages, "storage", "storages")
+    text += f", which holds {noun} {join_truncated(map(quote, storages))}"
+    machines = [machine for machine in context.fetch_machines() if machine.node == node]
+    affected = [
+        machine
+        for machine, config in fetch_machines_with_configs(context.reader, machines)
+        if set(storages).intersection(config.storages)
+    ]
+    return join_present(text, format_names_or_count(affected), separator=" with ")
+
+
+def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
+    """Report ZFS pools with failed disks or damaged files, or confirm that all are healthy."""
+    reader = context.reader
+    pools = fetch_zfs_pools(reader, context.online)
+    is_healthy = all(pool.details for pool in pools)
+    for pool in pools:
+        if text := _describe_pool_problem(pool):
+            has_failed = pool.health in FAILED_ZFS_POOL_STATES
+            severity = Severity.CRITICAL if has_failed else Severity.WARNING
+            is_healthy = False
+            yield Finding(severity, text, nodes=[pool.node])
+    if pools and is_healthy and not any(reader.fetch_error(ZFS_POOLS, n) for n in context.online):
+        nodes = sorted({pool.node for pool in pools})
+        subject = inflect(pools, f"ZFS pool {quote(pools[0].name)}", f"All {len(pools)} ZFS pools")
+        verb = inflect(pools, "is", "are")
+        text = f"{subject} on {join_truncated(nodes)} {verb} ONLINE without errors."
+        yield Finding(Severity.OK, text, nodes=nodes)
+
+
+def _describe_pool_problem(pool: ZfsPool) -> str:
+    """Describe what is wrong with a pool and quote ZFS's advice. Returns "" for a healthy pool."""
+    errors = sanitize(pool.details.get("errors") or NO_ZFS_ERRORS_MESSAGE)
+    problems = [quote(errors)] if errors != NO_ZFS_ERRORS_MESSAGE else []
+    problems += filter(None, map(_describe_device_problem, iter_leaf_devices(pool.details)))
+    if pool.health == "ONLINE" and not problems:
+        return ""
+    text = f"ZFS pool {quote(pool.name)} on {pool.node} is {pool.health}"
+    if problems:
+        text += " but has problems" if pool.health == "ONLINE" else ""
+        text += f": {join_truncated(problems, '; ')}"
+    advice = join_present(pool.details.get("status"), pool.details.get("action"), separator=" ")
+    return f"{text}. ZFS says: {quote(sanitize(advice, 500))}" if advice else f"{text}."
+
+
+def _describe_device_problem(device: DeviceTree) -> str:
+    name, state = sanitize(device.get("name")), sanitize(device.get("state"))
+    # Proxmox truncates "1.19K" errors to 1.19 and "12K" to 12, so a count is only a lower limit.
+    errors = " and ".join(
+        pluralize(round(count * 1000 if count % 1 else count), f"{kind} error")
+        for counter, kind in ZFS_ERROR_KINDS.items()
+        if (count := parse_number(device.get(counter)))
+    )
+    if errors:
+        return f"{name} is {state} with at least {errors}"
+    if state not in HEALTHY_ZFS_DEVICE_STATES:
+        return f"{name} is {state}"
+    if "resilver" in str(device.get("msg")):  # it lacks data until the resilver ends
+        return f"{name} is resilvering"
+    return f"spare {name} is in use" if state == "INUSE" else ""
+
+
+def check_thin_pool_metadata(context: RuleContext) -> Iterator[Finding]:
+    """Report LVM thin pools whose metadata is nearly full.
+
+    The usage that Proxmox reports for a storage does not include the metadata.
+    """
+    for node, pool in context.reader.fetch_node_rows(THIN_POOLS, context.online):
+        used = parse_number(pool.get("metadata_used"))
+        usage = share(used, parse_number(pool.get("metadata_size")))
+        if usage >= METADATA_WARNING_RATIO:
+            name = f"{sanitize(pool.get('vg'))}/{sanitize(pool.get('lv'))}"
+            text = (
+                f"The metadata of thin pool {quote(name)} on {node} is {format_percent(usage)} "
+                "full. Extend it: the pool fails when its metadata is full."
+            )
+            yield Finding(Severity.WARNING, text, nodes=[node])
+
+
+def check_multipath(context: RuleContext) -> Iterator[Finding]:
+    """Report the SAN LUNs that have lost some or all of their multipath paths."""
+    reader = context.reader
+    error = reader.fetch_error(SAN_STATUS)
+    if error and error.status != 501:  # older versions lack this endpoint
+        reader.gaps.add("multipath LUNs", error)
+    for lun in parse_rows(reader.fetch_dict(SAN_STATUS).get("luns")):
+        states = {node: row.get("state") for node, row in (lun.get("nodes") or {}).items()}
+        for node in context.online:
+            if states.get(node) == "unknown":
+                reader.gaps.add("multipath LUNs", "multipathd does not report their state", node)
+        bad_states = {
+            node: states[node]
+            for node in sorted(context.node_names)
+            if states.get(node) in ("degraded", *ALL_PATHS_LOST_STATES)
+        }
+        if bad_states:
+            yield _build_lost_paths_finding(lun, bad_states)
+
+
+def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Finding:
+    name = sanitize(lun.get("name") or lun.get("wwid"), 80)
+    storage = sanitize(lun.get("used-by-storage") or "", 80)
+    if storage:
+        name += f" of storage {quote(storage)}"
+    states = join_truncated(f"{node} ({state})" for node, state in states_by_node.items())
+    advice = format_command_advice(list(states_by_node), "multipath -ll")
+    text = f"Multipath LUN {name} has lost paths on {states}. {advice}"
+    is_down = storage and any(state in ALL_PATHS_LOST_STATES for state in states_by_node.values())
+    severity = Severity.CRITICAL if is_down else Severity.WARNING
+    return Finding(
+        severity, text, nodes=list(states_by_node), storages=[storage] if storage else []
+    )
+
+
+def check_ceph(context: RuleContext) -> Iterator[Finding]:
+    status = fetch_ceph_status(context.reader)
+    if not isinstance(status, ProxmoxError):
+        health = status.get("health") if status else None
+        if health and health["status"] == "HEALTH_OK":
+            yield Finding(Severity.OK, "Ceph reports HEALTH_OK.")
+        elif health:
+            checks = health.get("checks", {}).values()
+            problems = join_truncated(
+                (_describe_ceph_check(c) for c in checks if not parse_bool(c.get("muted"))), "; "
+            )
+            text = f"Ceph reports {sanitize(health['status'], 40)}: {problems}."
+            yield Finding(Severity.WARNING, f"{text} See Datacenter > Ceph.")
+    elif status.status == 500:
+        text = (
+            f"Ceph is not responding, so machines with Ceph disks may hang. {status.cause} "
+            "Run ceph -s on a monitor node."
+        )
+        yield Finding(Severity.CRITICAL, text)
+    else:
+        context.reader.gaps.add("Ceph", status)
+
+
+def _describe_ceph_check(check: Row) -> str:
+    """Quote a failed health check with its details, such as the OSD that is down and its host."""
+    summary = sanitize(check.get("summary", {}).get("message"))
+    messages = [sanitize(row.get("message"), 120) for row in parse_rows(check.get("detail"))]
+    # A line for each placement group would add nothing to the summary.
+    details = join_truncated(quote(text) for text in messages if not text.startswith("pg "))
+    return f"{summary} ({details})" if details else summary
+
+
+RULES = (
+    Rule("Ceph", check_ceph, (CEPH_STATUS, CEPH_HOSTS)),
+    Rule("ZFS pools", check_zfs_pools, (ZFS_POOLS,)),
+    Rule("thin pools", check_thin_pool_metadata, (THIN_POOLS,)),
+    Rule("multipath LUNs", check_multipath, (SAN_STATUS,)),
+    Rule("disk health", check_disk_health, (CACHED_DISK_LIST,)),
+)

@@ -1,0 +1,137 @@
+"""Report failed tasks, such as migrations and snapshots, and starts that do not finish."""
+
+from collections.abc import Iterator
+
+from ...cluster.history.lifetimes import list_lifetimes
+from ...cluster.inventory.guest_config import fetch_machines_with_configs
+from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
+from ...cluster.tasks.task import Task
+from ...cluster.tasks.task_lists import (
+    CLUSTER_TASKS,
+    NODE_TASKS,
+    TYPES_LEAVING_MACHINE_RUNNING,
+    TaskHistory,
+    find_unresolved_failures,
+)
+from ...cluster.tasks.task_types import Operation
+from ...models import Machine
+from ...text.formatting import join_truncated
+from ...text.sanitize import quote, sanitize
+from ...text.times import DAY, HOUR
+from ...transport.reader import ClusterReader
+from ..explanations.start_failures import explain_recovered_storage, explain_start_error
+from .base import (
+    Finding,
+    MachinesById,
+    Rule,
+    RuleContext,
+    Severity,
+    group_by,
+    inflect,
+    join_machine_names,
+)
+
+MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with delays, takes minutes
+
+
+def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
+    """Report the tasks that failed in the last 24 hours and were not retried successfully."""
+    reader, history = context.reader, context.fetch_history()
+    machines = context.fetch_machines_by_id()
+    reasons = {
+        task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
+        for vm_id in sorted(history.failed_ids, key=lambda vm_id: vm_id or 0)
+        for task in _list_failures(history, vm_id, machines)
+        if task.end_time > reader.now - DAY and _should_report_failure(history, task, machines)
+    }
+    tasks_by_cause = group_by(
+        reasons,
+        lambda task: (task.equivalence_key, normalize_error(reasons[task].result(), task.id)),
+    )
+    for tasks in tasks_by_cause.values():
+        last = max(tasks, key=lambda task: task.end_time)
+        text = _explain_failure(reader, tasks, last, reasons[last].result(), machines)
+        vm_ids = [task.vm_id for task in tasks if task.vm_id]
+        yield Finding(Severity.WARNING, text, vm_ids, sorted({task.node for task in tasks}))
+
+
+def _list_failures(history: TaskHistory, vm_id: int | None, machines: MachinesById) -> list[Task]:
+    tasks = list_lifetimes(history, vm_id)[-1].current_tasks if vm_id else history.list_tasks(None)
+    return find_unresolved_failures(tasks, machines.get(vm_id))
+
+
+def _should_report_failure(history: TaskHistory, task: Task, machines: MachinesById) -> bool:
+    """Return True if a failed task should appear in the report of failed tasks."""
+    if task.vm_id and task.vm_id not in machines:
+        # The machine does not exist, so only a failed attempt to create it matters.
+        return task.operation in (Operation.RESTORE, Operation.CREATE)
+    # `check_backups` reports failed backups, but only if the node's task list is available.
+    return task.operation is not Operation.BACKUP or task.node not in history.indexes
+
+
+def _explain_failure(
+    reader: ClusterReader,
+    tasks: list[Task],
+    last: Task,
+    reason: str,
+    machines: MachinesById,
+) -> str:
+    """Describe a group of tasks that have the same type and failed for the same reason.
+
+    Example: Start of VM 100 (web) failed on pve1 at 20:01 (5 h ago): "got timeout".
+    """
+    subject = last.label[0].upper() + last.label[1:]
+    if names := join_truncated(_format_task_target(task, machines) for task in tasks if task.id):
+        subject += f" of {names}"
+    nodes = join_truncated(sorted({task.node for task in tasks}))
+    when = reader.fetch_time_formatter().format_when(*(task.end_time for task in tasks))
+    sentences = [f"{subject} failed on {nodes} {when}: {quote(reason)}."]
+    if last.operation is Operation.RESTORE:
+        restored = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
+        sentences.append(_explain_machines_left_without_disks(reader, restored))
+    elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.vm_id in machines:
+        if len(tasks) == 1:
+            sentences.append(explain_start_error(reader, machines[last.vm_id], reason))
+        else:  # only the storage's state applies to all of the machines
+            sentences.append(explain_recovered_storage(reader, last.node, reason))
+    return " ".join(filter(None, sentences))
+
+
+def _format_task_target(task: Task, machines: MachinesById) -> str:
+    """Format a task's ID field as the name of the machine or storage that the task ran on."""
+    if task.vm_id in machines:
+        return machines[task.vm_id].short
+    return f"machine {task.vm_id}" if task.vm_id else quote(sanitize(task.id, 80))
+
+
+def _explain_machines_left_without_disks(reader: ClusterReader, machines: list[Machine]) -> str:
+    """Name the machines that a failed restore has left without any disk."""
+    stopped = [machine for machine in machines if not machine.runs]
+    configs = fetch_machines_with_configs(reader, stopped)
+    diskless = [machine for machine, config in configs if not config.disks]
+    if not diskless:
+        return ""
+    verb = inflect(diskless, "has", "have")
+    return f"{join_machine_names(diskless)} {verb} no disks until a restore succeeds."
+
+
+def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
+    """Report the start tasks that have been running for much longer than a start takes."""
+    reader = context.reader
+    machines = context.fetch_machines_by_id()
+    for task in context.fetch_history().running:
+        is_start = task.operation is Operation.START or task.type == "startall"
+        if is_start and task.start_time < reader.now - MAX_START_DURATION:
+            target = f" of {_format_task_target(task, machines)}" if task.id else ""
+            since = reader.fetch_time_formatter().format_with_age(task.start_time)
+            text = (
+                f"The {task.label}{target} on {task.node} has been running since {since}. It may "
+                "be stuck. Check its task log."
+            )
+            yield Finding(Severity.WARNING, text, [task.vm_id] if task.vm_id else [], [task.node])
+
+
+RULES = (
+    Rule("failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),
+    Rule("stuck starts", check_stuck_starts, (CLUSTER_TASKS,)),
+)

@@ -1,0 +1,142 @@
+"""Report the health of HA: whether it is disarmed, a daemon is dead, or node clocks differ."""
+
+from collections.abc import Iterator
+
+from ...cluster.history.boots import probe_booting
+from ...cluster.inventory.nodes import probe_unreachable
+from ...models import HA_STATES
+from ...text.formatting import format_duration, join_truncated, pluralize
+from ...text.sanitize import quote, sanitize
+from ...transport.endpoints import HA_STATUS, HaStatusRow
+from ...transport.reader import ClusterReader
+from ...transport.time_zone import NODE_TIME
+from ...transport.values import parse_bool, parse_int
+from .base import (
+    Finding,
+    Rule,
+    RuleContext,
+    Severity,
+    format_command_advice,
+)
+
+# HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.
+OLD_TIMESTAMP_MARKER = "old timestamp"  # in a daemon's status if the timestamp is over 30 s old
+TIME_DRIFT_MARKER = "time drift"  # in a daemon's status from a difference of 2 s
+SIGNIFICANT_CLOCK_LAG = 20  # seconds by which a clock must be late to look like a dead daemon
+
+
+def check_ha(context: RuleContext) -> Iterator[Finding]:
+    reader = context.reader
+    rows = reader.fetch_list(HA_STATUS)
+    if not all(parse_bool(row.get("quorate", 1)) for row in rows):
+        return  # without quorum, no daemon can write its timestamp
+    services = [row for row in rows if row.get("type") == "service"]
+    if not services:
+        return  # HA is not in use
+    is_disarmed = any(row.get("armed-state") in ("disarmed", "disarming") for row in rows)
+    if is_disarmed:
+        text = (
+            "HA is disarmed, so it will not restart or move any machine. When the maintenance is "
+            "over, arm it in Datacenter > HA."
+        )
+        yield Finding(Severity.CRITICAL, text)
+    # HA keeps the rows of nodes that were removed from the cluster.
+    suspect_rows = [
+        row for row in rows if row.get("node") in reader.nodes and _has_bad_timestamp(row)
+    ]
+    if suspect_rows:
+        yield from _check_timestamps(context, suspect_rows)
+    elif not is_disarmed:
+        yield from _report_if_healthy(context, rows, services)
+
+
+def _has_bad_timestamp(row: HaStatusRow) -> bool:
+    status = str(row.get("status"))
+    return OLD_TIMESTAMP_MARKER in status or TIME_DRIFT_MARKER in status
+
+
+def _report_if_healthy(
+    context: RuleContext, rows: list[HaStatusRow], services: list[HaStatusRow]
+) -> Iterator[Finding]:
+    """Yield an OK finding if the HA manager is active and no node or HA resource has a problem."""
+    has_master = any(
+        row.get("type") == "master" and "(active" in row.get("status", "") for row in rows
+    )
+    states = {row.get("state") for row in services} | {
+        machine.ha for machine in context.fetch_machines()
+    }
+    managed = [row for row in services if row.get("state") != "ignored"]
+    if not (has_master and managed and states.isdisjoint(HA_STATES)):
+        return
+    reader = context.reader
+    if not reader.offline and not any(probe_unreachable(reader, node) for node in context.online):
+        count = pluralize(len(managed), "machine")
+        yield Finding(Severity.OK, f"HA is active and manages {count} without errors.")
+
+
+def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> Iterator[Finding]:
+    """Report the HA daemons whose status timestamp is too old or has drifted.
+
+    Either the daemon is dead or a node's clock is wrong. Comparing the nodes' clocks shows which.
+    """
+    reader = context.reader
+    nodes = [node for node in context.online if not probe_booting(context.fetch_history(), node)]
+    daemons = [row for row in suspect_rows if row["node"] in nodes]
+    if not daemons:
+        return
+    lags = _fetch_clock_lags(reader, nodes)
+    stale = [
+        row
+        for row in daemons
+        if OLD_TIMESTAMP_MARKER in row["status"]
+        and lags.get(row["node"], 0) < SIGNIFICANT_CLOCK_LAG
+    ]
+    if len(stale) < len(daemons):
+        yield _build_clock_lag_finding(lags)
+    if stale:
+        # The node that serves the request compares each timestamp with its own clock.
+        rows = reader.fetch_list(HA_STATUS)
+        responding_nodes = {row.get("node") for row in rows if row.get("type") == "quorum"} - {None}
+        are_clocks_known = responding_nodes | {row["node"] for row in stale} <= lags.keys()
+        yield _build_stale_daemon_finding(stale, are_clocks_known)
+
+
+def _fetch_clock_lags(reader: ClusterReader, nodes: list[str]) -> dict[str, int]:
+    """Return each node's clock lag in seconds, relative to the node with the latest time.
+
+    A node is omitted if its time cannot be fetched.
+    """
+    reader.prefetch(NODE_TIME, nodes=nodes)
+    clocks = {}
+    for node in nodes:
+        if (clock := parse_int(reader.fetch_dict(NODE_TIME, node).get("time"))) is not None:
+            clocks[node] = clock
+    fastest = max(clocks.values(), default=0)
+    return {node: fastest - clock for node, clock in clocks.items()}
+
+
+def _build_clock_lag_finding(lags: dict[str, int]) -> Finding:
+    late = {node: lag for node, lag in lags.items() if lag > 1}
+    text = "The nodes' clocks differ, but HA needs them in sync."
+    if late:
+        amounts = (f"{format_duration(lag)} on {node}" for node, lag in late.items())
+        text += f" The lag behind the fastest clock is {join_truncated(amounts)}."
+    return Finding(Severity.WARNING, f"{text} Run chronyc tracking on each node.", nodes=[*late])
+
+
+def _build_stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bool) -> Finding:
+    statuses = [
+        f"{sanitize(row['id'], 80)} reports {quote(sanitize(row['status']))}" for row in daemons
+    ]
+    text = f"HA may not be protecting all its machines: {join_truncated(statuses, '; ')}."
+    commands = "systemctl status pve-ha-crm pve-ha-lrm"
+    if not are_clocks_known:
+        text += " A late clock looks the same, and the nodes' clocks could not be compared."
+        commands += " and chronyc tracking"
+    nodes = sorted({row["node"] for row in daemons})
+    return Finding(
+        Severity.CRITICAL, f"{text} {format_command_advice(nodes, commands)}", nodes=nodes
+    )
+
+
+RULES = (Rule("HA", check_ha, (HA_STATUS,)),)

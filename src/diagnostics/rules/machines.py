@@ -1,0 +1,141 @@
+"""Report machines with an abnormal state, a full root disk, a stale lock or a removed node."""
+
+from collections.abc import Iterator
+
+from ...cluster.inventory.guest_config import fetch_configs
+from ...cluster.inventory.machines import CREATION_LOCKS
+from ...cluster.tasks.task_lists import CLUSTER_TASKS
+from ...models import BROKEN, FULL, HA_STATES, Machine, share
+from ...text.formatting import MAX_NAMES, format_percent
+from ...text.sanitize import quote
+from ...transport.endpoints import PERMISSIONS, RESOURCES
+from ...transport.permissions import find_missing_privileges
+from ...transport.reader import ClusterReader
+from ..explanations.machines import (
+    PAUSED_STATES,
+    describe_orphaned_machines,
+    format_names_or_count,
+    format_qemu_state,
+    format_unlock_advice,
+)
+from ..explanations.storages import explain_disk_storages
+from .base import (
+    Finding,
+    Rule,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    describe_shared_problem,
+    group_by,
+    inflect,
+    join_machine_labels,
+)
+
+
+def check_machine_states(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines that are in an abnormal HA state or QEMU state, grouped by state."""
+    yield from _check_ha_states(context.fetch_machines())
+    yield from _check_qemu_states(context)
+
+
+def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
+    for state, group in group_by(machines, lambda machine: machine.ha).items():
+        if state not in HA_STATES:
+            continue
+        labels, verb = join_machine_labels(group), inflect(group, "is", "are")
+        text = f"{labels} {verb} in HA state {state}. {HA_STATES[state]} See Datacenter > HA."
+        severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
+        yield build_machine_finding(severity, text, group)
+
+
+def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
+    reader = context.reader
+    frozen = [machine for machine in context.fetch_machines() if machine.status == "io-error"]
+    storages_by_id = explain_disk_storages(reader, frozen, fetch_configs(reader, frozen))
+    abnormal = [
+        machine
+        for machine in context.fetch_machines()
+        # A task can cause an abnormal state. For example, a backup starts the QEMU of a stopped VM.
+        if machine.trouble and (machine.status in BROKEN or _probe_no_task_running(reader, machine))
+    ]
+    groups = group_by(abnormal, lambda m: (m.status, storages_by_id.get(m.vm_id)))
+    for (status, storages), group in groups.items():
+        disks = f", with disks on {storages}" if storages else ""
+        is_storage_outage = storages and len(group) > MAX_NAMES
+        labels = format_names_or_count(group) if is_storage_outage else join_machine_labels(group)
+        verb = inflect(group, "is", "are")
+        text = f"{labels} {verb} {format_qemu_state(status)}{disks}. {group[0].trouble}"
+        severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
+        yield build_machine_finding(severity, text, group)
+
+
+def _probe_no_task_running(reader: ClusterReader, machine: Machine) -> bool:
+    """Return True if no task is running on a machine, and False if one is or might be."""
+    # Without the privilege, Proxmox returns an empty task list instead of an error.
+    lacks_privilege = find_missing_privileges(reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
+    if lacks_privilege or reader.fetch_error(CLUSTER_TASKS):
+        return False
+    return machine.task is None and machine.node not in reader.offline
+
+
+def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines whose root disk is nearly full."""
+    # The table of the list_machines tool already shows each machine's disk usage.
+    if not context.is_cluster_wide:
+        return
+    if full := [
+        machine for machine in context.fetch_machines() if _get_disk_usage_ratio(machine) >= FULL
+    ]:
+        usages = [format_percent(_get_disk_usage_ratio(machine)) for machine in full]
+        if len(full) == 1:
+            text = f"The root disk of {full[0].label} is {usages[0]} full."
+        else:
+            text = describe_shared_problem(
+                full, "have a nearly full root disk", (f"at {u}" for u in usages)
+            )
+        yield build_machine_finding(Severity.WARNING, text, full)
+
+
+def _get_disk_usage_ratio(machine: Machine) -> float:
+    return share(machine.disk_used, machine.disk_total)
+
+
+def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines that are locked although no task is running on them."""
+    locked = [machine for machine in context.fetch_machines() if machine.lock_without_task]
+    # Creation locks need different advice.
+    for group in group_by(locked, lambda machine: machine.lock in CREATION_LOCKS).values():
+        locks = [f"for {quote(str(machine.lock))}" for machine in group]
+        if len(set(locks)) == 1:
+            verb, noun = inflect(group, "is", "are"), inflect(group, "lock", "locks")
+            labels = join_machine_labels(group)
+            text = f"{labels} {verb} locked {locks[0]}, but no task holds the {noun}."
+        else:
+            text = describe_shared_problem(group, "are locked, but no task holds the locks", locks)
+        text += f" {format_unlock_advice(*group)}"
+        yield build_machine_finding(Severity.NOTICE, text, group)
+
+
+def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines whose node is no longer a member of the cluster."""
+    orphans = [
+        machine for machine in context.fetch_machines() if machine.node not in context.reader.nodes
+    ]
+    if orphans and context.fetch_quorum() is False:  # the queried node cannot see the others
+        return
+    for node, group in group_by(orphans, lambda machine: machine.node).items():
+        if any(not machine.managed for machine in group):
+            text = str(describe_orphaned_machines(node, group))
+            yield build_machine_finding(Severity.WARNING, text, group)
+
+
+RULES = (
+    Rule(
+        "machines",
+        check_machine_states,
+        (RESOURCES, CLUSTER_TASKS, PERMISSIONS),
+    ),
+    Rule("machines", check_root_disk_usage),
+    Rule("machines", check_orphaned_machines),
+    Rule("machines", check_stale_locks, (CLUSTER_TASKS,)),
+)

@@ -1,0 +1,311 @@
+"""Report node problems: outages, high load, low memory, crashes and stopped services."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple, TypedDict
+
+from ...cluster.history.boots import (
+    Boot,
+    fetch_boots,
+    fetch_last_shutdown,
+    is_shutdown_task,
+    probe_booting,
+)
+from ...cluster.inventory.disks import ZFS_POOLS
+from ...cluster.inventory.load import fetch_arc_sizes
+from ...cluster.inventory.nodes import (
+    fetch_cluster_members,
+    probe_unresponsive,
+)
+from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
+from ...models import FULL, Node, share
+from ...text.formatting import join_truncated, pluralize
+from ...text.sanitize import quote, sanitize
+from ...text.times import DAY, MINUTE, TimeFormatter
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS
+from ...transport.errors import TokenRejectedByNodeError
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_bool, parse_rows
+from ..explanations.load import explain_busiest_machines, explain_node_memory
+from .base import (
+    Finding,
+    Rule,
+    RuleContext,
+    Severity,
+    format_command_advice,
+    format_occasions,
+    group_by,
+    inflect,
+    join_machine_names,
+)
+
+MAX_LOAD_PER_CORE = 2
+MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
+MEMORY_NOTICE_RATIO = 0.8  # from this usage on, list_machines says what uses a node's memory
+
+ServiceRow = TypedDict(
+    "ServiceRow", {"service": str, "unit-state": str, "active-state": str}, total=False
+)
+# To respond, a node runs systemctl for each of about twenty services.
+SERVICES: Endpoint[list[ServiceRow]] = Endpoint(
+    "nodes/{node}/services",
+    "services",
+    timeout=DETAIL_TIMEOUT,
+    cache_ttl=Ttl.SERVICES,
+    shows_problem=lambda services: any(map(_is_service_down, parse_rows(services))),
+)
+
+
+class NodeOutage(NamedTuple):
+    """A node's availability problem, such as being offline, with advice on how to fix it.
+
+    Nodes that have the same problem are reported in one finding.
+    """
+
+    severity: Severity
+    problem: str  # follows "pve1 is" or "pve1, pve2 are"
+    advice: str = ""
+    command: str = ""  # to run on each node, instead of other advice
+    is_member: bool = False  # corosync reports the node online, but the API does not respond
+
+
+def check_node_availability(context: RuleContext) -> Iterator[Finding]:
+    """Report the nodes that are offline or that fail to answer some API requests."""
+    outages = {
+        node.node: _fetch_node_outage(context.reader, node) for node in context.fetch_nodes()
+    }
+    for outage, nodes in group_by(outages, outages.get).items():
+        if not outage:
+            continue
+        machines = [machine for machine in context.fetch_machines() if machine.node in nodes]
+        if outage.severity is Severity.WARNING:  # the node is up, so its machines are not at risk
+            machines = []
+        text = f"{inflect(nodes, 'Node', 'Nodes')} {join_truncated(nodes)}"
+        text += f" {inflect(nodes, 'is', 'are')} {outage.problem}."
+        if machines:
+            text += f" Affected machines: {join_machine_names(machines)}."
+        if outage.is_member:
+            text += _explain_forwarding_addresses(context.reader, nodes)
+        vm_ids = [machine.vm_id for machine in machines]
+        advice = format_command_advice(nodes, outage.command) if outage.command else outage.advice
+        yield Finding(outage.severity, f"{text} {advice}", vm_ids, nodes)
+
+
+def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
+    shutdown = fetch_last_shutdown(reader, node.node)
+    is_down = node.status == "offline" or probe_unresponsive(reader, node.node)
+    if is_down and shutdown and shutdown.start_time > reader.now - MAX_REBOOT_DURATION:
+        advice = "Check again in a few minutes."
+        return NodeOutage(Severity.NOTICE, "shutting down or rebooting", advice)
+    if node.status == "offline":
+        if shutdown:
+            when = reader.fetch_time_formatter().format_when(shutdown.start_time)
+            problem = f"offline after a shutdown {when}"
+            advice = "If the shutdown was not intended, check power and console."
+            return NodeOutage(Severity.CRITICAL, problem, advice)
+        return NodeOutage(Severity.CRITICAL, "offline", "Check power, console and network.")
+    error = reader.fetch_error(NODE_STATUS, node.node)
+    if isinstance(error, TokenRejectedByNodeError):
+        problem = "rejecting the API token, although the cluster accepts it"
+        return NodeOutage(Severity.WARNING, problem, error.advice)
+    if error and error.status == 596 and not error.lost:
+        problem = f"rejected by the other nodes: {quote(error.detail)}"
+        return NodeOutage(Severity.WARNING, problem, error.advice)
+    if is_down:
+        command = "systemctl status pveproxy pvedaemon"
+        if node.online_in_cluster:
+            problem = "online in the cluster, but not responding to API requests"
+            return NodeOutage(Severity.CRITICAL, problem, command=command, is_member=True)
+        return NodeOutage(
+            Severity.CRITICAL, "not responding to some or all requests", command=command
+        )
+    if reader.nodes[node.node].get("status") == "unknown":
+        problem = "not reporting machine and storage status"
+        return NodeOutage(Severity.WARNING, problem, command="systemctl status pvestatd")
+    return None
+
+
+def _explain_forwarding_addresses(reader: ClusterReader, nodes: list[str]) -> str:
+    """Name the IP address to which Proxmox forwards the API requests for each given node."""
+    members = fetch_cluster_members(reader)
+    addresses = join_truncated(
+        f"{node} to {sanitize(members[node]['ip'], 50)}"
+        for node in nodes
+        if members[node].get("ip") and not parse_bool(members[node].get("local"))
+    )
+    if not addresses:
+        return ""
+    return (
+        f" Proxmox forwards requests for {addresses}. Check that the other nodes can reach port "
+        f"8006 at {inflect(nodes, 'that address', 'those addresses')}."
+    )
+
+
+def check_node_load(context: RuleContext) -> Iterator[Finding]:
+    """Report the nodes with a high load average per core, and name their busiest machines."""
+    loads = {
+        node.node: f"{node.load[-1]:.0f} on {pluralize(node.cpus, 'core')}"
+        for node in context.fetch_nodes()
+        if node.cpus and node.load and node.load[-1] > MAX_LOAD_PER_CORE * node.cpus
+        if node.load[0] > node.cpus  # otherwise the overload has already ended
+    }
+    if loads:
+        machines = [machine for machine in context.fetch_machines() if machine.node in loads]
+        busiest = explain_busiest_machines(context.reader, machines)
+        cause = busiest[0] if busiest else format_command_advice(list(loads), "top")
+        yield Finding(Severity.WARNING, f"{_describe_high_loads(loads)} {cause}", nodes=list(loads))
+
+
+def _describe_high_loads(loads_by_node: dict[str, str]) -> str:
+    effect = "so processes are waiting for CPU or disk"
+    if len(loads_by_node) == 1:
+        ((node, load),) = loads_by_node.items()
+        return f"Node {node} has a 15-minute load of {load}, {effect}."
+    loads = join_truncated(f"{node} ({load})" for node, load in loads_by_node.items())
+    return f"{len(loads_by_node)} nodes have a high 15-minute load, {effect}: {loads}."
+
+
+def check_node_memory(context: RuleContext) -> Iterator[Finding]:
+    """Report the nodes that are low on memory, and what uses their memory."""
+    limit = FULL if context.is_cluster_wide else MEMORY_NOTICE_RATIO
+    nodes = [
+        node
+        for node in context.fetch_nodes()
+        if share(node.memory_used, node.memory_total) >= limit
+    ]
+    arc_sizes = fetch_arc_sizes(context.reader, [node.node for node in nodes])
+    for node in nodes:
+        arc_size = arc_sizes[node.node]
+        # The ZFS cache (ARC) counts as free memory here, because it shrinks on demand.
+        is_full = share((node.memory_used or 0) - (arc_size or 0), node.memory_total) >= FULL
+        if is_full or not context.is_cluster_wide:
+            # Before Proxmox VE 9 the ARC size is unknown, and may account for most of the usage.
+            severity = Severity.WARNING if is_full and arc_size is not None else Severity.NOTICE
+            text = explain_node_memory(context.reader, context.fetch_machines(), node, arc_size)
+            yield Finding(severity, text, nodes=[node.node])
+
+
+def check_shutdowns(context: RuleContext) -> Iterator[Finding]:
+    """Report the bulk shutdowns that may be the start of a node's shutdown."""
+    for task in context.fetch_history().running:
+        if is_shutdown_task(task):
+            since = context.reader.fetch_time_formatter().format_with_age(task.start_time)
+            text = (
+                f"A bulk shutdown has been running on {task.node} since {since}. The node may "
+                "shut down next."
+            )
+            yield Finding(Severity.NOTICE, text, nodes=[task.node])
+
+
+def check_crashes(context: RuleContext) -> Iterator[Finding]:
+    """Report the nodes that appear to have crashed in the last week.
+
+    A single crash that is more than a day old is only an observation.
+    """
+    reader, history = context.reader, context.fetch_history()
+    crashes_by_severity: dict[Severity, dict[str, list[Boot]]] = defaultdict(dict)
+    for node in sorted(context.node_names):
+        boots = fetch_boots(history, node)
+        if crashes := [b for b in boots if b.is_crash and b.time > reader.now - 7 * DAY]:
+            is_problem = len(crashes) > 1 or crashes[0].time > reader.now - DAY
+            crashes_by_severity[Severity.WARNING if is_problem else Severity.INFO][node] = crashes
+    for severity, crashes_by_node in crashes_by_severity.items():
+        nodes = list(crashes_by_node)
+        text = _describe_crashes(crashes_by_node, reader.fetch_time_formatter())
+        if severity is Severity.WARNING:
+            if len(nodes) > 1 and _probe_ha_in_use(reader):
+                text += " HA also resets nodes that lose quorum."
+            is_last_boot = all(
+                crashes == fetch_boots(history, node)[-1:]
+                for node, crashes in crashes_by_node.items()
+            )
+            command = "journalctl -b -1 -e" if is_last_boot else "journalctl --list-boots"
+            text += f" {format_command_advice(nodes, command)}"
+        times = [boot.time for crashes in crashes_by_node.values() for boot in crashes]
+        yield Finding(severity, text, nodes=nodes, times=times)
+
+
+def _describe_crashes(crashes_by_node: dict[str, list[Boot]], times: TimeFormatter) -> str:
+    evidence = "without a prior shutdown, as after a crash or power failure"
+    occasions = {
+        node: format_occasions([boot.time for boot in crashes], times)
+        for node, crashes in crashes_by_node.items()
+    }
+    if len(occasions) == 1:
+        ((node, when),) = occasions.items()
+        return f"Node {node} booted {when} {evidence}."
+    boot_times = join_truncated(f"{node} {when}" for node, when in occasions.items())
+    return f"{len(occasions)} nodes booted {evidence}: {boot_times}."
+
+
+def _probe_ha_in_use(reader: ClusterReader) -> bool:
+    return any(row.get("type") == "service" for row in reader.fetch_list(HA_STATUS))
+
+
+def check_services(context: RuleContext) -> Iterator[Finding]:
+    """Report enabled services that are not running. Nodes that are still booting are skipped."""
+    reader = context.reader
+    booted = [node for node in context.online if not probe_booting(context.fetch_history(), node)]
+    nodes_by_service: dict[str, list[str]] = defaultdict(list)
+    for node, service in reader.fetch_node_rows(SERVICES, booted):
+        if _is_service_down(service):
+            nodes_by_service[sanitize(service.get("service"), 40)].append(node)
+    services_by_nodes = group_by(nodes_by_service, lambda name: tuple(nodes_by_service[name]))
+    for nodes, names in services_by_nodes.items():
+        noun, verb = inflect(names, "Service", "Services"), inflect(names, "is", "are")
+        advice = format_command_advice(nodes, f"systemctl status {' '.join(names)}")
+        text = (
+            f"{noun} {join_truncated(names)} {verb} enabled but not running on "
+            f"{join_truncated(nodes)}. {advice}"
+        )
+        yield Finding(Severity.WARNING, text, nodes=nodes)
+
+
+def check_corosync(context: RuleContext) -> Iterator[Finding]:
+    """Report the cluster nodes on which the corosync service is disabled."""
+    reader = context.reader
+    # Booting nodes are checked too. Without corosync, a node waits for quorum forever, so it never
+    # finishes booting.
+    nodes = [
+        node
+        for node, service in reader.fetch_node_rows(SERVICES, context.online)
+        if service.get("service") == "corosync" and service.get("unit-state") == "disabled"
+    ]
+    # `is_quorate` is None on a standalone host, which does not need corosync.
+    if nodes and context.fetch_quorum() is not None:
+        for node in nodes:
+            reader.invalidate(SERVICES, node)
+        advice = format_command_advice(nodes, "systemctl enable --now corosync")
+        text = (
+            f"Service corosync is disabled on {join_truncated(nodes)}. Without it, a node does not "
+            f"join the cluster at boot. {advice}"
+        )
+        yield Finding(Severity.WARNING, text, nodes=nodes)
+
+
+def _is_service_down(service: ServiceRow) -> bool:
+    """Return True if an enabled service should be running but is not."""
+    if not str(service.get("unit-state")).startswith("enabled"):
+        return False
+    if str(service.get("service")).startswith("pve"):
+        return service.get("active-state") in ("failed", "inactive")
+    # Other services may be stopped for a good reason. A standalone host does not run corosync, and
+    # only one of two installed time daemons runs.
+    return service.get("active-state") == "failed"
+
+
+RULES = (
+    Rule(
+        "nodes",
+        check_node_availability,
+        (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS),
+    ),
+    Rule("node memory", check_node_memory, (NODE_STATUS,)),
+    Rule("node load", check_node_load, (NODE_STATUS,)),
+    Rule("nodes", check_shutdowns, (CLUSTER_TASKS,)),
+    Rule("node crashes", check_crashes, (CLUSTER_TASKS, NODE_TASKS)),
+    Rule("services", check_services, (SERVICES,)),
+    Rule("services", check_corosync, (SERVICES, CLUSTER_STATUS)),
+)

@@ -1,0 +1,45 @@
+"""Report a cluster that has lost quorum or its QDevice."""
+
+from collections.abc import Iterator
+
+from ...cluster.inventory.reboot_impact import fetch_nodes_with_active_watchdog
+from ...text.formatting import join_truncated
+from ...text.sanitize import quote, sanitize
+from ...transport.endpoints import CLUSTER_STATUS, QDEVICE
+from ...transport.failover import fetch_quorum
+from ..explanations.machines import describe_isolated_node
+from .base import Finding, Rule, RuleContext, Severity
+
+
+def check_quorum(context: RuleContext) -> Iterator[Finding]:
+    reader = context.reader
+    cluster_name, quorate = fetch_quorum(reader)
+    if quorate is not False:
+        return
+    if cluster_name:
+        text = "The cluster has NO QUORUM, so no machine can start. Run pvecm status on a node."
+    else:
+        text = str(describe_isolated_node(reader.nodes))
+    if nodes := sorted(fetch_nodes_with_active_watchdog(reader)):
+        text += (
+            f" HA is about to reset {join_truncated(nodes)} and all machines there: an active "
+            "watchdog does so after about a minute without quorum."
+        )
+    yield Finding(Severity.CRITICAL, text, nodes=reader.online)
+
+
+def check_qdevice(context: RuleContext) -> Iterator[Finding]:
+    # Proxmox returns {} if there is no QDevice, and also if the queried node does not run it.
+    qdevice = context.reader.fetch_dict(QDEVICE)
+    state = sanitize(qdevice.get("State", "Connected"), 60)
+    if state != "Connected":
+        host = sanitize(qdevice.get("QNetd host"), 80)
+        text = (
+            f"The cluster cannot reach its QDevice at {host}: {quote(state)}. It may lose quorum "
+            "if a node fails. Run systemctl status corosync-qnetd on the QDevice host."
+        )
+        yield Finding(Severity.WARNING, text)
+
+
+QUORUM_RULE = Rule("quorum", check_quorum, (CLUSTER_STATUS,))
+RULES = (QUORUM_RULE, Rule("QDevice", check_qdevice, (QDEVICE,)))

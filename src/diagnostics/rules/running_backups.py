@@ -1,0 +1,34 @@
+"""Report running backup tasks."""
+
+from collections.abc import Iterator
+
+from ...cluster.tasks.task_types import Operation
+from ...text.times import DAY
+from .base import Finding, RuleContext, Severity
+
+
+def check_running_backups(context: RuleContext) -> Iterator[Finding]:
+    """Report each running backup, with a warning if it started more than a day ago.
+
+    list_machines gets only the backups that are working on one of its machines.
+    """
+    reader, history = context.reader, context.fetch_history()
+    for task in history.running:
+        if task.operation is not Operation.BACKUP:
+            continue
+        vm_ids = [
+            machine.vm_id
+            for machine in context.fetch_machines()
+            if machine.node == task.node and machine.task and machine.task.since == task.start_time
+        ]
+        if not (vm_ids or context.is_cluster_wide):
+            continue
+        is_waiting = task in history.waiting
+        activity = "waiting for another backup" if is_waiting else "running"
+        since = reader.fetch_time_formatter().format_with_age(task.start_time)
+        text = f"A backup on {task.node} has been {activity} since {since}."
+        severity = Severity.OK
+        if task.start_time < reader.now - DAY and not is_waiting:
+            severity = Severity.WARNING
+            text += " It may be stuck. Check its task log."
+        yield Finding(severity, text, vm_ids, [task.node])

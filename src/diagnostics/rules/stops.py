@@ -1,0 +1,183 @@
+"""Report machines that stopped unexpectedly, that HA restarted, or that keep restarting."""
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import pairwise
+
+from ...cluster.history.boots import probe_booting
+from ...cluster.history.ha import fetch_ha_starts
+from ...cluster.history.lifetimes import format_user, get_lifetime
+from ...cluster.history.runs import Ending, fetch_runs
+from ...cluster.history.stops import Stop, StopCause, fetch_last_stops
+from ...cluster.inventory.guest_config import fetch_configs
+from ...cluster.tasks.task import Task
+from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
+from ...cluster.tasks.task_types import Operation
+from ...models import Machine
+from ...text.formatting import join_truncated
+from ...text.sanitize import sanitize
+from ...text.times import DAY, MINUTE, TimeFormatter
+from ...transport.reader import ClusterReader
+from ..explanations.stops import explain_stop, format_stop_margin
+from .base import (
+    Finding,
+    Rule,
+    RuleContext,
+    Severity,
+    build_machine_finding,
+    describe_shared_problem,
+    format_occasions,
+    group_by,
+    inflect,
+    join_machine_labels,
+    join_machine_names,
+)
+
+MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
+ONBOOT_CHECK_LABEL = "start at boot of stopped machines"
+MIN_REPORTED_RESTARTS = 10  # in one day
+MAX_RESTART_PAUSE = 5 * MINUTE  # a stop and a start that are this close count as a restart
+
+
+def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
+    """Report on the stopped machines, except those that Proxmox may be about to start."""
+    reader, history, since = context.reader, context.fetch_history(), context.reader.now - DAY
+    machines = [
+        machine
+        for machine in context.fetch_machines()
+        if machine.status == "stopped"
+        and not (machine.template or machine.managed or machine.task)
+        and not probe_booting(history, machine.node)
+    ]
+    unexpected, requested = [], []
+    for stop in fetch_last_stops(history, machines, ["day"], since):
+        if stop.time > since and not stop.was_intended:
+            unexpected.append(stop)
+        elif _was_requested_in_last_week(stop, reader.now):
+            requested.append(stop)
+    yield from _check_unexpected_stops(reader, unexpected)
+    yield from _check_requested_stops(reader, requested)
+
+
+def _check_unexpected_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator[Finding]:
+    """Report the machines that stopped unexpectedly in the last 24 hours.
+
+    The finding is a warning if the machine is set to start at boot, and otherwise a notice.
+    """
+    onboot_ids = _fetch_onboot_ids(reader, stops)
+    groups = group_by(stops, lambda s: (s.machine.vm_id in onboot_ids, explain_stop(reader, s)))
+    for (starts_at_boot, cause), group in groups.items():
+        machines = [stop.machine for stop in group]
+        stop_times = [_format_stop_time(stop, reader.fetch_time_formatter()) for stop in group]
+        if len(set(stop_times)) == 1:
+            text = f"{join_machine_labels(machines)} stopped {stop_times[0]}: {cause}."
+        else:
+            text = f"{describe_shared_problem(machines, 'stopped', stop_times)} Cause: {cause}."
+        if starts_at_boot:
+            text += f" {inflect(machines, 'It is', 'They are')} set to start at boot."
+            yield build_machine_finding(Severity.WARNING, text, machines)
+        else:
+            text += f" Ask the user whether {inflect(machines, 'it', 'they')} should be running."
+            yield build_machine_finding(Severity.NOTICE, text, machines)
+
+
+def _fetch_onboot_ids(reader: ClusterReader, stops: list[Stop]) -> set[int]:
+    """Return the IDs of the stopped machines that are set to start at boot."""
+    configs = fetch_configs(reader, [stop.machine for stop in stops], ONBOOT_CHECK_LABEL)
+    return {vm_id for vm_id, config in configs.items() if config.starts_at_boot}
+
+
+def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
+    return times.format_when(stop.time, is_estimate=bool(stop.window)) + format_stop_margin(stop)
+
+
+def _check_requested_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator[Finding]:
+    """Report the machines that are set to start at boot but were shut down in the last week."""
+    stops = sorted(stops, key=lambda stop: -stop.time)
+    if len(stops) > MAX_ONBOOT_LOOKUPS:
+        reason = f"only the last {MAX_ONBOOT_LOOKUPS} of this week's {len(stops)} are checked"
+        reader.gaps.add(ONBOOT_CHECK_LABEL, reason)
+        stops = stops[:MAX_ONBOOT_LOOKUPS]
+    onboot_ids = _fetch_onboot_ids(reader, stops)
+    stops = [stop for stop in stops if stop.machine.vm_id in onboot_ids]
+    for cause, group in group_by(stops, lambda stop: explain_stop(reader, stop)).items():
+        machines = [stop.machine for stop in group]
+        names = join_machine_names(machines)
+        when = reader.fetch_time_formatter().format_when(*(stop.time for stop in group))
+        verb = inflect(machines, "is", "are")
+        text = f"{names} {verb} set to start at boot, but stopped {when}: {cause}."
+        yield build_machine_finding(Severity.INFO, text, machines)
+
+
+def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
+    return (
+        stop.cause in (StopCause.BY_TASK, StopCause.IN_BULK)
+        and stop.task is not None
+        and stop.task.operation in (Operation.SHUTDOWN, Operation.STOP)
+        and stop.time > now - 7 * DAY
+    )
+
+
+def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
+    """Report the running machines that HA restarted or recovered in the last day."""
+    times = context.reader.fetch_time_formatter()
+    running = [machine for machine in context.fetch_machines() if machine.runs]
+    ha_starts = fetch_ha_starts(context.fetch_history(), running, times.now - DAY)
+    starts_by_cause = group_by(ha_starts, lambda start: (start.lost_node, start.is_certain))
+    for (lost_node, is_certain), starts in sorted(starts_by_cause.items()):
+        actor = "HA" if is_certain else "HA probably"
+        starts_by_name = group_by(starts, lambda start: start.machine.short)
+        machines = [start.machine for start in starts]
+        if lost_node:
+            names = join_truncated(starts_by_name)
+            when = times.format_when(*(start.task.start_time for start in starts))
+            text = f"{actor} recovered {names} {when} after losing node {lost_node}."
+        else:
+            names = join_truncated(
+                f"{name} {format_occasions([start.task.start_time for start in group], times)}"
+                for name, group in starts_by_name.items()
+            )
+            pronoun = inflect(starts_by_name, "it", "they")
+            text = f"{actor} restarted {names} because {pronoun} had stopped without a stop task."
+        yield build_machine_finding(Severity.WARNING, text, machines)
+
+
+def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines that were reset or restarted again and again in the last day."""
+    history, times = context.fetch_history(), context.reader.fetch_time_formatter()
+    since = times.now - DAY
+    task_counts = Counter(task.vm_id for task in history.list_tasks_active_since(since))
+    descriptions, machines = [], []
+    for machine in context.fetch_machines():
+        if task_counts[machine.vm_id] < MIN_REPORTED_RESTARTS:
+            continue
+        restarts = [task for task in _fetch_restarts(history, machine) if task.start_time > since]
+        if len(restarts) >= MIN_REPORTED_RESTARTS:
+            occasions = format_occasions([task.start_time for task in restarts], times)
+            users = join_truncated(
+                sorted({sanitize(format_user(task, machine), 80) for task in restarts})
+            )
+            descriptions.append(f"{machine.short} {occasions} by {users}")
+            machines.append(machine)
+    if machines:
+        text = f"Reset or restarted again and again: {join_truncated(descriptions, '; ')}."
+        yield build_machine_finding(Severity.WARNING, text, machines)
+
+
+def _fetch_restarts(history: TaskHistory, machine: Machine) -> list[Task]:
+    """Return a machine's resets and reboots, and the stops that a start followed at once."""
+    tasks = get_lifetime(history, machine).tasks
+    return [task for task in tasks if task.type == "qmreset" and task.succeeded] + [
+        run.stop_task
+        for run, following in pairwise(fetch_runs(history, machine))
+        if run.ending is Ending.BY_TASK
+        and run.stop_task
+        and following.start - run.stop_task.end_time < MAX_RESTART_PAUSE
+    ]
+
+
+RULES = (
+    Rule("unexpected stops", check_stopped_machines, (NODE_TASKS,)),
+    Rule("HA restarts", check_ha_restarts, (NODE_TASKS,)),
+    Rule("repeated restarts", check_repeated_restarts, (NODE_TASKS,)),
+)

@@ -1,0 +1,141 @@
+"""Report pending Proxmox updates, kernels that need a reboot, and failed apt-get update runs."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import TypedDict
+
+from ...cluster.tasks.failure_reasons import fetch_failure_reason
+from ...models import Node
+from ...text.formatting import join_truncated
+from ...text.sanitize import quote, sanitize
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.endpoints import NODE_STATUS
+from ...transport.reader import ClusterReader
+from .base import Finding, Rule, RuleContext, Severity
+
+KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
+RUNNING_KERNEL_PATTERN = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...
+# By major version, from the FAQ in the Proxmox VE Administration Guide, which gives only the month.
+END_OF_LIFE = {"7": datetime(2024, 7, 31, tzinfo=UTC), "8": datetime(2026, 8, 31, tzinfo=UTC)}
+
+
+class PackageRow(TypedDict, total=False):
+    Package: str
+    CurrentState: str
+    OldVersion: str  # the installed version
+    Version: str  # the newest available version
+    ManagerVersion: str  # only for pve-manager: 9.1.2/9d436f37a0ac4172
+
+
+PackagesByName = dict[str, PackageRow]  # by name
+
+# To respond, a node opens its package cache, which takes about a second.
+PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
+    "nodes/{node}/apt/versions", "updates", timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.PACKAGES
+)
+
+
+def check_updates(context: RuleContext) -> Iterator[Finding]:
+    reader = context.reader
+    nodes = [node for node in context.fetch_nodes() if node.node not in reader.offline]
+    packages_by_node = {node.node: _fetch_installed_packages(reader, node) for node in nodes}
+    yield from _check_end_of_life(nodes, reader.now)
+    yield from _check_pending_updates(packages_by_node)
+    yield from _check_running_kernels(reader, packages_by_node)
+    yield from _check_apt_update_failures(context)
+
+
+def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByName:
+    """Return a node's installed packages by name, or an empty dict if the response is outdated."""
+    packages = {
+        sanitize(row.get("Package"), 60): row
+        for row in reader.fetch_list(PACKAGES, node.node)
+        if row.get("CurrentState") == "Installed"
+    }
+    manager_version = str(packages.get("pve-manager", {}).get("ManagerVersion")).partition("/")[0]
+    if not packages or not node.version or manager_version == node.version:
+        return packages
+    # The node has been upgraded since its package list was cached.
+    reader.invalidate(PACKAGES, node.node)
+    return {}
+
+
+def _check_end_of_life(nodes: list[Node], now: float) -> Iterator[Finding]:
+    for major, end in END_OF_LIFE.items():
+        names = [node.node for node in nodes if str(node.version).startswith(f"{major}.")]
+        if names and now > end.timestamp():
+            text = (
+                f"Proxmox VE {major} on {join_truncated(names)} gets no more updates: its support "
+                f"ended in {end:%B %Y}. Plan an upgrade."
+            )
+            yield Finding(Severity.NOTICE, text, nodes=names)
+
+
+def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Iterator[Finding]:
+    pending = [
+        (node, name)
+        for node, packages in packages_by_node.items()
+        for name, package in packages.items()
+        if package.get("Version") != package.get("OldVersion")
+    ]
+    if pending:
+        nodes = sorted({node for node, _ in pending})
+        names = join_truncated(dict.fromkeys(name for _, name in pending))
+        text = (
+            f"Updates are available on {join_truncated(nodes)}: {names}. "
+            "Install them on the node's Updates page."
+        )
+        yield Finding(Severity.NOTICE, text, nodes=nodes)
+
+
+def _check_running_kernels(
+    reader: ClusterReader, packages_by_node: dict[str, PackagesByName]
+) -> Iterator[Finding]:
+    """Report the nodes on which the running kernel is older than the newest installed kernel."""
+    nodes_by_kernels: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for node, packages in packages_by_node.items():
+        installed = [
+            match[1] for name in packages if (match := KERNEL_PACKAGE_PATTERN.fullmatch(name))
+        ]
+        newest = max(installed, key=_parse_version, default="")
+        match = RUNNING_KERNEL_PATTERN.match(
+            str(reader.fetch_dict(NODE_STATUS, node).get("kversion"))
+        )
+        if match and _parse_version(newest) > _parse_version(match[1]):
+            nodes_by_kernels[match[1], newest].append(node)
+    for (running, newest), nodes in nodes_by_kernels.items():
+        text = (
+            f"Kernel {newest} is installed on {join_truncated(nodes)}, but {running} is still "
+            f"running. Reboot when convenient, unless {running} is pinned."
+        )
+        yield Finding(Severity.NOTICE, text, nodes=nodes)
+
+
+def _parse_version(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)]
+
+
+def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
+    """Report the nodes whose package lists are stale because the last apt-get update failed."""
+    last_runs = {
+        task.node: task
+        for task in context.fetch_history().list_tasks(None)
+        if task.type == "aptupdate"
+    }
+    nodes_by_reason: dict[str, list[str]] = defaultdict(list)
+    for node, task in sorted(last_runs.items()):
+        if task.failed:
+            reason = fetch_failure_reason(context.reader, task.path, task.status)
+            nodes_by_reason[reason].append(node)
+    for reason, nodes in nodes_by_reason.items():
+        text = (
+            f"The check for updates failed on {join_truncated(nodes)}: {quote(reason)}. "
+            "See the node's Updates > Repositories page."
+        )
+        yield Finding(Severity.NOTICE, text, nodes=nodes)
+
+
+RULES = (Rule("updates", check_updates, (PACKAGES, NODE_STATUS)),)

@@ -1,0 +1,294 @@
+"""Builds the timeline of a period from tasks, node boots and machine uptimes."""
+
+from collections.abc import Callable, Collection, Iterable
+from typing import NamedTuple
+
+from ...cluster.history.lifetimes import find_lifetime, was_on_node_at
+from ...cluster.history.outages import fetch_outages
+from ...cluster.history.stop_times import fetch_serving_node
+from ...cluster.inventory.backups import probe_backup_covered
+from ...cluster.tasks.task_lists import TaskHistory
+from ...cluster.tasks.task_types import Importance
+from ...cluster.tasks.vzdump_log import BackupLog
+from ...models import Event, Machine
+from ...text.formatting import join_truncated, pluralize
+from ...text.times import HOUR
+from ...transport.reader import ClusterReader
+from .entry import NODE_EVENT_TYPES, Entry
+from .logs import LogReader
+from .merging import EntryGroup, group_and_limit_entries
+from .names import MachineNames, fetch_former_names
+from .phrases import NameFormatter
+from .scope import TimelineScope
+from .sentences import describe_group
+from .sources import fetch_machine_entries, fetch_node_entries
+
+DEFAULT_MAX_EVENTS = 15  # events
+RELATED_TASK_LOOKBACK = HOUR  # how far before the period to look for the other tasks of an action
+NODE_SHUTDOWN_NOTE = "Proxmox does not record who rebooted or shut down a node."
+DESTROY_TYPES = ("qmdestroy", "vzdestroy")
+
+
+class Timeline(NamedTuple):
+    """The events of a period, oldest first, and notes that say which events are missing."""
+
+    events: list[Event]
+    notes: list[str]
+    failed_backups: list[Event]  # the events that consist of one failed backup task
+    is_complete: bool = False  # no task of the period can be missing
+
+    @property
+    def lines(self) -> list[str]:
+        return [event.text for event in self.events] + self.notes
+
+
+def fetch_timeline(
+    reader: ClusterReader,
+    history: TaskHistory,
+    machines: Iterable[Machine],
+    start: float,
+    end: float,
+    *,
+    vm_ids: Collection[int] | None = None,
+    node: str | None = None,
+    limit: int = DEFAULT_MAX_EVENTS,
+    include_routine_backups: bool = True,
+    is_period: bool = False,
+) -> Timeline:
+    """Return the events that overlap a period. Times are in seconds since 1970.
+
+    Args:
+        machines: All machines of the cluster.
+        start: The start of the period, or 0 for the whole history of `vm_ids`.
+        vm_ids: The machines to report on. By default, the timeline covers the cluster.
+        node: Report on this node and on the machines that are on it, instead of the cluster.
+        limit: The maximum number of events. Important events may exceed the limit by a third.
+        include_routine_backups: Whether to include the backup jobs that succeeded.
+        is_period: Whether the user chose the period. The answer then has usage figures too.
+    """
+    machines_by_id = {machine.vm_id: machine for machine in machines}
+    scope = TimelineScope(
+        reader, history, machines_by_id, start, end, vm_ids, node, include_routine_backups
+    )
+    logs = LogReader(scope)
+    entries = _fetch_entries(scope, logs)
+
+    # Fetch logs only for the entries within the limit. Their details can change the grouping.
+    groups, omitted = group_and_limit_entries(entries, limit)
+    logs.fetch_entry_details(groups)
+    entries = [entry for group in groups for entry in group]
+    entries += [
+        subtask for entry in entries for subtask in _detach_unrelated_backup_subtasks(entry)
+    ]
+    entries = [
+        e for e in entries if _is_in_scope(scope, e) and not _is_unconfirmed_backup(scope, e)
+    ]
+    groups, more_omitted = group_and_limit_entries(sorted(entries, key=_get_time_sort_key), limit)
+    unlisted = [e for group in omitted + more_omitted for e in group]
+    unlisted = [entry for entry in unlisted if not _is_unconfirmed_backup(scope, entry)]
+
+    lacks_backups = vm_ids is not None and logs.has_unread_backup_jobs()
+    _mark_incomplete_counts(history, entries, unlisted, lacks_backups)
+
+    names = MachineNames(scope, entries, logs)
+    formatter = NameFormatter(scope, names, entries + unlisted)
+    groups.sort(key=lambda group: _get_time_sort_key(group[0]))
+    # After a line that names a day, a time without one would read as the same day.
+    names_today = bool(groups) and not formatter.is_today(groups[0][0].time)
+    events = [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
+    oldest_time = start if is_period else min((event.time for event in events), default=end)
+    notes = _describe_omissions(scope, unlisted) + _describe_missing_tasks(scope, oldest_time)
+    if lacks_backups and (is_period or any(map(_is_routine_backup, entries))):
+        notes.append("Not every successful backup job is listed.")
+    if is_period or any(entry.window and not entry.window.is_exact for entry in entries):
+        notes += _explain_rrd_gap(scope)
+    if any(group[0].is_node_shutdown for group in groups):
+        notes.append(NODE_SHUTDOWN_NOTE)
+    failed_backups = [
+        event
+        for event, (first, *others) in zip(events, groups, strict=True)
+        if first.type == "vzdump" and first.failed and not others
+    ]
+    return Timeline(
+        events, notes, failed_backups, history.find_start_of_record(scope.nodes) <= start
+    )
+
+
+def fetch_destroyed_machine_ids(
+    reader: ClusterReader, history: TaskHistory, matches: Callable[[str], bool]
+) -> list[int]:
+    """Return the IDs of the destroyed machines whose name satisfies `matches`, newest first.
+
+    The name of a destroyed machine is only known from the logs of its backups.
+    """
+    deletions = history.list_tasks_active_since(0, DESTROY_TYPES)
+    lifetimes = (
+        find_lifetime(history, task.vm_id, task.start_time, task)
+        for task in reversed(deletions)
+        if task.vm_id
+    )
+    logs = LogReader(TimelineScope(reader, history, {}, 0, reader.now))
+    names = fetch_former_names(history, filter(None, lifetimes), logs)
+    return [lifetime.vm_id for lifetime, name in names.items() if matches(name)]
+
+
+def _fetch_entries(scope: TimelineScope, logs: LogReader) -> list[Entry]:
+    """Return the timeline entries of the period, oldest first."""
+    node_entries = fetch_node_entries(scope)
+    earliest = min([scope.start, *(e.time for e in node_entries if not e.window)])
+    tasks = {
+        *scope.list_relevant_tasks_since(earliest - RELATED_TASK_LOOKBACK),
+        *logs.fetch_clone_tasks_that_created_machines(),
+    }
+    ordered_tasks = sorted(tasks, key=lambda task: (task.start_time, task.upid))
+    entries = fetch_machine_entries(scope, ordered_tasks, node_entries)
+    entries = [entry for entry in entries if _is_in_scope(scope, entry)]
+    return sorted(entries, key=_get_time_sort_key)
+
+
+def _is_in_scope(scope: TimelineScope, entry: Entry) -> bool:
+    """Whether an entry overlaps the period and may concern the selected machines."""
+    start, end = entry.bounds
+    if end < scope.start or (start > scope.end and scope.end < scope.reader.now):
+        return False  # a period that ends now includes tasks from a clock that is ahead
+    if not scope.include_routine_backups and _is_routine_backup(entry):
+        return False
+    if scope.node:
+        nodes = {step.node for step in (entry, *entry.subtasks)} | {entry.lost_node}
+        machine = scope.machines.get(entry.vm_id or 0)
+        return scope.node in nodes or bool(machine and machine.node == scope.node)
+    if scope.vm_ids is None or entry.vm_id:
+        return True
+    if all(end < lifetimes[0].start for lifetimes in scope.lifetimes.values()):
+        return False
+    is_recent = end >= scope.routine_event_cutoff
+    if entry.type == "vzdump":
+        if entry.backup:
+            return bool(entry.vm_ids or (entry.backup.error and is_recent))
+        return is_recent or entry.failed or not entry.is_backup_job
+    if entry.type in NODE_EVENT_TYPES and is_recent:
+        return bool(entry.vm_ids) or any(
+            _was_present(scope.history, machine, entry) for machine in scope.selected_machines
+        )
+    return bool(entry.vm_ids)
+
+
+def _was_present(history: TaskHistory, machine: Machine, event: Entry) -> bool:
+    """Whether a machine that a node's boot or outage does not involve was on that node."""
+    if machine.managed:  # HA moves stopped machines off and back onto a node without a task
+        return machine.node == event.node and not event.boot
+    return was_on_node_at(
+        history, machine, event.node, event.end_time if event.window else event.time
+    )
+
+
+def _is_routine_backup(entry: Entry) -> bool:
+    """Whether an entry is a successful scheduled backup, which the timeline may omit."""
+    is_successful_job = entry.is_backup_job and not (entry.failed or entry.is_running)
+    # The subtasks might be unrelated events. Only the backup's log shows whether it caused them.
+    return is_successful_job and bool(entry.backup or not entry.subtasks)
+
+
+def _is_unconfirmed_backup(scope: TimelineScope, entry: Entry) -> bool:
+    """Whether a backup is not known to concern any of the selected machines."""
+    if scope.vm_ids is None or entry.type != "vzdump" or entry.vm_ids or not entry.task:
+        return False
+    return entry.task.succeeded or not any(
+        probe_backup_covered(scope.history, entry.task, entry.backup, machine)
+        for machine in scope.selected_machines
+    )
+
+
+def _detach_unrelated_backup_subtasks(entry: Entry) -> list[Entry]:
+    """Detach and return the subtasks that were wrongly attributed to a backup.
+
+    The backup's log shows which subtasks the backup really caused.
+    """
+    log = entry.backup
+    if not log or not log.command:
+        return []
+    released = [subtask for subtask in entry.subtasks if not _is_caused_by_backup(subtask, log)]
+    entry.subtasks = [subtask for subtask in entry.subtasks if subtask not in released]
+    for subtask in released:
+        subtask.parent = None
+    return released
+
+
+def _is_caused_by_backup(subtask: Entry, log: BackupLog) -> bool:
+    if subtask.type in ("qmshutdown", "qmstart"):
+        return subtask.vm_id in log.stopped_ids
+    return subtask.vm_id in log.results or log.task.is_running  # a pause or resume in suspend mode
+
+
+def _mark_incomplete_counts(
+    history: TaskHistory, entries: list[Entry], unlisted: list[Entry], lacks_backups: bool
+) -> None:
+    """Mark the entries whose action may have happened more often than the timeline shows."""
+    omitted = {(entry.type, entry.vm_id) for entry in unlisted}
+    # The backups whose logs were not read get a line of their own.
+    lacks_backups |= any(entry.type == "vzdump" and not entry.backup for entry in entries)
+    on_record_since = history.find_start_of_record(history.reader.nodes)
+    for entry in entries:
+        entry.may_have_more = (
+            (entry.type, entry.vm_id) in omitted
+            or entry.time < on_record_since
+            or (entry.type == "vzdump" and lacks_backups)
+        )
+
+
+def _get_time_sort_key(entry: Entry) -> tuple[int, str]:
+    return entry.time, entry.task.upid if entry.task else ""
+
+
+def _build_event(group: EntryGroup, text: str) -> Event:
+    first = group[0]
+    actor = first.parent or first
+    is_running = any(entry.is_running for entry in group)
+    return Event(
+        time=first.time,
+        end_time=None if is_running else max(entry.end_time for entry in group),
+        node=first.node,
+        user=None if actor.may_be_by_ha else actor.user or None,
+        vm_ids=sorted(set().union(*(entry.vm_ids for entry in group))),
+        succeeded=None if is_running and not first.failed else not first.failed,
+        text=text,
+    )
+
+
+def _describe_omissions(scope: TimelineScope, unlisted: list[Entry]) -> list[str]:
+    """Return a note on the events that exceeded the limit."""
+    if not unlisted:
+        return []
+    important = sum(entry.importance >= Importance.DISRUPTION for entry in unlisted)
+    events = pluralize(len(unlisted), "more event" if important else "routine event")
+    if important:
+        events += f", including {important:,} failed or disruptive"
+    is_one_machine = scope.vm_ids is not None and len(scope.vm_ids) == 1
+    alternative = "" if is_one_machine else ", or call list_machines with a name"
+    return [f"Not listed: {events}. To see more, set since and until{alternative}."]
+
+
+def _explain_rrd_gap(scope: TimelineScope) -> list[str]:
+    """Return a note if the node that serves the RRD data of a cluster was down in the period."""
+    node = fetch_serving_node(scope.reader) if len(scope.reader.nodes) > 1 else ""
+    outages = fetch_outages(scope.history, [node], scope.routine_event_cutoff) if node else []
+    if not any(outage.window.earliest <= scope.end for outage in outages):
+        return []
+    return [f"RRD data comes from {node}, so all nodes and machines have a gap while it was down."]
+
+
+def _describe_missing_tasks(scope: TimelineScope, oldest_time: float) -> list[str]:
+    """Return a note if nodes have discarded tasks of the period, or have not listed them.
+
+    `oldest_time` is the time of the oldest event or usage figure in the answer.
+    """
+    history, reader = scope.history, scope.reader
+    nodes = sorted(n for n in reader.nodes if history.find_start_of_record([n]) > scope.start)
+    if not nodes:
+        return []
+    start = history.find_start_of_record(nodes)
+    limit = f" before {reader.fetch_time_formatter().format(start)}" if start < reader.now else ""
+    note = f"The task history of {join_truncated(nodes)} is incomplete{limit}."
+    if oldest_time < start:
+        note += " Older events and usage may be those of an earlier machine with the same ID."
+    return [note]

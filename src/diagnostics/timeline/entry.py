@@ -1,0 +1,169 @@
+"""The timeline's internal record of one action, such as a migration or a node's reboot."""
+
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+from enum import Enum, auto
+
+from ...cluster.history.boots import Boot
+from ...cluster.history.lifetimes import START_TYPES, Lifetime
+from ...cluster.history.stop_times import StopWindow
+from ...cluster.tasks.log_details import LogDetails
+from ...cluster.tasks.task import Task
+from ...cluster.tasks.task_types import Importance
+from ...cluster.tasks.vzdump_log import BackupLog
+from ...text.times import MINUTE
+
+
+class InferredEvent(Enum):
+    """The type of an event that is inferred from other data, such as a node's boot.
+
+    Proxmox has no task type for these events.
+    """
+
+    NODE_BOOT = auto()  # includes the shutdown before it
+    NODE_SHUTDOWN = auto()  # the node has not booted since
+    NODE_LOSS = auto()  # the node went down without a shutdown
+    HA_RECOVERY = auto()  # HA started a machine on another node, without a migration
+    HA_RESTART = auto()  # HA started a machine that no task had stopped
+    STOP_BY_BACKUP = auto()  # a backup in stop mode did not start the machine again
+    STOP_WITH_NODE = auto()
+    STOP_BEFORE_BOOT = auto()  # with its node, or some time before
+    STOP_WITHOUT_TASK = auto()
+    RESTART_WITHOUT_TASK = auto()
+
+
+LONG_ACTION_SECONDS = 15 * MINUTE
+MAX_REBOOT_PAUSE = 5 * MINUTE
+NO_DETAILS = LogDetails()
+NODE_EVENT_TYPES = (InferredEvent.NODE_BOOT, InferredEvent.NODE_SHUTDOWN, InferredEvent.NODE_LOSS)
+NODE_OUTAGE_TYPES = (*NODE_EVENT_TYPES, InferredEvent.HA_RECOVERY)
+
+
+@dataclass(eq=False, slots=True)
+class Entry:
+    """One action on the timeline, with its task and subtasks. Times are in seconds since 1970.
+
+    Attributes:
+        type: The type of `task`, or an InferredEvent.
+        end_time: The current time if the action is still running.
+        user: Who asked for the action, or None if nobody is known to have asked.
+        is_managed: HA manages the machine now.
+        may_be_by_ha: Either HA or root ran the task, and no log has shown which.
+        is_idle: The task found the machine stopped, and did nothing.
+        is_waiting: The task is a backup that waits for another backup.
+        min_rank: The rank of the failure or stop that this action ended.
+        may_have_more: The timeline may lack some repetitions of this action.
+        outlasts_period: The node was still down at the end of the timeline's period.
+        former_machine: The machine that was acted on, if it has been destroyed since.
+        window: The bounds of `time`, if that is an estimate.
+        request: The HA request that `task` carried out.
+        subtasks: The successful or running tasks that ran as steps of this action. For the loss of
+            a node, the stops of its machines.
+        parent: The action of which this entry is a subtask.
+        lost_node: The node from which HA recovered the machine.
+        job: The name of the backup job, if it is known.
+        error: Why the task failed, in Proxmox's words.
+    """
+
+    type: str | InferredEvent
+    time: int
+    end_time: int
+    node: str
+    vm_id: int | None = None
+    task: Task | None = None
+    user: str | None = None
+    is_managed: bool = False
+    may_be_by_ha: bool = False
+    is_idle: bool = False
+    is_waiting: bool = False
+    min_rank: Importance = Importance.ROUTINE
+    may_have_more: bool = False
+    outlasts_period: bool = False
+    former_machine: Lifetime | None = None
+    window: StopWindow | None = None
+    request: Task | None = None
+    subtasks: list["Entry"] = field(default_factory=list)
+    parent: "Entry | None" = None
+    boot: Boot | None = None
+    lost_node: str = ""
+    details: LogDetails = NO_DETAILS
+    backup: BackupLog | None = None
+    job: str = ""
+    error: str = ""
+
+    @property
+    def failed(self) -> bool:
+        return bool(self.error)
+
+    @property
+    def is_running(self) -> bool:
+        if self.task and self.task.is_running:
+            return True
+        # A bulk action can end before HA has carried out its subtasks.
+        return self.vm_id is None and any(subtask.is_running for subtask in self.subtasks)
+
+    @property
+    def bounds(self) -> tuple[float, float]:
+        """The earliest and the latest time at which the action may have been in progress."""
+        if self.window:
+            return self.window.earliest, self.window.latest
+        return self.time, self.end_time
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the action has ended, and took long enough for its end time to matter."""
+        return self.end_time - self.time >= LONG_ACTION_SECONDS and not self.is_running
+
+    @property
+    def is_node_shutdown(self) -> bool:
+        """Whether this entry is a node's shutdown, or a reboot that began with one."""
+        return self.type is InferredEvent.NODE_SHUTDOWN or bool(self.boot and self.boot.shutdown)
+
+    @property
+    def is_ha_start(self) -> bool:
+        """Whether HA may have started a machine on its own, as it does after a node's shutdown."""
+        return self.type in START_TYPES and (self.may_be_by_ha or self.user is None)
+
+    @property
+    def is_reboot(self) -> bool:
+        """Whether a node booted too soon after its shutdown task to have run on and crashed."""
+        boot = self.boot
+        return bool(
+            boot and boot.shutdown and boot.time <= boot.shutdown.end_time + MAX_REBOOT_PAUSE
+        )
+
+    @property
+    def is_backup_job(self) -> bool:
+        """Whether this entry is a scheduled backup, as opposed to a manual one."""
+        return self.type == "vzdump" and self.user is None
+
+    @property
+    def subject(self) -> Hashable:
+        """A key that identifies the machine, node, disk or other resource that was acted on."""
+        return self.former_machine or self.vm_id or (self.node, self.task and self.task.id)
+
+    @property
+    def target_node(self) -> str:
+        """The node that a migration went to, or an empty string if that is unknown."""
+        other_nodes = (subtask.node for subtask in self.subtasks if subtask.node != self.node)
+        return self.details.target_node or next(other_nodes, "")
+
+    @property
+    def importance(self) -> Importance:
+        if self.task is None or isinstance(self.type, InferredEvent):
+            return Importance.LOSS if self.type in NODE_OUTAGE_TYPES else Importance.DISRUPTION
+        importance = Importance.ROUTINE if self.is_idle else self.task.type_info.importance
+        return max(importance, Importance.DISRUPTION) if self.failed else importance
+
+    @property
+    def rank(self) -> Importance:
+        """The priority for a place in the timeline. A failure or stop misleads without its end."""
+        return max(self.importance, self.min_rank)
+
+    @property
+    def vm_ids(self) -> set[int]:
+        """The IDs of all machines that the action is known to involve."""
+        ids = {self.vm_id, self.details.new_vm_id, *(subtask.vm_id for subtask in self.subtasks)}
+        if self.backup:
+            ids.update(self.backup.results, self.backup.stopped_ids)
+        return {vm_id for vm_id in ids if vm_id}

@@ -1,0 +1,204 @@
+"""Fetches a limited number of task logs, and adds their details to the timeline's entries."""
+
+from collections.abc import Iterable
+from itertools import zip_longest
+
+from ...cluster.history.lifetimes import MIGRATION_TYPES, may_have_created
+from ...cluster.history.runs import list_backup_jobs
+from ...cluster.inventory.backups import fetch_backup_job_name
+from ...cluster.tasks.failure_reasons import is_status_vague, parse_failure_reason
+from ...cluster.tasks.log_details import (
+    CLONE_TYPES,
+    LOG_HEAD_LINES,
+    TYPES_WITH_DETAILS,
+    parse_log_details,
+)
+from ...cluster.tasks.logs import WHOLE_LOG, build_log_endpoint, fetch_vzdump_logs
+from ...cluster.tasks.task import Task, parse_log_lines
+from ...cluster.tasks.task_types import Operation
+from ...cluster.tasks.vzdump_log import BackupLog
+from ...transport.endpoint import Endpoint
+from .entry import Entry
+from .scope import TimelineScope
+
+MAX_LOG_REQUESTS = 20  # per call
+MAX_CLONE_LOG_REQUESTS = 10  # to find the clones that created the selected machines
+LOG_REQUESTS_FOR_DESTROYED_MACHINES = 2  # the names of destroyed machines are looked up last
+
+
+class LogReader:
+    """Fetches the task logs for one timeline, with at most MAX_LOG_REQUESTS requests.
+
+    If a log cannot be fetched, the timeline still shows the event, but with fewer details.
+    """
+
+    def __init__(self, scope: TimelineScope) -> None:
+        self._scope = scope
+        self._reader = scope.reader
+        self._reserved: set[Task] = set()
+        self._read_backups: set[Task] = set()
+        # A tool call about a destroyed machine uses two LogReaders, for its name and its history.
+        self._budget = MAX_LOG_REQUESTS if scope.selected_machines else MAX_LOG_REQUESTS // 2
+
+    def reserve_requests(self, tasks: Iterable[Task], spare: int = 0) -> bool:
+        """Count the logs of `tasks` against the request limit, and return True if they fit.
+
+        If fewer than `spare` requests would remain, count nothing and return False.
+        """
+        reserved = self._reserved.union(tasks)
+        if len(reserved) + spare > self._budget:
+            return False
+        self._reserved = reserved
+        return True
+
+    def fetch_clone_tasks_that_created_machines(self) -> list[Task]:
+        """Return the clone tasks that created, or failed to create, a selected machine."""
+        scope = self._scope
+        uncreated = {
+            vm_id: lifetimes[0]
+            for vm_id, lifetimes in scope.lifetimes.items()
+            if not any(
+                task.operation is Operation.CREATE and task.succeeded for task in lifetimes[0].tasks
+            )
+        }
+        if not uncreated:
+            return []
+        clones = scope.history.list_tasks_active_since(scope.start, CLONE_TYPES)
+        candidates = {
+            vm_id: [clone for clone in reversed(clones) if may_have_created(clone, lifetime)]
+            for vm_id, lifetime in uncreated.items()
+        }
+        nearest_first = [task for row in zip_longest(*candidates.values()) for task in row if task]
+        tasks = list(dict.fromkeys(nearest_first))[:MAX_CLONE_LOG_REQUESTS]
+        if not self.reserve_requests(tasks):
+            return []
+        return [
+            task
+            for task, lines in self._fetch_log_lines(tasks).items()
+            if task in candidates.get(parse_log_details(task, lines).new_vm_id or 0, ())
+        ]
+
+    def fetch_entry_details(self, groups: Iterable[list[Entry]]) -> None:
+        """Fetch task logs and add their details to the timeline entries.
+
+        The groups are handled in order, until the request limit is reached.
+        """
+        entries: dict[Task, Entry] = {}
+        for group in groups:
+            members = [*filter(_may_need_log, group), *_list_migrations_with_unknown_target(group)]
+            wanted = {entry.task: entry for entry in members if entry.task}
+            counted = [task for task in wanted if not self._is_latest_backup_job(task)]
+            # Fetch all of a group's logs or none. Entries with different details would no longer
+            # share one line of the timeline.
+            if not counted or self.reserve_requests(
+                counted, spare=LOG_REQUESTS_FOR_DESTROYED_MACHINES
+            ):
+                entries |= wanted
+        backups = [task for task in entries if task.type == "vzdump"]
+        others = [task for task in entries if task.type != "vzdump"]
+        self._reader.prefetch(
+            *map(_build_log_endpoint, self._keep_tasks_of_reachable_nodes(others))
+        )
+        for task, log in self.fetch_backup_logs(backups).items():
+            self._add_backup_log(entries[task], log)
+        for task, lines in self._fetch_log_lines(others).items():
+            _add_log_details(entries[task], task, lines)
+
+    def fetch_backup_logs(self, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
+        """Fetch the logs of backup tasks. A log that cannot be fetched is omitted.
+
+        The caller must first count the tasks against the request limit with `reserve_requests`.
+        """
+        logs = fetch_vzdump_logs(
+            self._reader, self._keep_tasks_of_reachable_nodes(tasks), gap_label=""
+        )
+        return {task: log for task, log in logs.items() if not log.fetch_error}
+
+    def has_unread_backup_jobs(self) -> bool:
+        """Whether a successful job of the period may have backed up a selected machine unseen."""
+        scope = self._scope
+        created = min((lifetimes[0].start for lifetimes in scope.lifetimes.values()), default=0)
+        return any(
+            job.succeeded
+            and job.overlaps(max(scope.start, created), scope.end)
+            and job not in self._read_backups
+            for node in scope.nodes
+            for job in list_backup_jobs(scope.history, node)
+        )
+
+    def _keep_tasks_of_reachable_nodes(self, tasks: Iterable[Task]) -> list[Task]:
+        """Drop the tasks of nodes that are offline or did not return their task list."""
+        return [task for task in tasks if task.node in self._scope.history.indexes]
+
+    def _is_latest_backup_job(self, task: Task) -> bool:
+        """Whether a task is the latest backup job on its node.
+
+        The backup rules fetch that log anyway, so it does not count against the request limit.
+        """
+        return task in list_backup_jobs(self._scope.history, task.node)[-1:]
+
+    def _fetch_log_lines(self, tasks: list[Task]) -> dict[Task, list[str]]:
+        endpoints = {
+            task: _build_log_endpoint(task) for task in self._keep_tasks_of_reachable_nodes(tasks)
+        }
+        responses = self._reader.fetch_many(endpoints)
+        return {task: lines for task, lines in responses.items() if isinstance(lines, list)}
+
+    def _add_backup_log(self, entry: Entry, log: BackupLog) -> None:
+        self._read_backups.add(log.task)
+        if log.command:
+            entry.user = None if log.is_scheduled else log.task.user
+            entry.job = fetch_backup_job_name(self._reader, log) if log.is_scheduled else ""
+        if self._scope.vm_ids is not None:
+            lifetimes = self._scope.lifetimes
+            ids = {vm_id for vm_id in lifetimes if lifetimes[vm_id][0].start <= entry.end_time}
+            results = {vm_id: result for vm_id, result in log.results.items() if vm_id in ids}
+            log = log._replace(results=results, stopped_ids=log.stopped_ids & ids)
+        entry.backup = log
+        errors = [result.error for result in log.results.values() if result.error]
+        if log.task.failed and (errors or log.error or log.results):
+            entry.error = next(iter(errors), log.error)
+
+
+def _may_need_log(entry: Entry) -> bool:
+    """Whether the task's log may contain details that the timeline would show for this entry."""
+    return (
+        entry.type == "vzdump"
+        or entry.type in TYPES_WITH_DETAILS
+        or entry.may_be_by_ha
+        or (entry.failed and is_status_vague(entry.error))
+    )
+
+
+def _list_migrations_with_unknown_target(group: list[Entry]) -> list[Entry]:
+    """Return the migrations within a bulk migration whose target node is not known yet.
+
+    An offline migration runs no task on the target node, so only its log names that node.
+    """
+    subtasks = (subtask for entry in group for subtask in entry.subtasks)
+    return [
+        subtask
+        for subtask in subtasks
+        if subtask.type in MIGRATION_TYPES and not subtask.target_node
+    ]
+
+
+def _build_log_endpoint(task: Task) -> Endpoint[list[str]]:
+    """Return the endpoint for the first lines of a task's log.
+
+    If the task failed and its exit status does not give the reason, the whole log is requested.
+    """
+    needs_whole_log = task.failed and is_status_vague(str(task.status))
+    return build_log_endpoint(
+        task, parse_log_lines, WHOLE_LOG if needs_whole_log else LOG_HEAD_LINES
+    )
+
+
+def _add_log_details(entry: Entry, task: Task, lines: list[str]) -> None:
+    entry.details = parse_log_details(task, lines[:LOG_HEAD_LINES])
+    if entry.failed:
+        entry.error = parse_failure_reason(str(task.status), lines)
+    if entry.details.by_ha is not None:
+        entry.may_be_by_ha = False
+    if entry.details.by_ha and not entry.request:
+        entry.user = None

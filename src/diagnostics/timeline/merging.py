@@ -1,0 +1,226 @@
+"""Merges repetitions of an action into one timeline line, and limits the number of lines.
+
+Entries are merged only if they have the same action, actor and outcome. A burst is a run of entries
+in quick succession. A regular series is a run of entries at a fixed interval.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterable, Iterator
+from itertools import pairwise
+from operator import attrgetter
+
+from ...cluster.history.lifetimes import START_TYPES, STOP_TYPES
+from ...cluster.tasks.failure_reasons import normalize_error
+from ...cluster.tasks.task_types import MACHINE_SUBJECT, Importance, Operation
+from ...text.times import MINUTE
+from .entry import Entry, InferredEvent
+from .subtasks import CREATION_TASK_TYPES, HA_REQUEST_TYPES
+
+EntryGroup = list[Entry]  # the entries of one line, oldest first
+
+MAX_BURST_INTERVAL = 2 * MINUTE  # between consecutive entries of a burst
+MIN_SERIES_LENGTH = 3
+SERIES_INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
+MAX_UNMERGED_REPETITIONS = 100  # an action with more entries always takes one line
+MAX_IMPORTANT_LINE_SHARE = 2 / 3  # disruptions and losses are merged above this share
+MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # disruptions and losses may exceed the limit by this factor
+TYPES_THAT_NAME_THEIR_NODE = (
+    InferredEvent.HA_RECOVERY,
+    InferredEvent.STOP_WITH_NODE,
+    InferredEvent.STOP_BEFORE_BOOT,
+)
+
+
+def group_and_limit_entries(
+    entries: list[Entry], limit: int
+) -> tuple[list[EntryGroup], list[EntryGroup]]:
+    """Group entries into about `limit` timeline lines. Return the shown and the omitted groups.
+
+    `entries` must be sorted by time. Both results are sorted by importance, highest first.
+    """
+    previous = _map_entries_to_predecessors(entries)
+    by_action: dict[Hashable, EntryGroup] = defaultdict(list)
+    _raise_ranks_of_follow_ups(entries, previous)
+    # All repetitions for one machine get the same rank, so that a line counts them all.
+    repetitions: dict[tuple[Hashable, Hashable], EntryGroup] = defaultdict(list)
+    for entry in entries:
+        repetitions[_build_action_key(entry), entry.subject].append(entry)
+    for (key, _), group in repetitions.items():
+        rank = max(entry.rank for entry in group)
+        for entry in group:
+            entry.min_rank = rank
+        by_action[key, rank] += group
+    actions = [sorted(action, key=attrgetter("time")) for action in by_action.values()]
+    actions.sort(key=lambda action: (action[0].rank, -len(action)))
+
+    # Repetitions in quick succession or at a fixed interval always share a line.
+    lines = [
+        _split_into_groups(action, previous)
+        if len(action) <= MAX_UNMERGED_REPETITIONS
+        else [action]
+        for action in actions
+    ]
+    line_counts = Counter[Importance]()
+    for action, action_lines in zip(actions, lines, strict=True):
+        line_counts[action[0].rank] += len(action_lines)
+    # While there are too many lines, merge the other repetitions, least important first.
+    for position, action in enumerate(actions):
+        if _must_merge_repetitions(action[0].rank, line_counts, limit):
+            line_counts[action[0].rank] -= len(lines[position]) - 1
+            lines[position] = [action]
+
+    groups = [group for action_lines in lines for group in action_lines]
+    groups.sort(key=lambda group: (group[0].rank, group[-1].time), reverse=True)
+    important = sum(group[0].rank >= Importance.DISRUPTION for group in groups)
+    count = max(limit, min(important, int(limit * MAX_LIMIT_OVERFLOW_RATIO)))
+    return groups[:count], groups[count:]
+
+
+def _raise_ranks_of_follow_ups(entries: list[Entry], previous: dict[Entry, Entry]) -> None:
+    """Rank a start like the stop that it ended, and a successful retry like the failure."""
+    rank_by_stopped_machine: dict[Hashable, Importance] = {}
+    for entry in entries:
+        if entry in previous and _is_retry(entry, previous[entry]):
+            entry.min_rank = max(entry.min_rank, Importance.DISRUPTION)
+        for step in () if entry.type == "vzdump" else (entry, *entry.subtasks):
+            if step.type in STOP_TYPES or step.window:
+                rank_by_stopped_machine[step.subject] = entry.importance
+            elif step.task and step.task.type in START_TYPES and not step.failed:
+                stop_rank = rank_by_stopped_machine.pop(step.subject, Importance.ROUTINE)
+                entry.min_rank = max(entry.min_rank, stop_rank)
+
+
+def _is_retry(entry: Entry, previous: Entry) -> bool:
+    """Whether an entry is a successful retry of a failed action on a machine."""
+    if not (entry.vm_id and entry.task and previous.task and previous.failed) or entry.failed:
+        return False
+    return previous.task.equivalence_key == entry.task.equivalence_key
+
+
+def _must_merge_repetitions(
+    importance: Importance, line_counts: Counter[Importance], limit: int
+) -> bool:
+    """Whether to merge all repetitions of an action because the timeline has too many lines."""
+    if line_counts.total() <= limit:
+        return False
+    competing_lines = sum(count for other, count in line_counts.items() if other >= importance)
+    # Important events are merged only if they would otherwise take up most of the lines.
+    return importance < Importance.DISRUPTION or competing_lines > limit * MAX_IMPORTANT_LINE_SHARE
+
+
+def find_regular_interval(group: EntryGroup) -> float | None:
+    """Return the seconds between a group's entries if they are evenly spaced, otherwise None."""
+    intervals = [later.time - earlier.time for earlier, later in pairwise(group)]
+    if len(group) < MIN_SERIES_LENGTH or not all(
+        _matches_series_interval(intervals[0], elapsed) for elapsed in intervals
+    ):
+        return None
+    return sum(intervals) / len(intervals)
+
+
+def _build_action_key(entry: Entry) -> Hashable:
+    """Return a key that is equal for the same action by the same actor with the same outcome."""
+    task, parent = entry.task, entry.parent
+    if task is None or isinstance(entry.type, InferredEvent):
+        boot = entry.boot and (entry.boot.is_crash, bool(entry.boot.shutdown), entry.is_reboot)
+        node = entry.node if entry.type in TYPES_THAT_NAME_THEIR_NODE else None
+        # If the next boot of a lost node has no line of its own, the loss's line gives its time.
+        next_boot = entry.outlasts_period and entry.boot
+        is_exact = not entry.window or entry.window.is_exact
+        return entry.type, boot, next_boot, entry.lost_node, node, entry.is_running, is_exact
+    type_info = task.type_info
+    return (
+        type_info.label,
+        type_info.phrase,
+        entry.user,
+        entry.job,
+        task.is_running,
+        entry.is_waiting,
+        entry.is_idle,
+        entry.may_be_by_ha,
+        task.type in CREATION_TASK_TYPES and bool(entry.subtasks),
+        task.type in HA_REQUEST_TYPES,
+        bool(entry.request),
+        entry.error and normalize_error(entry.error, entry.vm_id),
+        parent and (parent.type, parent.user, parent.node),
+        # Names such as "sdb" only mean something together with their node. HA chooses a node.
+        entry.node if type_info.subject not in ("", MACHINE_SUBJECT) or entry.is_ha_start else None,
+        entry.vm_id if type_info.operation is Operation.CLONE else entry.vm_id is None,
+    )
+
+
+def _build_route_or_item_key(entry: Entry) -> Hashable:
+    """Return a key for an entry's details, such as a migration's nodes or a backup's storage."""
+    if entry.task and entry.task.operation is Operation.MIGRATE:
+        return entry.node, entry.target_node
+    return entry.details.item, entry.backup and entry.backup.storage
+
+
+def _map_entries_to_predecessors(entries: Iterable[Entry]) -> dict[Entry, Entry]:
+    """Map each entry to the previous entry about the same machine, disk or other subject."""
+    latest: dict[Hashable, Entry] = {}
+    previous = {}
+    for entry in entries:
+        subject = entry.subject
+        if subject in latest:
+            previous[entry] = latest[subject]
+        latest[subject] = entry
+    return previous
+
+
+def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list[EntryGroup]:
+    """Split the repetitions of one action into groups, each of which becomes one timeline line."""
+    by_detail: dict[Hashable, EntryGroup] = defaultdict(list)
+    for entry in action:
+        by_detail[_build_route_or_item_key(entry)].append(entry)
+    if action[0].is_backup_job and not action[0].failed:
+        return list(by_detail.values())
+    groups = []
+    for entries in by_detail.values():
+        series = list(_find_regular_series(entries))
+        in_series = {entry for group in series for entry in group}
+        groups += series + _group_into_bursts([e for e in entries if e not in in_series], previous)
+    return groups
+
+
+def _find_regular_series(entries: EntryGroup) -> Iterator[EntryGroup]:
+    """Yield each run of entries that repeats at a fixed interval for one machine or resource."""
+    by_subject: dict[Hashable, EntryGroup] = defaultdict(list)
+    for entry in entries:
+        by_subject[entry.subject].append(entry)
+    for repeats in by_subject.values():
+        first = 0
+        while first + MIN_SERIES_LENGTH <= len(repeats):
+            interval = repeats[first + 1].time - repeats[first].time
+            end = first + 2
+            while end < len(repeats) and _matches_series_interval(
+                interval, repeats[end].time - repeats[end - 1].time
+            ):
+                end += 1
+            if end - first >= MIN_SERIES_LENGTH:
+                yield repeats[first:end]
+                first = end
+            else:
+                first += 1
+
+
+def _matches_series_interval(interval: int, elapsed: int) -> bool:
+    return (
+        interval > MAX_BURST_INTERVAL
+        and abs(elapsed - interval) <= interval * SERIES_INTERVAL_TOLERANCE
+    )
+
+
+def _group_into_bursts(entries: EntryGroup, previous: dict[Entry, Entry]) -> list[EntryGroup]:
+    """Group entries that are at most MAX_BURST_INTERVAL apart."""
+    bursts: list[EntryGroup] = []
+    for entry in entries:
+        burst = bursts[-1] if bursts else []
+        before = previous.get(entry)
+        is_close = burst and entry.time - burst[-1].time <= MAX_BURST_INTERVAL
+        # An entry must not join a burst if the machine's events would then appear out of order.
+        if is_close and (not before or before in burst or before.time < burst[0].time):
+            burst.append(entry)
+        else:
+            bursts.append([entry])
+    return bursts

@@ -1,0 +1,128 @@
+"""Formats the users, machines, nodes, counts and errors in the timeline's sentences."""
+
+from collections.abc import Iterable, Sequence
+
+from ...cluster.tasks.task import HA_OR_ROOT
+from ...cluster.tasks.task_types import Importance
+from ...text.formatting import format_duration, join_truncated, pluralize
+from ...text.sanitize import quote, sanitize
+from ...text.times import DAY, HOUR, MINUTE
+from .entry import Entry
+from .merging import EntryGroup, find_regular_interval
+from .names import MachineNames
+from .scope import TimelineScope
+
+MAX_NAMES_IN_ROUTINE_EVENT = 4  # a routine action on more machines or nodes only counts them
+PHRASE_BY_INTERVAL = {HOUR: "once an hour", DAY: "once a day", 7 * DAY: "once a week"}
+INTERVAL_PHRASE_TOLERANCE = 0.02
+STILL_RUNNING_SUFFIX = "; the task is still running"
+
+
+class NameFormatter:
+    """Formats the names of users and machines for the sentences of one timeline."""
+
+    def __init__(self, scope: TimelineScope, names: MachineNames, entries: list[Entry]) -> None:
+        """`entries` must include those that the timeline has no room for."""
+        self.times = scope.reader.fetch_time_formatter()
+        self.is_cluster = len(scope.reader.nodes) > 1
+        self.template_ids = {m.vm_id for m in scope.machines.values() if m.template}
+        self.backup_jobs = [entry for entry in entries if entry.is_backup_job]
+        self._token_id = scope.reader.settings.token_id
+        self._names = names
+
+    def is_today(self, time: float) -> bool:
+        return self.times.to_local(time).date() == self.times.to_local(self.times.now).date()
+
+    def format_actor(self, entry: Entry) -> str:
+        """Name who requested an entry's action: a user, an API token or HA."""
+        if entry.user is None:
+            return "HA"
+        if entry.may_be_by_ha:
+            return HA_OR_ROOT
+        if not entry.user:
+            return "An unknown user"
+        is_own_token = entry.user == self._token_id
+        return f"{sanitize(entry.user, 80)}{' (this server)' if is_own_token else ''}"
+
+    def format_machines(self, entries: list[Entry]) -> str:
+        """List the machines of timeline entries by name.
+
+        For a minor action on many machines, return only the number of machines.
+        """
+        count = len({entry.subject for entry in entries})
+        if count > MAX_NAMES_IN_ROUTINE_EVENT and entries[0].importance < Importance.DISRUPTION:
+            return pluralize(count, "machine")
+        return self.format_names((entry.vm_id, entry) for entry in entries if entry.vm_id)
+
+    def format_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
+        return join_truncated(self.list_names(machines))
+
+    def list_names(self, machines: Iterable[tuple[int, Entry]]) -> list[str]:
+        """Return the distinct names of machines, given pairs of a vm_id and a timeline entry.
+
+        Each machine gets the name that it had at the time of its entry.
+        """
+        names = {(vm_id, self._names.format(vm_id, entry)) for vm_id, entry in machines}
+        return [name for _, name in sorted(names)]
+
+
+def format_nodes(group: EntryGroup) -> str:
+    nodes = sorted({entry.node for entry in group})
+    if len(nodes) > MAX_NAMES_IN_ROUTINE_EVENT and group[0].importance < Importance.DISRUPTION:
+        return pluralize(len(nodes), "node")
+    return join_truncated(nodes)
+
+
+def format_migration_route(migrations: list[Entry]) -> str:
+    """Format the source and target nodes of migrations. Example: " from pve1 to pve2".
+
+    The source or the target is omitted if it is ambiguous.
+    """
+    sources = {entry.node for entry in migrations}
+    targets = sorted({entry.target_node for entry in migrations})
+    source = f" from {migrations[0].node}" if len(sources) == 1 else ""
+    is_unambiguous = "" not in targets and (len(targets) == 1 or source)
+    return source + (f" to {join_truncated(targets)}" if is_unambiguous else "")
+
+
+def format_repetitions(group: EntryGroup) -> str:
+    """Say how often an action was repeated. Example: " 4 times, once an hour"."""
+    subjects = {(entry.subject, entry.details.new_vm_id, entry.details.item) for entry in group}
+    if len(subjects) == len(group):
+        return ""
+    if len(subjects) > 1:
+        return f" ({format_repeat_count(len(group), group).strip()} in total)"
+    interval = find_regular_interval(group)
+    count = format_repeat_count(len(group), group)
+    return f"{count}, {_format_interval(interval)}" if interval else count
+
+
+def format_repeat_count(count: int, group: EntryGroup) -> str:
+    """Format a number of repetitions, or nothing for a single occurrence. Example: " twice"."""
+    times = "twice" if count == 2 else f"{count} times"
+    return f" {format_minimum(group)}{times}" if count > 1 else ""
+
+
+def format_minimum(group: EntryGroup) -> str:
+    return "at least " if any(entry.may_have_more for entry in group) else ""
+
+
+def _format_interval(seconds: float) -> str:
+    for interval, words in PHRASE_BY_INTERVAL.items():
+        if abs(seconds - interval) < interval * INTERVAL_PHRASE_TOLERANCE:
+            return words
+    return f"every {format_duration(round(seconds / MINUTE) * MINUTE)}"
+
+
+def format_error(errors: Sequence[str]) -> str:
+    """Quote the last error message, and label it "last error" if the messages differ."""
+    label = "" if len(set(errors)) == 1 else "; last error"
+    return f"{label}: {quote(errors[-1])}"
+
+
+def format_task_error(group: EntryGroup) -> str:
+    return format_error([entry.error for entry in group])
+
+
+def choose_was_or_were(count: int) -> str:
+    return "was" if count == 1 else "were"

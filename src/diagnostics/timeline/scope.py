@@ -1,0 +1,112 @@
+"""The period and the machines that a timeline covers, and the tasks that concern them."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Collection
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import chain
+
+from ...cluster.history.lifetimes import Lifetime, list_lifetimes
+from ...cluster.tasks.task import ROOT_USER, Task
+from ...cluster.tasks.task_lists import TaskHistory
+from ...cluster.tasks.task_types import Operation
+from ...models import Machine
+from ...text.times import DAY
+from ...transport.reader import ClusterReader
+from .subtasks import BULK_TYPES, CLUSTER_BULK_TYPES
+
+
+@dataclass(frozen=True)
+class TimelineScope:
+    """The period and the machines that a timeline covers. Times are in seconds since 1970.
+
+    Attributes:
+        machines: All machines of the cluster, by ID.
+        start: The start of the period, or 0 for the whole history of the selected machines.
+        vm_ids: The selected machines, which may have been destroyed. None selects the cluster.
+        node: Limits a timeline of the cluster to this node and the machines that are on it now.
+        include_routine_backups: Whether to include the backup jobs that succeeded.
+    """
+
+    reader: ClusterReader
+    history: TaskHistory
+    machines: dict[int, Machine]
+    start: float
+    end: float
+    vm_ids: Collection[int] | None = None
+    node: str | None = None
+    include_routine_backups: bool = True
+
+    @property
+    def selected_machines(self) -> list[Machine]:
+        if self.vm_ids is None:
+            return list(self.machines.values())
+        return [self.machines[vm_id] for vm_id in self.vm_ids if vm_id in self.machines]
+
+    @property
+    def routine_event_cutoff(self) -> float:
+        """The time of the oldest routine event to show in a machine's timeline.
+
+        Routine events are successful backup jobs and node boots.
+        """
+        return self.start or self.reader.now - DAY
+
+    @cached_property
+    def nodes(self) -> list[str]:
+        """The nodes on which the selected machines are or have been."""
+        if self.vm_ids is None:
+            return sorted(self.reader.nodes)
+        nodes = {machine.node for machine in self.selected_machines}
+        nodes.update(task.node for task in self.machine_tasks)
+        return sorted(nodes & self.reader.nodes.keys())
+
+    @cached_property
+    def lifetimes(self) -> dict[int, list[Lifetime]]:
+        """The lifetimes that make up each selected machine's history, oldest first."""
+        return {vm_id: self._select_lifetimes(vm_id) for vm_id in self.vm_ids or ()}
+
+    def _select_lifetimes(self, vm_id: int) -> list[Lifetime]:
+        """Drop the earlier machines with an ID. A destroyed and restored one keeps its history."""
+        *earlier, current = list_lifetimes(self.history, vm_id)
+        selected = [current]
+        if earlier and vm_id not in self.machines and not current.first_task:
+            selected.insert(0, earlier.pop())
+        while (
+            earlier and (first := selected[0].first_task) and first.operation is Operation.RESTORE
+        ):
+            selected.insert(0, earlier.pop())
+        return selected
+
+    @cached_property
+    def machine_tasks(self) -> list[Task]:
+        lifetimes = chain.from_iterable(self.lifetimes.values())
+        return [task for lifetime in lifetimes for task in lifetime.tasks]
+
+    def list_relevant_tasks_since(self, time: float) -> list[Task]:
+        """Return the tasks that were active after `time` and may concern the selected machines."""
+        if self.vm_ids is None:
+            return self.history.list_tasks_active_since(time)
+        tasks = list(self.machine_tasks)
+        start_times = sorted(task.start_time for task in tasks)
+        for node in self.reader.nodes:
+            types = ("vzdump", *BULK_TYPES) if node in self.nodes else CLUSTER_BULK_TYPES
+            candidates = [task for task in self.history.list_jobs(node) if task.type in types]
+            tasks += (
+                task for task in candidates if self._may_affect_selected_machines(task, start_times)
+            )
+        return [task for task in tasks if task.is_running or task.end_time >= time]
+
+    def _may_affect_selected_machines(self, task: Task, start_times: list[int]) -> bool:
+        """Whether a backup job or bulk action may have affected the selected machines.
+
+        `start_times` are the sorted start times of the selected machines' tasks.
+        """
+        if (
+            task.end_time >= self.routine_event_cutoff
+            or not task.succeeded
+            or task.user != ROOT_USER
+        ):
+            return True
+        # An old, successful task of root@pam matters only if it overlaps the start of a selected
+        # machine's task.
+        return bisect_left(start_times, task.start_time) < bisect_right(start_times, task.end_time)

@@ -1,0 +1,229 @@
+"""Describes a group of timeline entries in one line of text."""
+
+from urllib.parse import unquote
+
+from ...cluster.history.lifetimes import START_TYPES, STOP_TYPES
+from ...cluster.tasks.task import ROOT_USER, Task
+from ...cluster.tasks.task_types import MACHINE_SUBJECT, Operation
+from ...text.formatting import join_truncated
+from ...text.sanitize import quote, sanitize
+from .backup_sentences import describe_backups
+from .entry import NODE_EVENT_TYPES, Entry, InferredEvent
+from .merging import EntryGroup
+from .phrases import (
+    MAX_NAMES_IN_ROUTINE_EVENT,
+    STILL_RUNNING_SUFFIX,
+    NameFormatter,
+    choose_was_or_were,
+    format_migration_route,
+    format_nodes,
+    format_repetitions,
+    format_task_error,
+)
+from .subtasks import (
+    BULK_TYPES,
+    CLUSTER_BULK_TYPES,
+    CREATION_TASK_TYPES,
+    HA_REQUEST_TYPES,
+)
+
+SENTENCE_BY_EVENT_TYPE = {
+    InferredEvent.HA_RECOVERY: (
+        "HA recovered {machines}{count} on {node} after losing node {lost_node}"
+    ),
+    InferredEvent.HA_RESTART: (
+        "HA restarted {machines}{count} after a stop that nobody had requested"
+    ),
+    InferredEvent.STOP_BY_BACKUP: "A backup stopped {machines}, and did not start it again",
+    InferredEvent.STOP_WITH_NODE: "{machines} stopped when node {node} went down, or just before",
+    InferredEvent.STOP_BEFORE_BOOT: (
+        "{machines} stopped without a Proxmox task, before or when node {node} went down"
+    ),
+    InferredEvent.STOP_WITHOUT_TASK: (
+        "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash)"
+    ),
+    InferredEvent.RESTART_WITHOUT_TASK: (
+        "{machines} restarted without a Proxmox task, as the uptime shows"
+    ),
+}
+# RRD data cannot tell a stop with the node from one in the minutes before.
+WHEN_BY_STOP_TYPE = {
+    InferredEvent.STOP_WITH_NODE: "then or just before",
+    InferredEvent.STOP_BEFORE_BOOT: "then or earlier, without a Proxmox task",
+}
+
+
+def describe_group(formatter: NameFormatter, group: EntryGroup, names_today: bool) -> str:
+    """Describe merged entries in one line. Example: 18:00 root@pam destroyed VM 120 (test)."""
+    first = group[0]
+    if first.type is InferredEvent.NODE_LOSS:
+        text = _describe_node_loss(formatter, group)
+    elif first.type in NODE_EVENT_TYPES:
+        text = _describe_node_event(formatter, group)
+    elif isinstance(first.type, InferredEvent) or not first.task:
+        text = SENTENCE_BY_EVENT_TYPE[InferredEvent(first.type)].format(
+            machines=formatter.format_machines(group),
+            count=format_repetitions(group),
+            node=first.node,
+            lost_node=first.lost_node,
+        )
+    elif first.parent:
+        text = _describe_failed_subtask(formatter, group, first.task, first.parent)
+    elif first.type == "vzdump":
+        text = describe_backups(formatter, group)
+    elif first.type in BULK_TYPES:
+        text = _describe_bulk_action(formatter, group, first.task)
+    else:
+        text = _describe_task(formatter, group, first.task)
+    return f"{_format_time(formatter, group, names_today)} {text}."
+
+
+def _format_time(formatter: NameFormatter, group: EntryGroup, names_today: bool) -> str:
+    """Format the time of a line, so that it covers all of the line's entries."""
+    first = group[0]
+    end = max(entry.end_time if entry.is_long or entry.window else entry.time for entry in group)
+    is_range = first.window and not first.window.is_exact
+    text = formatter.times.format_span(first.time, end, "and" if is_range else "to")
+    if names_today and formatter.is_today(first.time):
+        text = f"today {text}"
+    if first.window:
+        text = f"{'between' if is_range else 'about'} {text}"
+    return text[0].upper() + text[1:]
+
+
+def _describe_task(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
+    first, actor = group[0], formatter.format_actor(group[0])
+    action = _format_action(formatter, group, task)
+    pronoun = "it" if len({entry.subject for entry in group}) == 1 else "them"
+    is_request = task.type in HA_REQUEST_TYPES  # HA has not carried it out
+    if first.request or (is_request and first.failed):
+        action += " through HA"
+    if first.type in CREATION_TASK_TYPES and all(entry.subtasks for entry in group):
+        action += f" and started {pronoun}"
+    action += format_repetitions(group)
+    if first.failed:
+        return f"{actor} failed to {action}{format_task_error(group)}"
+    if first.is_idle:
+        return f"{actor} asked to {action}, but found {pronoun} stopped"
+    if is_request:
+        return f"{actor} asked HA to {action}"
+    if first.is_running:
+        return f"{actor} began to {action}{STILL_RUNNING_SUFFIX}"
+    return f"{actor} {task.type_info.to_past_tense(action)}"
+
+
+def _format_action(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
+    """Format an action as a verb phrase. Example: migrate VM 200 (web) from pve1 to pve2."""
+    first, type_info = group[0], task.type_info
+    items = dict.fromkeys(entry.details.item for entry in group)
+    phrase = type_info.phrase
+    # A line with several machines and several items would not show which belong together.
+    max_items = MAX_NAMES_IN_ROUTINE_EVENT if len({entry.subject for entry in group}) == 1 else 1
+    if type_info.item_template and "" not in items and len(items) <= max_items:
+        phrase = type_info.item_template
+    is_backup = all(":backup/" in item for item in items)
+    action = phrase.format(
+        _format_subject(formatter, group, task),
+        item=", ".join(map(quote, items)),
+        volume="backup" if is_backup else "volume",
+        node=format_nodes(group),
+    )
+    if task.operation is Operation.MIGRATE:
+        return action + format_migration_route(group)
+    storages = {entry.details.source_storage for entry in group}
+    if len(storages) == 1 and "" not in storages:
+        action += f" from storage {quote(storages.pop())}"
+    if clones := [(entry.details.new_vm_id, entry) for entry in group if entry.details.new_vm_id]:
+        action += f" to {formatter.format_names(clones)}"
+    needs_node = ((first.failed or first.is_ha_start) and formatter.is_cluster) or not first.vm_id
+    return f"{action} on {format_nodes(group)}" if needs_node and "{node}" not in phrase else action
+
+
+def _format_subject(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
+    """Name what the tasks worked on. Examples: VM 100 (web), disks "sda", "sdb"."""
+    if group[0].vm_id:
+        return formatter.format_machines(group)
+    noun = task.type_info.subject
+    ids = dict.fromkeys(entry.task.id for entry in group if entry.task and entry.task.id)
+    if not ids or noun == MACHINE_SUBJECT:
+        return noun and f"an unnamed {noun}"
+    names = join_truncated(quote(sanitize(unquote(task_id), 80)) for task_id in ids)
+    return f"{noun}{'s' if len(ids) > 1 else ''} {names}"
+
+
+def _describe_failed_subtask(
+    formatter: NameFormatter, group: EntryGroup, task: Task, parent: Entry
+) -> str:
+    if parent.task:
+        actor = f" by {formatter.format_actor(parent)}" if not parent.is_backup_job else ""
+        context = f"a {parent.task.label}{actor}"
+    elif parent.boot:
+        context = f"the {'reboot' if parent.boot.shutdown else 'boot'} of {parent.node}"
+    else:
+        context = f"the shutdown of {parent.node}"
+    subject = f" of {formatter.format_machines(group)}" if group[0].vm_id else ""
+    failure = f"failed{format_repetitions(group)} during {context}{format_task_error(group)}"
+    return f"The {task.label}{subject} {failure}"
+
+
+def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
+    first, actor = group[0], formatter.format_actor(group[0])
+    subtasks = [subtask for entry in group for subtask in entry.subtasks]
+    label = f"a {task.label}" if len(group) == 1 else f"{len(group)} {task.label}s"
+    route = (
+        format_migration_route(subtasks) if any(subtask.target_node for subtask in subtasks) else ""
+    )
+    if not route and first.type not in CLUSTER_BULK_TYPES:
+        label += f" on {format_nodes(group)}"
+    state = STILL_RUNNING_SUFFIX if first.is_running else ""
+    if first.is_running and first.type == "stopall" and first.user == ROOT_USER:
+        state += ", and the node itself may be shutting down"
+    if first.failed:
+        state = f"; the task failed{format_task_error(group)}"
+    if not subtasks:
+        return f"{actor} {'began' if first.is_running else 'ran'} {label}{state}"
+    action = task.type_info.phrase.format(formatter.format_machines(subtasks)) + route
+    action = f"began to {action}" if first.is_running else task.type_info.to_past_tense(action)
+    return f"{actor} {action} in {label}{state}"
+
+
+def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
+    nodes, boot = format_nodes(group), group[0].boot
+    text = f"{nodes} went {'down' if boot else 'offline'} without a shutdown"
+    text += format_repetitions(group)
+    if boot and group[0].outlasts_period:
+        text += f", and booted again {formatter.times.format_moment(boot.time)}"
+    for event_type, when in WHEN_BY_STOP_TYPE.items():
+        if stops := [s for entry in group for s in entry.subtasks if s.type is event_type]:
+            text += f"; {formatter.format_machines(stops)} stopped {when}"
+    return text
+
+
+def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
+    boot = group[0].boot
+    count = format_repetitions(group)
+    if not boot:
+        action = "shut down"
+    elif boot.is_crash:
+        action = f"booted{count} without a prior shutdown, as after a crash or power failure"
+    elif boot.shutdown and not group[0].is_reboot:
+        action = f"ran a bulk shutdown and later booted again{count}"
+    else:
+        action = f"{'rebooted' if boot.shutdown else 'booted'}{count}"
+    text = f"{format_nodes(group)} {action}"
+
+    subtasks = [subtask for entry in group for subtask in entry.subtasks if not subtask.is_running]
+    stopped = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in STOP_TYPES}
+    started = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in START_TYPES}
+    clauses = {
+        "shut down and started again": [started[id_] for id_ in started if id_ in stopped],
+        "shut down": [stopped[id_] for id_ in stopped if id_ not in started],
+        "started": [started[id_] for id_ in started if id_ not in stopped],
+    }
+    for participle, entries in clauses.items():
+        if entries:
+            verb = choose_was_or_were(len(entries))
+            text += f"; {formatter.format_machines(entries)} {verb} {participle}"
+    if boot and group[-1].is_running:
+        text += "; the node is still starting its machines"
+    return text

@@ -1,0 +1,197 @@
+"""Creates the timeline's entries from tasks, and from the history of nodes and machines."""
+
+from collections.abc import Container, Iterable, Iterator
+from dataclasses import replace
+
+from ...cluster.history.boots import fetch_boots, probe_booting
+from ...cluster.history.ha import HaStart, fetch_ha_starts
+from ...cluster.history.lifetimes import MAX_HA_DELAY, find_lifetime, may_be_by_ha
+from ...cluster.history.outages import fetch_outages
+from ...cluster.history.runs import Ending, fetch_run_history, fetch_runs
+from ...cluster.history.stop_times import StopWindow
+from ...cluster.history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
+from ...cluster.history.stretches import choose_timeframes
+from ...cluster.tasks.task import ROOT_USER, Task
+from ...cluster.tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED
+from ...transport.endpoints import NODE_STATUS
+from .entry import LONG_ACTION_SECONDS, Entry, InferredEvent
+from .scope import TimelineScope
+from .subtasks import attach_subtask, attach_subtasks
+
+EVENT_TYPE_BY_STOP_CAUSE = {
+    StopCause.NO_STOP_TASK: InferredEvent.STOP_WITHOUT_TASK,
+    StopCause.WITH_NODE: InferredEvent.STOP_WITH_NODE,
+    StopCause.BY_BACKUP: InferredEvent.STOP_BY_BACKUP,
+}
+
+
+def fetch_machine_entries(
+    scope: TimelineScope, tasks: Iterable[Task], node_entries: list[Entry]
+) -> list[Entry]:
+    """Return the entries for tasks and for stops without a task, merged with `node_entries`."""
+    history = scope.history
+    starts = fetch_ha_starts(
+        history, scope.selected_machines, scope.start, scope.end + MAX_HA_DELAY
+    )
+    lost_nodes = {start.task: start.lost_node for start in starts if start.is_certain}
+    stops = _fetch_stops(scope, lost_nodes)
+    idle_tasks = {stop.run.stop_task for stop in stops if stop.window}
+    entries = {task: _build_task_entry(scope, task) for task in tasks if not _is_noise(task)}
+    for task, entry in list(entries.items()):
+        if entry.vm_id and (lifetime := find_lifetime(history, entry.vm_id, entry.time, task)):
+            if (migration := lifetime.migration_by_step.get(task)) and migration in entries:
+                attach_subtask(entries[migration], entry)
+            entry.former_machine = None if lifetime.is_current else lifetime
+            if request := lifetime.request_by_task.get(task):
+                entries.pop(request, None)
+                entry.request, entry.user, entry.time = request, request.user, request.start_time
+                entry.may_be_by_ha = False
+            if task.type in TYPES_LEAVING_MACHINE_STOPPED:
+                is_idle = task in fetch_run_history(history, lifetime).idle_tasks
+                entry.is_idle = is_idle or (request or task) in idle_tasks
+        if task in lost_nodes:
+            entry.user, entry.may_be_by_ha, entry.lost_node = None, False, lost_nodes[task]
+            entry.type = InferredEvent.HA_RECOVERY if entry.lost_node else InferredEvent.HA_RESTART
+    losses = [entry for entry in node_entries if entry.type is InferredEvent.NODE_LOSS]
+    stop_entries = _build_stop_entries(scope, stops, losses)
+    _add_recovered_machines(losses, starts)
+    node_entries = [e for e in node_entries if e not in losses or _needs_loss_entry(e)]
+    return [
+        *attach_subtasks([*node_entries, *entries.values()]),
+        *stop_entries,
+        *_fetch_restarts_without_task(scope),
+    ]
+
+
+def _build_task_entry(scope: TimelineScope, task: Task) -> Entry:
+    end_time, vm_id = _get_end_time(task, int(scope.reader.now)), task.vm_id
+    entry = Entry(task.type, task.start_time, end_time, task.node, vm_id, task)
+    if machine := scope.machines.get(vm_id or 0):
+        entry.is_managed, entry.may_be_by_ha = machine.managed, may_be_by_ha(task, machine)
+    entry.is_waiting = task in scope.history.waiting
+    entry.error = str(task.status) if task.failed else ""
+    # Until its log says otherwise, root's backup of several machines is a scheduled job.
+    is_job = task.type == "vzdump" and not task.id and task.user == ROOT_USER
+    entry.user = None if is_job else task.user
+    return entry
+
+
+def _get_end_time(task: Task, now: int) -> int:
+    return task.end_time or max(now, task.start_time)  # the node's clock may be ahead
+
+
+def _is_noise(task: Task) -> bool:
+    if task.type == "aptupdate":
+        return task.user == ROOT_USER and not task.failed  # every node does this daily
+    return task.found_machine_running
+
+
+def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
+    """Return timeline entries for the boots and outages of nodes."""
+    reader, history = scope.reader, scope.history
+    now = int(reader.now)
+    reader.prefetch(NODE_STATUS, nodes=scope.nodes)
+    entries = []
+    for node in scope.nodes:
+        for boot in fetch_boots(history, node):
+            time = boot.shutdown.start_time if boot.shutdown else int(boot.time)
+            end_time = _get_end_time(boot.startup, now) if boot.startup else int(boot.time)
+            if end_time >= scope.start:
+                entries.append(Entry(InferredEvent.NODE_BOOT, time, end_time, node, boot=boot))
+    since = scope.routine_event_cutoff
+    timeframes = list(choose_timeframes(now, 0))  # an outage may have begun long before the period
+    for node, shutdown, window, next_boot in fetch_outages(history, scope.nodes, since, timeframes):
+        if shutdown and not next_boot:
+            end_time = _get_end_time(shutdown, now)
+            entries.append(Entry(InferredEvent.NODE_SHUTDOWN, shutdown.start_time, end_time, node))
+        elif not shutdown and window.latest >= scope.start:
+            entry = _build_estimated_entry(InferredEvent.NODE_LOSS, window, node)
+            entry.boot = next_boot
+            entry.outlasts_period = not next_boot or next_boot.time > scope.end
+            entries.append(entry)
+    return entries
+
+
+def _add_recovered_machines(losses: list[Entry], starts: list[HaStart]) -> None:
+    """Add the machines that HA recovered elsewhere to the loss of their node.
+
+    A node that is still offline is skipped, because its other machines cannot be listed.
+    """
+    for loss in losses:
+        loss.subtasks += (
+            replace(loss, type=InferredEvent.STOP_WITH_NODE, vm_id=start.machine.vm_id, subtasks=[])
+            for start in starts
+            if loss.boot and start.lost_node == loss.node
+            if loss.bounds[0] <= start.task.start_time <= loss.bounds[1] + MAX_HA_DELAY
+        )
+
+
+def _needs_loss_entry(loss: Entry) -> bool:
+    """Whether a crash needs its own line, because the line about the next boot is not enough."""
+    if loss.subtasks or loss.outlasts_period or not (loss.boot and loss.window):
+        return True
+    return 0 < loss.window.time <= loss.boot.time - LONG_ACTION_SECONDS
+
+
+def _build_estimated_entry(
+    event_type: InferredEvent, window: StopWindow, node: str, vm_id: int | None = None
+) -> Entry:
+    start, end = int(window.earliest), int(window.latest)
+    if window.is_exact:
+        start = end = window.time
+    return Entry(event_type, start, end, node, vm_id, window=window)
+
+
+def _fetch_stops(scope: TimelineScope, ha_starts: Container[Task]) -> list[Stop]:
+    """Return the stops that may lie in the period and may have no task."""
+    history, machines = scope.history, scope.selected_machines
+    # The rows of selected machines use the last hour's data too, and their times must agree.
+    use_hour = scope.vm_ids is not None
+    timeframes = list(choose_timeframes(scope.reader.now, scope.start, use_hour))
+    stopped = [
+        machine
+        for machine in machines
+        if machine.status == "stopped"
+        and not (machine.template or probe_booting(history, machine.node))
+    ]
+    stops = fetch_earlier_stops(history, machines, timeframes, scope.start, scope.end, ha_starts)
+    return stops + fetch_last_stops(history, stopped, timeframes, scope.start)
+
+
+def _build_stop_entries(
+    scope: TimelineScope, stops: Iterable[Stop], losses: list[Entry]
+) -> list[Entry]:
+    """Return an entry for each stop without a task, unless it becomes part of its node's loss."""
+    losses_by_boot = {
+        (loss.node, loss.boot.time): loss
+        for loss in losses
+        if loss.boot and loss.bounds[0] <= scope.end
+    }
+    entries: list[Entry] = []
+    for stop in stops:
+        window, node = stop.window, stop.run.node
+        if not window or stop.cause not in EVENT_TYPE_BY_STOP_CAUSE:
+            continue
+        # Without RRD data, the stop may lie anywhere in the run, which may have begun long ago.
+        if stop.time or (
+            window.earliest >= scope.start and stop.run.start_task and not stop.node_boot_time
+        ):
+            event_type = EVENT_TYPE_BY_STOP_CAUSE[stop.cause]
+            if stop.cause is StopCause.NO_STOP_TASK and stop.node_boot_time:
+                event_type = InferredEvent.STOP_BEFORE_BOOT
+            window = window._replace(time=stop.time)
+            loss = losses_by_boot.get((node, stop.node_boot_time))
+            entry = _build_estimated_entry(event_type, window, node, stop.machine.vm_id)
+            (loss.subtasks if loss else entries).append(entry)
+    return entries
+
+
+def _fetch_restarts_without_task(scope: TimelineScope) -> Iterator[Entry]:
+    """Yield a timeline entry for each machine whose uptime shows a restart that has no task."""
+    for machine in scope.selected_machines:
+        if machine.runs and scope.reader.now - (machine.uptime or 0) >= scope.start:
+            for run in fetch_runs(scope.history, machine):
+                if run.ending is Ending.RESTARTED:
+                    time = int(run.end)
+                    event_type = InferredEvent.RESTART_WITHOUT_TASK
+                    yield Entry(event_type, time, time, run.node, machine.vm_id)

@@ -1,0 +1,84 @@
+"""Ranks machines by their resource usage in a period."""
+
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from ...models import Machine, Usage
+from ...text.formatting import (
+    join_truncated,
+    pluralize,
+)
+from .figures import (
+    LABELS,
+    METRIC_LABELS,
+    ON_NODE,
+    format_change,
+    format_statistic,
+)
+from .samples import Metric, UsageSummary
+
+MAX_RANKED_MACHINES = 3
+# A machine with a lower peak is not ranked, because its figures would be shown as 0.
+MIN_PEAK_FOR_RANKING = {
+    Metric.CORES: 0.05,
+    Metric.MEMORY: 1024**2,
+    Metric.DISK: 1024,
+    Metric.NETWORK: 1024,
+}
+
+
+class MachineUsage(NamedTuple):
+    """A machine's usage in a period."""
+
+    machine: Machine
+    summary: UsageSummary
+    usage: Usage
+
+
+def describe_busiest_machines(measured: list[MachineUsage], machine_count: int) -> Iterator[str]:
+    """Name the machines that used the most CPU, memory, disk IO and network in the period."""
+    for metric in MIN_PEAK_FOR_RANKING:
+        ranked = [item for item in measured if _has_enough_usage_to_rank(item.summary, metric)]
+        ranked.sort(key=lambda item: -item.summary.total(item.summary.prefer_on_node(metric)))
+        if texts := [_format_ranked_machine(item, metric) for item in ranked[:MAX_RANKED_MACHINES]]:
+            yield f"Heaviest {LABELS[metric]} use: {'; '.join(texts)}."
+    if missing := machine_count - sum(bool(item.summary.measured_seconds) for item in measured):
+        yield f"Not ranked: {pluralize(missing, 'machine')} without data."
+
+
+def _has_enough_usage_to_rank(summary: UsageSummary, metric: Metric) -> bool:
+    statistic = summary.statistics.get(metric)
+    return statistic is not None and statistic.peak >= MIN_PEAK_FOR_RANKING[metric]
+
+
+def _format_ranked_machine(item: MachineUsage, metric: Metric) -> str:
+    machine, summary, _ = item
+    shown = summary.prefer_on_node(metric)
+    average, peak, _ = summary.statistics[shown]
+    place = f" {ON_NODE}" if shown is Metric.MEMORY_ON_NODE else ""
+    figures = format_statistic(metric, average, peak if summary.has_exact_peaks else None)
+    remark = " while it ran" if summary.state_changes else ""
+    return f"{machine.short}{place} {figures}{remark}"
+
+
+def describe_changes(measured: list[MachineUsage]) -> Iterator[str]:
+    """Name the machines whose usage has changed lastingly."""
+    texts = [
+        f"{item.machine.short} {change}"
+        for item in measured
+        for metric in METRIC_LABELS
+        if (change := format_change(item.usage, metric))
+    ]
+    if texts:
+        yield f"Lasting changes: {join_truncated(texts, '; ')}."
+
+
+def describe_missing_disk_io(
+    measured: list[MachineUsage], zfs_nodes: Collection[str]
+) -> Iterator[str]:
+    if any(
+        machine.type == "lxc" and machine.node in zfs_nodes
+        for machine, summary, _ in measured
+        if summary.running_seconds and not summary.total(Metric.DISK)
+    ):
+        yield "Proxmox records no disk IO for containers on ZFS, so 0 can mean unknown."

@@ -1,0 +1,173 @@
+"""Fetches the RRD data of nodes and machines, and summarises it.
+
+The worker thread that receives a machine's data also summarises it. Responses are never cached.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from operator import add
+from typing import NamedTuple, TypedDict, TypeVar
+
+from ...cluster.history.stretches import REACH_BY_TIMEFRAME
+from ...models import ProxmoxError
+from ...text.period import Span
+from ...text.times import DAY, HOUR, MINUTE
+from ...transport.connection import parse_node_from_path
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.reader import ClusterReader
+from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
+from .peaks import Peak, detect_peaks, rank_peaks
+from .samples import UsageSummary, ValueCombiner, parse_samples, summarize
+
+T = TypeVar("T")
+
+MAXIMA = "&cf=MAX"  # a row longer than a minute is an average, unless its maximum is requested
+
+
+class Version(TypedDict, total=False):
+    """The response of /version."""
+
+    version: str  # Example: 9.1.2
+
+
+# The node that we connect to serves all RRD data, so only its version matters.
+VERSION: Endpoint[Version] = Endpoint("version", timeout=DETAIL_TIMEOUT)
+# How far back each timeframe reaches, finest first. See create_rrd_data in pve-cluster's RRD.pm.
+TIMEFRAME_SECONDS_BEFORE_PVE_9 = {
+    "hour": 70 * MINUTE,
+    "day": 35 * HOUR,
+    "week": 210 * HOUR,
+    "month": 35 * DAY,
+}
+
+
+class Record(NamedTuple):
+    """The resource usage of a node or machine, from its RRD data."""
+
+    summary: UsageSummary
+    steps: Steps
+    during_peaks: dict[Peak, UsageSummary]  # see MachineQuery
+
+
+# By API path. A node or machine is omitted if the request for its RRD data fails.
+Records = dict[str, Record]
+
+
+class MachineQuery(NamedTuple):
+    """The times for which a machine's usage is needed.
+
+    Attributes:
+        created: Older RRD rows belong to an earlier machine with the same ID.
+        during_peaks: For each load peak, the time that the machine spent on the peak's node.
+    """
+
+    span: Span
+    created: float
+    during_peaks: dict[Peak, Span]
+
+
+def fetch_node_records(
+    reader: ClusterReader, period: Span, nodes: Iterable[str]
+) -> tuple[Records, list[Peak]]:
+    """Return the usage of nodes, and their load peaks with the most important first.
+
+    Offline nodes are included, because the node that we connect to serves all RRD data.
+    """
+    parse = partial(parse_samples, period=period)
+    parsers = {f"nodes/{node}": parse for node in sorted(nodes)}
+    averages = _fetch_and_parse_rrd(reader, period, parsers, "past usage")
+    parsers = {
+        path: partial(parse, combine=max) for path in averages if averages[path].step > MINUTE
+    }
+    maxima = _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", MAXIMA)
+    records, peaks = {}, []
+    for path, samples in averages.items():
+        summary, highest = summarize(samples), maxima.get(path)
+        peaks.append(detect_peaks(parse_node_from_path(path), samples, summary, highest))
+        exact = summary.with_maxima(summarize(highest)) if highest else summary
+        records[path] = Record(exact, detect_steps(samples), {})
+    return records, rank_peaks(peaks)
+
+
+def fetch_machine_records(
+    reader: ClusterReader, period: Span, queries: dict[str, MachineQuery]
+) -> Records:
+    """Return the usage of the machines with the API paths in `queries`."""
+    parsers = {path: partial(_parse_machine_record, query, add) for path, query in queries.items()}
+    return _fetch_and_parse_rrd(reader, period, parsers, "past usage of machines")
+
+
+def fetch_exact_peaks(
+    reader: ClusterReader, period: Span, queries: dict[str, MachineQuery], records: Records
+) -> Records:
+    """Return new records with one-minute peaks for the queried machines that have coarser ones."""
+    parsers = {
+        path: partial(_add_maxima, queries[path], record)
+        for path, record in records.items()
+        if path in queries and record.summary.lacks_maxima
+    }
+    return _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", MAXIMA)
+
+
+def fetch_lasting_steps(reader: ClusterReader, period: Span, records: Records) -> dict[str, Steps]:
+    """Return the steps in these records that are not part of a daily rhythm, by API path."""
+    parsers = {
+        path: partial(drop_daily_steps, record.steps)
+        for path, record in records.items()
+        if record.steps
+    }
+    earlier_days = Span(period.end - (RHYTHM_DAYS + 1) * DAY, period.end)
+    return _fetch_and_parse_rrd(reader, earlier_days, parsers, "changes in usage")
+
+
+def _fetch_and_parse_rrd(
+    reader: ClusterReader,
+    period: Span,
+    parsers: Mapping[str, Callable[[object], T]],
+    gap_label: str,
+    options: str = "",
+) -> dict[str, T]:
+    """Fetch {path}/rrddata for each API path in `parsers`, and return the parsed data by path."""
+    query = f"timeframe={_fetch_timeframe(reader, period)}{options}"
+    endpoints = {
+        path: Endpoint(f"{path}/rrddata?{query}", parse=parser) for path, parser in parsers.items()
+    }
+    results = {}
+    first_errors: dict[int, ProxmoxError] = {}
+    for path, response in reader.fetch_many(endpoints).items():
+        if isinstance(response, ProxmoxError):
+            # RRD errors name their file, so quoting them all could take a line for each machine.
+            error = first_errors.setdefault(response.status, response)
+            reader.gaps.add(gap_label, error, parse_node_from_path(path))
+        else:
+            results[path] = response
+    return results
+
+
+def _fetch_timeframe(reader: ClusterReader, period: Span) -> str:
+    """Return the most detailed RRD timeframe that reaches back to the start of a period."""
+    version = str(reader.fetch_dict(VERSION).get("version"))
+    timeframes = (
+        TIMEFRAME_SECONDS_BEFORE_PVE_9 if version.startswith(("7.", "8.")) else REACH_BY_TIMEFRAME
+    )
+    age = int(reader.now) - period.start
+    return next((timeframe for timeframe, seconds in timeframes.items() if age <= seconds), "year")
+
+
+def _parse_machine_record(query: MachineQuery, combine: ValueCombiner, data: object) -> Record:
+    samples = parse_samples(data, query.span, combine, query.created)
+    # A row that spans a migration mixes the load on two nodes, so `select_span` leaves it out.
+    during_peaks = {
+        peak: summarize(samples.select_span(span)) for peak, span in query.during_peaks.items()
+    }
+    return Record(summarize(samples), detect_steps(samples), during_peaks)
+
+
+def _add_maxima(query: MachineQuery, record: Record, data: object) -> Record:
+    # The maxima of the two directions may be from different minutes, so their sum could overstate.
+    maxima = _parse_machine_record(query, max, data)
+    during_peaks = {
+        peak: summary.with_maxima(maxima.during_peaks[peak])
+        for peak, summary in record.during_peaks.items()
+    }
+    return Record(record.summary.with_maxima(maxima.summary), record.steps, during_peaks)

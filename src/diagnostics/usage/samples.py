@@ -1,0 +1,239 @@
+"""Parses RRD rows into samples, and computes the averages and peaks of the samples."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable
+from enum import StrEnum, auto
+from itertools import compress
+from operator import add, mul, ne, sub
+from types import NoneType
+from typing import Any, NamedTuple
+
+from ...cluster.inventory.parsing import RrdRow
+from ...models import share
+from ...text.period import Span
+from ...text.times import MINUTE
+from ...transport.values import parse_number, parse_rows
+
+MIN_ROWS_TO_CLIP = 4  # in a shorter period, the parts of rows outside it can dominate the figures
+# If QEMU does not answer in time, older versions record a VM's disk counters as 0. All the IO since
+# the VM's start then appears in the next minute.
+MIN_GLITCH_RATE = 4 * 1024**3  # bytes per second
+MAX_GLITCH_ROWS = 2  # a reading can be split between two rows
+
+Column = list[float | None]
+ValueCombiner = Callable[[float, float], float]
+
+
+class Metric(StrEnum):
+    """A quantity in the RRD data of a node or a machine."""
+
+    CPU = auto()  # a fraction of all its cores
+    CORES = auto()  # the same, as a number of cores
+    IO_WAIT = auto()  # a fraction; nodes only
+    MEMORY = auto()  # bytes
+    MEMORY_ON_NODE = auto()  # bytes; VMs only, since Proxmox VE 9
+    ZFS_CACHE = auto()  # bytes; nodes only, since Proxmox VE 9
+    MEMORY_RATIO = auto()  # a fraction, without the ZFS ARC; nodes only, since Proxmox VE 9
+    DISK = auto()  # bytes per second, read and written; machines only
+    NETWORK = auto()  # bytes per second, received and sent
+
+
+class Samples(NamedTuple):
+    """The RRD rows that have data within a period, oldest first.
+
+    The values are stored by column, which is several times faster than an object for each row.
+    """
+
+    starts: list[float]
+    ends: list[float]
+    values: dict[Metric, Column]  # all None in the rows in which a machine was stopped
+    step: int  # the duration of the coarsest row, or 0 if there are no rows
+    span: Span  # the period, extended to whole rows if it is too short for their resolution
+
+    def select_span(self, span: Span) -> "Samples":
+        """Return the rows that lie completely within a span."""
+        rows = slice(bisect_left(self.starts, span.start), bisect_right(self.ends, span.end))
+        values = {metric: column[rows] for metric, column in self.values.items()}
+        return self._replace(starts=self.starts[rows], ends=self.ends[rows], values=values)
+
+
+class Statistic(NamedTuple):
+    """The average and the peak of a metric."""
+
+    average: float
+    peak: float
+    peak_time: float  # the start of the first row with that value
+
+
+class UsageSummary(NamedTuple):
+    """The average and the peak of each metric, for one node or machine."""
+
+    statistics: dict[Metric, Statistic]
+    measured_seconds: float
+    running_seconds: float
+    state_changes: int  # how often the rows switch between running and stopped
+    step: int  # the resolution in seconds, or 0 without samples
+    has_exact_peaks: bool  # the peaks are one-minute values, not averages of coarser rows
+    span: Span  # see Samples
+
+    @property
+    def lacks_maxima(self) -> bool:
+        return bool(self.statistics) and not self.has_exact_peaks
+
+    @property
+    def is_memory_on_node(self) -> bool:
+        """Whether MEMORY is known to be the node's figure, because the guest reports none."""
+        on_node = self.statistics.get(Metric.MEMORY_ON_NODE)
+        return on_node is not None and on_node == self.statistics.get(Metric.MEMORY)
+
+    def prefer_on_node(self, metric: Metric) -> Metric:
+        """Replace MEMORY with MEMORY_ON_NODE, if the data has that metric."""
+        has_figure = metric is Metric.MEMORY and Metric.MEMORY_ON_NODE in self.statistics
+        return Metric.MEMORY_ON_NODE if has_figure else metric
+
+    def total(self, metric: Metric) -> float:
+        """Return a metric's average multiplied by the running time. Return 0 without data."""
+        statistic = self.statistics.get(metric)
+        return statistic.average * self.running_seconds if statistic else 0
+
+    def with_maxima(self, maxima: "UsageSummary") -> "UsageSummary":
+        """Return a copy of this summary that takes its peak values from `maxima`.
+
+        `maxima` is the summary of the RRD data that was requested with cf=MAX.
+        """
+        statistics = dict(self.statistics)
+        for metric, statistic in self.statistics.items():
+            maximum = maxima.statistics.get(metric)
+            if maximum and maximum.peak > statistic.peak:
+                statistics[metric] = maximum._replace(average=statistic.average)
+            # Reads plus writes are at most twice the higher maximum. Far more is a counter glitch,
+            # which can be discarded from the maxima, but not from an average.
+            elif maximum and metric is Metric.DISK and statistic.peak > 3 * maximum.peak:
+                del statistics[metric]
+        return self._replace(statistics=statistics, has_exact_peaks=bool(maxima.statistics))
+
+
+def parse_samples(
+    data: object, period: Span, combine: ValueCombiner = add, created: float = 0
+) -> Samples:
+    """Parse an RRD response into samples, keeping only the rows that have data within `period`.
+
+    `combine` turns the disk read and write rates into one value. It does the same for the incoming
+    and outgoing network rates. The rows that begin before `created` are omitted, because a machine
+    inherits the RRD data of earlier machines with its ID.
+    """
+    rows: list[RrdRow] = [row for row in parse_rows(data) if isinstance(row.get("time"), int)]
+    starts: list[float] = []
+    ends: list[float] = []
+    measured_rows = []
+    step = 0
+    for index, row in enumerate(rows):
+        time = row["time"]
+        if time <= period.start or not ("maxcpu" in row or "cpu" in row):
+            continue
+        # After an upgrade to Proxmox VE 9, the old file's coarse rows precede the new file's. The
+        # last old row is empty, and ends after the first new rows.
+        duration = time - rows[index - 1]["time"]
+        if duration <= 0:  # the first row of a file
+            duration = rows[index + 1]["time"] - time if row is not rows[-1] else MINUTE
+        start = max(time - duration, ends[-1]) if ends else time - duration
+        if created <= start < min(time, period.end):
+            starts.append(start)
+            ends.append(time)
+            measured_rows.append(row if "cpu" in row else RrdRow())
+            step = max(step, duration)
+    if is_too_coarse(period, step):
+        period = Span(min(starts[0], period.start), max(ends[-1], period.end))
+    elif starts:
+        starts[0], ends[-1] = max(starts[0], period.start), min(ends[-1], period.end)
+    return Samples(starts, ends, _parse_columns(measured_rows, combine), step, period)
+
+
+def is_too_coarse(period: Span, step: float) -> bool:
+    """Whether the rows that overlap a period describe a noticeably longer time."""
+    is_short = step > MINUTE and period.duration < MIN_ROWS_TO_CLIP * step
+    return is_short and bool(period.start % step or period.end % step)
+
+
+def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, Column]:
+    def parse_column(name: str) -> Column:
+        values: list[Any] = [row.get(name) for row in rows]
+        is_numeric = set(map(type, values)) <= {float, int, NoneType}
+        return values if is_numeric else list(map(parse_number, values))
+
+    cpu = parse_column("cpu")
+    columns = {
+        Metric.CPU: cpu,
+        Metric.CORES: _combine_columns(mul, cpu, parse_column("maxcpu")),
+        Metric.NETWORK: _combine_columns(combine, parse_column("netin"), parse_column("netout")),
+    }
+    if any("memused" in row or "iowait" in row for row in rows):  # a node
+        memory, arc = parse_column("memused"), parse_column("arcsize")
+        without_arc = _combine_columns(sub, memory, arc)
+        return columns | {
+            Metric.IO_WAIT: parse_column("iowait"),
+            Metric.MEMORY: memory,
+            Metric.ZFS_CACHE: arc,
+            Metric.MEMORY_RATIO: _combine_columns(share, without_arc, parse_column("memtotal")),
+        }
+    memory, on_node = parse_column("mem"), parse_column("memhost")
+    if any(on_node):
+        columns[Metric.MEMORY_ON_NODE] = on_node
+        memory = _choose_vm_memory(memory, on_node)
+    disk = _combine_columns(combine, parse_column("diskread"), parse_column("diskwrite"))
+    return columns | {Metric.MEMORY: memory, Metric.DISK: _discard_glitches(disk)}
+
+
+def _combine_columns(combine: ValueCombiner, first: Column, second: Column) -> Column:
+    """Combine two columns row by row. A row is None if either of its inputs is None."""
+    pairs = zip(first, second, strict=True)
+    return [None if a is None or b is None else combine(a, b) for a, b in pairs]
+
+
+def _choose_vm_memory(memory: Column, on_node: Column) -> Column:
+    """Return a VM's memory inside the guest, or on the node if the guest mostly reported none.
+
+    Proxmox records the node's figure whenever the guest reports none, as during its boot.
+    """
+    inside = [None if a == b else a for a, b in zip(memory, on_node, strict=True)]
+    return inside if 2 * inside.count(None) <= len(memory) + memory.count(None) else on_node
+
+
+def _discard_glitches(rates: Column) -> Column:
+    """Mark the rows that belong to an isolated, implausibly high disk rate as unknown."""
+    glitches = []
+    for index, rate in enumerate(rates):
+        if rate and rate >= MIN_GLITCH_RATE:
+            nearby = range(len(rates))[max(0, index - 2) : index + 3]
+            high = [other for other in nearby if (rates[other] or 0) > rate / 100]
+            if len(high) <= MAX_GLITCH_ROWS:
+                glitches += high
+    return [None if index in glitches else rate for index, rate in enumerate(rates)]
+
+
+def summarize(samples: Samples) -> UsageSummary:
+    """Compute each metric's average and peak. Rows without a value do not count for the average."""
+    durations = list(map(sub, samples.ends, samples.starts))
+    statistics = {}
+    running_seconds, state_changes = 0.0, 0
+    for metric, column in samples.values.items():
+        values = [value for value in column if value is not None]
+        if not values:
+            continue
+        has_value = [value is not None for value in column]
+        weights = list(compress(durations, has_value))
+        average = sum(map(mul, values, weights)) / sum(weights)
+        peak = max(values)
+        statistics[metric] = Statistic(average, peak, samples.starts[column.index(peak)])
+        if metric is Metric.CPU:
+            running_seconds = sum(weights)
+            state_changes = sum(map(ne, has_value, has_value[1:]))
+    return UsageSummary(
+        statistics,
+        sum(durations),
+        running_seconds,
+        state_changes,
+        samples.step,
+        samples.step <= MINUTE,
+        samples.span,
+    )

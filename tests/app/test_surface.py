@@ -1,0 +1,96 @@
+"""Compare the public interface, on which scripts rely, with tests/answers/surface.txt.
+
+Everything in that file has been released, so changing or removing a line is a breaking change.
+tests/answers/schemas.txt covers the tools and the fields of the results.
+"""
+
+import inspect
+import os
+import re
+import signal
+import sys
+
+import anyio
+import pytest
+
+from src import server
+from src.app import cli
+from src.client import ProxmoxClient
+from src.models import ProxmoxError
+from src.settings import VARIABLES, Settings
+from src.tls import CA_BUNDLE_VARIABLES
+from tests.support.cluster import Cluster
+from tests.support.golden import assert_golden_text
+from tests.support.mcp_client import Patch
+
+COMMAND_LINE_ARGUMENTS = (
+    "",
+    "--watch-only",
+    "--watch-only=true",
+    "--watch-only=false",
+    "--read-only",
+    "--read-only=true",
+    "--read-only=false",
+    "--watch-only --read-only=false",
+    "--version",
+    "--help",
+    "--check",
+    "--read-only=yes",
+    "--verbose",
+)
+
+
+def list_client_signatures() -> list[str]:
+    """Return the signatures of the client's public methods."""
+    methods = inspect.getmembers(ProxmoxClient, inspect.isfunction)
+    lines = [f"{name}{inspect.signature(method)}" for name, method in methods if name[0] != "_"]
+    return [re.sub(r"src\.\w+\.|collections\.abc\.|self, |self", "", line) for line in lines]
+
+
+def test_the_public_interface_of_released_versions_is_unchanged(
+    configured: dict[str, str],
+    sample_cluster: Cluster,
+    monkeypatch: Patch,
+    capfd: pytest.CaptureFixture[str],
+) -> None:
+    removed: list[str] = []
+    monkeypatch.setattr(server.mcp, "remove_tool", removed.append)
+    monkeypatch.setattr(server.mcp, "run", lambda: None)  # as if stdin had ended
+    monkeypatch.setattr(os, "_exit", sys.exit)
+    monkeypatch.setattr(cli, "close_all_and_exit", lambda: None)  # runs in a thread
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    monkeypatch.setattr(sys, "stderr", sys.stderr)  # main changes it
+
+    lines = ["# Command lines: the status, and what the server does not offer"]
+    for options in COMMAND_LINE_ARGUMENTS:
+        removed.clear()
+        monkeypatch.setattr(sys, "argv", ["mcp-proxmox", *options.split()])
+        with pytest.raises(SystemExit) as exit_info:
+            server.main()
+        hidden = f", without {', '.join(removed)}" if removed else ""
+        lines.append(f"mcp-proxmox {options}".rstrip() + f": {exit_info.value.code}{hidden}")
+    assert "mcp-proxmox 1.0.0" in capfd.readouterr().out
+
+    lines += ["", "# Variables", *VARIABLES, *CA_BUNDLE_VARIABLES]
+    lines += ["", "# ProxmoxClient", *list_client_signatures()]
+    assert_golden_text("surface", "\n".join([*lines, ""]))
+
+
+def test_set_machine_state_supports_progress_and_cancellation_callbacks(
+    configured: dict[str, str], sample_cluster: Cluster
+) -> None:
+    client, reports = ProxmoxClient(Settings.read()), []
+    client.set_machine_state("pve2", 106, "start", lambda *report: reports.append(report))
+    assert reports[:2] == [(0, 45, "start 106"), (1, 45, "start 106")]
+    with pytest.raises(ProxmoxError, match="was cancelled"):
+        client.set_machine_state("pve2", 106, "stop", None, lambda: True)
+    with pytest.raises(ProxmoxError, match='"reset" is not one of start, stop'):
+        client.set_machine_state("pve2", 106, "reset")  # type: ignore[arg-type]
+    assert sample_cluster.posts == ["/pve2/qemu/106/status/start"]
+
+
+def test_a_script_can_call_the_list_tools_as_plain_functions(configured, sample_cluster):
+    overview = anyio.run(server.list_infrastructure).structured_content
+    machines = anyio.run(server.list_machines, "pve2", "stopped").structured_content
+    assert overview["cluster"] == "demo"
+    assert [machine["vm_id"] for machine in machines["machines"]] == [106, 201]

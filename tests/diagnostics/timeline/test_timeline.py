@@ -1,0 +1,416 @@
+"""Test the timeline of events, using task sequences that no recording of a real cluster contains.
+
+Task times are given in seconds after START (18:00 UTC). The tools are called about an hour later.
+"""
+
+import re
+
+import pytest
+
+from src.cluster.tasks.task_types import TASK_TYPES
+from src.diagnostics.timeline.subtasks import BULK_TYPES
+from tests.support.events import ALICE, ROOT, START, STARTED_BY_HA_LINE, add_task_at, set_boot_time
+from tests.support.overrides import set_resource, set_response
+from tests.support.replay import Replay
+from tests.support.scenarios import healthy_scenario
+from tests.support.tasks import DAY, HOUR, add_backup_task
+from tests.support.transcripts import run_scenario
+
+
+def record_requests(monkeypatch):
+    """Start recording requests. Return the list to which each request's URL is appended."""
+    urls, send = [], Replay.send
+
+    def record_and_send(replay, request, **options):
+        urls.append(request.url)
+        return send(replay, request, **options)
+
+    monkeypatch.setattr(Replay, "send", record_and_send)
+    return urls
+
+
+@pytest.fixture
+def call_on_healthy_cluster(monkeypatch):
+    def call_tool(*overrides, tool="list_infrastructure", **arguments):
+        return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
+
+    return call_tool
+
+
+@pytest.fixture
+def fetch_timeline(call_on_healthy_cluster):
+    """Provide a function that calls a tool and returns the text of each event since START."""
+
+    def timeline_lines(*overrides, **arguments):
+        guests = ("qemu/100", "qemu/300", "qemu/400", "lxc/402")
+        uptimes = [set_resource(guest, uptime=30 * DAY) for guest in guests]
+        events = call_on_healthy_cluster(*uptimes, *overrides, **arguments).data["timeline"]
+        return [event["text"].removeprefix("Today ") for event in events if event["time"] >= START]
+
+    return timeline_lines
+
+
+def test_a_reboot_soon_after_a_crash_is_a_separate_event(call_on_healthy_cluster, fetch_timeline):
+    overrides = (
+        add_task_at(20, "startall", user=ROOT, seconds=10, uptime=20),
+        add_task_at(22, "qmstart", 100, ROOT),
+        add_task_at(200, "stopall", user=ROOT, seconds=10, uptime=200),
+        add_task_at(201, "qmshutdown", 100, ROOT),
+        add_task_at(260, "startall", user=ROOT, seconds=10, uptime=20),
+        add_task_at(261, "qmstart", 100, ROOT),
+        set_boot_time(240),
+    )
+    assert fetch_timeline(*overrides) == [
+        (
+            "18:00 pve1 booted without a prior shutdown, as after a crash or power failure; "
+            "VM 100 (web) was started."
+        ),
+        "18:03 pve1 rebooted; VM 100 (web) was shut down and started again.",
+    ]
+    (crash,) = [
+        line for line in call_on_healthy_cluster(*overrides).data["attention"] if "crash" in line
+    ]
+    assert "at 18:00" in crash
+
+
+def test_a_bulk_shutdown_and_start_are_not_shown_as_a_reboot_unless_the_node_booted(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "stopall", user=ROOT, seconds=10),
+        add_task_at(1, "qmshutdown", 100, ROOT),
+        add_task_at(60, "startall", user=ROOT, seconds=10),
+        add_task_at(61, "qmstart", 100, ROOT),
+    ) == [
+        "18:00 root@pam shut down VM 100 (web) in a bulk shutdown on pve1.",
+        "18:01 root@pam started VM 100 (web) in a bulk start on pve1.",
+    ]
+
+
+def test_a_failed_subtask_of_a_bulk_action_is_a_separate_event(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "bulk-start", seconds=20),
+        add_task_at(1, "qmstart", 300, node="pve2"),
+        add_task_at(2, "hastart", 400, node="pve3"),
+        add_task_at(3, "qmstart", 102, status="no space"),
+        add_task_at(12, "qmstart", 400, ROOT, node="pve3"),
+    ) == [
+        "18:00 alice@pve started VM 300 (db), VM 400 (app) in a bulk start.",
+        '18:00 The start of VM 102 (broken) failed during a bulk start by alice@pve: "no space".',
+    ]
+
+
+def test_a_bulk_migration_names_its_machines_and_target(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "migrateall", seconds=30),
+        add_task_at(1, "qmigrate", 100, seconds=20),
+        add_task_at(3, "qmstart", 100, ROOT, node="pve2"),
+    ) == ["18:00 alice@pve migrated VM 100 (web) from pve1 to pve2 in a bulk migration."]
+
+
+def test_an_ha_recovery_names_the_failed_node_and_the_new_node(call_on_healthy_cluster):
+    result = call_on_healthy_cluster(
+        add_task_at(-900, "qmstart", 400, ROOT),
+        add_task_at(-600, "qmigrate", 400, seconds=20),
+        add_task_at(-598, "qmstart", 400, ROOT, node="pve2"),
+        add_task_at(0, "qmstart", 400, ROOT, node="pve3"),
+    )
+    (event,) = [event for event in result.data["timeline"] if event["time"] == START]
+    assert event == {
+        "time": START,
+        "end_time": START + 2,
+        "node": "pve3",
+        "user": None,
+        "vm_ids": [400],
+        "succeeded": True,
+        "text": "18:00 HA recovered VM 400 (app) on pve3 after losing node pve2.",
+    }
+    assert event["text"] in result.data["done"]
+    assert [line for line in result.data["attention"] if "VM 400" in line] == [
+        "WARNING: HA recovered VM 400 (app) at 18:00 (1 h ago) after losing node pve2."
+    ]
+
+
+@pytest.mark.parametrize(
+    ("log", "actor"), [([STARTED_BY_HA_LINE], "HA"), (["TASK OK"], ROOT), ([], f"HA or {ROOT}")]
+)
+def test_a_stop_is_attributed_to_ha_only_if_the_task_log_says_so(fetch_timeline, log, actor):
+    start = add_task_at(-60, "qmstart", 301, node="pve2")
+    assert fetch_timeline(start, add_task_at(0, "qmstop", 301, ROOT, node="pve2", log=log)) == [
+        f"18:00 {actor} force-stopped VM 301 (ignorer2)."
+    ]
+
+
+def test_the_tasks_of_an_ha_container_migration_are_one_event(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "hamigrate", 402, node="pve2"),
+        add_task_at(10, "vzshutdown", 402, ROOT, node="pve2"),
+        add_task_at(14, "vzmigrate", 402, ROOT, node="pve2"),
+        add_task_at(30, "vzstart", 402, ROOT, node="pve3"),
+    ) == ["18:00 alice@pve migrated CT 402 (ct3) from pve2 to pve3 through HA."]
+
+
+def test_an_ha_request_has_the_outcome_of_the_task_that_carried_it_out(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "hastart", 301, node="pve2"),
+        add_task_at(8, "qmstart", 301, ROOT, node="pve2", status="no space"),
+        add_task_at(60, "hastop", 400, node="pve3"),
+    ) == [
+        '18:00 alice@pve failed to start VM 301 (ignorer2) on pve2 through HA: "no space".',
+        "18:01 alice@pve asked HA to stop VM 400 (app).",
+    ]
+
+
+def test_a_shutdown_that_the_backup_log_does_not_mention_is_a_separate_event(fetch_timeline):
+    assert fetch_timeline(
+        add_backup_task(START, 100, 101, by="hand"), add_task_at(30, "qmshutdown", 105, ROOT)
+    ) == [
+        '18:00 root@pam backed up VM 100 (web), VM 101 (ignorer) to storage "nas".',
+        "18:00 root@pam shut down VM 105 (noos).",
+    ]
+
+
+def test_node_and_disk_tasks_are_described_in_sentences(fetch_timeline):
+    disk_copy = "create full clone of drive scsi0 (local:100/vm-100-disk-0.qcow2)"
+    assert fetch_timeline(
+        *(add_task_at(n, "wipedisk", f"sd{letter}") for n, letter in enumerate("bcd")),
+        add_task_at(60, "srvreload", "networking", status="bond0: no slaves"),
+        add_task_at(120, "qmmove", 100, log=[disk_copy], status=None),
+        add_task_at(180, "imgcopy", log=["target file: /var/lib/vz/template/iso/debian.iso"]),
+        add_task_at(240, "cephdestroypool", 100),
+        add_task_at(300, "{new}", "x"),
+    ) == [
+        '18:00 alice@pve wiped disks "sdb", "sdc", "sdd" on pve1.',
+        '18:01 alice@pve failed to apply the network configuration on pve1: "bond0: no slaves".',
+        (
+            '18:02 alice@pve began to move disk "scsi0" of VM 100 (web) from storage "local"; '
+            "the task is still running."
+        ),
+        '18:03 alice@pve uploaded "debian.iso" on pve1.',
+        '18:04 alice@pve destroyed Ceph pool "100" on pve1.',
+        '18:05 alice@pve ran task "new" for ID "x" on pve1.',
+    ]
+
+
+def test_the_sentence_template_of_a_task_type_has_a_placeholder_for_the_affected_object():
+    for name, task_type in TASK_TYPES.items():
+        for phrase in filter(None, (task_type.phrase, task_type.item_template)):
+            action = phrase.format("SUBJECT", item="item", volume="volume", node="pve1")
+            has_subject = bool(task_type.subject) or name in BULK_TYPES
+            assert ("SUBJECT" in action) == has_subject, name
+
+
+def test_the_values_of_free_text_config_options_are_not_shown(call_on_healthy_cluster):
+    pending = [{"key": "description", "pending": "hunter2"}, {"key": "net1", "delete": 1}]
+    result = call_on_healthy_cluster(
+        add_task_at(0, "qmconfig", 100, log=["update VM 100: -cores 2 -description hunter2"]),
+        set_response("/nodes/pve1/qemu/100/pending", pending),
+        tool="list_machines",
+        name="web",
+    )
+    assert "hunter2" not in result.text + str(result.data)
+    assert 'reconfigured VM 100 (web) with "-cores 2 -description ..."' in result.text
+    assert "Pending until the next start: description changed, net1 removed" in result.text
+
+
+def test_a_truncated_timeline_keeps_deletions_and_resolved_failures_over_routine_events(
+    call_on_healthy_cluster,
+):
+    routine = [add_task_at(100 + n * 50, "qmsnapshot", 100, f"user{n}@pve") for n in range(30)]
+    done = call_on_healthy_cluster(
+        add_task_at(0, "qmdestroy", 555),
+        add_task_at(10, "qmstart", 100, status="no space"),
+        add_task_at(20, "qmstart", 100),
+        *routine,
+    ).data["done"]
+    assert "18:00 alice@pve destroyed VM 555." in done
+    assert '18:00 alice@pve failed to start VM 100 (web) on pve1: "no space".' in done
+    assert len(done) == 16
+    assert re.match(r"Not listed: \d+ routine events\. To see more, set since and until", done[-1])
+
+
+def test_at_most_20_task_logs_are_requested(call_on_healthy_cluster, monkeypatch):
+    changes = [
+        add_task_at(
+            n * 200, "qmconfig", 100, f"user{n % 12}@pve", log=[f"update VM 100: -cores {n}"]
+        )
+        for n in range(-30, 0)
+    ]
+    urls = record_requests(monkeypatch)
+    result = call_on_healthy_cluster(*changes)
+    assert 0 < len([url for url in urls if "qmconfig" in url]) <= 20
+    assert "-cores" in result.text
+
+
+def test_a_clone_belongs_to_the_history_of_the_new_machine(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "qmdestroy", 106),
+        add_task_at(60, "qmclone", 900, log=["creating a clone of VM 900 with ID 106"]),
+        add_task_at(120, "qmclone", 900, log=["creating a clone of VM 900 with ID 107"]),
+        tool="list_machines",
+        name="106",
+    ) == ["18:01 alice@pve cloned VM 900 (tmpl) to VM 106 (spare)."]
+
+
+def test_a_broken_pipe_during_a_node_shutdown_is_not_a_failure(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "stopall", user=ROOT, status="broken pipe"),
+        add_task_at(80, "startall", user=ROOT, uptime=20),
+        set_boot_time(60),
+    ) == ["18:00 pve1 rebooted."]
+
+
+def test_an_answer_says_once_that_nobody_is_on_record_for_a_reboot(call_on_healthy_cluster):
+    reboots = [
+        override
+        for at, node in ((0, "pve1"), (900, "pve2"))
+        for override in (
+            add_task_at(at, "stopall", user=ROOT, node=node),
+            add_task_at(at + 80, "startall", user=ROOT, node=node, uptime=20),
+            set_boot_time(at + 60, node),
+        )
+    ]
+    text = call_on_healthy_cluster(*reboots).text
+    assert len(re.findall(r"pve\d rebooted", text)) == 2
+    assert text.count("Proxmox does not record who") == 1
+
+
+def test_a_running_bulk_shutdown_by_root_is_shown_as_a_possible_node_shutdown(fetch_timeline):
+    (line,) = fetch_timeline(add_task_at(0, "stopall", user=ROOT, status=None))
+    assert line == (
+        "18:00 root@pam began a bulk shutdown on pve1; the task is still running, and the node "
+        "itself may be shutting down."
+    )
+
+
+def test_a_bulk_migration_is_not_shown_as_done_before_ha_has_finished_it(fetch_timeline):
+    request = (
+        add_task_at(0, "migrateall", node="pve3", seconds=5),
+        add_task_at(1, "hamigrate", 400, node="pve3"),
+    )
+    assert fetch_timeline(*request) == [
+        "18:00 alice@pve ran a bulk migration on pve3.",
+        "18:00 alice@pve asked HA to migrate VM 400 (app) from pve3.",
+    ]
+    log = [STARTED_BY_HA_LINE, "starting migration of VM 400 to node 'pve2' (10.0.0.2)"]
+    (line,) = fetch_timeline(
+        *request, add_task_at(10, "qmigrate", 400, ROOT, node="pve3", status=None, log=log)
+    )
+    assert line == (
+        "18:00 alice@pve began to migrate VM 400 (app) from pve3 to pve2 in a bulk migration; "
+        "the task is still running."
+    )
+
+
+def test_a_bulk_migration_of_stopped_machines_is_shown_with_its_target_node(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "migrateall", seconds=30),
+        add_task_at(
+            1, "qmigrate", 101, log=["starting migration of VM 101 to node 'pve2' (10.0.0.2)"]
+        ),
+    ) == ["18:00 alice@pve migrated VM 101 (ignorer) from pve1 to pve2 in a bulk migration."]
+
+
+def test_a_task_without_a_user_is_attributed_to_an_unknown_user(call_on_healthy_cluster):
+    event = call_on_healthy_cluster(add_task_at(0, "qmreset", 100, user="")).data["timeline"][-1]
+    assert event["text"] == "18:00 An unknown user hard-reset VM 100 (web)."
+    assert event["user"] is None
+
+
+def test_one_machines_error_is_not_attributed_to_another(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "qmstart", 101, status="no volume 'vm-101-disk-0'"),
+        add_task_at(5, "qmstart", 102, status="no volume 'vm-102-disk-0'"),
+    ) == [
+        (
+            "18:00 alice@pve failed to start VM 101 (ignorer), VM 102 (broken) on pve1; "
+            "last error: \"no volume 'vm-102-disk-0'\"."
+        )
+    ]
+
+
+def test_a_backup_is_complete_even_if_pruning_fails(fetch_timeline):
+    pruning = "INFO: prune older backups with retention: keep-last=3\npermission denied"
+    assert fetch_timeline(add_backup_task(START, 100, by="hand", _100=pruning)) == [
+        (
+            '18:00 root@pam backed up VM 100 (web) to storage "nas"; a step after the backup '
+            'failed: "permission denied".'
+        )
+    ]
+
+
+def test_a_failed_stop_mode_backup_does_not_imply_that_the_machine_was_started_again(
+    fetch_timeline,
+):
+    (line,) = fetch_timeline(
+        add_backup_task(START, 100, _100="INFO: stopping virtual guest\nno space")
+    )
+    assert line.endswith('"no space"; it was stopped for the backup (stop mode).')
+
+
+def test_a_machines_timeline_has_only_the_backups_of_that_machine(call_on_healthy_cluster):
+    manual = add_backup_task(START - 3 * DAY, 100, 101, by="hand", user=ALICE)
+    hourly = [
+        add_backup_task(START - n * HOUR, 101, options="101 --storage nas") for n in range(22)
+    ]
+    result = call_on_healthy_cluster(manual, *hourly, tool="list_machines", name="web")
+    backups = [event["text"] for event in result.data["timeline"] if "back" in event["text"]]
+    assert backups == ['Mon 18:00 alice@pve backed up VM 100 (web) to storage "nas".']
+
+
+def test_only_the_content_has_the_recent_events_of_several_machines(
+    call_on_healthy_cluster,
+):
+    routine = [add_task_at(100 + n * 50, "qmsnapshot", 100, f"user{n}@pve") for n in range(10)]
+    result = call_on_healthy_cluster(
+        add_task_at(0, "qmrollback", 100),
+        *routine,
+        tool="list_machines",
+        node="pve1",
+        status="running",
+    )
+    events = [event["text"] for event in result.data["timeline"]]
+    assert len(events) == 5
+    assert events[0] == "18:00 alice@pve rolled back VM 100 (web) to a snapshot."
+    assert not any("Backup job" in event for event in events)
+    assert any(note.startswith("Not listed: 6 routine") for note in result.data["notes"])
+    assert not re.search("rolled back|Not listed", result.text)
+
+
+def test_the_search_for_a_destroyed_machine_requests_at_most_20_task_logs(
+    call_on_healthy_cluster, monkeypatch
+):
+    overrides = [add_task_at(-n * 200, "qmconfig", 500, f"user{n}@pve") for n in range(1, 14)]
+    for n in range(25):
+        name = "" if n else "gone"
+        overrides.append(
+            add_backup_task(START - DAY - n * HOUR, 500 + n, name=name, id=str(500 + n))
+        )
+        overrides.append(add_task_at(100 - n, "qmdestroy", 500 + n))
+    urls = record_requests(monkeypatch)
+    result = call_on_healthy_cluster(*overrides, tool="list_machines", name="gone")
+    assert "destroyed VM 500 (gone)" in result.text
+    assert len([url for url in urls if "/log" in url]) <= 20
+
+
+def test_an_event_for_several_machines_omits_details_that_differ_between_them(fetch_timeline):
+    changes = [
+        add_task_at(n * 300, "qmconfig", vm_id, log=[f"update VM {vm_id}: -cores {n + 1}"])
+        for n, vm_id in enumerate((103, 100))
+    ]
+    routine = [add_task_at(900 + n * 50, "qmsnapshot", 100, f"user{n}@pve") for n in range(10)]
+    first, *_ = fetch_timeline(
+        *changes, *routine, tool="list_machines", node="pve1", status="running"
+    )
+    assert first == "18:00 to 18:05 alice@pve reconfigured VM 100 (web), VM 103 (pausable)."
+
+
+def test_a_failed_subtask_of_an_ha_migration_names_the_requesting_user(fetch_timeline):
+    assert (
+        fetch_timeline(
+            add_task_at(0, "hamigrate", 400, node="pve3"),
+            add_task_at(
+                10, "qmigrate", 400, ROOT, node="pve3", seconds=9, status="migration aborted"
+            ),
+            add_task_at(12, "qmstart", 400, ROOT, node="pve2", status="no space"),
+        )[-1]
+        == '18:00 The start of VM 400 (app) failed during a migration by alice@pve: "no space".'
+    )
