@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import gc
 import logging
 import os
 import signal
@@ -19,6 +20,7 @@ from .arguments import StrictServer
 from .calls import log_settings
 
 HELP_EPILOG = f"Settings are read from the environment or a .env file: {', '.join(VARIABLES)}."
+GC_THRESHOLD = 20_000  # allocations; Python's default makes a large list run dozens of collections
 MAX_WAITING_LOG_LINES = 10_000
 STDIN_ADVICE = "docker run needs -i, because MCP clients talk to this server over stdin."
 
@@ -71,6 +73,7 @@ def run(mcp: StrictServer) -> None:
         log_settings(Settings.read())
     except ProxmoxError as error:  # keep serving, so that each call can report the error
         log.error("%s", error)
+    gc.set_threshold(GC_THRESHOLD)
     mcp.middleware.append(_record_message)
     try:
         mcp.run()

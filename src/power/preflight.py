@@ -82,6 +82,7 @@ def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
 
 def _explain_lock(reader: ClusterReader, request: PowerRequest) -> ProxmoxError:
     """Return an error that names the task holding the lock, or explains how to remove it."""
+    reader.fetch_nodes()  # so that no request goes to an offline node
     (machine,) = fetch_machines_with_tasks(reader, [request.before], fetch_history(reader))
     refusal = f"A {format_action(request.action)} is not possible until the lock is released"
     if task := machine.task:

@@ -64,7 +64,7 @@ class Scheduler(Clock):
             future.set_exception(error)
         return future
 
-    def wait(self, futures: Any, timeout: float) -> tuple[set[Any], set[Any]]:
+    def wait(self, futures: Any, *_: Any) -> tuple[set[Any], set[Any]]:
         return set(futures), set()
 
     def create_future(self) -> Future[Any]:
