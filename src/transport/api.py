@@ -40,7 +40,6 @@ class Api:
         self.settings = settings
         self.urls = list(settings.urls)  # requests go to the first one
         self.last_nodes: list[str] = []  # the nodes that were not offline in the previous call
-        self.last_nodes_expiry = 0.0  # on the monotonic clock
         self.clients_by_url = clients_by_url
         self._connection = Connection(settings)
         self._threads = WorkerPool(MAX_REQUEST_THREADS)

@@ -15,7 +15,6 @@ from .errors import is_timeout
 class Ttl:
     """How many seconds each kind of response stays in the cache. Unlisted kinds are not cached."""
 
-    ONLINE_NODES = 3  # only for prefetching; Proxmox takes 7 s to notice that a node is offline
     NODE_TASKS = 10  # newer tasks come from cluster/tasks, which is not cached
     GUEST_CONFIG = 10
     STORAGE_STATUS = 10

@@ -27,7 +27,7 @@ MAX_CONNECTIONS = 128  # the size of the keep-alive pool
 # Session resumption would rarely work, because each pveproxy worker has its own ticket key.
 INITIAL_CONNECTIONS = 8
 REQUESTS_PER_NEW_CONNECTION = 8  # of those that find all connections busy
-MAX_WAIT_FOR_CONNECTION = 0.25  # seconds; the busy connections may all be waiting for a hung node
+MAX_WAIT_FOR_CONNECTION = 0.15  # seconds; the busy connections may all be waiting for a hung node
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )

@@ -1,13 +1,11 @@
 """Choose which URL in PROXMOX_URL a tool call uses, preferring a node that has quorum."""
 
-import time
 from collections.abc import Collection
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from typing import Any
 
 from ..models import ProxmoxError
 from .api import Api
-from .cache import Ttl
 from .connection import CONNECT_TIMEOUT
 from .endpoint import Endpoint
 from .endpoints import CLUSTER_STATUS, HA_STATUS, NODES
@@ -34,10 +32,8 @@ def open_reader(
             nodes = [node for node in nodes if matches_node_name(node, only_node)]
         reader.prefetch(*endpoints, nodes=nodes)
 
-    if time.monotonic() < api.last_nodes_expiry:  # then there is no need to wait for /nodes
-        prefetch_from(api.last_nodes)
+    prefetch_from(api.last_nodes)  # online in the previous call, so no need to wait for /nodes
     api.last_nodes = reader.fetch_nodes()
-    api.last_nodes_expiry = time.monotonic() + Ttl.ONLINE_NODES
     prefetch_from(reader.online)
     reader.prefetch_time_zone()
     return reader

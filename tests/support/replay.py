@@ -120,7 +120,6 @@ class Replay:
             patch.setenv(name, value)
         modules = (
             "transport.cache",
-            "transport.failover",
             "transport.scheduler",
             "transport.reader",
             "transport.connection",

@@ -86,14 +86,16 @@ def test_a_path_on_an_offline_node_is_not_requested(monkeypatch):
     ],
     ids=["overview", "period", "details", "the offline node", "storage"],
 )
-def test_no_list_requests_anything_from_a_node_that_went_offline_during_a_pause(monkeypatch, call):
+def test_no_list_requests_anything_from_a_node_that_is_known_to_be_offline(monkeypatch, call):
     cluster = start(monkeypatch, ChangingCluster)
     client = new_client()
     client.get_all_machines()
     cluster.change_to(healthy_recording(PVE3_OFFLINE))
+    client.get_all_machines()  # sends its first requests before /nodes shows the change
     cluster.clock.sleep(60)
     cluster.exchanges.clear()
     call(client)
+    call(new_client())
     assert list_requests_to_pve3(cluster) == []
 
 

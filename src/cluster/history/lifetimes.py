@@ -96,7 +96,7 @@ class Lifetime:
         for task in self.tasks:
             if task.type.startswith("ha") and task.succeeded:
                 open_requests[task.type] = task
-            elif task.user == ROOT_USER and task not in self.migration_by_step:
+            elif open_requests and task.user == ROOT_USER and task not in self.migration_by_step:
                 request = open_requests.pop(HA_REQUEST_BY_TYPE.get(task.type, ""), None)
                 if request and task.start_time - request.end_time <= MAX_HA_DELAY:
                     requests[task] = request

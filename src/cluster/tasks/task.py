@@ -138,20 +138,24 @@ def is_success(status: str) -> bool:
 
 def parse_task(row: TaskRow) -> Task:
     """Parse a row of a task list. The exit status is free text, so it is sanitised."""
-    status = str(row.get("status") or "RUNNING")
     user = str(row.get("user") or "")
     if row.get("tokenid") and "!" not in user:  # a running task's user includes the token
         user += f"!{row['tokenid']}"
     return Task(
         upid=str(row.get("upid") or ""),
         type=str(row.get("type") or ""),
-        status=None if status == "RUNNING" else sanitize(status, MAX_STATUS_CHARS),
+        status=_parse_status(str(row.get("status") or "RUNNING")),
         start_time=parse_int(row.get("starttime")) or 0,
         end_time=parse_int(row.get("endtime")) or 0,
         node=str(row.get("node") or ""),
         id=str(row.get("id") or ""),
         user=user,
     )
+
+
+@lru_cache(maxsize=256)  # nearly all tasks have the same few
+def _parse_status(status: str) -> str | None:
+    return None if status == "RUNNING" else sanitize(status, MAX_STATUS_CHARS)
 
 
 def parse_log_lines(data: object) -> list[str]:
