@@ -96,7 +96,9 @@ def fetch_last_stops(
     stops += _fetch_stops(history, others, () if since else timeframes)
     # A start can work although its task fails. Only the RRD data then shows the run.
     retries = [
-        (stop.machine, retry) for stop in stops if (retry := _find_failed_start(history, stop))
+        (stop.machine, retry)
+        for stop in stops
+        if (retry := _find_failed_start(history, stop.machine, stop.run.end, history.reader.now))
     ]
     for stop in _fetch_stops(history, retries, timeframes):
         if stop.time or (stop.window and stop.window.is_unread):
@@ -105,19 +107,19 @@ def fetch_last_stops(
     return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
 
 
-def _find_failed_start(history: TaskHistory, stop: Stop) -> Run | None:
-    """Return the run that may have followed a stop, if a start has failed since."""
-    tasks = get_lifetime(history, stop.machine).tasks
-    starts = (t for t in tasks if t.start_time >= stop.run.end and t.type in START_TYPES)
-    start = next((task for task in starts if task.failed), None)
-    if not start:
-        return None
-    return Run(start.node, start.end_time, end=history.reader.now, ending=Ending.NO_TASK)
+def _find_failed_start(
+    history: TaskHistory, machine: Machine, since: float, until: float
+) -> Run | None:
+    """Return the run that a failed start between two times may have begun."""
+    for task in get_lifetime(history, machine).tasks:
+        if since <= task.start_time < until and task.type in START_TYPES and task.failed:
+            return Run(task.node, task.end_time, end=until, ending=Ending.NO_TASK)
+    return None
 
 
 def fetch_earlier_stops(
     history: TaskHistory,
-    machines: Iterable[Machine],
+    machines: Sequence[Machine],
     timeframes: Sequence[str],
     start: float,
     end: float,
@@ -134,6 +136,15 @@ def fetch_earlier_stops(
         if run.ending is Ending.NO_TASK and run.start <= end and run.end >= start
         if following.start_task not in ha_starts
         if not following.lost_node or following.node == run.node
+    ]
+    # A container's start can work although its task fails. Only the RRD data shows such a run.
+    runs += [
+        (machine, hidden)
+        for machine in machines
+        if machine.type == "lxc" and machine.vm_id in history.failed_ids
+        for run, following in pairwise(fetch_runs(history, machine))
+        if following.start >= start and following.start_task not in ha_starts
+        if (hidden := _find_failed_start(history, machine, run.end, following.start))
     ]
     if len(runs) > MAX_EARLIER_STOPS:  # the line about a node's boot accounts for its machines
         runs = [(machine, run) for machine, run in runs if not _ends_at_boot(history, run)]
