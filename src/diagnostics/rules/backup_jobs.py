@@ -16,7 +16,6 @@ from .base import (
     Finding,
     RuleContext,
     Severity,
-    build_machine_finding,
     inflect,
     join_machine_names,
 )
@@ -62,7 +61,7 @@ def _check_job_storages(reader: ClusterReader, jobs: list[BackupJob]) -> Iterato
                 f"Backup job {job.name} cannot run: storage {quote(job.storage)} does not exist or "
                 "is disabled. Choose another storage in Datacenter > Backup."
             )
-            yield build_machine_finding(Severity.WARNING, text, job.machines, [job.storage])
+            yield Finding(Severity.WARNING, text)
 
 
 def _check_machines_without_job(
@@ -74,7 +73,7 @@ def _check_machines_without_job(
         names = join_machine_names(uncovered)
         count = pluralize(len(uncovered), "machine")
         text = f"{count} {inflect(uncovered, 'is', 'are')} not in any enabled backup job: {names}."
-        yield build_machine_finding(Severity.NOTICE, text, uncovered)
+        yield Finding(Severity.NOTICE, text)
 
 
 def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
@@ -84,7 +83,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
     """
     reader = context.reader
     endpoints = {job.name: _build_included_volumes_endpoint(job) for job in jobs}
-    excluded: dict[str, int] = {}  # a dict, because several jobs may exclude the same volume
+    excluded = []
     for job_name, tree in reader.fetch_many(endpoints).items():
         if isinstance(tree, ProxmoxError):
             if "does not exist" in tree.detail:
@@ -105,12 +104,13 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
                     f"Backup job {job_name} fails for machine {vm_id}, which no longer exists. "
                     "Remove the machine from the job in Datacenter > Backup."
                 )
-                yield Finding(Severity.NOTICE, text, [vm_id])
+                yield Finding(Severity.NOTICE, text)
             for volume in _parse_excluded_volumes(guest):
-                excluded[f"{volume} of {_format_guest(guest)}"] = vm_id
+                excluded.append(f"{volume} of {_format_guest(guest)}")
     if excluded:
-        text = f"Backups exclude {join_truncated(excluded)}."
-        yield Finding(Severity.NOTICE, text, sorted(set(excluded.values())))
+        # Several jobs may exclude the same volume.
+        text = f"Backups exclude {join_truncated(dict.fromkeys(excluded))}."
+        yield Finding(Severity.NOTICE, text)
 
 
 def _build_included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:

@@ -36,7 +36,6 @@ from .base import (
     Rule,
     RuleContext,
     Severity,
-    build_machine_finding,
     group_by,
     inflect,
     join_machine_names,
@@ -74,7 +73,7 @@ def _check_last_backups(
     for group in _group_by_cause(problems):
         text = _describe_backup_problem(group, times)
         failure_times = [outcome.last.end_time for outcome in group if outcome.last.error]
-        yield _build_outcome_finding(Severity.WARNING, text, group)._replace(times=failure_times)
+        yield Finding(Severity.WARNING, text, failure_times)
     reported_errors = {outcome.last.error for outcome in problems}
     for log in find_failed_task_logs(logs, times.now - DAY):
         is_relevant = context.is_cluster_wide or any(
@@ -126,8 +125,7 @@ def _build_failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
     target = _format_target_storage(log.storage)
     when = times.format_when(log.task.end_time)
     text = f"A backup task{target} failed on {log.task.node} {when}: {quote(log.error)}."
-    storages = [log.storage] if log.storage else []
-    return Finding(Severity.WARNING, text, [], [log.task.node], storages, [log.task.end_time])
+    return Finding(Severity.WARNING, text, times=[log.task.end_time])
 
 
 def _summarize_outcomes(
@@ -148,13 +146,13 @@ def _summarize_outcomes(
         text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
         others = ", ".join(f"{number} {state}" for state, number in states.items() if state)
         text += f"; {others}." if others else "."
-        yield _build_outcome_finding(Severity.OK, text, group)
+        yield Finding(Severity.OK, text)
     never = (o for o in outcomes if o.last == NO_BACKUP and not o.was_missed)
     for storage, group in group_by(never, lambda outcome: outcome.storage).items():
         names = join_machine_names(outcome.machine for outcome in group)
         verb = inflect(group, "has", "have")
         text = f"{names} {verb} no known backup on storage {quote(storage)} yet."
-        yield _build_outcome_finding(Severity.OK, text, group)
+        yield Finding(Severity.OK, text)
 
 
 def _describe_backup_state(outcome: BackupOutcome | None, is_node_offline: bool) -> str:
@@ -166,11 +164,6 @@ def _describe_backup_state(outcome: BackupOutcome | None, is_node_offline: bool)
     if outcome.is_problem:
         return "missed" if outcome.was_missed else "failed"
     return "not backed up yet"
-
-
-def _build_outcome_finding(severity: Severity, text: str, group: list[BackupOutcome]) -> Finding:
-    storages = [group[0].storage] if group[0].storage else []
-    return build_machine_finding(severity, text, [outcome.machine for outcome in group], storages)
 
 
 def _check_unscheduled_backups(
@@ -193,7 +186,7 @@ def _check_unscheduled_backups(
         text = f"{count} {verb} backed up in the last week, {times.format_when(*end_times)}."
         if without_backup:
             text += f" No recent backup is known for {join_truncated(without_backup)}."
-        yield build_machine_finding(Severity.OK, text, machines)
+        yield Finding(Severity.OK, text)
 
 
 BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, NODE_STORAGE, CLUSTER_TASKS, NODE_TASKS)

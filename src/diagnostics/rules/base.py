@@ -111,26 +111,15 @@ class Severity(IntEnum):
 
 
 class Finding(NamedTuple):
-    """One result of a health check, with the machines, nodes and storages that it concerns.
+    """One result of a health check.
 
     `times` says when the reported events happened, if the timeline may have the same events.
     """
 
     severity: Severity
     text: str
-    vm_ids: Sequence[int] = ()
-    nodes: Sequence[str] = ()
-    storages: Sequence[str] = ()
     times: Sequence[float] = ()
     rule: "Rule | None" = None  # filled in by `run_rules`
-
-
-def build_machine_finding(
-    severity: Severity, text: str, machines: Collection[Machine], storages: Sequence[str] = ()
-) -> Finding:
-    """Return a finding that concerns the given machines and their nodes."""
-    vm_ids = [machine.vm_id for machine in machines]
-    return Finding(severity, text, vm_ids, sorted({machine.node for machine in machines}), storages)
 
 
 class Rule(NamedTuple):

@@ -93,11 +93,11 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
         contents = _explain_disk_contents(context, disk.node, row)
         usage = f"used for {contents}" if contents else "unused"
         text = f"Disk {_describe_disk_problems(disk)}. It is {usage}. {_advise(disk, contents)}"
-        yield Finding(Severity.WARNING, text, nodes=[disk.node])
+        yield Finding(Severity.WARNING, text)
     if others := [disk for disk, _ in disks[MAX_DISK_FINDINGS:]]:
         problems = join_truncated(map(_describe_disk_problems, others), "; ")
         text = f"More disks have problems: {problems}."
-        yield Finding(Severity.WARNING, text, nodes=sorted({disk.node for disk in others}))
+        yield Finding(Severity.WARNING, text)
 
 
 def _record_unread_smart_attributes(reader: ClusterReader, node: str, row: DiskRow) -> None:
@@ -169,13 +169,13 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
             has_failed = pool.health in FAILED_ZFS_POOL_STATES
             severity = Severity.CRITICAL if has_failed else Severity.WARNING
             is_healthy = False
-            yield Finding(severity, text, nodes=[pool.node])
+            yield Finding(severity, text)
     if pools and is_healthy and not any(reader.fetch_error(ZFS_POOLS, n) for n in context.online):
         nodes = sorted({pool.node for pool in pools})
         subject = inflect(pools, f"ZFS pool {quote(pools[0].name)}", f"All {len(pools)} ZFS pools")
         verb = inflect(pools, "is", "are")
         text = f"{subject} on {join_truncated(nodes)} {verb} ONLINE without errors."
-        yield Finding(Severity.OK, text, nodes=nodes)
+        yield Finding(Severity.OK, text)
 
 
 def _describe_pool_problem(pool: ZfsPool) -> str:
@@ -224,7 +224,7 @@ def check_thin_pool_metadata(context: RuleContext) -> Iterator[Finding]:
                 f"The metadata of thin pool {quote(name)} on {node} is {format_percent(usage)} "
                 "full. Extend it: the pool fails when its metadata is full."
             )
-            yield Finding(Severity.WARNING, text, nodes=[node])
+            yield Finding(Severity.WARNING, text)
 
 
 def check_multipath(context: RuleContext) -> Iterator[Finding]:
@@ -257,9 +257,7 @@ def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Fi
     text = f"Multipath LUN {name} has lost paths on {states}. {advice}"
     is_down = storage and any(state in ALL_PATHS_LOST_STATES for state in states_by_node.values())
     severity = Severity.CRITICAL if is_down else Severity.WARNING
-    return Finding(
-        severity, text, nodes=list(states_by_node), storages=[storage] if storage else []
-    )
+    return Finding(severity, text)
 
 
 def check_ceph(context: RuleContext) -> Iterator[Finding]:

@@ -78,7 +78,7 @@ def check_certificates(context: RuleContext) -> Iterator[Finding]:
                 "System > Certificates or, for a Proxmox or ACME certificate, find out why "
                 "automatic renewal failed."
             )
-        yield Finding(Severity.WARNING, text, nodes=nodes)
+        yield Finding(Severity.WARNING, text)
 
 
 def _parse_imminent_expiry(certificate: CertificateRow, now: float) -> float | None:

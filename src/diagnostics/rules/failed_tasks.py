@@ -51,8 +51,7 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     for tasks in tasks_by_cause.values():
         last = max(tasks, key=lambda task: task.end_time)
         text = _explain_failure(reader, tasks, last, reasons[last].result(), machines)
-        vm_ids = [task.vm_id for task in tasks if task.vm_id]
-        yield Finding(Severity.WARNING, text, vm_ids, sorted({task.node for task in tasks}))
+        yield Finding(Severity.WARNING, text)
 
 
 def _list_failures(history: TaskHistory, vm_id: int | None, machines: MachinesById) -> list[Task]:
@@ -128,7 +127,7 @@ def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
                 f"The {task.label}{target} on {task.node} has been running since {since}. It may "
                 "be stuck. Check its task log."
             )
-            yield Finding(Severity.WARNING, text, [task.vm_id] if task.vm_id else [], [task.node])
+            yield Finding(Severity.WARNING, text)
 
 
 RULES = (

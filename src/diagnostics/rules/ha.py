@@ -121,7 +121,7 @@ def _build_clock_lag_finding(lags: dict[str, int]) -> Finding:
     if late:
         amounts = (f"{format_duration(lag)} on {node}" for node, lag in late.items())
         text += f" The lag behind the fastest clock is {join_truncated(amounts)}."
-    return Finding(Severity.WARNING, f"{text} Run chronyc tracking on each node.", nodes=[*late])
+    return Finding(Severity.WARNING, f"{text} Run chronyc tracking on each node.")
 
 
 def _build_stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bool) -> Finding:
@@ -134,9 +134,7 @@ def _build_stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bo
         text += " A late clock looks the same, and the nodes' clocks could not be compared."
         commands += " and chronyc tracking"
     nodes = sorted({row["node"] for row in daemons})
-    return Finding(
-        Severity.CRITICAL, f"{text} {format_command_advice(nodes, commands)}", nodes=nodes
-    )
+    return Finding(Severity.CRITICAL, f"{text} {format_command_advice(nodes, commands)}")
 
 
 RULES = (Rule("HA", check_ha, (HA_STATUS,)),)

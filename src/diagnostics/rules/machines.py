@@ -24,7 +24,6 @@ from .base import (
     Rule,
     RuleContext,
     Severity,
-    build_machine_finding,
     describe_shared_problem,
     group_by,
     inflect,
@@ -45,7 +44,7 @@ def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
         labels, verb = join_machine_labels(group), inflect(group, "is", "are")
         text = f"{labels} {verb} in HA state {state}. {HA_STATES[state]} See Datacenter > HA."
         severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
-        yield build_machine_finding(severity, text, group)
+        yield Finding(severity, text)
 
 
 def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
@@ -66,7 +65,7 @@ def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
         verb = inflect(group, "is", "are")
         text = f"{labels} {verb} {format_qemu_state(status)}{disks}. {group[0].trouble}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
-        yield build_machine_finding(severity, text, group)
+        yield Finding(severity, text)
 
 
 def _probe_no_task_running(reader: ClusterReader, machine: Machine) -> bool:
@@ -93,7 +92,7 @@ def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
             text = describe_shared_problem(
                 full, "have a nearly full root disk", (f"at {u}" for u in usages)
             )
-        yield build_machine_finding(Severity.WARNING, text, full)
+        yield Finding(Severity.WARNING, text)
 
 
 def _get_disk_usage_ratio(machine: Machine) -> float:
@@ -113,7 +112,7 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
         else:
             text = describe_shared_problem(group, "are locked, but no task holds the locks", locks)
         text += f" {format_unlock_advice(*group)}"
-        yield build_machine_finding(Severity.NOTICE, text, group)
+        yield Finding(Severity.NOTICE, text)
 
 
 def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
@@ -126,7 +125,7 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
     for node, group in group_by(orphans, lambda machine: machine.node).items():
         if any(not machine.managed for machine in group):
             text = str(describe_orphaned_machines(node, group))
-            yield build_machine_finding(Severity.WARNING, text, group)
+            yield Finding(Severity.WARNING, text)
 
 
 RULES = (

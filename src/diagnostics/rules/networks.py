@@ -26,7 +26,7 @@ def check_sdn(context: RuleContext) -> Iterator[Finding]:
         text = f"SDN network {quote(network)} has status {quote(status)} on {join_truncated(nodes)}"
         # "pending" means that a configuration change has not been applied yet.
         severity = Severity.NOTICE if status == "pending" else Severity.WARNING
-        yield Finding(severity, f"{text}. See Datacenter > SDN.", nodes=nodes)
+        yield Finding(severity, f"{text}. See Datacenter > SDN.")
 
 
 RULES = (Rule("networks", check_sdn, (RESOURCES,)),)

@@ -88,9 +88,8 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
             text += f" Affected machines: {join_machine_names(machines)}."
         if outage.is_member:
             text += _explain_forwarding_addresses(context.reader, nodes)
-        vm_ids = [machine.vm_id for machine in machines]
         advice = format_command_advice(nodes, outage.command) if outage.command else outage.advice
-        yield Finding(outage.severity, f"{text} {advice}", vm_ids, nodes)
+        yield Finding(outage.severity, f"{text} {advice}")
 
 
 def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
@@ -155,7 +154,7 @@ def check_node_load(context: RuleContext) -> Iterator[Finding]:
         machines = [machine for machine in context.fetch_machines() if machine.node in loads]
         busiest = explain_busiest_machines(context.reader, machines)
         cause = busiest[0] if busiest else format_command_advice(list(loads), "top")
-        yield Finding(Severity.WARNING, f"{_describe_high_loads(loads)} {cause}", nodes=list(loads))
+        yield Finding(Severity.WARNING, f"{_describe_high_loads(loads)} {cause}")
 
 
 def _describe_high_loads(loads_by_node: dict[str, str]) -> str:
@@ -184,7 +183,7 @@ def check_node_memory(context: RuleContext) -> Iterator[Finding]:
             # Before Proxmox VE 9 the ARC size is unknown, and may account for most of the usage.
             severity = Severity.WARNING if is_full and arc_size is not None else Severity.NOTICE
             text = explain_node_memory(context.reader, context.fetch_machines(), node, arc_size)
-            yield Finding(severity, text, nodes=[node.node])
+            yield Finding(severity, text)
 
 
 def check_shutdowns(context: RuleContext) -> Iterator[Finding]:
@@ -196,7 +195,7 @@ def check_shutdowns(context: RuleContext) -> Iterator[Finding]:
                 f"A bulk shutdown has been running on {task.node} since {since}. The node may "
                 "shut down next."
             )
-            yield Finding(Severity.NOTICE, text, nodes=[task.node])
+            yield Finding(Severity.NOTICE, text)
 
 
 def check_crashes(context: RuleContext) -> Iterator[Finding]:
@@ -224,7 +223,7 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
             command = "journalctl -b -1 -e" if is_last_boot else "journalctl --list-boots"
             text += f" {format_command_advice(nodes, command)}"
         times = [boot.time for crashes in crashes_by_node.values() for boot in crashes]
-        yield Finding(severity, text, nodes=nodes, times=times)
+        yield Finding(severity, text, times=times)
 
 
 def _describe_crashes(crashes_by_node: dict[str, list[Boot]], times: TimeFormatter) -> str:
@@ -260,7 +259,7 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
             f"{noun} {join_truncated(names)} {verb} enabled but not running on "
             f"{join_truncated(nodes)}. {advice}"
         )
-        yield Finding(Severity.WARNING, text, nodes=nodes)
+        yield Finding(Severity.WARNING, text)
 
 
 def check_corosync(context: RuleContext) -> Iterator[Finding]:
@@ -282,7 +281,7 @@ def check_corosync(context: RuleContext) -> Iterator[Finding]:
             f"Service corosync is disabled on {join_truncated(nodes)}. Without it, a node does not "
             f"join the cluster at boot. {advice}"
         )
-        yield Finding(Severity.WARNING, text, nodes=nodes)
+        yield Finding(Severity.WARNING, text)
 
 
 def _is_service_down(service: ServiceRow) -> bool:

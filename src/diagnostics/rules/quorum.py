@@ -25,7 +25,7 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
             f" HA is about to reset {join_truncated(nodes)} and all machines there: an active "
             "watchdog does so after about a minute without quorum."
         )
-    yield Finding(Severity.CRITICAL, text, nodes=reader.online)
+    yield Finding(Severity.CRITICAL, text)
 
 
 def check_qdevice(context: RuleContext) -> Iterator[Finding]:

@@ -52,7 +52,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
             reason = fetch_failure_reason(reader, path, job["error"])
             failures_by_cause[normalize_error(reason, job.get("guest"))].append((node, job, reason))
     for failures in failures_by_cause.values():
-        sources, failing, reasons = zip(*failures, strict=True)
+        _, failing, reasons = zip(*failures, strict=True)
         affected = [
             _describe_failing_job(
                 job, node, machines.get(_parse_vm_id(job)), reader.fetch_time_formatter()
@@ -64,9 +64,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
             f"{subject} failing: {quote(reasons[0])}. Affected: {join_truncated(affected, '; ')}. "
             "See the node's Replication page."
         )
-        yield Finding(
-            Severity.WARNING, text, sorted(set(map(_parse_vm_id, failing))), sorted(set(sources))
-        )
+        yield Finding(Severity.WARNING, text)
     yield from _report_if_healthy(jobs, [job for _, job in statuses], reader.fetch_time_formatter())
 
 
@@ -91,7 +89,7 @@ def _report_if_healthy(
             f"All {len(last_syncs)} enabled replication jobs",
         )
         text = f"{subject} synced successfully {times.format_when(*last_syncs)}."
-        yield Finding(Severity.OK, text, sorted(set(map(_parse_vm_id, enabled_jobs))))
+        yield Finding(Severity.OK, text)
 
 
 def _parse_vm_id(job: ReplicationJob) -> int:

@@ -16,12 +16,10 @@ def check_running_backups(context: RuleContext) -> Iterator[Finding]:
     for task in history.running:
         if task.operation is not Operation.BACKUP:
             continue
-        vm_ids = [
-            machine.vm_id
+        if not context.is_cluster_wide and not any(
+            machine.node == task.node and machine.task and machine.task.since == task.start_time
             for machine in context.fetch_machines()
-            if machine.node == task.node and machine.task and machine.task.since == task.start_time
-        ]
-        if not (vm_ids or context.is_cluster_wide):
+        ):
             continue
         is_waiting = task in history.waiting
         activity = "waiting for another backup" if is_waiting else "running"
@@ -31,4 +29,4 @@ def check_running_backups(context: RuleContext) -> Iterator[Finding]:
         if task.start_time < reader.now - DAY and not is_waiting:
             severity = Severity.WARNING
             text += " It may be stuck. Check its task log."
-        yield Finding(severity, text, vm_ids, [task.node])
+        yield Finding(severity, text)

@@ -24,7 +24,6 @@ from .base import (
     Rule,
     RuleContext,
     Severity,
-    build_machine_finding,
     describe_shared_problem,
     format_occasions,
     group_by,
@@ -75,10 +74,10 @@ def _check_unexpected_stops(reader: ClusterReader, stops: list[Stop]) -> Iterato
             text = f"{describe_shared_problem(machines, 'stopped', stop_times)} Cause: {cause}."
         if starts_at_boot:
             text += f" {inflect(machines, 'It is', 'They are')} set to start at boot."
-            yield build_machine_finding(Severity.WARNING, text, machines)
+            yield Finding(Severity.WARNING, text)
         else:
             text += f" Ask the user whether {inflect(machines, 'it', 'they')} should be running."
-            yield build_machine_finding(Severity.NOTICE, text, machines)
+            yield Finding(Severity.NOTICE, text)
 
 
 def _fetch_onboot_ids(reader: ClusterReader, stops: list[Stop]) -> set[int]:
@@ -106,7 +105,7 @@ def _check_requested_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator
         when = reader.fetch_time_formatter().format_when(*(stop.time for stop in group))
         verb = inflect(machines, "is", "are")
         text = f"{names} {verb} set to start at boot, but stopped {when}: {cause}."
-        yield build_machine_finding(Severity.INFO, text, machines)
+        yield Finding(Severity.INFO, text)
 
 
 def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
@@ -127,7 +126,6 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     for (lost_node, is_certain), starts in sorted(starts_by_cause.items()):
         actor = "HA" if is_certain else "HA probably"
         starts_by_name = group_by(starts, lambda start: start.machine.short)
-        machines = [start.machine for start in starts]
         if lost_node:
             names = join_truncated(starts_by_name)
             when = times.format_when(*(start.task.start_time for start in starts))
@@ -139,7 +137,7 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
             )
             pronoun = inflect(starts_by_name, "it", "they")
             text = f"{actor} restarted {names} because {pronoun} had stopped without a stop task."
-        yield build_machine_finding(Severity.WARNING, text, machines)
+        yield Finding(Severity.WARNING, text)
 
 
 def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
@@ -147,7 +145,7 @@ def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
     history, times = context.fetch_history(), context.reader.fetch_time_formatter()
     since = times.now - DAY
     task_counts = Counter(task.vm_id for task in history.list_tasks_active_since(since))
-    descriptions, machines = [], []
+    descriptions = []
     for machine in context.fetch_machines():
         if task_counts[machine.vm_id] < MIN_REPORTED_RESTARTS:
             continue
@@ -158,10 +156,9 @@ def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
                 sorted({sanitize(format_user(task, machine), 80) for task in restarts})
             )
             descriptions.append(f"{machine.short} {occasions} by {users}")
-            machines.append(machine)
-    if machines:
+    if descriptions:
         text = f"Reset or restarted again and again: {join_truncated(descriptions, '; ')}."
-        yield build_machine_finding(Severity.WARNING, text, machines)
+        yield Finding(Severity.WARNING, text)
 
 
 def _fetch_restarts(history: TaskHistory, machine: Machine) -> list[Task]:

@@ -29,7 +29,6 @@ from .base import (
     Rule,
     RuleContext,
     Severity,
-    build_machine_finding,
     format_command_advice,
     group_by,
     inflect,
@@ -64,8 +63,7 @@ def check_storage_usage(context: RuleContext, explains_growth: bool = False) -> 
             continue
         if group[0].is_full or explains_growth:
             text = " ".join([text, *_explain_space_usage(context, group)])
-        names = [storage.storage for storage in group if storage.type]
-        yield Finding(severity, text, nodes=group[0].nodes, storages=names)
+        yield Finding(severity, text)
 
 
 def _find_full_root_disks(context: RuleContext) -> Iterator[Storage]:
@@ -162,13 +160,13 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         nodes = sorted(storage.nodes[0] for storage in group)
         reason = _explain_inactive_storage(reader, name, nodes)
         text = f"Storage {quote(name)} ({group[0].type}) is inactive on {join_truncated(nodes)}."
-        yield Finding(Severity.WARNING, f"{text} {reason}", nodes=nodes, storages=[name])
+        yield Finding(Severity.WARNING, f"{text} {reason}")
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
     elif nodes := [node for node in online if _probe_storage_list_timed_out(reader, node)]:
         text = f"The storage list timed out on {join_truncated(nodes)}, so a storage may be"
         text += f" hanging. {format_command_advice(nodes, 'pvesm status')}"
-        yield Finding(Severity.WARNING, text, nodes=nodes)
+        yield Finding(Severity.WARNING, text)
 
 
 def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[str]) -> str:
@@ -217,7 +215,7 @@ def _check_machines_on_inactive_storages(
         verb, noun = inflect(affected, "is", "are"), inflect(storages, "storage", "storages")
         storage_names = join_truncated(map(quote, sorted(storages)))
         text = f"{names} {verb} running with disks on inactive {noun} {storage_names}."
-        yield build_machine_finding(Severity.CRITICAL, text, affected, sorted(storages))
+        yield Finding(Severity.CRITICAL, text)
 
 
 STORAGE_ENDPOINTS = (CLUSTER_STORAGE, NODE_STORAGE)

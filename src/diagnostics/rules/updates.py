@@ -71,7 +71,7 @@ def _check_end_of_life(nodes: list[Node], now: float) -> Iterator[Finding]:
                 f"Proxmox VE {major} on {join_truncated(names)} gets no more updates: its support "
                 f"ended in {end:%B %Y}. Plan an upgrade."
             )
-            yield Finding(Severity.NOTICE, text, nodes=names)
+            yield Finding(Severity.NOTICE, text)
 
 
 def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Iterator[Finding]:
@@ -88,7 +88,7 @@ def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Itera
             f"Updates are available on {join_truncated(nodes)}: {names}. "
             "Install them on the node's Updates page."
         )
-        yield Finding(Severity.NOTICE, text, nodes=nodes)
+        yield Finding(Severity.NOTICE, text)
 
 
 def _check_running_kernels(
@@ -111,7 +111,7 @@ def _check_running_kernels(
             f"Kernel {newest} is installed on {join_truncated(nodes)}, but {running} is still "
             f"running. Reboot when convenient, unless {running} is pinned."
         )
-        yield Finding(Severity.NOTICE, text, nodes=nodes)
+        yield Finding(Severity.NOTICE, text)
 
 
 def _parse_version(version: str) -> list[int]:
@@ -135,7 +135,7 @@ def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
             f"The check for updates failed on {join_truncated(nodes)}: {quote(reason)}. "
             "See the node's Updates > Repositories page."
         )
-        yield Finding(Severity.NOTICE, text, nodes=nodes)
+        yield Finding(Severity.NOTICE, text)
 
 
 RULES = (Rule("updates", check_updates, (PACKAGES, NODE_STATUS)),)

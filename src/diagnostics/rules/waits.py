@@ -15,7 +15,6 @@ from .base import (
     Rule,
     RuleContext,
     Severity,
-    build_machine_finding,
     join_machine_labels,
 )
 
@@ -71,7 +70,7 @@ def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
             f"{join_machine_labels(machines)} waited for {resource} {shares} of the time in the "
             "last 10 s. Use list_machines for details."
         )
-        yield build_machine_finding(Severity.INFO, text, machines)
+        yield Finding(Severity.INFO, text)
 
 
 RULES = (

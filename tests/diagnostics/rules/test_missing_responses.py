@@ -39,11 +39,8 @@ class Problem(NamedTuple):
     subject: str = ""  # a word that may stand for the rule's subject in `not_seen`
 
     def matches(self, finding):
-        return (
-            finding.severity <= self.severity
-            and {*self.about} <= {*finding.vm_ids, *finding.nodes, *finding.storages}
-            and all(word in finding.text for word in self.keywords)
-        )
+        words = (*map(str, self.about), *self.keywords)
+        return finding.severity <= self.severity and all(word in finding.text for word in words)
 
     def is_reported(self, findings):
         return any(map(self.matches, findings))
@@ -293,7 +290,7 @@ FAILED_REPLICATION = (
 )
 BACKUP_PROBLEMS = [
     build_problem("WARNING", [101], ["Input/output error"], *FAILED_BACKUP, subject="backup"),
-    build_problem("WARNING", ["pve2"], ["lvcreate"], *FAILED_JOB, subject="backup"),
+    build_problem("WARNING", [300], ["lvcreate"], *FAILED_JOB, subject="backup"),
     build_problem("WARNING", [200, "pbs"], [], *MISSED_BACKUP, subject="backup"),
     build_problem("NOTICE", [100], ["scsi7"], subject="backup"),
     build_problem("WARNING", [102], ["dataset is busy"], *FAILED_REPLICATION),
