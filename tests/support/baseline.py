@@ -10,6 +10,7 @@ Markers replace the section titles and severities: "!!!" (critical), "!!" (warni
 
 import re
 from collections.abc import Collection
+from itertools import zip_longest
 
 from src.app.rendering.rows import EMPTY_CELL
 from src.reports.infrastructure import NO_PROBLEMS
@@ -20,7 +21,8 @@ SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")
 QUOTE_PREFIX = quote_proxmox("").removesuffix('""')
 METRIC = re.compile(r"([\d.]+ of )?[\d.]+ ?(%|[KMGT]iB|days|h\b|min|s\b) ?|load .*")
 NODE_LOAD = re.compile(r"- Node \S+: CPU")  # compared like a row
-DETAIL = re.compile(r"(?!Stopped|Start failed|Pending until)([A-Z][\w ]+): ")  # Example: "IP: "
+# Example: "IP: ". The exceptions are basic columns and remarks, which are always kept.
+DETAIL = re.compile(r"(?!CPU|Remarks|Stopped|Start failed|Pending until)([A-Z][\w ]+): ")
 SEVERITY_MARKERS = {"CRITICAL: ": "!!! ", "WARNING: ": "!! ", "NOTICE: ": "! "}
 ACTIVITY_MARKER = "~ "
 SECTION_MARKERS = {  # by the first word of the title
@@ -32,29 +34,27 @@ SECTION_MARKERS = {  # by the first word of the title
     "History": ACTIVITY_MARKER,
     "Not": "? ",
 }
+Details = Collection[str] | None
 
 
 class BaselineDiffer:
     """Compare a tool result with the results for a healthy cluster."""
 
-    def __init__(self, *healthy: Answer) -> None:
+    def __init__(self, healthy: list[Answer], details: Details) -> None:
+        """If `details` is given, rows keep only the details with these labels, such as "IP"."""
+        self.details = details
         self.sentences: set[str] = set()
         self.rows: dict[str, set[str]] = {}  # the cells of each row, by its first cell
         for answer in healthy:
-            lines, rows = split_answer(answer)
+            lines, rows = split_answer(answer, details)
             for _, text in lines:
                 self.sentences.update(SENTENCE_BREAK.split(text))
             for name, *cells in rows:
                 self.rows.setdefault(name, set()).update(METRIC.sub("", cell) for cell in cells)
 
-    def diff(self, answer: Answer, details: Collection[str] | None = None) -> list[str]:
-        """Return the lines of an answer that differ from the baseline.
-
-        If `details` is given, rows keep only the details with these labels, such as "IP".
-        """
-        lines, rows = split_answer(answer)
-        if details is not None:
-            rows = [[cell for cell in row if _is_wanted(cell, details)] for row in rows]
+    def diff(self, answer: Answer) -> list[str]:
+        """Return the lines of an answer that differ from the baseline."""
+        lines, rows = split_answer(answer, self.details)
         new_lines = []
         for marker, text in lines:
             if new := [part for part in SENTENCE_BREAK.split(text) if part not in self.sentences]:
@@ -69,12 +69,7 @@ class BaselineDiffer:
         return " | ".join([name, *new]) if new else ""
 
 
-def _is_wanted(cell: str, details: Collection[str]) -> bool:
-    label = DETAIL.match(cell)
-    return not label or label[1] in details
-
-
-def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]]:
+def split_answer(answer: Answer, details: Details) -> tuple[list[tuple[str, str]], list[list[str]]]:
     """Split a tool's answer into text lines and table rows.
 
     Each line is a (marker, text) pair. The marker stands for the line's severity or section. Each
@@ -87,7 +82,7 @@ def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]
     for block in text.split("\n\n")[1:]:
         title, *body = block.replace("\n  ", " | ").splitlines()
         if title == "Machines":
-            rows += [re.split(r" \| |; (?=[A-Z]|tags|pool|root)", row) for row in body[1:]]
+            rows += [_split_machine_row(body[0], row, details) for row in body[1:]]
         elif title in ("Nodes", "Storages", "Disks"):
             rows += [_split_resource_line(line.removeprefix("- ")) for line in body]
         else:
@@ -99,6 +94,17 @@ def split_answer(answer: Answer) -> tuple[list[tuple[str, str]], list[list[str]]
                 if not NODE_LOAD.match(line)
             ]
     return [line for line in lines if line[1] != NO_PROBLEMS], rows
+
+
+def _split_machine_row(header: str, row: str, details: Details) -> list[str]:
+    """Split a machine's row into cells. A detail is a column or has its label as a prefix."""
+    cells = []
+    for heading, column in zip_longest(header.split(" | "), row.split(" | "), fillvalue=""):
+        for cell in re.split(r"; (?=[A-Z]|tags|pool|root)", column):
+            label = DETAIL.match(f"{heading}: " if heading else cell)
+            if details is None or not label or label[1] in details:
+                cells.append(cell)
+    return cells
 
 
 def _split_resource_line(line: str) -> list[str]:

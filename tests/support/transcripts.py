@@ -43,7 +43,7 @@ def run_scenario(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
 
 def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
     """Run a scenario, and return the lines that differ from the healthy cluster's answers."""
-    return _get_baseline_differ().diff(run_scenario(scenario, patch)[0])
+    return BaselineDiffer(_get_healthy_answers(), None).diff(run_scenario(scenario, patch)[0])
 
 
 def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
@@ -64,10 +64,11 @@ def assert_golden(
     If `about` is given, the transcript includes only the answer lines that contain that text.
     `details` has the labels of the machine details that matter here, such as "Last backup".
     """
+    differ = BaselineDiffer(_get_healthy_answers(), details)
     texts = []
     for scenario in scenarios:
         answer, replay = run_scenario(scenario, patch)
-        new = [line for line in _get_baseline_differ().diff(answer, details) if about in line]
+        new = [line for line in differ.diff(answer) if about in line]
         texts.append("\n".join([*format_transcript_header(scenario, answer, replay), *new, ""]))
     assert_golden_text(name, "\n".join(texts))
 
@@ -92,8 +93,6 @@ def format_transcript_header(scenario: Scenario, answer: Answer, replay: Replay)
 
 
 @cache
-def _get_baseline_differ() -> BaselineDiffer:
+def _get_healthy_answers() -> list[Answer]:
     with pytest.MonkeyPatch.context() as patch:
-        return BaselineDiffer(
-            *(run_scenario(scenario, patch)[0] for scenario in BASELINE_SCENARIOS)
-        )
+        return [run_scenario(scenario, patch)[0] for scenario in BASELINE_SCENARIOS]

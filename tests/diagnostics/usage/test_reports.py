@@ -1,6 +1,7 @@
 """Test the usage and peaks that the tools report when they are called with `since` and `until`."""
 
 import re
+from functools import partial
 from statistics import fmean
 from urllib.parse import parse_qsl
 
@@ -117,17 +118,14 @@ BUSY_HOUR_OVERRIDES = (
 )
 
 
-@pytest.mark.parametrize(
-    ("name", "tool", "filters"),
-    [
-        ("overview", "list_infrastructure", {}),
-        ("machines", "list_machines", {}),
-        ("one-machine", "list_machines", {"name": "pausable"}),
-    ],
-)
-def test_the_answers_for_a_busy_hour_match_the_golden_files(call_and_track, name, tool, filters):
-    result = call_and_track(tool, *BUSY_HOUR_OVERRIDES, since="1h", **filters)
-    assert_golden_text(f"usage/{name}", f"{result.text}\n")
+def test_the_overview_of_a_busy_hour_matches_the_golden_file(call_and_track):
+    result = call_and_track("list_infrastructure", *BUSY_HOUR_OVERRIDES, since="1h")
+    assert_golden_text("usage/overview", f"{result.text}\n")
+
+
+def test_the_machine_lists_of_a_busy_hour_match_the_golden_file(call_and_track):
+    call = partial(call_and_track, "list_machines", *BUSY_HOUR_OVERRIDES, since="1h")
+    assert_golden_text("usage/machines", f"{call().text}\n\n---\n\n{call(name='pausable').text}\n")
 
 
 def test_the_structured_content_has_the_period_the_usage_and_the_peaks(call_and_track):
