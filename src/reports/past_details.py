@@ -4,6 +4,7 @@ from collections import defaultdict
 
 from ..cluster.history.boots import probe_booting
 from ..cluster.history.lifetimes import get_lifetime
+from ..cluster.history.stop_times import RRD_TOLERANCE
 from ..cluster.history.stops import StopCause, fetch_last_stops
 from ..cluster.history.stretches import REACH_BY_TIMEFRAME
 from ..cluster.inventory.backups import (
@@ -49,7 +50,9 @@ def fetch_stop_details(selection: Selection) -> Details:
             stop_time = f"about {when}{format_stop_margin(stop)}" if stop.window else when
             details.update(machine, off_since=stop.time, off_since_time=stop_time)
         tasks = get_lifetime(history, machine).current_tasks
-        if selection.is_detailed and (start := find_last_failed_start(tasks)):
+        start = find_last_failed_start(tasks)
+        # A start can work although its task fails. The RRD data then shows a later stop.
+        if selection.is_detailed and start and stop.time < start.end_time + RRD_TOLERANCE:
             details.merge(_fetch_failed_start(reader, machine, start))
     unexplained = join_truncated(
         stop.machine.short

@@ -16,7 +16,10 @@ from tests.truth.situations import SITUATIONS, find_situations
 
 # These seeds have each of the SITUATIONS, and most of them have revealed a fault. A change to the
 # generator can give each seed another history, so choose them again after such a change.
-DEFAULT_SEEDS = "1,3,6,8,13,23,27,29,42,44,60,82,91,111,117,132,156,186,191,237,254,288,337,362,628"
+DEFAULT_SEEDS = (
+    "1,3,6,8,13,23,27,29,42,44,60,82,91,111,117,132,156,186,191,237,254,288,337,362,628,"
+    "10001,10095,10120,10167,10202,10213,10317,10500,11107,11171"
+)
 
 
 def parse_seeds(text: str) -> list[int]:

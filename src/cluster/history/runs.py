@@ -136,6 +136,7 @@ def _is_restart_without_task(history: TaskHistory, machine: Machine, run: Run, t
     )
     return (
         machine.node in history.indexes
+        and history.find_start_of_record(history.reader.nodes) <= time  # no migration is missing
         and not any(task.overlaps(*bounds) for task in lifetime.tasks)
         and not list_backups(history, lifetime, run.node, *bounds)  # stop mode has no start task
     )

@@ -14,6 +14,7 @@ from ..tasks.task import Task
 from .runs import Run
 from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint
 
+RRD_TOLERANCE = 2 * MINUTE  # Proxmox fills shorter gaps in the RRD data with the next values
 MAX_EXACT_WINDOW = 3 * MINUTE
 MAX_PRECISE_WINDOW = 30 * MINUTE  # one row of the day's data in Proxmox VE 8
 
@@ -127,7 +128,8 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             any(backup.overlaps(row_start, row_start + step) for backup in backups)
             for row_start in (start, end - step)
         )
-        if stretch.is_running and not is_backup:
+        is_filled_gap = stopped_at < math.inf and start > run.end - RRD_TOLERANCE
+        if stretch.is_running and not (is_backup or is_filled_gap):
             time, earliest = end, end - step / 2
             stopped_at = unmeasured_at = math.inf
         elif stretch.is_running is None:

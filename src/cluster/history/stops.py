@@ -7,7 +7,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ...models import Machine
-from ...text.times import DAY, HOUR, MINUTE
+from ...text.times import DAY, HOUR
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
@@ -22,11 +22,10 @@ from .runs import (
     is_instant,
     list_backups,
 )
-from .stop_times import StopQuery, StopWindow, fetch_stop_windows
+from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
 
 # These tasks stop a machine without a separate stop task, and may fail to start it again.
 STOP_AND_START_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
-RRD_TOLERANCE = 2 * MINUTE  # Proxmox fills shorter gaps in the RRD data with the next values
 MAX_EARLIER_STOPS = 25  # each costs a request for RRD data
 MAX_LATE_SHUTDOWN = HOUR  # a guest may still obey a shutdown after its task has timed out
 

@@ -308,11 +308,14 @@ def find_start_of_backup_record(
     lifetime = get_lifetime(history, machine)
     since = max(since, lifetime.start)
     # A machine leaves a node with a migration task there, but may arrive without one.
-    # HA recovers it with only a start task.
+    # HA recovers it with only a start task, and moves it without any task while it is stopped.
     moves = (Operation.MIGRATE, Operation.START) if machine.managed else (Operation.MIGRATE,)
-    has_left = any(task.operation in moves and task.end_time > since for task in lifetime.tasks)
+    may_have_left = any(
+        task.operation in moves and task.end_time > since for task in lifetime.tasks
+    )
+    may_have_left |= machine.managed and not machine.runs
     nodes = _list_nodes(history, machine)
-    if has_left or not any(machine.vm_id in log.results for log in logs):
+    if may_have_left or not any(machine.vm_id in log.results for log in logs):
         nodes.update(history.reader.nodes)
     if history.is_hidden or not nodes <= history.indexes.keys():
         return None

@@ -101,8 +101,8 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
     if node.status == "offline":
         if shutdown:
             when = reader.fetch_time_formatter().format_when(shutdown.start_time)
-            problem = f"offline after a shutdown {when}"
-            advice = "If the shutdown was not intended, check power and console."
+            problem = f"offline after a bulk shutdown {when}, as when a node is shut down"
+            advice = "If it should be running, check power and console."
             return NodeOutage(Severity.CRITICAL, problem, advice)
         return NodeOutage(Severity.CRITICAL, "offline", "Check power, console and network.")
     error = reader.fetch_error(NODE_STATUS, node.node)

@@ -91,14 +91,14 @@ def _describe_success_count(
 
 
 def _format_other_runs(formatter: NameFormatter, group: EntryGroup) -> str:
-    """Say if a line about several runs of a backup job leaves out runs with another outcome.
+    """Say if a line about several runs of a backup job leaves out runs that failed or lack a log.
 
     A run that fails on its storage does not log which job it belongs to, so any run may be one.
     """
     if len(group) == 1 or not group[0].is_backup_job:
         return ""
     others = [entry for entry in formatter.backup_jobs if entry not in group]
-    if group[0].failed:
+    if group[0].failed or not all(entry.backup or entry.failed for entry in others):
         return " (not counting other runs)" if others else ""
     return (
         " (counting only the runs without errors)" if any(entry.failed for entry in others) else ""

@@ -87,8 +87,7 @@ def fetch_timeline(
     unlisted = [e for group in omitted + more_omitted for e in group]
     unlisted = [entry for entry in unlisted if not _is_unconfirmed_backup(scope, entry)]
 
-    lacks_backups = vm_ids is not None and logs.has_unread_backup_jobs()
-    _mark_incomplete_counts(history, entries, unlisted, lacks_backups)
+    _mark_incomplete_counts(history, entries, unlisted)
 
     names = MachineNames(scope, entries, logs)
     formatter = NameFormatter(scope, names, entries + unlisted)
@@ -98,6 +97,7 @@ def fetch_timeline(
     events = [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
     oldest_time = start if is_period else min((event.time for event in events), default=end)
     notes = _describe_omissions(scope, unlisted) + _describe_missing_tasks(scope, oldest_time)
+    lacks_backups = vm_ids is not None and logs.has_unread_backup_jobs()
     if lacks_backups and (is_period or any(map(_is_routine_backup, entries))):
         notes.append("Not every successful backup job is listed.")
     if is_period or any(entry.window and not entry.window.is_exact for entry in entries):
@@ -221,18 +221,17 @@ def _is_caused_by_backup(subtask: Entry, log: BackupLog) -> bool:
 
 
 def _mark_incomplete_counts(
-    history: TaskHistory, entries: list[Entry], unlisted: list[Entry], lacks_backups: bool
+    history: TaskHistory, entries: list[Entry], unlisted: list[Entry]
 ) -> None:
     """Mark the entries whose action may have happened more often than the timeline shows."""
     omitted = {(entry.type, entry.vm_id) for entry in unlisted}
-    # The backups whose logs were not read get a line of their own.
-    lacks_backups |= any(entry.type == "vzdump" and not entry.backup for entry in entries)
     on_record_since = history.find_start_of_record(history.reader.nodes)
     for entry in entries:
         entry.may_have_more = (
             (entry.type, entry.vm_id) in omitted
             or entry.time < on_record_since
-            or (entry.type == "vzdump" and lacks_backups)
+            or entry.type == "vzdump"  # the same machines may be in jobs on other lines
+            or not entry.task  # an inferred event is not always detected
         )
 
 

@@ -203,7 +203,7 @@ def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
     boot = group[0].boot
     count = format_repetitions(group)
     if not boot:
-        action = "shut down"
+        action = "ran a bulk shutdown and later went offline, as when a node is shut down"
     elif boot.is_crash:
         action = f"booted{count} without a prior shutdown, as after a crash or power failure"
     elif boot.shutdown and not group[0].is_reboot:
@@ -213,12 +213,12 @@ def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
     text = f"{format_nodes(group)} {action}"
 
     subtasks = [subtask for entry in group for subtask in entry.subtasks if not subtask.is_running]
-    stopped = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in STOP_TYPES}
-    started = {subtask.vm_id: subtask for subtask in subtasks if subtask.type in START_TYPES}
+    stopped = {subtask.subject: subtask for subtask in subtasks if subtask.type in STOP_TYPES}
+    started = {subtask.subject: subtask for subtask in subtasks if subtask.type in START_TYPES}
     clauses = {
-        "shut down and started again": [started[id_] for id_ in started if id_ in stopped],
-        "shut down": [stopped[id_] for id_ in stopped if id_ not in started],
-        "started": [started[id_] for id_ in started if id_ not in stopped],
+        "shut down and started again": [started[key] for key in started if key in stopped],
+        "shut down": [stopped[key] for key in stopped if key not in started],
+        "started": [started[key] for key in started if key not in stopped],
     }
     for participle, entries in clauses.items():
         if entries:

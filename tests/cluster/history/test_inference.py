@@ -165,7 +165,10 @@ def test_a_line_about_several_nodes_is_true_of_each(ask):
         add_backup_task(START, 100, options="--all 1 --storage usb", waited=2340),
         add_backup_task(START + 1, 300, node="pve2", options="--all 1 --storage usb"),
     ).data["done"]
-    line = '12:00 to 18:40 Backup job "offsite" backed up VM 100 (web), VM 300 (db) (3 backups).'
+    line = (
+        '12:00 to 18:40 Backup job "offsite" backed up VM 100 (web), VM 300 (db) '
+        "(at least 3 backups)."
+    )
     assert line in done
 
 

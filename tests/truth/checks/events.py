@@ -113,9 +113,9 @@ def _check_backup_tally(case: Case, event: Row, others: list[Claim]) -> Iterator
             for backup in backups
             if not any(run.node == backup.node and run.span.contains(backup.span) for run in runs)
         ]
-    listed = {row["vm_id"] for row in case.get_list("machines")}
+    listed = [guest for _, guest in case.machines]
     good, bad = int(tally["good"]), int(tally["all"]) - int(tally["good"])
-    for scope in (backups, [fact for fact in backups if fact.guest.vm_id in listed]):
+    for scope in (backups, [fact for fact in backups if fact.guest in listed]):
         successes = [fact for fact in scope if fact.succeeded]
         unreported = sum(not is_reported(fact, others) for fact in successes)
         failures = len(scope) - len(successes)

@@ -24,7 +24,8 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     r"booted(?=.* without a prior shutdown)": {Verb.BOOT_AFTER_CRASH},
     rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
     rf"{_NODES} (?:rebooted|shut down)": {Verb.NODE_SHUTDOWN},
-    rf"{_NODES} is offline after a shutdown": {Verb.NODE_SHUTDOWN},
+    rf"{_NODES} is offline after a bulk shutdown": {Verb.BULK_SHUTDOWN},
+    r"and later went offline": _OUTAGE,
     rf"RRD data comes from {_NODES}.* was down": _OUTAGE,
     rf"{_NODES} (?:was|were|went) (?:off|offline|down)\b": _OUTAGE,
     rf"(?:{_NODES} |^|and later )booted": {Verb.BOOT},
@@ -45,6 +46,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     r"HA recovered": {Verb.HA_RECOVERY},
     r"HA restarted.*": {Verb.HA_RESTART},
     r"restarted without.*": {Verb.REBOOT_INSIDE},
+    r"Reset or restarted again and again": {Verb.REBOOT, Verb.SHUTDOWN, Verb.FORCE_STOP},
     r"stopped (?:then|when node.*) or just before": {Verb.DOWN_WITH_NODE, Verb.STOP_BEFORE_CRASH},
     r"stopped then or earlier, without a Proxmox task": _WITHOUT_TASK,
     r"(?:went down|stopped) with (?:the |its |their )?(?:node|pve\d)": {
@@ -96,7 +98,7 @@ TIME = re.compile(
 )
 RANGE_JOINER = re.compile(r" (?:to|and) ")
 COUNT = re.compile(r"(?P<least>\d+)(?: to (?P<most>\d+))? (?:times|backups\))|twice")
-BEFORE_OUTAGE = re.compile(r"before or when")
+BEFORE_OUTAGE = re.compile(r"later went offline|before or when")
 OR_EARLIER = re.compile(r"or earlier")
 AT_LEAST = re.compile(r"[Aa]t least|not counting other runs")
 TOTAL = re.compile(r"in total|\d backups\)")
@@ -120,7 +122,8 @@ PARTIAL_TALLY = re.compile(r"[Aa]t least|not counting other runs|still running")
 WITHOUT_FAILED_RUNS = re.compile(r"counting only the runs without errors")
 MACHINE_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) machines? \w+ backed up[^;.]*")
 FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
-UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result)")
+# The last backup of these machines may have failed too.
+UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result|missed)")
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
 NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup.* is known")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
@@ -165,7 +168,7 @@ NO_CLAIM = (
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
-    r"set to start at boot|not started since.*|^If the shutdown was not intended|Unexplained",
+    r"set to start at boot|not started since.*|as when a node is shut down|Unexplained",
     r"\d+ (?:missed|not backed up yet)|^Not every .* is listed|No recent backup is known",
     r"No machine with data shows",
 )
