@@ -106,6 +106,13 @@ def _find_last_backup(case: Case, guest: Guest, needs_log: bool = False) -> Fact
     return max(backups, key=lambda fact: fact.span.start, default=None)
 
 
+def _was_backed_up(case: Case, guest: Guest, span: Span) -> bool:
+    return any(
+        (_find_task_span(case, backup) or backup.span).touches(span)
+        for backup in _list_backups(case, guest, True)
+    )
+
+
 def check_machine_tallies(case: Case) -> Iterator[Fault]:
     """Check "6 of 11 machines were backed up; 5 failed", which is about the job or all machines."""
     guests, job = case.history.list_guests(), case.history.job
@@ -116,18 +123,18 @@ def check_machine_tallies(case: Case) -> Iterator[Fault]:
         span = case.parse_span(tally[0]).widen(MINUTE)
         if int(tally["all"]) not in (len(covered), len(guests)):
             yield Fault(f"the job covers {len(covered)} of {len(guests)} machines", text, span)
-        good = sum(
-            any(
-                (_find_task_span(case, backup) or backup.span).touches(span)
-                for backup in _list_backups(case, guest, True)
-            )
-            for guest in guests
-        )
-        if int(tally["good"]) > good:
-            yield Fault(f"{good} of these machines had a good backup then", text, span)
+        good = [guest for guest in guests if _was_backed_up(case, guest, span)]
+        if int(tally["good"]) > len(good):
+            yield Fault(f"{len(good)} of these machines had a good backup then", text, span)
         if stated := sum(map(int, phrases.FAILED_MACHINES.findall(text))):
             unknown = sum(map(int, phrases.UNKNOWN_MACHINES.findall(text)))
-            counts = [_count_failed(case, covered, needs_log) for needs_log in (False, True)]
+            # A machine counts once: as backed up, even if a later manual backup failed.
+            others = [guest for guest in covered if guest not in good]
+            counts = [
+                _count_failed(case, scope, needs_log)
+                for scope in (covered, others)
+                for needs_log in (False, True)
+            ]
             if not any(stated <= count <= stated + unknown for count in counts):
                 yield Fault(f"the last backup of {counts[0]} machines failed", text, span)
 
