@@ -77,7 +77,7 @@ def read_version(checkout: Path) -> str:
 
 def test_the_version_changes_with_the_source_and_its_requirements(repository: Path) -> None:
     versions = [read_version(repository)]
-    for name in ("src/rules/ha.py", "requirements.txt"):
+    for name in ("src/diagnostics/rules/ha.py", "requirements.txt"):
         append_comment(repository / name)
         versions.append(read_version(repository))
     assert versions[0] == VERSION
@@ -97,7 +97,7 @@ def test_uvx_runs_the_newest_commit_of_the_repository(
     command = [UVX, "--directory", str(folder), "--from", address, "mcp-proxmox"]
     assert "All checks passed." in check_output([*command, "--check"], text=True)
     assert len(exercise_server(command, tmp_path, {})) == 6
-    append_comment(repository / "src/rules/ha.py")
+    append_comment(repository / "src/diagnostics/rules/ha.py")
     commit_all(repository)
     newest = read_version(repository)
     assert check_output([*command, "--version"], text=True) == f"mcp-proxmox {newest}\n"
@@ -111,8 +111,9 @@ def test_the_wheel_built_from_the_sdist_has_every_source_file(repository: Path) 
     packed = {Path(name) for name in ZipFile(wheel).namelist() if "dist-info" not in name}
     assert packed == {"mcp_proxmox" / file for file in files}
     with tarfile.open(sdist) as source:
-        # The sdist must omit the tests, because it would contain only some of their files.
-        assert not [name for name in source.getnames() if "tests" in name]
+        tests = {Path(name).name for name in source.getnames() if "/tests/" in name}
+    # setuptools adds tests/test*.py unless there is a MANIFEST.in. The recordings must stay out.
+    assert tests == {"test_client.py", "test_server.py"}
 
 
 @pytest.fixture
