@@ -39,7 +39,7 @@ class StopCause(Enum):
     BY_TASK = auto()  # a stop task, or a task that failed to start it again
     IN_BULK = auto()  # a bulk shutdown, which a node also runs before it shuts down
     WITH_NODE = auto()  # the node crashed, lost power, or did not wait for the machine
-    BY_BACKUP = auto()  # a backup in stop mode did not start it again
+    BY_BACKUP = auto()  # a backup in stop mode may not have started it again
     DURING_TASK = auto()  # a task is still running and may start it again
     NO_STOP_TASK = auto()  # shut down from inside, or its process exited
 

@@ -10,7 +10,9 @@ from ...text.formatting import format_duration
 from ...text.times import DAY, HOUR, MINUTE
 from ...transport.reader import ClusterReader
 
+NO_STOP_TASK = "no stop task in Proxmox"
 STOP_CAUSE_TEXTS = {
+    StopCause.BY_BACKUP: f"{NO_STOP_TASK}, but it was in a stop mode backup at about that time",
     StopCause.NEVER_RAN: "no start is on record",
     StopCause.RESTORED: "not started since it was restored",
     StopCause.DURING_TASK: "a task is still running and may start the guest again",
@@ -22,7 +24,6 @@ STOP_VERBS = {
     Operation.HA_STOP: "stopped through HA",
     Operation.HIBERNATE: "hibernated",
 }
-NO_STOP_TASK = "no stop task in Proxmox"
 
 
 def explain_stop(reader: ClusterReader, stop: Stop) -> str:
@@ -57,8 +58,6 @@ def _describe_cause(stop: Stop) -> str:
         return f"{_describe_stop_task(task, task.user)} in a bulk shutdown"
     if task and stop.cause is StopCause.BY_TASK:
         return _describe_stop_task(task, format_user(task, stop.machine))
-    if task and stop.cause is StopCause.BY_BACKUP:
-        return f"{NO_STOP_TASK}, but a backup by {task.user} had shut the guest down"
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")
     if stop.node_boot_time:  # the machine may also have gone down with its node

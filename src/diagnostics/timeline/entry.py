@@ -25,7 +25,7 @@ class InferredEvent(Enum):
     NODE_LOSS = auto()  # the node went down without a shutdown
     HA_RECOVERY = auto()  # HA started a machine on another node, without a migration
     HA_RESTART = auto()  # HA started a machine that no task had stopped
-    STOP_BY_BACKUP = auto()  # a backup in stop mode did not start the machine again
+    STOP_BY_BACKUP = auto()  # a backup in stop mode may not have started the machine again
     STOP_WITH_NODE = auto()
     STOP_BEFORE_BOOT = auto()  # with its node, or some time before
     STOP_WITHOUT_TASK = auto()

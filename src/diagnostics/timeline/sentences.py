@@ -34,7 +34,9 @@ SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.HA_RESTART: (
         "HA restarted {machines}{count} after a stop that nobody had requested"
     ),
-    InferredEvent.STOP_BY_BACKUP: "A backup stopped {machines}, and did not start it again",
+    InferredEvent.STOP_BY_BACKUP: (
+        "{machines} stopped without a Proxmox task, at about the time of a stop mode backup"
+    ),
     InferredEvent.STOP_WITH_NODE: "{machines} stopped when node {node} went down, or just before",
     InferredEvent.STOP_BEFORE_BOOT: (
         "{machines} stopped without a Proxmox task, before or when node {node} went down"

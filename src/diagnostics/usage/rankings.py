@@ -18,6 +18,7 @@ from .figures import (
 from .samples import Metric, UsageSummary
 
 MAX_RANKED_MACHINES = 3
+MIN_COVERAGE = 0.5  # the share of the period for which a machine needs data to be ranked reliably
 # A machine with a lower peak is not ranked, because its figures would be shown as 0.
 MIN_PEAK_FOR_RANKING = {
     Metric.CORES: 0.05,
@@ -42,8 +43,8 @@ def describe_busiest_machines(measured: list[MachineUsage], machine_count: int) 
         ranked.sort(key=lambda item: -item.summary.total(item.summary.prefer_on_node(metric)))
         if texts := [_format_ranked_machine(item, metric) for item in ranked[:MAX_RANKED_MACHINES]]:
             yield f"Heaviest {LABELS[metric]} use: {'; '.join(texts)}."
-    if missing := machine_count - sum(bool(item.summary.measured_seconds) for item in measured):
-        yield f"Not ranked: {pluralize(missing, 'machine')} without data."
+    if missing := machine_count - sum(item.usage.coverage > MIN_COVERAGE for item in measured):
+        yield f"Not ranked reliably: {pluralize(missing, 'machine')} with little or no data."
 
 
 def _has_enough_usage_to_rank(summary: UsageSummary, metric: Metric) -> bool:

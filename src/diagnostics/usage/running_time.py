@@ -65,10 +65,11 @@ def fetch_running_share(
     ]
     nodes = {machine.node, *(task.node for task in lifetime.tasks)}
     is_uneventful = not power_tasks and history.find_start_of_record(nodes) <= span.start
-    runs = [run for run in fetch_runs(history, machine) if span.overlap(run.start, run.end)]
+    max_seconds = sum(span.overlap(run.start, run.end) for run in fetch_runs(history, machine))
     if not share:
-        return 0 if is_uneventful and (has_stopped_before or not runs) else None
-    if not runs:  # the backup of a stopped VM has RRD data too
+        return 0 if is_uneventful and (has_stopped_before or not max_seconds) else None
+    # The backup of a stopped VM has RRD data too.
+    if not max_seconds or share > max_seconds / span.duration + MAX_SHARE_ERROR:
         return None
     if share == 1 and is_uneventful and step <= MINUTE and not missing and up_since >= span.end:
         return 1

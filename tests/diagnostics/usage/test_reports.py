@@ -657,7 +657,7 @@ def test_a_ranking_counts_the_machines_without_data(call_and_track):
     result = call_and_track(
         "list_machines", *BUSY_HOUR_OVERRIDES, node="pve1", status="running", since="1h"
     )
-    assert result.text.count("Not ranked: 1 machine without data.") == 1
+    assert result.text.count("Not ranked reliably: 1 machine with little or no data.") == 1
 
 
 @pytest.mark.parametrize(("uptime", "share"), [(3 * DAY, 1), (HOUR, 0.9999)])
