@@ -122,7 +122,9 @@ def fetch_backup_details(selection: Selection) -> Details:
             note = "The backups of {} could not be checked"
             if good.is_good:
                 when = times.format_when(good.end_time)
-                note = f"A backup of {{}} ended {when}. Later ones could not be checked"
+                # The missing tasks may have destroyed that machine and reused its ID.
+                note = f"A backup under the ID of {{}} ended {when}"
+                note += ". Later ones could not be checked"
             reason = _describe_missing_backups(history, machine)
             names_by_note[f"{note}: {reason}."].append(machine.short)
         elif not results:

@@ -18,7 +18,7 @@ from tests.truth.situations import SITUATIONS, find_situations
 # generator can give each seed another history, so choose them again after such a change.
 DEFAULT_SEEDS = (
     "1,3,6,8,13,23,27,29,42,44,60,82,91,111,117,132,156,186,191,237,254,288,337,362,628,"
-    "10001,10095,10120,10167,10202,10213,10317,10500,11107,11171,20003,20128,20246"
+    "10001,10095,10120,10167,10202,10213,10317,10500,11107,11171,20003,20128,20246,30054"
 )
 
 

@@ -74,10 +74,15 @@ def check_backup_sentences(case: Case) -> Iterator[Fault]:
                 stated = case.parse_span(last[0])
                 yield from _check_last_backup(case, guest, stated, text, bool(last["known"]))
             if ended := phrases.ENDED_BACKUP.search(text):
-                stated = case.parse_span(ended[0])
-                yield from _check_last_backup(case, guest, stated, text, is_qualified=True)
+                yield from _check_backup_under_id(case, guest, case.parse_span(ended[0]), text)
             if (missed := phrases.MISSED_BACKUP.search(text)) and case.parse_span(missed[0]):
                 yield from _check_missed_backup(case, guest, case.parse_span(missed[0]), text)
+
+
+def _check_backup_under_id(case: Case, guest: Guest, stated: Span, text: str) -> Iterator[Fault]:
+    owners = [other for other in case.history.guests if other.vm_id == guest.vm_id]
+    if not any(_was_backed_up(case, owner, stated.widen(MINUTE)) for owner in owners):
+        yield Fault(f"ID {guest.vm_id} had no good backup then", text, stated, guest.vm_id)
 
 
 def _check_missed_backup(case: Case, guest: Guest, due: Span, text: str) -> Iterator[Fault]:
