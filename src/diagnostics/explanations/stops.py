@@ -12,7 +12,7 @@ from ...transport.reader import ClusterReader
 
 NO_STOP_TASK = "no stop task in Proxmox"
 STOP_CAUSE_TEXTS = {
-    StopCause.BY_BACKUP: f"{NO_STOP_TASK}, but it was in a stop mode backup at about that time",
+    StopCause.BY_BACKUP: f"{NO_STOP_TASK}, but a stop mode backup ran at about that time",
     StopCause.NEVER_RAN: "no start is on record",
     StopCause.RESTORED: "not started since it was restored",
     StopCause.DURING_TASK: "a task is still running and may start the guest again",

@@ -14,7 +14,6 @@ from .phrases import (
     NameFormatter,
     choose_was_or_were,
     format_error,
-    format_minimum,
     format_nodes,
     format_repeat_count,
     format_repetitions,
@@ -54,7 +53,7 @@ def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
         if machine_count == 1:
             text += format_repeat_count(len(results), group)
         elif len(results) > machine_count:
-            text += f" ({format_minimum(group)}{len(results)} backups)"
+            text += f" (at least {len(results)} backups)"
         text += _format_failure_reason(failures) + _format_stop_mode_note(group, machine_count)
     else:
         # The backup rules do not count templates, and both counts appear in the same answer.
@@ -133,7 +132,7 @@ def _format_run_count(group: EntryGroup) -> str:
     """Say how often a backup job ran, or "" for once. Each run creates one task on every node."""
     counts = Counter(entry.node for entry in group).values()
     if min(counts) < max(counts):
-        return f" {format_minimum(group)}{min(counts)} to {max(counts)} times per node"
+        return f" at least {min(counts)} to {max(counts)} times per node"
     return format_repeat_count(max(counts), group)
 
 

@@ -100,11 +100,8 @@ def format_repetitions(group: EntryGroup) -> str:
 def format_repeat_count(count: int, group: EntryGroup) -> str:
     """Format a number of repetitions, or nothing for a single occurrence. Example: " twice"."""
     times = "twice" if count == 2 else f"{count} times"
-    return f" {format_minimum(group)}{times}" if count > 1 else ""
-
-
-def format_minimum(group: EntryGroup) -> str:
-    return "at least " if any(entry.may_have_more for entry in group) else ""
+    minimum = "at least " if any(entry.may_have_more for entry in group) else ""
+    return f" {minimum}{times}" if count > 1 else ""
 
 
 def _format_interval(seconds: float) -> str:

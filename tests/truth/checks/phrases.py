@@ -53,7 +53,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
         Verb.DOWN_WITH_NODE,
         Verb.SHUTDOWN_WITH_NODE,
     },
-    r"(?:it was in|at about the time of) a stop mode backup.*": {Verb.STOP_FOR_BACKUP},
+    r"(?:but|at about the time of) a stop mode backup.*": {Verb.STOP_FOR_BACKUP},
     r"shut itself down or its process exited|shutdown from inside": {Verb.EXIT},
     r"no stop task|stopped without a (?:Proxmox |stop )?task": _WITHOUT_TASK,
     rf"\bcreated|{_TO}create|creation of": {Verb.CREATE},
