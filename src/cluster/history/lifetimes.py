@@ -104,16 +104,9 @@ class Lifetime:
 
     @property
     def current_tasks(self) -> list[Task]:
-        """The tasks since `origin`, without the steps of migrations that succeeded.
-
-        A container's start on the target node is kept, because it is a real start.
-        """
+        """The tasks since `origin`, without the steps of migrations that succeeded."""
         tasks = self.tasks[self.tasks.index(self.origin) :] if self.origin else self.tasks
-        return [
-            task
-            for task in tasks
-            if task.failed or task.type == "vzstart" or task not in self.migration_by_step
-        ]
+        return [task for task in tasks if task.failed or task not in self.migration_by_step]
 
 
 @once_per_call
