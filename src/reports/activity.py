@@ -19,7 +19,7 @@ def fetch_activity(selection: Selection) -> Details:
 
 def fetch_destroyed_machines(selection: Selection) -> Details:
     """Fetch the history of the machines that match the name filter, but do not exist now."""
-    reader, history, filters = selection.reader, selection.history, selection.filters
+    history, filters = selection.history, selection.filters
     if not filters.name:
         return Details()
     existing_ids = {machine.vm_id for machine in selection.all_machines}
@@ -28,7 +28,7 @@ def fetch_destroyed_machines(selection: Selection) -> Details:
     if not has_tasks and not any(
         map(filters.matches_name, (m.name for m in selection.all_machines))
     ):
-        ids += fetch_destroyed_machine_ids(reader, history, filters.matches_name)
+        ids += fetch_destroyed_machine_ids(history, filters.matches_name)
     missing_ids = [vm_id for vm_id in dict.fromkeys(ids) if vm_id not in existing_ids]
     if not missing_ids:
         return Details()
@@ -48,14 +48,13 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
     # A list of all machines also shows what happened to nodes and destroyed machines.
     scope = None if selection.filters.is_empty else vm_ids
     if selection.period and (node := selection.filters.whole_node):
-        timeline = fetch_period_timeline(reader, history, machines, selection.period, node=node)
+        timeline = fetch_period_timeline(history, machines, selection.period, node=node)
     elif selection.period:
-        timeline = fetch_period_timeline(reader, history, machines, selection.period, scope)
+        timeline = fetch_period_timeline(history, machines, selection.period, scope)
     elif len(vm_ids) <= MAX_MACHINES_WITH_FULL_HISTORY:
-        timeline = fetch_timeline(reader, history, machines, 0, reader.now, vm_ids=vm_ids)
+        timeline = fetch_timeline(history, machines, 0, reader.now, vm_ids=vm_ids)
     else:
         timeline = fetch_timeline(
-            reader,
             history,
             machines,
             reader.now - DAY,

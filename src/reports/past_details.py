@@ -32,7 +32,8 @@ def fetch_stop_details(selection: Selection) -> Details:
 
     If `selection.is_detailed` is true, also report failed starts.
     """
-    details, reader, history = Details(), selection.reader, selection.history
+    details = Details()
+    reader, history = selection.reader, selection.history
     stopped = [m for m in selection.shown if m.status == "stopped" and not m.template]
     timeframes = list(REACH_BY_TIMEFRAME) if selection.is_detailed else []
     stops = fetch_last_stops(history, stopped, timeframes)
@@ -83,7 +84,7 @@ def _fetch_failed_start(reader: ClusterReader, machine: Machine, start: Task) ->
 def fetch_retention_details(selection: Selection) -> Details:
     """Find the retention of the jobs that back up the machines. A note gives it once per job."""
     details = Details()
-    machines = [machine for machine in selection.shown if not machine.template]
+    machines = selection.without_templates
     machines_by_retention = defaultdict(list)
     for machine in machines:
         retentions = tuple(fetch_retentions(selection.reader, machine))
@@ -100,10 +101,11 @@ def fetch_retention_details(selection: Selection) -> Details:
 
 def fetch_backup_details(selection: Selection) -> Details:
     """Find each machine's last successful backup. If a later backup failed, add its error."""
-    details, reader, history = Details(), selection.reader, selection.history
-    machines = [machine for machine in selection.shown if not machine.template]
-    logs = fetch_backup_logs(reader, history, machines)
-    times = reader.fetch_time_formatter()
+    details = Details()
+    history = selection.history
+    machines = selection.without_templates
+    logs = fetch_backup_logs(history, machines)
+    times = selection.reader.fetch_time_formatter()
     names_by_note: dict[str, list[str]] = defaultdict(list)
     for machine in machines:
         results = get_backup_results(logs, machine.vm_id)

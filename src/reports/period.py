@@ -48,7 +48,6 @@ def open_list_reader(
 
 
 def fetch_period_timeline(
-    reader: ClusterReader,
     history: TaskHistory,
     machines: list[Machine],
     period: Span,
@@ -57,7 +56,6 @@ def fetch_period_timeline(
 ) -> Timeline:
     """Return the timeline of a period. If the period has no events, a note says so."""
     timeline = fetch_timeline(
-        reader,
         history,
         machines,
         *period,

@@ -72,6 +72,10 @@ class Selection:
         return [machine for machine in self.all_machines if machine.vm_id in self.shown_ids]
 
     @property
+    def without_templates(self) -> list[Machine]:
+        return [machine for machine in self.shown if not machine.template]
+
+    @property
     def live(self) -> list[Machine]:
         """The shown machines whose node has responded, so that details can be requested."""
         return [machine for machine in self.shown if machine.live]

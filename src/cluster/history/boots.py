@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ...text.times import DAY, MINUTE
 from ...transport.reader import ClusterReader
-from ..tasks.task import ROOT_USER, Task
+from ..tasks.task import Task
 from ..tasks.task_lists import CLUSTER_TASKS, TaskHistory, once_per_call
 from ..tasks.task_types import Operation
 from .stretches import build_stretches_endpoint
@@ -42,7 +42,7 @@ def fetch_boots(history: TaskHistory, node: str) -> list[Boot]:
     startups: list[tuple[float, Task | None]] = []
     previous_start = 0
     for task in history.list_jobs(node):
-        if task.type == "startall" and task.user == ROOT_USER:
+        if task.type == "startall" and task.is_by_root:
             boot_time = task.start_time - task.node_uptime
             # A second startall since the same boot is a bulk start by root.
             if task.node_uptime < MAX_UPTIME_AT_STARTALL and boot_time > previous_start:
@@ -60,7 +60,7 @@ def fetch_boots(history: TaskHistory, node: str) -> list[Boot]:
 def _find_startall_near(jobs: list[Task], boot_time: float) -> Task | None:
     startup = None
     for task in jobs:
-        if abs(task.start_time - boot_time) >= CLOCK_TOLERANCE or task.user != ROOT_USER:
+        if abs(task.start_time - boot_time) >= CLOCK_TOLERANCE or not task.is_by_root:
             continue
         if task.type == "startall":
             startup = task
@@ -90,7 +90,7 @@ def _classify_boot(history: TaskHistory, node: str, time: float, startup: Task |
 
 def is_shutdown_task(task: Task) -> bool:
     """Whether a task may be a node's own shutdown. A bulk shutdown by root looks the same."""
-    return task.type == "stopall" and task.user == ROOT_USER
+    return task.type == "stopall" and task.is_by_root
 
 
 def _fetch_shutdown(reader: ClusterReader, tasks: Iterable[Task], until: float) -> Task | None:

@@ -11,7 +11,7 @@ from functools import cached_property
 from ...models import Machine
 from ...text.times import MINUTE
 from ..tasks.log_details import CLONE_TYPES
-from ..tasks.task import HA_OR_ROOT, ROOT_USER, Task
+from ..tasks.task import HA_OR_ROOT, Task
 from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.task_types import MACHINE_SUBJECT, Operation
 
@@ -85,7 +85,7 @@ class Lifetime:
             for task in self.tasks
             if task.type in MIGRATION_STEP_TYPES
             and task.node != migration.node
-            and task.user == ROOT_USER
+            and task.is_by_root
             and migration.start_time <= task.start_time <= (migration.end_time or math.inf)
         }
 
@@ -96,7 +96,7 @@ class Lifetime:
         for task in self.tasks:
             if task.type.startswith("ha") and task.succeeded:
                 open_requests[task.type] = task
-            elif open_requests and task.user == ROOT_USER and task not in self.migration_by_step:
+            elif open_requests and task.is_by_root and task not in self.migration_by_step:
                 request = open_requests.pop(HA_REQUEST_BY_TYPE.get(task.type, ""), None)
                 if request and task.start_time - request.end_time <= MAX_HA_DELAY:
                     requests[task] = request
@@ -167,7 +167,7 @@ def find_lifetime(
 
 def may_be_by_ha(task: Task, machine: Machine) -> bool:
     """Whether HA may have run a task. Only the log tells HA's tasks from those of root."""
-    return machine.managed and task.user == ROOT_USER and task.type in HA_REQUEST_BY_TYPE
+    return machine.managed and task.is_by_root and task.type in HA_REQUEST_BY_TYPE
 
 
 def format_user(task: Task, machine: Machine) -> str:
@@ -178,8 +178,7 @@ def format_user(task: Task, machine: Machine) -> str:
 def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | None:
     """Return the node that a machine was on at `time` if it existed, or None if that is unknown."""
     lifetime = get_lifetime(history, machine)
-    steps = lifetime.migration_by_step
-    tasks = [task for task in lifetime.tasks if task.guest_type and task not in steps]
+    tasks = [t for t in lifetime.tasks if t.guest_type and t not in lifetime.migration_by_step]
     before = next((task for task in reversed(tasks) if task.start_time <= time), None)
     after = next((task for task in tasks if task.start_time > time), None)
     next_node = after.node if after else machine.node

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from ...models import Machine
 from ...text.times import DAY, MINUTE
-from ..tasks.task import ROOT_USER, Task
+from ..tasks.task import Task
 from ..tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory, once_per_call
 from ..tasks.task_types import Operation
 from .boots import fetch_next_boot
@@ -130,13 +130,11 @@ def _is_restart_without_task(history: TaskHistory, machine: Machine, run: Run, t
     )
     if not (is_uptime_current and run.start_task) or time < run.start + UPTIME_TOLERANCE:
         return False
-    lifetime, bounds = (
-        get_lifetime(history, machine),
-        (time - UPTIME_TOLERANCE, time + UPTIME_TOLERANCE),
-    )
+    lifetime = get_lifetime(history, machine)
+    bounds = time - UPTIME_TOLERANCE, time + UPTIME_TOLERANCE
     return (
         machine.node in history.indexes
-        and history.find_start_of_record(history.reader.nodes) <= time  # no migration is missing
+        and history.complete_since <= time  # no migration is missing
         and not any(task.overlaps(*bounds) for task in lifetime.tasks)
         and not list_backups(history, lifetime, run.node, *bounds)  # stop mode has no start task
     )
@@ -160,7 +158,7 @@ def list_backups(
 
 def find_backups_during(history: TaskHistory, lifetime: Lifetime, task: Task) -> list[Task]:
     """Return the backups that may have run a task as a step: in stop mode, they shut VMs down."""
-    if task.type != "qmshutdown" or task.user != ROOT_USER:
+    if task.type != "qmshutdown" or not task.is_by_root:
         return []
     return list_backups(history, lifetime, task.node, task.start_time, task.start_time)
 
@@ -177,6 +175,7 @@ class _RunTracker:
         self._history = history
         self._lifetime = lifetime
         self._next_boot = math.inf  # of the current run's node
+        self._last_end = lifetime.start  # of the latest run
         self.runs: list[Run] = []
         self.current: Run | None = None
         self.idle_tasks: set[Task] = set()
@@ -210,7 +209,7 @@ class _RunTracker:
             self._end_run(self._next_boot, Ending.NO_TASK)
 
     def _follow_start(self, task: Task) -> None:
-        is_unrequested = task.user == ROOT_USER and task not in self._lifetime.request_by_task
+        is_unrequested = task.is_by_root and task not in self._lifetime.request_by_task
         lost_node = self.current.node if self.current else ""
         # HA recovers a machine after two minutes, by when its node may have booted again.
         if not self.current and self.runs and self._was_cut_off_on_other_node(task):
@@ -261,8 +260,7 @@ class _RunTracker:
             return True  # Proxmox refuses these requests for a stopped machine
         if self.may_run_since is not None:
             return not is_instant(stop) or self.may_run_since == self._lifetime.start
-        since = self.runs[-1].end if self.runs else self._lifetime.start
-        return self._history.find_start_of_record([stop.node]) > since
+        return self._history.find_start_of_record([stop.node]) > self._last_end
 
     def _is_overtaken(self, reboot: Task) -> bool:
         """Whether a stop at the same time left a VM's reboot with nothing to do."""
@@ -276,13 +274,12 @@ class _RunTracker:
         )
         return was_stopped and not any(
             task.operation is Operation.START
-            and task.user == ROOT_USER
+            and task.is_by_root
             and 0 <= task.start_time - reboot.end_time <= MAX_RESTART_DELAY
             for task in tasks
         )
 
     def _follow_migration(self, task: Task) -> None:
-        history = self._history
         steps = {
             step.type: step
             for step, migration in self._lifetime.migration_by_step.items()
@@ -301,7 +298,7 @@ class _RunTracker:
         elif arrival:
             if arrival.type == "vzstart":  # a container is stopped for its migration
                 self._end_run(task.start_time, Ending.BY_TASK, task)
-        elif history.find_start_of_record(history.reader.nodes) <= task.start_time:
+        elif self._history.complete_since <= task.start_time:
             self._end_run(task.start_time, Ending.NO_TASK)  # an offline migration
         else:  # the tasks of the target node may be missing
             self._end_run(task.end_time, Ending.UNKNOWN)
@@ -313,9 +310,7 @@ class _RunTracker:
             return
         if self.current:
             self._end_run(task.start_time, Ending.UNKNOWN)
-        since = self.may_run_since
-        if since is None:
-            since = self.runs[-1].end if self.runs else self._lifetime.start
+        since = self._last_end if self.may_run_since is None else self.may_run_since
         on_record_since = min(self._history.find_start_of_record([task.node]), task.start_time)
         self._begin_run(Run(task.node, max(since, on_record_since)), task.start_time)
 
@@ -329,4 +324,5 @@ class _RunTracker:
             ending = Ending.UNKNOWN
         if self.current:
             self.runs.append(self.current._replace(end=time, ending=ending, stop_task=task))
+            self._last_end = time
         self.current, self.may_run_since = None, None

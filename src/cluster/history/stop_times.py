@@ -79,9 +79,7 @@ def fetch_stop_windows(
             elif "No such file" not in response.detail:  # without metrics, there is no RRD file
                 reader.gaps.add("stop times", response, parse_node_from_path(query.path))
                 windows[position] = windows[position]._replace(is_unread=True)
-    return [
-        _date_short_run(w) if q.run.start_task else w for q, w in zip(queries, windows, strict=True)
-    ]
+    return list(map(_date_short_run, windows, queries))
 
 
 def fetch_serving_node(reader: ClusterReader) -> str:
@@ -105,10 +103,12 @@ def _fetch_window_beyond_gaps(
     return window
 
 
-def _date_short_run(window: StopWindow) -> StopWindow:
+def _date_short_run(window: StopWindow, query: StopQuery) -> StopWindow:
     """Give a time to the end of a run that was too short to appear in the RRD data."""
-    is_short = not window.time and window.latest - window.earliest <= MAX_EXACT_WINDOW
-    return window._replace(time=int(window.earliest + window.latest) // 2) if is_short else window
+    is_short = window.latest - window.earliest <= MAX_EXACT_WINDOW
+    if is_short and query.run.start_task and not window.time:
+        return window._replace(time=int(window.earliest + window.latest) // 2)
+    return window
 
 
 def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch]) -> StopWindow:

@@ -165,7 +165,7 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
         time = origin.end_time
         runs = [Run(origin.node, time, end=time, ending=Ending.BY_TASK, stop_task=origin)]
     since = runs[-1].end if runs else lifetime.start
-    is_complete = history.find_start_of_record(history.reader.nodes) <= since
+    is_complete = history.complete_since <= since
     # After its last run, the machine may have moved to a node whose tasks are missing.
     may_have_returned = machine.managed and history.reader.nodes.keys() - history.indexes.keys()
     if runs and (is_complete or (runs[-1].node == machine.node and not may_have_returned)):
@@ -177,11 +177,15 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
 def _fetch_stops(
     history: TaskHistory, runs: list[tuple[Machine, Run]], timeframes: Sequence[str]
 ) -> list[Stop]:
-    stops = [_fetch_stop_by_task(history, machine, run) for machine, run in runs]
-    unverified = [stop for stop in stops if _needs_rrd_data(stop, history.reader.now)]
+    results, unverified = [], []
+    for machine, run in runs:
+        stop = _fetch_stop_by_task(history, machine, run)
+        if _needs_rrd_data(stop, history.reader.now):
+            unverified.append(stop)
+        else:
+            results.append(stop)
     queries = [_build_query(history, stop) for stop in unverified]
     windows = fetch_stop_windows(history.reader, queries, timeframes)
-    results = [stop for stop in stops if not _needs_rrd_data(stop, history.reader.now)]
     for stop, window in zip(unverified, windows, strict=True):
         if stop.time and not (window.time and window.latest + RRD_TOLERANCE < stop.time):
             results.append(stop)
@@ -239,12 +243,11 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     """Determine why a machine stopped, for a run that no successful stop task ended."""
     machine, run = stop.machine, stop.run
     stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
-    on_record_since = history.find_start_of_record(history.reader.nodes)
     if run.ending is Ending.UNKNOWN:
         if run.node not in history.indexes:  # backups and short runs mislead without their tasks
             return stop._replace(time=0)
         # The machine may have been stopped on another node, and moved since.
-        if not window.time or on_record_since > window.earliest:
+        if not window.time or history.complete_since > window.earliest:
             return stop
     if machine.lock == "suspended" and run.end >= history.reader.now:
         return stop  # a VM never hibernates without a task
@@ -258,7 +261,7 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if boot_time and window.cut_off.is_exact and not (boot and boot.shutdown):
         time = int(min(window.time, boot_time))
         return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
-    if machine.managed and on_record_since > (run.start if boot_time else window.earliest):
+    if machine.managed and history.complete_since > (run.start if boot_time else window.earliest):
         return stop  # HA may have recovered it on a node whose tasks are missing
     if machine.task and is_last:
         return stop._replace(cause=StopCause.DURING_TASK)

@@ -249,7 +249,6 @@ def _list_nodes(history: TaskHistory, machine: Machine) -> set[str]:
 
 
 def fetch_backup_logs(
-    reader: ClusterReader,
     history: TaskHistory,
     machines: Collection[Machine],
     due: Collection[tuple[int, str]] = (),
@@ -263,7 +262,7 @@ def fetch_backup_logs(
     # Always fetch the latest log of each node and machine, so that manual backups are reported too.
     distinct = {id(tasks): tasks for tasks in tasks_by_vm_id.values()}  # most machines share a list
     latest_tasks = {(t.node, t.id): t for tasks in distinct.values() for t in reversed(tasks)}
-    logs = fetch_vzdump_logs(reader, latest_tasks.values())
+    logs = fetch_vzdump_logs(history.reader, latest_tasks.values())
     required = set(due or ((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id))
     for log in logs.values():  # a failed backup is reported with the last good one
         failed_ids = {vm_id for vm_id, result in log.results.items() if not result.is_good}
@@ -271,7 +270,7 @@ def fetch_backup_logs(
     pending = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
     for size in LOG_BATCH_SIZES:
         batch = {task for tasks in pending.values() for task in tasks[:size]}
-        logs |= fetch_vzdump_logs(reader, batch - logs.keys())
+        logs |= fetch_vzdump_logs(history.reader, batch - logs.keys())
         slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
         for (vm_id, storage), tasks in list(pending.items()):
             results = get_backup_results([logs[task] for task in tasks[:size]], vm_id, storage)

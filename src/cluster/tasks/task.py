@@ -58,6 +58,10 @@ class Task(NamedTuple):
         return f"nodes/{self.node}/tasks/{self.upid}"
 
     @property
+    def is_by_root(self) -> bool:
+        return self.user == ROOT_USER
+
+    @property
     def is_running(self) -> bool:
         return self.status is None
 

@@ -205,6 +205,11 @@ class TaskHistory:
         join_time = self.indexes.get(node, NO_INDEX).join_time
         return [task for task in by_upid.values() if task.start_time >= join_time]
 
+    @property
+    def complete_since(self) -> float:
+        """The time from which no task of any node is missing."""
+        return self.find_start_of_record(self.reader.nodes)
+
     def find_start_of_record(self, nodes: Iterable[str]) -> float:
         """Return the time from which no task of the given nodes is missing.
 

@@ -8,7 +8,7 @@ from ...models import ProxmoxError
 from ...text.sanitize import sanitize
 from ...transport.values import parse_text
 from .failure_reasons import parse_failure_reason
-from .task import MAX_STATUS_CHARS, ROOT_USER, Task, parse_log_lines
+from .task import MAX_STATUS_CHARS, Task, parse_log_lines
 
 STORAGE_LINE = re.compile(r"(?:--storage|activate storage|storage information for) '?([^' ]+)")
 # The logged command line omits --stdout.
@@ -56,7 +56,7 @@ class BackupLog(NamedTuple):
 
     @property
     def is_scheduled(self) -> bool:
-        return self.task.user == ROOT_USER and "--quiet 1" in self.command  # the scheduler adds it
+        return self.task.is_by_root and "--quiet 1" in self.command  # the scheduler adds it
 
 
 def parse_backup_log(task: Task, data: object) -> BackupLog:

@@ -13,7 +13,6 @@ from ...cluster.tasks.vzdump_log import BackupLog
 from ...models import Event, Machine
 from ...text.formatting import join_truncated, pluralize
 from ...text.times import HOUR
-from ...transport.reader import ClusterReader
 from .entry import NODE_EVENT_TYPES, Entry
 from .logs import LogReader
 from .merging import EntryGroup, group_and_limit_entries
@@ -43,7 +42,6 @@ class Timeline(NamedTuple):
 
 
 def fetch_timeline(
-    reader: ClusterReader,
     history: TaskHistory,
     machines: Iterable[Machine],
     start: float,
@@ -68,7 +66,7 @@ def fetch_timeline(
     """
     machines_by_id = {machine.vm_id: machine for machine in machines}
     scope = TimelineScope(
-        reader, history, machines_by_id, start, end, vm_ids, node, include_routine_backups
+        history.reader, history, machines_by_id, start, end, vm_ids, node, include_routine_backups
     )
     logs = LogReader(scope)
     entries = _fetch_entries(scope, logs)
@@ -114,9 +112,7 @@ def fetch_timeline(
     )
 
 
-def fetch_destroyed_machine_ids(
-    reader: ClusterReader, history: TaskHistory, matches: Callable[[str], bool]
-) -> list[int]:
+def fetch_destroyed_machine_ids(history: TaskHistory, matches: Callable[[str], bool]) -> list[int]:
     """Return the IDs of the destroyed machines whose name satisfies `matches`, newest first.
 
     The name of a destroyed machine is only known from the logs of its backups.
@@ -127,7 +123,7 @@ def fetch_destroyed_machine_ids(
         for task in reversed(deletions)
         if task.vm_id
     )
-    logs = LogReader(TimelineScope(reader, history, {}, 0, reader.now))
+    logs = LogReader(TimelineScope(history.reader, history, {}, 0, history.reader.now))
     names = fetch_former_names(history, filter(None, lifetimes), logs)
     return [lifetime.vm_id for lifetime, name in names.items() if matches(name)]
 
@@ -225,11 +221,10 @@ def _mark_incomplete_counts(
 ) -> None:
     """Mark the entries whose action may have happened more often than the timeline shows."""
     omitted = {(entry.type, entry.vm_id) for entry in unlisted}
-    on_record_since = history.find_start_of_record(history.reader.nodes)
     for entry in entries:
         entry.may_have_more = (
             (entry.type, entry.vm_id) in omitted
-            or entry.time < on_record_since
+            or entry.time < history.complete_since
             or entry.type == "vzdump"  # the same machines may be in jobs on other lines
             or not entry.task  # an inferred event is not always detected
         )
@@ -285,7 +280,7 @@ def _describe_missing_tasks(scope: TimelineScope, oldest_time: float) -> list[st
     nodes = sorted(n for n in reader.nodes if history.find_start_of_record([n]) > scope.start)
     if not nodes:
         return []
-    start = history.find_start_of_record(nodes)
+    start = history.complete_since
     limit = f" before {reader.fetch_time_formatter().format(start)}" if start < reader.now else ""
     note = f"The task history of {join_truncated(nodes)} is incomplete{limit}."
     if oldest_time < start:

@@ -7,7 +7,7 @@ from functools import cached_property
 from itertools import chain
 
 from ...cluster.history.lifetimes import Lifetime, list_lifetimes
-from ...cluster.tasks.task import ROOT_USER, Task
+from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
@@ -101,11 +101,7 @@ class TimelineScope:
 
         `start_times` are the sorted start times of the selected machines' tasks.
         """
-        if (
-            task.end_time >= self.routine_event_cutoff
-            or not task.succeeded
-            or task.user != ROOT_USER
-        ):
+        if task.end_time >= self.routine_event_cutoff or not task.succeeded or not task.is_by_root:
             return True
         # An old, successful task of root@pam matters only if it overlaps the start of a selected
         # machine's task.

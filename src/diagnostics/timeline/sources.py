@@ -11,7 +11,7 @@ from ...cluster.history.runs import Ending, fetch_run_history, fetch_runs
 from ...cluster.history.stop_times import StopWindow
 from ...cluster.history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
-from ...cluster.tasks.task import ROOT_USER, Task
+from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED
 from ...transport.endpoints import NODE_STATUS
 from .entry import LONG_ACTION_SECONDS, Entry, InferredEvent
@@ -71,7 +71,7 @@ def _build_task_entry(scope: TimelineScope, task: Task) -> Entry:
     entry.is_waiting = task in scope.history.waiting
     entry.error = str(task.status) if task.failed else ""
     # Until its log says otherwise, root's backup of several machines is a scheduled job.
-    is_job = task.type == "vzdump" and not task.id and task.user == ROOT_USER
+    is_job = task.type == "vzdump" and not task.id and task.is_by_root
     entry.user = None if is_job else task.user
     return entry
 
@@ -82,15 +82,15 @@ def _get_end_time(task: Task, now: int) -> int:
 
 def _is_noise(task: Task) -> bool:
     if task.type == "aptupdate":
-        return task.user == ROOT_USER and not task.failed  # every node does this daily
+        return task.is_by_root and not task.failed  # every node does this daily
     return task.found_machine_running
 
 
 def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
     """Return timeline entries for the boots and outages of nodes."""
-    reader, history = scope.reader, scope.history
-    now = int(reader.now)
-    reader.prefetch(NODE_STATUS, nodes=scope.nodes)
+    history = scope.history
+    now = int(scope.reader.now)
+    scope.reader.prefetch(NODE_STATUS, nodes=scope.nodes)
     entries = []
     for node in scope.nodes:
         for boot in fetch_boots(history, node):

@@ -43,7 +43,7 @@ class PeakMachines(NamedTuple):
 def fetch_peak_machines(history: TaskHistory, machines: list[Machine], peak: Peak) -> PeakMachines:
     """Find the machines of a peak among the existing machines."""
     nodes = history.reader.nodes
-    has_all_tasks = history.find_start_of_record(nodes) <= peak.span.start
+    has_all_tasks = history.complete_since <= peak.span.start
     present, unlocated = [], []
     for machine in machines:
         lifetime = get_lifetime(history, machine)
