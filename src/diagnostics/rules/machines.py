@@ -31,14 +31,9 @@ from .base import (
 )
 
 
-def check_machine_states(context: RuleContext) -> Iterator[Finding]:
-    """Report the machines that are in an abnormal HA state or QEMU state, grouped by state."""
-    yield from _check_ha_states(context.fetch_machines())
-    yield from _check_qemu_states(context)
-
-
-def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
-    for state, group in group_by(machines, lambda machine: machine.ha).items():
+def check_ha_states(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines that are in an abnormal HA state, grouped by state."""
+    for state, group in group_by(context.fetch_machines(), lambda machine: machine.ha).items():
         if state not in HA_STATES:
             continue
         labels, verb = join_machine_labels(group), inflect(group, "is", "are")
@@ -47,7 +42,8 @@ def _check_ha_states(machines: list[Machine]) -> Iterator[Finding]:
         yield Finding(severity, text)
 
 
-def _check_qemu_states(context: RuleContext) -> Iterator[Finding]:
+def check_qemu_states(context: RuleContext) -> Iterator[Finding]:
+    """Report the VMs that are in an abnormal QEMU state, grouped by state."""
     reader = context.reader
     frozen = [machine for machine in context.fetch_machines() if machine.status == "io-error"]
     storages_by_id = explain_disk_storages(reader, frozen, fetch_configs(reader, frozen))
@@ -129,11 +125,8 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
 
 
 RULES = (
-    Rule(
-        "machines",
-        check_machine_states,
-        (RESOURCES, CLUSTER_TASKS, PERMISSIONS),
-    ),
+    Rule("machines", check_ha_states),
+    Rule("machines", check_qemu_states, (RESOURCES, CLUSTER_TASKS, PERMISSIONS)),
     Rule("machines", check_root_disk_usage),
     Rule("machines", check_orphaned_machines),
     Rule("machines", check_stale_locks, (CLUSTER_TASKS,)),

@@ -145,7 +145,7 @@ def _explain_forwarding_addresses(reader: ClusterReader, nodes: list[str]) -> st
 def check_node_load(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes with a high load average per core, and name their busiest machines."""
     loads = {
-        node.node: f"{node.load[-1]:.0f} on {pluralize(node.cpus, 'core')}"
+        node.node: f"{node.node} ({node.load[-1]:.0f} on {pluralize(node.cpus, 'core')})"
         for node in context.fetch_nodes()
         if node.cpus and node.load and node.load[-1] > MAX_LOAD_PER_CORE * node.cpus
         if node.load[0] > node.cpus  # otherwise the overload has already ended
@@ -154,16 +154,11 @@ def check_node_load(context: RuleContext) -> Iterator[Finding]:
         machines = [machine for machine in context.fetch_machines() if machine.node in loads]
         busiest = explain_busiest_machines(context.reader, machines)
         cause = busiest[0] if busiest else format_command_advice(list(loads), "top")
-        yield Finding(Severity.WARNING, f"{_describe_high_loads(loads)} {cause}")
-
-
-def _describe_high_loads(loads_by_node: dict[str, str]) -> str:
-    effect = "so processes are waiting for CPU or disk"
-    if len(loads_by_node) == 1:
-        ((node, load),) = loads_by_node.items()
-        return f"Node {node} has a 15-minute load of {load}, {effect}."
-    loads = join_truncated(f"{node} ({load})" for node, load in loads_by_node.items())
-    return f"{len(loads_by_node)} nodes have a high 15-minute load, {effect}: {loads}."
+        text = (
+            f"The 15-minute load is high on {join_truncated(loads.values())}, so processes are "
+            f"waiting for CPU or disk. {cause}"
+        )
+        yield Finding(Severity.WARNING, text)
 
 
 def check_node_memory(context: RuleContext) -> Iterator[Finding]:

@@ -198,7 +198,7 @@ def _check_machines_on_inactive_storages(
         storages_by_node[storage.nodes[0]].add(storage.storage)
     if not storages_by_node:
         return
-    # check_machine_states reports the machines that are already frozen.
+    # check_qemu_states reports the machines that are already frozen.
     running = [
         machine
         for machine in context.fetch_machines()

@@ -245,6 +245,7 @@ GUEST_PROBLEMS = [
     build_problem("INFO", [202], ["61%"], CONTAINER_WAITING_FOR_DISK_IO),
     build_problem("CRITICAL", ["pve3"], [], set_row("/nodes", "node", "pve3", status="offline")),
     build_problem("CRITICAL", [101], ["io-error"], set_resource("qemu/101", status="io-error")),
+    build_problem("CRITICAL", [101], ["HA state error"], set_resource("qemu/101", hastate="error")),
     build_problem("WARNING", [200], ["96"], set_resource("qemu/200", disk=96, maxdisk=100)),
     build_problem("WARNING", [900], ["900.conf"], set_resource("qemu/900", **VM_ON_REMOVED_NODE)),
     build_problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
