@@ -16,7 +16,7 @@ from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint
 
 RRD_TOLERANCE = 2 * MINUTE  # Proxmox fills shorter gaps in the RRD data with the next values
 MAX_EXACT_WINDOW = 3 * MINUTE
-MAX_PRECISE_WINDOW = 30 * MINUTE  # one row of the day's data in Proxmox VE 8
+MAX_PRECISE_WINDOW = 45 * MINUTE  # one and a half rows of the day's data in Proxmox VE 8
 
 
 class StopWindow(NamedTuple):
@@ -91,16 +91,17 @@ def fetch_serving_node(reader: ClusterReader) -> str:
 def _fetch_window_beyond_gaps(
     reader: ClusterReader, window: StopWindow, query: StopQuery, timeframe: str
 ) -> StopWindow:
-    """Widen a window if another node's metrics ended only because the serving node was down."""
+    """Widen a window if another node's metrics may have ended because the serving node was down."""
     if window.metrics_end >= window.latest:
         return window
     node = fetch_serving_node(reader)
-    if node in ("", query.run.node):
+    if node in ("", query.run.node) or reader.fetch_boot_time(node) < window.earliest:
         return window
-    for gap in reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", timeframe)):
-        if gap.is_running is None and gap.start - gap.step <= window.metrics_end <= gap.end:
-            return window._replace(metrics_end=min(window.latest, gap.end + gap.step))
-    return window
+    measured_from = math.inf
+    for stretch in reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", timeframe)):
+        if stretch.is_running and stretch.end >= window.metrics_end:
+            measured_from = min(measured_from, stretch.start + stretch.step)
+    return window._replace(metrics_end=min(window.latest, max(window.metrics_end, measured_from)))
 
 
 def _date_short_run(window: StopWindow, query: StopQuery) -> StopWindow:
@@ -129,15 +130,16 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             for row_start in (start, end - step)
         )
         is_filled_gap = stopped_at < math.inf and start > run.end - RRD_TOLERANCE
+        # A run that fills half a row shows in it, with two exceptions. A coarse row can hide a gap.
+        # And RRDtool writes a row at the next update, so a node that is still off lacks its last.
+        delay = step if step > MINUTE or stretch is stretches[-1] else step / 2
         if stretch.is_running and not (is_backup or is_filled_gap):
             time, earliest = end, end - step / 2
             stopped_at = unmeasured_at = math.inf
         elif stretch.is_running is None:
-            # RRDtool writes a row at the next update, so a node that is still off lacks its last.
-            delay = step if stretch is stretches[-1] else step / 2
             unmeasured_at = min(unmeasured_at, start + delay)
         elif not stretch.is_running:
-            stopped_at = min(stopped_at, start + step / 2)
+            stopped_at = min(stopped_at, start + delay)
     latest = min(window.latest, stopped_at)
     metrics_end = min(latest, unmeasured_at) if time else latest
     return StopWindow(int(min(time, latest)), min(earliest, latest), latest, metrics_end)

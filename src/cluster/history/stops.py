@@ -13,7 +13,7 @@ from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
-from .lifetimes import START_TYPES, get_lifetime
+from .lifetimes import MIGRATION_TYPES, START_TYPES, get_lifetime
 from .runs import (
     Ending,
     Run,
@@ -167,7 +167,10 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
     since = runs[-1].end if runs else lifetime.start
     is_complete = history.complete_since <= since
     # After its last run, the machine may have moved to a node whose tasks are missing.
-    may_have_returned = machine.managed and history.reader.nodes.keys() - history.indexes.keys()
+    may_have_left = machine.managed or any(
+        task.type in MIGRATION_TYPES and task.end_time > since for task in lifetime.tasks
+    )
+    may_have_returned = may_have_left and history.reader.nodes.keys() - history.indexes.keys()
     if runs and (is_complete or (runs[-1].node == machine.node and not may_have_returned)):
         return runs[-1]
     ending = Ending.NO_TASK if is_complete else Ending.UNKNOWN
@@ -203,8 +206,14 @@ def _needs_rrd_data(stop: Stop, now: float) -> bool:
 
 
 def _build_query(history: TaskHistory, stop: Stop) -> StopQuery:
-    machine, run = stop.machine, stop.run
-    backups = list_backups(history, get_lifetime(history, machine), run.node, run.start, run.end)
+    machine, run, lifetime = stop.machine, stop.run, get_lifetime(history, stop.machine)
+    # Without a start task, the run may cover a time in which the machine was on other nodes.
+    nodes = [run.node] if run.start_task else history.reader.nodes
+    backups = [
+        backup
+        for node in nodes
+        for backup in list_backups(history, lifetime, node, run.start, run.end)
+    ]
     return StopQuery(machine.path, run, backups if machine.type == "qemu" else [])
 
 
@@ -283,7 +292,9 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
         for task, log in fetch_vzdump_logs(history.reader, backups).items():
             if log.fetch_error:
                 return stop
-            if stop.machine.vm_id in log.stopped_ids:
+            result = log.results.get(stop.machine.vm_id)
+            was_over = result and not result.error and result.end_time < window.earliest
+            if stop.machine.vm_id in log.stopped_ids and not was_over:
                 return stop._replace(cause=StopCause.BY_BACKUP, task=task)
     shutdowns = [
         task
