@@ -15,7 +15,7 @@ from ..tasks.task import Task, parse_log_lines
 from ..tasks.task_lists import TaskHistory
 from .runs import fetch_runs
 
-MAX_CHECKED_STARTS = 5  # per machine; older starts count if these were all HA's
+MAX_CHECKED_STARTS = 4  # per machine, besides the oldest, whose log stands for those between
 
 
 class HaStart(NamedTuple):
@@ -43,14 +43,14 @@ def fetch_ha_starts(
     endpoints = {
         start.task: build_log_endpoint(start.task, parse_log_lines, LOG_HEAD_LINES)
         for starts in candidates
-        for start in starts[-MAX_CHECKED_STARTS:]
+        for start in starts[:1] + starts[-MAX_CHECKED_STARTS:]
     }
     logs = history.reader.fetch_many(endpoints)
     results = []
     for starts in candidates:
         is_certain = True
         for candidate in reversed(starts):
-            lines = logs.get(candidate.task, [])
+            lines = logs.get(candidate.task, logs[starts[0].task])
             if isinstance(lines, ProxmoxError):
                 is_certain = False
             elif parse_log_details(candidate.task, lines).by_ha is False:
