@@ -70,6 +70,8 @@ def fetch_timeline(
     )
     logs = LogReader(scope)
     entries = _fetch_entries(scope, logs)
+    backups = [entry for entry in entries if entry.type == "vzdump"]
+    entries = [entry for entry in entries if _is_in_scope(scope, entry)]
 
     # Fetch logs only for the entries within the limit. Their details can change the grouping.
     groups, omitted = group_and_limit_entries(entries, limit)
@@ -85,7 +87,9 @@ def fetch_timeline(
     unlisted = [e for group in omitted + more_omitted for e in group]
     unlisted = [entry for entry in unlisted if not _is_unconfirmed_backup(scope, entry)]
 
-    _mark_incomplete_counts(history, entries, unlisted)
+    # Unless its log was read, a backup may have taken unrelated tasks for its own steps.
+    steps = [step for backup in backups for step in backup.subtasks]
+    _mark_incomplete_counts(history, entries, unlisted + steps)
 
     names = MachineNames(scope, entries, logs)
     formatter = NameFormatter(scope, names, entries + unlisted)
@@ -129,7 +133,7 @@ def fetch_destroyed_machine_ids(history: TaskHistory, matches: Callable[[str], b
 
 
 def _fetch_entries(scope: TimelineScope, logs: LogReader) -> list[Entry]:
-    """Return the timeline entries of the period, oldest first."""
+    """Return the timeline entries in and around the period, oldest first."""
     node_entries = fetch_node_entries(scope)
     earliest = min([scope.start, *(e.time for e in node_entries if not e.window)])
     tasks = {
@@ -137,9 +141,7 @@ def _fetch_entries(scope: TimelineScope, logs: LogReader) -> list[Entry]:
         *logs.fetch_clone_tasks_that_created_machines(),
     }
     ordered_tasks = sorted(tasks, key=lambda task: (task.start_time, task.upid))
-    entries = fetch_machine_entries(scope, ordered_tasks, node_entries)
-    entries = [entry for entry in entries if _is_in_scope(scope, entry)]
-    return sorted(entries, key=_get_time_sort_key)
+    return sorted(fetch_machine_entries(scope, ordered_tasks, node_entries), key=_get_time_sort_key)
 
 
 def _is_in_scope(scope: TimelineScope, entry: Entry) -> bool:

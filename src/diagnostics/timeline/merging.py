@@ -84,7 +84,7 @@ def _raise_ranks_of_follow_ups(entries: list[Entry], previous: dict[Entry, Entry
             entry.min_rank = max(entry.min_rank, Importance.DISRUPTION)
         for step in () if entry.type == "vzdump" else (entry, *entry.subtasks):
             if step.type in STOP_TYPES or step.window:
-                rank_by_stopped_machine[step.subject] = entry.importance
+                rank_by_stopped_machine[step.subject] = entry.rank
             elif step.task and step.task.type in START_TYPES and not step.failed:
                 stop_rank = rank_by_stopped_machine.pop(step.subject, Importance.ROUTINE)
                 entry.min_rank = max(entry.min_rank, stop_rank)

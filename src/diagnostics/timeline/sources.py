@@ -56,11 +56,10 @@ def fetch_machine_entries(
     stop_entries = _build_stop_entries(scope, stops, losses)
     _add_recovered_machines(losses, starts)
     node_entries = [e for e in node_entries if e not in losses or _needs_loss_entry(e)]
-    return [
-        *attach_subtasks([*node_entries, *entries.values()]),
-        *stop_entries,
-        *_fetch_restarts_without_task(scope),
-    ]
+    actions = attach_subtasks([*node_entries, *entries.values()])
+    for entry in node_entries:  # a stop before the period would lack HA's start on another node
+        entry.subtasks = [step for step in entry.subtasks if step.bounds[1] >= scope.start]
+    return [*actions, *stop_entries, *_fetch_restarts_without_task(scope)]
 
 
 def _build_task_entry(scope: TimelineScope, task: Task) -> Entry:

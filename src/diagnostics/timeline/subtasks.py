@@ -63,14 +63,15 @@ SUBTASK_RULES = (
     SubtaskRule(("qmreboot",), ("qmstart", "hastart"), MACHINE, after=MAX_RESTART_DELAY),
     # These actions have an option to start the machine afterwards.
     SubtaskRule(CREATION_TASK_TYPES, START_TYPES, MACHINE, by_root=False, after=2),
-    # A backup in stop or suspend mode. Its log confirms these subtasks later.
-    SubtaskRule(("vzdump",), ("qmshutdown", "qmstart", "qmpause", "qmresume"), NODE),
     # A node stops and starts its machines itself, except for those that HA manages.
     SubtaskRule(
         (InferredEvent.NODE_BOOT,), ("stopall", "startall", *STOP_TYPES, *START_TYPES), NODE
     ),
     SubtaskRule((InferredEvent.NODE_BOOT,), START_TYPES, NODE, by_ha=True, after=MINUTE),
     SubtaskRule((InferredEvent.NODE_SHUTDOWN,), ("stopall", *STOP_TYPES), NODE, after=MAX_HA_DELAY),
+    # A backup in stop or suspend mode. Its log confirms these subtasks later. A backup that a crash
+    # cut off ends only after the boot, so the node's own starts come first.
+    SubtaskRule(("vzdump",), ("qmshutdown", "qmstart", "qmpause", "qmresume"), NODE),
     # Bulk actions on one node, and on the whole cluster. A request to HA becomes a subtask only
     # once HA carries it out.
     SubtaskRule(("startall",), START_TYPES, NODE, by_root=False),
