@@ -49,6 +49,9 @@ def fetch_stop_details(selection: Selection) -> Details:
         if stop.time:
             when = reader.fetch_time_formatter().format_with_age(stop.time)
             stop_time = f"about {when}{format_stop_margin(stop)}" if stop.window else when
+            # Without tasks, RRD data may show a backup, or an earlier machine with the same ID.
+            if stop.cause is StopCause.UNKNOWN:
+                stop_time += ", unconfirmed"
             details.update(machine, off_since=stop.time, off_since_time=stop_time)
         tasks = get_lifetime(history, machine).current_tasks
         start = find_last_failed_start(tasks)

@@ -89,6 +89,7 @@ def event(hour: int, text: str, until: int = 0, **fields: object) -> Row:
 
 
 PEAK = "pve1: CPU 91% from 01:00 to 02:00 (1 h)."
+UNCERTAIN_ID = "The task history is incomplete, so an ID may have belonged to another machine."
 TRUE_AND_FALSE = {
     "user": [event(6, f"{user} shut down VM 100 (db-01)") for user in ("bob@pve", "alice@pve")],
     "name": [event(3, f"alice@pve destroyed VM 100 ({name})") for name in ("web-00", "db-01")],
@@ -99,6 +100,15 @@ TRUE_AND_FALSE = {
     "cause": [machine(stopped_by=t) for t in ("shut down by bob@pve", "went down with the node")],
     "no start": [machine(stopped_by=text) for text in (None, "no start is on record")],
     "stop time": [machine(off_since=MIDNIGHT + hour * HOUR) for hour in (6, 8)],
+    # No task is missing here, so a warning does not excuse the figures of the earlier VM 100.
+    "unconfirmed stop time": [
+        machine(off_since=MIDNIGHT + hour * HOUR, off_since_time="about then, unconfirmed")
+        for hour in (6, 3)
+    ],
+    "uncertain ID": [
+        note(f"{PEAK} Busiest: VM 100 ({name}), 7.2 cores. {UNCERTAIN_ID}")
+        for name in ("web-00", "db-01")
+    ],
     "last backup": [machine(last_backup=MIDNIGHT + hour * HOUR) for hour in (5, 4)],
     "no backup": [note(""), note("No backup of VM 100 (db-01) is on record.")],
     "share": [machine(usage={"running_share": share}) for share in (0.25, 0.31)],

@@ -34,7 +34,10 @@ class MachineNames:
         kind = (entry.task and entry.task.guest_type) or (lifetime and lifetime.kind)
         machine = self._scope.machines.get(vm_id)
         if machine and lifetime and lifetime.is_current and kind in (None, machine.type):
-            return machine.short
+            # The ID may have been reused on the machine's present node, in tasks that are missing.
+            on_record_since = self._scope.history.find_start_of_record([machine.node])
+            if entry.node == machine.node or on_record_since <= entry.end_time:
+                return machine.short
         name = self._former_names.get(lifetime) if lifetime else None
         return f"{KINDS[kind].noun if kind else 'machine'} {vm_id}{f' ({name})' if name else ''}"
 

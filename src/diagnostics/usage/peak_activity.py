@@ -55,7 +55,10 @@ def explain_tasks(history: TaskHistory, machines: list[Machine], peak: Peak) -> 
         names[MAX_NAMED_TASKS:] = [f"and {len(names) - MAX_NAMED_TASKS} more"]
     running = f"Running: {', '.join(names)}." if names else ""
     if history.find_start_of_record([peak.node]) > peak.span.start:
-        return f"{running} The task history of {peak.node} is incomplete for that time.".strip()
+        return (
+            f"{running} The task history of {peak.node} is incomplete for that time, so an ID may "
+            "have belonged to another machine."
+        ).strip()
     return running or ("Only short tasks ran." if seconds_by_task else "No task was running.")
 
 

@@ -8,7 +8,7 @@ from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault
 from tests.truth.checks.claims import Claim, Subject, parse_claims
 from tests.truth.checks.events import check_claims
-from tests.truth.cluster.history import MINUTE, Guest, Span, Verb
+from tests.truth.cluster.history import DAY, MINUTE, Guest, Span, Verb
 from tests.truth.proxmox import inventory
 
 
@@ -54,15 +54,28 @@ def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
     text = f"{guest} off since {row.get('off_since_time')}: {cause}"
     if phrases.NO_START.search(cause) and not guest.is_running:
         yield from _check_no_start_is_on_record(case, guest, text)
+    elif phrases.UNCONFIRMED.search(row.get("off_since_time") or "") and not guest.is_running:
+        yield from _check_unconfirmed_stop(case, row, guest, text)
     elif guest.is_running or not guest.runs:
         yield Fault(f"the machine has had {len(guest.runs)} runs", text, case.last_day, guest.vm_id)
-    elif not phrases.HEDGE.search(row.get("off_since_time") or ""):
+    else:
         stop = Span(guest.runs[-1].end, guest.runs[-1].end)
         tolerance = 2 * MINUTE + case.parse_margin(row.get("off_since_time") or "", stop.start)
         if off_since and abs(off_since - stop.start) > tolerance:
             yield Fault("the machine stopped at another time", text, stop, guest.vm_id)
         default = Claim(set(), [Subject(guest.vm_id, guest.noun, guest.name)], stop)
         yield from check_claims(case, text, parse_claims(case, cause, default))
+
+
+def _check_unconfirmed_stop(case: Case, row: Row, guest: Guest, text: str) -> Iterator[Fault]:
+    """Check that the time is the last stop or, if tasks are missing, the end of another process."""
+    time, processes = row["off_since"], guest.runs[-1:]
+    if not case.sees_all_tasks(time - DAY):
+        holders = [other for other in case.history.guests if other.vm_id == guest.vm_id]
+        processes = [span for g in holders for span in (*g.runs, *g.backup_processes)]
+    tolerance = 2 * MINUTE + case.parse_margin(row["off_since_time"], time)
+    if all(abs(time - process.end) > tolerance for process in processes):
+        yield Fault("nothing stopped at that time", text, Span(time, time), guest.vm_id)
 
 
 def _check_no_start_is_on_record(case: Case, guest: Guest, text: str) -> Iterator[Fault]:

@@ -49,14 +49,21 @@ def _check_names(case: Case, text: str, span: Span) -> Iterator[str]:
     if not case.sees_all_tasks(span.start):  # a later creation can be unknown
         text = phrases.NOT_COUNTED.sub("", text)
     for subject in parse_subjects(text):
-        if not any(map(subject.fits, guests)):
+        if not any(map(_read_name(case, text, subject, span).fits, guests)):
             yield f"{subject} did not exist then"
+
+
+def _read_name(case: Case, text: str, subject: Subject, span: Span) -> Subject:
+    """Reduce a name to its ID if no task shows the ID's reuse, and the peak's line warns of it."""
+    is_id = phrases.UNCERTAIN_PEAK_IDS.search(text) and case.admits_reuse(subject.vm_id, span.start)
+    return Subject(subject.vm_id) if is_id else subject
 
 
 def _check_busiest(case: Case, text: str, node: str, span: Span) -> Iterator[str]:
     history, outer = case.history, span.widen(case.find_step(span.start))
     for match in phrases.BUSIEST.finditer(text):
         subject = Subject(int(match["id"]), match["noun"], match["name"])
+        subject = _read_name(case, text, subject, span)
         guests = filter(subject.fits, history.guests)
         levels = [g.cores * cpu for g in guests for _, cpu in list_loads(case, g, outer, node)]
         if float(match["cores"]) > max(levels, default=0) + CORES_TOLERANCE:
@@ -81,9 +88,9 @@ def _check_tasks(case: Case, text: str, node: str, span: Span) -> Iterator[str]:
             yield f"{task.upid} was running"
         if phrases.ONLY_SHORT_TASKS.search(text) and seconds > span.seconds / 2:
             yield f"{task.upid} ran for {seconds} s"
-    for user in phrases.USER.findall(" ".join(phrases.RUNNING_TASKS.findall(text))):
-        if all(task.actor != user for task in tasks):
-            yield f"no task of {user} was running"
+    for actors in phrases.ACTORS.findall(" ".join(phrases.RUNNING_TASKS.findall(text))):
+        if all(task.actor not in actors.split(" or ") for task in tasks):
+            yield f"no task of {actors} was running"
 
 
 def _check_no_peak(case: Case, text: str, threshold: float) -> Iterator[Fault]:

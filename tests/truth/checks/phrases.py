@@ -87,6 +87,7 @@ PLACE = re.compile(rf"\b(?:on|from|with node) {_NODES}")
 PLACE_OF_FAILURE = re.compile(rf"failed on {_NODES}")
 DESTINATION = re.compile(rf"\bto {_NODES}")
 USER = re.compile(r"\w+@p(?:am|ve)(?:!\w+)?")
+ACTORS = re.compile(rf"(?:HA or )?{USER.pattern}")
 BY_HA = re.compile(r"(?<!through )(?<!asked )\bHA\b")
 BY_JOB = re.compile(r"[Bb]ackup job")
 ONLY_ERROR = re.compile(r'(?<!last error): "([^"]*)"')
@@ -109,6 +110,8 @@ MISSING_TASKS = re.compile(
     r"tasks[^:\n]*: (?:no response|offline)|task history|tasks may be missing"
 )
 UNCERTAIN_IDS = re.compile(r"is incomplete.* an earlier machine with the same ID")
+UNCERTAIN_PEAK_IDS = re.compile(r"an ID may have belonged to another machine")
+UNCONFIRMED = re.compile(r", unconfirmed$")
 MISSING_LOADS = re.compile(r"Not (?:checked|counted)|Unexplained|No machine has data|incomplete")
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
@@ -157,6 +160,7 @@ READ_ELSEWHERE = (
     WITHOUT_FAILED_RUNS,
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
+    UNCONFIRMED,
     r"^Stopped(?: since|:)|^Start failed|^Last backup: |^\w+(?: by \S+)? running since",
     r"(?:average|peak|steady at) (?:\d|unknown)|(?:rose|fell) from .*|while it ran",
 )
