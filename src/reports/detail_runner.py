@@ -56,7 +56,8 @@ def fetch_details(selection: Selection) -> Details:
 
     The results are always merged in the same order.
     """
-    reader, rules = selection.reader, _choose_rules(selection)
+    reader = selection.reader
+    rules = _choose_rules(selection)
     online = _build_rule_context(selection).online
     reader.prefetch(*collect_endpoints(rules), nodes=online)
     details = Details()

@@ -95,12 +95,14 @@ class Filters:
 
     def matches_name(self, machine_name: str | None) -> bool:
         """Return True if the name filter matches a machine's name."""
-        wanted, name = self.name or "", normalize_name(machine_name)
+        wanted = self.name or ""
+        name = normalize_name(machine_name)
         host = wanted.partition(".")[0]  # web1.example.com finds the machine web1
         return normalize_name(wanted) in name or normalize_name(host) == name
 
     def _passes_pool_filter(self, machine: Machine) -> bool:
-        wanted, pool = normalize_name(self.pool), normalize_name(machine.pool)
+        wanted = normalize_name(self.pool)
+        pool = normalize_name(machine.pool)
         return wanted in ("", pool) or pool.startswith(f"{wanted}/")
 
     def __str__(self) -> str:
@@ -150,7 +152,8 @@ def _is_same_tag(first: str, second: str) -> bool:
     """
     if normalize_name(first) != normalize_name(second):
         return False
-    first_numbers, second_numbers = _extract_numbers(first), _extract_numbers(second)
+    first_numbers = _extract_numbers(first)
+    second_numbers = _extract_numbers(second)
     # The counts differ if the punctuation was left out, as in ubuntu2204 for ubuntu-22.04.
     return first_numbers == second_numbers or len(first_numbers) != len(second_numbers)
 

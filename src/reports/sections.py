@@ -74,7 +74,8 @@ def truncate_section(lines: list[str], remark: str) -> list[str]:
 
 def explain_local_time(reader: ClusterReader) -> str:
     """State the time and its zone. Example: Fri 2026-12-25 19:44 CET (Europe/Paris)."""
-    now, zone = reader.fetch_time_formatter().format_now(), reader.fetch_time_zone()
+    now = reader.fetch_time_formatter().format_now()
+    zone = reader.fetch_time_zone()
     if isinstance(zone, ProxmoxError):
         reason = f"the token needs {zone.privilege}" if zone.privilege else "no node reported it"
         return f"{now} (the cluster's time zone is unknown: {reason})"
@@ -141,7 +142,8 @@ def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
 def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:
     """Return a note if a missing privilege on the ACL path may be why a result is empty."""
     privilege, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
-    token, permissions = reader.settings.token_id, reader.fetch(PERMISSIONS)
+    token = reader.settings.token_id
+    permissions = reader.fetch(PERMISSIONS)
     advice = "Grant it to both the user and the token."
     if not isinstance(permissions, dict):
         return [f"If {subject} exist, the token {token} lacks {privilege} on {path}. {advice}"]

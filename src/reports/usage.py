@@ -29,7 +29,8 @@ def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
         analysis = fetch_analysis(
             context.fetch_history(), period, reader.nodes, context.fetch_machines(), []
         )
-        nodes, zfs_nodes = {}, fetch_zfs_node_names(reader)
+        nodes = {}
+        zfs_nodes = fetch_zfs_node_names(reader)
         for path, usage in fetch_usage(reader, period, analysis.nodes).items():
             node = parse_node_from_path(path)
             # Proxmox VE 8 does not record the size of the cache.

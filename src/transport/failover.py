@@ -64,7 +64,8 @@ def connect_to_quorate_node(api: Api) -> bool:
             pending[api.submit(_probe_quorum, api, url)] = url
         finished, _ = wait(pending, HEAD_START, FIRST_COMPLETED)
         for probe in finished:
-            url, result = pending.pop(probe), probe.result()
+            url = pending.pop(probe)
+            result = probe.result()
             if isinstance(result, ProxmoxError):
                 failures.append(result)
             elif result:

@@ -181,7 +181,8 @@ def _parse_memory(row: GuestStatus, resource: ResourceRow) -> tuple[int | None, 
     Proxmox VE 8 has no `memhost`, and does not say which of the two figures `mem` is.
     """
     source = resource if row["type"] == "qemu" and resource.get("mem") else row
-    used, on_node = parse_size(source.get("mem")), parse_memory_on_node(source)
+    used = parse_size(source.get("mem"))
+    on_node = parse_memory_on_node(source)
     if not on_node or row["type"] == "lxc":
         return used, None
     if not used or used == on_node:  # the VM has no balloon driver

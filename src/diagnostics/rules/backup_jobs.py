@@ -40,7 +40,8 @@ def check_backup_jobs(
     enabled_jobs = [job for job in jobs if job.enabled]
     yield from _check_job_storages(context.reader, enabled_jobs)
     if disabled := [job.name for job in jobs if not job.enabled]:
-        noun, verb = inflect(disabled, "job", "jobs"), inflect(disabled, "is", "are")
+        noun = inflect(disabled, "job", "jobs")
+        verb = inflect(disabled, "is", "are")
         text = f"Backup {noun} {join_truncated(disabled)} {verb} disabled."
         yield Finding(Severity.NOTICE, text)
     if (jobs or context.is_cluster_wide) and not context.reader.fetch_error(BACKUP_JOBS):

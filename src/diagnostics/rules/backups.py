@@ -60,7 +60,8 @@ def _check_last_backups(
     context: RuleContext, due: DueBackups, logs: list[BackupLog]
 ) -> Iterator[Finding]:
     """Report failed and missed backups, and the number of successful backups on each storage."""
-    history, times = context.fetch_history(), context.reader.fetch_time_formatter()
+    history = context.fetch_history()
+    times = context.reader.fetch_time_formatter()
     outcomes = [
         outcome
         for job, machine in due.values()

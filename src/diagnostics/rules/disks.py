@@ -194,7 +194,8 @@ def _describe_pool_problem(pool: ZfsPool) -> str:
 
 
 def _describe_device_problem(device: DeviceTree) -> str:
-    name, state = sanitize(device.get("name")), sanitize(device.get("state"))
+    name = sanitize(device.get("name"))
+    state = sanitize(device.get("state"))
     # Proxmox truncates "1.19K" errors to 1.19 and "12K" to 12, so a count is only a lower limit.
     errors = " and ".join(
         pluralize(round(count * 1000 if count % 1 else count), f"{kind} error")

@@ -36,7 +36,8 @@ MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with dela
 
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     """Report the tasks that failed in the last 24 hours and were not retried successfully."""
-    reader, history = context.reader, context.fetch_history()
+    reader = context.reader
+    history = context.fetch_history()
     machines = context.fetch_machines_by_id()
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)

@@ -36,7 +36,8 @@ def check_ha_states(context: RuleContext) -> Iterator[Finding]:
     for state, group in group_by(context.fetch_machines(), lambda machine: machine.ha).items():
         if state not in HA_STATES:
             continue
-        labels, verb = join_machine_labels(group), inflect(group, "is", "are")
+        labels = join_machine_labels(group)
+        verb = inflect(group, "is", "are")
         text = f"{labels} {verb} in HA state {state}. {HA_STATES[state]} See Datacenter > HA."
         severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
         yield Finding(severity, text)
@@ -102,7 +103,8 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
     for group in group_by(locked, lambda machine: machine.lock in CREATION_LOCKS).values():
         locks = [f"for {quote(str(machine.lock))}" for machine in group]
         if len(set(locks)) == 1:
-            verb, noun = inflect(group, "is", "are"), inflect(group, "lock", "locks")
+            verb = inflect(group, "is", "are")
+            noun = inflect(group, "lock", "locks")
             labels = join_machine_labels(group)
             text = f"{labels} {verb} locked {locks[0]}, but no task holds the {noun}."
         else:

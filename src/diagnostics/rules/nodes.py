@@ -198,7 +198,8 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
 
     A single crash that is more than a day old is only an observation.
     """
-    reader, history = context.reader, context.fetch_history()
+    reader = context.reader
+    history = context.fetch_history()
     crashes_by_severity: dict[Severity, dict[str, list[Boot]]] = defaultdict(dict)
     for node in sorted(context.node_names):
         boots = fetch_boots(history, node)
@@ -248,7 +249,8 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
             nodes_by_service[sanitize(service.get("service"), 40)].append(node)
     services_by_nodes = group_by(nodes_by_service, lambda name: tuple(nodes_by_service[name]))
     for nodes, names in services_by_nodes.items():
-        noun, verb = inflect(names, "Service", "Services"), inflect(names, "is", "are")
+        noun = inflect(names, "Service", "Services")
+        verb = inflect(names, "is", "are")
         advice = format_command_advice(nodes, f"systemctl status {' '.join(names)}")
         text = (
             f"{noun} {join_truncated(names)} {verb} enabled but not running on "

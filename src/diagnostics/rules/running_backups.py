@@ -12,7 +12,8 @@ def check_running_backups(context: RuleContext) -> Iterator[Finding]:
 
     list_machines gets only the backups that are working on one of its machines.
     """
-    reader, history = context.reader, context.fetch_history()
+    reader = context.reader
+    history = context.fetch_history()
     for task in history.running:
         if task.operation is not Operation.BACKUP:
             continue

@@ -40,7 +40,9 @@ MAX_RESTART_PAUSE = 5 * MINUTE  # a stop and a start that are this close count a
 
 def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
     """Report on the stopped machines, except those that Proxmox may be about to start."""
-    reader, history, since = context.reader, context.fetch_history(), context.reader.now - DAY
+    reader = context.reader
+    history = context.fetch_history()
+    since = context.reader.now - DAY
     machines = [
         machine
         for machine in context.fetch_machines()
@@ -142,7 +144,8 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
 
 def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
     """Report the machines that were reset or restarted again and again in the last day."""
-    history, times = context.fetch_history(), context.reader.fetch_time_formatter()
+    history = context.fetch_history()
+    times = context.reader.fetch_time_formatter()
     since = times.now - DAY
     task_counts = Counter(task.vm_id for task in history.list_tasks_active_since(since))
     descriptions = []

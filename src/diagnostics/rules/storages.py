@@ -204,7 +204,8 @@ def _check_machines_on_inactive_storages(
         for machine in context.fetch_machines()
         if machine.status == "running" and machine.node in storages_by_node
     ]
-    affected, storages = [], set[str]()
+    affected = []
+    storages = set[str]()
     subject = "machines on inactive storages"
     for machine, config in fetch_machines_with_configs(context.reader, running, subject):
         if missing := storages_by_node[machine.node].intersection(config.storages):
@@ -212,7 +213,8 @@ def _check_machines_on_inactive_storages(
             storages |= missing
     if affected:
         names = format_names_or_count(affected)
-        verb, noun = inflect(affected, "is", "are"), inflect(storages, "storage", "storages")
+        verb = inflect(affected, "is", "are")
+        noun = inflect(storages, "storage", "storages")
         storage_names = join_truncated(map(quote, sorted(storages)))
         text = f"{names} {verb} running with disks on inactive {noun} {storage_names}."
         yield Finding(Severity.CRITICAL, text)

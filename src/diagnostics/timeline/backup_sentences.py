@@ -148,7 +148,8 @@ def _format_backup_initiator(formatter: NameFormatter, entry: Entry) -> str:
 
 def _format_backup_title(formatter: NameFormatter, group: EntryGroup) -> str:
     """Name a group of backups. Examples: Backup job "nightly", Manual backups by anna@pve."""
-    first, is_single = group[0], not _format_run_count(group)
+    first = group[0]
+    is_single = not _format_run_count(group)
     if not first.is_backup_job:
         noun = "A manual backup" if is_single else "Manual backups"
         return f"{noun} by {formatter.format_actor(first)}"

@@ -94,7 +94,8 @@ def _format_time(formatter: NameFormatter, group: EntryGroup, names_today: bool)
 
 
 def _describe_task(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
-    first, actor = group[0], formatter.format_actor(group[0])
+    first = group[0]
+    actor = formatter.format_actor(group[0])
     action = _format_action(formatter, group, task)
     pronoun = "it" if len({entry.subject for entry in group}) == 1 else "them"
     is_request = task.type in HA_REQUEST_TYPES  # HA has not carried it out
@@ -169,7 +170,8 @@ def _describe_failed_subtask(
 
 
 def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
-    first, actor = group[0], formatter.format_actor(group[0])
+    first = group[0]
+    actor = formatter.format_actor(group[0])
     subtasks = [subtask for entry in group for subtask in entry.subtasks]
     label = f"a {task.label}" if len(group) == 1 else f"{len(group)} {task.label}s"
     route = (
@@ -190,7 +192,8 @@ def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Tas
 
 
 def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
-    nodes, boot = format_nodes(group), group[0].boot
+    nodes = format_nodes(group)
+    boot = group[0].boot
     text = f"{nodes} went {'down' if boot else 'offline'} without a shutdown"
     text += format_repetitions(group)
     if boot and group[0].outlasts_period:

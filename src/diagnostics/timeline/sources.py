@@ -63,10 +63,12 @@ def fetch_machine_entries(
 
 
 def _build_task_entry(scope: TimelineScope, task: Task) -> Entry:
-    end_time, vm_id = _get_end_time(task, int(scope.reader.now)), task.vm_id
+    end_time = _get_end_time(task, int(scope.reader.now))
+    vm_id = task.vm_id
     entry = Entry(task.type, task.start_time, end_time, task.node, vm_id, task)
     if machine := scope.machines.get(vm_id or 0):
-        entry.is_managed, entry.may_be_by_ha = machine.managed, may_be_by_ha(task, machine)
+        entry.is_managed = machine.managed
+        entry.may_be_by_ha = may_be_by_ha(task, machine)
     entry.is_waiting = task in scope.history.waiting
     entry.error = str(task.status) if task.failed else ""
     # Until its log says otherwise, root's backup of several machines is a scheduled job.

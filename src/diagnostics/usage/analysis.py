@@ -75,7 +75,8 @@ def fetch_analysis(
 
 def fetch_usage(reader: ClusterReader, period: Span, records: Records) -> dict[str, Usage]:
     """Convert records into the public Usage model, including their lasting changes."""
-    steps, times = fetch_lasting_steps(reader, period, records), reader.fetch_time_formatter()
+    steps = fetch_lasting_steps(reader, period, records)
+    times = reader.fetch_time_formatter()
     return {
         path: build_usage(record.summary, steps.get(path, {}), period, times)
         for path, record in records.items()

@@ -63,7 +63,8 @@ def explain_peak(
     history: TaskHistory, group: PeakMachines, records: Records, machines: list[Machine]
 ) -> str:
     """Describe a node's load peak in one line."""
-    peak, times = group.peak, history.reader.fetch_time_formatter()
+    peak = group.peak
+    times = history.reader.fetch_time_formatter()
     levels = " and ".join(
         f"{LABELS[metric]} {format_percent(level)}" for metric, level in peak.levels.items()
     )

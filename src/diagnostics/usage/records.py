@@ -82,7 +82,8 @@ def fetch_node_records(
     maxima = _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", MAXIMA)
     records, peaks = {}, []
     for path, samples in averages.items():
-        summary, highest = summarize(samples), maxima.get(path)
+        summary = summarize(samples)
+        highest = maxima.get(path)
         peaks.append(detect_peaks(parse_node_from_path(path), samples, summary, highest))
         exact = summary.with_maxima(summarize(highest)) if highest else summary
         records[path] = Record(exact, detect_steps(samples), {})

@@ -168,7 +168,8 @@ def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, C
         Metric.NETWORK: _combine_columns(combine, parse_column("netin"), parse_column("netout")),
     }
     if any("memused" in row or "iowait" in row for row in rows):  # a node
-        memory, arc = parse_column("memused"), parse_column("arcsize")
+        memory = parse_column("memused")
+        arc = parse_column("arcsize")
         without_arc = _combine_columns(sub, memory, arc)
         return columns | {
             Metric.IO_WAIT: parse_column("iowait"),
@@ -176,7 +177,8 @@ def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, C
             Metric.ZFS_CACHE: arc,
             Metric.MEMORY_RATIO: _combine_columns(share, without_arc, parse_column("memtotal")),
         }
-    memory, on_node = parse_column("mem"), parse_column("memhost")
+    memory = parse_column("mem")
+    on_node = parse_column("memhost")
     if any(on_node):
         columns[Metric.MEMORY_ON_NODE] = on_node
         memory = _choose_vm_memory(memory, on_node)
