@@ -3,7 +3,7 @@
 from collections import defaultdict
 
 from ..cluster.history.boots import probe_booting
-from ..cluster.history.lifetimes import get_lifetime
+from ..cluster.history.lifetimes import get_lifetime, may_be_former_machine
 from ..cluster.history.stop_times import RRD_TOLERANCE
 from ..cluster.history.stops import StopCause, fetch_last_stops
 from ..cluster.history.stretches import REACH_BY_TIMEFRAME
@@ -55,8 +55,10 @@ def fetch_stop_details(selection: Selection) -> Details:
             details.update(machine, off_since=stop.time, off_since_time=stop_time)
         tasks = get_lifetime(history, machine).current_tasks
         start = find_last_failed_start(tasks)
+        if not start or may_be_former_machine(history, machine, start.node, start.end_time):
+            continue
         # A start can work although its task fails. The RRD data then shows a later stop.
-        if selection.is_detailed and start and stop.time < start.end_time + RRD_TOLERANCE:
+        if selection.is_detailed and stop.time < start.end_time + RRD_TOLERANCE:
             details.merge(_fetch_failed_start(reader, machine, start))
     unexplained = join_truncated(
         stop.machine.short
@@ -112,7 +114,8 @@ def fetch_backup_details(selection: Selection) -> Details:
     names_by_note: dict[str, list[str]] = defaultdict(list)
     for machine in machines:
         results = get_backup_results(logs, machine.vm_id)
-        good, latest = find_last_good_backup(results), results[0] if results else NO_BACKUP
+        good = find_last_good_backup(results)
+        latest = results[0] if results else NO_BACKUP
         known_since = find_start_of_backup_record(history, logs, machine, good.end_time)
         if good.is_good and known_since == 0:
             log = next(log for log in logs if log.results.get(machine.vm_id) is good)

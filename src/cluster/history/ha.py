@@ -55,7 +55,10 @@ def fetch_ha_starts(
                 is_certain = False
             elif parse_log_details(candidate.task, lines).by_ha is False:
                 break  # HA did not manage the machine yet
-            # An earlier recovery may be among the missing tasks of the machine's new node.
-            may_be_restart = candidate.lost_node and candidate.task.node not in history.indexes
-            results.append(candidate._replace(is_certain=is_certain and not may_be_restart))
+            # An earlier recovery, or a migration, may be among the missing tasks.
+            may_have_moved = candidate.lost_node and (
+                candidate.task.node not in history.indexes
+                or candidate.task.start_time < history.complete_since
+            )
+            results.append(candidate._replace(is_certain=is_certain and not may_have_moved))
     return results

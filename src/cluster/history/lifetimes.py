@@ -165,6 +165,11 @@ def find_lifetime(
     return None
 
 
+def may_be_former_machine(history: TaskHistory, machine: Machine, node: str, time: float) -> bool:
+    """Whether a machine's ID may have been reused on its present node since an event elsewhere."""
+    return node != machine.node and time < history.find_start_of_record([machine.node])
+
+
 def may_be_by_ha(task: Task, machine: Machine) -> bool:
     """Whether HA may have run a task. Only the log tells HA's tasks from those of root."""
     return machine.managed and task.is_by_root and task.type in HA_REQUEST_BY_TYPE

@@ -1,6 +1,5 @@
 """When nodes were down: from a shutdown, a crash or a power failure until the next boot."""
 
-import math
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
@@ -26,10 +25,6 @@ class Outage(NamedTuple):
     window: StopWindow
     boot: Boot | None
 
-    @property
-    def end(self) -> float:
-        return self.boot.time if self.boot else math.inf
-
 
 def fetch_outages(
     history: TaskHistory, nodes: Iterable[str], since: float, timeframes: Sequence[str] = ()
@@ -46,7 +41,9 @@ def fetch_outages(
         shutdown = fetch_last_shutdown(reader, node)
         # The cluster reports a node as offline only some time after it has shut down.
         is_down = node in reader.offline or (
-            shutdown and reader.fetch_error(OPTIONAL_NODE_STATUS, node)
+            shutdown
+            and node not in history.indexes
+            and reader.fetch_error(OPTIONAL_NODE_STATUS, node)
         )
         if is_down and history.list_node_tasks(node):  # otherwise a shutdown would not show
             ends.append((node, shutdown, None))

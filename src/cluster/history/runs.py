@@ -98,7 +98,8 @@ def fetch_run_history(history: TaskHistory, lifetime: Lifetime) -> RunHistory:
 
 def fetch_runs(history: TaskHistory, machine: Machine) -> list[Run]:
     """Return the runs of an existing machine, oldest first, completed by its current status."""
-    now, lifetime = history.reader.now, get_lifetime(history, machine)
+    now = history.reader.now
+    lifetime = get_lifetime(history, machine)
     runs, _, may_run_since = fetch_run_history(history, lifetime)
     started = now - (machine.uptime or 0)
     if not runs or runs[-1].ending is not Ending.RUNNING:
@@ -150,7 +151,8 @@ def list_backups(
     history: TaskHistory, lifetime: Lifetime, node: str, start: float, end: float
 ) -> list[Task]:
     """Return the backup tasks from `start` to `end` that may have included a machine on a node."""
-    jobs, get_start = list_backup_jobs(history, node), attrgetter("start_time")
+    jobs = list_backup_jobs(history, node)
+    get_start = attrgetter("start_time")
     first = bisect_left(jobs, start - MAX_BACKUP_DURATION, key=get_start)
     tasks = jobs[first : bisect_right(jobs, end, key=get_start)] + lifetime.backups
     return [task for task in tasks if task.overlaps(start, end)]

@@ -16,7 +16,7 @@ from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint
 
 RRD_TOLERANCE = 2 * MINUTE  # Proxmox fills shorter gaps in the RRD data with the next values
 MAX_EXACT_WINDOW = 3 * MINUTE
-MAX_PRECISE_WINDOW = 45 * MINUTE  # one and a half rows of the day's data in Proxmox VE 8
+MAX_PRECISE_WINDOW = 60 * MINUTE  # two rows of the day's data in Proxmox VE 8
 
 
 class StopWindow(NamedTuple):
@@ -130,16 +130,16 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             for row_start in (start, end - step)
         )
         is_filled_gap = stopped_at < math.inf and start > run.end - RRD_TOLERANCE
-        # A run that fills half a row shows in it, with two exceptions. A coarse row can hide a gap.
-        # And RRDtool writes a row at the next update, so a node that is still off lacks its last.
-        delay = step if step > MINUTE or stretch is stretches[-1] else step / 2
+        # A row shows a run that fills half of it. But a coarse row can hide a gap or a backup, and
+        # RRDtool writes a row at the next update, so a node that is still off lacks its last.
+        margin = step if step > MINUTE or stretch is stretches[-1] else step / 2
         if stretch.is_running and not (is_backup or is_filled_gap):
-            time, earliest = end, end - step / 2
+            time, earliest = end, end - margin
             stopped_at = unmeasured_at = math.inf
         elif stretch.is_running is None:
-            unmeasured_at = min(unmeasured_at, start + delay)
+            unmeasured_at = min(unmeasured_at, start + margin)
         elif not stretch.is_running:
-            stopped_at = min(stopped_at, start + delay)
+            stopped_at = min(stopped_at, start + margin)
     latest = min(window.latest, stopped_at)
     metrics_end = min(latest, unmeasured_at) if time else latest
     return StopWindow(int(min(time, latest)), min(earliest, latest), latest, metrics_end)

@@ -26,6 +26,7 @@ from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
 
 # These tasks stop a machine without a separate stop task, and may fail to start it again.
 STOP_AND_START_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
+NO_PID_STATUS = "unable to get PID for CT"  # the container was launched, and may have run
 MAX_EARLIER_STOPS = 25  # each costs a request for RRD data
 MAX_LATE_SHUTDOWN = HOUR  # a guest may still obey a shutdown after its task has timed out
 
@@ -102,8 +103,16 @@ def fetch_last_stops(
     for stop in _fetch_stops(history, retries, timeframes):
         if stop.time or (stop.window and stop.window.is_unread):
             stops.append(stop)
-    by_vm_id = {stop.machine.vm_id: stop for stop in stops}
+    by_vm_id = {stop.machine.vm_id: _discard_if_outdated(history, stop) for stop in stops}
     return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
+
+
+def _discard_if_outdated(history: TaskHistory, stop: Stop) -> Stop:
+    """Return an unknown stop if a container may have run since, too briefly for its RRD data."""
+    for task in get_lifetime(history, stop.machine).tasks:
+        if task.start_time > stop.time and NO_PID_STATUS in str(task.status):
+            return Stop(stop.machine, stop.run, StopCause.UNKNOWN)
+    return stop
 
 
 def _find_failed_start(
@@ -160,7 +169,8 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
     If that is not on record, the result covers the time in which the machine may have run.
     """
     lifetime = get_lifetime(history, machine)
-    runs, origin = fetch_runs(history, machine), lifetime.origin
+    runs = fetch_runs(history, machine)
+    origin = lifetime.origin
     if origin and not (runs and runs[-1].end > origin.start_time):
         time = origin.end_time
         runs = [Run(origin.node, time, end=time, ending=Ending.BY_TASK, stop_task=origin)]
@@ -206,7 +216,9 @@ def _needs_rrd_data(stop: Stop, now: float) -> bool:
 
 
 def _build_query(history: TaskHistory, stop: Stop) -> StopQuery:
-    machine, run, lifetime = stop.machine, stop.run, get_lifetime(history, stop.machine)
+    machine = stop.machine
+    run = stop.run
+    lifetime = get_lifetime(history, stop.machine)
     # Without a start task, the run may cover a time in which the machine was on other nodes.
     nodes = [run.node] if run.start_task else history.reader.nodes
     backups = [
@@ -219,7 +231,8 @@ def _build_query(history: TaskHistory, stop: Stop) -> StopQuery:
 
 def _fetch_stop_by_task(history: TaskHistory, machine: Machine, run: Run) -> Stop:
     """Return the stop that the tasks show. Its cause is UNKNOWN if they show none."""
-    task, time = run.stop_task, int(run.end)
+    task = run.stop_task
+    time = int(run.end)
     if not task and (task := _fetch_shutdown_beside_backup(history, machine, run)):
         time = task.start_time
     if not task:
@@ -243,7 +256,10 @@ def _fetch_shutdown_beside_backup(history: TaskHistory, machine: Machine, run: R
         is_in_run = task.succeeded and run.start <= task.start_time <= run.end
         if is_in_run and (backups := find_backups_during(history, lifetime, task)):
             logs = fetch_vzdump_logs(history.reader, backups).values()
-            may_be_step = any(log.fetch_error or machine.vm_id in log.stopped_ids for log in logs)
+            may_be_step = any(
+                log.fetch_error or log.may_have_stopped(machine.vm_id, task.start_time)
+                for log in logs
+            )
             return None if may_be_step else task
     return None
 
@@ -282,24 +298,25 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
 def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:
     """Complete a stop with the task that may have led to it, such as a failed reboot."""
     lifetime = get_lifetime(history, stop.machine)
-    failed = [task for task in lifetime.tasks if task.failed]
     bounds = window.earliest, window.latest
+    # Only its log shows whether a backup stopped the machine, or ran a shutdown as a step.
+    tasks = [task for task in lifetime.tasks if task.overlaps(*bounds)]
+    backups = [b for task in tasks for b in find_backups_during(history, lifetime, task)]
     if window.is_precise:
-        for task in failed:
-            if task.type in STOP_AND_START_TASK_TYPES and task.overlaps(*bounds):
+        for task in tasks:
+            if task.type in STOP_AND_START_TASK_TYPES and task.failed:
                 return stop._replace(cause=StopCause.BY_TASK, task=task)
         backups = list_backups(history, lifetime, stop.run.node, *bounds)
-        for task, log in fetch_vzdump_logs(history.reader, backups).items():
-            if log.fetch_error:
-                return stop
-            result = log.results.get(stop.machine.vm_id)
-            was_over = result and not result.error and result.end_time < window.earliest
-            if stop.machine.vm_id in log.stopped_ids and not was_over:
-                return stop._replace(cause=StopCause.BY_BACKUP, task=task)
+    for task, log in fetch_vzdump_logs(history.reader, backups).items():
+        if log.fetch_error:
+            return stop
+        if window.is_precise and log.may_have_stopped(stop.machine.vm_id, window.earliest):
+            return stop._replace(cause=StopCause.BY_BACKUP, task=task)
     shutdowns = [
         task
-        for task in failed
+        for task in lifetime.tasks
         if task.operation is Operation.SHUTDOWN
+        and task.failed
         and task.overlaps(max(stop.run.start, window.earliest - MAX_LATE_SHUTDOWN), window.latest)
     ]
     return stop._replace(cause=StopCause.NO_STOP_TASK, task=shutdowns[-1] if shutdowns else None)

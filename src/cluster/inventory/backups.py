@@ -325,8 +325,7 @@ def find_start_of_backup_record(
             continue
         if task not in logs_by_task:  # the search ended before it got this far
             start = max(start, task.end_time)
-            break
-        if logs_by_task[task].fetch_error:
+        elif logs_by_task[task].fetch_error:
             return None
     return start if start > since else 0
 

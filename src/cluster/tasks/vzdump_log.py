@@ -58,6 +58,12 @@ class BackupLog(NamedTuple):
     def is_scheduled(self) -> bool:
         return self.task.is_by_root and "--quiet 1" in self.command  # the scheduler adds it
 
+    def may_have_stopped(self, vm_id: int, since: float) -> bool:
+        """Whether a machine was shut down for a backup that was not yet over at a time."""
+        result = self.results.get(vm_id)
+        was_over = result and not result.error and result.end_time < since
+        return vm_id in self.stopped_ids and not was_over
+
 
 def parse_backup_log(task: Task, data: object) -> BackupLog:
     """Parse the log of a backup task, which may still be running."""
@@ -123,7 +129,8 @@ def _parse_section_status(lines: list[str]) -> tuple[int, str]:
         if match := START_LINE.match(line):
             vm_id = int(match[1])
         elif (match := FAILURE_LINE.match(line)) and vm_id in (0, int(match[1])):
-            vm_id, status = int(match[1]), match[2]
+            vm_id = int(match[1])
+            status = match[2]
     return vm_id, status
 
 

@@ -33,14 +33,15 @@ def explain_stop(reader: ClusterReader, stop: Stop) -> str:
 
     Callers put the text after a colon. Example: shut down by ops@pve
     """
-    node, clauses = stop.run.node, [_describe_cause(stop)]
+    node = stop.run.node
+    clauses = [_describe_cause(stop)]
     if stop.node_boot_time == math.inf:
         clauses.append(f"{node} is offline")
     elif stop.node_boot_time:
         clauses.append(
             f"{node} booted {reader.fetch_time_formatter().format_when(stop.node_boot_time)}"
         )
-    return "; ".join(clauses)
+    return "; ".join(filter(None, clauses))
 
 
 def format_stop_margin(stop: Stop) -> str:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from ...cluster.history.lifetimes import Lifetime, find_lifetime
+from ...cluster.history.lifetimes import Lifetime, find_lifetime, may_be_former_machine
 from ...cluster.history.runs import list_backups
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
@@ -33,11 +33,14 @@ class MachineNames:
         lifetime = self._find_lifetime(vm_id, entry)
         kind = (entry.task and entry.task.guest_type) or (lifetime and lifetime.kind)
         machine = self._scope.machines.get(vm_id)
-        if machine and lifetime and lifetime.is_current and kind in (None, machine.type):
-            # The ID may have been reused on the machine's present node, in tasks that are missing.
-            on_record_since = self._scope.history.find_start_of_record([machine.node])
-            if entry.node == machine.node or on_record_since <= entry.end_time:
-                return machine.short
+        if (
+            machine
+            and lifetime
+            and lifetime.is_current
+            and kind in (None, machine.type)
+            and not may_be_former_machine(self._scope.history, machine, entry.node, entry.end_time)
+        ):
+            return machine.short
         name = self._former_names.get(lifetime) if lifetime else None
         return f"{KINDS[kind].noun if kind else 'machine'} {vm_id}{f' ({name})' if name else ''}"
 

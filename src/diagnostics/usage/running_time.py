@@ -63,8 +63,7 @@ def fetch_running_share(
         if task.type in POWER_TASK_TYPES and task.overlaps(*span)
         if task not in lifetime.migration_by_step
     ]
-    nodes = {machine.node, *(task.node for task in lifetime.tasks)}
-    is_uneventful = not power_tasks and history.find_start_of_record(nodes) <= span.start
+    is_uneventful = not power_tasks and history.complete_since <= span.start
     max_seconds = sum(span.overlap(run.start, run.end) for run in fetch_runs(history, machine))
     if not share:
         return 0 if is_uneventful and (has_stopped_before or not max_seconds) else None

@@ -187,6 +187,8 @@ def _describe_nearest(case: Case, claim: Claim, subject: Subject | str) -> str:
 
 def _list_support(case: Case, claim: Claim, subject: Subject | str) -> list[Fact]:
     facts = [fact for fact in case.history.facts if supports(fact, claim, subject)]
+    if claim.verbs == {Verb.STOP_FOR_BACKUP}:  # "a stop mode backup" lasts longer than its stop
+        facts = [fact for fact in _list_stop_mode_backups(case) if supports(fact, claim, subject)]
     if len(facts) >= claim.least:
         return facts
     # HA also carries out what users ask for, so its tasks always support "HA started".
@@ -194,6 +196,14 @@ def _list_support(case: Case, claim: Claim, subject: Subject | str) -> list[Fact
         return facts
     literal = [fact for fact in _read_tasks_literally(case) if supports(fact, claim, subject)]
     return max(facts, literal, key=len)
+
+
+def _list_stop_mode_backups(case: Case) -> Iterator[Fact]:
+    """Yield each stop for a backup, with the span of that guest's backup."""
+    backups = [fact for fact in case.history.facts if fact.verb is Verb.BACKUP]
+    for stop in (fact for fact in case.history.facts if fact.verb is Verb.STOP_FOR_BACKUP):
+        spans = (b.span for b in backups if b.guest is stop.guest and b.span.has(stop.span.start))
+        yield stop._replace(span=next(spans, stop.span))
 
 
 def _must_be_counted(case: Case, claim: Claim, fact: Fact, others: Sequence[Claim]) -> bool:

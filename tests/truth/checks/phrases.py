@@ -111,7 +111,7 @@ MISSING_TASKS = re.compile(
 )
 UNCERTAIN_IDS = re.compile(r"is incomplete.* an earlier machine with the same ID")
 UNCERTAIN_PEAK_IDS = re.compile(r"an ID may have belonged to another machine")
-UNCONFIRMED = re.compile(r", unconfirmed$")
+UNCONFIRMED = re.compile(r", unconfirmed\b")
 MISSING_LOADS = re.compile(r"Not (?:checked|counted)|Unexplained|No machine has data|incomplete")
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
