@@ -10,10 +10,10 @@ from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.task_types import Operation
 from ...models import KINDS, Machine
+from ...text.formatting import join_truncated
 from ...text.sanitize import quote
 from .peaks import MIN_PEAK_DURATION, Peak
 
-MAX_NAMED_TASKS = 3
 MIN_TASK_SHARE = 0.1  # of a peak's duration
 
 
@@ -50,10 +50,8 @@ def explain_tasks(history: TaskHistory, machines: list[Machine], peak: Peak) -> 
         for task in sorted(seconds_by_task, key=lambda task: -seconds_by_task[task])
         if seconds_by_task[task] >= min_seconds
     ]
-    names = list(dict.fromkeys(_fetch_task_name(history, machines, task) for task in tasks))
-    if len(names) > MAX_NAMED_TASKS:
-        names[MAX_NAMED_TASKS:] = [f"and {len(names) - MAX_NAMED_TASKS} more"]
-    running = f"Running: {', '.join(names)}." if names else ""
+    names = join_truncated(dict.fromkeys(_fetch_task_name(history, machines, t) for t in tasks))
+    running = names and f"Running: {names}."
     if history.find_start_of_record([peak.node]) > peak.span.start:
         return (
             f"{running} The task history of {peak.node} is incomplete for that time, so an ID may "

@@ -135,10 +135,9 @@ def _describe_unexplained_load(peak: Peak, loads: Loads) -> str:
 
 
 def _describe_unlocated_machines(group: PeakMachines, records: Records) -> str:
-    names = [m.short for m in group.unlocated if not _was_stopped(records.get(m.path), group.peak)]
-    text = ", ".join(names)
-    if len(names) > MAX_BUSIEST_MACHINES:
-        text = pluralize(len(names), "machine")
+    text = join_truncated(
+        m.short for m in group.unlocated if not _was_stopped(records.get(m.path), group.peak)
+    )
     return text and f"Not counted: {text}, whose node at that time is unknown."
 
 
