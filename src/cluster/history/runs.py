@@ -241,7 +241,7 @@ class _RunTracker:
         elif self.current or self._shows_unrecorded_run(task):
             self._confirm_running(task)
             self._end_run(task.start_time, Ending.BY_TASK, request or task)
-        elif is_instant(task):
+        elif is_instant(task) and self._history.complete_since <= self._last_end:
             self.idle_tasks.add(task)
         if task.operation is Operation.ROLLBACK:  # a snapshot with memory resumes the VM
             self.may_run_since = task.start_time

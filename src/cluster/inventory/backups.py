@@ -231,8 +231,11 @@ def _parse_vm_ids(text: object) -> set[int]:
 
 def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
     """Return the backup tasks that may have included a machine, newest first."""
-    nodes = frozenset(_list_nodes(history, machine) & history.indexes.keys())
-    own = [t for t in history.list_tasks(machine.vm_id) if t.type == "vzdump" and t.node in nodes]
+    tasks = history.list_tasks(machine.vm_id)
+    nodes = frozenset(history.indexes)
+    if not any(task.type == "hastop" for task in tasks):  # HA moves stopped machines without a task
+        nodes &= _list_nodes(history, machine)
+    own = [task for task in tasks if task.type == "vzdump" and task.node in nodes]
     jobs = _list_jobs_on_nodes(history, nodes)
     return sorted(own + jobs, key=attrgetter("start_time"), reverse=True) if own else jobs
 

@@ -226,7 +226,7 @@ def _mark_incomplete_counts(
     for entry in entries:
         entry.may_have_more = (
             (entry.type, entry.vm_id) in omitted
-            or entry.time < history.complete_since
+            or entry.time <= history.complete_since
             or entry.type == "vzdump"  # the same machines may be in jobs on other lines
             or not entry.task  # an inferred event is not always detected
         )

@@ -43,6 +43,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
 GUEST_PHRASES: dict[str, set[Verb]] = {
     r"asked to shut down.* found (?:it|them) stopped": {Verb.NEEDLESS_SHUTDOWN},
     r"asked to reboot.* found (?:it|them) stopped": {Verb.NEEDLESS_REBOOT},
+    r"asked to reboot": {Verb.REBOOT, Verb.NEEDLESS_REBOOT},
     r"HA recovered": {Verb.HA_RECOVERY},
     r"HA restarted.*": {Verb.HA_RESTART},
     r"restarted without.*": {Verb.REBOOT_INSIDE},
