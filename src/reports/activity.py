@@ -19,7 +19,8 @@ def fetch_activity(selection: Selection) -> Details:
 
 def fetch_destroyed_machines(selection: Selection) -> Details:
     """Fetch the history of the machines that match the name filter, but do not exist now."""
-    history, filters = selection.history, selection.filters
+    history = selection.history
+    filters = selection.filters
     if not filters.name:
         return Details()
     existing_ids = {machine.vm_id for machine in selection.all_machines}
@@ -44,7 +45,9 @@ def fetch_destroyed_machines(selection: Selection) -> Details:
 
 
 def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
-    reader, history, machines = selection.reader, selection.history, selection.all_machines
+    reader = selection.reader
+    history = selection.history
+    machines = selection.all_machines
     # A list of all machines also shows what happened to nodes and destroyed machines.
     scope = None if selection.filters.is_empty else vm_ids
     if selection.period and (node := selection.filters.whole_node):

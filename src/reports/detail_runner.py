@@ -125,7 +125,8 @@ def _build_rule_context(selection: Selection) -> RuleContext:
     Normally, the rules check the listed machines and their nodes. If the answer is about a
     whole node, they check that node and all its machines.
     """
-    reader, node = selection.reader, selection.filters.whole_node
+    reader = selection.reader
+    node = selection.filters.whole_node
     if node:
         machines = [machine for machine in selection.all_machines if machine.node == node]
         return RuleContext(reader, {node}, machines, history=selection.history)

@@ -33,7 +33,8 @@ def fetch_stop_details(selection: Selection) -> Details:
     If `selection.is_detailed` is true, also report failed starts.
     """
     details = Details()
-    reader, history = selection.reader, selection.history
+    reader = selection.reader
+    history = selection.history
     stopped = [m for m in selection.shown if m.status == "stopped" and not m.template]
     timeframes = list(REACH_BY_TIMEFRAME) if selection.is_detailed else []
     stops = fetch_last_stops(history, stopped, timeframes)

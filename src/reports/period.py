@@ -18,7 +18,8 @@ from ..transport.reader import ClusterReader, matches_node_name
 from .sections import Section
 
 MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters
-PEAKS, PERIOD_ACTIVITY = "Peaks", "Activity in this period"
+PEAKS = "Peaks"
+PERIOD_ACTIVITY = "Activity in this period"
 NO_EVENTS_NOTE = (
     "No events are on record for this period. Most configuration changes leave no task."
 )

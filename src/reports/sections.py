@@ -18,8 +18,11 @@ from ..transport.reader import ClusterReader
 from ..transport.time_zone import UTC_NAMES
 
 MAX_FINDING_CHARS = 2_000
-MAX_SECTION_LINES, MAX_SECTION_CHARS = 20, 10_000
-PROBLEMS, NOTES, NOT_CHECKED = "Problems", "Notes", "Not checked"
+MAX_SECTION_LINES = 20
+MAX_SECTION_CHARS = 10_000
+PROBLEMS = "Problems"
+NOTES = "Notes"
+NOT_CHECKED = "Not checked"
 LESS_SEVERE_REMARK = "none of them more severe"  # for the problems that a section omits
 FIXED_OFFSET_REMARK = (
     "so all times use the current offset, even those before a clock change; to fix this, install "

@@ -46,7 +46,8 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
 
     Also explain the usage peaks of the nodes that hosted these machines.
     """
-    reader, history = selection.reader, selection.history
+    reader = selection.reader
+    history = selection.history
     machines = selection.without_templates
     runs = [run for machine in machines for run in fetch_runs(history, machine)]
     hosts = {run.node for run in runs if period.overlap(run.start, run.end)}

@@ -142,7 +142,9 @@ def _format_cpu(machine: Machine) -> str:
 
 
 def _format_memory(machine: Machine, wants_both_figures: bool) -> str:
-    total, used, on_node = machine.memory_total, machine.memory_used, machine.memory_on_node
+    total = machine.memory_total
+    used = machine.memory_used
+    on_node = machine.memory_on_node
     if not total:
         return ""
     if machine.status == "stopped":

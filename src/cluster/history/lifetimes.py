@@ -125,13 +125,15 @@ def list_lifetimes(history: TaskHistory, vm_id: int) -> list[Lifetime]:
         if operation is Operation.CREATE:
             if has_existed:  # the deletion is not on record
                 lifetimes.append(Lifetime(vm_id, start, task.start_time, tasks))
-            start, tasks = task.start_time, []
+            start = task.start_time
+            tasks = []
         elif operation is Operation.RESTORE and lifetimes and not has_existed:
             start = task.start_time
         tasks.append(task)
         if operation is Operation.DESTROY:
             lifetimes.append(Lifetime(vm_id, start, task.end_time, tasks, task))
-            start, tasks = task.end_time, []
+            start = task.end_time
+            tasks = []
 
     current = Lifetime(vm_id, start, math.inf, tasks)
     created = history.creation_times.get(vm_id, 0)

@@ -114,7 +114,8 @@ def _date_short_run(window: StopWindow, query: StopQuery) -> StopWindow:
 
 def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch]) -> StopWindow:
     _, run, backups = query
-    time, earliest = 0, run.start
+    time = 0
+    earliest = run.start
     stopped_at = unmeasured_at = math.inf
     for stretch in stretches:
         # Only the rows that lie within the run count: the others may show another run.

@@ -266,7 +266,8 @@ def _fetch_shutdown_beside_backup(history: TaskHistory, machine: Machine, run: R
 
 def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:
     """Determine why a machine stopped, for a run that no successful stop task ended."""
-    machine, run = stop.machine, stop.run
+    machine = stop.machine
+    run = stop.run
     stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
     if run.ending is Ending.UNKNOWN:
         if run.node not in history.indexes:  # backups and short runs mislead without their tasks

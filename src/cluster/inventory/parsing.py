@@ -25,7 +25,8 @@ PRESSURE_KEYS = {"CPU": "pressurecpusome", "disk": "pressureiosome", "memory": "
 TAG_PATTERN = re.compile(r"[^;,\s]+")
 # A VM's memory on the node is reported if it exceeds the guest's figure by this share of the VM's
 # size, and by more than QEMU's overhead.
-MIN_MEMORY_DIFFERENCE_RATIO, MIN_MEMORY_DIFFERENCE = 0.1, 512 * 1024**2
+MIN_MEMORY_DIFFERENCE_RATIO = 0.1
+MIN_MEMORY_DIFFERENCE = 512 * 1024**2
 
 
 class GuestStatus(ResourceRow, total=False):

@@ -133,9 +133,11 @@ def _explain_node_load(
 ) -> list[str]:
     """Describe a node's total CPU or memory usage, and how much of it the node's machines use."""
     metrics = parse_node(reader.nodes.get(node, {"node": node}))
-    capacity, node_usage = metrics.memory_total, metrics.memory_used or 0.0
+    capacity = metrics.memory_total
+    node_usage = metrics.memory_used or 0.0
     if resource is NodeResource.CPU:
-        capacity, node_usage = metrics.cpus, (metrics.cpu or 0) * (metrics.cpus or 0)
+        capacity = metrics.cpus
+        node_usage = (metrics.cpu or 0) * (metrics.cpus or 0)
     sentences = []
     if node_usage:  # unknown without Sys.Audit
         percent = format_percent(share(node_usage, capacity))

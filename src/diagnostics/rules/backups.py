@@ -90,7 +90,8 @@ def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
     """Group failed and missed backups by storage and cause, so that each group is one finding."""
     groups: dict[tuple[object, ...], dict[int, BackupOutcome]] = defaultdict(dict)
     for outcome in problems:
-        vm_id, last = outcome.machine.vm_id, outcome.last
+        vm_id = outcome.machine.vm_id
+        last = outcome.last
         error = normalize_error(last.error, vm_id)
         key = outcome.storage, outcome.was_missed, error, last.is_good, outcome.last_good_time > 0
         groups[key].setdefault(vm_id, outcome)

@@ -99,7 +99,8 @@ def _describe_expiry(expiry: float, times: TimeFormatter) -> str:
 
 def check_token_expiry(context: RuleContext) -> Iterator[Finding]:
     """Report an API token that expires soon, or whose Proxmox user expires soon."""
-    reader, settings = context.reader, context.reader.settings
+    reader = context.reader
+    settings = context.reader.settings
     user, token = _fetch_user_and_token(reader)
     user_id = shlex.quote(settings.user)
     for row, subject, command in (

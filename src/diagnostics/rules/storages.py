@@ -150,7 +150,8 @@ def _explain_largest_disks(
 
 def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     """Report the storages that are inactive on a node, and the running machines that use them."""
-    reader, online = context.reader, context.online
+    reader = context.reader
+    online = context.online
     inactive = [
         storage
         for storage in fetch_node_storages(reader, online)

@@ -278,7 +278,8 @@ def _describe_missing_tasks(scope: TimelineScope, oldest_time: float) -> list[st
 
     `oldest_time` is the time of the oldest event or usage figure in the answer.
     """
-    history, reader = scope.history, scope.reader
+    history = scope.history
+    reader = scope.reader
     nodes = sorted(n for n in reader.nodes if history.find_start_of_record([n]) > scope.start)
     if not nodes:
         return []

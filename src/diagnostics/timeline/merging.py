@@ -120,7 +120,8 @@ def find_regular_interval(group: EntryGroup) -> float | None:
 
 def _build_action_key(entry: Entry) -> Hashable:
     """Return a key that is equal for the same action by the same actor with the same outcome."""
-    task, parent = entry.task, entry.parent
+    task = entry.task
+    parent = entry.parent
     if task is None or isinstance(entry.type, InferredEvent):
         boot = entry.boot and (entry.boot.is_crash, bool(entry.boot.shutdown), entry.is_reboot)
         node = entry.node if entry.type in TYPES_THAT_NAME_THEIR_NODE else None

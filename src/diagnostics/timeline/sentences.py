@@ -119,7 +119,8 @@ def _describe_task(formatter: NameFormatter, group: EntryGroup, task: Task) -> s
 
 def _format_action(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
     """Format an action as a verb phrase. Example: migrate VM 200 (web) from pve1 to pve2."""
-    first, type_info = group[0], task.type_info
+    first = group[0]
+    type_info = task.type_info
     items = dict.fromkeys(entry.details.item for entry in group)
     phrase = type_info.phrase
     # A line with several machines and several items would not show which belong together.

@@ -44,7 +44,9 @@ def fetch_machine_entries(
             entry.former_machine = None if lifetime.is_current else lifetime
             if request := lifetime.request_by_task.get(task):
                 entries.pop(request, None)
-                entry.request, entry.user, entry.time = request, request.user, request.start_time
+                entry.request = request
+                entry.user = request.user
+                entry.time = request.start_time
                 entry.may_be_by_ha = False
             if task.type in TYPES_LEAVING_MACHINE_STOPPED:
                 is_idle = task in fetch_run_history(history, lifetime).idle_tasks
@@ -145,7 +147,8 @@ def _build_estimated_entry(
 
 def _fetch_stops(scope: TimelineScope, ha_starts: Container[Task]) -> list[Stop]:
     """Return the stops that may lie in the period and may have no task."""
-    history, machines = scope.history, scope.selected_machines
+    history = scope.history
+    machines = scope.selected_machines
     # The rows of selected machines use the last hour's data too, and their times must agree.
     use_hour = scope.vm_ids is not None
     timeframes = list(choose_timeframes(scope.reader.now, scope.start, use_hour))
@@ -170,7 +173,8 @@ def _build_stop_entries(
     }
     entries: list[Entry] = []
     for stop in stops:
-        window, node = stop.window, stop.run.node
+        window = stop.window
+        node = stop.run.node
         if not window or stop.cause not in EVENT_TYPE_BY_STOP_CAUSE:
             continue
         # Without RRD data, the stop may lie anywhere in the run, which may have begun long ago.

@@ -53,7 +53,9 @@ class SubtaskRule(NamedTuple):
     before: int = 0
 
 
-MACHINE, NODE, USER = "vm_id", "node", "user"
+MACHINE = "vm_id"
+NODE = "node"
+USER = "user"
 # The order matters: an action must get its own subtasks before it joins a bulk action.
 SUBTASK_RULES = (
     # HA moves a container by shutting it down, migrating it and starting it.

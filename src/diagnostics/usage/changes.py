@@ -12,7 +12,9 @@ from .samples import Metric, Samples, parse_samples, summarize
 # The levels of a change differ by at least this amount, and by this factor.
 MIN_DIFFERENCE_AND_RATIO = {Metric.CPU: (0.08, 1.5), Metric.MEMORY: (256 * 1024**2, 1.25)}
 # A level is the median of a window of rows, which has to meet all three limits.
-MIN_WINDOW_DURATION, MIN_WINDOW_ROWS, MIN_WINDOW_SHARE = 15 * MINUTE, 3, 0.02
+MIN_WINDOW_DURATION = 15 * MINUTE
+MIN_WINDOW_ROWS = 3
+MIN_WINDOW_SHARE = 0.02
 MIN_SHARE_BEFORE = 0.1  # a shorter first level is a burst at the start of the period
 MAX_STRAY_SHARE = 0.1  # of the rows before or after a change that tend towards the other level
 SETTLING_TIME = HOUR  # after a start, usage changes by itself

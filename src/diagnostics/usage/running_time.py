@@ -44,7 +44,8 @@ def fetch_running_share(
     history: TaskHistory, machine: Machine, summary: UsageSummary, has_stopped_before: bool
 ) -> float | None:
     """Return the fraction of the summary's span in which a machine ran, or None if uncertain."""
-    span, step = summary.span, summary.step
+    span = summary.span
+    step = summary.step
     # The process of a paused or frozen VM runs, but nothing records since when its guest has not.
     if not summary.measured_seconds or (machine.trouble and summary.running_seconds):
         return None
