@@ -106,7 +106,8 @@ def _check_live_state(api: Api, request: PowerRequest) -> None:
     # A backup runs its own shutdown and start tasks, which look like a user's.
     if machine.lock != "backup" and (task := _fetch_active_task(api, machine)):
         if ACTION_BY_TASK_TYPE[task.type] == request.action:
-            request.task, request.was_in_progress = task.upid, True
+            request.task = task.upid
+            request.was_in_progress = True
         else:
             refuse_if_busy(request, ACTION_BY_TASK_TYPE[task.type])
     if request.must_be_sent:

@@ -38,7 +38,8 @@ def refuse_if_impossible(api: Api, request: PowerRequest) -> None:
     Details that only explain a refusal are fetched after the decision, so that they never delay an
     action.
     """
-    action, machine = request.action, request.before
+    action = request.action
+    machine = request.before
     if machine.template:
         cause = f"{machine.label} is a template and cannot run"
         raise ProxmoxError(cause, "Clone the template in Proxmox to get a machine.")

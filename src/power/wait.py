@@ -181,7 +181,8 @@ def _explain_failure(
 
 def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
     """Return notes on a start or reboot: applied configuration changes and resource shortages."""
-    machine, reader = request.before, request.reader
+    machine = request.before
+    reader = request.reader
     notes = []
     # The outcome does not show whether the changes were applied: a start can fail afterwards, and
     # a hibernated VM resumes with its old configuration.

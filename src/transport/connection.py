@@ -114,7 +114,8 @@ def _is_proxmox_error(response: Response) -> bool:
 
     The Server header cannot decide this, because a reverse proxy replaces it in all responses.
     """
-    status, body = response.status_code, response.text.strip()
+    status = response.status_code
+    body = response.text.strip()
     if status in (401, 403):
         # pveproxy sends no challenge, and no body but its JSON or its reason, which is specific.
         is_bare = body in ("", response.reason) and response.reason != "Forbidden"

@@ -40,7 +40,8 @@ class Throttle:
 
         The thread pool is None if the request is not throttled.
         """
-        path, timeout = endpoint.path, endpoint.timeout
+        path = endpoint.path
+        timeout = endpoint.timeout
         if self.shares_rrd_queue and LOCALLY_SERVED_RRD_PATH.match(path):
             return self._thread_pools[RRD_QUEUE_NAME], max(timeout, RRD_QUEUE_TIMEOUT)
         if self.throttles_all_guest_requests and (

@@ -63,7 +63,8 @@ def _render_machines(result: Machines) -> RenderedResult:
     header, lines = rows.format_machine_table(machines, result.period)
     text_table = {f"Machines\n{header}": (lines, str)}
     content_table = {"machines": (machines, partial(to_machine_row, list_length=len(machines)))}
-    ranking, hint = list(range(len(machines))), FILTER_HINT
+    ranking = list(range(len(machines)))
+    hint = FILTER_HINT
     # So few machines exceed the size limit only if their rows include usage or details.
     if result.total <= MAX_MACHINES_WITH_REQUESTED_DETAILS:
         ranking.sort(key=lambda index: _rank_machine(machines[index]), reverse=True)
