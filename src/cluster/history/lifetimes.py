@@ -61,8 +61,9 @@ class Lifetime:
 
     @property
     def kind(self) -> str | None:
-        """The guest type, qemu or lxc, if a task shows it."""
-        return next(filter(None, (task.guest_type for task in reversed(self.tasks))), None)
+        """The guest type, qemu or lxc, if the tasks agree. They differ after an unseen reuse."""
+        kinds = {task.guest_type for task in self.tasks if task.guest_type}
+        return kinds.pop() if len(kinds) == 1 else None
 
     @cached_property
     def origin(self) -> Task | None:
@@ -190,7 +191,11 @@ def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | N
     after = next((task for task in tasks if task.start_time > time), None)
     next_node = after.node if after else machine.node
     has_left = before and before.type in MIGRATION_TYPES and 0 < before.end_time <= time
-    if before and before.node == next_node and not has_left:
+    has_stayed = before and before.node == next_node and not has_left
+    may_move_unseen = machine.managed and before and before.type in STOP_TYPES
+    if may_move_unseen and (not has_stayed or time < history.complete_since):
+        return None  # HA moves a stopped machine without a task
+    if has_stayed:
         return next_node
     # A running machine that had arrived since would have a start task on its node.
     witnesses = [machine.node] if machine.runs and not after else history.reader.nodes

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from ...transport.reader import OPTIONAL_NODE_STATUS
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
-from .boots import Boot, fetch_boots, fetch_last_shutdown
+from .boots import MAX_SHUTDOWN_DELAY, Boot, fetch_boots, fetch_last_shutdown
 from .runs import Run
 from .stop_times import StopQuery, StopWindow, fetch_stop_windows
 
@@ -40,8 +40,9 @@ def fetch_outages(
         ends += [(node, boot.shutdown, boot) for boot in boots if boot.shutdown or boot.is_crash]
         shutdown = fetch_last_shutdown(reader, node)
         # The cluster reports a node as offline only some time after it has shut down.
+        is_recent = shutdown and shutdown.start_time > reader.now - MAX_SHUTDOWN_DELAY
         is_down = node in reader.offline or (
-            shutdown
+            is_recent
             and node not in history.indexes
             and reader.fetch_error(OPTIONAL_NODE_STATUS, node)
         )

@@ -13,7 +13,7 @@ from ...cluster.tasks.vzdump_log import BackupLog
 from ...models import Event, Machine
 from ...text.formatting import join_truncated, pluralize
 from ...text.times import HOUR
-from .entry import NODE_EVENT_TYPES, Entry
+from .entry import NODE_EVENT_TYPES, Entry, InferredEvent
 from .logs import LogReader
 from .merging import EntryGroup, group_and_limit_entries
 from .names import MachineNames, fetch_former_names
@@ -228,7 +228,7 @@ def _mark_incomplete_counts(
             (entry.type, entry.vm_id) in omitted
             or entry.time <= history.complete_since
             or entry.type == "vzdump"  # the same machines may be in jobs on other lines
-            or not entry.task  # an inferred event is not always detected
+            or isinstance(entry.type, InferredEvent)  # such an event is not always detected
         )
 
 

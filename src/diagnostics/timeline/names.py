@@ -83,6 +83,7 @@ def _list_backups_before_deletion(
 ) -> list[Task]:
     """Return the backup tasks that may have included a destroyed machine, newest first."""
     since = lifetime.origin.end_time if lifetime.origin else lifetime.start
+    since = max(since, history.complete_since)  # before that, the ID may have changed hands
     backups = {
         backup
         for node in {task.node for task in lifetime.tasks}

@@ -75,14 +75,13 @@ def fetch_machine_query(
 
 
 def _clip_peak_to_runs(peak: Peak, runs: list[Run]) -> Span:
-    """Return the longest part of a peak in which a machine did not run on another node."""
+    """Return a peak's span. If a machine also ran elsewhere, return its longest run on the node."""
     start, end = peak.span
-    parts = []
-    for run in runs:
-        if run.node != peak.node and peak.span.overlap(run.start, run.end):
-            parts.append(Span(start, run.start))
-            start = run.end
-    return max([Span(start, end), *parts], key=lambda part: part.duration)
+    runs = [run for run in runs if peak.span.overlap(run.start, run.end)]
+    parts = [Span(max(r.start, start), min(r.end, end)) for r in runs if r.node == peak.node]
+    if 0 < len(parts) < len(runs):
+        return max(parts, key=lambda part: part.duration)
+    return peak.span
 
 
 def choose_machines_to_fetch(groups: list[PeakMachines], known: Container[str]) -> list[Machine]:

@@ -93,7 +93,11 @@ def _check_start_error(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
     starts = [f for f in case.history.facts if f.guest is guest and f.verb is Verb.START]
     failures = [fact.span for fact in starts if not fact.succeeded]
     since = failures[-1].start if failures else guest.life.start
-    has_started_since = bool(guest.runs) and guest.runs[-1].start > since + 1
+    inside = [
+        f.span for f in case.history.facts if f.guest is guest and f.verb is Verb.REBOOT_INSIDE
+    ]
+    runs = [run for run in guest.runs if not any(span.widen(1).has(run.start) for span in inside)]
+    has_started_since = bool(runs) and runs[-1].start > since + 1
     if not failures or (has_started_since and case.sees_all_tasks(since)):
         text = f"{guest}: start_error {row['start_error']} ({row.get('start_error_time')})"
         yield Fault("the last start did not fail", text, Span(since, case.history.now), guest.vm_id)
