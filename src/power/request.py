@@ -157,7 +157,8 @@ def _explain_missing_machine(api: Api, vm_id: int) -> ProxmoxError:
 
     The machine may still exist, because Proxmox hides machines that the token may not audit.
     """
-    cause, path = f"Machine {vm_id} was not found", f"/vms/{vm_id}"
+    cause = f"Machine {vm_id} was not found"
+    path = f"/vms/{vm_id}"
     permissions = ClusterReader(api, DETAIL_TIMEOUT).fetch_dict(PERMISSIONS)
     if not has_privilege(permissions, path if path in permissions else "/vms", "VM.Audit"):
         cause += (

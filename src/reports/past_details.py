@@ -54,8 +54,7 @@ def fetch_stop_details(selection: Selection) -> Details:
             if stop.cause is StopCause.UNKNOWN:
                 stop_time += ", unconfirmed"
             details.update(machine, off_since=stop.time, off_since_time=stop_time)
-        tasks = get_lifetime(history, machine).current_tasks
-        start = find_last_failed_start(tasks)
+        start = find_last_failed_start(get_lifetime(history, machine).current_tasks)
         if not start or may_be_former_machine(history, machine, start.node, start.end_time):
             continue
         # A start can work although its task fails. The RRD data then shows a later stop.

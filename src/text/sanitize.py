@@ -31,7 +31,8 @@ def shorten(line: str, max_chars: int) -> str:
     if len(line) <= max_chars:
         return line
     tail_chars = max_chars // 2
-    head, tail = line[: max_chars - tail_chars - 3], line[-tail_chars:]
+    head = line[: max_chars - tail_chars - 3]
+    tail = line[-tail_chars:]
     if not CAUSE_PHRASE.search(f"{head}...{tail}") and (cause := CAUSE_PHRASE.search(line)):
         start = max(0, cause.start() - tail_chars // 4)
         tail = f"{line[start : start + tail_chars - 3]}..."

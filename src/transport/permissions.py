@@ -76,7 +76,8 @@ def format_grant_commands(privileges: dict[str, str], settings: Settings) -> lis
 
     `privileges` maps each ACL path to the privilege that is needed on that path.
     """
-    user, token = shlex.quote(settings.user), shlex.quote(settings.token_id)
+    user = shlex.quote(settings.user)
+    token = shlex.quote(settings.token_id)
     commands = []
     for path, privilege in privileges.items():
         # A role on a path replaces inherited roles. PVEAuditor is therefore always granted, so that

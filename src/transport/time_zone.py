@@ -66,7 +66,8 @@ def _parse_zone(name: str, response: NodeTime) -> tzinfo:
     try:
         return ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError):
-        utc, local = parse_int(response.get("time")), parse_int(response.get("localtime"))
+        utc = parse_int(response.get("time"))
+        local = parse_int(response.get("localtime"))
         if utc is None or local is None:
             return UTC
         return timezone(timedelta(minutes=round((local - utc) / MINUTE)))

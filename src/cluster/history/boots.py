@@ -98,7 +98,8 @@ def _fetch_shutdown(reader: ClusterReader, tasks: Iterable[Task], until: float) 
 
     `tasks` must be oldest first. `until` is the node's next boot, or the current time.
     """
-    shutdown, last_activity = None, 0
+    shutdown = None
+    last_activity = 0
     for task in tasks:
         if is_shutdown_task(task):
             shutdown = task

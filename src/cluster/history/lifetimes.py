@@ -93,7 +93,8 @@ class Lifetime:
     @cached_property
     def request_by_task(self) -> dict[Task, Task]:
         """The request to HA that each task carried out."""
-        requests, open_requests = {}, {}
+        requests = {}
+        open_requests = {}
         for task in self.tasks:
             if task.type.startswith("ha") and task.succeeded:
                 open_requests[task.type] = task
@@ -105,9 +106,8 @@ class Lifetime:
 
     @property
     def current_tasks(self) -> list[Task]:
-        """The tasks since `origin`, without the steps of migrations that succeeded."""
-        tasks = self.tasks[self.tasks.index(self.origin) :] if self.origin else self.tasks
-        return [task for task in tasks if task.failed or task not in self.migration_by_step]
+        """The tasks since `origin`, including the steps of migrations."""
+        return self.tasks[self.tasks.index(self.origin) :] if self.origin else self.tasks
 
 
 @once_per_call

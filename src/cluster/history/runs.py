@@ -317,7 +317,8 @@ class _RunTracker:
         self._begin_run(Run(task.node, max(since, on_record_since)), task.start_time)
 
     def _begin_run(self, run: Run, seen_at: float = 0) -> None:
-        self.current, self.may_run_since = run, None
+        self.current = run
+        self.may_run_since = None
         boot = fetch_next_boot(self._history, run.node, seen_at or run.start)
         self._next_boot = boot.time if boot else math.inf
 
@@ -327,4 +328,5 @@ class _RunTracker:
         if self.current:
             self.runs.append(self.current._replace(end=time, ending=ending, stop_task=task))
             self._last_end = time
-        self.current, self.may_run_since = None, None
+        self.current = None
+        self.may_run_since = None

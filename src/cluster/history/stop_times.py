@@ -135,7 +135,8 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         # RRDtool writes a row at the next update, so a node that is still off lacks its last.
         margin = step if step > MINUTE or stretch is stretches[-1] else step / 2
         if stretch.is_running and not (is_backup or is_filled_gap):
-            time, earliest = end, end - margin
+            time = end
+            earliest = end - margin
             stopped_at = unmeasured_at = math.inf
         elif stretch.is_running is None:
             unmeasured_at = min(unmeasured_at, start + margin)

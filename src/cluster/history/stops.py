@@ -84,7 +84,8 @@ def fetch_last_stops(
     `timeframes` are the RRD timeframes that may be fetched. If `since` is given, none are fetched
     for a machine that has no run on record, unless its node has booted since.
     """
-    traced, others = [], []
+    traced = []
+    others = []
     for machine in machines:
         run = _fetch_last_run(history, machine)
         has_record = run.start_task or run.stop_task or run.start > since
@@ -190,7 +191,8 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
 def _fetch_stops(
     history: TaskHistory, runs: list[tuple[Machine, Run]], timeframes: Sequence[str]
 ) -> list[Stop]:
-    results, unverified = [], []
+    results = []
+    unverified = []
     for machine, run in runs:
         stop = _fetch_stop_by_task(history, machine, run)
         if _needs_rrd_data(stop, history.reader.now):

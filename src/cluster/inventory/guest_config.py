@@ -164,7 +164,8 @@ def build_config_endpoint(machine: Machine, subject: str = "") -> Endpoint[Row]:
 
 def parse_config(config: Row) -> GuestConfig:
     """Parse the configuration of a VM or a container."""
-    volumes, devices = [], []
+    volumes = []
+    devices = []
     for option, value in sorted(config.items()):
         prefix = option.rstrip("0123456789")
         if prefix not in VOLUME_KINDS and prefix not in DEVICE_KINDS:

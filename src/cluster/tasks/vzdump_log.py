@@ -124,7 +124,8 @@ def _parse_section_status(lines: list[str]) -> tuple[int, str]:
     A failure line about another machine is ignored. The log includes errors from the guest agent,
     so a guest could have forged that line.
     """
-    vm_id, status = 0, ""
+    vm_id = 0
+    status = ""
     for line in lines:
         if match := START_LINE.match(line):
             vm_id = int(match[1])

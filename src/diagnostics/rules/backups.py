@@ -175,7 +175,8 @@ def _check_unscheduled_backups(
 
     For example, a script may run vzdump directly.
     """
-    end_times, without_backup = [], []
+    end_times = []
+    without_backup = []
     for machine in machines:
         end_time = find_last_good_backup(get_backup_results(logs, machine.vm_id)).end_time
         if end_time and end_time > times.now - 7 * DAY:

@@ -50,7 +50,8 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
         and not (machine.template or machine.managed or machine.task)
         and not probe_booting(history, machine.node)
     ]
-    unexpected, requested = [], []
+    unexpected = []
+    requested = []
     for stop in fetch_last_stops(history, machines, ["day"], since):
         if stop.time > since and not stop.was_intended:
             unexpected.append(stop)

@@ -125,7 +125,9 @@ def _explain_largest_disks(
     """Name the largest guest disks and the unused guest disks on the given storages."""
     # The sizes come from the configurations. To see actual disk usage and backup files, a token
     # needs write access to the storage content.
-    disks, unused, with_snapshots = [], [], []
+    disks = []
+    unused = []
+    with_snapshots = []
     for machine, config in fetch_machines_with_configs(reader, machines):
         for volume in config.volumes:
             if volume.storage not in storages:

@@ -98,7 +98,7 @@ def _format_other_runs(formatter: NameFormatter, group: EntryGroup) -> str:
         return ""
     others = [entry for entry in formatter.backup_jobs if entry not in group]
     if group[0].failed or not all(entry.backup or entry.failed for entry in others):
-        return " (not counting other runs)" if others else ""
+        return " (not counting other runs)"
     return (
         " (counting only the runs without errors)" if any(entry.failed for entry in others) else ""
     )

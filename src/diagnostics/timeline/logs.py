@@ -152,7 +152,11 @@ class LogReader:
         if self._scope.vm_ids is not None:
             lifetimes = self._scope.lifetimes
             ids = {vm_id for vm_id in lifetimes if lifetimes[vm_id][0].start <= entry.end_time}
-            results = {vm_id: result for vm_id, result in log.results.items() if vm_id in ids}
+            results = {
+                vm_id: result
+                for vm_id, result in log.results.items()
+                if vm_id in ids and lifetimes[vm_id][0].start <= result.end_time
+            }
             log = log._replace(results=results, stopped_ids=log.stopped_ids & ids)
         entry.backup = log
         errors = [result.error for result in log.results.values() if result.error]

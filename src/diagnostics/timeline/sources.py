@@ -52,7 +52,9 @@ def fetch_machine_entries(
                 is_idle = task in fetch_run_history(history, lifetime).idle_tasks
                 entry.is_idle = is_idle or (request or task) in idle_tasks
         if task in lost_nodes:
-            entry.user, entry.may_be_by_ha, entry.lost_node = None, False, lost_nodes[task]
+            entry.user = None
+            entry.may_be_by_ha = False
+            entry.lost_node = lost_nodes[task]
             entry.type = InferredEvent.HA_RECOVERY if entry.lost_node else InferredEvent.HA_RESTART
     losses = [entry for entry in node_entries if entry.type is InferredEvent.NODE_LOSS]
     stop_entries = _build_stop_entries(scope, stops, losses)

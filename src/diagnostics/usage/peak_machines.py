@@ -44,7 +44,8 @@ def fetch_peak_machines(history: TaskHistory, machines: list[Machine], peak: Pea
     """Find the machines of a peak among the existing machines."""
     nodes = history.reader.nodes
     has_all_tasks = history.complete_since <= peak.span.start
-    present, unlocated = [], []
+    present = []
+    unlocated = []
     for machine in machines:
         lifetime = get_lifetime(history, machine)
         # A machine leaves a node with a migration task there, unless HA recovers it.

@@ -80,7 +80,8 @@ def fetch_node_records(
         path: partial(parse, combine=max) for path in averages if averages[path].step > MINUTE
     }
     maxima = _fetch_and_parse_rrd(reader, period, parsers, "usage peaks", MAXIMA)
-    records, peaks = {}, []
+    records = {}
+    peaks = []
     for path, samples in averages.items():
         summary = summarize(samples)
         highest = maxima.get(path)

@@ -6,7 +6,7 @@ without a task, and nodes discard old tasks.
 """
 
 from ...cluster.history.lifetimes import get_lifetime
-from ...cluster.history.runs import Ending, fetch_runs
+from ...cluster.history.runs import Ending, fetch_runs, list_backups
 from ...cluster.history.stops import fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task_lists import (
@@ -50,8 +50,7 @@ def fetch_running_share(
     if not summary.measured_seconds or (machine.trouble and summary.running_seconds):
         return None
     share = summary.running_seconds / summary.measured_seconds
-    up_since = history.reader.now - (machine.uptime or 0)
-    if share == 1 and up_since <= span.start:
+    if share == 1 and history.reader.now - (machine.uptime or 0) <= span.start:
         return 1
     missing = span.duration - summary.measured_seconds
     if missing > MAX_MISSING_ROWS * step:
@@ -65,14 +64,21 @@ def fetch_running_share(
         if task not in lifetime.migration_by_step
     ]
     is_uneventful = not power_tasks and history.complete_since <= span.start
-    max_seconds = sum(span.overlap(run.start, run.end) for run in fetch_runs(history, machine))
+    runs = fetch_runs(history, machine)
+    max_seconds = sum(span.overlap(run.start, run.end) for run in runs)
     if not share:
-        return 0 if is_uneventful and (has_stopped_before or not max_seconds) else None
-    # The backup of a stopped VM has RRD data too.
+        # A coarse row can hide the end of a run whose start is not on record.
+        is_on_record = step <= MINUTE or lifetime.origin or (runs and runs[0].end <= span.start)
+        was_stopped = has_stopped_before or (is_on_record and not max_seconds)
+        return 0 if is_uneventful and was_stopped else None
+    # The backup of a stopped VM has RRD data too, and only a stop task rules that out.
+    may_have_exited = machine.type == "qemu" and any(
+        run.ending is Ending.NO_TASK and run.end > span.start for run in runs
+    )
+    if may_have_exited and list_backups(history, lifetime, machine.node, *span):
+        return None
     if not max_seconds or share > max_seconds / span.duration + MAX_SHARE_ERROR:
         return None
-    if share == 1 and is_uneventful and step <= MINUTE and not missing and up_since >= span.end:
-        return 1
     error = missing + step * max(summary.state_changes / 2, len(power_tasks), 1)
     if error > MAX_SHARE_ERROR * span.duration:
         return None

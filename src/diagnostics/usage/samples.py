@@ -217,7 +217,8 @@ def summarize(samples: Samples) -> UsageSummary:
     """Compute each metric's average and peak. Rows without a value do not count for the average."""
     durations = list(map(sub, samples.ends, samples.starts))
     statistics = {}
-    running_seconds, state_changes = 0.0, 0
+    running_seconds = 0.0
+    state_changes = 0
     for metric, column in samples.values.items():
         values = [value for value in column if value is not None]
         if not values:

@@ -74,10 +74,11 @@ class Case:
         return self.find_step(min(moment, self.last_day.start + 2 * MINUTE))
 
     def parse_margin(self, text: str, moment: int) -> int:
-        """Return by how many seconds a text allows its time to be off."""
-        if margin := phrases.MARGIN.search(text):
-            days, hours, minutes = map(int, margin.groups("0"))
-            return days * DAY + hours * HOUR + minutes * MINUTE
+        """Return by how many seconds a text allows its time to be off. A list gives the most."""
+        if margins := [map(int, match.groups("0")) for match in phrases.MARGIN.finditer(text)]:
+            return max(
+                days * DAY + hours * HOUR + minutes * MINUTE for days, hours, minutes in margins
+            )
         return self.find_step_of_stops(moment) if phrases.ESTIMATE.search(text) else 0
 
     def list_visible_tasks(self, node: str) -> list[Task]:
