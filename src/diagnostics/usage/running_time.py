@@ -75,7 +75,11 @@ def fetch_running_share(
     may_have_exited = machine.type == "qemu" and any(
         run.ending is Ending.NO_TASK and run.end > span.start for run in runs
     )
-    if may_have_exited and list_backups(history, lifetime, machine.node, *span):
+    if (
+        may_have_exited
+        and summary.state_changes
+        and list_backups(history, lifetime, machine.node, *span)
+    ):
         return None
     if not max_seconds or share > max_seconds / span.duration + MAX_SHARE_ERROR:
         return None
