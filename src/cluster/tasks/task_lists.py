@@ -4,7 +4,7 @@ import math
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
-from functools import wraps
+from functools import cached_property, wraps
 from itertools import chain
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar, cast
@@ -205,7 +205,7 @@ class TaskHistory:
         join_time = self.indexes.get(node, NO_INDEX).join_time
         return [task for task in by_upid.values() if task.start_time >= join_time]
 
-    @property
+    @cached_property
     def complete_since(self) -> float:
         """The time from which no task of any node is missing."""
         return self.find_start_of_record(self.reader.nodes)
