@@ -72,8 +72,7 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
 
     if len(measured) > 1:
         details.usage += rankings.describe_busiest_machines(measured, len(machines))
-    if selection.filters.node and len(reader.nodes) > 1:
-        where = selection.filters.node
+    if (where := selection.filters.node) and len(reader.nodes) > 1:
         details.usage.append(f"Rankings and rows cover only the machines that are on {where} now.")
     if selection.has_many_machines:  # a short list has the changes in its rows
         details.usage += rankings.describe_changes(measured)

@@ -243,8 +243,10 @@ def owns_backup(history: TaskHistory, machine: Machine, name: str, end_time: flo
     """
     lifetime = get_lifetime(history, machine)
     origin = lifetime.origin
+    has_same_name = name in ("", machine.name)
     if end_time >= (origin.end_time if origin else lifetime.start):
-        return True
+        # Another name means a rename, unless missing tasks may have reused the ID.
+        return has_same_name or end_time >= history.complete_since
     # The backup is older than the machine. It can only belong to a restored machine.
     was_restored = origin is not None and origin.operation is Operation.RESTORE
-    return was_restored and name in ("", machine.name)
+    return was_restored and has_same_name

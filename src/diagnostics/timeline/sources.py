@@ -200,5 +200,6 @@ def _fetch_restarts_without_task(scope: TimelineScope) -> Iterator[Entry]:
             for run in fetch_runs(scope.history, machine):
                 if run.ending is Ending.RESTARTED:
                     time = int(run.end)
-                    event_type = InferredEvent.RESTART_WITHOUT_TASK
-                    yield Entry(event_type, time, time, run.node, machine.vm_id)
+                    yield Entry(
+                        InferredEvent.RESTART_WITHOUT_TASK, time, time, run.node, machine.vm_id
+                    )

@@ -91,9 +91,15 @@ def test_a_machine_with_a_reused_vm_id_inherits_older_backups_only_if_it_was_res
     reset_types, name, inherits_backup
 ):
     rows = [build_task_row(task_type, 100, 20 + n) for n, task_type in enumerate(reset_types)]
-    history = build_history(pve1=rows[::-1])
+    history = build_history(pve1=[*rows[::-1], build_task_row("qmstart", 101, 5)])
     assert owns_backup(history, VM, name, 10) == inherits_backup
     assert owns_backup(history, VM, name, 30)
+
+
+def test_a_backup_with_another_name_is_not_inherited_if_tasks_may_be_missing():
+    history = build_history(pve1=[])
+    assert owns_backup(history, VM, "web", 10)
+    assert not owns_backup(history, VM, "old", 10)
 
 
 def test_a_clone_does_not_inherit_backups_from_a_restored_machine_that_had_its_vm_id():
