@@ -111,7 +111,7 @@ def fetch_last_stops(
 def _discard_if_outdated(history: TaskHistory, stop: Stop) -> Stop:
     """Return an unknown stop if a container may have run since, too briefly for its RRD data."""
     for task in get_lifetime(history, stop.machine).tasks:
-        if task.start_time > stop.time and NO_PID_STATUS in str(task.status):
+        if task.start_time > (stop.time or stop.run.start) and NO_PID_STATUS in str(task.status):
             return Stop(stop.machine, stop.run, StopCause.UNKNOWN)
     return stop
 
@@ -220,13 +220,14 @@ def _needs_rrd_data(stop: Stop, now: float) -> bool:
 def _build_query(history: TaskHistory, stop: Stop) -> StopQuery:
     machine = stop.machine
     run = stop.run
-    lifetime = get_lifetime(history, stop.machine)
     # Without a start task, the run may cover a time in which the machine was on other nodes.
     nodes = [run.node] if run.start_task else history.reader.nodes
     backups = [
         backup
         for node in nodes
-        for backup in list_backups(history, lifetime, node, run.start, run.end)
+        for backup in list_backups(
+            history, get_lifetime(history, machine), node, run.start, run.end
+        )
     ]
     return StopQuery(machine.path, run, backups if machine.type == "qemu" else [])
 

@@ -72,15 +72,11 @@ def fetch_running_share(
         was_stopped = has_stopped_before or (is_on_record and not max_seconds)
         return 0 if is_uneventful and was_stopped else None
     # The backup of a stopped VM has RRD data too, and only a stop task rules that out.
-    may_have_exited = machine.type == "qemu" and any(
-        run.ending is Ending.NO_TASK and run.end > span.start for run in runs
-    )
-    if (
-        may_have_exited
-        and summary.state_changes
-        and list_backups(history, lifetime, machine.node, *span)
-    ):
-        return None
+    if machine.type == "qemu" and summary.state_changes:
+        for run in runs:
+            has_exited = run.ending is Ending.NO_TASK and run.end > span.start
+            if has_exited and list_backups(history, lifetime, run.node, *span):
+                return None
     if not max_seconds or share > max_seconds / span.duration + MAX_SHARE_ERROR:
         return None
     error = missing + step * max(summary.state_changes / 2, len(power_tasks), 1)

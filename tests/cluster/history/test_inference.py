@@ -6,7 +6,7 @@ Times are given in seconds after START (18:00 UTC). The tools are called about a
 import pytest
 
 from tests.support.events import ALICE, ROOT, START, STARTED_BY_HA_LINE, add_task_at, set_boot_time
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 from tests.support.transcripts import run_scenario
@@ -90,6 +90,51 @@ def test_a_bulk_start_by_a_user_is_not_a_boot(ask):
     )
     (machine,) = answer.data["machines"]
     assert machine["stopped_by"].endswith("the guest shut itself down or its process exited")
+
+
+def test_a_stop_before_a_migration_is_not_the_last_if_tasks_are_missing(ask):
+    answer = ask(
+        add_task_at(-5 * HOUR, "vzstart", 201),
+        add_task_at(-4 * HOUR, "vzshutdown", 201),
+        add_task_at(-3 * HOUR, "vzmigrate", 201),
+        set_response("/nodes/pve2/tasks?source=all", None, 500, "failed"),
+        set_response("/cluster/tasks", None, 500, "failed"),
+        tool="list_machines",
+        name="201",
+    )
+    assert "No task shows who stopped CT 201" in answer.text
+
+
+def test_a_start_that_failed_before_the_last_run_does_not_hide_its_end(ask):
+    answer = ask(
+        add_task_at(
+            -5 * HOUR, "vzstart", 201, status="unable to get PID for CT 201 (not running?)"
+        ),
+        add_task_at(-3 * HOUR, "vzstart", 201),
+        tool="list_machines",
+        name="201",
+    )
+    assert answer.data["machines"][0]["stopped_by"].startswith("no stop task")
+
+
+def test_starts_from_before_ha_managed_a_machine_are_not_counted_as_restarts(ask):
+    logs = 3 * [["TASK OK"]] + 4 * [[STARTED_BY_HA_LINE]]
+    starts = [
+        add_task_at((hour - 8) * HOUR, "qmstart", 300, ROOT, node="pve2", log=log)
+        for hour, log in enumerate(logs)
+    ]
+    (warning,) = ask(set_resource("qemu/300", hastate="started"), *starts).data["attention"]
+    assert "HA restarted" in warning
+    assert "at least 4 times" in warning
+
+
+def test_a_node_that_lists_its_tasks_after_a_bulk_shutdown_did_not_go_offline(ask):
+    text = ask(
+        add_task_at(NOW - START - 120, "stopall", user=ROOT, node="pve2"),
+        set_response("/nodes/pve2/status", None, 500, "failed"),
+    ).text
+    assert "root@pam ran a bulk shutdown on pve2" in text
+    assert "went offline" not in text
 
 
 def test_a_start_that_failed_but_worked_is_a_run(ask):
