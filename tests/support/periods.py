@@ -1,11 +1,14 @@
-"""Scenarios for the recordings in tests/recordings/periods and failover, which include RRD data."""
+"""Scenarios for the recordings with RRD data: periods, failover and everyday."""
 
 import json
 from datetime import datetime
 from typing import Any
 
+from tests.support.mcp_client import Answer, Patch
+from tests.support.overrides import Override
 from tests.support.replay import RECORDINGS, Row, load_recording
 from tests.support.scenarios import Scenario
+from tests.support.transcripts import run_scenario
 
 PERIOD_NAMES = sorted(path.stem for path in RECORDINGS.glob("periods/*.json"))
 
@@ -30,6 +33,23 @@ def build_period_scenarios(name: str, folder: str = "periods") -> list[Scenario]
 def build_other_call(scenario: Scenario, tool: str, **arguments: Any) -> Scenario:
     """Return a scenario that makes another call in the same state of the cluster."""
     return scenario._replace(tool=tool, arguments=arguments)
+
+
+def replay_everyday(
+    patch: Patch,
+    state: str,
+    position: int = -1,
+    *overrides: Override,
+    tool: str = "",
+    **arguments: Any,
+) -> Answer:
+    """Repeat a recorded call in one of the everyday states, or make another call at its time."""
+    scenario = build_period_scenarios(state, "everyday")[position]
+    for override in overrides:
+        override(scenario.recorded)
+    if tool:
+        scenario = build_other_call(scenario, tool, **arguments)
+    return run_scenario(scenario, patch)[0]
 
 
 def _expand_rrd(response: Row) -> Row:

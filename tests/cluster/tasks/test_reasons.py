@@ -90,6 +90,7 @@ RECORDED_CAUSES = {
     "command 'apt-get update'": ("Failed to fetch",),
     "clone failed: copy failed": ("qemu-img: Could not open 'zeroinit:",),
     "command 'set -o pipefail": ("zstd: error 70 : Write error",),
+    "command 'rsync": ("rsync: [receiver] write failed",),
     "migration aborted": ("can't migrate local disk",),
     "migration problems": ("online migrate failure - drive-virtio0: throttle node",),
     "vma_queue_write": ("zstd: error 70 : Write error",),
