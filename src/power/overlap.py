@@ -33,12 +33,13 @@ class PowerCall:
         self._sent_request: PowerRequest | None = None
         with _lock:
             self._machine_calls = _open_calls[urls, vm_id]  # the senders are in order of sending
-            self._overlapping = [call for call in self._machine_calls if call._sent_request]
+            self._overlapping = [call for call in self._machine_calls if call._is_in_progress]
             self._machine_calls.append(self)
 
     def join(self, request: PowerRequest) -> None:
         """Attach the request to the latest overlapping call, if that call has the same action."""
-        if self._overlapping and (latest := self._overlapping[-1]).action == self.action:
+        latest = self._overlapping[-1] if self._overlapping else None
+        if latest and latest.action == self.action and not latest._was_undone:
             request.joined_outcome = latest.outcome
             request.was_in_progress = True
 
@@ -66,11 +67,22 @@ class PowerCall:
         with _lock:
             self._machine_calls.remove(self)
 
+    @property
+    def _was_undone(self) -> bool:
+        """Whether a forced stop has followed this call's start or reboot, so it waits in vain."""
+        request = self._sent_request
+        return bool(request and request.was_interrupted and request.target_status == "running")
+
+    @property
+    def _is_in_progress(self) -> bool:
+        """Whether this call has sent an action that a new call must join or yield to.
+
+        An undone action counts until its POST is answered. If its task is still running after that,
+        the new call finds the task in Proxmox's task list.
+        """
+        return bool(self._sent_request and not (self._was_undone and self._sent_request.task))
+
     def _notice_sender(self, sender: "PowerCall") -> None:
         self._overlapping.append(sender)
-        if request := self._sent_request:  # only a forced stop is sent during another action
-            request.was_interrupted = True
-            # This call now waits in vain for the machine to run, and must not hold up the next
-            # start. If its task is still running, the next call finds it in Proxmox's task list.
-            if request.task and request.target_status == "running":
-                self._sent_request = None
+        if self._sent_request:  # only a forced stop is sent during another action
+            self._sent_request.was_interrupted = True

@@ -136,7 +136,7 @@ class SimulatedVm(Replay):
             return {"status": 500, "reason": "VM 100 not running"}
         task = self._add_task(post.action)
         self.clock.spawn(0, lambda: self._carry_out(post, task))
-        self._delay(0.1, 5)
+        self._delay(0.3, 10)
         return {"status": 200, "data": task["upid"]}
 
     def _delay(self, probability: float, longest: float) -> None:

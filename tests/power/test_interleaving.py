@@ -17,7 +17,8 @@ from src.settings import Settings
 from tests.power.simulation import Post, SimulatedVm
 from tests.support.mcp_client import Patch
 
-SEEDS = range(int(os.environ.get("POWER_SEEDS", "20")))
+# In seeds 297 and 321, a forced stop overtakes the response to a start.
+SEEDS = sorted({297, 321, *range(int(os.environ.get("POWER_SEEDS", "20")))})
 CALLS_PER_SEED = 10
 ACTIONS: tuple[Action, ...] = ("start", "start", "stop", "stop", "shutdown", "reboot")
 NEVER = float("inf")
@@ -98,6 +99,23 @@ def assert_outcome_is_true(call: Call, vm: SimulatedVm) -> None:
         assert not [p for p in vm.sent if post.sent < p.sent < post.ended]
 
 
+def assert_joined_no_undone_action(call: Call, calls: list[Call]) -> None:
+    """A start or reboot must not join one that a forced stop had undone before the call began."""
+    if call.action in ("start", "reboot") and "this call sent nothing" in call.text:
+        stops = [
+            post.sent
+            for other in calls
+            for post in other.posts
+            if post.action == "stop" and post.exit_status == "OK" and other.end < call.start
+        ]
+        assert any(
+            post.sent < call.end and (post.sent > max(stops, default=-1) or post.ended > call.start)
+            for other in calls
+            for post in other.posts
+            if post.action in ("start", "reboot")
+        )
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_interleaved_calls_never_conflict_and_report_the_truth(monkeypatch: Patch, seed: int):
     random = Random(seed)
@@ -109,6 +127,7 @@ def test_interleaved_calls_never_conflict_and_report_the_truth(monkeypatch: Patc
             assert later.action == "stop" != earlier.action, (earlier, later)
     for call in calls:
         assert_outcome_is_true(call, vm)
+        assert_joined_no_undone_action(call, calls)
 
 
 @pytest.mark.parametrize(("action", "status"), [("start", "stopped"), ("reboot", "running")])
