@@ -12,7 +12,7 @@ from ..models import ProxmoxError
 from ..settings import Settings
 from ..text.formatting import join_truncated
 from ..transport.endpoints import PERMISSIONS, Permissions
-from ..transport.failover import connect_to_quorate_node
+from ..transport.failover import choose_url
 from ..transport.permissions import (
     AUDIT_PRIVILEGES,
     POWER_PRIVILEGE,
@@ -22,6 +22,7 @@ from ..transport.permissions import (
     format_privileges,
     has_privilege,
 )
+from ..transport.quorum import fetch_membership
 
 
 def run_check() -> bool:
@@ -59,7 +60,7 @@ def _check_setup(settings: Settings) -> Iterator[str | ProxmoxError]:
         single_url_client = ProxmoxClient(replace(settings, urls=(url,), about=""))
         try:
             yield f"Connected to {url}: Proxmox VE {single_url_client.get_version()}."
-            if not connect_to_quorate_node(single_url_client.api):
+            if fetch_membership(single_url_client.api).is_quorate is False:
                 yield ProxmoxError(
                     f"{url} has no quorum", "Run pvecm status on the node for details."
                 )
@@ -70,8 +71,9 @@ def _check_setup(settings: Settings) -> Iterator[str | ProxmoxError]:
         client = ProxmoxClient(settings)
         for fetch_list in (client.get_overview, client.get_all_machines, client.get_all_storage):
             yield f"{fetch_list().summary}."
-        yield from explain_token_expiry(client.api)
-        yield from _check_privileges(settings, client.api.get(PERMISSIONS.path))
+        api = choose_url(client.api)
+        yield from explain_token_expiry(api)
+        yield from _check_privileges(settings, api.get(PERMISSIONS.path))
 
 
 def _check_privileges(settings: Settings, permissions: Permissions) -> Iterator[str | ProxmoxError]:

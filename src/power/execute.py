@@ -13,6 +13,7 @@ from ..cluster.tasks.task import Task
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
 from ..transport.endpoints import RESOURCES
+from ..transport.failover import choose_url
 from ..transport.reader import ClusterReader
 from .advice import advise_checking_later
 from .audit import UNEXPECTED_ERROR, PowerActionAudit
@@ -49,12 +50,12 @@ def execute_power_action(
         request = _prepare_request(api, node, vm_id, call, cancelled)
         if request.must_be_sent:
             audit.write("sending request")
-            request.task = _post_action(api, request)
+            request.task = _post_action(request)
             audit.write("in progress", request.task)
-            result = wait_for_outcome(api, request, start_time)
+            result = wait_for_outcome(request, start_time)
         elif request.was_in_progress:
             audit.write("in progress", request.task)
-            result = _wait_for_joined_action(api, request, start_time)
+            result = _wait_for_joined_action(request, start_time)
         else:
             result = request.build_result(request.before, _describe_no_op(request.before))
     except BaseException as error:
@@ -78,10 +79,11 @@ def _prepare_request(
     Raises ProxmoxError if the action is refused.
     """
     try:
+        api = choose_url(api)
         request = PowerRequest(call.action, fetch_machine(api, vm_id, node), ClusterReader(api))
         call.join(request)
         if not request.was_in_progress:
-            _check_live_state(api, request)
+            _check_live_state(request)
             if request.must_be_sent and cancelled():
                 raise ProxmoxError(f"The {request} was cancelled")
             call.admit(request)
@@ -93,12 +95,13 @@ def _prepare_request(
         ) from None
 
 
-def _check_live_state(api: Api, request: PowerRequest) -> None:
+def _check_live_state(request: PowerRequest) -> None:
     """Update the request with the machine's live state, and with any task for the same action.
 
     Raises ProxmoxError if the action cannot work.
     """
-    machine, _ = fetch_live_state(api, request.before)
+    api = request.reader.api
+    machine = fetch_live_state(api, request.before)
     request.before = machine
     if request.must_be_sent and request.target_status == "running":
         # The action changes both responses, so request them now. The POST does not wait for them.
@@ -111,17 +114,17 @@ def _check_live_state(api: Api, request: PowerRequest) -> None:
         else:
             refuse_if_busy(request, ACTION_BY_TASK_TYPE[task.type])
     if request.must_be_sent:
-        refuse_if_impossible(api, request)
+        refuse_if_impossible(request)
 
 
-def _wait_for_joined_action(api: Api, request: PowerRequest, start_time: float) -> PowerResult:
+def _wait_for_joined_action(request: PowerRequest, start_time: float) -> PowerResult:
     """Wait for an action that was already in progress. Its result or error gets a note."""
     note = f"A {format_action(request.action)} was already in progress, so this call sent nothing."
     try:
         if request.joined_outcome:
             result = request.joined_outcome.result()
         else:
-            result = wait_for_outcome(api, request, start_time)
+            result = wait_for_outcome(request, start_time)
     except ProxmoxError as error:
         raise ProxmoxError(
             f"{note} {error.cause}", error.advice, error.status, error.lost
@@ -158,8 +161,9 @@ def _describe_no_op(machine: Machine) -> str:
     return message
 
 
-def _post_action(api: Api, request: PowerRequest) -> str:
-    """POST the action once, and return the task's UPID."""
+def _post_action(request: PowerRequest) -> str:
+    """POST the action once, to the URL at which it was checked, and return the task's UPID."""
+    api = request.reader.api
     machine = request.before
     path = f"{machine.path}/status/{request.action}"
     try:

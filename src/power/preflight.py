@@ -8,8 +8,7 @@ from ..cluster.tasks.task_lists import fetch_history
 from ..diagnostics.explanations.machines import format_qemu_state, format_unlock_advice
 from ..models import BROKEN, Action, ProxmoxError
 from ..text.sanitize import quote
-from ..transport.api import Api
-from ..transport.failover import connect_to_quorate_node
+from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
 from .advice import HA_ERROR_ADVICE, advise_forced_stop
 from .request import PowerRequest, format_action
@@ -32,12 +31,13 @@ def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     )
 
 
-def refuse_if_impossible(api: Api, request: PowerRequest) -> None:
+def refuse_if_impossible(request: PowerRequest) -> None:
     """Raise ProxmoxError if the action cannot work in the machine's current state.
 
     Details that only explain a refusal are fetched after the decision, so that they never delay an
     action.
     """
+    api = request.reader.api
     action = request.action
     machine = request.before
     if machine.template:
@@ -59,7 +59,7 @@ def refuse_if_impossible(api: Api, request: PowerRequest) -> None:
         raise _explain_lock(ClusterReader(api), request)
     if machine.trouble and action != "stop":
         raise _explain_halted_guest(request)
-    if action == "reboot" and not connect_to_quorate_node(api):
+    if action == "reboot" and fetch_membership(api).is_quorate is False:
         raise ProxmoxError(
             f"The cluster has no quorum, so {machine.label} would shut down and stay off",
             "Call list_infrastructure to see which nodes are missing.",

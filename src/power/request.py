@@ -12,10 +12,10 @@ from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
 from ..transport.endpoint import DETAIL_TIMEOUT
 from ..transport.endpoints import PERMISSIONS, ResourceRow
-from ..transport.failover import connect_to_quorate_node, fail_over
 from ..transport.permissions import has_privilege
+from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader, build_unknown_node_error
-from ..transport.values import Row, parse_int
+from ..transport.values import parse_int
 
 TARGET_STATUS_BY_ACTION: dict[Action, Goal] = {
     "start": "running",
@@ -35,7 +35,8 @@ class PowerRequest:
 
     Attributes:
         before: The machine's state before the action.
-        reader: Holds the pending changes and the node's resources from before the action.
+        reader: Holds the pending changes and the node's resources from before the action. Its Api
+            has the URL at which the action is checked and sent.
         task: The UPID of the task that carries out the action, or "" if there is none yet.
         was_in_progress: Whether the action was already in progress, so that this call sent nothing.
         was_interrupted: Whether another call has sent a forced stop during the action.
@@ -126,13 +127,12 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
 
     Raises ProxmoxError if the machine does not exist, is not on `node`, or its node is offline.
     """
-    fail_over(api)
     rows: list[ResourceRow] = api.get("cluster/resources")
     node_statuses = {str(row["node"]): row.get("status") for row in rows if row["type"] == "node"}
     matches = [row for row in rows if row["type"] in KINDS and parse_int(row["vmid"]) == vm_id]
     machine = parse_machine(None, matches[0]) if matches else None
     if machine and machine.node not in node_statuses:
-        if not connect_to_quorate_node(api):
+        if fetch_membership(api).is_quorate is False:
             raise describe_isolated_node(node_statuses)
         raise describe_orphaned_machines(machine.node, [machine])
     if node and node not in node_statuses:
@@ -167,7 +167,6 @@ def _explain_missing_machine(api: Api, vm_id: int) -> ProxmoxError:
     return ProxmoxError(cause, "Call list_machines to see the available machines.")
 
 
-def fetch_live_state(api: Api, machine: Machine) -> tuple[Machine, Row]:
-    """Fetch status/current from the machine's node. Return the machine and the raw response."""
-    row = api.get(f"{machine.path}/status/current")
-    return parse_live_status(row, machine), row
+def fetch_live_state(api: Api, machine: Machine) -> Machine:
+    """Fetch status/current from the machine's node."""
+    return parse_live_status(api.get(f"{machine.path}/status/current"), machine)

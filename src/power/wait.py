@@ -20,6 +20,7 @@ from ..text.sanitize import quote_proxmox, sanitize
 from ..transport.api import Api, wait_for_result
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
+from ..transport.failover import choose_url
 from ..transport.reader import ClusterReader
 from .advice import (
     advise_after_failure,
@@ -41,7 +42,7 @@ class TaskStatus(TypedDict, total=False):
     exitstatus: str
 
 
-def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> PowerResult:
+def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
     """Poll until the task has ended and the machine is in the requested state.
 
     Some tasks end before the action is complete: a VM's reboot task ends when the guest is down,
@@ -50,6 +51,7 @@ def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> Powe
 
     `start_time` is the value of time.monotonic() when the action began.
     """
+    api = request.reader.api
     machine = request.before
     exit_status: str | None = None
     follow_up_error = ""
@@ -80,6 +82,8 @@ def wait_for_outcome(api: Api, request: PowerRequest, start_time: float) -> Powe
         if elapsed > POWER_TIMEOUT:
             return _explain_unfinished(api, request, machine, exit_status, follow_up_error)
         time.sleep(min(1.0, 0.1 + elapsed / 4))
+        if machine.status == "unknown":  # only waiting may move to another node of the cluster
+            api = api.with_url(api.route.urls[0])
 
 
 def _fetch_progress(
@@ -104,7 +108,8 @@ def _fetch_progress(
     if live_status:
         return parse_live_status(live_status, machine), exit_status
     # HA may have moved the machine, or another address in PROXMOX_URL may still reach it.
-    located = wait_for_result(api.submit(fetch_machine, api, machine.vm_id), 1.0)
+    lookup = api.submit(lambda: fetch_machine(choose_url(api), machine.vm_id))
+    located = wait_for_result(lookup, 1.0)
     node = located.node if isinstance(located, Machine) else machine.node
     return replace(machine, node=node, status="unknown"), exit_status
 

@@ -6,9 +6,8 @@ from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from string import punctuation
 
-from ..diagnostics.rules.base import inflect
 from ..models import RUN_STATES, Machine, ProxmoxError
-from ..text.formatting import join_truncated
+from ..text.formatting import inflect, join_truncated
 from ..text.sanitize import quote, sanitize
 
 MAX_MACHINES_WITH_DEFAULT_DETAILS = 10  # details need several requests per machine

@@ -21,7 +21,8 @@ from ..cluster.tasks.task_lists import TaskHistory, find_last_failed_start
 from ..diagnostics.explanations.start_failures import explain_start_error
 from ..diagnostics.explanations.stops import explain_stop, format_stop_margin
 from ..models import Machine
-from ..text.formatting import format_names_or_ids, join_present, join_truncated
+from ..text.formatting import join_present, join_truncated
+from ..text.names import format_names_or_ids
 from ..transport.reader import ClusterReader
 from ..transport.values import parse_text
 from .selection import Details, Selection

@@ -37,6 +37,7 @@ PRIVILEGE_AND_HIDDEN_DATA_BY_PATH = {
     "/sdn": ("SDN.Audit", "SDN zones"),
     "/access": ("Sys.Audit", "token expiry"),
 }
+PARTLY_VISIBLE_PATHS = ("/vms", "/storage")  # a grant on a pool shows some of their rows
 
 
 class Section(NamedTuple):
@@ -139,7 +140,13 @@ def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
     for path in paths:
         privilege, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
         if find_missing_privileges(reader.fetch(PERMISSIONS), {path: privilege}):
-            reader.gaps.add(subject, f"the token needs {privilege} on {path}")
+            hidden = f"{subject} that may be hidden" if path in PARTLY_VISIBLE_PATHS else subject
+            reader.gaps.add(hidden, f"the token needs {privilege} on {path}")
+
+
+def probe_hidden_machines(reader: ClusterReader) -> bool:
+    """Whether the token may see only some machines, such as those of one pool."""
+    return bool(find_missing_privileges(reader.fetch(PERMISSIONS), {"/vms": "VM.Audit"}))
 
 
 def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:

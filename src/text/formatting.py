@@ -1,9 +1,12 @@
 """Formatting of numbers, sizes, durations and lists."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Iterable, Sequence, Sized
+from typing import TypeVar
 
-from ..models import Machine
 from .times import DAY, HOUR, MINUTE
+
+K = TypeVar("K")
+T = TypeVar("T")
 
 MAX_NAMES = 10
 BYTE_UNITS = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"))
@@ -14,13 +17,6 @@ def join_truncated(names: Iterable[str], separator: str = ", ") -> str:
     names = list(names)
     rest = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
     return separator.join(names[:MAX_NAMES]) + rest
-
-
-def format_names_or_ids(machines: Collection[Machine]) -> str:
-    """List all machines by name, or only by ID if there are more than MAX_NAMES."""
-    if len(machines) > MAX_NAMES:
-        return f"machines {', '.join(str(machine.vm_id) for machine in machines)}"
-    return ", ".join(machine.short for machine in machines)
 
 
 def join_present(*parts: object, separator: str = ", ") -> str:
@@ -65,3 +61,21 @@ def format_percent(fraction: float) -> str:
     """Format a fraction as a percentage, such as 62%. A fraction below 1 never rounds to 100%."""
     percent = round(max(0.0, fraction) * 100)
     return f"{99 if percent == 100 and fraction < 1 else percent}%"
+
+
+def group_by(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+    """Group items by a key, keeping their order, so that each group can become one line."""
+    groups: dict[K, list[T]] = {}
+    for item in items:
+        groups.setdefault(key(item), []).append(item)
+    return groups
+
+
+def inflect(items: Sized, singular: str, plural: str) -> str:
+    """Return `singular` if there is exactly one item, otherwise `plural`."""
+    return singular if len(items) == 1 else plural
+
+
+def format_command_advice(nodes: Sequence[str], command: str) -> str:
+    """Return a sentence that advises running a command. Example: Run pvesm status on pve1."""
+    return f"Run {command} on {inflect(nodes, nodes[0], 'each affected node')}."

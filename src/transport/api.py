@@ -4,6 +4,7 @@ import json
 import logging
 from collections.abc import Collection, Mapping
 from concurrent.futures import Future, wait
+from copy import copy
 from functools import partial
 from typing import Any, TypeVar
 
@@ -23,6 +24,7 @@ from .errors import (
     error_from_foreign_response,
     error_from_response,
 )
+from .route import Route
 from .scheduler import Scheduler
 from .workers import WorkerPool
 
@@ -34,12 +36,16 @@ MAX_REQUEST_THREADS = 1000
 
 
 class Api:
-    """A thread-safe wrapper around proxmoxer that turns every failure into a ProxmoxError."""
+    """A thread-safe wrapper around proxmoxer that turns every failure into a ProxmoxError.
+
+    All requests of an Api go to `url`, which never changes. A call gets its Api from
+    `failover.choose_url`, so an action is always sent to the URL at which it was checked.
+    """
 
     def __init__(self, clients_by_url: Mapping[str, Any], settings: Settings) -> None:
         self.settings = settings
-        self.urls = list(settings.urls)  # requests go to the first one
-        self.last_nodes: list[str] = []  # the nodes that were not offline in the previous call
+        self.url = settings.urls[0]
+        self.route = Route(settings.urls)
         self.clients_by_url = clients_by_url
         self._connection = Connection(settings)
         self._threads = WorkerPool(MAX_REQUEST_THREADS)
@@ -60,34 +66,33 @@ class Api:
         """The current time on Proxmox's clock, in seconds since 1970."""
         return self._connection.now
 
-    def prefer(self, url: str) -> None:
-        """Send future requests to `url`, which is one of the URLs in PROXMOX_URL."""
-        self.urls[:] = sorted(self.urls, key=lambda other: other != url)
+    def with_url(self, url: str) -> "Api":
+        """Return an Api for another URL in PROXMOX_URL, with the same connections and cache."""
+        api = copy(self)
+        api.url = url
+        return api
 
-    def get(self, path: str, url: str = "") -> Any:
+    def get(self, path: str) -> Any:
         """GET an API path, such as nodes/pve1/qemu, and return the data of the response."""
-        return self._request("get", path, url or self.urls[0])
+        return self._request("get", path)
 
     def post(self, path: str, **params: Any) -> Any:
         """Send a POST request. It is never retried."""
-        return self._request("post", path, self.urls[0], **params)
+        return self._request("post", path, **params)
 
-    def start_get(
-        self, endpoint: Endpoint[Any], url: str = "", thread_pool: WorkerPool | None = None
-    ) -> Request:
+    def start_get(self, endpoint: Endpoint[Any], thread_pool: WorkerPool | None = None) -> Request:
         """Start a GET request in the background, unless a valid result is in the cache."""
-        url = url or self.urls[0]
-        send = partial(self._fetch, endpoint, url)
+        send = partial(self._fetch, endpoint)
         start = partial(self._scheduler.submit, thread_pool or self._threads, endpoint, send)
-        return self.cache.get_or_send_request(endpoint, url, start)
+        return self.cache.get_or_send_request(endpoint, self.url, start)
 
-    def _fetch(self, endpoint: Endpoint[T], url: str) -> T:
+    def _fetch(self, endpoint: Endpoint[T]) -> T:
         try:
-            data = self.get(endpoint.path, url)
+            data = self.get(endpoint.path)
         except ProxmoxError as error:
             if not (endpoint.retry_on_500 and error.status == 500):
                 raise
-            data = self.get(endpoint.path, url)
+            data = self.get(endpoint.path)
         if endpoint.follow_up:
             endpoint.follow_up(self, endpoint.node, data)
         return endpoint.parse(data)
@@ -97,8 +102,9 @@ class Api:
         self.cache.evict_expired()
         self._scheduler.discard_finished()
 
-    def _request(self, method: str, path: str, url: str, **params: Any) -> Any:
-        """Send one request to `url` and return its data. Raises ProxmoxError if it fails."""
+    def _request(self, method: str, path: str, **params: Any) -> Any:
+        """Send one request and return its data. Raises ProxmoxError if it fails."""
+        url = self.url
         node = parse_node_from_path(path)
         try:
             return getattr(self.clients_by_url[url](path), method)(**params)
@@ -111,7 +117,7 @@ class Api:
         except requests.RequestException as error:
             failure = error_from_exception(error, url, node, self.settings)
         if isinstance(failure, TokenRejectedByNodeError):
-            self.get("version", url)  # raises the right error if the URL rejects the token too
+            self.get("version")  # raises the right error if the URL rejects the token too
         raise failure
 
 

@@ -91,12 +91,11 @@ HaStatusRow = TypedDict(
         "status": str,
         "quorate": Flag,
         "armed-state": str,
+        "resource_mode": str,
         "state": str,
+        "timestamp": int,
     },
     total=False,
-)
-QDeviceStatus = TypedDict(
-    "QDeviceStatus", {"State": str, "Algorithm": str, "QNetd host": str}, total=False
 )
 
 
@@ -124,7 +123,6 @@ PERMISSIONS: Endpoint[Permissions] = Endpoint("access/permissions")
 CLUSTER_STATUS: Endpoint[list[ClusterStatusRow]] = Endpoint("cluster/status", "quorum")
 HA_STATUS: Endpoint[list[HaStatusRow]] = Endpoint("cluster/ha/status/current", "HA status")
 NODE_STATUS: Endpoint[NodeStatus] = Endpoint("nodes/{node}/status", "live node metrics")
-QDEVICE: Endpoint[QDeviceStatus] = Endpoint("cluster/config/qdevice", "QDevice")
 REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
     "cluster/replication", "replication jobs", DETAIL_TIMEOUT
 )

@@ -1,17 +1,16 @@
-"""Choose which URL in PROXMOX_URL a tool call uses, preferring a node that has quorum."""
+"""Choose which URL in PROXMOX_URL a call uses: one of the same cluster, preferably with quorum."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from typing import Any
 
 from ..models import ProxmoxError
-from .api import Api
-from .connection import CONNECT_TIMEOUT
+from .api import Api, wait_for_result
 from .endpoint import Endpoint
-from .endpoints import CLUSTER_STATUS, HA_STATUS, NODES
-from .errors import NotProxmoxError
+from .endpoints import NODES
+from .quorum import fetch_membership
 from .reader import ClusterReader, matches_node_name
-from .values import parse_bool, parse_text
+from .route import Membership
 
 HEAD_START = 1.0  # seconds for a URL to respond before the next URL is tried as well
 
@@ -23,8 +22,7 @@ def open_reader(
 
     `only_node` limits the prefetching to one node. Raises ProxmoxError if /nodes fails.
     """
-    fail_over(api)
-    reader = ClusterReader(api, timeout)
+    reader = ClusterReader(choose_url(api), timeout)
     reader.prefetch(NODES)
 
     def prefetch_from(nodes: list[str]) -> None:
@@ -32,73 +30,71 @@ def open_reader(
             nodes = [node for node in nodes if matches_node_name(node, only_node)]
         reader.prefetch(*endpoints, nodes=nodes)
 
-    prefetch_from(api.last_nodes)  # online in the previous call, so no need to wait for /nodes
-    api.last_nodes = reader.fetch_nodes()
+    prefetch_from(api.route.last_nodes)  # no need to wait for /nodes
+    api.route.last_nodes = reader.fetch_nodes()
     prefetch_from(reader.online)
     reader.prefetch_time_zone()
     return reader
 
 
-def fail_over(api: Api) -> None:
-    """If PROXMOX_URL lists several URLs, switch to one whose node has quorum.
+def choose_url(api: Api) -> Api:
+    """Return the Api for all requests of one call.
 
-    Quorum matters because an isolated node wrongly reports all other nodes as offline.
+    Its URL is the first to report that its node has quorum, or else the first to respond. Quorum
+    matters because an isolated node wrongly reports all other nodes as offline. A URL of another
+    cluster is never chosen. Raises ProxmoxError if no URL is usable.
     """
-    if len(api.urls) > 1:
-        connect_to_quorate_node(api)
-
-
-def connect_to_quorate_node(api: Api) -> bool:
-    """Switch to the first URL to report that its node has quorum, and return True.
-
-    If no node has quorum, switch to the first URL that responds, and return False. Raises
-    ProxmoxError if no URL responds.
-    """
-    untried = list(api.urls)
-    pending: dict[Future[Any], str] = {}
-    urls_without_quorum = []
+    route = api.route
+    if len(route.urls) == 1:
+        return api
+    chosen = ""
     failures = []
+    for url, result in _fetch_memberships(api):
+        if isinstance(result, ProxmoxError):
+            failures.append(result)
+        elif not route.accept(url, result):
+            failures.append(_build_other_cluster_error(url, result))
+        elif result.is_quorate is False:
+            chosen = chosen or url
+        else:
+            chosen = url
+            break
+    if not chosen:
+        causes = " ".join(failure.cause for failure in failures)
+        raise ProxmoxError(causes, failures[0].advice, failures[0].status)
+    route.prefer(chosen)
+    return api.with_url(chosen)
+
+
+def _fetch_memberships(api: Api) -> Iterator[tuple[str, Membership | ProxmoxError]]:
+    """Ask the URLs in turn, each with a head start, and yield the results as they arrive.
+
+    While no cluster is in use yet, a standalone host comes last unless it is the first URL. It may
+    be a node that has left the cluster.
+    """
+    untried = list(api.route.urls)
+    pending: dict[Future[Membership], str] = {}
+    postponed = []
     while untried or pending:
         if untried:
             url = untried.pop(0)
-            pending[api.submit(_probe_quorum, api, url)] = url
+            pending[api.submit(fetch_membership, api.with_url(url))] = url
         finished, _ = wait(pending, HEAD_START, FIRST_COMPLETED)
-        for probe in finished:
-            url = pending.pop(probe)
-            result = probe.result()
-            if isinstance(result, ProxmoxError):
-                failures.append(result)
-            elif result:
-                api.prefer(url)
-                return True
+        for request in finished:
+            url = pending.pop(request)
+            result = wait_for_result(request, 0)
+            is_standalone = isinstance(result, Membership) and result.is_standalone
+            if is_standalone and not api.route.cluster and url != api.route.urls[0]:
+                postponed.append((url, result))
             else:
-                urls_without_quorum.append(url)
-    if not urls_without_quorum:
-        causes = " ".join(failure.cause for failure in failures)
-        raise ProxmoxError(causes, failures[0].advice, failures[0].status)
-    api.prefer(urls_without_quorum[0])
-    return False
+                yield url, result
+    yield from postponed
 
 
-def _probe_quorum(api: Api, url: str) -> bool | ProxmoxError:
-    """Return whether the node at `url` may have quorum, or the error if the URL is unusable."""
-    reader = ClusterReader(api, CONNECT_TIMEOUT + 1, url)
-    if error := reader.fetch_error(CLUSTER_STATUS):
-        # Without Sys.Audit, quorum is unknown, and the URL is accepted.
-        return (error.status == 403 and not isinstance(error, NotProxmoxError)) or error
-    return fetch_quorum(reader)[1] is not False
-
-
-def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:
-    """Return the cluster's name and whether the cluster has quorum.
-
-    Both values are None for a standalone host. The name is also None if corosync is not running.
-    """
-    for row in reader.fetch_list(CLUSTER_STATUS):
-        if row.get("type") == "cluster":
-            return parse_text(row.get("name")), parse_bool(row.get("quorate"))
-    # Without corosync, /cluster/status makes a cluster node look standalone. The HA status still
-    # reports the missing quorum.
-    if any(row.get("quorate") == 0 for row in reader.fetch_list(HA_STATUS)):
-        return None, False
-    return None, None
+def _build_other_cluster_error(url: str, membership: Membership) -> ProxmoxError:
+    owner = "a standalone host" if membership.is_standalone else "another cluster"
+    return ProxmoxError(
+        f"{url} was not used: it belongs to {owner}, not to the cluster or host that this server "
+        "has been using",
+        "List only the nodes of one cluster in PROXMOX_URL, and restart the MCP server.",
+    )

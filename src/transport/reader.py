@@ -56,7 +56,7 @@ class ClusterReader:
         timeouts: Each node's first request that Proxmox did not answer, even an optional one.
     """
 
-    def __init__(self, api: Api, timeout: float = LIST_TIMEOUT, url: str = "") -> None:
+    def __init__(self, api: Api, timeout: float = LIST_TIMEOUT) -> None:
         """Set the deadline `timeout` seconds from now."""
         api.clean_up()
         self.api = api
@@ -66,7 +66,6 @@ class ClusterReader:
         self.gaps = GapLog()
         self.throttle = Throttle()
         self.timeouts: dict[str, ProxmoxError] = {}
-        self._url = url or api.urls[0]  # fixed, even if another call fails over meanwhile
         self._deadline = time.monotonic() + timeout
         self._now: float | None = None
         self._time_zone: Future[ClusterZone] | None = None
@@ -187,9 +186,9 @@ class ClusterReader:
         with self._lock:
             if self._time_zone is None:
                 # A separate reader, because the result outlives this call, and adds no gaps to it.
-                reader = ClusterReader(self.api, NODE_TIME.timeout, self._url)
+                reader = ClusterReader(self.api, NODE_TIME.timeout)
                 start = partial(self.api.submit, reader._look_up_time_zone, self.online)
-                request = self.api.cache.get_or_send_request(CLUSTER_ZONE, self._url, start)
+                request = self.api.cache.get_or_send_request(CLUSTER_ZONE, self.api.url, start)
                 self._time_zone = request.response
             return self._time_zone
 
@@ -219,7 +218,7 @@ class ClusterReader:
             if endpoint.key not in self._requests:
                 now = time.monotonic()
                 thread_pool, timeout = self.throttle.choose_thread_pool_and_timeout(endpoint)
-                request = self.api.start_get(endpoint, self._url, thread_pool)
+                request = self.api.start_get(endpoint, thread_pool)
                 deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT))
                 self._requests[endpoint.key] = PendingRequest(request, deadline)
                 is_recent = not request.response.done() or endpoint.cache_ttl <= Ttl.ZFS_POOLS

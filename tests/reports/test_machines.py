@@ -385,7 +385,7 @@ def test_a_missing_privilege_is_named_if_it_hides_machines_or_tasks(monkeypatch:
     result, _ = run_scenario(healthy_scenario("", TOOL, one_vm_only, status="stopped"), monkeypatch)
     assert "tasks and backups: the token needs Sys.Audit on /" in result.text
     result, _ = run_scenario(healthy_scenario("", TOOL, one_vm_only, tag="absent"), monkeypatch)
-    assert "machines: the token needs VM.Audit on /vms" in result.text
+    assert "machines that may be hidden: the token needs VM.Audit on /vms" in result.text
 
 
 def test_a_node_crash_is_reported_even_if_many_machines_are_listed(monkeypatch: Patch) -> None:

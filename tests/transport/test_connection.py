@@ -332,7 +332,7 @@ def test_a_connection_that_was_slow_to_open_is_reused(connect: Connect, monkeypa
 
 @pytest.mark.parametrize(
     "status",
-    [{"/cluster/status": [{"type": "cluster", "name": "demo", "quorate": 0}]}, NO_COROSYNC],
+    [{"/cluster/status": [{"type": "cluster", "name": "fakecluster", "quorate": 0}]}, NO_COROSYNC],
 )
 def test_an_address_with_quorum_is_preferred_to_one_without(
     cluster: Cluster, other_node: Cluster, connect: Connect, status: dict[str, Any]
@@ -358,7 +358,9 @@ def test_concurrent_tool_calls_both_use_the_address_that_has_quorum(
         requests.append(request)
         while len(requests) % 2:
             await asyncio.sleep(0.01)
-        return web.json_response({"data": [{"type": "cluster", "name": "demo", "quorate": 0}]})
+        return web.json_response(
+            {"data": [{"type": "cluster", "name": "fakecluster", "quorate": 0}]}
+        )
 
     cluster.raw["/cluster/status"] = answer_two_at_once
     cluster.pve.add_node("pve2", online=False)
@@ -379,7 +381,7 @@ def test_a_power_action_is_polled_through_another_address_if_the_first_loses_quo
 
     async def start_and_cut_off(_: web.Request) -> web.Response:
         cluster.raw = dict.fromkeys((task, machine), respond(595, "No route to host", ""))
-        cluster.rows["/cluster/status"] = [{"type": "cluster", "name": "demo", "quorate": 0}]
+        cluster.rows["/cluster/status"] = [{"type": "cluster", "name": "fakecluster", "quorate": 0}]
         return web.json_response({"data": upid})
 
     cluster.pve.add_vm(100, "web")
@@ -463,3 +465,103 @@ def test_a_failing_ceph_request_does_not_cause_a_failover(
     cluster.raw["/cluster/ceph/status"] = drop_connection
     assert connect(cluster.pve.url, other_node.pve.url).get_overview().attention == []
     assert other_node.sent == []
+
+
+def set_membership(cluster: Cluster, name: str, *nodes: str) -> None:
+    """Make a fake report this cluster and its nodes. Without a name, it is a standalone host."""
+    rows = [{"type": "cluster", "name": name, "quorate": 1}] if name else []
+    rows += [{"type": "node", "name": node, "online": 1} for node in nodes]
+    cluster.rows["/cluster/status"] = rows
+
+
+@pytest.fixture
+def two_urls(cluster: Cluster, other_node: Cluster, connect: Connect, monkeypatch: Patch):
+    """Provide a client for two fakes, in which VM 100 is "test-vm" and "prod-db"."""
+    for fake, name in ((cluster, "test-vm"), (other_node, "prod-db")):
+        fake.pve.add_vm(100, name, status="running").started_at -= 600
+        set_membership(fake, "lab", "pve1", "pve2")
+    return connect(cluster.pve.url, other_node.pve.url)
+
+
+def list_names(client: ProxmoxClient) -> list[str | None]:
+    return [machine.name for machine in client.get_all_machines().machines]
+
+
+@pytest.mark.parametrize("other_name", ["prod", "lab"], ids=["another cluster", "a clone"])
+def test_a_reboot_is_sent_to_the_url_at_which_it_was_checked(
+    cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient, monkeypatch: Patch, other_name
+) -> None:
+    set_membership(other_node, other_name, "pve1", "pve2")
+
+    async def answer_slowly_from_now_on(_: web.Request) -> web.Response:
+        monkeypatch.setattr("src.transport.failover.HEAD_START", 0.01)
+        cluster.delay["/cluster/status"] = 0.5
+        return web.json_response({"data": cluster.rows["/cluster/status"]})
+
+    cluster.raw["/cluster/status"] = answer_slowly_from_now_on
+    for fake in (cluster, other_node):
+        fake.raw["/nodes/pve1/qemu/100/status/reboot"] = respond(500, "VM 100 not running", "")
+    with pytest.raises(ProxmoxError, match="test-vm"):
+        two_urls.set_machine_state("pve1", 100, "reboot")
+    assert (cluster.posts, other_node.posts) == (["/pve1/qemu/100/status/reboot"], [])
+
+
+OTHER_CLUSTERS = {"another cluster": ("prod", "pve1", "pve2"), "a standalone host": ("", "pve2")}
+
+
+@pytest.mark.parametrize("other", OTHER_CLUSTERS)
+def test_the_url_of_another_cluster_is_never_used_for_failover(
+    cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient, monkeypatch: Patch, other: str
+) -> None:
+    set_membership(other_node, *OTHER_CLUSTERS[other])
+    assert list_names(two_urls) == ["test-vm"]
+    monkeypatch.setattr("src.transport.failover.HEAD_START", 0.01)
+    cluster.delay["/cluster/status"] = 0.3
+    assert list_names(two_urls) == ["test-vm"]
+
+    cluster.raw["/cluster/status"] = drop_connection
+    with pytest.raises(ProxmoxError, match=f"{other_node.pve.url} was not used: .* to {other}"):
+        two_urls.set_machine_state("pve1", 100, "stop")
+    assert other_node.posts == []
+
+
+def test_a_token_without_sys_audit_tells_clusters_apart_by_their_nodes(
+    cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient
+) -> None:
+    denied = respond(403, "Permission check failed (/, Sys.Audit)", "")
+    other_node.raw["/cluster/status"] = cluster.raw["/cluster/status"] = denied
+    cluster.pve.add_node("pve2")
+    assert list_names(two_urls) == ["test-vm"]
+    cluster.raw["/cluster/status"] = drop_connection
+    with pytest.raises(ProxmoxError, match="was not used: it belongs to a standalone host"):
+        list_names(two_urls)
+    other_node.pve.add_node("pve2")
+    assert list_names(two_urls) == ["prod-db"]
+
+
+def test_a_fresh_server_prefers_the_first_url_to_a_quicker_standalone_host(
+    cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient, monkeypatch: Patch
+) -> None:
+    monkeypatch.setattr("src.transport.failover.HEAD_START", 0.01)
+    set_membership(other_node, "", "pve2")
+    cluster.delay["/cluster/status"] = 0.3
+    assert list_names(two_urls) == ["test-vm"]
+
+
+def test_failover_within_a_cluster_does_not_wait_for_a_silent_url(
+    cluster: Cluster, two_urls: ProxmoxClient, monkeypatch: Patch
+) -> None:
+    monkeypatch.setattr("src.transport.failover.HEAD_START", 0.01)
+    monkeypatch.setattr("src.transport.quorum.CONNECT_TIMEOUT", 3600)
+    cluster.raw["/cluster/status"] = hang
+    assert list_names(two_urls) == ["prod-db"]
+
+
+def test_a_standalone_host_keeps_its_second_address_and_may_create_a_cluster(
+    cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient
+) -> None:
+    set_membership(other_node, "", "pve1")
+    cluster.raw["/cluster/status"] = drop_connection
+    assert list_names(two_urls) == ["prod-db"]
+    set_membership(other_node, "lab", "pve1")
+    assert list_names(two_urls) == ["prod-db"]

@@ -54,6 +54,5 @@ def test_a_call_after_failover_does_not_wait_for_a_request_to_the_previous_url(m
     api, replay = start_replay(monkeypatch, delay_response("/nodes", 60))
     cached_nodes = Endpoint("nodes", cache_ttl=60)
     ClusterReader(api).prefetch(cached_nodes)
-    api.prefer(api.urls[1])
     delay_response("/nodes", 0)({"before": replay.before})
-    assert ClusterReader(api).fetch_error(cached_nodes) is None
+    assert ClusterReader(api.with_url(api.settings.urls[1])).fetch_error(cached_nodes) is None

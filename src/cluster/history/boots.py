@@ -135,6 +135,17 @@ def fetch_last_shutdown(reader: ClusterReader, node: str) -> Task | None:
     return _fetch_shutdown(reader, sorted(tasks, key=lambda task: task.start_time), reader.now)
 
 
+def probe_shutting_down(reader: ClusterReader, node: str) -> bool:
+    """Whether an online node's stopall task is running, or has just ended and nothing followed."""
+    return any(
+        (task.is_running or task == fetch_last_shutdown(reader, node))
+        and task.start_time > reader.fetch_boot_time(node)
+        for task in reader.fetch_list(CLUSTER_TASKS)
+        if task.node == node and is_shutdown_task(task)
+        if task.overlaps(reader.now - MAX_SHUTDOWN_DELAY, math.inf)
+    )
+
+
 def fetch_next_boot(history: TaskHistory, node: str, time: float) -> Boot | None:
     """Return a node's first boot after `time`."""
     return next((boot for boot in fetch_boots(history, node) if boot.time > time), None)

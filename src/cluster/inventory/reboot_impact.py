@@ -1,15 +1,16 @@
-"""Predict how rebooting a node would affect its machines, HA and the cluster's quorum."""
+"""Predict how rebooting a node would affect its machines, and where they can migrate."""
 
 import re
-from collections.abc import Iterable
 from enum import Enum, auto
 from typing import TypedDict
 
 from ...models import Machine
+from ...text.sanitize import quote
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ...transport.endpoints import HA_STATUS, PERMISSIONS, QDEVICE
+from ...transport.endpoints import HA_STATUS, PERMISSIONS, REPLICATION_JOBS
+from ...transport.quorum import COROSYNC_NODES, QDEVICE
 from ...transport.reader import ClusterReader
-from ...transport.values import Flag, Number, parse_bool, parse_int
+from ...transport.values import Flag, parse_bool, parse_int
 from .guest_config import GuestConfig, VolumeKind
 from .storages import fetch_node_storages, probe_lacks_storage_privilege
 
@@ -47,25 +48,12 @@ class HaResource(TypedDict, total=False):
     group: str
 
 
-class CorosyncNode(TypedDict, total=False):
-    """A row of cluster/config/nodes."""
-
-    node: str
-    quorum_votes: Number
-
-
 CLUSTER_OPTIONS: Endpoint[ClusterOptions] = Endpoint("cluster/options", timeout=DETAIL_TIMEOUT)
 HA_RULES: Endpoint[list[HaRule]] = Endpoint("cluster/ha/rules", timeout=DETAIL_TIMEOUT)
 # Proxmox VE 8 has HA groups instead of rules.
 HA_GROUPS: Endpoint[list[HaGroup]] = Endpoint("cluster/ha/groups", timeout=DETAIL_TIMEOUT)
 HA_RESOURCES: Endpoint[list[HaResource]] = Endpoint("cluster/ha/resources", timeout=DETAIL_TIMEOUT)
-COROSYNC_NODES: Endpoint[list[CorosyncNode]] = Endpoint(
-    "cluster/config/nodes", timeout=DETAIL_TIMEOUT
-)
-REBOOT_ENDPOINTS = (CLUSTER_OPTIONS, HA_RULES, COROSYNC_NODES, QDEVICE, PERMISSIONS)
-# In the status of a node's LRM. Older versions do not mention the watchdog, which an active LRM
-# always holds. An LRM stays active while its HA machines are stopped.
-ACTIVE_WATCHDOG_PATTERN = re.compile(r"watchdog active|\(active,")
+REBOOT_ENDPOINTS = (CLUSTER_OPTIONS, HA_RULES, HA_STATUS, COROSYNC_NODES, QDEVICE, PERMISSIONS)
 
 GuestConfigs = dict[int, GuestConfig]  # by vm_id
 
@@ -135,67 +123,86 @@ def _fetch_missing_storages(
 
 
 def fetch_migration_obstacles(
-    reader: ClusterReader, machine: Machine, config: GuestConfig | None, unshared: set[str]
+    reader: ClusterReader,
+    machine: Machine,
+    config: GuestConfig | None,
+    targets: set[str],
+    all_machines: list[Machine],
 ) -> list[str]:
-    """Name what may keep a machine from migrating. An empty list does not prove that it can.
-
-    `unshared` has the storages that other nodes cannot use.
-    """
+    """Name what keeps a machine from migrating to the `targets`. No obstacle is no guarantee."""
+    obstacles = [f"lock {quote(machine.lock)}"] if machine.lock else []
+    for rule in fetch_ha_rules(reader, [machine]) if machine.managed else ():
+        targets = _apply_ha_rule(rule, targets, all_machines)
+    if not targets:
+        obstacles.append("HA rules that allow no available node")
     if not config:
-        return ["a configuration that could not be read"]
-    obstacles = [device.label for device in config.devices]
+        return [*obstacles, "a configuration that could not be read"]
+    obstacles += (device.label for device in config.devices)
+    unshared = fetch_unshared_storages(reader, {machine.node, *targets})
     # An administrator can move disks to another storage during a migration, but HA cannot.
-    obstacles += [
+    moves_disks = not machine.managed or targets & fetch_replica_nodes(reader, machine)
+    obstacles += (
         f"{volume.kind.value} on unshared storage {volume.storage}"
         for volume in config.volumes
-        if volume.storage in unshared and (machine.managed or volume.kind is VolumeKind.ISO)
-    ]
-    rules = fetch_ha_rules(reader, [machine]) if machine.managed else []
-    if any(parse_bool(r.get("strict")) or r.get("type") == "resource-affinity" for r in rules):
-        obstacles.append("an HA rule")
+        if volume.storage in unshared and (volume.kind is VolumeKind.ISO or not moves_disks)
+    )
     return list(dict.fromkeys(obstacles))
 
 
-def fetch_unshared_storages(reader: ClusterReader, node: str, targets: set[str]) -> set[str]:
-    """Return the storages of `node` that are local, or that one of the `targets` cannot use."""
+def _apply_ha_rule(rule: HaRule, nodes: set[str], machines: list[Machine]) -> set[str]:
+    """Return those of the `nodes` to which a rule lets HA move a machine."""
+    is_negative = rule.get("affinity") == "negative"
+    if rule.get("type") == "resource-affinity" and is_negative:
+        return nodes - {machine.node for machine in machines if _is_in_rule(machine, rule)}
+    if not parse_bool(rule.get("strict")):
+        return nodes
+    named = {entry.partition(":")[0] for entry in rule["nodes"].split(",")}
+    return nodes - named if is_negative else nodes & named
+
+
+def _is_in_rule(machine: Machine, rule: HaRule) -> bool:
+    return str(machine.vm_id) in re.findall(r"\d+", str(rule.get("resources")))
+
+
+def fetch_unshared_storages(reader: ClusterReader, nodes: set[str]) -> set[str]:
+    """Return the storages that are local, or that one of the `nodes` cannot use."""
     storages = fetch_node_storages(reader, [])
     usable = {(s.storage, s.nodes[0]) for s in storages if s.shared and s.active is not False}
     return {
         storage.storage
         for storage in storages
-        if any((storage.storage, name) not in usable for name in {node, *targets})
+        if any((storage.storage, node) not in usable for node in nodes)
     }
 
 
-def fetch_quorum_votes(reader: ClusterReader, node: str) -> tuple[int, int, int]:
-    """Count the cluster's quorum votes, to predict the effect of shutting down `node`.
-
-    Returns (votes that would remain, votes of `node`, total votes).
-    """
-    votes = {
-        row["node"]: parse_int(row.get("quorum_votes", 1)) or 0
-        for row in reader.fetch_list(COROSYNC_NODES)
-    }
-    total = sum(votes.values())
-    remaining = sum(votes[name] for name in votes if name not in {node, *reader.offline})
-    if qdevice := reader.fetch_dict(QDEVICE):
-        # With "LMS" (last man standing), the QDevice has enough votes to keep one node quorate.
-        qdevice_votes = total - 1 if "LMS" in qdevice.get("Algorithm", "") else 1
-        total += qdevice_votes
-        remaining += qdevice_votes if qdevice.get("State") == "Connected" else 0
-    return remaining, votes.get(node, 0), total
-
-
-def fetch_nodes_with_active_watchdog(reader: ClusterReader) -> set[str]:
-    """Return the online nodes that reset themselves about a minute after they lose quorum."""
+def fetch_replica_nodes(reader: ClusterReader, machine: Machine) -> set[str]:
+    """Return the nodes to which an enabled job replicates a machine's disks."""
     return {
-        row["node"]
-        for row in reader.fetch_list(HA_STATUS)
-        if row.get("type") == "lrm" and ACTIVE_WATCHDOG_PATTERN.search(row["status"])
-    }.intersection(reader.online)
+        job["target"]
+        for job in reader.fetch_list(REPLICATION_JOBS)
+        if parse_int(job.get("guest")) == machine.vm_id and not parse_bool(job.get("disable"))
+    }
 
 
-def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[HaRule]:
+def fetch_unreplicated_machines(
+    reader: ClusterReader, machines: list[Machine], configs: GuestConfigs
+) -> list[Machine]:
+    """Return the machines that have a disk on a local storage, and no replication job."""
+    local = {s.storage for s in fetch_node_storages(reader, []) if not s.shared}
+    return [
+        machine
+        for machine in machines
+        if machine.vm_id in configs and local.intersection(configs[machine.vm_id].storages)
+        if not (fetch_replica_nodes(reader, machine) or reader.fetch_error(REPLICATION_JOBS))
+    ]
+
+
+def probe_ha_ignores_machines(reader: ClusterReader) -> bool:
+    """Whether HA is disarmed in mode "ignore". /cluster/resources keeps the HA states even then."""
+    return any(row.get("resource_mode") == "ignore" for row in reader.fetch_list(HA_STATUS))
+
+
+def fetch_ha_rules(reader: ClusterReader, machines: list[Machine]) -> list[HaRule]:
     """Return the active HA rules that apply to any of the machines.
 
     The HA groups of Proxmox VE 8 are converted to node affinity rules.
@@ -203,12 +210,11 @@ def fetch_ha_rules(reader: ClusterReader, machines: Iterable[Machine]) -> list[H
     rules = reader.fetch_list(HA_RULES)
     if (error := reader.fetch_error(HA_RULES)) and error.status == 501:
         rules = _fetch_ha_groups_as_rules(reader)
-    ids = {str(machine.vm_id) for machine in machines}
     return [
         rule
         for rule in rules
         if not (parse_bool(rule.get("disable")) or rule.get("errors"))
-        and ids.intersection(re.findall(r"\d+", str(rule.get("resources"))))
+        and any(_is_in_rule(machine, rule) for machine in machines)
     ]
 
 

@@ -44,7 +44,7 @@ def start_smart_queries(api: Api, node: str, disk_rows: object) -> None:
                 parse=parse_smart_problems,
             )
             thread_pool, _ = throttle.choose_thread_pool_and_timeout(endpoint)
-            row["smart_problems"] = api.start_get(endpoint, thread_pool=thread_pool).response
+            row["smart_problems"] = api.start_get(endpoint, thread_pool).response
 
 
 def parse_smart_problems(response: Row) -> tuple[str, ...]:

@@ -1,19 +1,13 @@
 """Text about machine problems: abnormal states, stale locks, and removed or isolated nodes."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
 from ...cluster.inventory.machines import CREATION_LOCKS
 from ...models import KINDS, Machine, ProxmoxError
-from ...text.formatting import MAX_NAMES, join_truncated
+from ...text.formatting import join_truncated
+from ...text.names import format_names_or_count
 
 PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
-
-
-def format_names_or_count(machines: Collection[Machine]) -> str:
-    """Name the machines, or only count them if they are too many to name. Example: 38 machines."""
-    if len(machines) > MAX_NAMES:
-        return f"{len(machines)} machines"
-    return ", ".join(machine.short for machine in machines)
 
 
 def format_qemu_state(status: str) -> str:

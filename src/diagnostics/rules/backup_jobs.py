@@ -6,19 +6,14 @@ from typing import TypedDict
 from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob
 from ...cluster.inventory.storages import CLUSTER_STORAGE, probe_lacks_storage_privilege
 from ...models import KINDS, Machine, ProxmoxError
-from ...text.formatting import join_truncated, pluralize
+from ...text.formatting import inflect, join_truncated, pluralize
+from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
-from .base import (
-    Finding,
-    RuleContext,
-    Severity,
-    inflect,
-    join_machine_names,
-)
+from .base import Finding, RuleContext, Severity
 
 
 class VolumeTree(TypedDict, total=False):

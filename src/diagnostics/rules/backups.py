@@ -17,7 +17,8 @@ from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ...cluster.tasks.vzdump_log import BackupLog
 from ...models import Machine
-from ...text.formatting import join_truncated, pluralize
+from ...text.formatting import group_by, inflect, join_truncated, pluralize
+from ...text.names import join_machine_names
 from ...text.sanitize import quote
 from ...text.times import DAY, TimeFormatter
 from ...transport.endpoints import PERMISSIONS
@@ -31,15 +32,7 @@ from .backup_outcomes import (
     find_failed_outcomes,
     find_failed_task_logs,
 )
-from .base import (
-    Finding,
-    Rule,
-    RuleContext,
-    Severity,
-    group_by,
-    inflect,
-    join_machine_names,
-)
+from .base import Finding, Rule, RuleContext, Severity
 from .running_backups import check_running_backups
 
 

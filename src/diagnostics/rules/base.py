@@ -1,24 +1,21 @@
-"""What all health check rules share: their input, their findings, their runner and phrases."""
+"""What all health check rules share: their input, their findings and their runner."""
 
 import logging
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Sized
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from enum import IntEnum
 from threading import RLock
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from ...cluster.inventory.machines import fetch_machines, fetch_machines_with_tasks
 from ...cluster.inventory.nodes import fetch_nodes
 from ...cluster.tasks.task_lists import TaskHistory, fetch_history
 from ...models import Machine, Node, ProxmoxError
-from ...text.formatting import MAX_NAMES, join_truncated
 from ...text.times import TimeFormatter
 from ...transport.endpoint import Endpoint
-from ...transport.failover import fetch_quorum
+from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 
-K = TypeVar("K")
-T = TypeVar("T")
 MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
 
 log = logging.getLogger("mcp-proxmox")
@@ -169,24 +166,6 @@ def record_errors_as_unchecked(reader: ClusterReader, subject: str) -> Iterator[
         reader.gaps.add(subject, "unexpected response from Proxmox, see the server log")
 
 
-def group_by(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
-    """Group items by a key, keeping their order, so that each group can become one finding."""
-    groups: dict[K, list[T]] = {}
-    for item in items:
-        groups.setdefault(key(item), []).append(item)
-    return groups
-
-
-def inflect(items: Sized, singular: str, plural: str) -> str:
-    """Return `singular` if there is exactly one item, otherwise `plural`."""
-    return singular if len(items) == 1 else plural
-
-
-def format_command_advice(nodes: Sequence[str], command: str) -> str:
-    """Return a sentence that advises running a command. Example: Run pvesm status on pve1."""
-    return f"Run {command} on {inflect(nodes, nodes[0], 'each affected node')}."
-
-
 def format_occasions(moments: Sequence[float], times: TimeFormatter) -> str:
     """Say how often and when. Example: at least 3 times between 01:01 and 01:44 (7 h ago).
 
@@ -194,35 +173,3 @@ def format_occasions(moments: Sequence[float], times: TimeFormatter) -> str:
     """
     count = f"at least {len(moments)} times " if len(moments) > 1 else ""
     return count + times.format_when(*moments)
-
-
-def join_machine_names(machines: Iterable[Machine]) -> str:
-    """List machines without their nodes. Example: VM 100 (db), CT 200 (web)."""
-    return join_truncated(machine.short for machine in machines)
-
-
-def join_machine_labels(machines: Sequence[Machine]) -> str:
-    """List machines, grouped by node. Example: VM 100 (db), CT 200 (web) on pve1."""
-    if len({machine.node for machine in machines}) == 1:
-        return f"{join_machine_names(machines)} on {machines[0].node}"
-    by_node = group_by(machines[:MAX_NAMES], lambda machine: machine.node)
-    groups = [f"{join_machine_names(group)} on {node}" for node, group in by_node.items()]
-    if len(machines) > MAX_NAMES:
-        groups.append(f"{len(machines) - MAX_NAMES} more")
-    return " and ".join(groups)
-
-
-def describe_shared_problem(
-    machines: Sequence[Machine], problem: str, details: Iterable[str]
-) -> str:
-    """Describe a problem that several machines share, with one detail for each machine.
-
-    Example: 2 machines on pve1 stopped: VM 100 (db) at 13:55, CT 200 (web) at 13:57.
-    """
-    is_one_node = len({machine.node for machine in machines}) == 1
-    location = f" on {machines[0].node}" if is_one_node else ""
-    items = join_truncated(
-        f"{machine.short if is_one_node else machine.label} {detail}"
-        for machine, detail in zip(machines, details, strict=True)
-    )
-    return f"{len(machines)} machines{location} {problem}: {items}."

@@ -24,7 +24,15 @@ from ...cluster.inventory.guest_config import fetch_machines_with_configs
 from ...cluster.inventory.smart import TEMPERATURE_WARNING
 from ...cluster.inventory.storages import STORAGE_CONFIGS
 from ...models import Disk, ProxmoxError, share
-from ...text.formatting import format_percent, join_present, join_truncated, pluralize
+from ...text.formatting import (
+    format_command_advice,
+    format_percent,
+    inflect,
+    join_present,
+    join_truncated,
+    pluralize,
+)
+from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
 from ...transport.api import wait_for_all, wait_for_result
 from ...transport.cache import Ttl
@@ -32,15 +40,7 @@ from ...transport.endpoint import Endpoint
 from ...transport.gaps import DISK_QUERY_ADVICE
 from ...transport.reader import ClusterReader
 from ...transport.values import Number, Row, parse_bool, parse_int, parse_number, parse_rows
-from ..explanations.machines import format_names_or_count
-from .base import (
-    Finding,
-    Rule,
-    RuleContext,
-    Severity,
-    format_command_advice,
-    inflect,
-)
+from .base import Finding, Rule, RuleContext, Severity
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
 SMART_TIMEOUT = 1.0  # later results serve the next call

@@ -15,21 +15,13 @@ from ...cluster.tasks.task_lists import (
 )
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
-from ...text.formatting import join_truncated
+from ...text.formatting import group_by, inflect, join_truncated
+from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR
 from ...transport.reader import ClusterReader
 from ..explanations.start_failures import explain_recovered_storage, explain_start_error
-from .base import (
-    Finding,
-    MachinesById,
-    Rule,
-    RuleContext,
-    Severity,
-    group_by,
-    inflect,
-    join_machine_names,
-)
+from .base import Finding, MachinesById, Rule, RuleContext, Severity
 
 MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with delays, takes minutes
 

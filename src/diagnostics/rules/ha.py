@@ -5,22 +5,16 @@ from collections.abc import Iterator
 from ...cluster.history.boots import probe_booting
 from ...cluster.inventory.nodes import probe_unreachable
 from ...models import HA_STATES
-from ...text.formatting import format_duration, join_truncated, pluralize
+from ...text.formatting import format_command_advice, format_duration, join_truncated, pluralize
 from ...text.sanitize import quote, sanitize
 from ...transport.endpoints import HA_STATUS, HaStatusRow
+from ...transport.quorum import OLD_TIMESTAMP_MARKER
 from ...transport.reader import ClusterReader
 from ...transport.time_zone import NODE_TIME
 from ...transport.values import parse_bool, parse_int
-from .base import (
-    Finding,
-    Rule,
-    RuleContext,
-    Severity,
-    format_command_advice,
-)
+from .base import Finding, Rule, RuleContext, Severity
 
 # HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.
-OLD_TIMESTAMP_MARKER = "old timestamp"  # in a daemon's status if the timestamp is over 30 s old
 TIME_DRIFT_MARKER = "time drift"  # in a daemon's status from a difference of 2 s
 SIGNIFICANT_CLOCK_LAG = 20  # seconds by which a clock must be late to look like a dead daemon
 

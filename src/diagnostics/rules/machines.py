@@ -6,7 +6,8 @@ from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.machines import CREATION_LOCKS
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
 from ...models import BROKEN, FULL, HA_STATES, Machine, share
-from ...text.formatting import MAX_NAMES, format_percent
+from ...text.formatting import MAX_NAMES, format_percent, group_by, inflect
+from ...text.names import describe_shared_problem, format_names_or_count, join_machine_labels
 from ...text.sanitize import quote
 from ...transport.endpoints import PERMISSIONS, RESOURCES
 from ...transport.permissions import find_missing_privileges
@@ -14,21 +15,11 @@ from ...transport.reader import ClusterReader
 from ..explanations.machines import (
     PAUSED_STATES,
     describe_orphaned_machines,
-    format_names_or_count,
     format_qemu_state,
     format_unlock_advice,
 )
 from ..explanations.storages import explain_disk_storages
-from .base import (
-    Finding,
-    Rule,
-    RuleContext,
-    Severity,
-    describe_shared_problem,
-    group_by,
-    inflect,
-    join_machine_labels,
-)
+from .base import Finding, Rule, RuleContext, Severity
 
 
 def check_ha_states(context: RuleContext) -> Iterator[Finding]:

@@ -19,7 +19,8 @@ from ...cluster.inventory.nodes import (
 )
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ...models import FULL, Node, share
-from ...text.formatting import join_truncated, pluralize
+from ...text.formatting import format_command_advice, group_by, inflect, join_truncated, pluralize
+from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, MINUTE, TimeFormatter
 from ...transport.cache import Ttl
@@ -29,17 +30,7 @@ from ...transport.errors import TokenRejectedByNodeError
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_rows
 from ..explanations.load import explain_busiest_machines, explain_node_memory
-from .base import (
-    Finding,
-    Rule,
-    RuleContext,
-    Severity,
-    format_command_advice,
-    format_occasions,
-    group_by,
-    inflect,
-    join_machine_names,
-)
+from .base import Finding, Rule, RuleContext, Severity, format_occasions
 
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines

@@ -2,11 +2,15 @@
 
 from collections.abc import Iterator
 
-from ...cluster.inventory.reboot_impact import fetch_nodes_with_active_watchdog
 from ...text.formatting import join_truncated
 from ...text.sanitize import quote, sanitize
-from ...transport.endpoints import CLUSTER_STATUS, QDEVICE
-from ...transport.failover import fetch_quorum
+from ...transport.endpoints import CLUSTER_STATUS
+from ...transport.quorum import (
+    QDEVICE,
+    QDEVICE_CONNECTED,
+    fetch_nodes_with_active_watchdog,
+    fetch_quorum,
+)
 from ..explanations.machines import describe_isolated_node
 from .base import Finding, Rule, RuleContext, Severity
 
@@ -29,10 +33,9 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
 
 
 def check_qdevice(context: RuleContext) -> Iterator[Finding]:
-    # Proxmox returns {} if there is no QDevice, and also if the queried node does not run it.
     qdevice = context.reader.fetch_dict(QDEVICE)
-    state = sanitize(qdevice.get("State", "Connected"), 60)
-    if state != "Connected":
+    state = sanitize(qdevice.get("State", QDEVICE_CONNECTED), 60)
+    if state != QDEVICE_CONNECTED:
         host = sanitize(qdevice.get("QNetd host"), 80)
         text = (
             f"The cluster cannot reach its QDevice at {host}: {quote(state)}. It may lose quorum "

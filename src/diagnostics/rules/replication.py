@@ -5,20 +5,14 @@ from collections.abc import Iterator
 
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...models import Machine
-from ...text.formatting import join_truncated
+from ...text.formatting import inflect, join_truncated
 from ...text.sanitize import quote, sanitize
 from ...text.times import HOUR, TimeFormatter
 from ...transport.cache import Ttl
 from ...transport.endpoint import Endpoint
 from ...transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ...transport.values import parse_bool, parse_int, parse_rows
-from .base import (
-    Finding,
-    Rule,
-    RuleContext,
-    Severity,
-    inflect,
-)
+from .base import Finding, Rule, RuleContext, Severity
 
 MAX_SYNC_DELAY = HOUR  # a job that has been due for longer is not reported as healthy
 # To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.

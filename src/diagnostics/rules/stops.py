@@ -14,23 +14,13 @@ from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
-from ...text.formatting import join_truncated
+from ...text.formatting import group_by, inflect, join_truncated
+from ...text.names import describe_shared_problem, join_machine_labels, join_machine_names
 from ...text.sanitize import sanitize
 from ...text.times import DAY, MINUTE, TimeFormatter
 from ...transport.reader import ClusterReader
 from ..explanations.stops import explain_stop, format_stop_margin
-from .base import (
-    Finding,
-    Rule,
-    RuleContext,
-    Severity,
-    describe_shared_problem,
-    format_occasions,
-    group_by,
-    inflect,
-    join_machine_labels,
-    join_machine_names,
-)
+from .base import Finding, Rule, RuleContext, Severity, format_occasions
 
 MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
 ONBOOT_CHECK_LABEL = "start at boot of stopped machines"

@@ -18,21 +18,20 @@ from ...cluster.inventory.storages import (
 )
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
 from ...models import Machine, Storage
-from ...text.formatting import format_bytes, format_percent, join_truncated
+from ...text.formatting import (
+    format_bytes,
+    format_command_advice,
+    format_percent,
+    group_by,
+    inflect,
+    join_truncated,
+)
+from ...text.names import format_names_or_count
 from ...text.sanitize import quote
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
-from ..explanations.machines import format_names_or_count
 from ..explanations.storages import format_days_left, format_usage_trend
-from .base import (
-    Finding,
-    Rule,
-    RuleContext,
-    Severity,
-    format_command_advice,
-    group_by,
-    inflect,
-)
+from .base import Finding, Rule, RuleContext, Severity
 
 GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
 FORECAST_WARNING_DAYS = 7

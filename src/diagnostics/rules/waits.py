@@ -6,17 +6,12 @@ from collections.abc import Iterator
 from ...cluster.inventory.parsing import parse_waits
 from ...models import KINDS, Machine
 from ...text.formatting import format_percent
+from ...text.names import join_machine_labels
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ...transport.endpoints import NODE_STATUS
 from ...transport.values import parse_rows
-from .base import (
-    Finding,
-    Rule,
-    RuleContext,
-    Severity,
-    join_machine_labels,
-)
+from .base import Finding, Rule, RuleContext, Severity
 
 WAITS_CHECK_LABEL = "wait times of machines"
 

@@ -32,9 +32,9 @@ def test_root_is_not_named_if_the_log_that_would_show_ha_is_on_an_offline_node(r
     assert event["user"] is None
 
 
-def test_quorum_can_return_with_any_node(replay_call):
+def test_quorum_returns_with_the_rebooted_node(replay_call):
     text = replay_call("rebooting-in-maintenance", 1).text
-    assert "No machine can start until quorum returns." in text
+    assert "No machine can start until quorum returns with pve3." in text
 
 
 @pytest.mark.parametrize("position", [0, 1])

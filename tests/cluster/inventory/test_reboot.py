@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.cluster import GIB
+from tests.support.faults import add_finished_task
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     NODES,
@@ -13,7 +14,8 @@ from tests.support.overrides import (
     set_row,
     set_vm_disks,
 )
-from tests.support.replay import Row
+from tests.support.periods import build_period_scenarios, replay_everyday
+from tests.support.replay import Row, load_recording
 from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.transcripts import run_scenario
 
@@ -21,6 +23,8 @@ HA_STATUS = "/cluster/ha/status/current"
 APP_CONFIG = "/nodes/pve3/qemu/400/config?current=1"
 MIGRATE_POLICY = set_response("/cluster/options", {"ha": {"shutdown_policy": "migrate"}})
 PVE2_OFFLINE = set_row("/nodes", "node", "pve2", status="offline")
+NO_ALLOWED_NODE = "HA rules that allow no available node"
+HOLDS_UP = "can hold up the shutdown of pve3 with no time limit"
 IDLE_LRM = "idle, watchdog standby"
 WAITS = "The shutdown of pve3 waits, with no time limit, for any machine that cannot move."
 
@@ -90,7 +94,7 @@ def test_the_memory_of_machines_that_may_be_unable_to_move_is_stated(monkeypatch
         set_response("/nodes/pve1/qemu/112/config?current=1", {"hostpci0": "0000:01:00.0"}),
     )
     assert "The running machines use 28.2 GiB of memory" in text
-    assert "Those that may be unable to migrate use 8.0 GiB." in text
+    assert "Those with obstacles to migration use 8.0 GiB." in text
 
 
 @pytest.mark.parametrize(
@@ -145,9 +149,9 @@ def test_an_idle_node_that_receives_no_ha_machine_is_not_reset(monkeypatch):
     assert "reset" not in text
 
 
-def test_any_node_can_restore_quorum_and_an_offline_node_is_not_reset(monkeypatch):
+def test_quorum_returns_with_the_node_and_an_offline_node_is_not_reset(monkeypatch):
     text = fetch_text(monkeypatch, "pve3", PVE2_OFFLINE, set_lrm_status("pve2", "active"))
-    assert "offline: pve2). No machine can start until quorum returns." in text
+    assert "offline: pve2). No machine can start until quorum returns with pve3." in text
     assert "resets pve1 and all machines there." in text
 
 
@@ -157,13 +161,15 @@ STRICT_RULE = {"type": "node-affinity", "resources": "vm:400", "nodes": "pve3", 
 OBSTACLES = {
     "a rule keeps three machines apart": (
         set_response("/cluster/ha/rules", [SEPARATE_RULE]),
-        "an HA rule",
+        NO_ALLOWED_NODE,
     ),
-    "a strict rule": (set_response("/cluster/ha/rules", [STRICT_RULE]), "an HA rule"),
+    "a strict rule": (set_response("/cluster/ha/rules", [STRICT_RULE]), NO_ALLOWED_NODE),
     "a local disk with a snapshot": (
         set_response(APP_CONFIG, {"scsi0": "local:400/vm-400-disk-0.qcow2", "parent": "before"}),
         "disk on unshared storage local",
     ),
+    "a USB device": (set_response(APP_CONFIG, {"usb0": "host=1-2"}), "USB device 1-2"),
+    "a lock": (set_resource("qemu/400", lock="snapshot"), 'lock "snapshot"'),
     "a mapped PCI device": (
         set_response(APP_CONFIG, {"hostpci0": "mapping=gpu"}),
         "PCI device mapping gpu",
@@ -185,19 +191,19 @@ def test_a_machine_that_may_block_the_shutdown_is_named(monkeypatch, cause, case
     override, obstacle = OBSTACLES[case]
     text = fetch_text(monkeypatch, "pve3", cause, add_shared_storage(*NODES), override)
     assert WAITS in text
-    assert f"Migration of VM 400 (app) may be prevented by: {obstacle}." in text
+    assert f"rebooted\n- VM 400 (app) {HOLDS_UP}. Obstacles to migration: {obstacle}." in text
 
 
 def test_a_shared_storage_that_other_nodes_lack_may_block_the_shutdown(monkeypatch):
     text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, add_shared_storage("pve3"))
-    assert "VM 400 (app), CT 402 (ct3) may be prevented by: disk on unshared storage nas." in text
+    assert f"CT 402 (ct3) {HOLDS_UP}. Obstacles to migration: disk on unshared storage nas." in text
 
 
 def test_no_migration_is_promised_even_without_a_known_obstacle(monkeypatch):
     text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, add_shared_storage(*NODES))
     assert "HA will try to migrate VM 400 (app), CT 402 (ct3)" in text
     assert WAITS in text
-    assert "may be prevented" not in text
+    assert "Obstacles" not in text
 
 
 @pytest.mark.parametrize(
@@ -214,3 +220,84 @@ def test_the_shutdown_waits_for_no_migration_if_ha_stops_its_machines(
     text = fetch_text(monkeypatch, "pve3", options)
     assert f"HA stops VM 400 (app), CT 402 (ct3){expected}" in text
     assert WAITS not in text
+
+
+def test_a_container_is_stopped_for_its_migration(monkeypatch):
+    assert "HA stops containers to move them: CT 402 (ct3)." in fetch_text(
+        monkeypatch, "pve3", MIGRATE_POLICY
+    )
+
+
+def test_the_nodes_in_maintenance_are_named(monkeypatch):
+    maintenance = [set_resource(f"node/{node}", hastate="maintenance") for node in NODES[:2]]
+    text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, *maintenance)
+    assert f"{HOLDS_UP}: HA has no migration target. pve1, pve2 are in HA maintenance." in text
+    assert "- pve1 is in HA maintenance." in fetch_text(monkeypatch, "pve3", maintenance[0])
+
+
+def test_quorum_returns_with_the_second_of_two_nodes(monkeypatch):
+    text = fetch_text(monkeypatch, "pve1", keep_two_nodes, set_lrm_status("pve3", IDLE_LRM))
+    assert "(1 of 2 votes). No machine can start until quorum returns with pve1." in text
+
+
+def test_start_at_boot_decides_while_ha_ignores_its_machines(monkeypatch):
+    status = load_recording("9.2/ha-ignore-reboot")["before"][HA_STATUS]["data"]
+    without_onboot = set_vm_disks("qemu/400", "local", node="pve3")
+    text = fetch_text(
+        monkeypatch, "pve3", MIGRATE_POLICY, set_response(HA_STATUS, status), without_onboot
+    )
+    assert "HA is disarmed and ignores its machines, so Start at boot decides for them." in text
+    assert "VM 400 (app) will stay stopped: Start at boot is off." in text
+    assert "HA will try" not in text
+
+
+def test_ha_cannot_recover_a_machine_whose_disks_are_local_and_not_replicated(monkeypatch):
+    job = {"id": "402-0", "guest": 402, "target": "pve1"}
+    text = fetch_text(monkeypatch, "pve3", set_response("/cluster/replication", [job]))
+    assert "HA cannot recover VM 400 (app) on another node if pve3 stays down" in text
+    assert "Obstacles to migrating VM 400 (app): disk on unshared storage local." in text
+
+
+def test_a_replica_on_a_node_that_the_rule_allows_is_no_obstacle(monkeypatch):
+    text = replay_everyday(monkeypatch, "first-backup-job-fails", 3).text
+    assert "HA runs CT 200 (pihole) only on pve1, then pve2." in text
+    assert "Obstacles" not in text
+    assert "cannot recover" not in text
+
+
+def test_the_reboot_waits_for_a_node_that_is_shutting_down(monkeypatch):
+    text = replay_everyday(monkeypatch, "reboot-waits-for-a-guest", 2).text
+    assert "If pve1 is rebooted\n- Wait for pve2, which appears to be shutting down." in text
+    assert "The cluster has NO QUORUM without pve1 and pve2 (1 of 3 votes)." in text
+    assert "Free elsewhere: pve3" in text
+
+
+@pytest.mark.parametrize(("minutes_ago", "must_wait"), [(1, True), (20, False)])
+def test_a_node_is_still_shutting_down_just_after_its_machines(monkeypatch, minutes_ago, must_wait):
+    shutdown = add_finished_task("stopall", "", minutes_ago, node="pve2")
+    assert ("Wait for pve2" in fetch_text(monkeypatch, "pve1", shutdown)) is must_wait
+
+
+def test_a_node_that_has_rebooted_counts_for_quorum_again(monkeypatch):
+    answer = replay_everyday(monkeypatch, "after-reboot-of-pve2", tool="list_machines", node="pve1")
+    assert "The cluster keeps quorum without pve1 (2 of 3 votes)." in answer.text
+
+
+@pytest.mark.parametrize("position", range(6))
+def test_each_list_of_a_token_for_one_pool_says_that_machines_may_be_hidden(monkeypatch, position):
+    text = replay_everyday(monkeypatch, "token-for-one-pool", position).text
+    assert "machines that may be hidden: the token needs VM.Audit on /vms" in text
+    if position == 2:
+        assert text.startswith("2 visible machines on pve3")
+        assert "rebooted\n- pve3 may run other machines, which are hidden from this token." in text
+
+
+@pytest.mark.parametrize(("uptime", "is_at_risk"), [(3000, True), (20, False)])
+def test_the_warning_of_a_reset_lasts_until_the_node_has_booted(monkeypatch, uptime, is_at_risk):
+    scenario = build_period_scenarios("quorum-lost", "failover")[0]
+    recorded = scenario.recorded
+    status = "pve3 (old timestamp - dead?, watchdog standby, Sat Dec 26 06:34:10 2026)"
+    set_row(HA_STATUS, "id", "lrm:pve3", status=status, timestamp=recorded["now"] - 45)(recorded)
+    recorded["before"]["/nodes/pve3/status"]["data"]["uptime"] = uptime
+    text = run_scenario(scenario, monkeypatch)[0].text
+    assert ("HA is about to reset pve3 and all machines there" in text) is is_at_risk

@@ -144,9 +144,9 @@ def test_the_number_of_fetched_backup_logs_is_limited(monkeypatch: Patch) -> Non
     paths: set[str] = set()
     get = Api.get
 
-    def record_log_requests(self: Api, path: str, url: str) -> Any:
+    def record_log_requests(self: Api, path: str) -> Any:
         paths.update([path] if "/log" in path else [])
-        return get(self, path, url)
+        return get(self, path)
 
     monkeypatch.setattr(Api, "get", record_log_requests)
     nights = (

@@ -273,9 +273,9 @@ def test_list_infrastructure_wakes_disks_at_most_once_in_six_hours(
     waking_tools: list[str] = []
     tool, get = "list_infrastructure", Api.get
 
-    def record_disk_requests(self: Api, path: str, url: str) -> Any:
+    def record_disk_requests(self: Api, path: str) -> Any:
         waking_tools.extend([tool] if f"/{path}" == DISK_LIST_PATH else [])
-        return get(self, path, url)
+        return get(self, path)
 
     monkeypatch.setattr(Api, "get", record_disk_requests)
     _, replay = run_scenario(infrastructure_scenario("", *overrides), monkeypatch)

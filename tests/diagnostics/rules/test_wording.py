@@ -1,7 +1,7 @@
 """Test the wording of a finding that affects several machines."""
 
-from src.diagnostics.rules.base import describe_shared_problem, join_machine_labels
 from src.models import Machine
+from src.text.names import describe_shared_problem, join_machine_labels
 
 
 def build_vms_on_nodes(*nodes):
