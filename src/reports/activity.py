@@ -66,6 +66,4 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
             limit=MAX_RECENT_EVENTS,
             include_routine_backups=False,  # each row has the machine's last backup
         )
-    return Details(
-        timeline=timeline.events, failed_backups=timeline.failed_backups, activity=timeline.notes
-    )
+    return Details(timeline=timeline.events, activity=timeline.notes)

@@ -7,24 +7,22 @@ from collections.abc import Callable
 from functools import partial
 
 from ..diagnostics.rules.base import (
-    Rule,
     RuleContext,
+    Severity,
+    Topic,
     collect_endpoints,
     record_errors_as_unchecked,
     run_rules,
 )
-from ..diagnostics.rules.registry import (
-    LIST_MACHINES_RULES,
-    MACHINE_DETAILS_RULES,
-    SINGLE_NODE_RULES,
-)
+from ..diagnostics.rules.nodes import NODE_MEMORY_RULE
+from ..diagnostics.rules.registry import select_rules
 from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
 from .reboot import fetch_reboot_impact_details
-from .sections import format_problems, record_missing_privileges, record_optional_timeouts
+from .sections import record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
 from .usage import fetch_machine_usage
 
@@ -57,8 +55,9 @@ def fetch_details(selection: Selection) -> Details:
     The results are always merged in the same order.
     """
     reader = selection.reader
-    rules = _choose_rules(selection)
-    online = _build_rule_context(selection).online
+    context = _build_rule_context(selection)
+    rules = select_rules(context.topic)
+    online = context.online
     reader.prefetch(*collect_endpoints(rules), nodes=online)
     details = Details()
     is_bulk = selection.has_many_machines and selection.is_detailed
@@ -72,9 +71,12 @@ def fetch_details(selection: Selection) -> Details:
         details = run_fetcher(machine_details.fetch_live_states, selection)
         selection = selection.with_details(details)  # everything else depends on the status
     workers = [reader.api.submit(run_fetcher, f, selection) for f in _choose_fetchers(selection)]
-    findings = run_rules(rules, _build_rule_context(selection))
-    details.problems += format_problems(findings)
-    details.problem_times += [time for finding in findings for time in finding.times]
+    details.findings += run_rules(rules, _build_rule_context(selection))
+    details.load += (
+        finding.text
+        for finding in details.findings
+        if finding.severity is Severity.INFO and finding.rule is NODE_MEMORY_RULE
+    )
     for worker in workers:
         details.merge(worker.result())
     if selection.is_detailed or selection.filters.selects_stopped_machines or selection.period:
@@ -110,25 +112,21 @@ def _choose_fetchers(selection: Selection) -> list[Fetcher]:
     return fetchers
 
 
-def _choose_rules(selection: Selection) -> list[Rule]:
-    rules = [*LIST_MACHINES_RULES]
-    if selection.is_detailed:
-        rules += MACHINE_DETAILS_RULES
-    if selection.filters.whole_node:
-        rules += SINGLE_NODE_RULES
-    return rules
-
-
 def _build_rule_context(selection: Selection) -> RuleContext:
-    """Return the nodes and machines that the health rules should check.
+    """Return the nodes, machines and topics that the health rules should check.
 
     Normally, the rules check the listed machines and their nodes. If the answer is about a
     whole node, they check that node and all its machines.
     """
     reader = selection.reader
-    node = selection.filters.whole_node
-    if node:
-        machines = [machine for machine in selection.all_machines if machine.node == node]
-        return RuleContext(reader, {node}, machines, history=selection.history)
-    nodes = {machine.node for machine in selection.shown} & reader.nodes.keys()
-    return RuleContext(reader, nodes, selection.shown, history=selection.history)
+    all_machines = selection.all_machines
+    machines = selection.shown
+    nodes = {machine.node for machine in machines} & reader.nodes.keys()
+    topic = Topic.STORAGE if selection.is_detailed else Topic.STATUS
+    if node := selection.filters.whole_node:
+        machines = selection.filters.select_on_node(all_machines)
+        nodes = {node}
+        topic = Topic.NODE
+    return RuleContext(
+        reader, nodes, topic, machines, all_machines=all_machines, history=selection.history
+    )

@@ -5,7 +5,7 @@ from collections import defaultdict
 from ..cluster.history.boots import probe_booting
 from ..cluster.history.lifetimes import get_lifetime, may_be_former_machine
 from ..cluster.history.stop_times import RRD_TOLERANCE
-from ..cluster.history.stops import StopCause, fetch_last_stops
+from ..cluster.history.stops import Stop, StopCause, fetch_last_stops
 from ..cluster.history.stretches import REACH_BY_TIMEFRAME
 from ..cluster.inventory.backups import (
     NO_BACKUP,
@@ -16,51 +16,29 @@ from ..cluster.inventory.backups import (
     get_backup_results,
 )
 from ..cluster.tasks.failure_reasons import fetch_failure_reason
-from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory, find_last_failed_start
 from ..diagnostics.explanations.start_failures import explain_start_error
 from ..diagnostics.explanations.stops import explain_stop, format_stop_margin
+from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import join_present, join_truncated
 from ..text.names import format_names_or_ids
-from ..transport.reader import ClusterReader
+from ..text.times import DAY
 from ..transport.values import parse_text
 from .selection import Details, Selection
 
 
 def fetch_stop_details(selection: Selection) -> Details:
-    """Find out when and why each stopped machine stopped.
-
-    If `selection.is_detailed` is true, also report failed starts.
-    """
+    """Say when and why each stopped machine stopped. A list with details adds failed starts."""
     details = Details()
-    reader = selection.reader
     history = selection.history
     stopped = [m for m in selection.shown if m.status == "stopped" and not m.template]
     timeframes = list(REACH_BY_TIMEFRAME) if selection.is_detailed else []
     stops = fetch_last_stops(history, stopped, timeframes)
     for stop in stops:
-        machine = stop.machine
-        is_booting = probe_booting(history, machine.node)
-        cause = join_present(
-            explain_stop(reader, stop),
-            is_booting and f"{machine.node} is still starting its machines",
-            separator="; ",
-        )
-        details.update(machine, stopped_by=cause or None)
-        if stop.time:
-            when = reader.fetch_time_formatter().format_with_age(stop.time)
-            stop_time = f"about {when}{format_stop_margin(stop)}" if stop.window else when
-            # Without tasks, RRD data may show a backup, or an earlier machine with the same ID.
-            if stop.cause is StopCause.UNKNOWN:
-                stop_time += ", unconfirmed"
-            details.update(machine, off_since=stop.time, off_since_time=stop_time)
-        start = find_last_failed_start(get_lifetime(history, machine).current_tasks)
-        if not start or may_be_former_machine(history, machine, start.node, start.end_time):
-            continue
-        # A start can work although its task fails. The RRD data then shows a later stop.
-        if selection.is_detailed and stop.time < start.end_time + RRD_TOLERANCE:
-            details.merge(_fetch_failed_start(reader, machine, start))
+        _add_stop(details, history, stop)
+        if selection.is_detailed:
+            _add_failed_start(details, history, stop)
     unexplained = join_truncated(
         stop.machine.short
         for stop in stops
@@ -74,17 +52,42 @@ def fetch_stop_details(selection: Selection) -> Details:
     return details
 
 
-def _fetch_failed_start(reader: ClusterReader, machine: Machine, start: Task) -> Details:
-    """Fetch the error of a failed start, and check whether its cause still exists."""
-    details = Details()
+def _add_stop(details: Details, history: TaskHistory, stop: Stop) -> None:
+    reader = history.reader
+    machine = stop.machine
+    is_booting = probe_booting(history, machine.node)
+    cause = join_present(
+        explain_stop(reader, stop),
+        is_booting and f"{machine.node} is still starting its machines",
+        separator="; ",
+    )
+    details.update(machine, stopped_by=cause or None)
+    if stop.time:
+        when = reader.fetch_time_formatter().format_with_age(stop.time)
+        stop_time = f"about {when}{format_stop_margin(stop)}" if stop.window else when
+        # Without tasks, RRD data may show a backup, or an earlier machine with the same ID.
+        if stop.cause is StopCause.UNKNOWN:
+            stop_time += ", unconfirmed"
+        details.update(machine, off_since=stop.time, off_since_time=stop_time)
+
+
+def _add_failed_start(details: Details, history: TaskHistory, stop: Stop) -> None:
+    """Add the error of a start that failed after a stop, and whether its cause still exists."""
+    reader = history.reader
+    machine = stop.machine
+    start = find_last_failed_start(get_lifetime(history, machine).current_tasks)
+    if not start or may_be_former_machine(history, machine, start.node, start.end_time):
+        return
+    if stop.time >= start.end_time + RRD_TOLERANCE:
+        return  # the start worked although its task failed
     error = fetch_failure_reason(reader, start.path, start.status)
     error_time = reader.fetch_time_formatter().format_with_age(start.end_time)
     details.update(machine, start_error=error, start_error_time=error_time)
-    explanation = explain_start_error(reader, machine, error)
-    if explanation or start.node != machine.node:
-        text = f"{machine.short} failed to start on {start.node}. {explanation}"
-        details.problems.append(text.strip())
-    return details
+    if start.end_time <= reader.now - DAY:  # `check_failed_tasks` reports the later ones
+        explanation = explain_start_error(reader, machine, error)
+        if explanation or start.node != machine.node:
+            text = f"{machine.short} failed to start on {start.node}. {explanation}"
+            details.findings.append(Finding(Severity.NOTICE, text))
 
 
 def fetch_retention_details(selection: Selection) -> Details:
@@ -137,7 +140,7 @@ def fetch_backup_details(selection: Selection) -> Details:
             reason = _describe_missing_backups(history, machine)
             names_by_note[f"{note}: {reason}."].append(machine.short)
         elif not results:
-            limit = f", but the records reach back only to {times.format(known_since)}"
+            limit = f" since {times.format(known_since)}"
             note = f"No backup of {{}} is on record{limit if known_since else ''}."
             names_by_note[note].append(machine.short)
         if latest.error and not latest.is_good:

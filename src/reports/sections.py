@@ -1,5 +1,6 @@
 """The parts that all list tools share: titled sections, the local time and the unchecked items."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -9,7 +10,8 @@ from typing import NamedTuple
 from zoneinfo import available_timezones
 
 from ..diagnostics.rules.base import Finding, Severity
-from ..models import ProxmoxError
+from ..diagnostics.timeline.phrases import QUOTED_ERROR
+from ..models import Event, ProxmoxError
 from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
 from ..transport.endpoints import PERMISSIONS
@@ -20,6 +22,8 @@ from ..transport.time_zone import UTC_NAMES
 MAX_FINDING_CHARS = 2_000
 MAX_SECTION_LINES = 20
 MAX_SECTION_CHARS = 10_000
+NUMBER = re.compile(r"\d+")
+
 PROBLEMS = "Problems"
 NOTES = "Notes"
 NOT_CHECKED = "Not checked"
@@ -65,6 +69,24 @@ def format_problems(findings: Iterable[Finding]) -> list[str]:
         for finding in findings
         if finding.severity <= Severity.NOTICE
     ]
+
+
+def format_events(events: list[Event], findings: list[Finding]) -> list[str]:
+    """Return the events' lines, without the errors that a problem quotes for the same time."""
+    lines = []
+    for event in events:
+        text = event.text
+        problems = " ".join(
+            finding.text
+            for finding in findings
+            if any(event.time <= time <= (event.end_time or 0) for time in finding.times)
+        )
+        # One problem stands for the errors that differ only in numbers, such as machine IDs.
+        for error in QUOTED_ERROR.finditer(text):
+            if NUMBER.sub("", error[1]) in NUMBER.sub("", problems):
+                text = text.replace(error[0], "")
+        lines.append(text)
+    return lines
 
 
 def truncate_section(lines: list[str], remark: str) -> list[str]:

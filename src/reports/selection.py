@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import Any
 
 from ..cluster.tasks.task_lists import TaskHistory
+from ..diagnostics.rules.base import Finding
 from ..models import Event, Machine
 from ..text.period import Span
 from ..transport.reader import ClusterReader
@@ -19,23 +20,15 @@ class Details:
     """Extra data for list_machines: new values for Machine fields, and lines for the report."""
 
     fields: dict[int, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
-    problems: list[str] = field(default_factory=list)
-    problem_times: list[float] = field(default_factory=list)  # see Finding.times
+    findings: list[Finding] = field(default_factory=list)
     reboot: list[str] = field(default_factory=list)
     load: list[str] = field(default_factory=list)
     timeline: list[Event] = field(default_factory=list)
-    failed_backups: list[Event] = field(default_factory=list)  # see Timeline
     activity: list[str] = field(default_factory=list)  # notes on the timeline
     notes: list[str] = field(default_factory=list)
     usage: list[str] = field(default_factory=list)
     peaks: list[str] = field(default_factory=list)
     resolution: int | None = None  # of the RRD data behind `usage` and `peaks`
-
-    def is_problem(self, event: Event) -> bool:
-        """Whether an event is a failed backup that `problems` reports too."""
-        return event in self.failed_backups and any(
-            event.time <= time <= (event.end_time or 0) for time in self.problem_times
-        )
 
     def update(self, machine: Machine, **values: object) -> None:
         """Record new values for fields of a machine, without modifying the machine."""

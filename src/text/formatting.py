@@ -29,6 +29,12 @@ def pluralize(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
+def format_repeat_count(count: int, is_minimum: bool) -> str:
+    """Format a number of repetitions, or nothing for a single occurrence. Example: " twice"."""
+    times = "twice" if count == 2 else f"{count} times"
+    return f" {'at least ' if is_minimum else ''}{times}" if count > 1 else ""
+
+
 def format_bytes(total: float, used: float | None = None) -> str:
     """Format a size in the unit that fits the total. Examples: 62.7 GiB, 12.4 of 62.7 GiB."""
     factor, unit = next((unit for unit in BYTE_UNITS if total >= unit[0]), BYTE_UNITS[-1])

@@ -13,11 +13,13 @@ def format_names_or_ids(machines: Collection[Machine]) -> str:
     return ", ".join(machine.short for machine in machines)
 
 
-def format_names_or_count(machines: Collection[Machine]) -> str:
-    """Name the machines, or only count them if they are too many to name. Example: 38 machines."""
-    if len(machines) > MAX_NAMES:
-        return f"{len(machines)} machines"
-    return ", ".join(machine.short for machine in machines)
+def join_or_count(names: Collection[str]) -> str:
+    """Join the names of machines, or count them if they are too many. Example: 38 machines."""
+    return f"{len(names):,} machines" if len(names) > MAX_NAMES else ", ".join(names)
+
+
+def format_names_or_count(machines: Iterable[Machine]) -> str:
+    return join_or_count([machine.short for machine in machines])
 
 
 def join_machine_names(machines: Iterable[Machine]) -> str:
@@ -26,14 +28,11 @@ def join_machine_names(machines: Iterable[Machine]) -> str:
 
 
 def join_machine_labels(machines: Sequence[Machine]) -> str:
-    """List machines, grouped by node. Example: VM 100 (db), CT 200 (web) on pve1."""
-    if len({machine.node for machine in machines}) == 1:
-        return f"{join_machine_names(machines)} on {machines[0].node}"
-    by_node = group_by(machines[:MAX_NAMES], lambda machine: machine.node)
-    groups = [f"{join_machine_names(group)} on {node}" for node, group in by_node.items()]
+    """List machines, grouped by node, or count them. Example: VM 100 (db), CT 200 (web) on pve1."""
+    by_node = group_by(machines, lambda machine: machine.node)
     if len(machines) > MAX_NAMES:
-        groups.append(f"{len(machines) - MAX_NAMES} more")
-    return " and ".join(groups)
+        return f"{format_names_or_count(machines)} on {join_truncated(by_node)}"
+    return " and ".join(f"{join_machine_names(group)} on {node}" for node, group in by_node.items())
 
 
 def describe_shared_problem(

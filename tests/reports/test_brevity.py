@@ -36,11 +36,14 @@ def call_in_state(patch, state, tool, **arguments):
     return run_scenario(scenario._replace(tool=tool, arguments=arguments), patch)[0]
 
 
-def test_each_line_quotes_its_message_in_full(monkeypatch):
+def test_the_text_quotes_an_error_under_problems_and_not_again_in_the_activity(monkeypatch):
     result = call_in_state(monkeypatch, "failures-forgotten", "list_infrastructure")
     complete_lines = result.data["attention"] + result.data["done"]
     assert sum(NOT_MOUNTED in line for line in complete_lines) > 2
-    assert all(line in result.text for line in complete_lines)
+    assert all(line in result.text for line in result.data["attention"])
+    activity = result.text.partition("Recent activity")[2]
+    assert '- 02:16 A backup job to storage "nas" on pve1 failed.\n' in activity
+    assert "VM 132 (camera) on pve1.\n" in activity
 
 
 def test_an_overview_of_a_period_counts_the_problems_that_are_not_critical(monkeypatch):

@@ -119,7 +119,11 @@ def test_a_storage_that_the_cluster_has_not_measured_has_unknown_usage():
 @pytest.mark.parametrize(
     ("figures", "cell", "on_node"),
     [
-        ({"mem": 17 * GIB, "memhost": 17 * GIB}, "17.0 of 16.0 GiB on the node", 17 * GIB),
+        (
+            {"mem": 17 * GIB, "memhost": 17 * GIB},
+            "16.0 GiB configured, its process uses 17.0 GiB",
+            17 * GIB,
+        ),
         (
             {"mem": 2 * GIB, "memhost": 16 * GIB},
             "2.0 of 16.0 GiB (16.0 GiB on the node)",

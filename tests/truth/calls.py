@@ -14,6 +14,7 @@ from tests.truth.proxmox.replay import HistoryReplay, Loss
 
 CHECKS = (
     wording.check_wording,
+    wording.check_qualifiers,
     events.check_timeline,
     events.check_findings,
     events.check_backups_concern_the_machine,

@@ -130,13 +130,7 @@ TRUE_AND_FALSE_UNDER_HA = {
     "low count": [event(3, f"HA restarted {WEB} {count}") for count in ("3 times", "twice")],
     "lower bound": [event(3, f"HA restarted {WEB} at least {n} times") for n in (2, 4)],
     "count in a finding": [note(f"HA restarted {WEB} {n} times at 03:00.") for n in (3, 2)],
-    "total": [event(1, f"Backup jobs: 2 of {n} backups succeeded", until=2) for n in (4, 2)],
-    "total of good runs": [
-        event(
-            1, f"Backup jobs: {n} of {n} succeeded (counting only the runs without errors)", until=2
-        )
-        for n in (2, 1)
-    ],
+    "good run": [event(hour, "A backup job ran without errors on pve1") for hour in (1, 2)],
     "failed machines": [
         note(f"0 of 2 machines were backed up at 02:00; {count} failed.") for count in (2, 1)
     ],
@@ -163,6 +157,12 @@ def test_a_true_statement_passes_and_its_false_twin_fails(api: Api, ha_api: Api,
     true, false = (TRUE_AND_FALSE | TRUE_AND_FALSE_UNDER_HA)[name]
     assert list_kinds(api, true) == set()
     assert Kind.FALSE in list_kinds(api, false)
+
+
+def test_a_qualifier_fails_if_nothing_is_missing(ha_api: Api) -> None:
+    hedged = event(3, f"HA restarted {WEB} at least 3 times")
+    assert Kind.QUALIFIER in list_kinds(ha_api, hedged, text="")
+    assert list_kinds(ha_api, hedged) == set()  # the answer says that it omits events
 
 
 def test_the_history_of_a_machine_has_no_crash_of_a_node_that_it_had_left(ha_api: Api) -> None:

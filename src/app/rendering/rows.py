@@ -149,8 +149,9 @@ def _format_memory(machine: Machine, wants_both_figures: bool) -> str:
         return ""
     if machine.status == "stopped":
         return format_bytes(total)
-    if on_node and used is None:
-        return f"{format_bytes(total, on_node)} {ON_NODE}"
+    # Proxmox VE 8 does not say which figure it reports, but only the process can exceed the size.
+    if (process := used or on_node) and (used is None or used > total):
+        return f"{format_bytes(total)} configured, its process uses {format_bytes(process)}"
     if on_node and (wants_both_figures or is_memory_on_node_notable(used, on_node)):
         return f"{format_bytes(total, used)} ({format_bytes(on_node)} {ON_NODE})"
     return _format_used_of_total(total, used)

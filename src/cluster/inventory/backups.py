@@ -58,6 +58,8 @@ NO_BACKUP = BackupResult(0, "")
 # between two runs of a nightly job.
 LOG_BATCH_SIZES = (2, 4, 8, 16)
 
+Searches = dict[tuple[int, str], list[Task]]  # the unread tasks, by vm_id and storage
+
 
 @dataclass(frozen=True)
 class BackupJob:
@@ -125,9 +127,11 @@ def probe_backup_covered(
         return False
     if log and log.command:
         return _job_includes_machine(_parse_command(log.command), machine)
-    return any(
-        _job_includes_machine(row, machine) for row in history.reader.fetch_list(BACKUP_JOBS)
-    )
+    return _probe_in_any_job(history.reader, machine)
+
+
+def _probe_in_any_job(reader: ClusterReader, machine: Machine) -> bool:
+    return any(_job_includes_machine(row, machine) for row in reader.fetch_list(BACKUP_JOBS))
 
 
 def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
@@ -139,21 +143,23 @@ def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
         if parse_bool(row.get("enabled", 1)) and _job_includes_machine(row, machine):
             configs = {c.get("storage"): c for c in reader.fetch_list(STORAGE_CONFIGS)}
             storage = configs.get(row.get("storage") or "local", {})
-            text = f"job {quote(_get_job_name(row))} {_describe_retention(row, storage)}"
-            is_pbs = storage.get("type") == "pbs"
-            yield f"{text}; the Backup Server's own pruning is unknown" if is_pbs else text
+            yield f"job {quote(_get_job_name(row))} {_describe_retention(row, storage)}"
 
 
 def _describe_retention(job: BackupJobRow, storage: Mapping[str, object]) -> str:
-    """Describe the setting that applies: the job's, else vzdump.conf's, else the storage's."""
+    """Describe the job's setting or, if it has none, the storage's.
+
+    The API does not show vzdump.conf, which takes precedence over the storage, or the pruning that
+    a Backup Server does itself. The text therefore says only what is set where.
+    """
     if not parse_bool(job.get("remove", 1)):
         return NO_PRUNING
     if retention := _format_retention(job):
         return retention
     if retention := _format_retention(storage):
         name = quote(sanitize(storage["storage"], 80))
-        return f"{retention}, as set on storage {name}, unless vzdump.conf sets a retention"
-    return "sets no retention, but vzdump.conf may"
+        return f"sets no retention, and the setting of storage {name} {retention}"
+    return "sets no retention"
 
 
 def _format_retention(config: Mapping[str, object]) -> str:
@@ -262,28 +268,44 @@ def fetch_backup_logs(
     on specific storages. By default, a backup on any storage ends the search for a machine.
     """
     tasks_by_vm_id = {machine.vm_id: list_backup_tasks(history, machine) for machine in machines}
-    # Always fetch the latest log of each node and machine, so that manual backups are reported too.
-    distinct = {id(tasks): tasks for tasks in tasks_by_vm_id.values()}  # most machines share a list
-    latest_tasks = {(t.node, t.id): t for tasks in distinct.values() for t in reversed(tasks)}
-    logs = fetch_vzdump_logs(history.reader, latest_tasks.values())
+    logs = _fetch_latest_logs(history.reader, tasks_by_vm_id.values())
     required = set(due or ((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id))
     for log in logs.values():  # a failed backup is reported with the last good one
         failed_ids = {vm_id for vm_id, result in log.results.items() if not result.is_good}
         required.update((vm_id, log.storage) for vm_id in failed_ids & tasks_by_vm_id.keys())
-    pending = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
+    searches = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
     for size in LOG_BATCH_SIZES:
-        batch = {task for tasks in pending.values() for task in tasks[:size]}
+        batch = {task for tasks in searches.values() for task in tasks[:size]}
         logs |= fetch_vzdump_logs(history.reader, batch - logs.keys())
-        slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
-        for (vm_id, storage), tasks in list(pending.items()):
-            results = get_backup_results([logs[task] for task in tasks[:size]], vm_id, storage)
-            if find_last_good_backup(results) == NO_BACKUP:
-                pending[vm_id, storage] = [t for t in tasks[size:] if t.node not in slow_nodes]
-            else:
-                del pending[vm_id, storage]
+        searches = _advance_searches(searches, logs, size)
     machines_by_id = {machine.vm_id: machine for machine in machines}
     filtered_logs = [_filter_log_to_machines(log, machines_by_id, history) for log in logs.values()]
     return sorted(filtered_logs, key=lambda log: -log.task.start_time)
+
+
+def _fetch_latest_logs(
+    reader: ClusterReader, task_lists: Iterable[list[Task]]
+) -> dict[Task, BackupLog]:
+    """Fetch the latest log of each node and machine, so that manual backups are reported too."""
+    distinct = {id(tasks): tasks for tasks in task_lists}  # most machines share a list
+    latest = {(t.node, t.id): t for tasks in distinct.values() for t in reversed(tasks)}
+    return fetch_vzdump_logs(reader, latest.values())
+
+
+def _advance_searches(searches: Searches, logs: dict[Task, BackupLog], size: int) -> Searches:
+    """Return the tasks that remain to be read after the first `size` of each search.
+
+    Once a good backup is found, only the tasks that ended after it can have a later one.
+    """
+    slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
+    remaining = {}
+    for (vm_id, storage), tasks in searches.items():
+        results = get_backup_results([logs[task] for task in tasks[:size]], vm_id, storage)
+        since = find_last_good_backup(results).end_time
+        remaining[vm_id, storage] = [
+            task for task in tasks[size:] if task.end_time >= since and task.node not in slow_nodes
+        ]
+    return remaining
 
 
 def _filter_log_to_machines(
@@ -315,10 +337,15 @@ def find_start_of_backup_record(
     may_have_left = any(
         task.operation in moves and task.end_time > since for task in lifetime.tasks
     )
-    may_have_left |= machine.managed and not machine.runs
+    may_have_left |= not get_backup_results(logs, machine.vm_id)
     nodes = _list_nodes(history, machine)
-    if may_have_left or not any(machine.vm_id in log.results for log in logs):
-        nodes.update(history.reader.nodes)
+    if _probe_in_any_job(history.reader, machine):
+        nodes.update(
+            node
+            for node in history.reader.nodes
+            if (machine.managed and not machine.runs)
+            or (may_have_left and history.find_start_of_record([node]) > since)
+        )
     if history.is_hidden or not nodes <= history.indexes.keys():
         return None
     logs_by_task = {log.task: log for log in logs}

@@ -84,6 +84,7 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     follow_up=start_smart_queries,
 )
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
+UNAWAITED_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)  # enough only for disks that are awake
 ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS
 )

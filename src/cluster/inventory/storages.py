@@ -32,6 +32,7 @@ TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast 
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 # The types that can share a file system. "" stands for a node's root disk.
 FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
+CEPH_TYPES = ("rbd", "cephfs")
 # A node measures its storages one after the other, so their free space can differ slightly.
 MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
 
@@ -81,6 +82,22 @@ def probe_lacks_storage_privilege(reader: ClusterReader) -> bool:
 def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
     """Return the names of the shared storages."""
     return {row["storage"] for row in reader.fetch_list(RESOURCES) if parse_bool(row.get("shared"))}
+
+
+def fetch_storages_in_pool(reader: ClusterReader, node: str, name: str) -> list[tuple[str, str]]:
+    """Return the node and the name of each storage in a node's ZFS pool or volume group."""
+    return sorted(
+        (node, str(row["storage"]))
+        for row in reader.fetch_list(STORAGE_CONFIGS)
+        if name in (row.get("vgname"), str(row.get("pool")).partition("/")[0])
+        and node in str(row.get("nodes") or node).split(",")
+    )
+
+
+def fetch_ceph_storages(reader: ClusterReader) -> list[tuple[str, str]]:
+    """Return the node and the name of each Ceph storage."""
+    rows = reader.fetch_list(CLUSTER_STORAGE)
+    return [(row["node"], row["storage"]) for row in rows if row.get("plugintype") in CEPH_TYPES]
 
 
 def fetch_zfs_node_names(reader: ClusterReader) -> set[str]:

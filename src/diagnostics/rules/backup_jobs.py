@@ -39,7 +39,7 @@ def check_backup_jobs(
         verb = inflect(disabled, "is", "are")
         text = f"Backup {noun} {join_truncated(disabled)} {verb} disabled."
         yield Finding(Severity.NOTICE, text)
-    if (jobs or context.is_cluster_wide) and not context.reader.fetch_error(BACKUP_JOBS):
+    if not context.reader.fetch_error(BACKUP_JOBS):
         yield from _check_machines_without_job(enabled_jobs, machines)
     yield from _check_job_contents(context, enabled_jobs)
 

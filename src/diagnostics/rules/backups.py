@@ -18,7 +18,7 @@ from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ...cluster.tasks.vzdump_log import BackupLog
 from ...models import Machine
 from ...text.formatting import group_by, inflect, join_truncated, pluralize
-from ...text.names import join_machine_names
+from ...text.names import format_names_or_count, join_machine_names
 from ...text.sanitize import quote
 from ...text.times import DAY, TimeFormatter
 from ...transport.endpoints import PERMISSIONS
@@ -32,7 +32,7 @@ from .backup_outcomes import (
     find_failed_outcomes,
     find_failed_task_logs,
 )
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity, Topic
 from .running_backups import check_running_backups
 
 
@@ -69,14 +69,21 @@ def _check_last_backups(
         failure_times = [outcome.last.end_time for outcome in group if outcome.last.error]
         yield Finding(Severity.WARNING, text, failure_times)
     reported_errors = {outcome.last.error for outcome in problems}
-    for log in find_failed_task_logs(logs, times.now - DAY):
-        is_relevant = context.is_cluster_wide or any(
-            probe_backup_covered(history, log.task, log, machine)
-            for machine in context.fetch_machines()
-        )
-        if is_relevant and log.error not in reported_errors:
-            yield _build_failed_task_finding(log, times)
+    failed_logs = [
+        log
+        for log in find_failed_task_logs(logs, times.now - DAY)
+        if log.error not in reported_errors and _probe_relevant(context, log)
+    ]
+    for log_group in group_by(failed_logs, lambda log: (log.storage, log.error)).values():
+        yield _build_failed_task_finding(log_group, times)
     yield from _summarize_outcomes(context.reader, outcomes, due)
+
+
+def _probe_relevant(context: RuleContext, log: BackupLog) -> bool:
+    return context.is_cluster_wide or any(
+        probe_backup_covered(context.fetch_history(), log.task, log, machine)
+        for machine in context.fetch_machines()
+    )
 
 
 def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
@@ -93,7 +100,7 @@ def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
 
 def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -> str:
     first = group[0]
-    names = join_truncated(outcome.machine.short for outcome in group)
+    names = format_names_or_count(outcome.machine for outcome in group)
     target = _format_target_storage(first.storage)
     when = times.format_when(*(outcome.last.end_time for outcome in group))
     error = quote(first.last.error)
@@ -116,11 +123,14 @@ def _format_target_storage(storage: str) -> str:
     return f" to storage {quote(storage)}" if storage else ""
 
 
-def _build_failed_task_finding(log: BackupLog, times: TimeFormatter) -> Finding:
-    target = _format_target_storage(log.storage)
-    when = times.format_when(log.task.end_time)
-    text = f"A backup task{target} failed on {log.task.node} {when}: {quote(log.error)}."
-    return Finding(Severity.WARNING, text, times=[log.task.end_time])
+def _build_failed_task_finding(logs: list[BackupLog], times: TimeFormatter) -> Finding:
+    """Report backup tasks that failed as a whole, with the same storage and error."""
+    target = _format_target_storage(logs[0].storage)
+    nodes = join_truncated(sorted({log.task.node for log in logs}))
+    end_times = [log.task.end_time for log in logs]
+    when = times.format_when(*end_times)
+    text = f"A backup task{target} failed on {nodes} {when}: {quote(logs[0].error)}."
+    return Finding(Severity.WARNING, text, end_times)
 
 
 def _summarize_outcomes(
@@ -186,4 +196,4 @@ def _check_unscheduled_backups(
 
 
 BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, NODE_STORAGE, CLUSTER_TASKS, NODE_TASKS)
-RULES = (Rule("backups", check_backups, BACKUP_ENDPOINTS),)
+RULES = (Rule("backups", Topic.MACHINE, check_backups, BACKUP_ENDPOINTS),)

@@ -7,47 +7,67 @@ from enum import IntEnum
 from threading import RLock
 from typing import Any, NamedTuple
 
+from ...cluster.inventory.guest_config import fetch_machines_with_configs
 from ...cluster.inventory.machines import fetch_machines, fetch_machines_with_tasks
 from ...cluster.inventory.nodes import fetch_nodes
 from ...cluster.tasks.task_lists import TaskHistory, fetch_history
 from ...models import Machine, Node, ProxmoxError
+from ...text.formatting import format_repeat_count
 from ...text.times import TimeFormatter
 from ...transport.endpoint import Endpoint
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 
 MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
+NodeStorages = Collection[tuple[str, str]]  # the names of a node and of a storage on that node
 
 log = logging.getLogger("mcp-proxmox")
+
+
+class Topic(IntEnum):
+    """What a rule's findings are about. A wider list includes the topics of a narrower one."""
+
+    STATUS = 0  # the states of machines and of the quorum; in every list of machines
+    MACHINE = 1  # a machine, or the state of its node; in lists with details
+    STORAGE = 2  # the storages in `Finding.storages`; in lists of the machines that use them
+    NODE = 3  # a node itself; in the list for that node
+    CLUSTER = 4  # only in the overview
 
 
 class RuleContext:
     """The nodes and machines that the health check rules examine during one tool call.
 
-    A rule must not query or report on any other node or machine.
+    A rule must not report on any other node or machine.
+
+    Attributes:
+        selected_machines: The machines to examine. None selects the whole cluster.
+        topic: The widest topic that the call is about.
     """
 
     def __init__(
         self,
         reader: ClusterReader,
         node_names: Collection[str],
+        topic: Topic = Topic.CLUSTER,
         selected_machines: list[Machine] | None = None,
         *,
+        all_machines: list[Machine] | None = None,
         history: TaskHistory | None = None,
         horizon: float | None = None,
     ) -> None:
-        """Create a rule context. Without `selected_machines`, the whole cluster is examined.
+        """Pass `all_machines` and `history` if they have been fetched already.
 
-        `history` is the task history, if the caller has already fetched it. Otherwise, the
-        nodes' full task lists are fetched if `horizon`, the start of the period, is given.
+        Without `history`, the nodes' full task lists are fetched if `horizon`, the start of the
+        period, is given.
         """
         self.reader = reader
         self.node_names = node_names
+        self.topic = topic
         self.selected_machines = selected_machines
         self._horizon = horizon
         # These are fetched on first use, so a rule waits only for the data that it needs.
         self._history = history
-        self._machines: list[Machine] | None = None
+        self._machines = all_machines
         self._lock = RLock()
 
     @property
@@ -68,8 +88,13 @@ class RuleContext:
             return self._history
 
     def fetch_machines(self) -> list[Machine]:
-        if self.selected_machines is not None:
-            return self.selected_machines
+        """Return the machines to examine."""
+        if self.selected_machines is None:
+            return self.fetch_all_machines()
+        return self.selected_machines
+
+    def fetch_all_machines(self) -> list[Machine]:
+        """Return the cluster's machines, for explaining what uses a node or a storage."""
         with self._lock:
             if self._machines is None:
                 machines = fetch_machines(self.reader)
@@ -89,7 +114,14 @@ class RuleContext:
         _, is_quorate = fetch_quorum(self.reader)
         return is_quorate
 
-    def covers(self, vm_id: int) -> bool:
+    def fetch_used_storages(self) -> NodeStorages | None:
+        """Return the storages that hold the selected machines, or None if all storages count."""
+        if self.is_cluster_wide or self.topic is Topic.NODE:
+            return None
+        machines = fetch_machines_with_configs(self.reader, self.fetch_machines())
+        return {(machine.node, name) for machine, config in machines for name in config.storages}
+
+    def covers(self, vm_id: int | None) -> bool:
         """Return True if the rules should report on the machine with this ID.
 
         When the rules examine the whole cluster, the result is True even for a deleted machine.
@@ -111,11 +143,13 @@ class Finding(NamedTuple):
     """One result of a health check.
 
     `times` says when the reported events happened, if the timeline may have the same events.
+    `storages` are the storages that a finding of Topic.STORAGE concerns.
     """
 
     severity: Severity
     text: str
     times: Sequence[float] = ()
+    storages: NodeStorages = ()
     rule: "Rule | None" = None  # filled in by `run_rules`
 
 
@@ -123,6 +157,7 @@ class Rule(NamedTuple):
     """A health check for one kind of problem."""
 
     subject: str  # listed as not checked if `check` raises an exception
+    topic: Topic
     check: Callable[[RuleContext], Iterator[Finding]]
     endpoints: tuple[Endpoint[Any], ...] = ()  # prefetched before any rule runs
 
@@ -148,6 +183,8 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
     findings: list[Finding] = []
     with record_errors_as_unchecked(context.reader, rule.subject):
         findings.extend(rule.check(context))
+    if rule.topic is Topic.STORAGE and (used := context.fetch_used_storages()) is not None:
+        findings = [f for f in findings if any(storage in used for storage in f.storages)]
     return [finding._replace(rule=rule) for finding in findings]
 
 
@@ -166,10 +203,10 @@ def record_errors_as_unchecked(reader: ClusterReader, subject: str) -> Iterator[
         reader.gaps.add(subject, "unexpected response from Proxmox, see the server log")
 
 
-def format_occasions(moments: Sequence[float], times: TimeFormatter) -> str:
-    """Say how often and when. Example: at least 3 times between 01:01 and 01:44 (7 h ago).
+def format_occasions(moments: Sequence[float], times: TimeFormatter, record_start: float) -> str:
+    """Say how often and when. Example: 3 times between 01:01 and 01:44 (7 h ago).
 
-    The count is a minimum, because tasks and logs can be missing or ambiguous.
+    The count is a minimum if it begins before `record_start`, from which no task is missing.
     """
-    count = f"at least {len(moments)} times " if len(moments) > 1 else ""
-    return count + times.format_when(*moments)
+    count = format_repeat_count(len(moments), min(moments) < record_start)
+    return f"{count} {times.format_when(*moments)}".lstrip()

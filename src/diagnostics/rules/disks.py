@@ -8,6 +8,7 @@ from ...cluster.inventory.disks import (
     CEPH_HOSTS,
     CEPH_STATUS,
     HEALTHY_SMART_STATES,
+    UNAWAITED_DISK_LIST,
     WORN_OUT_RATIO,
     ZFS_POOLS,
     DeviceTree,
@@ -22,7 +23,11 @@ from ...cluster.inventory.disks import (
 )
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
 from ...cluster.inventory.smart import TEMPERATURE_WARNING
-from ...cluster.inventory.storages import STORAGE_CONFIGS
+from ...cluster.inventory.storages import (
+    fetch_ceph_storages,
+    fetch_shared_storage_names,
+    fetch_storages_in_pool,
+)
 from ...models import Disk, ProxmoxError, share
 from ...text.formatting import (
     format_command_advice,
@@ -40,7 +45,7 @@ from ...transport.endpoint import Endpoint
 from ...transport.gaps import DISK_QUERY_ADVICE
 from ...transport.reader import ClusterReader
 from ...transport.values import Number, Row, parse_bool, parse_int, parse_number, parse_rows
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
 SMART_TIMEOUT = 1.0  # later results serve the next call
@@ -77,7 +82,7 @@ SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
 def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     """Report each failing or worn-out physical disk, with the storages and machines that use it."""
     reader = context.reader
-    rows = list(reader.fetch_node_rows(CACHED_DISK_LIST, context.online))
+    rows = _fetch_disk_rows(context)
     wait_for_all(
         [row["smart_problems"] for _, row in rows if "smart_problems" in row], SMART_TIMEOUT
     )
@@ -89,15 +94,24 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             # Multipath lists a disk twice, with the same serial number.
             failing.setdefault(disk.serial or (node, disk.device), (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
-    for disk, row in disks[:MAX_DISK_FINDINGS]:
-        contents = _explain_disk_contents(context, disk.node, row)
+    limit = MAX_DISK_FINDINGS if context.is_cluster_wide else len(disks)
+    for disk, row in disks[:limit]:
+        contents, storages = _explain_disk_contents(context, disk.node, row)
         usage = f"used for {contents}" if contents else "unused"
         text = f"Disk {_describe_disk_problems(disk)}. It is {usage}. {_advise(disk, contents)}"
-        yield Finding(Severity.WARNING, text)
-    if others := [disk for disk, _ in disks[MAX_DISK_FINDINGS:]]:
-        problems = join_truncated(map(_describe_disk_problems, others), "; ")
-        text = f"More disks have problems: {problems}."
-        yield Finding(Severity.WARNING, text)
+        yield Finding(Severity.WARNING, text, storages=storages)
+    if problems := join_truncated((_describe_disk_problems(d) for d, _ in disks[limit:]), "; "):
+        yield Finding(Severity.WARNING, f"More disks have problems: {problems}.")
+
+
+def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
+    """List the disks. For selected machines, wake only nodes that hold their disks themselves."""
+    reader = context.reader
+    if (used := context.fetch_used_storages()) is None:
+        return list(reader.fetch_node_rows(CACHED_DISK_LIST, context.online))
+    shared = fetch_shared_storage_names(reader) - {name for _, name in fetch_ceph_storages(reader)}
+    nodes = sorted({node for node, storage in used if storage not in shared})
+    return list(reader.fetch_node_rows(UNAWAITED_DISK_LIST, nodes))
 
 
 def _record_unread_smart_attributes(reader: ClusterReader, node: str, row: DiskRow) -> None:
@@ -127,36 +141,32 @@ def _advise(disk: Disk, contents: str) -> str:
     return "Back up its data, then replace it." if contents else "Replace it."
 
 
-def _explain_disk_contents(context: RuleContext, node: str, disk: DiskRow) -> str:
+def _explain_disk_contents(
+    context: RuleContext, node: str, disk: DiskRow
+) -> tuple[str, NodeStorages]:
     """Name the ZFS pool or volume group, the storages and the machines that use a disk.
 
-    Returns "" for an unused disk.
-
+    Returns the text, which is "" for an unused disk, and the storages.
     Example: ZFS pool "tank", which holds storage "fast" with VM 100 (db), CT 201 (web)
     """
+    reader = context.reader
     if (osd := parse_int(disk.get("osdid"))) is not None:
-        return f"Ceph OSD {osd}"
-    if not (group := fetch_disk_group(context.reader, node, disk)):
-        return sanitize(disk.get("used") or "")
+        return f"Ceph OSD {osd}", fetch_ceph_storages(reader)
+    if not (group := fetch_disk_group(reader, node, disk)):
+        return sanitize(disk.get("used") or ""), ()
     kind, name = group
     text = f"{kind} {quote(name)}"
-    storages = sorted(
-        str(row["storage"])
-        for row in context.reader.fetch_list(STORAGE_CONFIGS)
-        if name in (row.get("vgname"), str(row.get("pool")).partition("/")[0])
-        and node in str(row.get("nodes") or node).split(",")
-    )
-    if not storages:
-        return text
+    if not (storages := fetch_storages_in_pool(reader, node, name)):
+        return text, ()
     noun = inflect(storages, "storage", "storages")
-    text += f", which holds {noun} {join_truncated(map(quote, storages))}"
-    machines = [machine for machine in context.fetch_machines() if machine.node == node]
+    text += f", which holds {noun} {join_truncated(quote(storage) for _, storage in storages)}"
+    machines = [machine for machine in context.fetch_all_machines() if machine.node == node]
     affected = [
         machine
-        for machine, config in fetch_machines_with_configs(context.reader, machines)
-        if set(storages).intersection(config.storages)
+        for machine, config in fetch_machines_with_configs(reader, machines)
+        if any((node, storage) in storages for storage in config.storages)
     ]
-    return join_present(text, format_names_or_count(affected), separator=" with ")
+    return join_present(text, format_names_or_count(affected), separator=" with "), storages
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
@@ -169,7 +179,8 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
             has_failed = pool.health in FAILED_ZFS_POOL_STATES
             severity = Severity.CRITICAL if has_failed else Severity.WARNING
             is_healthy = False
-            yield Finding(severity, text)
+            storages = fetch_storages_in_pool(reader, pool.node, pool.name)
+            yield Finding(severity, text, storages=storages)
     if pools and is_healthy and not any(reader.fetch_error(ZFS_POOLS, n) for n in context.online):
         nodes = sorted({pool.node for pool in pools})
         subject = inflect(pools, f"ZFS pool {quote(pools[0].name)}", f"All {len(pools)} ZFS pools")
@@ -225,7 +236,8 @@ def check_thin_pool_metadata(context: RuleContext) -> Iterator[Finding]:
                 f"The metadata of thin pool {quote(name)} on {node} is {format_percent(usage)} "
                 "full. Extend it: the pool fails when its metadata is full."
             )
-            yield Finding(Severity.WARNING, text)
+            storages = fetch_storages_in_pool(context.reader, node, str(pool.get("vg")))
+            yield Finding(Severity.WARNING, text, storages=storages)
 
 
 def check_multipath(context: RuleContext) -> Iterator[Finding]:
@@ -258,10 +270,13 @@ def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Fi
     text = f"Multipath LUN {name} has lost paths on {states}. {advice}"
     is_down = storage and any(state in ALL_PATHS_LOST_STATES for state in states_by_node.values())
     severity = Severity.CRITICAL if is_down else Severity.WARNING
-    return Finding(severity, text)
+    return Finding(severity, text, storages=[(node, storage) for node in states_by_node])
 
 
 def check_ceph(context: RuleContext) -> Iterator[Finding]:
+    storages = fetch_ceph_storages(context.reader)
+    if not storages and context.fetch_used_storages() is not None:
+        return
     status = fetch_ceph_status(context.reader)
     if not isinstance(status, ProxmoxError):
         health = status.get("health") if status else None
@@ -273,13 +288,13 @@ def check_ceph(context: RuleContext) -> Iterator[Finding]:
                 (_describe_ceph_check(c) for c in checks if not parse_bool(c.get("muted"))), "; "
             )
             text = f"Ceph reports {sanitize(health['status'], 40)}: {problems}."
-            yield Finding(Severity.WARNING, f"{text} See Datacenter > Ceph.")
+            yield Finding(Severity.WARNING, f"{text} See Datacenter > Ceph.", storages=storages)
     elif status.status == 500:
         text = (
             f"Ceph is not responding, so machines with Ceph disks may hang. {status.cause} "
             "Run ceph -s on a monitor node."
         )
-        yield Finding(Severity.CRITICAL, text)
+        yield Finding(Severity.CRITICAL, text, storages=storages)
     else:
         context.reader.gaps.add("Ceph", status)
 
@@ -294,9 +309,9 @@ def _describe_ceph_check(check: Row) -> str:
 
 
 RULES = (
-    Rule("Ceph", check_ceph, (CEPH_STATUS, CEPH_HOSTS)),
-    Rule("ZFS pools", check_zfs_pools, (ZFS_POOLS,)),
-    Rule("thin pools", check_thin_pool_metadata, (THIN_POOLS,)),
-    Rule("multipath LUNs", check_multipath, (SAN_STATUS,)),
-    Rule("disk health", check_disk_health, (CACHED_DISK_LIST,)),
+    Rule("Ceph", Topic.STORAGE, check_ceph, (CEPH_STATUS, CEPH_HOSTS)),
+    Rule("ZFS pools", Topic.STORAGE, check_zfs_pools, (ZFS_POOLS,)),
+    Rule("thin pools", Topic.STORAGE, check_thin_pool_metadata, (THIN_POOLS,)),
+    Rule("multipath LUNs", Topic.STORAGE, check_multipath, (SAN_STATUS,)),
+    Rule("disk health", Topic.STORAGE, check_disk_health),
 )

@@ -13,7 +13,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Number, parse_number, parse_rows
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity, Topic
 
 PROXMOX_CA_FILE = "pve-root-ca.pem"
 DEFAULT_CERTIFICATE_FILE = "pve-ssl.pem"
@@ -51,8 +51,10 @@ USERS: Endpoint[list[UserRow]] = Endpoint(
 
 
 def check_certificates(context: RuleContext) -> Iterator[Finding]:
-    """Report a Proxmox CA that expires soon, and node certificates whose renewal is overdue."""
+    """Report a CA that expires soon and overdue renewals, or else the first expiry."""
     reader = context.reader
+    times = reader.fetch_time_formatter()
+    expiries = []
     nodes_by_expiry: dict[tuple[str, str], list[str]] = defaultdict(list)
     for node in context.online:
         rows = {row.get("filename"): row for row in reader.fetch_list(CERTIFICATES, node)}
@@ -61,11 +63,13 @@ def check_certificates(context: RuleContext) -> Iterator[Finding]:
             PROXMOX_CA_FILE,
             CUSTOM_CERTIFICATE_FILE if has_custom else DEFAULT_CERTIFICATE_FILE,
         ):
-            if expiry := _parse_imminent_expiry(rows.get(filename, {}), reader.now):
+            certificate = rows.get(filename, {})
+            expiries.append(parse_number(certificate.get("notafter")) or 0)
+            if expiry := _parse_imminent_expiry(certificate, reader.now):
                 reader.invalidate(CERTIFICATES, node)
-                nodes_by_expiry[
-                    filename, _describe_expiry(expiry, reader.fetch_time_formatter())
-                ].append(node)
+                nodes_by_expiry[filename, _describe_expiry(expiry, times)].append(node)
+    if not nodes_by_expiry and (first := min(expiries, default=0)):  # 0 if one is unknown
+        yield Finding(Severity.OK, f"The first TLS certificate {_describe_expiry(first, times)}.")
     for (filename, expires), nodes in nodes_by_expiry.items():
         if filename == PROXMOX_CA_FILE:
             text = (
@@ -139,6 +143,6 @@ def _fetch_user_and_token(reader: ClusterReader) -> tuple[UserRow, TokenRow]:
 
 
 RULES = (
-    Rule("certificates", check_certificates, (CERTIFICATES,)),
-    Rule("token expiry", check_token_expiry, (USERS,)),
+    Rule("certificates", Topic.CLUSTER, check_certificates, (CERTIFICATES,)),
+    Rule("token expiry", Topic.CLUSTER, check_token_expiry, (USERS,)),
 )

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ...cluster.history.lifetimes import list_lifetimes
+from ...cluster.history.lifetimes import list_lifetimes, may_be_former_machine
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...cluster.tasks.task import Task
@@ -16,12 +16,12 @@ from ...cluster.tasks.task_lists import (
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
 from ...text.formatting import group_by, inflect, join_truncated
-from ...text.names import join_machine_names
+from ...text.names import join_machine_names, join_or_count
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR
 from ...transport.reader import ClusterReader
 from ..explanations.start_failures import explain_recovered_storage, explain_start_error
-from .base import Finding, MachinesById, Rule, RuleContext, Severity
+from .base import Finding, MachinesById, Rule, RuleContext, Severity, Topic
 
 MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with delays, takes minutes
 
@@ -34,6 +34,7 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
         for vm_id in sorted(history.failed_ids, key=lambda vm_id: vm_id or 0)
+        if context.covers(vm_id)
         for task in _list_failures(history, vm_id, machines)
         if task.end_time > reader.now - DAY and _should_report_failure(history, task, machines)
     }
@@ -44,7 +45,7 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     for tasks in tasks_by_cause.values():
         last = max(tasks, key=lambda task: task.end_time)
         text = _explain_failure(reader, tasks, last, reasons[last].result(), machines)
-        yield Finding(Severity.WARNING, text)
+        yield Finding(Severity.WARNING, text, [task.end_time for task in tasks])
 
 
 def _list_failures(history: TaskHistory, vm_id: int | None, machines: MachinesById) -> list[Task]:
@@ -57,6 +58,10 @@ def _should_report_failure(history: TaskHistory, task: Task, machines: MachinesB
     if task.vm_id and task.vm_id not in machines:
         # The machine does not exist, so only a failed attempt to create it matters.
         return task.operation in (Operation.RESTORE, Operation.CREATE)
+    if task.vm_id and may_be_former_machine(
+        history, machines[task.vm_id], task.node, task.end_time
+    ):
+        return False
     # `check_backups` reports failed backups, but only if the node's task list is available.
     return task.operation is not Operation.BACKUP or task.node not in history.indexes
 
@@ -73,7 +78,7 @@ def _explain_failure(
     Example: Start of VM 100 (web) failed on pve1 at 20:01 (5 h ago): "got timeout".
     """
     subject = last.label[0].upper() + last.label[1:]
-    if names := join_truncated(_format_task_target(task, machines) for task in tasks if task.id):
+    if names := join_or_count([_format_task_target(task, machines) for task in tasks if task.id]):
         subject += f" of {names}"
     nodes = join_truncated(sorted({task.node for task in tasks}))
     when = reader.fetch_time_formatter().format_when(*(task.end_time for task in tasks))
@@ -113,7 +118,11 @@ def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
     machines = context.fetch_machines_by_id()
     for task in context.fetch_history().running:
         is_start = task.operation is Operation.START or task.type == "startall"
-        if is_start and task.start_time < reader.now - MAX_START_DURATION:
+        if (
+            is_start
+            and context.covers(task.vm_id)
+            and task.start_time < reader.now - MAX_START_DURATION
+        ):
             target = f" of {_format_task_target(task, machines)}" if task.id else ""
             since = reader.fetch_time_formatter().format_with_age(task.start_time)
             text = (
@@ -124,6 +133,6 @@ def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
 
 
 RULES = (
-    Rule("failed tasks", check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),
-    Rule("stuck starts", check_stuck_starts, (CLUSTER_TASKS,)),
+    Rule("failed tasks", Topic.MACHINE, check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),
+    Rule("stuck starts", Topic.MACHINE, check_stuck_starts, (CLUSTER_TASKS,)),
 )

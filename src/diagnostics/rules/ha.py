@@ -12,7 +12,7 @@ from ...transport.quorum import OLD_TIMESTAMP_MARKER
 from ...transport.reader import ClusterReader
 from ...transport.time_zone import NODE_TIME
 from ...transport.values import parse_bool, parse_int
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity, Topic
 
 # HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.
 TIME_DRIFT_MARKER = "time drift"  # in a daemon's status from a difference of 2 s
@@ -25,8 +25,8 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
     if not all(parse_bool(row.get("quorate", 1)) for row in rows):
         return  # without quorum, no daemon can write its timestamp
     services = [row for row in rows if row.get("type") == "service"]
-    if not services:
-        return  # HA is not in use
+    if not any(context.covers(parse_int(row["id"].rpartition(":")[2])) for row in services):
+        return  # HA manages none of the machines
     is_disarmed = any(row.get("armed-state") in ("disarmed", "disarming") for row in rows)
     if is_disarmed:
         text = (
@@ -74,8 +74,10 @@ def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> 
     Either the daemon is dead or a node's clock is wrong. Comparing the nodes' clocks shows which.
     """
     reader = context.reader
-    nodes = [node for node in context.online if not probe_booting(context.fetch_history(), node)]
-    daemons = [row for row in suspect_rows if row["node"] in nodes]
+    nodes = [node for node in reader.online if not probe_booting(context.fetch_history(), node)]
+    daemons = [
+        row for row in suspect_rows if row["node"] in nodes and row["node"] in context.online
+    ]
     if not daemons:
         return
     lags = _fetch_clock_lags(reader, nodes)
@@ -131,4 +133,4 @@ def _build_stale_daemon_finding(daemons: list[HaStatusRow], are_clocks_known: bo
     return Finding(Severity.CRITICAL, f"{text} {format_command_advice(nodes, commands)}")
 
 
-RULES = (Rule("HA", check_ha, (HA_STATUS,)),)
+RULES = (Rule("HA", Topic.MACHINE, check_ha, (HA_STATUS,)),)

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.machines import CREATION_LOCKS
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
-from ...models import BROKEN, FULL, HA_STATES, Machine, share
-from ...text.formatting import MAX_NAMES, format_percent, group_by, inflect
-from ...text.names import describe_shared_problem, format_names_or_count, join_machine_labels
+from ...models import BROKEN, FULL, HA_STATES, FileSystem, Machine
+from ...text.formatting import format_percent, group_by, inflect
+from ...text.names import describe_shared_problem, join_machine_labels
 from ...text.sanitize import quote
 from ...transport.endpoints import PERMISSIONS, RESOURCES
 from ...transport.permissions import find_missing_privileges
@@ -19,7 +19,7 @@ from ..explanations.machines import (
     format_unlock_advice,
 )
 from ..explanations.storages import explain_disk_storages
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity, Topic
 
 
 def check_ha_states(context: RuleContext) -> Iterator[Finding]:
@@ -48,8 +48,7 @@ def check_qemu_states(context: RuleContext) -> Iterator[Finding]:
     groups = group_by(abnormal, lambda m: (m.status, storages_by_id.get(m.vm_id)))
     for (status, storages), group in groups.items():
         disks = f", with disks on {storages}" if storages else ""
-        is_storage_outage = storages and len(group) > MAX_NAMES
-        labels = format_names_or_count(group) if is_storage_outage else join_machine_labels(group)
+        labels = join_machine_labels(group)
         verb = inflect(group, "is", "are")
         text = f"{labels} {verb} {format_qemu_state(status)}{disks}. {group[0].trouble}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
@@ -66,25 +65,21 @@ def _probe_no_task_running(reader: ClusterReader, machine: Machine) -> bool:
 
 
 def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
-    """Report the machines whose root disk is nearly full."""
-    # The table of the list_machines tool already shows each machine's disk usage.
-    if not context.is_cluster_wide:
-        return
-    if full := [
-        machine for machine in context.fetch_machines() if _get_disk_usage_ratio(machine) >= FULL
-    ]:
-        usages = [format_percent(_get_disk_usage_ratio(machine)) for machine in full]
-        if len(full) == 1:
-            text = f"The root disk of {full[0].label} is {usages[0]} full."
-        else:
-            text = describe_shared_problem(
-                full, "have a nearly full root disk", (f"at {u}" for u in usages)
-            )
+    return check_file_systems([(m, m.fullest_file_system) for m in context.fetch_machines()])
+
+
+def check_file_systems(disks: list[tuple[Machine, FileSystem | None]]) -> Iterator[Finding]:
+    """Report the machines whose given file system is nearly full."""
+    full = [(machine, disk) for machine, disk in disks if disk and disk.fullness >= FULL]
+    for mountpoint, group in group_by(full, lambda pair: pair[1].mountpoint).items():
+        name = "root disk" if mountpoint == "/" else f"file system {quote(mountpoint)}"
+        machines = [machine for machine, _ in group]
+        usages = [format_percent(disk.fullness) for _, disk in group]
+        text = f"The {name} of {machines[0].label} is {usages[0]} full."
+        if len(group) > 1:
+            details = (f"at {usage}" for usage in usages)
+            text = describe_shared_problem(machines, f"have a nearly full {name}", details)
         yield Finding(Severity.WARNING, text)
-
-
-def _get_disk_usage_ratio(machine: Machine) -> float:
-    return share(machine.disk_used, machine.disk_total)
 
 
 def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
@@ -118,9 +113,9 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
 
 
 RULES = (
-    Rule("machines", check_ha_states),
-    Rule("machines", check_qemu_states, (RESOURCES, CLUSTER_TASKS, PERMISSIONS)),
-    Rule("machines", check_root_disk_usage),
-    Rule("machines", check_orphaned_machines),
-    Rule("machines", check_stale_locks, (CLUSTER_TASKS,)),
+    Rule("machines", Topic.STATUS, check_ha_states),
+    Rule("machines", Topic.STATUS, check_qemu_states, (RESOURCES, CLUSTER_TASKS, PERMISSIONS)),
+    Rule("machines", Topic.MACHINE, check_root_disk_usage),
+    Rule("machines", Topic.STATUS, check_orphaned_machines),
+    Rule("machines", Topic.STATUS, check_stale_locks, (CLUSTER_TASKS,)),
 )

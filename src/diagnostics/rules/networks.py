@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from ...text.formatting import join_truncated
 from ...text.sanitize import quote, sanitize
 from ...transport.endpoints import RESOURCES
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity, Topic
 
 SDN_RESOURCE_TYPES = ("sdn", "network")  # "sdn" before Proxmox VE 9
 HEALTHY_STATES = ("ok", "available")
@@ -29,4 +29,4 @@ def check_sdn(context: RuleContext) -> Iterator[Finding]:
         yield Finding(severity, f"{text}. See Datacenter > SDN.")
 
 
-RULES = (Rule("networks", check_sdn, (RESOURCES,)),)
+RULES = (Rule("networks", Topic.CLUSTER, check_sdn, (RESOURCES,)),)

@@ -11,18 +11,19 @@ from ...cluster.history.boots import (
     is_shutdown_task,
     probe_booting,
 )
+from ...cluster.history.lifetimes import was_on_node_at
 from ...cluster.inventory.disks import ZFS_POOLS
 from ...cluster.inventory.load import fetch_arc_sizes
 from ...cluster.inventory.nodes import (
     fetch_cluster_members,
     probe_unresponsive,
 )
-from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
+from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS, TaskHistory
 from ...models import FULL, Node, share
 from ...text.formatting import format_command_advice, group_by, inflect, join_truncated, pluralize
-from ...text.names import join_machine_names
+from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
-from ...text.times import DAY, MINUTE, TimeFormatter
+from ...text.times import DAY, MINUTE
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS
@@ -30,11 +31,11 @@ from ...transport.errors import TokenRejectedByNodeError
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_rows
 from ..explanations.load import explain_busiest_machines, explain_node_memory
-from .base import Finding, Rule, RuleContext, Severity, format_occasions
+from .base import Finding, Rule, RuleContext, Severity, Topic, format_occasions
 
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
-MEMORY_NOTICE_RATIO = 0.8  # from this usage on, list_machines says what uses a node's memory
+MEMORY_REMARK_RATIO = 0.8  # from this usage on, the list for a node says what uses its memory
 
 ServiceRow = TypedDict(
     "ServiceRow", {"service": str, "unit-state": str, "active-state": str}, total=False
@@ -70,13 +71,13 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
     for outage, nodes in group_by(outages, outages.get).items():
         if not outage:
             continue
-        machines = [machine for machine in context.fetch_machines() if machine.node in nodes]
+        machines = [machine for machine in context.fetch_all_machines() if machine.node in nodes]
         if outage.severity is Severity.WARNING:  # the node is up, so its machines are not at risk
             machines = []
         text = f"{inflect(nodes, 'Node', 'Nodes')} {join_truncated(nodes)}"
         text += f" {inflect(nodes, 'is', 'are')} {outage.problem}."
         if machines:
-            text += f" Affected machines: {join_machine_names(machines)}."
+            text += f" Affected machines: {format_names_or_count(machines)}."
         if outage.is_member:
             text += _explain_forwarding_addresses(context.reader, nodes)
         advice = format_command_advice(nodes, outage.command) if outage.command else outage.advice
@@ -142,7 +143,7 @@ def check_node_load(context: RuleContext) -> Iterator[Finding]:
         if node.load[0] > node.cpus  # otherwise the overload has already ended
     }
     if loads:
-        machines = [machine for machine in context.fetch_machines() if machine.node in loads]
+        machines = [machine for machine in context.fetch_all_machines() if machine.node in loads]
         busiest = explain_busiest_machines(context.reader, machines)
         cause = busiest[0] if busiest else format_command_advice(list(loads), "top")
         text = (
@@ -154,28 +155,27 @@ def check_node_load(context: RuleContext) -> Iterator[Finding]:
 
 def check_node_memory(context: RuleContext) -> Iterator[Finding]:
     """Report the nodes that are low on memory, and what uses their memory."""
-    limit = FULL if context.is_cluster_wide else MEMORY_NOTICE_RATIO
-    nodes = [
-        node
-        for node in context.fetch_nodes()
-        if share(node.memory_used, node.memory_total) >= limit
-    ]
+    limit = MEMORY_REMARK_RATIO if context.topic is Topic.NODE else FULL
+    nodes = [n for n in context.fetch_nodes() if share(n.memory_used, n.memory_total) >= limit]
     arc_sizes = fetch_arc_sizes(context.reader, [node.node for node in nodes])
     for node in nodes:
         arc_size = arc_sizes[node.node]
         # The ZFS cache (ARC) counts as free memory here, because it shrinks on demand.
-        is_full = share((node.memory_used or 0) - (arc_size or 0), node.memory_total) >= FULL
-        if is_full or not context.is_cluster_wide:
+        if share((node.memory_used or 0) - (arc_size or 0), node.memory_total) >= FULL:
             # Before Proxmox VE 9 the ARC size is unknown, and may account for most of the usage.
-            severity = Severity.WARNING if is_full and arc_size is not None else Severity.NOTICE
-            text = explain_node_memory(context.reader, context.fetch_machines(), node, arc_size)
-            yield Finding(severity, text)
+            severity = Severity.NOTICE if arc_size is None else Severity.WARNING
+        elif context.topic is Topic.NODE:
+            severity = Severity.INFO
+        else:
+            continue
+        text = explain_node_memory(context.reader, context.fetch_all_machines(), node, arc_size)
+        yield Finding(severity, text)
 
 
 def check_shutdowns(context: RuleContext) -> Iterator[Finding]:
     """Report the bulk shutdowns that may be the start of a node's shutdown."""
     for task in context.fetch_history().running:
-        if is_shutdown_task(task):
+        if is_shutdown_task(task) and task.node in context.node_names:
             since = context.reader.fetch_time_formatter().format_with_age(task.start_time)
             text = (
                 f"A bulk shutdown has been running on {task.node} since {since}. The node may "
@@ -193,13 +193,14 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
     history = context.fetch_history()
     crashes_by_severity: dict[Severity, dict[str, list[Boot]]] = defaultdict(dict)
     for node in sorted(context.node_names):
-        boots = fetch_boots(history, node)
-        if crashes := [b for b in boots if b.is_crash and b.time > reader.now - 7 * DAY]:
+        boots = [boot for boot in fetch_boots(history, node) if boot.time > reader.now - 7 * DAY]
+        crashes = [boot for boot in boots if boot.is_crash]
+        if any(_probe_relevant(context, crash) for crash in crashes):
             is_problem = len(crashes) > 1 or crashes[0].time > reader.now - DAY
             crashes_by_severity[Severity.WARNING if is_problem else Severity.INFO][node] = crashes
     for severity, crashes_by_node in crashes_by_severity.items():
         nodes = list(crashes_by_node)
-        text = _describe_crashes(crashes_by_node, reader.fetch_time_formatter())
+        text = _explain_crashes(history, crashes_by_node)
         if severity is Severity.WARNING:
             if len(nodes) > 1 and _probe_ha_in_use(reader):
                 text += " HA also resets nodes that lose quorum."
@@ -213,10 +214,21 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
         yield Finding(severity, text, times=times)
 
 
-def _describe_crashes(crashes_by_node: dict[str, list[Boot]], times: TimeFormatter) -> str:
+def _probe_relevant(context: RuleContext, crash: Boot) -> bool:
+    """Whether the call is about a crashed node, or about a machine that was on it."""
+    return context.topic >= Topic.NODE or any(
+        was_on_node_at(context.fetch_history(), machine, crash.node, crash.time)
+        for machine in context.fetch_machines()
+    )
+
+
+def _explain_crashes(history: TaskHistory, crashes_by_node: dict[str, list[Boot]]) -> str:
+    times = history.reader.fetch_time_formatter()
     evidence = "without a prior shutdown, as after a crash or power failure"
     occasions = {
-        node: format_occasions([boot.time for boot in crashes], times)
+        node: format_occasions(
+            [boot.time for boot in crashes], times, history.find_start_of_record([node])
+        )
         for node, crashes in crashes_by_node.items()
     }
     if len(occasions) == 1:
@@ -283,16 +295,19 @@ def _is_service_down(service: ServiceRow) -> bool:
     return service.get("active-state") == "failed"
 
 
+NODE_MEMORY_RULE = Rule("node memory", Topic.MACHINE, check_node_memory, (NODE_STATUS,))
+CRASH_RULE = Rule("node crashes", Topic.MACHINE, check_crashes, (CLUSTER_TASKS, NODE_TASKS))
 RULES = (
     Rule(
         "nodes",
+        Topic.MACHINE,
         check_node_availability,
         (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS),
     ),
-    Rule("node memory", check_node_memory, (NODE_STATUS,)),
-    Rule("node load", check_node_load, (NODE_STATUS,)),
-    Rule("nodes", check_shutdowns, (CLUSTER_TASKS,)),
-    Rule("node crashes", check_crashes, (CLUSTER_TASKS, NODE_TASKS)),
-    Rule("services", check_services, (SERVICES,)),
-    Rule("services", check_corosync, (SERVICES, CLUSTER_STATUS)),
+    NODE_MEMORY_RULE,
+    Rule("node load", Topic.MACHINE, check_node_load, (NODE_STATUS,)),
+    Rule("nodes", Topic.MACHINE, check_shutdowns, (CLUSTER_TASKS,)),
+    CRASH_RULE,
+    Rule("services", Topic.NODE, check_services, (SERVICES,)),
+    Rule("services", Topic.NODE, check_corosync, (SERVICES, CLUSTER_STATUS)),
 )

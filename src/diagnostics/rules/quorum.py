@@ -12,7 +12,7 @@ from ...transport.quorum import (
     fetch_quorum,
 )
 from ..explanations.machines import describe_isolated_node
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity, Topic
 
 
 def check_quorum(context: RuleContext) -> Iterator[Finding]:
@@ -44,5 +44,7 @@ def check_qdevice(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, text)
 
 
-QUORUM_RULE = Rule("quorum", check_quorum, (CLUSTER_STATUS,))
-RULES = (QUORUM_RULE, Rule("QDevice", check_qdevice, (QDEVICE,)))
+RULES = (
+    Rule("quorum", Topic.STATUS, check_quorum, (CLUSTER_STATUS,)),
+    Rule("QDevice", Topic.CLUSTER, check_qdevice, (QDEVICE,)),
+)

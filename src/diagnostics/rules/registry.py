@@ -1,4 +1,4 @@
-"""The health check rules that list_infrastructure, list_machines and list_storage run."""
+"""All health check rules. Each list selects from them by topic."""
 
 from . import (
     backups,
@@ -16,6 +16,7 @@ from . import (
     updates,
     waits,
 )
+from .base import Rule, Topic
 
 # Findings of the same severity appear in this order.
 ALL_RULES = (
@@ -34,6 +35,8 @@ ALL_RULES = (
     *expiry.RULES,
     *updates.RULES,
 )
-LIST_MACHINES_RULES = (quorum.QUORUM_RULE, *machines.RULES)  # every call of list_machines
-MACHINE_DETAILS_RULES = (*backups.RULES, *replication.RULES)  # list_machines with details
-SINGLE_NODE_RULES = (*nodes.RULES, *storages.RULES, *disks.RULES)  # list_machines for one node
+
+
+def select_rules(topic: Topic) -> list[Rule]:
+    """Return the rules about a topic and about all narrower ones."""
+    return [rule for rule in ALL_RULES if rule.topic <= topic]

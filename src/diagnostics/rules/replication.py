@@ -12,7 +12,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import Endpoint
 from ...transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ...transport.values import parse_bool, parse_int, parse_rows
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity, Topic
 
 MAX_SYNC_DELAY = HOUR  # a job that has been due for longer is not reported as healthy
 # To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.
@@ -103,4 +103,4 @@ def _describe_failing_job(
     return f"{name} from {node} to {sanitize(job.get('target'), 63)}, {sync}"
 
 
-RULES = (Rule("replication", check_replication, (REPLICATION_JOBS,)),)
+RULES = (Rule("replication", Topic.MACHINE, check_replication, (REPLICATION_JOBS,)),)

@@ -15,12 +15,17 @@ from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
 from ...text.formatting import group_by, inflect, join_truncated
-from ...text.names import describe_shared_problem, join_machine_labels, join_machine_names
+from ...text.names import (
+    describe_shared_problem,
+    join_machine_labels,
+    join_machine_names,
+    join_or_count,
+)
 from ...text.sanitize import sanitize
 from ...text.times import DAY, MINUTE, TimeFormatter
 from ...transport.reader import ClusterReader
 from ..explanations.stops import explain_stop, format_stop_margin
-from .base import Finding, Rule, RuleContext, Severity, format_occasions
+from .base import Finding, Rule, RuleContext, Severity, Topic, format_occasions
 
 MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
 ONBOOT_CHECK_LABEL = "start at boot of stopped machines"
@@ -112,23 +117,29 @@ def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
 
 def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     """Report the running machines that HA restarted or recovered in the last day."""
+    history = context.fetch_history()
     times = context.reader.fetch_time_formatter()
     running = [machine for machine in context.fetch_machines() if machine.runs]
-    ha_starts = fetch_ha_starts(context.fetch_history(), running, times.now - DAY)
+    ha_starts = fetch_ha_starts(history, running, times.now - DAY)
     starts_by_cause = group_by(ha_starts, lambda start: (start.lost_node, start.is_certain))
     for (lost_node, is_certain), starts in sorted(starts_by_cause.items()):
         actor = "HA" if is_certain else "HA probably"
-        starts_by_name = group_by(starts, lambda start: start.machine.short)
+        moments_by_name = {
+            name: [start.task.start_time for start in group]
+            for name, group in group_by(starts, lambda start: start.machine.short).items()
+        }
         if lost_node:
-            names = join_truncated(starts_by_name)
+            names = join_or_count(moments_by_name)
             when = times.format_when(*(start.task.start_time for start in starts))
             text = f"{actor} recovered {names} {when} after losing node {lost_node}."
         else:
-            names = join_truncated(
-                f"{name} {format_occasions([start.task.start_time for start in group], times)}"
-                for name, group in starts_by_name.items()
+            names = join_or_count(
+                [
+                    f"{name} {format_occasions(moments, times, history.complete_since)}"
+                    for name, moments in moments_by_name.items()
+                ]
             )
-            pronoun = inflect(starts_by_name, "it", "they")
+            pronoun = inflect(moments_by_name, "it", "they")
             text = f"{actor} restarted {names} because {pronoun} had stopped without a stop task."
         yield Finding(Severity.WARNING, text)
 
@@ -145,7 +156,8 @@ def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
             continue
         restarts = [task for task in _fetch_restarts(history, machine) if task.start_time > since]
         if len(restarts) >= MIN_REPORTED_RESTARTS:
-            occasions = format_occasions([task.start_time for task in restarts], times)
+            moments = [task.start_time for task in restarts]
+            occasions = format_occasions(moments, times, history.complete_since)
             users = join_truncated(
                 sorted({sanitize(format_user(task, machine), 80) for task in restarts})
             )
@@ -168,7 +180,7 @@ def _fetch_restarts(history: TaskHistory, machine: Machine) -> list[Task]:
 
 
 RULES = (
-    Rule("unexpected stops", check_stopped_machines, (NODE_TASKS,)),
-    Rule("HA restarts", check_ha_restarts, (NODE_TASKS,)),
-    Rule("repeated restarts", check_repeated_restarts, (NODE_TASKS,)),
+    Rule("unexpected stops", Topic.MACHINE, check_stopped_machines, (NODE_TASKS,)),
+    Rule("HA restarts", Topic.MACHINE, check_ha_restarts, (NODE_TASKS,)),
+    Rule("repeated restarts", Topic.MACHINE, check_repeated_restarts, (NODE_TASKS,)),
 )

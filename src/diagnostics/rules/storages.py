@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
-from functools import partial
 
 from ...cluster.inventory.guest_config import VolumeKind, fetch_machines_with_configs
 from ...cluster.inventory.nodes import probe_unresponsive
@@ -31,7 +30,7 @@ from ...text.sanitize import quote
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ..explanations.storages import format_days_left, format_usage_trend
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
 FORECAST_WARNING_DAYS = 7
@@ -39,12 +38,14 @@ FORECAST_NOTICE_DAYS = 30
 MAX_DISKS_LISTED = 3
 
 
-def check_storage_usage(context: RuleContext, explains_growth: bool = False) -> Iterator[Finding]:
+def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     """Report each file system that is nearly full, or that will be full within a month.
 
-    The largest disks are named if it is nearly full, and with `explains_growth` in both cases.
+    The largest disks are named if it is nearly full, and by list_storage in both cases, because
+    naming them takes a request for each machine.
     """
     online = context.online
+    is_storage_list = context.is_cluster_wide and context.topic is Topic.STORAGE
     storages = [
         storage
         for storage in fetch_merged_storages(context.reader, online)
@@ -60,9 +61,13 @@ def check_storage_usage(context: RuleContext, explains_growth: bool = False) -> 
             severity = Severity.WARNING if days_left <= FORECAST_WARNING_DAYS else Severity.NOTICE
         else:
             continue
-        if group[0].is_full or explains_growth:
+        if group[0].is_full or is_storage_list:
             text = " ".join([text, *_explain_space_usage(context, group)])
-        yield Finding(severity, text)
+        yield Finding(severity, text, storages=_list_node_storages(group))
+
+
+def _list_node_storages(storages: list[Storage]) -> NodeStorages:
+    return [(node, storage.storage) for storage in storages for node in storage.nodes]
 
 
 def _find_full_root_disks(context: RuleContext) -> Iterator[Storage]:
@@ -108,7 +113,7 @@ def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str
         return ["Call list_storage to see its largest disks."]
     machines = [
         machine
-        for machine in context.fetch_machines()
+        for machine in context.fetch_all_machines()
         if machine.node in group[0].nodes and machine.status != "unknown"
     ]
     return _explain_largest_disks(context.reader, machines, names)
@@ -162,13 +167,14 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         nodes = sorted(storage.nodes[0] for storage in group)
         reason = _explain_inactive_storage(reader, name, nodes)
         text = f"Storage {quote(name)} ({group[0].type}) is inactive on {join_truncated(nodes)}."
-        yield Finding(Severity.WARNING, f"{text} {reason}")
+        yield Finding(Severity.WARNING, f"{text} {reason}", storages=_list_node_storages(group))
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
     elif nodes := [node for node in online if _probe_storage_list_timed_out(reader, node)]:
         text = f"The storage list timed out on {join_truncated(nodes)}, so a storage may be"
         text += f" hanging. {format_command_advice(nodes, 'pvesm status')}"
-        yield Finding(Severity.WARNING, text)
+        suspects = [s for s in fetch_node_storages(reader, nodes) if s.nodes[0] in nodes]
+        yield Finding(Severity.WARNING, text, storages=_list_node_storages(suspects))
 
 
 def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[str]) -> str:
@@ -219,15 +225,11 @@ def _check_machines_on_inactive_storages(
         noun = inflect(storages, "storage", "storages")
         storage_names = join_truncated(map(quote, sorted(storages)))
         text = f"{names} {verb} running with disks on inactive {noun} {storage_names}."
-        yield Finding(Severity.CRITICAL, text)
+        yield Finding(Severity.CRITICAL, text, storages=_list_node_storages(inactive))
 
 
 STORAGE_ENDPOINTS = (CLUSTER_STORAGE, NODE_STORAGE)
-USAGE_RULE = Rule("storage usage", check_storage_usage, STORAGE_ENDPOINTS)
-STATUS_RULE = Rule("storage status", check_inactive_storages, STORAGE_ENDPOINTS)
-RULES = (USAGE_RULE, STATUS_RULE)
-# For list_storage. Naming the largest disks takes a request for each machine.
-DETAILED_RULES = (
-    USAGE_RULE._replace(check=partial(check_storage_usage, explains_growth=True)),
-    STATUS_RULE,
+RULES = (
+    Rule("storage usage", Topic.STORAGE, check_storage_usage, STORAGE_ENDPOINTS),
+    Rule("storage status", Topic.STORAGE, check_inactive_storages, STORAGE_ENDPOINTS),
 )

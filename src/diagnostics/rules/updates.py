@@ -14,7 +14,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import NODE_STATUS
 from ...transport.reader import ClusterReader
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity, Topic
 
 KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
 RUNNING_KERNEL_PATTERN = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...
@@ -138,4 +138,4 @@ def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.NOTICE, text)
 
 
-RULES = (Rule("updates", check_updates, (PACKAGES, NODE_STATUS)),)
+RULES = (Rule("updates", Topic.CLUSTER, check_updates, (PACKAGES, NODE_STATUS)),)

@@ -11,7 +11,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ...transport.endpoints import NODE_STATUS
 from ...transport.values import parse_rows
-from .base import Finding, Rule, RuleContext, Severity
+from .base import Finding, Rule, RuleContext, Severity, Topic
 
 WAITS_CHECK_LABEL = "wait times of machines"
 
@@ -71,6 +71,7 @@ def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
 RULES = (
     Rule(
         WAITS_CHECK_LABEL,
+        Topic.CLUSTER,
         check_resource_waits,
         (NODE_STATUS, *GUEST_WAIT_ENDPOINTS),
     ),

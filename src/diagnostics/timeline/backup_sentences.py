@@ -3,19 +3,18 @@
 from collections import Counter
 from typing import NamedTuple
 
-from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.vzdump_log import parse_storage_name
+from ...text.formatting import inflect
 from ...text.sanitize import quote, sanitize
 from .entry import Entry
-from .merging import EntryGroup
+from .merging import MAX_BURST_INTERVAL, EntryGroup
 from .phrases import (
     MAX_NAMES_IN_ROUTINE_EVENT,
     STILL_RUNNING_SUFFIX,
     NameFormatter,
-    choose_was_or_were,
+    format_count,
     format_error,
     format_nodes,
-    format_repeat_count,
     format_repetitions,
     format_task_error,
 )
@@ -34,7 +33,10 @@ class MachineBackup(NamedTuple):
 
 
 def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
-    """Describe a group of backup tasks. Example: Backup job "daily": 7 of 7 backups ..."""
+    """Describe backup tasks: the failed machines, then the others, then how the tasks ended.
+
+    A line may cover only some runs or nodes of a job, so it gives no ratio.
+    """
     first = group[0]
     results = [
         MachineBackup(vm_id, entry, result.is_good, result.error)
@@ -44,64 +46,57 @@ def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
     ]
     if not results or not all(entry.backup for entry in group):
         return _describe_backups_without_results(formatter, group)
-    failures = [result for result in results if not result.is_complete]
-    machine_count = len(formatter.list_names((result.vm_id, result.entry) for result in results))
-    if machine_count <= MAX_NAMES_IN_ROUTINE_EVENT and len(failures) in (0, len(results)):
-        verb = "failed to back up" if failures else "backed up"
-        actor = _format_backup_initiator(formatter, first)
-        text = f"{actor} {verb} {_format_machine_names(formatter, results)}{_format_storage(group)}"
-        if machine_count == 1:
-            text += format_repeat_count(len(results), group)
-        elif len(results) > machine_count:
-            text += f" (at least {len(results)} backups)"
-        text += _format_failure_reason(failures) + _format_stop_mode_note(group, machine_count)
-    else:
-        # The backup rules do not count templates, and both counts appear in the same answer.
-        total = sum(bool(r.error) or r.vm_id not in formatter.template_ids for r in results)
-        text = _describe_success_count(formatter, group, total - len(failures), total)
-        text += _format_stop_mode_note(group, machine_count)
-        if failures:
-            failed_names = _format_machine_names(formatter, failures)
-            text += f"; {failed_names} failed{_format_failure_reason(failures)}"
+    text = _describe_results(formatter, group, results) + _format_stop_mode_note(group, results)
     if late_failures := [result for result in results if result.is_complete and result.error]:
-        subject = (
-            "" if machine_count == 1 else f" for {_format_machine_names(formatter, late_failures)}"
-        )
-        text += f"; a step after the backup failed{subject}{_format_failure_reason(late_failures)}"
+        names = f" for {_format_machine_names(formatter, late_failures)}" if results[1:] else ""
+        text += f"; a step after the backup failed{names}{_format_errors(late_failures)}"
     if first.is_running:
         return text + STILL_RUNNING_SUFFIX
-    if first.failed and not (failures or late_failures):
+    if first.failed and not any(result.error for result in results):
         return f"{text}; then the task failed{format_task_error(group)}"
     return text
 
 
-def _describe_success_count(
-    formatter: NameFormatter, group: EntryGroup, successes: int, total: int
+def _describe_results(
+    formatter: NameFormatter, group: EntryGroup, results: list[MachineBackup]
 ) -> str:
+    actor = _format_backup_initiator(formatter, group[0])
+    successes = [result for result in results if result.is_complete]
+    if failures := [result for result in results if not result.is_complete]:
+        text = f"{actor} failed to back up {_format_backups(formatter, group, failures)}"
+        text += _format_errors(failures)
+        if successes:
+            text += f"; backed up: {_format_machine_names(formatter, successes)}"
+        return text
+    is_large = len({result.vm_id for result in results}) > MAX_NAMES_IN_ROUTINE_EVENT
+    if is_large and group[0].is_backup_job and all(e.task and e.task.succeeded for e in group):
+        return _describe_clean_runs(formatter, group)
+    latest = "; this is the latest backup" if group[0].is_latest_backup else ""
+    return f"{actor} backed up {_format_backups(formatter, group, successes)}{latest}"
+
+
+def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
     title = _format_backup_title(formatter, group)
-    place = _format_storage_and_nodes(formatter, group)
-    runs = _format_run_count(group)
-    # A run that failed as a whole may not have reached all of its machines.
-    minimum = "at least " if any(entry.backup and entry.backup.error for entry in group) else ""
-    count = (
-        f"{successes} of {minimum}{total} backups succeeded{_format_other_runs(formatter, group)}"
-    )
-    return f"{title}{runs and f' ran{runs}'}{place}: {count}"
+    text = f"{title}{_format_storage(group)} ran without errors{_format_nodes(formatter, group)}"
+    if _format_run_count(group):
+        time = group[-1].time
+        day = "today " if formatter.is_today(time) else ""
+        text += f", most recently {day}{formatter.times.format_moment(time)}"
+        latest = [entry for entry in group if entry.time >= time - MAX_BURST_INTERVAL]
+        if format_nodes(latest) != format_nodes(group):
+            text += f" on {format_nodes(latest)}"
+    return text
 
 
-def _format_other_runs(formatter: NameFormatter, group: EntryGroup) -> str:
-    """Say if a line about several runs of a backup job leaves out runs that failed or lack a log.
-
-    A run that fails on its storage does not log which job it belongs to, so any run may be one.
-    """
-    if len(group) == 1 or not group[0].is_backup_job:
-        return ""
-    others = [entry for entry in formatter.backup_jobs if entry not in group]
-    if group[0].failed or not all(entry.backup or entry.failed for entry in others):
-        return " (not counting other runs)"
-    return (
-        " (counting only the runs without errors)" if any(entry.failed for entry in others) else ""
-    )
+def _format_backups(
+    formatter: NameFormatter, group: EntryGroup, results: list[MachineBackup]
+) -> str:
+    """Name machines and their storage. Only the backups of a single machine are counted."""
+    text = _format_machine_names(formatter, results) + _format_storage(group)
+    machine_count = len(formatter.list_names((result.vm_id, result.entry) for result in results))
+    if machine_count == 1:
+        return text + format_count(len(results), group)
+    return f"{text} repeatedly" if len(results) >= 2 * machine_count else text
 
 
 def _describe_backups_without_results(formatter: NameFormatter, group: EntryGroup) -> str:
@@ -109,7 +104,7 @@ def _describe_backups_without_results(formatter: NameFormatter, group: EntryGrou
     first = group[0]
     error = format_task_error(group) if first.failed else ""
     title = _format_backup_title(formatter, group)
-    place = _format_storage_and_nodes(formatter, group)
+    place = _format_storage(group) + _format_nodes(formatter, group)
     if first.is_waiting:
         subject = f" of {formatter.format_machines(group)}" if first.vm_id else ""
         return f"{title}{subject}{place} is waiting for another backup to finish"
@@ -123,17 +118,15 @@ def _describe_backups_without_results(formatter: NameFormatter, group: EntryGrou
         return f"{_format_backup_initiator(formatter, first)} {verb} {machines}{state}"
     if first.is_running:
         return f"{title}{place} began{STILL_RUNNING_SUFFIX}"
-    outcome = "failed" if first.failed else "succeeded"
-    runs = _format_run_count(group)
-    return f"{title}{place} {outcome}{runs}{runs and _format_other_runs(formatter, group)}{error}"
+    if first.failed:
+        return f"{title}{place} failed{_format_run_count(group)}{error}"
+    return _describe_clean_runs(formatter, group)
 
 
 def _format_run_count(group: EntryGroup) -> str:
     """Say how often a backup job ran, or "" for once. Each run creates one task on every node."""
-    counts = Counter(entry.node for entry in group).values()
-    if min(counts) < max(counts):
-        return f" at least {min(counts)} to {max(counts)} times per node"
-    return format_repeat_count(max(counts), group)
+    counts = set(Counter(entry.node for entry in group).values())
+    return format_count(max(counts), group) if len(counts) == 1 else " repeatedly"
 
 
 def _format_machine_names(formatter: NameFormatter, results: list[MachineBackup]) -> str:
@@ -156,9 +149,8 @@ def _format_backup_title(formatter: NameFormatter, group: EntryGroup) -> str:
     return _format_backup_initiator(formatter, first) if first.job or is_single else "Backup jobs"
 
 
-def _format_storage_and_nodes(formatter: NameFormatter, group: EntryGroup) -> str:
-    """Format the target storage and, in a cluster, the nodes on which the backups ran."""
-    return _format_storage(group) + (f" on {format_nodes(group)}" if formatter.is_cluster else "")
+def _format_nodes(formatter: NameFormatter, group: EntryGroup) -> str:
+    return f" on {format_nodes(group)}" if formatter.is_cluster else ""
 
 
 def _format_storage(group: EntryGroup) -> str:
@@ -172,19 +164,15 @@ def _format_storage(group: EntryGroup) -> str:
     return f" to storage {quote(sanitize(storages.pop(), 80))}"
 
 
-def _format_stop_mode_note(group: EntryGroup, machine_count: int) -> str:
-    count = len({vm_id for entry in group if entry.backup for vm_id in entry.backup.stopped_ids})
-    if not count:
+def _format_stop_mode_note(group: EntryGroup, results: list[MachineBackup]) -> str:
+    stopped = {vm_id for entry in group if entry.backup for vm_id in entry.backup.stopped_ids}
+    if not stopped:
         return ""
-    subject = "it" if machine_count == 1 else count
+    subject = "it" if len({result.vm_id for result in results}) == 1 else len(stopped)
     # A backup that failed or is still running may not have started the machine again.
     duration = "for the backup" if group[0].failed or group[0].is_running else "temporarily"
-    return f"; {subject} {choose_was_or_were(count)} stopped {duration} (stop mode)"
+    return f"; {subject} {inflect(stopped, 'was', 'were')} stopped {duration} (stop mode)"
 
 
-def _format_failure_reason(failures: list[MachineBackup]) -> str:
-    if not failures:
-        return ""
-    is_same = len({normalize_error(result.error, result.vm_id) for result in failures}) == 1
-    reasons = "" if is_same else " for different reasons"
-    return reasons + format_error([result.error for result in failures])
+def _format_errors(failures: list[MachineBackup]) -> str:
+    return format_error([result.error for result in failures])

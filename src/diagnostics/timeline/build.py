@@ -1,6 +1,7 @@
 """Builds the timeline of a period from tasks, node boots and machine uptimes."""
 
 from collections.abc import Callable, Collection, Iterable
+from itertools import chain
 from typing import NamedTuple
 
 from ...cluster.history.lifetimes import find_lifetime, was_on_node_at
@@ -33,7 +34,6 @@ class Timeline(NamedTuple):
 
     events: list[Event]
     notes: list[str]
-    failed_backups: list[Event]  # the events that consist of one failed backup task
     is_complete: bool = False  # no task of the period can be missing
 
     @property
@@ -69,51 +69,92 @@ def fetch_timeline(
         history.reader, history, machines_by_id, start, end, vm_ids, node, include_routine_backups
     )
     logs = LogReader(scope)
-    entries = _fetch_entries(scope, logs)
-    backups = [entry for entry in entries if entry.type == "vzdump"]
-    entries = [entry for entry in entries if _is_in_scope(scope, entry)]
-
-    # Fetch logs only for the entries within the limit. Their details can change the grouping.
-    groups, omitted = group_and_limit_entries(entries, limit)
-    logs.fetch_entry_details(groups)
+    groups, unlisted = _fetch_groups(scope, logs, limit)
     entries = [entry for group in groups for entry in group]
-    entries += [
-        subtask for entry in entries for subtask in _detach_unrelated_backup_subtasks(entry)
-    ]
-    entries = [
-        e for e in entries if _is_in_scope(scope, e) and not _is_unconfirmed_backup(scope, e)
-    ]
-    groups, more_omitted = group_and_limit_entries(sorted(entries, key=_get_time_sort_key), limit)
-    unlisted = [e for group in omitted + more_omitted for e in group]
-    unlisted = [entry for entry in unlisted if not _is_unconfirmed_backup(scope, entry)]
-
-    # Unless its log was read, a backup may have taken unrelated tasks for its own steps.
-    steps = [step for backup in backups for step in backup.subtasks]
-    _mark_incomplete_counts(history, entries, unlisted + steps)
-
-    names = MachineNames(scope, entries, logs)
-    formatter = NameFormatter(scope, names, entries + unlisted)
-    groups.sort(key=lambda group: _get_time_sort_key(group[0]))
-    # After a line that names a day, a time without one would read as the same day.
-    names_today = bool(groups) and not formatter.is_today(groups[0][0].time)
-    events = [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
+    backup_notes = _mark_latest_backup(scope, logs, groups)
+    events = _build_events(NameFormatter(scope, MachineNames(scope, entries, logs)), groups)
     oldest_time = start if is_period else min((event.time for event in events), default=end)
-    notes = _describe_omissions(scope, unlisted) + _describe_missing_tasks(scope, oldest_time)
-    lacks_backups = vm_ids is not None and logs.has_unread_backup_jobs()
-    if lacks_backups and (is_period or any(map(_is_routine_backup, entries))):
-        notes.append("Not every successful backup job is listed.")
+    notes = [
+        *_describe_omissions(scope, unlisted),
+        *_explain_missing_tasks(scope, oldest_time),
+        *backup_notes,
+    ]
     if is_period or any(entry.window and not entry.window.is_exact for entry in entries):
         notes += _explain_rrd_gap(scope)
-    if any(group[0].is_node_shutdown for group in groups):
+    if any(entry.is_node_shutdown for entry in entries):
         notes.append(NODE_SHUTDOWN_NOTE)
-    failed_backups = [
-        event
-        for event, (first, *others) in zip(events, groups, strict=True)
-        if first.type == "vzdump" and first.failed and not others
-    ]
-    return Timeline(
-        events, notes, failed_backups, history.find_start_of_record(scope.nodes) <= start
-    )
+    return Timeline(events, notes, scope.record_start <= start)
+
+
+def _fetch_groups(
+    scope: TimelineScope, logs: LogReader, limit: int
+) -> tuple[list[EntryGroup], list[Entry]]:
+    """Return the entries of each line, oldest first, and the entries that exceed the limit.
+
+    Logs are read only for failed backups and for the entries within the limit. Their details can
+    change which entries belong to the scope and share a line, so the entries are grouped twice.
+    """
+    entries = _fetch_entries(scope, logs)
+    backups = [entry for entry in entries if entry.type == "vzdump"]
+    logs.fetch_failed_backups([entry for entry in backups if _is_in_scope(scope, entry)])
+    entries = [entry for entry in entries if _is_in_scope(scope, entry)]
+    groups, omitted = group_and_limit_entries(entries, limit)
+    logs.fetch_entry_details(groups)
+    entries = list(chain(*groups))
+    entries += list(chain(*map(_detach_unrelated_backup_subtasks, entries)))
+    entries = [e for e in entries if _is_in_scope(scope, e) and _is_confirmed(scope, e)]
+    groups, more_omitted = group_and_limit_entries(sorted(entries, key=_get_time_sort_key), limit)
+    groups.sort(key=lambda group: _get_time_sort_key(group[0]))
+    unlisted = [e for e in chain(*omitted, *more_omitted) if _is_confirmed(scope, e)]
+    # Unless its log was read, a backup may have taken unrelated tasks for its own steps.
+    steps = [step for backup in backups if not backup.backup for step in backup.subtasks]
+    for group in groups:
+        _mark_count(scope, logs, group, unlisted + steps)
+    return groups, unlisted
+
+
+def _mark_count(
+    scope: TimelineScope, logs: LogReader, group: EntryGroup, hidden: list[Entry]
+) -> None:
+    """Record whether a line's entries are all repetitions of its action within its time."""
+    first = group[0]
+    lacks_logs = first.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
+    first.may_have_more = first.time <= scope.record_start or lacks_logs
+    if first.type == "vzdump" and not first.failed:
+        first.is_countable = scope.vm_ids is None or not logs.has_unread_backup_jobs(first.time)
+    elif first.type is InferredEvent.NODE_LOSS:
+        first.is_countable = False  # a short outage has only the line about the next boot
+    elif len(group) > 1:
+        actions = {(entry.type, entry.subject) for entry in group}
+        first.is_countable = not any(
+            (entry.type, entry.subject) in actions and first.time <= entry.time <= group[-1].time
+            for entry in hidden
+        )
+
+
+def _mark_latest_backup(
+    scope: TimelineScope, logs: LogReader, groups: list[EntryGroup]
+) -> list[str]:
+    """Keep selected machines' backups from looking complete if some logs were not read.
+
+    A whole history has only the last day's jobs, so its last backup is marked as the latest. If a
+    job of the period or of that day was not read, return a note instead.
+    """
+    if scope.vm_ids is None or not scope.include_routine_backups:
+        return []
+    backups = [group for group in groups if group[0].type == "vzdump" and not group[0].failed]
+    if (scope.start or backups) and logs.has_unread_backup_jobs(scope.routine_event_cutoff):
+        return ["Not every successful backup job is listed."]
+    if backups and logs.has_unread_backup_jobs(scope.start):
+        first, *others = max(backups, key=lambda group: group[-1].time)
+        first.is_latest_backup = not others and first.time >= scope.routine_event_cutoff
+    return []
+
+
+def _build_events(formatter: NameFormatter, groups: list[EntryGroup]) -> list[Event]:
+    # After a line that names a day, a time without one would read as the same day.
+    names_today = bool(groups) and not formatter.is_today(groups[0][0].time)
+    return [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
 
 
 def fetch_destroyed_machine_ids(history: TaskHistory, matches: Callable[[str], bool]) -> list[int]:
@@ -155,20 +196,28 @@ def _is_in_scope(scope: TimelineScope, entry: Entry) -> bool:
         nodes = {step.node for step in (entry, *entry.subtasks)} | {entry.lost_node}
         machine = scope.machines.get(entry.vm_id or 0)
         return scope.node in nodes or bool(machine and machine.node == scope.node)
-    if scope.vm_ids is None or entry.vm_id:
-        return True
+    return scope.vm_ids is None or bool(entry.vm_id) or _may_involve_selected_machines(scope, entry)
+
+
+def _may_involve_selected_machines(scope: TimelineScope, entry: Entry) -> bool:
+    """Whether a backup job, a bulk action or a node's event may involve the selected machines.
+
+    Such an event counts if it names one of them. A recent one also counts if it may have affected
+    them: a backup that failed or is still unread, or an outage of their node.
+    """
+    end = entry.bounds[1]
     if all(end < lifetimes[0].start for lifetimes in scope.lifetimes.values()):
         return False
     is_recent = end >= scope.routine_event_cutoff
-    if entry.type == "vzdump":
-        if entry.backup:
-            return bool(entry.vm_ids or (entry.backup.error and is_recent))
+    if entry.type == "vzdump" and not entry.backup:
         return is_recent or entry.failed or not entry.is_backup_job
-    if entry.type in NODE_EVENT_TYPES and is_recent:
-        return bool(entry.vm_ids) or any(
-            _was_present(scope.history, machine, entry) for machine in scope.selected_machines
-        )
-    return bool(entry.vm_ids)
+    if entry.vm_ids or not is_recent:
+        return bool(entry.vm_ids)
+    if entry.backup:
+        return bool(entry.backup.error)
+    return entry.type in NODE_EVENT_TYPES and any(
+        _was_present(scope.history, machine, entry) for machine in scope.selected_machines
+    )
 
 
 def _was_present(history: TaskHistory, machine: Machine, event: Entry) -> bool:
@@ -187,11 +236,11 @@ def _is_routine_backup(entry: Entry) -> bool:
     return is_successful_job and bool(entry.backup or not entry.subtasks)
 
 
-def _is_unconfirmed_backup(scope: TimelineScope, entry: Entry) -> bool:
-    """Whether a backup is not known to concern any of the selected machines."""
+def _is_confirmed(scope: TimelineScope, entry: Entry) -> bool:
+    """False for a backup that is not known to concern any of the selected machines."""
     if scope.vm_ids is None or entry.type != "vzdump" or entry.vm_ids or not entry.task:
-        return False
-    return entry.task.succeeded or not any(
+        return True
+    return not entry.task.succeeded and any(
         probe_backup_covered(scope.history, entry.task, entry.backup, machine)
         for machine in scope.selected_machines
     )
@@ -216,20 +265,6 @@ def _is_caused_by_backup(subtask: Entry, log: BackupLog) -> bool:
     if subtask.type in ("qmshutdown", "qmstart"):
         return subtask.vm_id in log.stopped_ids
     return subtask.vm_id in log.results or log.task.is_running  # a pause or resume in suspend mode
-
-
-def _mark_incomplete_counts(
-    history: TaskHistory, entries: list[Entry], unlisted: list[Entry]
-) -> None:
-    """Mark the entries whose action may have happened more often than the timeline shows."""
-    omitted = {(entry.type, entry.vm_id) for entry in unlisted}
-    for entry in entries:
-        entry.may_have_more = (
-            (entry.type, entry.vm_id) in omitted
-            or entry.time <= history.complete_since
-            or entry.type == "vzdump"  # the same machines may be in jobs on other lines
-            or isinstance(entry.type, InferredEvent)  # such an event is not always detected
-        )
 
 
 def _get_time_sort_key(entry: Entry) -> tuple[int, str]:
@@ -273,17 +308,17 @@ def _explain_rrd_gap(scope: TimelineScope) -> list[str]:
     return [f"RRD data comes from {node}, so all nodes and machines have a gap while it was down."]
 
 
-def _describe_missing_tasks(scope: TimelineScope, oldest_time: float) -> list[str]:
+def _explain_missing_tasks(scope: TimelineScope, oldest_time: float) -> list[str]:
     """Return a note if nodes have discarded tasks of the period, or have not listed them.
 
     `oldest_time` is the time of the oldest event or usage figure in the answer.
     """
     history = scope.history
     reader = scope.reader
-    nodes = sorted(n for n in reader.nodes if history.find_start_of_record([n]) > scope.start)
+    nodes = [node for node in scope.nodes if history.find_start_of_record([node]) > scope.start]
     if not nodes:
         return []
-    start = history.complete_since
+    start = scope.record_start
     limit = f" before {reader.fetch_time_formatter().format(start)}" if start < reader.now else ""
     note = f"The task history of {join_truncated(nodes)} is incomplete{limit}."
     if oldest_time < start:

@@ -52,7 +52,9 @@ class Entry:
         is_idle: The task found the machine stopped, and did nothing.
         is_waiting: The task is a backup that waits for another backup.
         min_rank: The rank of the failure or stop that this action ended.
-        may_have_more: The timeline may lack some repetitions of this action.
+        may_have_more: Tasks of that time may be missing, and with them repetitions of the action.
+        is_countable: False if the timeline itself has left out repetitions of the action.
+        is_latest_backup: The timeline lacks older backups of the machines, but no later one.
         outlasts_period: The node was still down at the end of the timeline's period.
         former_machine: The machine that was acted on, if it has been destroyed since.
         window: The bounds of `time`, if that is an estimate.
@@ -63,6 +65,7 @@ class Entry:
         lost_node: The node from which HA recovered the machine.
         job: The name of the backup job, if it is known.
         error: Why the task failed, in Proxmox's words.
+        failed_vm_id: The machine of a backup job that `error` is about.
     """
 
     type: str | InferredEvent
@@ -78,6 +81,8 @@ class Entry:
     is_waiting: bool = False
     min_rank: Importance = Importance.ROUTINE
     may_have_more: bool = False
+    is_countable: bool = True
+    is_latest_backup: bool = False
     outlasts_period: bool = False
     former_machine: Lifetime | None = None
     window: StopWindow | None = None
@@ -90,6 +95,7 @@ class Entry:
     backup: BackupLog | None = None
     job: str = ""
     error: str = ""
+    failed_vm_id: int | None = None
 
     @property
     def failed(self) -> bool:

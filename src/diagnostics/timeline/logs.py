@@ -22,6 +22,7 @@ from .entry import Entry
 from .scope import TimelineScope
 
 MAX_LOG_REQUESTS = 20  # per call
+MAX_FAILED_BACKUP_LOGS = 30  # in addition
 MAX_CLONE_LOG_REQUESTS = 10  # to find the clones that created the selected machines
 LOG_REQUESTS_FOR_DESTROYED_MACHINES = 2  # the names of destroyed machines are looked up last
 
@@ -78,6 +79,12 @@ class LogReader:
             if task in candidates.get(parse_log_details(task, lines).new_vm_id or 0, ())
         ]
 
+    def fetch_failed_backups(self, backups: list[Entry]) -> None:
+        """Add the logs of the newest failed backups. Only a log names the machines that failed."""
+        failed = {entry.task: entry for entry in backups if entry.task and entry.failed}
+        for task, log in self.fetch_backup_logs(list(failed)[-MAX_FAILED_BACKUP_LOGS:]).items():
+            self._add_backup_log(failed[task], log)
+
     def fetch_entry_details(self, groups: Iterable[list[Entry]]) -> None:
         """Fetch task logs and add their details to the timeline entries.
 
@@ -107,20 +114,20 @@ class LogReader:
     def fetch_backup_logs(self, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
         """Fetch the logs of backup tasks. A log that cannot be fetched is omitted.
 
-        The caller must first count the tasks against the request limit with `reserve_requests`.
+        The caller must limit the number of tasks, usually with `reserve_requests`.
         """
         logs = fetch_vzdump_logs(
             self._reader, self._keep_tasks_of_reachable_nodes(tasks), gap_label=""
         )
         return {task: log for task, log in logs.items() if not log.fetch_error}
 
-    def has_unread_backup_jobs(self) -> bool:
-        """Whether a successful job of the period may have backed up a selected machine unseen."""
+    def has_unread_backup_jobs(self, since: float) -> bool:
+        """Whether a successful job after `since` may have backed up a selected machine unseen."""
         scope = self._scope
         created = min((lifetimes[0].start for lifetimes in scope.lifetimes.values()), default=0)
         return any(
             job.succeeded
-            and job.overlaps(max(scope.start, created), scope.end)
+            and job.overlaps(max(since, created), scope.end)
             and job not in self._read_backups
             for node in scope.nodes
             for job in list_backup_jobs(scope.history, node)
@@ -159,18 +166,22 @@ class LogReader:
             }
             log = log._replace(results=results, stopped_ids=log.stopped_ids & ids)
         entry.backup = log
-        errors = [result.error for result in log.results.values() if result.error]
-        if log.task.failed and (errors or log.error or log.results):
-            entry.error = next(iter(errors), log.error)
+        entry.failed_vm_id = next(
+            (id_ for id_, result in log.results.items() if result.error), None
+        )
+        if log.task.failed and entry.failed_vm_id:
+            entry.error = log.results[entry.failed_vm_id].error
+        elif log.task.failed and (log.error or log.results):
+            entry.error = log.error
 
 
 def _may_need_log(entry: Entry) -> bool:
     """Whether the task's log may contain details that the timeline would show for this entry."""
     return (
-        entry.type == "vzdump"
+        (entry.type == "vzdump" and not entry.backup)
         or entry.type in TYPES_WITH_DETAILS
         or entry.may_be_by_ha
-        or (entry.failed and is_status_vague(entry.error))
+        or (entry.failed and not entry.backup and is_status_vague(entry.error))
     )
 
 

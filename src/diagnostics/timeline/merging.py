@@ -142,7 +142,7 @@ def _build_action_key(entry: Entry) -> Hashable:
         task.type in CREATION_TASK_TYPES and bool(entry.subtasks),
         task.type in HA_REQUEST_TYPES,
         bool(entry.request),
-        entry.error and normalize_error(entry.error, entry.vm_id),
+        entry.error and normalize_error(entry.error, entry.vm_id or entry.failed_vm_id),
         parent and (parent.type, parent.user, parent.node),
         # Names such as "sdb" only mean something together with their node. HA chooses a node.
         entry.node if type_info.subject not in ("", MACHINE_SUBJECT) or entry.is_ha_start else None,
@@ -174,7 +174,7 @@ def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list
     by_detail: dict[Hashable, EntryGroup] = defaultdict(list)
     for entry in action:
         by_detail[_build_route_or_item_key(entry)].append(entry)
-    if action[0].is_backup_job and not action[0].failed:
+    if action[0].is_backup_job:
         return list(by_detail.values())
     groups = []
     for entries in by_detail.values():

@@ -1,10 +1,12 @@
 """Formats the users, machines, nodes, counts and errors in the timeline's sentences."""
 
+import re
 from collections.abc import Iterable, Sequence
 
 from ...cluster.tasks.task import HA_OR_ROOT
 from ...cluster.tasks.task_types import Importance
-from ...text.formatting import format_duration, join_truncated, pluralize
+from ...text.formatting import format_duration, format_repeat_count, join_truncated, pluralize
+from ...text.names import join_or_count
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR, MINUTE
 from .entry import Entry
@@ -15,18 +17,16 @@ from .scope import TimelineScope
 MAX_NAMES_IN_ROUTINE_EVENT = 4  # a routine action on more machines or nodes only counts them
 PHRASE_BY_INTERVAL = {HOUR: "once an hour", DAY: "once a day", 7 * DAY: "once a week"}
 INTERVAL_PHRASE_TOLERANCE = 0.02
+QUOTED_ERROR = re.compile(r'(?:; last error)?: ("[^"]*")')  # as written by `format_error`
 STILL_RUNNING_SUFFIX = "; the task is still running"
 
 
 class NameFormatter:
     """Formats the names of users and machines for the sentences of one timeline."""
 
-    def __init__(self, scope: TimelineScope, names: MachineNames, entries: list[Entry]) -> None:
-        """`entries` must include those that the timeline has no room for."""
+    def __init__(self, scope: TimelineScope, names: MachineNames) -> None:
         self.times = scope.reader.fetch_time_formatter()
         self.is_cluster = len(scope.reader.nodes) > 1
-        self.template_ids = {m.vm_id for m in scope.machines.values() if m.template}
-        self.backup_jobs = [entry for entry in entries if entry.is_backup_job]
         self._token_id = scope.reader.settings.token_id
         self._names = names
 
@@ -55,7 +55,7 @@ class NameFormatter:
         return self.format_names((entry.vm_id, entry) for entry in entries if entry.vm_id)
 
     def format_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
-        return join_truncated(self.list_names(machines))
+        return join_or_count(self.list_names(machines))
 
     def list_names(self, machines: Iterable[tuple[int, Entry]]) -> list[str]:
         """Return the distinct names of machines, given pairs of a vm_id and a timeline entry.
@@ -90,18 +90,17 @@ def format_repetitions(group: EntryGroup) -> str:
     subjects = {(entry.subject, entry.details.new_vm_id, entry.details.item) for entry in group}
     if len(subjects) == len(group):
         return ""
+    count = format_count(len(group), group)
     if len(subjects) > 1:
-        return f" ({format_repeat_count(len(group), group).strip()} in total)"
+        return f" ({count.strip()} in total)" if group[0].is_countable else ""
     interval = find_regular_interval(group)
-    count = format_repeat_count(len(group), group)
     return f"{count}, {_format_interval(interval)}" if interval else count
 
 
-def format_repeat_count(count: int, group: EntryGroup) -> str:
-    """Format a number of repetitions, or nothing for a single occurrence. Example: " twice"."""
-    times = "twice" if count == 2 else f"{count} times"
-    minimum = "at least " if any(entry.may_have_more for entry in group) else ""
-    return f" {minimum}{times}" if count > 1 else ""
+def format_count(count: int, group: EntryGroup) -> str:
+    if count > 1 and not group[0].is_countable:
+        return " repeatedly"
+    return format_repeat_count(count, group[0].may_have_more)
 
 
 def _format_interval(seconds: float) -> str:
@@ -119,7 +118,3 @@ def format_error(errors: Sequence[str]) -> str:
 
 def format_task_error(group: EntryGroup) -> str:
     return format_error([entry.error for entry in group])
-
-
-def choose_was_or_were(count: int) -> str:
-    return "was" if count == 1 else "were"

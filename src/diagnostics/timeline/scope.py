@@ -61,6 +61,11 @@ class TimelineScope:
         return sorted(nodes & self.reader.nodes.keys())
 
     @cached_property
+    def record_start(self) -> float:
+        """The time from which no task of `nodes` is missing."""
+        return self.history.find_start_of_record(self.nodes)
+
+    @cached_property
     def lifetimes(self) -> dict[int, list[Lifetime]]:
         """The lifetimes that make up each selected machine's history, oldest first."""
         return {vm_id: self._select_lifetimes(vm_id) for vm_id in self.vm_ids or ()}

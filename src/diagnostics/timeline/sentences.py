@@ -1,11 +1,12 @@
 """Describes a group of timeline entries in one line of text."""
 
+import re
 from urllib.parse import unquote
 
 from ...cluster.history.lifetimes import START_TYPES, STOP_TYPES
 from ...cluster.tasks.task import ROOT_USER, Task
 from ...cluster.tasks.task_types import MACHINE_SUBJECT, Operation
-from ...text.formatting import join_truncated
+from ...text.formatting import inflect, join_truncated
 from ...text.sanitize import quote, sanitize
 from .backup_sentences import describe_backups
 from .entry import NODE_EVENT_TYPES, Entry, InferredEvent
@@ -14,7 +15,6 @@ from .phrases import (
     MAX_NAMES_IN_ROUTINE_EVENT,
     STILL_RUNNING_SUFFIX,
     NameFormatter,
-    choose_was_or_were,
     format_migration_route,
     format_nodes,
     format_repetitions,
@@ -27,6 +27,7 @@ from .subtasks import (
     HA_REQUEST_TYPES,
 )
 
+CLOCK = re.compile(r"\d\d:\d\d")
 SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.HA_RECOVERY: (
         "HA recovered {machines}{count} on {node} after losing node {lost_node}"
@@ -88,8 +89,10 @@ def _format_time(formatter: NameFormatter, group: EntryGroup, names_today: bool)
     text = formatter.times.format_span(first.time, end, "and" if is_range else "to")
     if names_today and formatter.is_today(first.time):
         text = f"today {text}"
-    if first.window:
-        text = f"{'between' if is_range else 'about'} {text}"
+    if is_range:
+        text = f"between {text}"
+    elif first.window:  # after the day, if the text begins with one
+        text = CLOCK.sub(r"at about \g<0>", text, count=1).removeprefix("at ")
     return text[0].upper() + text[1:]
 
 
@@ -230,7 +233,7 @@ def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
     }
     for participle, entries in clauses.items():
         if entries:
-            verb = choose_was_or_were(len(entries))
+            verb = inflect(entries, "was", "were")
             text += f"; {formatter.format_machines(entries)} {verb} {participle}"
     if boot and group[-1].is_running:
         text += "; the node is still starting its machines"

@@ -52,7 +52,7 @@ def describe_no_peaks(nodes: Records) -> list[str]:
     limits = " or ".join(
         f"{format_percent(PEAK_THRESHOLDS[metric])} {LABELS[metric]}" for metric in LOAD_METRICS
     )
-    steps = [record.summary.step for record in nodes.values() if record.summary.lacks_maxima]
+    steps = [record.summary.step for record in nodes.values()]
     duration = format_duration(max([MIN_PEAK_DURATION, *steps]))
     where = join_truncated(names)
     line = f"The data of {where} shows no peak above {limits} that lasted {duration} or more."

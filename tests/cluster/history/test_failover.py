@@ -50,9 +50,9 @@ def test_a_gap_in_the_usage_names_the_node_that_serves_the_data(replay_call):
     assert "RRD data comes from pve2" in text
 
 
-def test_a_backup_total_says_that_it_leaves_out_a_failed_run(replay_call):
+def test_the_last_good_run_of_a_job_names_only_the_nodes_where_it_worked(replay_call):
     text = replay_call("backup-fails-on-one-node", 0).text
-    assert "21 of 21 backups succeeded (counting only the runs without errors)." in text
+    assert "on pve1, pve2, pve3, most recently today at 06:13 on pve1, pve2." in text
 
 
 def test_a_restart_loop_leaves_the_running_time_unknown(replay_call):
@@ -100,7 +100,7 @@ def test_a_failover_is_shown_after_the_shutdown_with_its_nodes(replay_call):
 @pytest.mark.parametrize("name", ["failed-over-after-shutdown", "quorum-lost"])
 def test_restarts_on_an_offline_node_are_not_undercounted_or_blamed_on_root(replay_call, name):
     text = replay_call(name, 0).text
-    assert "CT 200 (pihole) at least 3 times" in text
+    assert "CT 200 (pihole) 3 times" in text
     assert "HA or root@pam started CT 200 (pihole) on pve1 4 times." in text
     assert "HA or root@pam failed to start CT 200 (pihole)" in text
 

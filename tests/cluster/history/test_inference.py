@@ -125,7 +125,7 @@ def test_starts_from_before_ha_managed_a_machine_are_not_counted_as_restarts(ask
     ]
     (warning,) = ask(set_resource("qemu/300", hastate="started"), *starts).data["attention"]
     assert "HA restarted" in warning
-    assert "at least 4 times" in warning
+    assert "VM 300 (db) 4 times" in warning
 
 
 def test_a_node_that_lists_its_tasks_after_a_bulk_shutdown_did_not_go_offline(ask):
@@ -210,11 +210,7 @@ def test_a_line_about_several_nodes_is_true_of_each(ask):
         add_backup_task(START, 100, options="--all 1 --storage usb", waited=2340),
         add_backup_task(START + 1, 300, node="pve2", options="--all 1 --storage usb"),
     ).data["done"]
-    line = (
-        '12:00 to 18:40 Backup job "offsite" backed up VM 100 (web), VM 300 (db) '
-        "(at least 3 backups)."
-    )
-    assert line in done
+    assert '12:00 to 18:40 Backup job "offsite" backed up VM 100 (web), VM 300 (db).' in done
 
 
 def test_a_backup_whose_log_is_complete_is_not_running(ask):
@@ -241,7 +237,7 @@ def test_a_machine_that_keeps_restarting_is_a_problem(ask, count, is_problem):
         for delay, task_type in ((0, "qmstop"), (5, "qmstart"))
     ]
     expected = (
-        "WARNING: Reset or restarted again and again: VM 100 (web) at least 24 times between "
+        "WARNING: Reset or restarted again and again: VM 100 (web) 24 times between "
         "06:30 and 18:00 (13 h to 1 h ago) by watchdog@pve."
     )
     assert ask(*tasks).data["attention"] == [expected] * is_problem
@@ -260,7 +256,7 @@ def test_a_start_that_has_run_for_hours_is_a_problem(ask, at, is_problem):
     ("days_ago", "field", "phrase"),
     [
         ([3], "observations", "Node pve1 booted on Mon at 18:00"),
-        ([5, 3], "attention", "WARNING: Node pve1 booted at least 2 times between Sat 18:00"),
+        ([5, 3], "attention", "WARNING: Node pve1 booted twice between Sat 18:00"),
     ],
 )
 def test_a_weeks_crashes_are_a_problem_only_if_they_repeat(ask, days_ago, field, phrase):
@@ -309,8 +305,7 @@ def test_a_search_for_an_id_finds_the_failed_attempt_to_create_it(ask, failure):
     assert "similar" not in text
 
 
-PBS_REMARK = "; the Backup Server's own pruning is unknown"
-FROM_STORAGE = ', as set on storage "nas", unless vzdump.conf sets a retention'
+FROM_STORAGE = 'sets no retention, and the setting of storage "nas"'
 
 
 @pytest.mark.parametrize(
@@ -318,12 +313,16 @@ FROM_STORAGE = ', as set on storage "nas", unless vzdump.conf sets a retention'
     [
         ({"prune-backups": {"keep-daily": "7"}}, {}, "keeps daily 7"),
         ({"prune-backups": {"keep-daily": "7"}, "remove": 0}, {}, "prunes nothing"),
-        ({}, {}, "sets no retention, but vzdump.conf may"),
-        ({}, {"prune-backups": "keep-daily=7,keep-last=3"}, f"keeps daily 7, last 3{FROM_STORAGE}"),
+        ({}, {}, "sets no retention"),
+        (
+            {},
+            {"prune-backups": "keep-daily=7,keep-last=3"},
+            f"{FROM_STORAGE} keeps daily 7, last 3",
+        ),
         (
             {},
             {"type": "pbs", "prune-backups": "keep-all=1"},
-            f"prunes nothing{FROM_STORAGE}{PBS_REMARK}",
+            f"{FROM_STORAGE} prunes nothing",
         ),
     ],
 )

@@ -126,29 +126,31 @@ def test_a_task_list_that_consoles_have_filled_does_not_reach_back_further(ask):
     consoles = set_response("/nodes/pve2/tasks?source=all", rows)
     recent = set_response("/cluster/tasks", [rows[0] | {"node": "pve2", "type": "aptupdate"}])
     text = ask(consoles, recent, tool="list_machines", name="db").text
-    assert "VM 300 (db) is on record, but the records reach back only to 04:42." in text
+    assert "VM 300 (db) is on record since 04:42." in text
 
 
 def test_a_period_shows_the_warning_about_its_crashes(ask):
     crashes = add_crashes(-5 * DAY, -4 * DAY, -3 * DAY)
-    assert "WARNING: Node pve1 booted at least 3 times" in ask(*crashes, since="7d").text
+    assert "WARNING: Node pve1 booted 3 times" in ask(*crashes, since="7d").text
     assert "1 non-critical problem" in ask(*crashes, since="2h").text
 
 
 def test_repeated_failures_of_one_job_name_its_storage_even_without_logs(ask):
     error = "could not activate storage 'usb': storage 'usb' is not online"
     failures = [add_backup_task(START - n * 900, status=error) for n in range(30)]
-    assert (
-        'Backup jobs to storage "usb" on pve1 failed at least 30 times (not counting other runs)'
-        in ask(*failures).text
+    logs = (
+        f"/nodes/pve1/tasks/UPID:pve1:{START - n * 900}:vzdump::root@pam:/log" for n in range(30)
     )
+    failures += [set_response(path, None, 500) for path in logs]
+    assert 'Backup jobs to storage "usb" on pve1 failed 30 times' in ask(*failures).text
 
 
 @pytest.mark.parametrize(("days", "is_cut"), [(0, False), (3, True)])
-def test_a_history_says_if_it_omits_successful_backups(ask, days, is_cut):
+def test_a_history_that_omits_older_backups_calls_its_backup_the_latest(ask, days, is_cut):
     older = [add_backup_task(START - 2 * HOUR - n * DAY, 100) for n in range(1, days + 1)]
     text = ask(*older, tool="list_machines", name="web").text
-    assert ("Not every successful backup job is listed." in text) is is_cut
+    assert ("backed up VM 100 (web); this is the latest backup." in text) is is_cut
+    assert "Not every" not in text
 
 
 def test_a_full_timeline_keeps_the_start_after_a_stop_and_drops_an_old_creation(ask):

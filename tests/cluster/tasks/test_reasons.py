@@ -91,6 +91,7 @@ RECORDED_CAUSES = {
     "clone failed: copy failed": ("qemu-img: Could not open 'zeroinit:",),
     "command 'set -o pipefail": ("zstd: error 70 : Write error",),
     "command 'rsync": ("rsync: [receiver] write failed",),
+    "command 'mount": ("mount: /mnt/vzsnap0: unknown filesystem type",),
     "migration aborted": ("can't migrate local disk",),
     "migration problems": ("online migrate failure - drive-virtio0: throttle node",),
     "vma_queue_write": ("zstd: error 70 : Write error",),

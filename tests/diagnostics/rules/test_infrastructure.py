@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from src.diagnostics.rules.base import Finding, Rule, RuleContext, Severity
+from src.diagnostics.rules.base import Finding, Rule, RuleContext, Severity, Topic
 from src.diagnostics.rules.registry import ALL_RULES
 from tests.support.mcp_client import Patch
 from tests.support.overrides import Override, set_resource, set_response, set_row
@@ -123,7 +123,7 @@ def test_findings_are_kept_if_their_rule_later_raises_an_exception(monkeypatch: 
 
     monkeypatch.setattr(
         "src.reports.infrastructure.ALL_RULES",
-        [*ALL_RULES, Rule("the rest", failing_rule)],
+        [*ALL_RULES, Rule("the rest", Topic.CLUSTER, failing_rule)],
     )
     result, _ = run_scenario(infrastructure_scenario(""), monkeypatch)
     lines = result.data["attention"]

@@ -16,13 +16,10 @@ def test_joined_machine_labels_mention_each_node_once():
     assert text == "VM 100 (a), VM 102 (a) on pve1 and VM 101 (a) on pve2"
 
 
-def test_truncated_machine_labels_end_with_a_node_only_if_all_machines_share_that_node():
-    assert join_machine_labels(build_vms_on_nodes(*["pve1"] * 12)).endswith(
-        "VM 109 (a) and 2 more on pve1"
-    )
-    assert join_machine_labels(build_vms_on_nodes(*["pve1"] * 11, "pve2")).endswith(
-        "VM 109 (a) on pve1 and 2 more"
-    )
+def test_more_than_ten_machines_are_counted():
+    assert join_machine_labels(build_vms_on_nodes(*["pve1"] * 12)) == "12 machines on pve1"
+    spread = build_vms_on_nodes(*["pve1", "pve2"] * 6)
+    assert join_machine_labels(spread) == "12 machines on pve1, pve2"
 
 
 def test_a_finding_about_machines_on_different_nodes_gives_the_node_of_each_machine():

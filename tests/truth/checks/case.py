@@ -18,6 +18,7 @@ WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 
 class Kind(Enum):
     FALSE = "false statements"
+    QUALIFIER = "needless qualifiers"
     OMISSION = "omissions"
     UNREADABLE = "unreadable statements"  # which may be false
 

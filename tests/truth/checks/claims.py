@@ -125,7 +125,7 @@ def _parse_count(text: str, claim: Claim) -> Claim:
     if not (count := phrases.COUNT.search(text)):
         return replace(claim, least=1, most=FOREVER)
     least = int(count["least"] or 2)
-    most = FOREVER if phrases.AT_LEAST.search(text) else int(count["most"] or least)
+    most = FOREVER if phrases.AT_LEAST.search(text) else least
     return replace(claim, least=least, most=most, is_total=bool(phrases.TOTAL.search(text)))
 
 

@@ -11,11 +11,10 @@ from tests.truth.checks.claims import (
     Claim,
     Subject,
     find_contradictions,
-    is_reported,
     parse_claims,
     parse_subjects,
 )
-from tests.truth.cluster.history import HOUR, MINUTE, ROOT, Span, Verb
+from tests.truth.cluster.history import HOUR, MINUTE, Span, Verb
 
 MAX_UNSTATED_SECONDS = 15 * MINUTE  # by which a range may end before its last action ended
 
@@ -40,17 +39,10 @@ def check_claims(
 
 def check_timeline(case: Case) -> Iterator[Fault]:
     readings = [(event, parse_event(case, event)) for event in case.events]
-    guests = [Subject(guest.vm_id) for guest in case.history.guests]
-    tallies = [
-        Claim({Verb.BACKUP}, guests, find_event_span(event))
-        for event in case.events
-        if phrases.BACKUP_TALLY.search(event["text"])
-    ]
     for event, claims in readings:
         others = [claim for other, claims in readings if other is not event for claim in claims]
-        yield from check_claims(case, event["text"], claims, others + tallies)
+        yield from check_claims(case, event["text"], claims, others)
         yield from _check_fields_agree_with_text(case, event)
-        yield from _check_backup_tally(case, event, others)
         yield from _check_stop_mode_tally(case, event)
         yield from _check_machine_was_on_node(case, event["text"], claims)
 
@@ -86,44 +78,6 @@ def _check_fields_agree_with_text(case: Case, event: Row) -> Iterator[Fault]:
         yield Fault("the range ends long before the event's end_time", text, span)
     if case.period and not span.touches(case.period.widen(case.find_step(span.start))):
         yield Fault("the event is outside the period", text, span)
-
-
-def _check_backup_tally(case: Case, event: Row, others: list[Claim]) -> Iterator[Fault]:
-    """Check "21 of 26 succeeded", which is about all machines or about the listed ones.
-
-    The total can lack the good backups that other events report, but no failure. A guest that a
-    failed run never reached counts as a failure.
-    """
-    text, span = event["text"], find_event_span(event)
-    if not (tally := phrases.BACKUP_TALLY.search(text)):
-        return
-    title = text[: tally.start()]
-    nodes = phrases.NODE.findall(title) or [*case.history.nodes]
-    user = next(iter(phrases.USER.findall(title)), ROOT)
-    backups = [
-        fact
-        for fact in case.history.facts
-        if fact.verb is Verb.BACKUP and fact.user == user
-        if fact.node in nodes and fact.span.touches(span)
-    ]
-    if phrases.WITHOUT_FAILED_RUNS.search(text):
-        runs = [f for f in case.history.facts if f.verb is Verb.BACKUP_TASK and not f.succeeded]
-        backups = [
-            backup
-            for backup in backups
-            if not any(run.node == backup.node and run.span.contains(backup.span) for run in runs)
-        ]
-    listed = [guest for _, guest in case.machines]
-    good, bad = int(tally["good"]), int(tally["all"]) - int(tally["good"])
-    for scope in (backups, [fact for fact in backups if fact.guest in listed]):
-        successes = [fact for fact in scope if fact.succeeded]
-        unreported = sum(not is_reported(fact, others) for fact in successes)
-        failures = len(scope) - len(successes)
-        is_whole = phrases.PARTIAL_TALLY.search(text) or (good >= unreported and bad == failures)
-        if is_whole and good <= len(successes) and bad <= failures:
-            return
-    reason = f"{sum(fact.succeeded for fact in backups)} of {len(backups)} backups succeeded"
-    yield Fault(reason, text, span)
 
 
 def _check_stop_mode_tally(case: Case, event: Row) -> Iterator[Fault]:

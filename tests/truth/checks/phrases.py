@@ -32,7 +32,8 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"(?:ran|began) (?:a|\d+) bulk starts?{_ON_NODES}": {Verb.BULK_START},
     rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
     rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
-    rf"{_BACKUP_TASK}(?= .*(?:succeeded|failed(?! to))){_ON_NODES}": {Verb.BACKUP_TASK},
+    rf"{_BACKUP_TASK} .*ran without errors{_ON_NODES}": {Verb.BACKUP_TASK},
+    rf"{_BACKUP_TASK}(?= .*failed(?! to)){_ON_NODES}": {Verb.BACKUP_TASK},
     r"then the task failed": {Verb.BACKUP_TASK},
     rf"A task on {_NODES} failed": {Verb.BACKUP_TASK},  # no other task names a storage that exists
     rf"A backup on {_NODES} has been running": {Verb.UNFINISHED_BACKUP},
@@ -99,11 +100,16 @@ TIME = re.compile(
     r"(?P<hour>\d\d):(?P<minute>\d\d)"
 )
 RANGE_JOINER = re.compile(r" (?:to|and) ")
-COUNT = re.compile(r"(?P<least>\d+)(?: to (?P<most>\d+))? (?:times|backups\))|twice")
+COUNT = re.compile(r"(?P<least>\d+) times|twice")
 BEFORE_OUTAGE = re.compile(r"later went offline|before or when")
 OR_EARLIER = re.compile(r"or earlier")
-AT_LEAST = re.compile(r"[Aa]t least|not counting other runs")
-TOTAL = re.compile(r"in total|\d backups\)")
+AT_LEAST = re.compile(r"[Aa]t least")
+# What an answer may say only if a response was lost, a node is offline or a list was cut.
+QUALIFIER = re.compile(
+    r"[Aa]t least|counting|per node|job errors|under the ID of|vzdump\.conf|"
+    r"is incomplete|reach back only|could not be checked|About today"
+)
+TOTAL = re.compile(r"in total")
 FAILED = re.compile(r"\bfailed")
 ESTIMATE = re.compile(r"\b[Aa]bout")
 MARGIN = re.compile(r"give or take (?:(\d+) days? ?)?(?:(\d+) h ?)?(?:(\d+) min)?")
@@ -120,10 +126,8 @@ NO_EVENTS = re.compile(r"No events(?: are on record)?")
 NO_START = re.compile(r"no start is on record")
 
 BACKUP = re.compile(r"[Bb]ackup")
-BACKUP_TALLY = re.compile(r"(?P<good>\d+) of (?:at least )?(?P<all>\d+) (?:backups )?succeeded")
+UNREAD_BACKUPS = re.compile(r"Not every successful")
 STOP_MODE_TALLY = re.compile(r"(?P<count>\d+|it) w\w+ stopped [\w ]*\(stop mode\)")
-PARTIAL_TALLY = re.compile(r"[Aa]t least|not counting other runs|still running")
-WITHOUT_FAILED_RUNS = re.compile(r"counting only the runs without errors")
 MACHINE_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) machines? \w+ backed up[^;.]*")
 FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 # The last backup of these machines may have failed too.
@@ -154,11 +158,9 @@ MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")
 
 # What the other checks read.
 READ_ELSEWHERE = (
-    rf".*{BACKUP_TALLY.pattern}",
     *(STOP_MODE_TALLY, MACHINE_TALLY, FAILED_MACHINES, NO_BACKUP_ON_RECORD, NO_KNOWN_BACKUP),
     *(LAST_GOOD_BACKUP, ENDED_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
-    WITHOUT_FAILED_RUNS,
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,
@@ -174,6 +176,7 @@ NO_CLAIM = (
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
     r"set to start at boot|not started since.*|as when a node is shut down|Unexplained",
+    r"^this is the latest backup",
     r"\d+ (?:missed|not backed up yet)|^Not every .* is listed|No recent backup is known",
-    r"No machine with data shows",
+    r"No machine with data shows|configured, its process uses",
 )

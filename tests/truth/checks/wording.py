@@ -8,6 +8,7 @@ from typing import NamedTuple
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, Kind
 from tests.truth.cluster.history import Verb
+from tests.truth.proxmox.task_lists import may_be_cut
 
 
 class Clause(NamedTuple):
@@ -55,3 +56,17 @@ def check_wording(case: Case) -> Iterator[Fault]:
         if not read_clause(clause).is_readable:
             reason = f"checks/phrases.py does not know {clause!r}"
             yield Fault(reason, text, case.last_day, kind=Kind.UNREADABLE)
+
+
+def check_qualifiers(case: Case) -> Iterator[Fault]:
+    """Check that an answer with complete evidence has no qualifiers."""
+    text = case.answer.text
+    has_omissions = phrases.OMITTED_EVENTS.search(text)
+    if case.is_impaired or has_omissions or any(map(may_be_cut, case.api.retained.values())):
+        return
+    for line in [*text.splitlines(), *(event["text"] for event in case.events)]:
+        # Only a limited number of logs is read, which cuts the backups of a long period.
+        is_vague = not case.period and phrases.UNREAD_BACKUPS.search(line)
+        if qualifier := phrases.QUALIFIER.search(line) or is_vague:
+            reason = f"nothing is missing, but the answer says {qualifier[0]!r}"
+            yield Fault(reason, line, case.last_day, kind=Kind.QUALIFIER)

@@ -18,10 +18,19 @@ def list_retained_tasks(history: History, node: str) -> list[Task]:
     size = 0
     for task in finished:
         index.append(task)
-        size += len(f"{task.upid} {task.span.end:08X} {task.status}\n")
+        size += _measure_index_line(task)
         if size > MAX_INDEX_BYTES:
             older, index, size = index, [], 0
     return [task for task in tasks if not task.status] + (older + index)[::-1]
+
+
+def _measure_index_line(task: Task) -> int:
+    return len(f"{task.upid} {task.span.end:08X} {task.status}\n")
+
+
+def may_be_cut(retained: list[Task]) -> bool:
+    """Whether a node has rotated its index, so that a reader cannot tell if tasks are missing."""
+    return sum(map(_measure_index_line, retained)) >= MAX_INDEX_BYTES
 
 
 def list_broadcast_tasks(retained: list[Task]) -> list[Task]:
