@@ -42,6 +42,7 @@ class NonBlockingHandler(QueueHandler):
 
 def run(mcp: StrictServer) -> None:
     """Serve over stdio until stdin closes or a signal arrives. With --check, run the check."""
+    gc.freeze()  # the imported objects are never freed, so no collection needs to scan them
     if not sys.stderr:  # closed by the client; a socket must not get its file descriptor
         sys.stderr = open(os.devnull, "w")  # noqa: SIM115 - stays open until the exit
     for stream in (sys.stdout, sys.stderr):  # clients expect UTF-8, not the Windows code page

@@ -7,8 +7,11 @@ repeatedly, which takes a tenth of the start-up time.
 import gc
 from importlib import import_module
 
-if gc.isenabled():
+if gc.isenabled() and not gc.get_freeze_count():
     gc.disable()
     import_module("mcp.server.mcpserver")
-    gc.freeze()  # exclude the imported objects from later collections too
+    # This moves all objects to the oldest generation without scanning them. They stay collectable,
+    # because the importing program owns some of them. `cli.run` freezes them for good.
+    gc.freeze()
+    gc.unfreeze()
     gc.enable()

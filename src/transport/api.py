@@ -1,6 +1,5 @@
 """Send GET and POST requests to the Proxmox VE API, directly or in the background."""
 
-import json
 import logging
 from collections.abc import Collection, Mapping
 from concurrent.futures import Future, wait
@@ -10,6 +9,7 @@ from typing import Any, TypeVar
 
 import requests
 from proxmoxer import ResourceException  # type: ignore[import-untyped]
+from requests.exceptions import InvalidJSONError
 from requests.utils import get_environ_proxies
 
 from ..models import ProxmoxError
@@ -58,8 +58,6 @@ class Api:
             session.trust_env = False  # avoids scanning the environment for each request
             session.max_redirects = 0  # the API never redirects, and a POST must not be resent
             session.mount("https://", self._connection)
-            # For another service's JSON, proxmoxer's parser raises errors that look like our bugs.
-            client._store["serializer"].loads = partial(_parse_data, url)
 
     @property
     def now(self) -> float:
@@ -112,21 +110,13 @@ class Api:
             failure = error_from_response(error, url, node, self.settings)
         except requests.HTTPError as error:
             failure = error_from_foreign_response(error.response, url, self.settings)
-        except requests.TooManyRedirects:
+        except (requests.TooManyRedirects, InvalidJSONError):
             failure = build_not_proxmox_error(url)
         except requests.RequestException as error:
             failure = error_from_exception(error, url, node, self.settings)
         if isinstance(failure, TokenRejectedByNodeError):
             self.get("version")  # raises the right error if the URL rejects the token too
         raise failure
-
-
-def _parse_data(url: str, response: requests.Response) -> Any:
-    """Return the data of a successful response. Raises ProxmoxError if it has none."""
-    try:
-        return json.loads(response.content)["data"]
-    except (ValueError, KeyError, TypeError):
-        raise build_not_proxmox_error(url) from None
 
 
 def wait_for_all(requests: Collection[Future[T]], timeout: float) -> None:

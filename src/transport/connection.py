@@ -11,6 +11,7 @@ from typing import Any
 import requests
 from requests import PreparedRequest, Response
 from requests.adapters import HTTPAdapter
+from requests.exceptions import InvalidJSONError
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
 from urllib3.exceptions import ProtocolError
 
@@ -28,6 +29,7 @@ MAX_CONNECTIONS = 128  # the size of the keep-alive pool
 INITIAL_CONNECTIONS = 8
 REQUESTS_PER_NEW_CONNECTION = 8  # of those that find all connections busy
 MAX_WAIT_FOR_CONNECTION = 0.15  # seconds; the busy connections may all be waiting for a hung node
+PROXMOX_RESULT = re.compile(rb'\s*\{.*?"data"\s*:', re.DOTALL)  # other keys can come first
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )
@@ -83,6 +85,9 @@ class Connection(HTTPAdapter):
             # proxmoxer reports the reason phrase, which is only the message's first line.
             with suppress(ValueError, KeyError, TypeError):
                 response.reason = str(response.json()["message"]).strip()
+        elif not PROXMOX_RESULT.match(response.content):
+            # For another service's JSON, proxmoxer raises errors that look like our bugs.
+            raise InvalidJSONError(response=response)
         return response
 
     def _close_if_idle(self) -> None:
