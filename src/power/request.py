@@ -7,7 +7,10 @@ from ..cluster.inventory.machines import parse_live_status
 from ..cluster.inventory.parsing import parse_machine
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import fetch_machine_tasks
-from ..diagnostics.explanations.machines import describe_isolated_node, describe_orphaned_machines
+from ..diagnostics.explanations.machines import (
+    build_isolated_node_error,
+    build_orphaned_machines_error,
+)
 from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
 from ..transport.endpoint import DETAIL_TIMEOUT
@@ -133,8 +136,8 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
     machine = parse_machine(None, matches[0]) if matches else None
     if machine and machine.node not in node_statuses:
         if fetch_membership(api).is_quorate is False:
-            raise describe_isolated_node(node_statuses)
-        raise describe_orphaned_machines(machine.node, [machine])
+            raise build_isolated_node_error(node_statuses)
+        raise build_orphaned_machines_error(machine.node, [machine])
     if node and node not in node_statuses:
         raise build_unknown_node_error(node, node_statuses)
     if not machine:

@@ -127,6 +127,4 @@ def _build_rule_context(selection: Selection) -> RuleContext:
         machines = selection.filters.select_on_node(all_machines)
         nodes = {node}
         topic = Topic.NODE
-    return RuleContext(
-        reader, nodes, topic, machines, all_machines=all_machines, history=selection.history
-    )
+    return RuleContext(reader, nodes, topic, machines, snapshot=(all_machines, selection.history))

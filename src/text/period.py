@@ -17,10 +17,10 @@ SECONDS_BY_UNIT_PATTERN = {
     "y(?:ears?|rs?)?": 365 * DAY,
 }
 DURATION_PART = rf"(\d{{1,6}}(?:\.\d{{1,3}})?) ?({'|'.join(SECONDS_BY_UNIT_PATTERN)})"
-DURATION = re.compile(rf"(?ai)(?!0\d ?h$)(?:-|last |past )?(?:{DURATION_PART} ?)+(?:ago)?")
+DURATION = re.compile(rf"(?ai)(?:-|last |past )?(?:{DURATION_PART} ?)+(?:ago)?")
+# French notation, such as 06h or 22h30, after an optional day. Alone, 3h or 22h is a duration.
+FRENCH_TIME = re.compile(r"(?ai)(?!last \d|past )(\D+ |[\d-]{10} )?([01]?\d|2[0-3]) ?h(\d\d)?")
 CLOCK_BY_PATTERN = {
-    r"\b(0\d) ?h$": r"\1:00",  # French notation. Without a leading zero, 3h is a duration.
-    r"\b(0\d)h(\d\d)$": r"\1:\2",
     r"\bnoon\b": "12:00",
     "^midnight$": "00:00",  # with a day, it could mean that day's start or its end
 }
@@ -97,6 +97,7 @@ def parse_period(since: str | None, until: str | None, now: float, zone: tzinfo)
 def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
     if not since:
         raise _InvalidTimeError("until requires since")
+    since, until = _translate_french_times(since, until)
     start = _parse_argument("since", since, now, zone)
     # A duration names no day that `until` could refer to: 7d until 02:00 ends in the last night.
     after = max(start, now - DAY) if DURATION.fullmatch(since) else start
@@ -104,9 +105,22 @@ def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
         after -= 1  # equal clock times are one moment, and not a day apart
     end = _parse_argument("until", until or "now", now, zone, after)
     if start >= end:
-        first, second = (TimeFormatter(moment, zone).format_now() for moment in (start, end))
+        # A whole day ends at the next midnight, but the error must name the day that was given.
+        match = CALENDAR_TIME.fullmatch(until)
+        last = end - 1 if match and not match["hour"] else end
+        first, second = (TimeFormatter(moment, zone).format_now() for moment in (start, last))
         raise _InvalidTimeError(f"since ({first}) must be before until ({second})")
     return Span(start, end)
+
+
+def _translate_french_times(*texts: str) -> list[str]:
+    """Rewrite times such as 22h30 as 22:30, if one of them has an hour with a leading zero."""
+    matches = list(map(FRENCH_TIME.fullmatch, texts))
+    is_french = any(match and re.fullmatch(r"0\d", match[2]) for match in matches)
+    return [
+        f"{match[1] or ''}{match[2]}:{match[3] or '00'}" if match and is_french else text
+        for text, match in zip(texts, matches, strict=True)
+    ]
 
 
 def _parse_argument(name: str, text: str, now: float, zone: tzinfo, after: float = 0) -> int:

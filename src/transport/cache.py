@@ -26,6 +26,7 @@ class Ttl:
     ZFS_POOL_DETAILS = MINUTE
     STOP_TIME = MINUTE  # when a machine stopped, according to its RRD data
     NODE_METRICS = MINUTE
+    MISSING_AGENT = 3 * MINUTE  # finding out that a guest agent is not running takes 3 s
     THIN_POOLS = 5 * MINUTE
     TIME_ZONE = 10 * MINUTE
     SERVICES = 10 * MINUTE
@@ -91,6 +92,8 @@ class _Entry:
             return self.endpoint.cache_ttl
         if response.cancelled() or not response.done():
             return 0  # a queued request is cancelled when the call that queued it gives up
+        if marker := self.endpoint.cached_error:
+            return self.endpoint.cache_ttl if marker in str(response.exception()) else 0
         if error := response.exception():
             return self.endpoint.cache_ttl if wakes_disks and is_timeout(error) else 0
         if self.problem_response is None:

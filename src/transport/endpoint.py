@@ -13,6 +13,7 @@ CacheKey = tuple[str, object]
 
 LIST_TIMEOUT = 10.0
 EXTENDED_LIST_TIMEOUT = 25.0  # a tool call with `since` or `details` sends many more requests
+PROBE_TIMEOUT = 8.0  # for the requests that test a node; leaves time to confirm a timeout
 DETAIL_TIMEOUT = 3.0  # for responses that only add detail to an answer
 
 
@@ -35,6 +36,7 @@ class Endpoint(Generic[T_co]):
         timeout: Seconds to wait for the response.
         cache_ttl: Seconds for which later tool calls may reuse the parsed response.
         max_age: The maximum age of a cached response, if cache_ttl is too long for this caller.
+        cached_error: If set, only an error that contains this text is cached, and no response.
         cost: Slow requests are sent after the cheap ones.
         throttle_per_node: Send only a few such requests to a node at a time.
         retry_on_500: Send the request once more after an HTTP 500.
@@ -49,6 +51,7 @@ class Endpoint(Generic[T_co]):
     timeout: float = LIST_TIMEOUT
     cache_ttl: float = 0.0
     max_age: float | None = None
+    cached_error: str = ""
     cost: Cost = Cost.CHEAP
     throttle_per_node: bool = False
     retry_on_500: bool = False

@@ -6,7 +6,7 @@ sends; they are not validated. Proxmox omits most fields that it has no value fo
 
 from typing import TypedDict
 
-from .endpoint import DETAIL_TIMEOUT, Endpoint
+from .endpoint import DETAIL_TIMEOUT, PROBE_TIMEOUT, Endpoint
 from .values import Flag, Number
 
 Permissions = dict[str, dict[str, int]]  # by path and privilege: 1 if it propagates, otherwise 0
@@ -122,7 +122,9 @@ RESOURCES: Endpoint[list[ResourceRow]] = Endpoint(
 PERMISSIONS: Endpoint[Permissions] = Endpoint("access/permissions")
 CLUSTER_STATUS: Endpoint[list[ClusterStatusRow]] = Endpoint("cluster/status", "quorum")
 HA_STATUS: Endpoint[list[HaStatusRow]] = Endpoint("cluster/ha/status/current", "HA status")
-NODE_STATUS: Endpoint[NodeStatus] = Endpoint("nodes/{node}/status", "live node metrics")
+NODE_STATUS: Endpoint[NodeStatus] = Endpoint(
+    "nodes/{node}/status", "live node metrics", PROBE_TIMEOUT
+)
 REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
     "cluster/replication", "replication jobs", DETAIL_TIMEOUT
 )

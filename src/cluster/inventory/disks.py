@@ -9,7 +9,7 @@ from typing import NamedTuple, TypedDict
 from ...models import Disk, ProxmoxError
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl, is_answered
-from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, PROBE_TIMEOUT, Cost, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, Row, parse_bool, parse_int, parse_rows, parse_text
 from .smart import start_smart_queries
@@ -84,9 +84,8 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     follow_up=start_smart_queries,
 )
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
-UNAWAITED_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)  # enough only for disks that are awake
 ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
-    "nodes/{node}/disks/zfs", "ZFS pools", cache_ttl=Ttl.ZFS_POOLS
+    "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
 )
 VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
 # Only a node with Ceph installed can report its status, but every node knows the Ceph hosts.

@@ -4,7 +4,8 @@ import re
 from collections.abc import Iterable
 
 from ...models import FileSystem, Machine, ProxmoxError
-from ...text.sanitize import sanitize
+from ...text.sanitize import quote, sanitize
+from ...transport.cache import Ttl
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_int, parse_rows
@@ -12,6 +13,8 @@ from .guest_config import fetch_machines_with_configs, parse_ip, parse_mac
 
 ADDRESS_TIMEOUT = 3.4  # Proxmox pings a guest agent for 3 s before it says that none is running
 ADDRESS_SEARCH_TIMEOUT = 8.0
+NO_AGENT_ERROR = "guest agent is not running"
+REFUSED = 200  # the HTTP status with which Proxmox passes on a guest agent's refusal
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
 # Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
 INTERNAL_INTERFACE_PATTERN = re.compile(
@@ -40,10 +43,20 @@ def fetch_addresses(
 def build_addresses_endpoint(
     machine: Machine, timeout: float = ADDRESS_TIMEOUT, throttle: bool = False
 ) -> Endpoint[tuple[str, ...]]:
-    """Return the API endpoint that lists a guest's IP addresses."""
+    """Return the API endpoint that lists a guest's IP addresses.
+
+    That a guest agent is not running is remembered, except for a VM that has just started.
+    """
     resource = "agent/network-get-interfaces" if machine.type == "qemu" else "interfaces"
     path = f"{machine.path}/{resource}"
-    return Endpoint(path, timeout=timeout, throttle_per_node=throttle, parse=parse_addresses)
+    return Endpoint(
+        path,
+        timeout=timeout,
+        cache_ttl=Ttl.MISSING_AGENT if (machine.uptime or 0) > Ttl.MISSING_AGENT else 0,
+        cached_error=NO_AGENT_ERROR,
+        throttle_per_node=throttle,
+        parse=parse_addresses,
+    )
 
 
 def fetch_machines_with_address(
@@ -71,6 +84,11 @@ def fetch_machines_with_address(
     return owners, responses
 
 
+def has_answered(response: tuple[str, ...] | ProxmoxError) -> bool:
+    """Whether a guest agent answered the request for addresses, even if with a refusal."""
+    return isinstance(response, tuple) or response.status == REFUSED
+
+
 def fetch_file_systems(
     reader: ClusterReader, vms: Iterable[Machine]
 ) -> dict[int, list[FileSystem]]:
@@ -92,8 +110,13 @@ def fetch_file_systems(
 def parse_addresses(interfaces: object) -> tuple[str, ...]:
     """Return the IP addresses in a guest's list of network interfaces, IPv4 first.
 
-    The guest controls this data, so anything that is not a valid address is dropped.
+    The guest controls this data, so anything that is not a valid address is dropped. Raises
+    ProxmoxError if a guest agent refuses the command.
     """
+    result = interfaces.get("result") if isinstance(interfaces, dict) else None
+    if isinstance(result, dict) and isinstance(error := result.get("error"), dict):
+        reason = quote(sanitize(error.get("desc")))
+        raise ProxmoxError(f"the guest agent refused the request: {reason}", status=REFUSED)
     addresses: list[str | None] = []
     for interface in _parse_agent_rows(interfaces):
         if INTERNAL_INTERFACE_PATTERN.match(str(interface.get("name"))):

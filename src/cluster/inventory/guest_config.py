@@ -75,6 +75,7 @@ class Volume(NamedTuple):
     """A storage volume that a machine uses: a disk, an ISO image or a saved memory state."""
 
     option: str  # Example: scsi0, ide2, rootfs
+    name: str  # Example: local:100/vm-100-disk-0.qcow2
     storage: str
     kind: VolumeKind
     size: int | None  # as configured, in bytes
@@ -182,8 +183,8 @@ def parse_config(config: Row) -> GuestConfig:
             devices.append(Device(DeviceKind.CD_DRIVE))
         elif not name.startswith("/"):
             kind = _parse_volume_kind(prefix, properties, name)
-            storage = name.partition(":")[0]  # Example: local:100/vm-100-disk-0.qcow2
-            volumes.append(Volume(option, storage, kind, _parse_volume_size(properties)))
+            storage = name.partition(":")[0]
+            volumes.append(Volume(option, name, storage, kind, _parse_volume_size(properties)))
         elif not parse_bool(properties.get("shared")):  # a shared path exists on all nodes
             devices.append(
                 Device(DeviceKind.DIRECTORY if prefix == "mp" else DeviceKind.DISK, name)

@@ -1,9 +1,11 @@
 """The status of nodes, and whether they respond."""
 
 from collections.abc import Collection
+from typing import Any
 
 from ...models import Node
 from ...text.sanitize import sanitize
+from ...transport.endpoint import LIST_TIMEOUT, PROBE_TIMEOUT, Endpoint
 from ...transport.endpoints import CLUSTER_STATUS, NODE_STATUS, RESOURCES, ClusterStatusRow
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
@@ -47,15 +49,25 @@ def fetch_cluster_members(reader: ClusterReader) -> dict[str, ClusterStatusRow]:
 
 
 def probe_unreachable(reader: ClusterReader, node: str) -> bool:
-    """Return True if a node sent no response, not even an error, to a request for its status."""
+    """Return True if a node sent no response, not even an error, to requests for its status."""
     error = reader.fetch_error(NODE_STATUS, node) if node in reader.online else None
-    return error is not None and (is_timeout(error) or error.status == 595)
+    return error is not None and (error.status == 595 or probe_hung(reader, NODE_STATUS, node))
 
 
 def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
     """Return True if either pveproxy or pvedaemon does not respond on a node."""
-    # The request for ZFS pools tests pvedaemon. `probe_unreachable` tests pveproxy. A single
-    # timeout proves nothing, because the request may have waited behind a slow one in its worker.
-    has_timed_out = is_timeout(reader.fetch(ZFS_POOLS, node))
-    is_hung = has_timed_out and not reader.has_pvedaemon_responded(node)
+    # The request for ZFS pools tests pvedaemon. `probe_unreachable` tests pveproxy.
+    is_hung = probe_hung(reader, ZFS_POOLS, node) and not reader.has_pvedaemon_responded(node)
     return is_hung or probe_unreachable(reader, node)
+
+
+def probe_hung(reader: ClusterReader, endpoint: Endpoint[Any], node: str) -> bool:
+    """Whether a request timed out, and timed out again when it was sent alone.
+
+    One timeout proves nothing, because the request may have waited behind a slow one in its worker.
+    """
+    if not is_timeout(reader.fetch(endpoint, node)):
+        return False
+    # Another parser makes it another request.
+    repetition = Endpoint(endpoint.path, timeout=LIST_TIMEOUT - PROBE_TIMEOUT, parse=bool)
+    return is_timeout(reader.fetch(repetition, node))

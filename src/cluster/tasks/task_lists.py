@@ -231,13 +231,16 @@ def _sort_by_start(tasks: Iterable[Task]) -> list[Task]:
 
 
 def fetch_history(
-    reader: ClusterReader, nodes: Collection[str] = (), horizon: float = 0
+    reader: ClusterReader,
+    nodes: Collection[str] = (),
+    horizon: float = 0,
+    latest: Collection[Task] = (),
 ) -> TaskHistory:
-    """Fetch /cluster/tasks and the full task lists of the given nodes."""
+    """Fetch /cluster/tasks, unless `latest` has them, and the full task lists of the nodes."""
     reader.prefetch(CLUSTER_TASKS, NODE_TASKS, nodes=nodes)
     recent = [
         task
-        for task in reader.fetch_list(CLUSTER_TASKS)
+        for task in latest or reader.fetch_list(CLUSTER_TASKS)
         if not (task.is_running and _probe_orphaned_task(reader, task))
     ]
     # While pvestatd is stopped, a finished backup stays listed as running. Its log shows the end.

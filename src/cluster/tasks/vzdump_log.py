@@ -53,10 +53,18 @@ class BackupLog(NamedTuple):
     fetch_error: ProxmoxError | None = None  # why the log could not be fetched
     is_waiting: bool = False  # the task is waiting for another backup to finish
     command: str = ""  # the vzdump command line, if the task got as far as logging it
+    current_id: int = 0  # the machine being backed up; 0 after a wait, whose length is not logged
 
     @property
     def is_scheduled(self) -> bool:
         return self.task.is_by_root and "--quiet 1" in self.command  # the scheduler adds it
+
+    def find_start(self, end_time: float) -> int:
+        """Return when the backup that ran just before a time began: when the one before ended."""
+        earlier = (
+            result.end_time for result in self.results.values() if result.end_time < end_time
+        )
+        return max(earlier, default=self.task.start_time)
 
     def may_have_stopped(self, vm_id: int, since: float) -> bool:
         """Whether a machine was shut down for a backup that was not yet over at a time."""
@@ -66,29 +74,14 @@ class BackupLog(NamedTuple):
 
 
 def parse_backup_log(task: Task, data: object) -> BackupLog:
-    """Parse the log of a backup task, which may still be running."""
+    """Parse the log of a backup task, which may still be running.
+
+    Each machine has a section that ends with a timestamp. The lines after the last one belong to
+    the machine that is being backed up, or at which the whole task failed.
+    """
     lines = parse_log_lines(data)
-    ending = EXIT_STATUS_LINE.match(lines[-1]) if lines and task.is_running else None
-    if ending:  # the task list is stale
-        task = task._replace(status=sanitize(ending[1], MAX_STATUS_CHARS))
-    results: dict[int, BackupResult] = {}
-    stopped: set[int] = set()
-    offset = _infer_utc_offset(task, lines)
-    section: list[str] = []  # the lines about the current machine
-    for line in lines:
-        section.append(line)
-        if line == GUEST_STOP_LINE:
-            stopped.add(_parse_section_status(section)[0])
-        if (match := TIMESTAMP_LINE.match(line)) and match[1] != "Backup started":
-            end_time = max(_parse_local_time(match) + offset, task.start_time)
-            end_time = min(end_time, task.end_time or end_time)  # the clock may have been changed
-            vm_id, status = _parse_section_status(section)
-            error = (status or "no reason given") if match[1] == "Failed" else ""
-            results[vm_id] = _parse_result(section[:-1], end_time, error)
-            section = []
-    if ending:
-        end_times = (result.end_time for result in results.values())
-        task = task._replace(end_time=max(end_times, default=task.start_time))
+    results, section = _parse_finished_sections(task, lines)
+    task = _end_stale_task(task, lines, results)
     uses_default = results and not _find_first(NO_STORAGE_LINE, lines)
     storage = parse_storage_name(lines) or ("local" if uses_default else "")
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
@@ -102,10 +95,42 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         storage,
         results,
         error="" if task.status == "job errors" else error,
-        stopped_ids=stopped,
+        stopped_ids={
+            _parse_section_status(lines[:index])[0]
+            for index, line in enumerate(lines)
+            if line == GUEST_STOP_LINE
+        },
         is_waiting=task.is_running and lines[-1:] == [LOCK_WAIT_LINE],
         command=_find_first(COMMAND_LINE, lines),
+        current_id=0 if LOCK_ACQUIRED_LINE in lines else vm_id,
     )
+
+
+def _parse_finished_sections(
+    task: Task, lines: list[str]
+) -> tuple[dict[int, BackupResult], list[str]]:
+    """Return the result of each machine whose backup has ended, and the remaining lines."""
+    results = {}
+    offset = _infer_utc_offset(task, lines)
+    section: list[str] = []
+    for line in lines:
+        section.append(line)
+        if (match := TIMESTAMP_LINE.match(line)) and match[1] != "Backup started":
+            end_time = max(_parse_local_time(match) + offset, task.start_time)
+            end_time = min(end_time, task.end_time or end_time)  # the clock may have been changed
+            vm_id, status = _parse_section_status(section)
+            error = (status or "no reason given") if match[1] == "Failed" else ""
+            results[vm_id] = _parse_result(section[:-1], end_time, error)
+            section = []
+    return results, section
+
+
+def _end_stale_task(task: Task, lines: list[str], results: dict[int, BackupResult]) -> Task:
+    """Take the exit status from the log if the task list still shows the task as running."""
+    if not (task.is_running and lines and (ending := EXIT_STATUS_LINE.match(lines[-1]))):
+        return task
+    end_time = max((result.end_time for result in results.values()), default=task.start_time)
+    return task._replace(status=sanitize(ending[1], MAX_STATUS_CHARS), end_time=end_time)
 
 
 def parse_storage_name(lines: list[str]) -> str:

@@ -27,8 +27,8 @@ def format_unlock_advice(*machines: Machine) -> str:
     return f"Check what the last task left unfinished, then run on the node: {', '.join(commands)}."
 
 
-def describe_isolated_node(nodes: Iterable[str]) -> ProxmoxError:
-    """Describe a node that has lost contact with its cluster.
+def build_isolated_node_error(nodes: Iterable[str]) -> ProxmoxError:
+    """Build the error for a node that has lost contact with its cluster.
 
     `nodes` contains only the name of that node, because an isolated node lists no other nodes.
     """
@@ -41,8 +41,8 @@ def describe_isolated_node(nodes: Iterable[str]) -> ProxmoxError:
     )
 
 
-def describe_orphaned_machines(node: str, machines: list[Machine]) -> ProxmoxError:
-    """Describe machines whose configuration files belong to a node that has left the cluster."""
+def build_orphaned_machines_error(node: str, machines: list[Machine]) -> ProxmoxError:
+    """Build the error for the machines that belong to a node that has left the cluster."""
     unmanaged = [machine for machine in machines if not machine.managed]
     if not unmanaged:
         names = format_names_or_count(machines)

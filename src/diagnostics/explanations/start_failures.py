@@ -4,13 +4,13 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from ...cluster.inventory.guest_config import fetch_config
+from ...cluster.inventory.guest_config import VolumeKind, fetch_config
 from ...cluster.inventory.parsing import parse_machine, parse_node, parse_storage_resource
 from ...cluster.inventory.storages import NODE_STORAGE
 from ...cluster.tasks.failure_reasons import LXC_ERROR, fetch_failure_reason
 from ...cluster.tasks.task_lists import fetch_machine_tasks, find_last_failed_start
 from ...models import KINDS, Machine
-from ...text.formatting import format_bytes, format_percent, join_truncated
+from ...text.formatting import format_bytes, format_percent, join_present, join_truncated
 from ...text.sanitize import quote
 from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
@@ -20,6 +20,7 @@ DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
 # Failures of LXC itself, of which only its debug log has all details.
 LXC_FAILURE_PATTERN = re.compile(f"lxc|startup for container|another process|^{LXC_ERROR.pattern}")
+VAGUE_QEMU_ERRORS = ("QEMU exited with code 1", "failed: got timeout")
 ASK_BEFORE_STOPPING_ADVICE = "Ask the user before stopping another machine."
 # The request is slow if any storage is inactive, so it gets a short timeout.
 SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)
@@ -39,7 +40,7 @@ def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
 def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) -> str:
     """Explain the error message `reason` of a failed start.
 
-    The message may mention memory, another machine, LXC, an ISO image or a storage. The result
+    The message may mention memory, another machine, LXC, QEMU, a volume or a storage. The result
     describes the current state of that item or gives advice, or is "" if the message mentions none.
     """
     if holder := DEVICE_HOLDER_PATTERN.search(reason):
@@ -53,9 +54,32 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
         required = join_truncated(device.label for device in devices if not device.is_optional)
         needs = f"The container requires {required}. " if required else ""
         return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} for details."
-    if ":iso/" in reason:
-        return "Eject the ISO if it is not needed."
-    return explain_recovered_storage(reader, machine.node, reason)
+    if machine.type == "qemu" and reason.endswith(VAGUE_QEMU_ERRORS):
+        return f"Run journalctl -e on {machine.node} for details."
+    return join_present(
+        _explain_affected_volumes(reader, machine, reason),
+        explain_recovered_storage(reader, machine.node, reason),
+        separator=" ",
+    )
+
+
+def _explain_affected_volumes(reader: ClusterReader, machine: Machine, reason: str) -> str:
+    """Name the disks and ISOs that an error about a volume or a storage concerns."""
+    names = re.findall(r"(?:volume|storage) '([^']+)'", reason)
+    config = fetch_config(reader, machine) if names else None
+    volumes = [
+        volume
+        for volume in (config.volumes if config else ())
+        if volume.kind is not VolumeKind.UNUSED
+        and (volume.name in names or volume.storage in names)
+    ]
+    labels = join_truncated(f"{volume.kind.value} {volume.option}" for volume in volumes)
+    is_iso = ":iso/" in reason or {volume.kind for volume in volumes} == {VolumeKind.ISO}
+    return join_present(
+        labels and f"This concerns its {labels}.",
+        is_iso and "Eject the ISO if it is not needed.",
+        separator=" ",
+    )
 
 
 def _describe_vm_using_device(vm_id: int, resources: list[ResourceRow]) -> str:

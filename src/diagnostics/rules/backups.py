@@ -42,7 +42,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
     due = find_due_backups(jobs)
     logs = fetch_backup_logs(context.fetch_history(), context.fetch_machines(), due)
-    yield from check_running_backups(context)
+    yield from check_running_backups(context, logs)
     yield from _check_last_backups(context, due, logs)
     if not due:
         yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())

@@ -4,13 +4,14 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from enum import IntEnum
-from threading import RLock
+from threading import Lock
 from typing import Any, NamedTuple
 
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
-from ...cluster.inventory.machines import fetch_machines, fetch_machines_with_tasks
+from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import fetch_nodes
-from ...cluster.tasks.task_lists import TaskHistory, fetch_history
+from ...cluster.inventory.snapshot import fetch_machines_and_history
+from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine, Node, ProxmoxError
 from ...text.formatting import format_repeat_count
 from ...text.times import TimeFormatter
@@ -51,13 +52,12 @@ class RuleContext:
         topic: Topic = Topic.CLUSTER,
         selected_machines: list[Machine] | None = None,
         *,
-        all_machines: list[Machine] | None = None,
-        history: TaskHistory | None = None,
+        snapshot: tuple[list[Machine], TaskHistory] | None = None,
         horizon: float | None = None,
     ) -> None:
-        """Pass `all_machines` and `history` if they have been fetched already.
+        """Pass all machines and their history as `snapshot` if they have been fetched already.
 
-        Without `history`, the nodes' full task lists are fetched if `horizon`, the start of the
+        Otherwise, the nodes' full task lists are fetched if `horizon`, the start of the
         period, is given.
         """
         self.reader = reader
@@ -65,10 +65,8 @@ class RuleContext:
         self.topic = topic
         self.selected_machines = selected_machines
         self._horizon = horizon
-        # These are fetched on first use, so a rule waits only for the data that it needs.
-        self._history = history
-        self._machines = all_machines
-        self._lock = RLock()
+        self._snapshot = snapshot  # fetched on first use, so that only the rules that need it wait
+        self._lock = Lock()
 
     @property
     def is_cluster_wide(self) -> bool:
@@ -76,16 +74,16 @@ class RuleContext:
         return self.selected_machines is None
 
     @property
+    def is_storage_list(self) -> bool:
+        return self.is_cluster_wide and self.topic is Topic.STORAGE
+
+    @property
     def online(self) -> list[str]:
         """The names of the examined nodes that are online."""
         return sorted(set(self.node_names) - self.reader.offline)
 
     def fetch_history(self) -> TaskHistory:
-        with self._lock:
-            if self._history is None:
-                nodes = () if self._horizon is None else self.node_names
-                self._history = fetch_history(self.reader, nodes, self._horizon or 0)
-            return self._history
+        return self._fetch_snapshot()[1]
 
     def fetch_machines(self) -> list[Machine]:
         """Return the machines to examine."""
@@ -95,13 +93,20 @@ class RuleContext:
 
     def fetch_all_machines(self) -> list[Machine]:
         """Return the cluster's machines, for explaining what uses a node or a storage."""
+        return self._fetch_snapshot()[0]
+
+    def _fetch_snapshot(self) -> tuple[list[Machine], TaskHistory]:
+        reader = self.reader
         with self._lock:
-            if self._machines is None:
-                machines = fetch_machines(self.reader)
-                self._machines = fetch_machines_with_tasks(
-                    self.reader, machines, self.fetch_history()
+            if self._snapshot is None:
+                # Without pvestatd, /cluster/resources lacks even the names of a node's machines.
+                machines = fetch_machines(reader, set(self.online) - reader.reporting)
+                nodes = () if self._horizon is None else self.node_names
+                ids = {machine.vm_id for machine in machines}
+                self._snapshot = fetch_machines_and_history(
+                    reader, machines, ids, nodes, self._horizon or 0
                 )
-            return self._machines
+            return self._snapshot
 
     def fetch_machines_by_id(self) -> MachinesById:
         return {machine.vm_id: machine for machine in self.fetch_machines()}
@@ -118,8 +123,9 @@ class RuleContext:
         """Return the storages that hold the selected machines, or None if all storages count."""
         if self.is_cluster_wide or self.topic is Topic.NODE:
             return None
-        machines = fetch_machines_with_configs(self.reader, self.fetch_machines())
-        return {(machine.node, name) for machine, config in machines for name in config.storages}
+        live = [machine for machine in self.fetch_machines() if machine.live]
+        configs = fetch_machines_with_configs(self.reader, live)
+        return {(machine.node, name) for machine, config in configs for name in config.storages}
 
     def covers(self, vm_id: int | None) -> bool:
         """Return True if the rules should report on the machine with this ID.

@@ -1,6 +1,7 @@
 """Report failing disks, and problems of ZFS pools, thin pools, multipath LUNs and Ceph."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import TypedDict
 
 from ...cluster.inventory.disks import (
@@ -8,7 +9,6 @@ from ...cluster.inventory.disks import (
     CEPH_HOSTS,
     CEPH_STATUS,
     HEALTHY_SMART_STATES,
-    UNAWAITED_DISK_LIST,
     WORN_OUT_RATIO,
     ZFS_POOLS,
     DeviceTree,
@@ -22,6 +22,7 @@ from ...cluster.inventory.disks import (
     parse_disk,
 )
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
+from ...cluster.inventory.nodes import probe_unreachable
 from ...cluster.inventory.smart import TEMPERATURE_WARNING
 from ...cluster.inventory.storages import (
     fetch_ceph_storages,
@@ -48,6 +49,7 @@ from ...transport.values import Number, Row, parse_bool, parse_int, parse_number
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
+AWAKE_DISKS_TIMEOUT = 1.0  # a question about a machine does not wait for sleeping disks
 SMART_TIMEOUT = 1.0  # later results serve the next call
 ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
@@ -82,7 +84,7 @@ SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
 def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     """Report each failing or worn-out physical disk, with the storages and machines that use it."""
     reader = context.reader
-    rows = _fetch_disk_rows(context)
+    rows = list(_fetch_disk_rows(context))
     wait_for_all(
         [row["smart_problems"] for _, row in rows if "smart_problems" in row], SMART_TIMEOUT
     )
@@ -104,14 +106,31 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, f"More disks have problems: {problems}.")
 
 
-def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
+def _fetch_disk_rows(context: RuleContext) -> Iterator[tuple[str, DiskRow]]:
     """List the disks. For selected machines, wake only nodes that hold their disks themselves."""
     reader = context.reader
-    if (used := context.fetch_used_storages()) is None:
-        return list(reader.fetch_node_rows(CACHED_DISK_LIST, context.online))
-    shared = fetch_shared_storage_names(reader) - {name for _, name in fetch_ceph_storages(reader)}
-    nodes = sorted({node for node, storage in used if storage not in shared})
-    return list(reader.fetch_node_rows(UNAWAITED_DISK_LIST, nodes))
+    nodes = context.online
+    timeout = CACHED_DISK_LIST.timeout
+    if (used := context.fetch_used_storages()) is not None:
+        shared = fetch_shared_storage_names(reader) - {s for _, s in fetch_ceph_storages(reader)}
+        nodes = sorted({node for node, storage in used if storage not in shared})
+        timeout = AWAKE_DISKS_TIMEOUT
+    # A response from before a node's boot is outdated, and so is the failure of a dying node.
+    endpoints = {
+        node: replace(
+            CACHED_DISK_LIST.for_node(node),
+            timeout=timeout,
+            max_age=parse_int(reader.nodes.get(node, {}).get("uptime")),
+        )
+        for node in nodes
+    }
+    for node, rows in reader.fetch_many(endpoints).items():
+        if isinstance(rows, list):
+            yield from ((node, row) for row in rows)
+        elif probe_unreachable(reader, node):
+            reader.invalidate(CACHED_DISK_LIST, node)
+    for node in reader.offline:
+        reader.invalidate(CACHED_DISK_LIST, node)
 
 
 def _record_unread_smart_attributes(reader: ClusterReader, node: str, row: DiskRow) -> None:
@@ -206,6 +225,8 @@ def _describe_pool_problem(pool: ZfsPool) -> str:
 
 def _describe_device_problem(device: DeviceTree) -> str:
     name = sanitize(device.get("name"))
+    if str(device.get("msg")).startswith("was "):  # ZFS shows a missing disk as a number
+        name += f" ({sanitize(device['msg'])})"
     state = sanitize(device.get("state"))
     # Proxmox truncates "1.19K" errors to 1.19 and "12K" to 12, so a count is only a lower limit.
     errors = " and ".join(

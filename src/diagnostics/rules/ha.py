@@ -5,7 +5,14 @@ from collections.abc import Iterator
 from ...cluster.history.boots import probe_booting
 from ...cluster.inventory.nodes import probe_unreachable
 from ...models import HA_STATES
-from ...text.formatting import format_command_advice, format_duration, join_truncated, pluralize
+from ...text.formatting import (
+    format_command_advice,
+    format_duration,
+    inflect,
+    join_truncated,
+    pluralize,
+)
+from ...text.names import join_machine_labels
 from ...text.sanitize import quote, sanitize
 from ...transport.endpoints import HA_STATUS, HaStatusRow
 from ...transport.quorum import OLD_TIMESTAMP_MARKER
@@ -25,7 +32,7 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
     if not all(parse_bool(row.get("quorate", 1)) for row in rows):
         return  # without quorum, no daemon can write its timestamp
     services = [row for row in rows if row.get("type") == "service"]
-    if not any(context.covers(parse_int(row["id"].rpartition(":")[2])) for row in services):
+    if not any(context.covers(_parse_vm_id(row)) for row in services):
         return  # HA manages none of the machines
     is_disarmed = any(row.get("armed-state") in ("disarmed", "disarming") for row in rows)
     if is_disarmed:
@@ -34,14 +41,28 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
             "over, arm it in Datacenter > HA."
         )
         yield Finding(Severity.CRITICAL, text)
+    starting_ids = {_parse_vm_id(row) for row in services if row.get("state") == "starting"}
+    waiting = [
+        machine
+        for machine in context.fetch_machines()
+        if machine.vm_id in starting_ids and machine.status == "stopped" and not machine.task
+    ]
+    if waiting:
+        verb = inflect(waiting, "it is", "they are")
+        text = f"HA wants {join_machine_labels(waiting)} running, but {verb} stopped"
+        yield Finding(Severity.WARNING, f"{text} (HA state starting). See Datacenter > HA.")
     # HA keeps the rows of nodes that were removed from the cluster.
     suspect_rows = [
         row for row in rows if row.get("node") in reader.nodes and _has_bad_timestamp(row)
     ]
     if suspect_rows:
         yield from _check_timestamps(context, suspect_rows)
-    elif not is_disarmed:
+    elif not (is_disarmed or waiting):
         yield from _report_if_healthy(context, rows, services)
+
+
+def _parse_vm_id(service: HaStatusRow) -> int | None:
+    return parse_int(str(service.get("id")).rpartition(":")[2])  # Example: service:vm:100
 
 
 def _has_bad_timestamp(row: HaStatusRow) -> bool:

@@ -14,7 +14,7 @@ from ...transport.permissions import find_missing_privileges
 from ...transport.reader import ClusterReader
 from ..explanations.machines import (
     PAUSED_STATES,
-    describe_orphaned_machines,
+    build_orphaned_machines_error,
     format_qemu_state,
     format_unlock_advice,
 )
@@ -108,7 +108,7 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
         return
     for node, group in group_by(orphans, lambda machine: machine.node).items():
         if any(not machine.managed for machine in group):
-            text = str(describe_orphaned_machines(node, group))
+            text = str(build_orphaned_machines_error(node, group))
             yield Finding(Severity.WARNING, text)
 
 

@@ -10,6 +10,7 @@ from ...cluster.history.boots import (
     fetch_last_shutdown,
     is_shutdown_task,
     probe_booting,
+    probe_shutting_down,
 )
 from ...cluster.history.lifetimes import was_on_node_at
 from ...cluster.inventory.disks import ZFS_POOLS
@@ -243,13 +244,19 @@ def _probe_ha_in_use(reader: ClusterReader) -> bool:
 
 
 def check_services(context: RuleContext) -> Iterator[Finding]:
-    """Report enabled services that are not running. Nodes that are still booting are skipped."""
+    """Report enabled services that are not running, except on nodes that boot or shut down."""
     reader = context.reader
-    booted = [node for node in context.online if not probe_booting(context.fetch_history(), node)]
+    settled = [
+        node
+        for node in context.online
+        if not (probe_booting(context.fetch_history(), node) or probe_shutting_down(reader, node))
+    ]
     nodes_by_service: dict[str, list[str]] = defaultdict(list)
-    for node, service in reader.fetch_node_rows(SERVICES, booted):
-        if _is_service_down(service):
-            nodes_by_service[sanitize(service.get("service"), 40)].append(node)
+    for node, service in reader.fetch_node_rows(SERVICES, settled):
+        name = sanitize(service.get("service"), 40)
+        # `check_node_availability` reports a node whose pvestatd has fallen silent.
+        if _is_service_down(service) and (name != "pvestatd" or node in reader.reporting):
+            nodes_by_service[name].append(node)
     services_by_nodes = group_by(nodes_by_service, lambda name: tuple(nodes_by_service[name]))
     for nodes, names in services_by_nodes.items():
         noun = inflect(names, "Service", "Services")

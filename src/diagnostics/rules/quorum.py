@@ -11,7 +11,7 @@ from ...transport.quorum import (
     fetch_nodes_with_active_watchdog,
     fetch_quorum,
 )
-from ..explanations.machines import describe_isolated_node
+from ..explanations.machines import build_isolated_node_error
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 
@@ -23,7 +23,7 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
     if cluster_name:
         text = "The cluster has NO QUORUM, so no machine can start. Run pvecm status on a node."
     else:
-        text = str(describe_isolated_node(reader.nodes))
+        text = str(build_isolated_node_error(reader.nodes))
     if nodes := sorted(fetch_nodes_with_active_watchdog(reader)):
         text += (
             f" HA is about to reset {join_truncated(nodes)} and all machines there: an active "

@@ -1,14 +1,22 @@
 """Report running backup tasks."""
 
+import math
 from collections.abc import Iterator
 
+from ...cluster.tasks.logs import fetch_vzdump_logs
+from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_types import Operation
-from ...text.times import DAY
+from ...cluster.tasks.vzdump_log import BackupLog
+from ...text.formatting import format_duration
+from ...text.times import DAY, HOUR
 from .base import Finding, RuleContext, Severity
 
+MIN_SLOW_BACKUP_DURATION = 2 * HOUR
+SLOW_BACKUP_RATIO = 10  # compared with the last backup of the same container
 
-def check_running_backups(context: RuleContext) -> Iterator[Finding]:
-    """Report each running backup, with a warning if it started more than a day ago.
+
+def check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Iterator[Finding]:
+    """Report each running backup, with a warning if it takes far too long.
 
     list_machines gets only the backups that are working on one of its machines.
     """
@@ -30,4 +38,29 @@ def check_running_backups(context: RuleContext) -> Iterator[Finding]:
         if task.start_time < reader.now - DAY and not is_waiting:
             severity = Severity.WARNING
             text += " It may be stuck. Check its task log."
+        elif delay := _explain_slow_container(context, task, logs):
+            severity = Severity.WARNING
+            text += f" {delay} Check the task log."
         yield Finding(severity, text)
+
+
+def _explain_slow_container(context: RuleContext, task: Task, logs: list[BackupLog]) -> str:
+    """Name the container that a backup is at, if that takes hours, and much longer than last time.
+
+    A VM's backup can be that much slower for a good reason: it is no longer incremental.
+    """
+    log = fetch_vzdump_logs(context.reader, [task])[task]
+    machine = context.fetch_machines_by_id().get(log.current_id)
+    if not machine or machine.type != "lxc":
+        return ""
+    seconds = int(context.reader.now) - log.find_start(math.inf)
+    for earlier in logs:
+        if (result := earlier.results.get(machine.vm_id)) and result.is_good:
+            usual = result.end_time - earlier.find_start(result.end_time)
+            if seconds < max(MIN_SLOW_BACKUP_DURATION, SLOW_BACKUP_RATIO * usual):
+                break
+            return (
+                f"It has been at {machine.short} for {format_duration(seconds)}, whose last backup "
+                f"took {format_duration(usual)}."
+            )
+    return ""

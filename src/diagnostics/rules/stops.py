@@ -10,6 +10,7 @@ from ...cluster.history.lifetimes import format_user, get_lifetime
 from ...cluster.history.runs import Ending, fetch_runs
 from ...cluster.history.stops import Stop, StopCause, fetch_last_stops
 from ...cluster.inventory.guest_config import fetch_configs
+from ...cluster.inventory.reboot_impact import fetch_replica_nodes
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
 from ...cluster.tasks.task_types import Operation
@@ -17,6 +18,7 @@ from ...models import Machine
 from ...text.formatting import group_by, inflect, join_truncated
 from ...text.names import (
     describe_shared_problem,
+    format_names_or_count,
     join_machine_labels,
     join_machine_names,
     join_or_count,
@@ -116,10 +118,10 @@ def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
 
 
 def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
-    """Report the running machines that HA restarted or recovered in the last day."""
+    """Report the machines that should run, and that HA restarted or recovered in the last day."""
     history = context.fetch_history()
     times = context.reader.fetch_time_formatter()
-    running = [machine for machine in context.fetch_machines() if machine.runs]
+    running = [m for m in context.fetch_machines() if m.runs or m.ha == "started"]
     ha_starts = fetch_ha_starts(history, running, times.now - DAY)
     starts_by_cause = group_by(ha_starts, lambda start: (start.lost_node, start.is_certain))
     for (lost_node, is_certain), starts in sorted(starts_by_cause.items()):
@@ -132,6 +134,12 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
             names = join_or_count(moments_by_name)
             when = times.format_when(*(start.task.start_time for start in starts))
             text = f"{actor} recovered {names} {when} after losing node {lost_node}."
+            machines = {start.machine.vm_id: start.machine for start in starts}.values()
+            if replicated := [m for m in machines if fetch_replica_nodes(context.reader, m)]:
+                text += (
+                    f" The disks of {format_names_or_count(replicated)} are replicated, so the "
+                    "writes after the last sync are lost."
+                )
         else:
             names = join_or_count(
                 [

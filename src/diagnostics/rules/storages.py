@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from ...cluster.inventory.guest_config import VolumeKind, fetch_machines_with_configs
-from ...cluster.inventory.nodes import probe_unresponsive
+from ...cluster.inventory.nodes import probe_hung, probe_unresponsive
 from ...cluster.inventory.parsing import parse_node
 from ...cluster.inventory.storages import (
     CLUSTER_STORAGE,
@@ -33,6 +33,7 @@ from ..explanations.storages import format_days_left, format_usage_trend
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
+CRITICAL_ROOT_DISK_RATIO = 0.995
 FORECAST_WARNING_DAYS = 7
 FORECAST_NOTICE_DAYS = 30
 MAX_DISKS_LISTED = 3
@@ -45,7 +46,6 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     naming them takes a request for each machine.
     """
     online = context.online
-    is_storage_list = context.is_cluster_wide and context.topic is Topic.STORAGE
     storages = [
         storage
         for storage in fetch_merged_storages(context.reader, online)
@@ -55,13 +55,15 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     for group in group_by_file_system([*storages, *_find_full_root_disks(context)]):
         days_left = group[0].full_in_days
         text = _describe_usage(group)
-        if group[0].is_full:
+        if group[0].fullness >= CRITICAL_ROOT_DISK_RATIO and not group[-1].type:
+            severity = Severity.CRITICAL  # the node cannot write its configuration or task logs
+        elif group[0].is_full:
             severity = Severity.WARNING
         elif days_left is not None and days_left <= FORECAST_NOTICE_DAYS:
             severity = Severity.WARNING if days_left <= FORECAST_WARNING_DAYS else Severity.NOTICE
         else:
             continue
-        if group[0].is_full or is_storage_list:
+        if group[0].is_full or context.is_storage_list:
             text = " ".join([text, *_explain_space_usage(context, group)])
         yield Finding(severity, text, storages=_list_node_storages(group))
 
@@ -170,7 +172,7 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, f"{text} {reason}", storages=_list_node_storages(group))
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
-    elif nodes := [node for node in online if _probe_storage_list_timed_out(reader, node)]:
+    elif nodes := [node for node in online if _probe_storage_list_timed_out(context, node)]:
         text = f"The storage list timed out on {join_truncated(nodes)}, so a storage may be"
         text += f" hanging. {format_command_advice(nodes, 'pvesm status')}"
         suspects = [s for s in fetch_node_storages(reader, nodes) if s.nodes[0] in nodes]
@@ -192,9 +194,13 @@ def _explain_inactive_storage(reader: ClusterReader, storage: str, nodes: list[s
     return f"A task on {last.node} failed {when}: {quote(str(last.status))}."
 
 
-def _probe_storage_list_timed_out(reader: ClusterReader, node: str) -> bool:
+def _probe_storage_list_timed_out(context: RuleContext, node: str) -> bool:
     """Return True if a node answers other requests but the request for its storages timed out."""
-    return is_timeout(reader.fetch(NODE_STORAGE, node)) and not probe_unresponsive(reader, node)
+    reader = context.reader
+    if not is_timeout(reader.fetch(NODE_STORAGE, node)) or probe_unresponsive(reader, node):
+        return False
+    # list_storage has waited longer than disks take to wake up.
+    return context.is_storage_list or probe_hung(reader, NODE_STORAGE, node)
 
 
 def _check_machines_on_inactive_storages(

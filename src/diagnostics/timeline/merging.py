@@ -65,7 +65,7 @@ def group_and_limit_entries(
         line_counts[action[0].rank] += len(action_lines)
     # While there are too many lines, merge the other repetitions, least important first.
     for position, action in enumerate(actions):
-        if _must_merge_repetitions(action[0].rank, line_counts, limit):
+        if _must_merge_repetitions(action, line_counts, limit):
             line_counts[action[0].rank] -= len(lines[position]) - 1
             lines[position] = [action]
 
@@ -98,14 +98,18 @@ def _is_retry(entry: Entry, previous: Entry) -> bool:
 
 
 def _must_merge_repetitions(
-    importance: Importance, line_counts: Counter[Importance], limit: int
+    action: EntryGroup, line_counts: Counter[Importance], limit: int
 ) -> bool:
     """Whether to merge all repetitions of an action because the timeline has too many lines."""
-    if line_counts.total() <= limit:
-        return False
+    importance = action[0].rank
+    if line_counts.total() <= limit or importance < Importance.DISRUPTION:
+        return line_counts.total() > limit
     competing_lines = sum(count for other, count in line_counts.items() if other >= importance)
-    # Important events are merged only if they would otherwise take up most of the lines.
-    return importance < Importance.DISRUPTION or competing_lines > limit * MAX_IMPORTANT_LINE_SHARE
+    # Important events are merged only if they would otherwise take up most of the lines. Single
+    # actions on different machines stay apart as long as all important events fit.
+    is_repeated = len({entry.subject for entry in action}) < len(action)
+    share = MAX_IMPORTANT_LINE_SHARE if is_repeated else MAX_LIMIT_OVERFLOW_RATIO
+    return competing_lines > limit * share
 
 
 def find_regular_interval(group: EntryGroup) -> float | None:

@@ -121,22 +121,12 @@ def _describe_task(formatter: NameFormatter, group: EntryGroup, task: Task) -> s
 
 
 def _format_action(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
-    """Format an action as a verb phrase. Example: migrate VM 200 (web) from pve1 to pve2."""
+    """Format an action as a verb phrase: what was done to what, and then where.
+
+    Example: migrate VM 200 (web) from pve1 to pve2
+    """
     first = group[0]
-    type_info = task.type_info
-    items = dict.fromkeys(entry.details.item for entry in group)
-    phrase = type_info.phrase
-    # A line with several machines and several items would not show which belong together.
-    max_items = MAX_NAMES_IN_ROUTINE_EVENT if len({entry.subject for entry in group}) == 1 else 1
-    if type_info.item_template and "" not in items and len(items) <= max_items:
-        phrase = type_info.item_template
-    is_backup = all(":backup/" in item for item in items)
-    action = phrase.format(
-        _format_subject(formatter, group, task),
-        item=", ".join(map(quote, items)),
-        volume="backup" if is_backup else "volume",
-        node=format_nodes(group),
-    )
+    action = _fill_in_phrase(formatter, group, task)
     if task.operation is Operation.MIGRATE:
         return action + format_migration_route(group)
     storages = {entry.details.source_storage for entry in group}
@@ -144,8 +134,24 @@ def _format_action(formatter: NameFormatter, group: EntryGroup, task: Task) -> s
         action += f" from storage {quote(storages.pop())}"
     if clones := [(entry.details.new_vm_id, entry) for entry in group if entry.details.new_vm_id]:
         action += f" to {formatter.format_names(clones)}"
+    names_node = "{node}" in task.type_info.phrase
     needs_node = ((first.failed or first.is_ha_start) and formatter.is_cluster) or not first.vm_id
-    return f"{action} on {format_nodes(group)}" if needs_node and "{node}" not in phrase else action
+    return f"{action} on {format_nodes(group)}" if needs_node and not names_node else action
+
+
+def _fill_in_phrase(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
+    """Fill in a task type's phrase, with the items from the logs if all are known."""
+    type_info = task.type_info
+    items = dict.fromkeys(entry.details.item for entry in group)
+    # A line with several machines and several items would not show which belong together.
+    max_items = MAX_NAMES_IN_ROUTINE_EVENT if len({entry.subject for entry in group}) == 1 else 1
+    has_items = type_info.item_template and "" not in items and len(items) <= max_items
+    return (type_info.item_template if has_items else type_info.phrase).format(
+        _format_subject(formatter, group, task),
+        item=", ".join(map(quote, items)),
+        volume="backup" if all(":backup/" in item for item in items) else "volume",
+        node=format_nodes(group),
+    )
 
 
 def _format_subject(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
@@ -211,30 +217,33 @@ def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
 
 
 def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
-    boot = group[0].boot
-    count = format_repetitions(group)
-    if not boot:
-        action = "ran a bulk shutdown and later went offline, as when a node is shut down"
-    elif boot.is_crash:
-        action = f"booted{count} without a prior shutdown, as after a crash or power failure"
-    elif boot.shutdown and not group[0].is_reboot:
-        action = f"ran a bulk shutdown and later booted again{count}"
-    else:
-        action = f"{'rebooted' if boot.shutdown else 'booted'}{count}"
-    text = f"{format_nodes(group)} {action}"
-
+    """Say how nodes shut down or booted, and which machines they stopped and started."""
+    text = f"{format_nodes(group)} {_format_node_action(group)}"
     subtasks = [subtask for entry in group for subtask in entry.subtasks if not subtask.is_running]
     stopped = {subtask.subject: subtask for subtask in subtasks if subtask.type in STOP_TYPES}
     started = {subtask.subject: subtask for subtask in subtasks if subtask.type in START_TYPES}
+    # A node cuts the power of a guest that ignores the shutdown, and the task still succeeds.
     clauses = {
-        "shut down and started again": [started[key] for key in started if key in stopped],
-        "shut down": [stopped[key] for key in stopped if key not in started],
-        "started": [started[key] for key in started if key not in stopped],
+        "stopped and started again": [started[key] for key in started.keys() & stopped],
+        "stopped": [stopped[key] for key in stopped.keys() - started],
+        "started": [started[key] for key in started.keys() - stopped],
     }
     for participle, entries in clauses.items():
         if entries:
             verb = inflect(entries, "was", "were")
             text += f"; {formatter.format_machines(entries)} {verb} {participle}"
-    if boot and group[-1].is_running:
+    if group[0].boot and group[-1].is_running:
         text += "; the node is still starting its machines"
     return text
+
+
+def _format_node_action(group: EntryGroup) -> str:
+    boot = group[0].boot
+    count = format_repetitions(group)
+    if not boot:
+        return "ran a bulk shutdown and later went offline, as when a node is shut down"
+    if boot.is_crash:
+        return f"booted{count} without a prior shutdown, as after a crash or power failure"
+    if boot.shutdown and not group[0].is_reboot:
+        return f"ran a bulk shutdown and later booted again{count}"
+    return f"{'rebooted' if boot.shutdown else 'booted'}{count}"

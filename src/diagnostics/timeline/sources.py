@@ -28,42 +28,57 @@ EVENT_TYPE_BY_STOP_CAUSE = {
 def fetch_machine_entries(
     scope: TimelineScope, tasks: Iterable[Task], node_entries: list[Entry]
 ) -> list[Entry]:
-    """Return the entries for tasks and for stops without a task, merged with `node_entries`."""
-    history = scope.history
+    """Return one entry for each action: `node_entries`, tasks, and stops that have no task.
+
+    A task that is a step of another action becomes a subtask of that action's entry.
+    """
     starts = fetch_ha_starts(
-        history, scope.selected_machines, scope.start, scope.end + MAX_HA_DELAY
+        scope.history, scope.selected_machines, scope.start, scope.end + MAX_HA_DELAY
     )
     lost_nodes = {start.task: start.lost_node for start in starts if start.is_certain}
     stops = _fetch_stops(scope, lost_nodes)
-    idle_tasks = {stop.run.stop_task for stop in stops if stop.window}
     entries = {task: _build_task_entry(scope, task) for task in tasks if not _is_noise(task)}
-    for task, entry in list(entries.items()):
-        if entry.vm_id and (lifetime := find_lifetime(history, entry.vm_id, entry.time, task)):
-            if (migration := lifetime.migration_by_step.get(task)) and migration in entries:
-                attach_subtask(entries[migration], entry)
-            entry.former_machine = None if lifetime.is_current else lifetime
-            if request := lifetime.request_by_task.get(task):
-                entries.pop(request, None)
-                entry.request = request
-                entry.user = request.user
-                entry.time = request.start_time
-                entry.may_be_by_ha = False
-            if task.type in TYPES_LEAVING_MACHINE_STOPPED:
-                is_idle = task in fetch_run_history(history, lifetime).idle_tasks
-                entry.is_idle = is_idle or (request or task) in idle_tasks
-        if task in lost_nodes:
-            entry.user = None
-            entry.may_be_by_ha = False
-            entry.lost_node = lost_nodes[task]
-            entry.type = InferredEvent.HA_RECOVERY if entry.lost_node else InferredEvent.HA_RESTART
+    _link_machine_tasks(scope, entries, stops)
+    for task in lost_nodes.keys() & entries:
+        _mark_as_ha_start(entries[task], lost_nodes[task])
     losses = [entry for entry in node_entries if entry.type is InferredEvent.NODE_LOSS]
     stop_entries = _build_stop_entries(scope, stops, losses)
-    _add_recovered_machines(losses, starts)
+    _add_recovered_machines(scope, losses, starts)
     node_entries = [e for e in node_entries if e not in losses or _needs_loss_entry(e)]
     actions = attach_subtasks([*node_entries, *entries.values()])
     for entry in node_entries:  # a stop before the period would lack HA's start on another node
         entry.subtasks = [step for step in entry.subtasks if step.bounds[1] >= scope.start]
     return [*actions, *stop_entries, *_fetch_restarts_without_task(scope)]
+
+
+def _link_machine_tasks(
+    scope: TimelineScope, entries: dict[Task, Entry], stops: list[Stop]
+) -> None:
+    """Apply what a machine's history knows about each task: its migration, request and effect."""
+    late_stop_tasks = {stop.run.stop_task for stop in stops if stop.window}
+    for task, entry in list(entries.items()):
+        lifetime = entry.vm_id and find_lifetime(scope.history, entry.vm_id, entry.time, task)
+        if not lifetime:
+            continue
+        if (migration := lifetime.migration_by_step.get(task)) and migration in entries:
+            attach_subtask(entries[migration], entry)
+        entry.former_machine = None if lifetime.is_current else lifetime
+        if request := lifetime.request_by_task.get(task):
+            entries.pop(request, None)
+            entry.request = request
+            entry.user = request.user
+            entry.time = request.start_time
+            entry.may_be_by_ha = False
+        if task.type in TYPES_LEAVING_MACHINE_STOPPED:
+            is_idle = task in fetch_run_history(scope.history, lifetime).idle_tasks
+            entry.is_idle = is_idle or (request or task) in late_stop_tasks
+
+
+def _mark_as_ha_start(entry: Entry, lost_node: str) -> None:
+    entry.user = None
+    entry.may_be_by_ha = False
+    entry.lost_node = lost_node
+    entry.type = InferredEvent.HA_RECOVERY if lost_node else InferredEvent.HA_RESTART
 
 
 def _build_task_entry(scope: TimelineScope, task: Task) -> Entry:
@@ -117,16 +132,18 @@ def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
     return entries
 
 
-def _add_recovered_machines(losses: list[Entry], starts: list[HaStart]) -> None:
+def _add_recovered_machines(
+    scope: TimelineScope, losses: list[Entry], starts: list[HaStart]
+) -> None:
     """Add the machines that HA recovered elsewhere to the loss of their node.
 
-    A node that is still offline is skipped, because its other machines cannot be listed.
+    The cluster's timeline skips a node that is still offline, whose other machines it cannot list.
     """
     for loss in losses:
         loss.subtasks += (
             replace(loss, type=InferredEvent.STOP_WITH_NODE, vm_id=start.machine.vm_id, subtasks=[])
             for start in starts
-            if loss.boot and start.lost_node == loss.node
+            if (loss.boot or scope.vm_ids) and start.lost_node == loss.node
             if loss.bounds[0] <= start.task.start_time <= loss.bounds[1] + MAX_HA_DELAY
         )
 

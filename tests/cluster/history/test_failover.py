@@ -92,7 +92,7 @@ def test_an_outage_leaves_the_running_time_unknown(replay_call):
 def test_a_failover_is_shown_after_the_shutdown_with_its_nodes(replay_call):
     *_, shutdown, first, second = replay_call("failed-over-after-shutdown", 0).data["timeline"]
     assert shutdown["text"].startswith("06:32 pve1 ran a bulk shutdown and later went offline")
-    assert "; VM 101 (erp), VM 102 (files), CT 200 (pihole) were shut down." in shutdown["text"]
+    assert "; VM 101 (erp), VM 102 (files), CT 200 (pihole) were stopped." in shutdown["text"]
     assert first["text"] == "06:33 HA started VM 102 (files) on pve2."
     assert second["text"] == "06:33 HA started VM 101 (erp), CT 200 (pihole) on pve3."
 

@@ -142,15 +142,15 @@ NODE_PROBLEMS = [
     build_problem("NOTICE", ["pve1"], ["bulk shutdown"], add_running_task("stopall", "", 60)),
     build_problem(
         "WARNING",
-        ["pve1"],
+        ["pve2"],
         ["pvescheduler"],
-        set_response("/nodes/pve1/services", [FAILED_SERVICE]),
+        set_row("/nodes/pve2/services", "service", "pvescheduler", **FAILED_SERVICE),
     ),
     build_problem(
         "WARNING",
         ["pve2"],
         ["corosync"],
-        set_response("/nodes/pve2/services", [DISABLED_COROSYNC_ROW]),
+        set_row("/nodes/pve2/services", "service", "corosync", **DISABLED_COROSYNC_ROW),
     ),
     build_problem(
         "CRITICAL",

@@ -65,7 +65,7 @@ def test_a_reboot_soon_after_a_crash_is_a_separate_event(call_on_healthy_cluster
             "18:00 pve1 booted without a prior shutdown, as after a crash or power failure; "
             "VM 100 (web) was started."
         ),
-        "18:03 pve1 rebooted; VM 100 (web) was shut down and started again.",
+        "18:03 pve1 rebooted; VM 100 (web) was stopped and started again.",
     ]
     (crash,) = [
         line for line in call_on_healthy_cluster(*overrides).data["attention"] if "crash" in line

@@ -1,0 +1,76 @@
+"""Machines and tasks that agree with each other, although they were read at different moments.
+
+An action between two responses can look like a crash or a stale lock: the status is from before
+its task, or the task list from before its status. Such evidence is read again before it is used.
+"""
+
+from collections.abc import Collection, Container
+from dataclasses import replace
+
+from ...models import Machine
+from ...text.times import MINUTE
+from ...transport.endpoint import DETAIL_TIMEOUT
+from ...transport.reader import ClusterReader
+from ..history.runs import Ending, fetch_runs
+from ..tasks.task_lists import CLUSTER_TASKS, TaskHistory, fetch_history
+from .machines import build_live_status_endpoint, fetch_machines_with_tasks, parse_live_status
+
+MAX_STATUS_AGE = 30  # seconds; /cluster/resources lags by up to 15 s, and a call takes time too
+
+
+def fetch_machines_and_history(
+    reader: ClusterReader,
+    machines: list[Machine],
+    examined_ids: Container[int],
+    nodes: Collection[str],
+    horizon: float,
+) -> tuple[list[Machine], TaskHistory]:
+    """Fetch the tasks of the `nodes`, and return the machines with their running tasks.
+
+    If no task explains the state of an examined machine, the tasks are read once more. If that
+    does not explain it either and the state may be outdated, so is the machine's status.
+    """
+    history = fetch_history(reader, nodes, horizon)
+    result = fetch_machines_with_tasks(reader, machines, history)
+    is_doubtful = any(_probe_unexplained(history, m) for m in result if m.vm_id in examined_ids)
+    if history.is_empty or not is_doubtful:
+        return result, history
+    later_reader = ClusterReader(reader.api, DETAIL_TIMEOUT)
+    later_tasks = later_reader.fetch_list(CLUSTER_TASKS)
+    if later_tasks != reader.fetch_list(CLUSTER_TASKS):
+        history = fetch_history(reader, nodes, horizon, later_tasks)
+    return [
+        _fetch_later_status(later_reader, history, machine)
+        if machine.vm_id in examined_ids
+        else machine
+        for machine in fetch_machines_with_tasks(reader, machines, history)
+    ], history
+
+
+def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:
+    """Whether a machine is locked, halted, stopped or just restarted, and no task says why."""
+    if machine.task:
+        return False
+    if machine.lock_without_task or machine.trouble:
+        return True
+    if not history.indexes or (machine.uptime or 0) > MINUTE:
+        return False
+    runs = fetch_runs(history, machine)[-2 if machine.runs else -1 :]
+    return any(run.ending in (Ending.NO_TASK, Ending.RESTARTED) for run in runs)
+
+
+def _fetch_later_status(reader: ClusterReader, history: TaskHistory, machine: Machine) -> Machine:
+    """Read an unexplained status again if a task of the machine or a backup job has just ended."""
+    tasks = history.list_jobs(machine.node) + history.list_tasks(machine.vm_id)
+    nodes = [task.node for task in tasks if task.end_time > history.reader.now - MAX_STATUS_AGE]
+    if not (nodes and _probe_unexplained(history, machine)):
+        return machine
+    moved = replace(machine, node=nodes[-1])  # a migration ends with a start on its target
+    row = reader.fetch_dict(build_live_status_endpoint(moved))
+    if not row:  # a stopped machine may have migrated, and is then no longer locked
+        return replace(machine, lock_without_task=False)
+    live = parse_live_status(row, moved)
+    is_stale = machine.lock_without_task and bool(live.lock)
+    return replace(
+        moved, status=live.status, uptime=live.uptime, lock=live.lock, lock_without_task=is_stale
+    )
