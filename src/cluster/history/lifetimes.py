@@ -184,27 +184,39 @@ def format_user(task: Task, machine: Machine) -> str:
 
 
 def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | None:
-    """Return the node that a machine was on at `time` if it existed, or None if that is unknown."""
-    lifetime = get_lifetime(history, machine)
-    tasks = [t for t in lifetime.tasks if t.guest_type and t not in lifetime.migration_by_step]
-    before = next((task for task in reversed(tasks) if task.start_time <= time), None)
-    after = next((task for task in tasks if task.start_time > time), None)
+    """Return the node that a machine was on at `time` if it existed, or None if that is unknown.
+
+    A machine leaves a node with a migration task there. It was therefore on the node of its next
+    task, or else on its present node, unless HA has moved it or a task may be missing.
+    """
+    before, after = _find_tasks_around(get_lifetime(history, machine), time)
+    previous_node = before.node if before else None
     next_node = after.node if after else machine.node
     has_left = before and before.type in MIGRATION_TYPES and 0 < before.end_time <= time
-    has_stayed = before and before.node == next_node and not has_left
+    # HA moves a stopped machine without a task.
     may_move_unseen = machine.managed and before and before.type in STOP_TYPES
-    if may_move_unseen and (not has_stayed or time < history.complete_since):
-        return None  # HA moves a stopped machine without a task
-    if has_stayed:
+    if may_move_unseen and (previous_node != next_node or time < history.complete_since):
+        return None
+    if previous_node == next_node and not has_left:
         return next_node
     # A running machine that had arrived since would have a start task on its node.
     witnesses = [machine.node] if machine.runs and not after else history.reader.nodes
     if history.find_start_of_record(witnesses) > time:
         return None
     # HA recovers a machine on another node with only a start task.
-    if after and after.type in START_TYPES and may_be_by_ha(after, machine) and not has_left:
-        return before.node if before else None
-    return next_node
+    may_be_recovery = after and after.type in START_TYPES and may_be_by_ha(after, machine)
+    return previous_node if may_be_recovery and not has_left else next_node
+
+
+def _find_tasks_around(lifetime: Lifetime, time: float) -> tuple[Task | None, Task | None]:
+    """Return the last task up to `time` and the first task after it that show a machine's node."""
+    before = None
+    for task in lifetime.tasks:
+        if task.guest_type and task not in lifetime.migration_by_step:
+            if task.start_time > time:
+                return before, task
+            before = task
+    return before, None
 
 
 def was_on_node_at(
