@@ -268,9 +268,15 @@ def _fetch_shutdown_beside_backup(history: TaskHistory, machine: Machine, run: R
 
 
 def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:
-    """Determine why a machine stopped, for a run that no successful stop task ended."""
+    """Determine why a machine stopped, for a run that no successful stop task ended.
+
+    The cause is unknown if a missing task may have stopped the machine. Otherwise the first cause
+    that fits applies: the node went down, a task is still running, the machine never ran, or
+    whatever the tasks around the stop show.
+    """
     machine = stop.machine
     run = stop.run
+    is_last = run.end >= history.reader.now
     stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
     if run.ending is Ending.UNKNOWN:
         if run.node not in history.indexes:  # backups and short runs mislead without their tasks
@@ -278,16 +284,12 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
         # The machine may have been stopped on another node, and moved since.
         if not window.time or history.complete_since > window.earliest:
             return stop
-    if machine.lock == "suspended" and run.end >= history.reader.now:
+    if machine.lock == "suspended" and is_last:
         return stop  # a VM never hibernates without a task
 
-    boot = fetch_next_boot(history, run.node, window.earliest)
-    boot_time = boot.time if boot and boot.time <= window.latest + RRD_TOLERANCE else 0
-    is_last = run.end >= history.reader.now
-    if is_last and run.node in history.reader.offline and not boot_time:
-        boot_time = math.inf
+    boot_time, has_node_shut_down = _fetch_boot_after_stop(history, run, window)
     # A node that shuts down stops each running machine with a task.
-    if boot_time and window.cut_off.is_exact and not (boot and boot.shutdown):
+    if boot_time and window.cut_off.is_exact and not has_node_shut_down:
         time = int(min(window.time, boot_time))
         return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
     if machine.managed and history.complete_since > (run.start if boot_time else window.earliest):
@@ -297,6 +299,18 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if not (run.start_task or window.time):  # a clone: the clone task has the ID of its source
         return stop if window.is_unread else stop._replace(cause=StopCause.NEVER_RAN)
     return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
+
+
+def _fetch_boot_after_stop(
+    history: TaskHistory, run: Run, window: StopWindow
+) -> tuple[float, bool]:
+    """Return `Stop.node_boot_time`, and whether a shutdown preceded the node's next boot."""
+    boot = fetch_next_boot(history, run.node, window.earliest)
+    has_shut_down = bool(boot and boot.shutdown)
+    if boot and boot.time <= window.latest + RRD_TOLERANCE:
+        return boot.time, has_shut_down
+    is_still_down = run.end >= history.reader.now and run.node in history.reader.offline
+    return math.inf if is_still_down else 0, has_shut_down
 
 
 def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:
