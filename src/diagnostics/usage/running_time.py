@@ -43,9 +43,12 @@ def fetch_stopped_before(history: TaskHistory, machines: list[Machine], time: fl
 def fetch_running_share(
     history: TaskHistory, machine: Machine, summary: UsageSummary, has_stopped_before: bool
 ) -> float | None:
-    """Return the fraction of the summary's span in which a machine ran, or None if uncertain."""
+    """Return the fraction of the summary's span in which a machine ran, or None if uncertain.
+
+    The share comes from the RRD data. A share of 1 needs the uptime to confirm it, and a share of 0
+    the tasks. Any other share must be accurate to MAX_SHARE_ERROR, and fit the runs on record.
+    """
     span = summary.span
-    step = summary.step
     # The process of a paused or frozen VM runs, but nothing records since when its guest has not.
     if not summary.measured_seconds or (machine.trouble and summary.running_seconds):
         return None
@@ -53,33 +56,50 @@ def fetch_running_share(
     if share == 1 and history.reader.now - (machine.uptime or 0) <= span.start:
         return 1
     missing = span.duration - summary.measured_seconds
-    if missing > MAX_MISSING_ROWS * step:
+    if missing > MAX_MISSING_ROWS * summary.step:
         return None
 
     lifetime = get_lifetime(history, machine)
-    power_tasks = [
-        task
+    power_tasks = sum(
+        task.type in POWER_TASK_TYPES and task not in lifetime.migration_by_step
         for task in lifetime.tasks
-        if task.type in POWER_TASK_TYPES and task.overlaps(*span)
-        if task not in lifetime.migration_by_step
-    ]
-    is_uneventful = not power_tasks and history.complete_since <= span.start
-    runs = fetch_runs(history, machine)
-    max_seconds = sum(span.overlap(run.start, run.end) for run in runs)
+        if task.overlaps(*span)
+    )
     if not share:
-        # A coarse row can hide the end of a run whose start is not on record.
-        is_on_record = step <= MINUTE or lifetime.origin or (runs and runs[0].end <= span.start)
-        was_stopped = has_stopped_before or (is_on_record and not max_seconds)
+        is_uneventful = not power_tasks and history.complete_since <= span.start
+        was_stopped = has_stopped_before or _probe_no_run(history, machine, summary)
         return 0 if is_uneventful and was_stopped else None
+    error = missing + summary.step * max(summary.state_changes / 2, power_tasks, 1)
+    is_accurate = error <= MAX_SHARE_ERROR * span.duration
+    if is_accurate and _probe_runs_explain_share(history, machine, summary, share):
+        return min(max(round(share, 4), MIN_SHARE), 1 - MIN_SHARE)
+    return None
+
+
+def _probe_no_run(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:
+    """Whether the runs on record rule out that a machine ran in the summary's span."""
+    span = summary.span
+    runs = fetch_runs(history, machine)
+    if any(span.overlap(run.start, run.end) for run in runs):
+        return False
+    # A coarse row can hide the end of a run whose start is not on record.
+    is_on_record = get_lifetime(history, machine).origin or (runs and runs[0].end <= span.start)
+    return summary.step <= MINUTE or bool(is_on_record)
+
+
+def _probe_runs_explain_share(
+    history: TaskHistory, machine: Machine, summary: UsageSummary, share: float
+) -> bool:
+    """Whether the runs on record can account for a share, and no backup may have added to it."""
+    span = summary.span
+    runs = fetch_runs(history, machine)
     # The backup of a stopped VM has RRD data too, and only a stop task rules that out.
     if machine.type == "qemu" and summary.state_changes:
         for run in runs:
             has_exited = run.ending is Ending.NO_TASK and run.end > span.start
-            if has_exited and list_backups(history, lifetime, run.node, *span):
-                return None
-    if not max_seconds or share > max_seconds / span.duration + MAX_SHARE_ERROR:
-        return None
-    error = missing + step * max(summary.state_changes / 2, len(power_tasks), 1)
-    if error > MAX_SHARE_ERROR * span.duration:
-        return None
-    return min(max(round(share, 4), MIN_SHARE), 1 - MIN_SHARE)
+            if has_exited and list_backups(
+                history, get_lifetime(history, machine), run.node, *span
+            ):
+                return False
+    max_share = sum(span.overlap(run.start, run.end) for run in runs) / span.duration
+    return max_share > 0 and share <= max_share + MAX_SHARE_ERROR
