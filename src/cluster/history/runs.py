@@ -22,6 +22,7 @@ from .lifetimes import (
     MAX_HA_DELAY,
     MIGRATION_TYPES,
     START_TYPES,
+    STOP_TYPES,
     Lifetime,
     get_lifetime,
 )
@@ -212,12 +213,11 @@ class _RunTracker:
 
     def _follow_start(self, task: Task) -> None:
         is_unrequested = task.is_by_root and task not in self._lifetime.request_by_task
-        lost_node = self.current.node if self.current else ""
         # HA recovers a machine after two minutes, by when its node may have booted again.
-        if not self.current and self.runs and self._was_cut_off_on_other_node(task):
-            lost_node = self.runs[-1].node
+        was_cut_off = self.current or (self.runs and self._was_cut_off_on_other_node(task))
         self._end_run(task.start_time, Ending.NO_TASK)
-        self._begin_run(Run(task.node, task.start_time, task, lost_node if is_unrequested else ""))
+        lost_node = self.runs[-1].node if is_unrequested and was_cut_off else ""
+        self._begin_run(Run(task.node, task.start_time, task, lost_node))
 
     def _was_cut_off_on_other_node(self, start: Task) -> bool:
         last = self.runs[-1]
@@ -251,8 +251,7 @@ class _RunTracker:
         if stop.operation is Operation.REBOOT:
             return self._is_overtaken(stop)
         last_stop = self.runs[-1].stop_task if self.runs and not self.current else None
-        is_request = stop.operation in (Operation.SHUTDOWN, Operation.STOP)
-        return bool(last_stop and is_request and stop.start_time < last_stop.end_time)
+        return bool(last_stop and stop.type in STOP_TYPES and stop.start_time < last_stop.end_time)
 
     def _shows_unrecorded_run(self, stop: Task) -> bool:
         """Whether a stop task shows that the machine ran, although no start is on record."""
@@ -268,7 +267,7 @@ class _RunTracker:
         """Whether a stop at the same time left a VM's reboot with nothing to do."""
         tasks = self._lifetime.tasks
         was_stopped = any(
-            task.operation in (Operation.SHUTDOWN, Operation.STOP)
+            task.type in STOP_TYPES
             and task.succeeded
             and task.start_time <= reboot.end_time
             and task.end_time > reboot.start_time
