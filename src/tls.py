@@ -74,23 +74,19 @@ def _load_ca_file(path: str) -> str:
 
 
 def _parse_certificates(text: str) -> str:
-    """Return certificates as PEM. Raises ValueError or OSError if OpenSSL cannot load them."""
-    certificates = _normalize_pem(text)
-    ssl.create_default_context(cadata=certificates)
-    return certificates
-
-
-def _normalize_pem(text: str) -> str:
-    """Rebuild valid PEM from a pasted certificate. Raises ValueError if that is impossible.
+    """Rebuild valid PEM from a pasted certificate.
 
     The text may lack its line breaks or its BEGIN and END lines, or be a base64-encoded PEM file.
+    Raises ValueError or OSError if OpenSSL cannot load the result.
     """
     bodies = re.findall(PEM_BLOCK, text) or [text]
     # With `docker --env-file` or single quotes, line breaks arrive as a literal \n.
     decoded = [b64decode(re.sub(r"\\[nr]|\s", "", body), validate=True) for body in bodies]
     if decoded[0].startswith(b"-----"):
-        return _normalize_pem(decoded[0].decode())
-    return "".join(map(ssl.DER_cert_to_PEM_cert, decoded))
+        return _parse_certificates(decoded[0].decode())
+    certificates = "".join(map(ssl.DER_cert_to_PEM_cert, decoded))
+    ssl.create_default_context(cadata=certificates)
+    return certificates
 
 
 def create_tls_context(ca: str, verify: bool, public_bundle: str) -> ssl.SSLContext:
