@@ -204,6 +204,7 @@ def error_from_response(
                 detail += f" {parameter}: {reason}"
     detail = sanitize(detail.replace(settings.token_secret, "***"), 300)
     result = _build_error_for_status(status, detail, url, node, settings)
+    result.status = status
     result.detail = detail
     return result
 
@@ -217,22 +218,20 @@ def _build_error_for_status(
             f"Node {node} rejected the API token {settings.token_id}, although {url} accepts it. "
             f"{quotation}",
             f"Run pvecm status on {node} to check that it is in sync with the cluster.",
-            status,
         )
     if status == 401:
         if detail == "Unauthorized":  # pveproxy always gives a reason of its own
             quotation = 'A proxy sent or passed on the response "401 Unauthorized"'
-        rejected = f"{url} rejected the API token {settings.token_id}. {quotation}"
-        if "access expired" in detail:  # either the token or its user has expired
-            advice = "Under Datacenter > Permissions, extend the expiry of the token or its user."
-            return ProxmoxError(rejected, advice, status)
-        return ProxmoxError(
-            rejected,
+        advice = (
             f"Under Datacenter > Permissions, check that the user {settings.user} and the token "
             "exist, are enabled and have not expired. If so, PROXMOX_TOKEN_SECRET is wrong: copy "
             "it again, or create a new token. Any proxy or login page in front of Proxmox must "
-            "pass on /api2/json and the Authorization header.",
-            status,
+            "pass on /api2/json and the Authorization header."
+        )
+        if "access expired" in detail:  # either the token or its user has expired
+            advice = "Under Datacenter > Permissions, extend the expiry of the token or its user."
+        return ProxmoxError(
+            f"{url} rejected the API token {settings.token_id}. {quotation}", advice
         )
     if status == 403:
         if missing := re.search(rf"\((/\S*), ([\w.]+\.Audit|{POWER_PRIVILEGE})", detail):
@@ -241,21 +240,20 @@ def _build_error_for_status(
         if detail == "Permission check failed":
             return build_missing_privilege_error("/", "Sys.Audit", settings)
         advice = "Check the token's privileges, and whether a proxy or firewall blocks the request."
-        return ProxmoxError(f"{url} denied the request. {quotation}", advice, status)
+        return ProxmoxError(f"{url} denied the request. {quotation}", advice)
     if status in (400, 501):  # 501: this version lacks the endpoint
-        return ProxmoxError(quotation, status=status)
+        return ProxmoxError(quotation)
     if status == 500:
         advice = "Try again in a minute. If the error persists, check the node's system log."
         if "no quorum" in detail:
             advice = "Starting a machine requires quorum. Bring the offline nodes back online."
-        return ProxmoxError(quotation, advice, status)
+        return ProxmoxError(quotation, advice)
     # The remaining statuses, 595 and above, mean that pveproxy could not forward the request.
     if "certificate" in detail:
         return ProxmoxError(
             f"The other nodes do not trust the certificate of {node}. {quotation}",
             f"Run pvecm updatecerts on {node}, then systemctl reload-or-restart pveproxy on all "
             "nodes.",
-            status,
         )
     target = f"node {node}" if node else f"pvedaemon at {url}"
     return ProxmoxError(
@@ -263,6 +261,5 @@ def _build_error_for_status(
         # A plain restart would abort running backups and migrations.
         f"If {node or 'the node'} is online, run systemctl reload-or-restart pveproxy pvedaemon "
         "on it.",
-        status,
         lost=status > 595,  # 595: no connection was made
     )
