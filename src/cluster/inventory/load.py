@@ -42,7 +42,7 @@ NODE_RRD_HOUR: Endpoint[list[RrdRow]] = Endpoint(
 )
 METRICS_WINDOW = 30  # seconds; Proxmox takes a sample every 10 s
 MAX_BUSY_MACHINES = 20  # each costs one request for the machine's configuration
-RESTORED_VOLUME_PATTERN = re.compile("new volume ID is '([^:]+):")  # a line in a restore log
+RESTORED_VOLUME_LINE = re.compile(r"^new volume ID is '([^:\n]+):", re.MULTILINE)
 
 
 class NodeResource(StrEnum):
@@ -153,8 +153,7 @@ def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
     ends.
     """
     log = build_log_endpoint(restore, parse_log_lines)
-    matches = map(RESTORED_VOLUME_PATTERN.match, reader.fetch_list(log))
-    return [match[1] for match in matches if match]
+    return RESTORED_VOLUME_LINE.findall("\n".join(reader.fetch_list(log)))
 
 
 def fetch_arc_sizes(reader: ClusterReader, nodes: Iterable[str]) -> dict[str, int | None]:

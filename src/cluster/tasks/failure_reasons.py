@@ -105,7 +105,7 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
 
 
 def _join_lines(lines: Iterable[str]) -> str:
-    return " / ".join(sanitize(line) for line in lines)
+    return " / ".join(map(sanitize, lines))
 
 
 def _parse_last_messages(log: Iterable[str]) -> list[str]:

@@ -62,13 +62,10 @@ def parse_log_details(task: Task, lines: list[str]) -> LogDetails:
     if task.type == "qmmove" and (match := DISK_MOVE_LINE.search(text)):
         disk, storage = (sanitize(name, MAX_DETAIL_CHARS) for name in match.groups())
         return details._replace(item=disk, source_storage=storage)
-    if task.type in ITEM_PATTERN_BY_TASK_TYPE and (
-        items := ITEM_PATTERN_BY_TASK_TYPE[task.type].findall(text)
-    ):
-        item = (
-            SENSITIVE_OPTION_PATTERN.sub(r"\1 ...", items[0])
-            if task.type == "qmconfig"
-            else items[0]
-        )
+    pattern = ITEM_PATTERN_BY_TASK_TYPE.get(task.type)
+    if pattern and (items := pattern.findall(text)):
+        item = items[0]
+        if task.type == "qmconfig":
+            item = SENSITIVE_OPTION_PATTERN.sub(r"\1 ...", item)
         return details._replace(item=sanitize(item, MAX_DETAIL_CHARS))
     return details
