@@ -1,6 +1,5 @@
 """Explanations of CPU, memory and disk load: which machines wait, and which use the most."""
 
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 
 from ...cluster.inventory.guest_config import fetch_config
@@ -19,10 +18,13 @@ from ...text.formatting import (
     format_bytes,
     format_percent,
     format_rate,
+    group_by,
+    inflect,
     join_present,
     join_truncated,
     pluralize,
 )
+from ...text.names import join_machine_names
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 
@@ -110,22 +112,22 @@ def explain_waits(
     The text also says what is using that resource. `machines` must contain all machines in the
     cluster.
     """
-    names_by_cause: dict[tuple[NodeResource, str], list[str]] = defaultdict(list)
-    for machine in waiting:
-        resource = NodeResource(next(iter(machine.waits)))
-        if resource is NodeResource.DISK:
-            sentences = _explain_disk_load(reader, machines, machine)
-        else:
-            sentences = _explain_node_load(reader, machines, machine.node, resource)
-        if resource is NodeResource.CPU:
-            config = fetch_config(reader, machine)
-            if config and config.cpu_limit:
-                sentences.insert(0, f"The configured CPU limit is {config.cpu_limit:g} cores.")
-        names_by_cause[resource, " ".join(sentences)].append(machine.short)
-    return [
-        f"{join_truncated(names)} waited mainly for {resource} in the last 10 s. {cause}".rstrip()
-        for (resource, cause), names in names_by_cause.items()
-    ]
+    groups = group_by(waiting, lambda machine: _explain_wait(reader, machines, machine))
+    return [f"{join_machine_names(group)} {text}" for text, group in groups.items()]
+
+
+def _explain_wait(reader: ClusterReader, machines: list[Machine], waiting: Machine) -> str:
+    """Say what a machine waits for, and why. The text follows the machine's name."""
+    resource = NodeResource(next(iter(waiting.waits)))
+    if resource is NodeResource.DISK:
+        sentences = _explain_disk_load(reader, machines, waiting)
+    else:
+        sentences = _explain_node_load(reader, machines, waiting.node, resource)
+    if resource is NodeResource.CPU:
+        config = fetch_config(reader, waiting)
+        if config and config.cpu_limit:
+            sentences.insert(0, f"The configured CPU limit is {config.cpu_limit:g} cores.")
+    return " ".join([f"waited mainly for {resource} in the last 10 s.", *sentences])
 
 
 def _explain_node_load(
@@ -175,7 +177,7 @@ def _explain_disk_load(
     is_local = fetch_shared_storage_names(reader).isdisjoint(storages)
     rates = fetch_disk_rates(reader, waiting.node if is_local else None)
     neighbours = fetch_machines_sharing_storage(reader, machines, waiting.node, storages, rates)
-    noun = "storage" if len(storages) == 1 else "storages"
+    noun = inflect(storages, "storage", "storages")
     sentences = [f"The disks are on {noun} {join_truncated(map(quote, storages))}."]
     if top_consumers := _explain_top_consumers(reader, neighbours, NodeResource.DISK, rates):
         sentences.append(f"Busiest machines on the same {noun}: {top_consumers}.")
