@@ -43,9 +43,9 @@ def build_usage(summary: UsageSummary, steps: Steps, period: Span, times: TimeFo
                 peak_time = min(peak_time, since)
         if summary.has_exact_peaks:
             fields[f"{metric}_peak"] = round(peak, digits)
-        if summary.has_exact_peaks and peak:
-            fields[f"{metric}_peak_at"] = int(peak_time)
-            fields[f"{metric}_peak_time"] = times.format(peak_time)
+            if peak:
+                fields[f"{metric}_peak_at"] = int(peak_time)
+                fields[f"{metric}_peak_time"] = times.format(peak_time)
     usage = Usage(coverage=round(summary.measured_seconds / summary.span.duration, 4), **fields)
     if summary.span != period:
         usage.covers = times.format_span(*summary.span)

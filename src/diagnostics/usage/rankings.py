@@ -38,18 +38,17 @@ class MachineUsage(NamedTuple):
 
 def describe_busiest_machines(measured: list[MachineUsage], machine_count: int) -> Iterator[str]:
     """Name the machines that used the most CPU, memory, disk IO and network in the period."""
-    for metric in MIN_PEAK_FOR_RANKING:
-        ranked = [item for item in measured if _has_enough_usage_to_rank(item.summary, metric)]
+    for metric, min_peak in MIN_PEAK_FOR_RANKING.items():
+        ranked = [
+            item
+            for item in measured
+            if (statistic := item.summary.statistics.get(metric)) and statistic.peak >= min_peak
+        ]
         ranked.sort(key=lambda item: -item.summary.total(item.summary.prefer_on_node(metric)))
         if texts := [_format_ranked_machine(item, metric) for item in ranked[:MAX_RANKED_MACHINES]]:
             yield f"Heaviest {LABELS[metric]} use: {'; '.join(texts)}."
     if missing := machine_count - sum(item.usage.coverage > MIN_COVERAGE for item in measured):
         yield f"Not ranked reliably: {pluralize(missing, 'machine')} with little or no data."
-
-
-def _has_enough_usage_to_rank(summary: UsageSummary, metric: Metric) -> bool:
-    statistic = summary.statistics.get(metric)
-    return statistic is not None and statistic.peak >= MIN_PEAK_FOR_RANKING[metric]
 
 
 def _format_ranked_machine(item: MachineUsage, metric: Metric) -> str:
