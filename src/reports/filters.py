@@ -73,24 +73,21 @@ class Filters:
         """Return True if a machine passes the status, name, tag and pool filters."""
         return (
             self.status in (None, machine.status)
-            and (not self.name or self._passes_name_filter(machine, self.name))
-            and (not self.tag or _has_tag(machine, self.tag))
-            and (not self.pool or self._passes_pool_filter(machine))
+            and self._passes_name_filter(machine)
+            and _has_tag(machine, self.tag or "")
+            and self._passes_pool_filter(machine)
         )
 
     def matches_id(self, machine: Machine) -> bool:
         """Return True if the name filter contains the machine's ID as a word."""
         return str(machine.vm_id) in (self.name or "").split()
 
-    def _passes_name_filter(self, machine: Machine, name: str) -> bool:
-        if self.matches_id(machine):
+    def _passes_name_filter(self, machine: Machine) -> bool:
+        if not self.name or self.matches_id(machine) or self.matches_name(machine.name):
             return True
         # Scripts tag machines with their IP addresses, which helps where there is no guest agent.
-        if IPV4_ADDRESS.fullmatch(name) and _extract_numbers(name) in map(
-            _extract_numbers, machine.tags
-        ):
-            return True
-        return self.matches_name(machine.name)
+        is_address = bool(IPV4_ADDRESS.fullmatch(self.name))
+        return is_address and _extract_numbers(self.name) in map(_extract_numbers, machine.tags)
 
     def matches_name(self, machine_name: str | None) -> bool:
         """Return True if the name filter matches a machine's name."""
