@@ -97,11 +97,11 @@ def _fetch_window_beyond_gaps(
     node = fetch_serving_node(reader)
     if node in ("", query.run.node) or reader.fetch_boot_time(node) < window.earliest:
         return window
-    measured_from = math.inf
+    measured_from = window.latest
     for stretch in reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", timeframe)):
         if stretch.is_running and stretch.end >= window.metrics_end:
             measured_from = min(measured_from, stretch.start + stretch.step)
-    return window._replace(metrics_end=min(window.latest, max(window.metrics_end, measured_from)))
+    return window._replace(metrics_end=max(window.metrics_end, measured_from))
 
 
 def _date_short_run(window: StopWindow, query: StopQuery) -> StopWindow:

@@ -34,8 +34,11 @@ Steps = dict[Metric, Step]
 
 def detect_steps(samples: Samples) -> Steps:
     """Return the lasting changes of a node or machine. A daily rhythm is not yet ruled out."""
-    steps = {metric: _detect_step(samples, metric) for metric in MIN_DIFFERENCE_AND_RATIO}
-    return {metric: step for metric, step in steps.items() if step}
+    return {
+        metric: step
+        for metric in MIN_DIFFERENCE_AND_RATIO
+        if (step := _detect_step(samples, metric))
+    }
 
 
 def _detect_step(samples: Samples, metric: Metric) -> Step | None:
