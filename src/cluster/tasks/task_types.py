@@ -71,12 +71,12 @@ ROUTINE, CHANGE, DISRUPTION, LOSS = Importance
 _define_guest_task = partial(TaskType, subject=MACHINE_SUBJECT)
 
 
-def _define_creation_task(noun: str) -> TaskType:
-    return TaskType(f"{noun} creation", "create {}", "created", CHANGE, noun)
-
-
-def _define_removal_task(noun: str) -> TaskType:
-    return TaskType(f"{noun} removal", "destroy {}", "destroyed", LOSS, noun)
+def _define_resource_tasks(noun: str, creation: str, removal: str) -> dict[str, TaskType]:
+    """Describe the two task types that create and destroy one kind of resource."""
+    return {
+        creation: TaskType(f"{noun} creation", "create {}", "created", CHANGE, noun),
+        removal: TaskType(f"{noun} removal", "destroy {}", "destroyed", LOSS, noun),
+    }
 
 
 # A key lists the types that share a description. "type:id" applies to one task ID only.
@@ -196,14 +196,10 @@ _TASK_TYPE_TABLE = {
     # Disks of a node
     "wipedisk": TaskType("disk wipe", "wipe {}", "wiped", LOSS, "disk"),
     "diskinit": TaskType("disk initialization", "initialize {}", "initialized", CHANGE, "disk"),
-    "dircreate": _define_creation_task("directory storage"),
-    "dirremove": _define_removal_task("directory storage"),
-    "lvmcreate": _define_creation_task("volume group"),
-    "lvmremove": _define_removal_task("volume group"),
-    "lvmthincreate": _define_creation_task("thin pool"),
-    "lvmthinremove": _define_removal_task("thin pool"),
-    "zfscreate": _define_creation_task("ZFS pool"),
-    "zfsremove": _define_removal_task("ZFS pool"),
+    **_define_resource_tasks("directory storage", "dircreate", "dirremove"),
+    **_define_resource_tasks("volume group", "lvmcreate", "lvmremove"),
+    **_define_resource_tasks("thin pool", "lvmthincreate", "lvmthinremove"),
+    **_define_resource_tasks("ZFS pool", "zfscreate", "zfsremove"),
     # Nodes and the cluster
     "aptupdate": TaskType("package list update", "update the package lists", "updated", ROUTINE),
     "srvstart": TaskType("service start", "start {}", "started", ROUTINE, "service"),
@@ -216,7 +212,7 @@ _TASK_TYPE_TABLE = {
     "reloadnetworkall": TaskType(
         "SDN reload", "apply the SDN configuration of all nodes", "applied", CHANGE
     ),
-    "clustercreate": _define_creation_task("cluster"),
+    "clustercreate": TaskType("cluster creation", "create {}", "created", CHANGE, "cluster"),
     "clusterjoin": TaskType("cluster join", "join {node} to the cluster", "joined", CHANGE),
     "auth-realm-sync": TaskType("realm sync", "sync {}", "synced", ROUTINE, "realm"),
     "auth-realm-sync-test": TaskType(
@@ -235,17 +231,12 @@ _TASK_TYPE_TABLE = {
     "cephcreateosd": TaskType(
         "Ceph OSD creation", "create a Ceph OSD on {}", "created", CHANGE, "disk"
     ),
-    "cephdestroyosd": _define_removal_task("Ceph OSD"),
-    "cephcreatemon": _define_creation_task("Ceph monitor"),
-    "cephdestroymon": _define_removal_task("Ceph monitor"),
-    "cephcreatemgr": _define_creation_task("Ceph manager"),
-    "cephdestroymgr": _define_removal_task("Ceph manager"),
-    "cephcreatemds": _define_creation_task("Ceph metadata server"),
-    "cephdestroymds": _define_removal_task("Ceph metadata server"),
-    "cephcreatepool": _define_creation_task("Ceph pool"),
-    "cephdestroypool": _define_removal_task("Ceph pool"),
-    "cephfscreate": _define_creation_task("Ceph file system"),
-    "cephdestroyfs": _define_removal_task("Ceph file system"),
+    "cephdestroyosd": TaskType("Ceph OSD removal", "destroy {}", "destroyed", LOSS, "Ceph OSD"),
+    **_define_resource_tasks("Ceph monitor", "cephcreatemon", "cephdestroymon"),
+    **_define_resource_tasks("Ceph manager", "cephcreatemgr", "cephdestroymgr"),
+    **_define_resource_tasks("Ceph metadata server", "cephcreatemds", "cephdestroymds"),
+    **_define_resource_tasks("Ceph pool", "cephcreatepool", "cephdestroypool"),
+    **_define_resource_tasks("Ceph file system", "cephfscreate", "cephdestroyfs"),
     "cephsetpool": TaskType("Ceph pool change", "edit {}", "edited", CHANGE, "Ceph pool"),
     "cephsetflags": TaskType("Ceph flag change", "change the Ceph flags", "changed", CHANGE),
 }
