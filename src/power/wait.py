@@ -15,7 +15,7 @@ from ..diagnostics.explanations.start_failures import (
     explain_start_error,
 )
 from ..models import Machine, PowerResult, ProxmoxError
-from ..text.formatting import join_truncated
+from ..text.formatting import inflect, join_truncated
 from ..text.sanitize import quote_proxmox, sanitize
 from ..transport.api import Api, wait_for_result
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
@@ -127,7 +127,7 @@ def _explain_success(
     if after.status == "running":
         addresses = fetch_addresses(ClusterReader(api), [after], timeout=0.5)[after.vm_id]
         if addresses and isinstance(addresses, tuple):
-            label = "IP address" if len(addresses) == 1 else "IP addresses"
+            label = inflect(addresses, "IP address", "IP addresses")
             sentences.append(f"{label}: {join_truncated(addresses)}.")
         sentences += _explain_start_effects(api, request)
     if exit_status != "OK":

@@ -13,8 +13,8 @@ from ..text.period import Span, parse_period
 from ..text.times import MINUTE, TimeFormatter
 from ..transport.api import Api
 from ..transport.endpoint import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT, Endpoint
-from ..transport.failover import open_reader
-from ..transport.reader import ClusterReader, matches_node_name
+from ..transport.failover import open_reader, select_nodes
+from ..transport.reader import ClusterReader
 from .sections import Section
 
 MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters
@@ -43,8 +43,7 @@ def open_list_reader(
     reader = open_reader(api, EXTENDED_LIST_TIMEOUT, [VERSION])
     period = parse_period(since, until, reader.now, reader.fetch_time_formatter().zone)
     reader.throttle.shares_rrd_queue = True
-    nodes = [node for node in reader.online if not only_node or matches_node_name(node, only_node)]
-    reader.prefetch(*endpoints, nodes=nodes)
+    reader.prefetch(*endpoints, nodes=select_nodes(reader.online, only_node))
     return reader, period
 
 

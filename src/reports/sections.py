@@ -15,7 +15,6 @@ from ..models import Event, ProxmoxError
 from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
 from ..transport.endpoints import PERMISSIONS
-from ..transport.permissions import find_missing_privileges
 from ..transport.reader import ClusterReader
 from ..transport.time_zone import UTC_NAMES
 
@@ -161,24 +160,18 @@ def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
     """Record an unchecked item for each ACL path on which the token lacks the audit privilege."""
     for path in paths:
         privilege, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
-        if find_missing_privileges(reader.fetch(PERMISSIONS), {path: privilege}):
+        if reader.probe_lacks_privilege(path, privilege):
             hidden = f"{subject} that may be hidden" if path in PARTLY_VISIBLE_PATHS else subject
             reader.gaps.add(hidden, f"the token needs {privilege} on {path}")
-
-
-def probe_hidden_machines(reader: ClusterReader) -> bool:
-    """Whether the token may see only some machines, such as those of one pool."""
-    return bool(find_missing_privileges(reader.fetch(PERMISSIONS), {"/vms": "VM.Audit"}))
 
 
 def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:
     """Return a note if a missing privilege on the ACL path may be why a result is empty."""
     privilege, subject = PRIVILEGE_AND_HIDDEN_DATA_BY_PATH[path]
     token = reader.settings.token_id
-    permissions = reader.fetch(PERMISSIONS)
     advice = "Grant it to both the user and the token."
-    if not isinstance(permissions, dict):
+    if reader.fetch_error(PERMISSIONS):
         return [f"If {subject} exist, the token {token} lacks {privilege} on {path}. {advice}"]
-    if find_missing_privileges(permissions, {path: privilege}):
+    if reader.probe_lacks_privilege(path, privilege):
         return [f"The token {token} cannot see {subject}: it lacks {privilege} on {path}. {advice}"]
     return []

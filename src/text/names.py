@@ -10,7 +10,7 @@ def format_names_or_ids(machines: Collection[Machine]) -> str:
     """List all machines by name, or only by ID if there are more than MAX_NAMES."""
     if len(machines) > MAX_NAMES:
         return f"machines {', '.join(str(machine.vm_id) for machine in machines)}"
-    return ", ".join(machine.short for machine in machines)
+    return join_machine_names(machines)
 
 
 def join_or_count(names: Collection[str]) -> str:

@@ -25,16 +25,16 @@ def open_reader(
     reader = ClusterReader(choose_url(api), timeout)
     reader.prefetch(NODES)
 
-    def prefetch_from(nodes: list[str]) -> None:
-        if only_node:
-            nodes = [node for node in nodes if matches_node_name(node, only_node)]
-        reader.prefetch(*endpoints, nodes=nodes)
-
-    prefetch_from(api.route.last_nodes)  # no need to wait for /nodes
+    last_nodes = api.route.last_nodes  # no need to wait for /nodes
+    reader.prefetch(*endpoints, nodes=select_nodes(last_nodes, only_node))
     api.route.last_nodes = reader.fetch_nodes()
-    prefetch_from(reader.online)
+    reader.prefetch(*endpoints, nodes=select_nodes(reader.online, only_node))
     reader.prefetch_time_zone()
     return reader
+
+
+def select_nodes(nodes: list[str], name: str | None) -> list[str]:
+    return [node for node in nodes if not name or matches_node_name(node, name)]
 
 
 def choose_url(api: Api) -> Api:

@@ -1,8 +1,6 @@
 """Read access to the cluster for the duration of one tool call."""
 
-import re
 import time
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from dataclasses import replace
@@ -14,11 +12,12 @@ from typing import Any, NamedTuple, TypeVar, cast
 from ..models import ProxmoxError
 from ..text.times import TimeFormatter
 from .api import Api, wait_for_result
-from .cache import Request, Ttl, is_answered
+from .cache import Request
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Cost, Endpoint
-from .endpoints import NODE_STATUS, NODES, ResourceRow
+from .endpoints import NODE_STATUS, NODES, PERMISSIONS, ResourceRow
 from .errors import NotProxmoxError, is_timeout
 from .gaps import DISK_QUERY_ADVICE, GapLog
+from .permissions import has_privilege
 from .throttle import LOCALLY_SERVED_RRD_PATH, Throttle
 from .time_zone import CLUSTER_ZONE, NODE_TIME, ClusterZone, choose_time_zone
 from .values import parse_int
@@ -28,8 +27,6 @@ K = TypeVar("K")
 D = TypeVar("D", bound=Mapping[str, object])
 
 GRACE_TIMEOUT = 1.0  # seconds for a request that starts near or after the call's deadline
-# Paths that a node's pveproxy passes on to its pvedaemon.
-PVEDAEMON_PATH = re.compile(r"nodes/([^/]+)/(disks/.*|storage|services|qemu|lxc)")
 OPTIONAL_NODE_STATUS = replace(NODE_STATUS, gap_label="", timeout=DETAIL_TIMEOUT)
 
 
@@ -70,7 +67,6 @@ class ClusterReader:
         self._now: float | None = None
         self._time_zone: Future[ClusterZone] | None = None
         self._requests: dict[CacheKey, PendingRequest] = {}
-        self._pvedaemon_responses: dict[str, list[Future[Any]]] = defaultdict(list)  # by node
         self._lock = Lock()
 
     @property
@@ -176,10 +172,10 @@ class ClusterReader:
         uptime = parse_int(status.get("uptime", self.nodes.get(node, {}).get("uptime")))
         return self.now - uptime if uptime else 0
 
-    def has_pvedaemon_responded(self, node: str) -> bool:
-        """Whether a node's pvedaemon has answered a request during this call, or just before it."""
-        with self._lock:
-            return any(map(is_answered, self._pvedaemon_responses[node]))
+    def probe_lacks_privilege(self, path: str, privilege: str) -> bool:
+        """Whether the token is known to lack a privilege, so that Proxmox silently omits rows."""
+        permissions = self.fetch(PERMISSIONS)
+        return isinstance(permissions, dict) and not has_privilege(permissions, path, privilege)
 
     def prefetch_time_zone(self) -> Future[ClusterZone]:
         """Start the lookup of the cluster's time zone in the background, once per tool call."""
@@ -221,9 +217,6 @@ class ClusterReader:
                 request = self.api.start_get(endpoint, thread_pool)
                 deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT))
                 self._requests[endpoint.key] = PendingRequest(request, deadline)
-                is_recent = not request.response.done() or endpoint.cache_ttl <= Ttl.ZFS_POOLS
-                if is_recent and (match := PVEDAEMON_PATH.fullmatch(endpoint.path)):
-                    self._pvedaemon_responses[match[1]].append(request.response)
             return self._requests[endpoint.key]
 
     def _wait_for_response(self, endpoint: Endpoint[T]) -> T | ProxmoxError:

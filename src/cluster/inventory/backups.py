@@ -46,7 +46,12 @@ BackupJobRow = TypedDict(
     total=False,
 )
 
-BACKUP_JOBS: Endpoint[list[BackupJobRow]] = Endpoint("cluster/backup", "backup jobs")
+JOB_DEFAULTS = {"enabled": 1, "remove": 1, "storage": "local"}
+BACKUP_JOBS: Endpoint[list[BackupJobRow]] = Endpoint(
+    "cluster/backup",
+    "backup jobs",
+    parse=lambda rows: [JOB_DEFAULTS | row for row in parse_rows(rows)],
+)
 SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iterations=100"
 # Proxmox lists at most 100 runs of a schedule. That covers one day of a job that runs every
 # 15 minutes, or three months of a nightly job, so both periods are requested.
@@ -93,7 +98,7 @@ def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
 def _job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
     if job.get("node") not in (None, "", log.task.node):
         return False
-    if str(job.get("storage") or "local") != log.storage:
+    if job["storage"] != log.storage:
         return False
     logged = _parse_command(log.command)
     if job.get("pool"):
@@ -140,9 +145,9 @@ def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
     Example: job "nightly" keeps daily 7, weekly 4
     """
     for row in reader.fetch_list(BACKUP_JOBS):
-        if parse_bool(row.get("enabled", 1)) and _job_includes_machine(row, machine):
+        if parse_bool(row["enabled"]) and _job_includes_machine(row, machine):
             configs = {c.get("storage"): c for c in reader.fetch_list(STORAGE_CONFIGS)}
-            storage = configs.get(row.get("storage") or "local", {})
+            storage = configs.get(row["storage"], {})
             yield f"job {quote(_get_job_name(row))} {_describe_retention(row, storage)}"
 
 
@@ -152,7 +157,7 @@ def _describe_retention(job: BackupJobRow, storage: Mapping[str, object]) -> str
     The API does not show vzdump.conf, which takes precedence over the storage, or the pruning that
     a Backup Server does itself. The text therefore says only what is set where.
     """
-    if not parse_bool(job.get("remove", 1)):
+    if not parse_bool(job["remove"]):
         return NO_PRUNING
     if retention := _format_retention(job):
         return retention
@@ -178,7 +183,7 @@ def _get_job_name(row: BackupJobRow) -> str:
 def _build_schedule_endpoints(row: BackupJobRow) -> list[Endpoint[list[int]]]:
     """Return the endpoints that list a backup job's past run times, or [] for a disabled job."""
     next_run = parse_int(row.get("next-run"))
-    if not next_run or not parse_bool(row.get("enabled", 1)):
+    if not next_run or not parse_bool(row["enabled"]):
         return []
     schedule = escape(str(row.get("schedule")), safe="")
     return [
@@ -207,8 +212,8 @@ def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]
     return BackupJob(
         id=job_id,
         name=f"{job_id} ({quote(comment)})" if comment else job_id,
-        enabled=parse_bool(row.get("enabled", 1)),
-        storage=str(row.get("storage") or "local"),
+        enabled=parse_bool(row["enabled"]),
+        storage=row["storage"],
         machines=[machine for machine in machines if _job_includes_machine(row, machine)],
         last_due=last_due,
         # The job may have just started, or its schedule may be new. A backup therefore counts as

@@ -115,7 +115,7 @@ def parse_addresses(interfaces: object) -> tuple[str, ...]:
     """
     result = interfaces.get("result") if isinstance(interfaces, dict) else None
     if isinstance(result, dict) and isinstance(error := result.get("error"), dict):
-        reason = quote(sanitize(error.get("desc")))
+        reason = quote(sanitize(error.get("desc") or error.get("class")))
         raise ProxmoxError(f"the guest agent refused the request: {reason}", status=REFUSED)
     addresses: list[str | None] = []
     for interface in _parse_agent_rows(interfaces):

@@ -1,7 +1,6 @@
 """The status of nodes, and whether they respond."""
 
 from collections.abc import Collection
-from typing import Any
 
 from ...models import Node
 from ...text.sanitize import sanitize
@@ -51,23 +50,23 @@ def fetch_cluster_members(reader: ClusterReader) -> dict[str, ClusterStatusRow]:
 def probe_unreachable(reader: ClusterReader, node: str) -> bool:
     """Return True if a node sent no response, not even an error, to requests for its status."""
     error = reader.fetch_error(NODE_STATUS, node) if node in reader.online else None
-    return error is not None and (error.status == 595 or probe_hung(reader, NODE_STATUS, node))
+    if is_timeout(error):
+        return probe_hung(reader, node, "status")
+    return error is not None and error.status == 595
 
 
 def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
     """Return True if either pveproxy or pvedaemon does not respond on a node."""
-    # The request for ZFS pools tests pvedaemon. `probe_unreachable` tests pveproxy.
-    is_hung = probe_hung(reader, ZFS_POOLS, node) and not reader.has_pvedaemon_responded(node)
+    # ZFS pools and containers are listed by pvedaemon. `probe_unreachable` tests pveproxy.
+    is_hung = is_timeout(reader.fetch(ZFS_POOLS, node)) and probe_hung(reader, node, "lxc")
     return is_hung or probe_unreachable(reader, node)
 
 
-def probe_hung(reader: ClusterReader, endpoint: Endpoint[Any], node: str) -> bool:
-    """Whether a request timed out, and timed out again when it was sent alone.
+def probe_hung(reader: ClusterReader, node: str, path: str) -> bool:
+    """After a timeout, send a request for nodes/NODE/PATH alone. Return True if it times out too.
 
-    One timeout proves nothing, because the request may have waited behind a slow one in its worker.
+    The first timeout proves nothing: the request may have waited behind a slow one in its worker.
     """
-    if not is_timeout(reader.fetch(endpoint, node)):
-        return False
-    # Another parser makes it another request.
-    repetition = Endpoint(endpoint.path, timeout=LIST_TIMEOUT - PROBE_TIMEOUT, parse=bool)
-    return is_timeout(reader.fetch(repetition, node))
+    # The parser makes it a new request, even if this call has requested the path before.
+    endpoint = Endpoint(f"nodes/{node}/{path}", timeout=LIST_TIMEOUT - PROBE_TIMEOUT, parse=bool)
+    return is_timeout(reader.fetch(endpoint))

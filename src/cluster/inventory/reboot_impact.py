@@ -12,7 +12,7 @@ from ...transport.quorum import COROSYNC_NODES, QDEVICE
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool, parse_int
 from .guest_config import GuestConfig, VolumeKind
-from .storages import fetch_node_storages, probe_lacks_storage_privilege
+from .storages import fetch_node_storages
 
 
 class ClusterOptions(TypedDict, total=False):
@@ -115,7 +115,7 @@ def _fetch_missing_storages(
     storages = (s for s in fetch_node_storages(reader, [node]) if s.nodes[0] == node)
     is_usable = {storage.storage: storage.active is not False for storage in storages}
     # A storage that a complete list lacks has been removed. An empty list is a failed request.
-    may_be_hidden = not is_usable or probe_lacks_storage_privilege(reader)
+    may_be_hidden = not is_usable or reader.probe_lacks_privilege("/storage", "Datastore.Audit")
     return {
         vm_id: {name for name in config.required_storages if not is_usable.get(name, may_be_hidden)}
         for vm_id, config in configs.items()

@@ -5,11 +5,11 @@ from dataclasses import replace
 from typing import TypedDict
 
 from ...models import Storage
+from ...text.formatting import group_by
 from ...text.times import DAY
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
-from ...transport.endpoints import PERMISSIONS, RESOURCES
-from ...transport.permissions import find_missing_privileges
+from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_number, parse_rows
 from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
@@ -74,11 +74,6 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
     return storages
 
 
-def probe_lacks_storage_privilege(reader: ClusterReader) -> bool:
-    """Return True if some storages may be invisible to the token, because it lacks a privilege."""
-    return bool(find_missing_privileges(reader.fetch(PERMISSIONS), {"/storage": "Datastore.Audit"}))
-
-
 def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
     """Return the names of the shared storages."""
     return {row["storage"] for row in reader.fetch_list(RESOURCES) if parse_bool(row.get("shared"))}
@@ -113,10 +108,8 @@ def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list
     In a shared storage's `nodes` list, the nodes where the storage is active come first.
     """
     storages = fetch_node_storages(reader, nodes)
-    groups: dict[tuple[str, str], list[Storage]] = {}
-    for storage in sorted(storages, key=lambda storage: (storage.storage, storage.nodes)):
-        key = (storage.storage, "" if storage.shared else storage.nodes[0])
-        groups.setdefault(key, []).append(storage)
+    storages.sort(key=lambda storage: (storage.storage, storage.nodes))
+    groups = group_by(storages, lambda s: (s.storage, s.shared or s.nodes[0]))
     merged = []
     for group in groups.values():
         group.sort(key=lambda storage: (storage.active is not True, not storage.total))
@@ -207,12 +200,12 @@ def _calculate_steady_growth_rate(samples: list[tuple[float, float]], days: int)
 
 def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]:
     """Group the storages that appear to share a file system: same nodes, size and usage."""
-    groups: dict[tuple[object, ...], list[Storage]] = {}
-    for storage in storages:
-        own_space = "" if storage.type in FILE_STORAGE_TYPES else storage.storage
-        key = (*storage.nodes, storage.total, round(storage.fullness, 3), own_space)
-        groups.setdefault(key, []).append(storage)
-    return groups.values()
+    return group_by(storages, _identify_file_system).values()
+
+
+def _identify_file_system(storage: Storage) -> object:
+    own_space = "" if storage.type in FILE_STORAGE_TYPES else storage.storage
+    return *storage.nodes, storage.total, round(storage.fullness, 3), own_space
 
 
 def fetch_storages_with_shared_free_space(

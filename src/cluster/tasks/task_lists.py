@@ -2,7 +2,6 @@
 
 import math
 import re
-from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from functools import cached_property, wraps
 from itertools import chain
@@ -10,6 +9,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar, cast
 
 from ...models import Machine
+from ...text.formatting import group_by
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import RESOURCES
@@ -68,16 +68,15 @@ def parse_tasks(data: object) -> list[Task]:
 def parse_task_index(data: object) -> NodeTaskIndex:
     """Parse a node's full task list into an index."""
     tasks = parse_tasks(data)
-    by_vm_id: dict[int | None, list[Task]] = defaultdict(list)
-    for task in tasks:
-        by_vm_id[task.vm_id].append(task)
     rows = parse_rows(data)
     lines = [f"{row.get('upid')}{row.get('status')}".encode() for row in rows]
     size = sum(map(len, lines)) + len(lines) * INDEX_LINE_OVERHEAD
     since = parse_task(rows[-1]).end_time if size >= INDEX_ROTATION_BYTES else 0
     failed = frozenset(task.vm_id for task in tasks if task.failed)
     joins = (task.start_time for task in tasks if task.type == "clusterjoin" and task.succeeded)
-    return NodeTaskIndex(dict(by_vm_id), since, failed, join_time=next(joins, 0))
+    return NodeTaskIndex(
+        group_by(tasks, attrgetter("vm_id")), since, failed, join_time=next(joins, 0)
+    )
 
 
 # All running tasks, and the last 25 finished tasks of each node, including offline nodes.
@@ -149,9 +148,10 @@ class TaskHistory:
         self.derived: dict[Hashable, Any] = {}
         self.failed_ids = {task.vm_id for task in recent if task.failed}
         self.failed_ids.update(*(index.failed_ids for index in indexes.values()))
-        self._recent: dict[str, dict[int | None, list[Task]]] = {}  # by node and vm_id
-        for task in recent:
-            self._recent.setdefault(task.node, {}).setdefault(task.vm_id, []).append(task)
+        self._recent = {
+            node: group_by(tasks, attrgetter("vm_id"))
+            for node, tasks in group_by(recent, attrgetter("node")).items()
+        }
         self._nodes = sorted(self._recent.keys() | indexes.keys())
 
     @once_per_call

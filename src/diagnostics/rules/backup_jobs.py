@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TypedDict
 
 from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob
-from ...cluster.inventory.storages import CLUSTER_STORAGE, probe_lacks_storage_privilege
+from ...cluster.inventory.storages import CLUSTER_STORAGE
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import inflect, join_truncated, pluralize
 from ...text.names import join_machine_names
@@ -49,7 +49,7 @@ def _check_job_storages(reader: ClusterReader, jobs: list[BackupJob]) -> Iterato
     storages = {
         row["storage"] for row in reader.fetch_list(CLUSTER_STORAGE) if row["type"] == "storage"
     }
-    if not storages or probe_lacks_storage_privilege(reader):
+    if not storages or reader.probe_lacks_privilege("/storage", "Datastore.Audit"):
         return
     for job in jobs:
         if job.storage not in storages:

@@ -22,7 +22,6 @@ from ...cluster.inventory.disks import (
     parse_disk,
 )
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
-from ...cluster.inventory.nodes import probe_unreachable
 from ...cluster.inventory.smart import TEMPERATURE_WARNING
 from ...cluster.inventory.storages import (
     fetch_ceph_storages,
@@ -49,7 +48,8 @@ from ...transport.values import Number, Row, parse_bool, parse_int, parse_number
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
-AWAKE_DISKS_TIMEOUT = 1.0  # a question about a machine does not wait for sleeping disks
+# A question about a machine does not wait for sleeping disks.
+AWAKE_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)
 SMART_TIMEOUT = 1.0  # later results serve the next call
 ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
@@ -84,7 +84,7 @@ SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
 def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     """Report each failing or worn-out physical disk, with the storages and machines that use it."""
     reader = context.reader
-    rows = list(_fetch_disk_rows(context))
+    rows = _fetch_disk_rows(context)
     wait_for_all(
         [row["smart_problems"] for _, row in rows if "smart_problems" in row], SMART_TIMEOUT
     )
@@ -106,31 +106,21 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, f"More disks have problems: {problems}.")
 
 
-def _fetch_disk_rows(context: RuleContext) -> Iterator[tuple[str, DiskRow]]:
+def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
     """List the disks. For selected machines, wake only nodes that hold their disks themselves."""
     reader = context.reader
     nodes = context.online
-    timeout = CACHED_DISK_LIST.timeout
+    endpoint = CACHED_DISK_LIST
     if (used := context.fetch_used_storages()) is not None:
         shared = fetch_shared_storage_names(reader) - {s for _, s in fetch_ceph_storages(reader)}
         nodes = sorted({node for node, storage in used if storage not in shared})
-        timeout = AWAKE_DISKS_TIMEOUT
-    # A response from before a node's boot is outdated, and so is the failure of a dying node.
-    endpoints = {
-        node: replace(
-            CACHED_DISK_LIST.for_node(node),
-            timeout=timeout,
-            max_age=parse_int(reader.nodes.get(node, {}).get("uptime")),
-        )
-        for node in nodes
-    }
-    for node, rows in reader.fetch_many(endpoints).items():
-        if isinstance(rows, list):
-            yield from ((node, row) for row in rows)
-        elif probe_unreachable(reader, node):
-            reader.invalidate(CACHED_DISK_LIST, node)
-    for node in reader.offline:
-        reader.invalidate(CACHED_DISK_LIST, node)
+        endpoint = AWAKE_DISK_LIST
+    rows = list(reader.fetch_node_rows(endpoint, nodes))
+    # A cached failure is meant for a disk that hangs, and must not outlast a node's outage.
+    failed = {node for node in nodes if reader.fetch_error(endpoint, node)}
+    for node in reader.offline | {node for node in failed if reader.fetch_error(ZFS_POOLS, node)}:
+        reader.invalidate(endpoint, node)
+    return rows
 
 
 def _record_unread_smart_attributes(reader: ClusterReader, node: str, row: DiskRow) -> None:

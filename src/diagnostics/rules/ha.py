@@ -27,6 +27,7 @@ SIGNIFICANT_CLOCK_LAG = 20  # seconds by which a clock must be late to look like
 
 
 def check_ha(context: RuleContext) -> Iterator[Finding]:
+    """Report what keeps HA from protecting its machines, or confirm that nothing does."""
     reader = context.reader
     rows = reader.fetch_list(HA_STATUS)
     if not all(parse_bool(row.get("quorate", 1)) for row in rows):
@@ -41,16 +42,8 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
             "over, arm it in Datacenter > HA."
         )
         yield Finding(Severity.CRITICAL, text)
-    starting_ids = {_parse_vm_id(row) for row in services if row.get("state") == "starting"}
-    waiting = [
-        machine
-        for machine in context.fetch_machines()
-        if machine.vm_id in starting_ids and machine.status == "stopped" and not machine.task
-    ]
-    if waiting:
-        verb = inflect(waiting, "it is", "they are")
-        text = f"HA wants {join_machine_labels(waiting)} running, but {verb} stopped"
-        yield Finding(Severity.WARNING, f"{text} (HA state starting). See Datacenter > HA.")
+    waiting = list(_check_starting_machines(context, services))
+    yield from waiting
     # HA keeps the rows of nodes that were removed from the cluster.
     suspect_rows = [
         row for row in rows if row.get("node") in reader.nodes and _has_bad_timestamp(row)
@@ -59,6 +52,21 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
         yield from _check_timestamps(context, suspect_rows)
     elif not (is_disarmed or waiting):
         yield from _report_if_healthy(context, rows, services)
+
+
+def _check_starting_machines(
+    context: RuleContext, services: list[HaStatusRow]
+) -> Iterator[Finding]:
+    """Report the machines that HA has yet to start, as while an LRM waits for its lock."""
+    starting_ids = {_parse_vm_id(row) for row in services if row.get("state") == "starting"}
+    if waiting := [
+        machine
+        for machine in context.fetch_machines()
+        if machine.vm_id in starting_ids and machine.status == "stopped" and not machine.task
+    ]:
+        verb = inflect(waiting, "it is", "they are")
+        text = f"HA wants {join_machine_labels(waiting)} running, but {verb} stopped"
+        yield Finding(Severity.WARNING, f"{text} (HA state starting). See Datacenter > HA.")
 
 
 def _parse_vm_id(service: HaStatusRow) -> int | None:

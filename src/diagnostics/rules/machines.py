@@ -5,12 +5,11 @@ from collections.abc import Iterator
 from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.machines import CREATION_LOCKS
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
-from ...models import BROKEN, FULL, HA_STATES, FileSystem, Machine
+from ...models import BROKEN, FULL, HA_STATES, Machine
 from ...text.formatting import format_percent, group_by, inflect
 from ...text.names import describe_shared_problem, join_machine_labels
 from ...text.sanitize import quote
 from ...transport.endpoints import PERMISSIONS, RESOURCES
-from ...transport.permissions import find_missing_privileges
 from ...transport.reader import ClusterReader
 from ..explanations.machines import (
     PAUSED_STATES,
@@ -58,19 +57,20 @@ def check_qemu_states(context: RuleContext) -> Iterator[Finding]:
 def _probe_no_task_running(reader: ClusterReader, machine: Machine) -> bool:
     """Return True if no task is running on a machine, and False if one is or might be."""
     # Without the privilege, Proxmox returns an empty task list instead of an error.
-    lacks_privilege = find_missing_privileges(reader.fetch(PERMISSIONS), {"/": "Sys.Audit"})
-    if lacks_privilege or reader.fetch_error(CLUSTER_TASKS):
+    if reader.probe_lacks_privilege("/", "Sys.Audit") or reader.fetch_error(CLUSTER_TASKS):
         return False
     return machine.task is None and machine.node not in reader.offline
 
 
 def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
-    return check_file_systems([(m, m.fullest_file_system) for m in context.fetch_machines()])
+    return check_file_systems(context.fetch_machines())
 
 
-def check_file_systems(disks: list[tuple[Machine, FileSystem | None]]) -> Iterator[Finding]:
-    """Report the machines whose given file system is nearly full."""
-    full = [(machine, disk) for machine, disk in disks if disk and disk.fullness >= FULL]
+def check_file_systems(machines: list[Machine]) -> Iterator[Finding]:
+    """Report the machines whose fullest known file system is nearly full."""
+    full = [
+        (m, disk) for m in machines if (disk := m.fullest_file_system) and disk.fullness >= FULL
+    ]
     for mountpoint, group in group_by(full, lambda pair: pair[1].mountpoint).items():
         name = "root disk" if mountpoint == "/" else f"file system {quote(mountpoint)}"
         machines = [machine for machine, _ in group]

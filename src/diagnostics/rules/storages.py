@@ -1,6 +1,5 @@
 """Report storages that are full, filling up or inactive, and nodes with a full root disk."""
 
-from collections import defaultdict
 from collections.abc import Iterator
 
 from ...cluster.inventory.guest_config import VolumeKind, fetch_machines_with_configs
@@ -200,29 +199,22 @@ def _probe_storage_list_timed_out(context: RuleContext, node: str) -> bool:
     if not is_timeout(reader.fetch(NODE_STORAGE, node)) or probe_unresponsive(reader, node):
         return False
     # list_storage has waited longer than disks take to wake up.
-    return context.is_storage_list or probe_hung(reader, NODE_STORAGE, node)
+    return context.is_storage_list or probe_hung(reader, node, "storage")
 
 
 def _check_machines_on_inactive_storages(
     context: RuleContext, inactive: list[Storage]
 ) -> Iterator[Finding]:
     """Report the running machines with a disk on a storage that is inactive on their node."""
-    storages_by_node: dict[str, set[str]] = defaultdict(set)
-    for storage in filter(_holds_guest_disks, inactive):
-        storages_by_node[storage.nodes[0]].add(storage.storage)
-    if not storages_by_node:
-        return
+    lost = set(_list_node_storages(list(filter(_holds_guest_disks, inactive))))
+    nodes = {node for node, _ in lost}
     # check_qemu_states reports the machines that are already frozen.
-    running = [
-        machine
-        for machine in context.fetch_machines()
-        if machine.status == "running" and machine.node in storages_by_node
-    ]
+    running = [m for m in context.fetch_machines() if m.status == "running" and m.node in nodes]
     affected = []
     storages = set[str]()
     subject = "machines on inactive storages"
     for machine, config in fetch_machines_with_configs(context.reader, running, subject):
-        if missing := storages_by_node[machine.node].intersection(config.storages):
+        if missing := {name for name in config.storages if (machine.node, name) in lost}:
             affected.append(machine)
             storages |= missing
     if affected:

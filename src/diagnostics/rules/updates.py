@@ -8,7 +8,7 @@ from typing import TypedDict
 
 from ...cluster.tasks.failure_reasons import fetch_failure_reason
 from ...models import Node
-from ...text.formatting import join_truncated
+from ...text.formatting import group_by, join_truncated
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
@@ -125,12 +125,12 @@ def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
         for task in context.fetch_history().list_tasks(None)
         if task.type == "aptupdate"
     }
-    nodes_by_reason: dict[str, list[str]] = defaultdict(list)
-    for node, task in sorted(last_runs.items()):
-        if task.failed:
-            reason = fetch_failure_reason(context.reader, task.path, task.status)
-            nodes_by_reason[reason].append(node)
-    for reason, nodes in nodes_by_reason.items():
+    reasons = {
+        node: fetch_failure_reason(context.reader, task.path, task.status)
+        for node, task in sorted(last_runs.items())
+        if task.failed
+    }
+    for reason, nodes in group_by(reasons, reasons.__getitem__).items():
         text = (
             f"The check for updates failed on {join_truncated(nodes)}: {quote(reason)}. "
             "See the node's Updates > Repositories page."

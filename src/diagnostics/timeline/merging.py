@@ -4,7 +4,7 @@ Entries are merged only if they have the same action, actor and outcome. A burst
 in quick succession. A regular series is a run of entries at a fixed interval.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
 from itertools import pairwise
 from operator import attrgetter
@@ -12,6 +12,7 @@ from operator import attrgetter
 from ...cluster.history.lifetimes import START_TYPES, STOP_TYPES
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task_types import MACHINE_SUBJECT, Importance, Operation
+from ...text.formatting import group_by
 from ...text.times import MINUTE
 from .entry import Entry, InferredEvent
 from .subtasks import CREATION_TASK_TYPES, HA_REQUEST_TYPES
@@ -39,18 +40,14 @@ def group_and_limit_entries(
     `entries` must be sorted by time. Both results are sorted by importance, highest first.
     """
     previous = _map_entries_to_predecessors(entries)
-    by_action: dict[Hashable, EntryGroup] = defaultdict(list)
     _raise_ranks_of_follow_ups(entries, previous)
     # All repetitions for one machine get the same rank, so that a line counts them all.
-    repetitions: dict[tuple[Hashable, Hashable], EntryGroup] = defaultdict(list)
-    for entry in entries:
-        repetitions[_build_action_key(entry), entry.subject].append(entry)
-    for (key, _), group in repetitions.items():
+    keys = {entry: _build_action_key(entry) for entry in entries}
+    for group in group_by(entries, lambda entry: (keys[entry], entry.subject)).values():
         rank = max(entry.rank for entry in group)
         for entry in group:
             entry.min_rank = rank
-        by_action[key, rank] += group
-    actions = [sorted(action, key=attrgetter("time")) for action in by_action.values()]
+    actions = list(group_by(entries, lambda entry: (keys[entry], entry.min_rank)).values())
     actions.sort(key=lambda action: (action[0].rank, -len(action)))
 
     # Repetitions in quick succession or at a fixed interval always share a line.
@@ -104,12 +101,13 @@ def _must_merge_repetitions(
     importance = action[0].rank
     if line_counts.total() <= limit or importance < Importance.DISRUPTION:
         return line_counts.total() > limit
+    # Single actions on different machines stay apart as long as all important events fit.
+    if len({entry.subject for entry in action}) == len(action):
+        important_lines = line_counts[Importance.DISRUPTION] + line_counts[Importance.LOSS]
+        return important_lines > limit * MAX_LIMIT_OVERFLOW_RATIO
+    # Other important events are merged if they would otherwise take up most of the lines.
     competing_lines = sum(count for other, count in line_counts.items() if other >= importance)
-    # Important events are merged only if they would otherwise take up most of the lines. Single
-    # actions on different machines stay apart as long as all important events fit.
-    is_repeated = len({entry.subject for entry in action}) < len(action)
-    share = MAX_IMPORTANT_LINE_SHARE if is_repeated else MAX_LIMIT_OVERFLOW_RATIO
-    return competing_lines > limit * share
+    return competing_lines > limit * MAX_IMPORTANT_LINE_SHARE
 
 
 def find_regular_interval(group: EntryGroup) -> float | None:
@@ -175,9 +173,7 @@ def _map_entries_to_predecessors(entries: Iterable[Entry]) -> dict[Entry, Entry]
 
 def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list[EntryGroup]:
     """Split the repetitions of one action into groups, each of which becomes one timeline line."""
-    by_detail: dict[Hashable, EntryGroup] = defaultdict(list)
-    for entry in action:
-        by_detail[_build_route_or_item_key(entry)].append(entry)
+    by_detail = group_by(action, _build_route_or_item_key)
     if action[0].is_backup_job:
         return list(by_detail.values())
     groups = []
@@ -190,10 +186,7 @@ def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list
 
 def _find_regular_series(entries: EntryGroup) -> Iterator[EntryGroup]:
     """Yield each run of entries that repeats at a fixed interval for one machine or resource."""
-    by_subject: dict[Hashable, EntryGroup] = defaultdict(list)
-    for entry in entries:
-        by_subject[entry.subject].append(entry)
-    for repeats in by_subject.values():
+    for repeats in group_by(entries, attrgetter("subject")).values():
         first = 0
         while first + MIN_SERIES_LENGTH <= len(repeats):
             interval = repeats[first + 1].time - repeats[first].time

@@ -7,7 +7,6 @@ SUBTASK_RULES recognises a subtask by its type, machine, node, user and start ti
 """
 
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
 from collections.abc import Iterable
 from operator import attrgetter
 from typing import NamedTuple
@@ -22,6 +21,7 @@ from ...cluster.history.lifetimes import (
 )
 from ...cluster.history.runs import MAX_RESTART_DELAY
 from ...cluster.tasks.task import ROOT_USER
+from ...text.formatting import group_by
 from ...text.times import MINUTE
 from .entry import Entry, InferredEvent
 
@@ -93,9 +93,7 @@ def attach_subtasks(entries: list[Entry]) -> list[Entry]:
 
     A failed subtask is returned as well, because the timeline reports it on a separate line.
     """
-    by_type: dict[str | InferredEvent, list[Entry]] = defaultdict(list)
-    for entry in entries:
-        by_type[entry.type].append(entry)
+    by_type = group_by(entries, attrgetter("type"))
     for rule in SUBTASK_RULES:
         if parents := _list_entries_without_parent(by_type, rule.parent_types):
             subtasks = _list_entries_without_parent(by_type, rule.subtask_types)
@@ -107,7 +105,7 @@ def _list_entries_without_parent(
     by_type: dict[str | InferredEvent, list[Entry]], types: Iterable[str | InferredEvent]
 ) -> list[Entry]:
     """Return the entries of the given types that are not yet attached to a parent, oldest first."""
-    entries = [e for type_ in types for e in by_type[type_] if not e.parent]
+    entries = [e for type_ in types for e in by_type.get(type_, ()) if not e.parent]
     return sorted(entries, key=get_start_time)
 
 
@@ -116,9 +114,7 @@ def _attach_matching_subtasks(
 ) -> None:
     shared_field = attrgetter(rule.shared_field)
     is_single = rule.shared_field == MACHINE
-    index: dict[object, list[Entry]] = defaultdict(list)
-    for subtask in subtasks:
-        index[shared_field(subtask)].append(subtask)
+    index = group_by(subtasks, shared_field)
     for parent in parents:
         candidates = index.get(shared_field(parent))
         if not candidates or (is_single and parent.failed):
