@@ -14,8 +14,8 @@ import pytest
 from src.client import ProxmoxClient
 from src.models import Action, PowerResult, ProxmoxError
 from src.settings import Settings
-from tests.power.simulation import Post, SimulatedVm
 from tests.support.mcp_client import Patch
+from tests.support.simulated_vm import Post, SimulatedVm
 
 # In seeds 297 and 321, a forced stop overtakes the response to a start.
 SEEDS = sorted({297, 321, *range(int(os.environ.get("POWER_SEEDS", "20")))})

@@ -15,12 +15,12 @@ from src.reports.infrastructure import InfrastructureReport
 from src.reports.machines import MachineReport
 from src.reports.sections import Section, truncate_section
 from src.reports.storages import StorageReport
-from tests.cluster.inventory.test_causes import fill_node_memory
-from tests.cluster.inventory.test_states import build_scenarios
 from tests.support.cluster import GIB
+from tests.support.faults import fill_node_memory
 from tests.support.overrides import NODES, set_resource, set_response
 from tests.support.replay import load_recording
 from tests.support.scenarios import NOW, healthy_scenario, infrastructure_scenario
+from tests.support.states import build_scenarios
 from tests.support.tasks import add_backup_task
 from tests.support.transcripts import run_scenario
 

@@ -8,21 +8,12 @@ from tests.support.events import add_task_at
 from tests.support.faults import DEFAULT_CERT, PVE3_OFFLINE, set_node_certificate
 from tests.support.overrides import NODES, apply_to_all_nodes, set_resource, set_response
 from tests.support.periods import replay_everyday
-from tests.support.scenarios import NOW, healthy_scenario
+from tests.support.scenarios import NOW
 from tests.support.tasks import DAY, HOUR, add_backup_task
-from tests.support.transcripts import run_scenario
 
 QUALIFIER = re.compile(
     r"at least|counting|of \d+ backups|per node|vzdump.conf|Not every|job errors"
 )
-
-
-@pytest.fixture
-def ask(monkeypatch):
-    def ask(*overrides, tool="list_infrastructure", **arguments):
-        return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
-
-    return ask
 
 
 @pytest.mark.parametrize(

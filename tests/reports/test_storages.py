@@ -8,8 +8,8 @@ from src.cluster.inventory.disks import parse_disk
 from src.diagnostics.explanations.storages import fetch_storage_problems
 from src.transport.endpoints import RESOURCES
 from src.transport.reader import ClusterReader
-from tests.diagnostics.rules.test_disks import ONE_DISK, set_smart_attributes
 from tests.support.cluster import Cluster, build_stub_reader
+from tests.support.disks import ONE_DISK, set_smart_attributes
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import Override, set_response, set_row, use_health_recording
 from tests.support.replay import Row, load_recording

@@ -1,8 +1,8 @@
 """Overrides that add tasks and boots to the healthy cluster, timed in seconds after START."""
 
-from tests.support.overrides import set_row
+from tests.support.overrides import set_response, set_row
 from tests.support.scenarios import NOW
-from tests.support.tasks import HOUR, add_task
+from tests.support.tasks import DAY, HOUR, add_task
 
 START = NOW // HOUR * HOUR - HOUR
 ROOT, ALICE = "root@pam", "alice@pve"
@@ -27,3 +27,22 @@ def add_task_at(
 
 def set_boot_time(at, node="pve1"):
     return set_row("/nodes", "node", node, uptime=NOW - START - at)
+
+
+FOUR_AM, NINE_AM = -14 * HOUR, -9 * HOUR
+
+
+def add_rrd_gap(path, start, end, row_in_gap):
+    """Add a day of RRD data for a running machine or node, with other rows in one span."""
+    rows = [
+        {"time": time} | (row_in_gap if start < time - START <= end else {"maxcpu": 1, "cpu": 0.1})
+        for time in range(START - 23 * HOUR, NOW, 60)
+    ]
+    return set_response(f"/nodes/{path}/rrddata?timeframe=day", rows)
+
+
+def add_crashes(*times):
+    """Let pve1 boot at these times, each without a shutdown."""
+    first_boot = add_task_at(-20 * DAY, "startall", user=ROOT, uptime=20)
+    startups = [add_task_at(time + 20, "startall", user=ROOT, uptime=20) for time in times]
+    return first_boot, *startups, set_boot_time(max(times))

@@ -7,6 +7,7 @@ from tests.support.overrides import (
     set_row,
     use_health_recording,
 )
+from tests.support.replay import Row
 from tests.support.scenarios import NOW
 from tests.support.tasks import DAY
 
@@ -47,3 +48,8 @@ PVE3_OFFLINE = set_row(
 STANDALONE = set_response(
     "/cluster/status", [{"type": "node", "name": "pve1", "local": 1, "online": 1}]
 )
+
+
+def fill_node_memory(recorded: Row) -> None:
+    set_row("/nodes", "node", "pve1", mem=22 << 30)(recorded)
+    ensure_response(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from aiohttp import web
 
+from src.text.period import Span
 from tests.support.cluster import Cluster, Row
 
 # Returns the values of the minute that ends at a time, or {} if nothing was measured.
@@ -166,3 +167,20 @@ def serve_rrd_data(
 
 async def _respond(metrics_at: MetricsFunction, request: web.Request) -> web.Response:
     return web.json_response({"data": build_rrd_rows(metrics_at, request.query, time.time())})
+
+
+UNLIMITED_SPAN = Span(0, 2**31)
+
+
+def build_minute_rows(*values, field="cpu", **fixed):
+    """Return an RRD row for each value, one minute apart.
+
+    The value "off" means that the guest was stopped. None means that the row has no data.
+    """
+    rows = []
+    for minute, value in enumerate(values, 1):
+        row = {} if value is None else {"maxcpu": 4}
+        if value not in (None, "off"):
+            row |= {"cpu": 0.1} | fixed | {field: value}
+        rows.append({"time": 60 * minute} | row)
+    return rows

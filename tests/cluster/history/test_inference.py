@@ -5,39 +5,24 @@ Times are given in seconds after START (18:00 UTC). The tools are called about a
 
 import pytest
 
-from tests.support.events import ALICE, ROOT, START, STARTED_BY_HA_LINE, add_task_at, set_boot_time
+from tests.support.events import (
+    ALICE,
+    FOUR_AM,
+    NINE_AM,
+    ROOT,
+    START,
+    STARTED_BY_HA_LINE,
+    add_crashes,
+    add_rrd_gap,
+    add_task_at,
+    set_boot_time,
+)
 from tests.support.overrides import set_resource, set_response, set_row
-from tests.support.scenarios import NOW, healthy_scenario
+from tests.support.scenarios import NOW
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
-from tests.support.transcripts import run_scenario
 
 NIGHT = {"since": "03:00", "until": "05:00"}
 GAP_NOTE = "RRD data comes from pve1, so all nodes and machines have a gap while it was down."
-FOUR_AM, NINE_AM = -14 * HOUR, -9 * HOUR
-
-
-@pytest.fixture
-def ask(monkeypatch):
-    def call_tool(*overrides, tool="list_infrastructure", **arguments):
-        return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
-
-    return call_tool
-
-
-def add_rrd_gap(path, start, end, row_in_gap):
-    """Add a day of RRD data for a running machine or node, with other rows in one span."""
-    rows = [
-        {"time": time} | (row_in_gap if start < time - START <= end else {"maxcpu": 1, "cpu": 0.1})
-        for time in range(START - 23 * HOUR, NOW, 60)
-    ]
-    return set_response(f"/nodes/{path}/rrddata?timeframe=day", rows)
-
-
-def add_crashes(*times):
-    """Let pve1 boot at these times, each without a shutdown."""
-    first_boot = add_task_at(-20 * DAY, "startall", user=ROOT, uptime=20)
-    startups = [add_task_at(time + 20, "startall", user=ROOT, uptime=20) for time in times]
-    return first_boot, *startups, set_boot_time(max(times))
 
 
 def test_a_crash_in_the_period_is_listed_although_the_machine_came_back_after_it(ask):

@@ -5,23 +5,22 @@ Times are given in seconds after START (18:00 UTC). The tools are called about a
 
 import pytest
 
-from tests.cluster.history.test_inference import FOUR_AM, NINE_AM, add_crashes, add_rrd_gap
-from tests.support.events import ALICE, ROOT, START, add_task_at, set_boot_time
+from tests.support.events import (
+    ALICE,
+    FOUR_AM,
+    NINE_AM,
+    ROOT,
+    START,
+    add_crashes,
+    add_rrd_gap,
+    add_task_at,
+    set_boot_time,
+)
 from tests.support.overrides import set_response, set_row
-from tests.support.scenarios import healthy_scenario
 from tests.support.tasks import DAY, HOUR, add_backup_task
-from tests.support.transcripts import run_scenario
 
 BOOT = (set_boot_time(0), add_task_at(20, "startall", user=ROOT, uptime=20))
 CRASH = "without a prior shutdown"
-
-
-@pytest.fixture
-def ask(monkeypatch):
-    def call_tool(*overrides, tool="list_infrastructure", **arguments):
-        return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
-
-    return call_tool
 
 
 @pytest.mark.parametrize(("data_end", "is_crash"), [(-3000, False), (-120, True)])

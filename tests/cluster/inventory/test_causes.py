@@ -5,6 +5,7 @@ The "reboot" scenarios test how an answer describes the impact of rebooting a no
 
 import pytest
 
+from tests.support.faults import fill_node_memory
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     Override,
@@ -140,11 +141,6 @@ def add_shared_storage(storage: str) -> Override:
             set_resource(f"storage/{node}/{storage}", status="available", **fields)(recorded)
 
     return override
-
-
-def fill_node_memory(recorded: Row) -> None:
-    set_row("/nodes", "node", "pve1", mem=22 << 30)(recorded)
-    ensure_response(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
 
 
 def build_slow_vm_scenario(title: str, *overrides: Override) -> Scenario:

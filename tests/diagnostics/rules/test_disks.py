@@ -6,6 +6,14 @@ import pytest
 
 from src.transport.api import Api
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.disks import (
+    ONE_DISK,
+    SMART_PATH,
+    build_ssd_row,
+    set_disk_list,
+    set_smart_attributes,
+    set_smart_data,
+)
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import (
@@ -27,7 +35,6 @@ from tests.support.transcripts import assert_golden, diff_from_baseline, run_sce
 HOUR = 3600
 SAN_STATUS_PATH = "/cluster/san/status"
 DISK_LIST_PATH = "/nodes/pve1/disks/list"
-SMART_PATH = "/nodes/pve1/disks/smart"
 MULTIPATHD_HUNG = {"state": "unavailable", "error": "multipathd is not running or does not respond"}
 NO_MULTIPATH = {"state": "unavailable", "error": "multipath-tools is not installed"}
 LUN_STATES = ("failed", "degraded", "degraded", "degraded", "optimal")  # by number of active paths
@@ -59,16 +66,6 @@ def build_lun_row(**active: int) -> Row:
     return fields | {"nodes": paths}
 
 
-def build_ssd_row(path: str, serial: str, **changes: Any) -> Row:
-    """Return the disk list row of a healthy, new SSD, updated with `changes`."""
-    fields = {"devpath": path, "serial": serial, "type": "ssd", "size": 1 << 40, "used": "LVM"}
-    return fields | {"health": "PASSED", "wearout": 100} | changes
-
-
-def set_disk_list(*rows: Row, node: str = "pve1") -> Override:
-    return set_response(f"/nodes/{node}/disks/list", list(rows))
-
-
 def use_recorded_disk_list(state: str) -> Override:
     """Serve a recorded disk list for pve1 immediately, ignoring the recorded response time."""
 
@@ -82,16 +79,6 @@ def use_recorded_disk_list(state: str) -> Override:
 def make_disk_list_hang(recorded: Row) -> None:
     """Make the request for pve1's disk list hang, which happens when smartctl hangs."""
     recorded["before"][DISK_LIST_PATH] = {"status": 200, "hangs": True}
-
-
-def set_smart_data(device: str, data: Row) -> Override:
-    return set_response(f"{SMART_PATH}?disk={device}", data)
-
-
-def set_smart_attributes(**raw_values: str) -> Override:
-    """Set the raw values of the ATA attributes of /dev/sda on pve1."""
-    attributes = [{"name": name, "raw": raw} for name, raw in raw_values.items()]
-    return set_smart_data("/dev/sda", {"health": "PASSED", "attributes": attributes})
 
 
 def set_nvme_media_errors(recorded: Row) -> None:
@@ -111,7 +98,6 @@ def set_nvme_warning(bits: str, *reasons: str) -> Override:
 
 TEMPERATURE_REASON = "temperature is above or below threshold"
 FAILED_NVME = set_disk_list(build_ssd_row("/dev/nvme0n1", "NVME1", type="nvme", health="FAILED!"))
-ONE_DISK = set_disk_list(build_ssd_row("/dev/sda", "SSD1"))
 STORAGES = set_response(
     "/storage",
     [

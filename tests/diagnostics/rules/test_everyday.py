@@ -10,23 +10,14 @@ from tests.support.events import add_task_at
 from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.periods import replay_everyday
-from tests.support.scenarios import NOW, healthy_recording, healthy_scenario
+from tests.support.scenarios import NOW, healthy_recording
 from tests.support.tasks import HOUR, add_backup_task
-from tests.support.transcripts import run_scenario
 
 AGENT = "/nodes/pve1/qemu/100/agent/network-get-interfaces"
 NO_AGENT = (
     set_response(AGENT, None, 500, "QEMU guest agent is not running"),
     delay_response(AGENT, 3),
 )
-
-
-@pytest.fixture
-def ask(monkeypatch):
-    def ask(*overrides, tool="list_infrastructure", **arguments):
-        return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
-
-    return ask
 
 
 class QueueingCluster(ChangingCluster):

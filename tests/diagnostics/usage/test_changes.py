@@ -7,8 +7,9 @@ import pytest
 from src.diagnostics.usage.changes import detect_steps
 from src.diagnostics.usage.samples import Metric, parse_samples
 from src.text.period import Span
-from tests.diagnostics.usage.test_samples import GIB, UNLIMITED_SPAN, build_minute_rows
+from tests.support.cluster import GIB
 from tests.support.periods import build_period_scenarios
+from tests.support.rrd import UNLIMITED_SPAN, build_minute_rows
 
 
 def add_noise(level, minutes, spread=0.15):

@@ -5,28 +5,14 @@ import pytest
 from src.diagnostics.usage.peaks import detect_peaks, rank_peaks
 from src.diagnostics.usage.samples import Metric, parse_samples, summarize
 from src.text.period import Span
+from tests.support.cluster import GIB
 from tests.support.replay import load_recording
+from tests.support.rrd import UNLIMITED_SPAN, build_minute_rows
 
-GIB = 1024**3
-UNLIMITED_SPAN = Span(0, 2**31)
 RECORDED_RESPONSES = [
     *load_recording("causes/rrd-stopped")["answers"],
     *load_recording("causes/node-memory")["answers"],
 ]
-
-
-def build_minute_rows(*values, field="cpu", **fixed):
-    """Return an RRD row for each value, one minute apart.
-
-    The value "off" means that the guest was stopped. None means that the row has no data.
-    """
-    rows = []
-    for minute, value in enumerate(values, 1):
-        row = {} if value is None else {"maxcpu": 4}
-        if value not in (None, "off"):
-            row |= {"cpu": 0.1} | fixed | {field: value}
-        rows.append({"time": 60 * minute} | row)
-    return rows
 
 
 def test_an_average_excludes_stopped_time_and_missing_data():
