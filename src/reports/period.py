@@ -70,7 +70,7 @@ def fetch_period_timeline(
     return timeline._replace(notes=[note, *timeline.notes])
 
 
-def describe_period(
+def build_period_and_section(
     span: Span, resolution: int | None, times: TimeFormatter
 ) -> tuple[Period, Section]:
     """Give the time range and the resolution of usage data, as a model and as a section."""
