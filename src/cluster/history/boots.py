@@ -21,6 +21,7 @@ CLOCK_TOLERANCE = 5 * MINUTE  # the cluster's data on a node may be this old, or
 MAX_UPTIME_AT_STARTALL = 15 * MINUTE  # allows for slow hardware and the node's start delay option
 MAX_UPTIME_WITHOUT_STARTALL = 2 * MINUTE  # until then, a node is still expected to run the task
 MAX_SHUTDOWN_DELAY = 10 * MINUTE  # from the last machine's departure until the node is off
+MAX_REBOOT_PAUSE = 5 * MINUTE  # from the end of the stopall task until the boot
 MAX_METRICS_DELAY = 3 * MINUTE  # pvestatd stops early in a node's shutdown
 # After the stopall task, HA stops its machines or moves them away, with no time limit.
 DEPARTURES = (Operation.MIGRATE, Operation.SHUTDOWN, Operation.STOP)
@@ -34,6 +35,11 @@ class Boot(NamedTuple):
     is_crash: bool  # the node had run before, and no shutdown preceded the boot
     shutdown: Task | None  # the stopall before the boot
     startup: Task | None  # the startall after the boot
+
+    @property
+    def may_hide_crash(self) -> bool:
+        """Whether the node had time to run on after a bulk shutdown, and to crash later."""
+        return bool(self.shutdown and self.time > self.shutdown.end_time + MAX_REBOOT_PAUSE)
 
 
 @once_per_call

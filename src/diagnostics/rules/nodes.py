@@ -224,19 +224,27 @@ def _probe_relevant(context: RuleContext, crash: Boot) -> bool:
 
 
 def _explain_crashes(history: TaskHistory, crashes_by_node: dict[str, list[Boot]]) -> str:
-    times = history.reader.fetch_time_formatter()
     evidence = "without a prior shutdown, as after a crash or power failure"
     occasions = {
-        node: format_occasions(
-            [boot.time for boot in crashes], times, history.find_start_of_record([node])
-        )
-        for node, crashes in crashes_by_node.items()
+        node: _explain_occasions(history, crashes) for node, crashes in crashes_by_node.items()
     }
     if len(occasions) == 1:
         ((node, when),) = occasions.items()
         return f"Node {node} booted {when} {evidence}."
     boot_times = join_truncated(f"{node} {when}" for node, when in occasions.items())
     return f"{len(occasions)} nodes booted {evidence}: {boot_times}."
+
+
+def _explain_occasions(history: TaskHistory, crashes: list[Boot]) -> str:
+    """Say when a node booted after crashes, and how often, unless another may be hidden."""
+    node = crashes[0].node
+    moments = [boot.time for boot in crashes]
+    times = history.reader.fetch_time_formatter()
+    if any(
+        b.may_hide_crash for b in fetch_boots(history, node) if moments[0] < b.time < moments[-1]
+    ):
+        return f"repeatedly {times.format_when(*moments)}"
+    return format_occasions(moments, times, history.find_start_of_record([node]))
 
 
 def _probe_ha_in_use(reader: ClusterReader) -> bool:

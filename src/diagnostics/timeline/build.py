@@ -8,6 +8,7 @@ from ...cluster.history.lifetimes import find_lifetime, was_on_node_at
 from ...cluster.history.outages import fetch_outages
 from ...cluster.history.stop_times import fetch_serving_node
 from ...cluster.inventory.backups import probe_backup_covered
+from ...cluster.tasks.task import ROOT_USER
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.task_types import Importance
 from ...cluster.tasks.vzdump_log import BackupLog
@@ -120,10 +121,13 @@ def _mark_count(
     first = group[0]
     lacks_logs = first.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
     first.may_have_more = first.time <= scope.record_start or lacks_logs
-    if first.type == "vzdump" and not first.failed:
-        first.is_countable = scope.vm_ids is None or not logs.has_unread_backup_jobs(first.time)
-    elif first.type is InferredEvent.NODE_LOSS:
-        first.is_countable = False  # a short outage has only the line about the next boot
+    if first.type == "vzdump" and first.user in (None, ROOT_USER) and not first.failed:
+        # The machine may also be in runs whose lines name no machines, or whose logs are unread.
+        first.is_countable = scope.vm_ids is not None and not logs.has_unread_backup_jobs(
+            first.time
+        )
+    elif first.type is InferredEvent.NODE_LOSS or (first.boot and first.boot.may_hide_crash):
+        first.is_countable = False  # other outages can be part of the lines about boots
     elif len(group) > 1:
         actions = {(entry.type, entry.subject) for entry in group}
         first.is_countable = not any(

@@ -33,7 +33,6 @@ class InferredEvent(Enum):
 
 
 LONG_ACTION_SECONDS = 15 * MINUTE
-MAX_REBOOT_PAUSE = 5 * MINUTE
 NO_DETAILS = LogDetails()
 NODE_EVENT_TYPES = (InferredEvent.NODE_BOOT, InferredEvent.NODE_SHUTDOWN, InferredEvent.NODE_LOSS)
 NODE_OUTAGE_TYPES = (*NODE_EVENT_TYPES, InferredEvent.HA_RECOVERY)
@@ -129,14 +128,6 @@ class Entry:
     def is_ha_start(self) -> bool:
         """Whether HA may have started a machine on its own, as it does after a node's shutdown."""
         return self.type in START_TYPES and (self.may_be_by_ha or self.user is None)
-
-    @property
-    def is_reboot(self) -> bool:
-        """Whether a node booted too soon after its shutdown task to have run on and crashed."""
-        boot = self.boot
-        return bool(
-            boot and boot.shutdown and boot.time <= boot.shutdown.end_time + MAX_REBOOT_PAUSE
-        )
 
     @property
     def is_backup_job(self) -> bool:

@@ -125,7 +125,11 @@ def _build_action_key(entry: Entry) -> Hashable:
     task = entry.task
     parent = entry.parent
     if task is None or isinstance(entry.type, InferredEvent):
-        boot = entry.boot and (entry.boot.is_crash, bool(entry.boot.shutdown), entry.is_reboot)
+        boot = entry.boot and (
+            entry.boot.is_crash,
+            bool(entry.boot.shutdown),
+            entry.boot.may_hide_crash,
+        )
         node = entry.node if entry.type in TYPES_THAT_NAME_THEIR_NODE else None
         # If the next boot of a lost node has no line of its own, the loss's line gives its time.
         next_boot = entry.outlasts_period and entry.boot

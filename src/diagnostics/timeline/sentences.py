@@ -244,6 +244,6 @@ def _format_node_action(group: EntryGroup) -> str:
         return "ran a bulk shutdown and later went offline, as when a node is shut down"
     if boot.is_crash:
         return f"booted{count} without a prior shutdown, as after a crash or power failure"
-    if boot.shutdown and not group[0].is_reboot:
+    if boot.may_hide_crash:
         return f"ran a bulk shutdown and later booted again{count}"
     return f"{'rebooted' if boot.shutdown else 'booted'}{count}"
