@@ -32,24 +32,26 @@ def fetch_machines_and_history(
     """
     history = fetch_history(reader, nodes, horizon)
     result = fetch_machines_with_tasks(reader, machines, history)
-    is_doubtful = any(_probe_unexplained(history, m) for m in result if m.vm_id in examined_ids)
-    if history.is_empty or not is_doubtful:
-        return result, history
     later_reader = ClusterReader(reader.api, DETAIL_TIMEOUT)
+    doubtful = []
+    for index, machine in enumerate(result):
+        if machine.vm_id in examined_ids and _probe_unexplained(history, machine):
+            later_reader.prefetch(CLUSTER_TASKS)
+            doubtful.append(index)
+    if not doubtful:
+        return result, history
     later_tasks = later_reader.fetch_list(CLUSTER_TASKS)
     if later_tasks != reader.fetch_list(CLUSTER_TASKS):
         history = fetch_history(reader, nodes, horizon, later_tasks)
-    return [
-        _fetch_later_status(later_reader, history, machine)
-        if machine.vm_id in examined_ids
-        else machine
-        for machine in fetch_machines_with_tasks(reader, machines, history)
-    ], history
+        result = fetch_machines_with_tasks(reader, machines, history)
+    for index in doubtful:
+        result[index] = _fetch_later_status(later_reader, history, result[index])
+    return result, history
 
 
 def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:
     """Whether a machine is locked, halted, stopped or just restarted, and no task says why."""
-    if machine.task:
+    if machine.task or history.is_empty:
         return False
     if machine.lock_without_task or machine.trouble:
         return True
@@ -62,7 +64,8 @@ def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:
 def _fetch_later_status(reader: ClusterReader, history: TaskHistory, machine: Machine) -> Machine:
     """Read an unexplained status again if a task of the machine or a backup job has just ended."""
     tasks = history.list_jobs(machine.node) + history.list_tasks(machine.vm_id)
-    nodes = [task.node for task in tasks if task.end_time > history.reader.now - MAX_STATUS_AGE]
+    recently = history.reader.now - MAX_STATUS_AGE
+    nodes = [task.node for task in tasks if task.end_time > recently]
     if not (nodes and _probe_unexplained(history, machine)):
         return machine
     moved = replace(machine, node=nodes[-1])  # a migration ends with a start on its target
