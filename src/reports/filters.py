@@ -74,8 +74,8 @@ class Filters:
         return (
             self.status in (None, machine.status)
             and self._passes_name_filter(machine)
-            and _has_tag(machine, self.tag or "")
-            and self._passes_pool_filter(machine)
+            and (not self.tag or _has_tag(machine, self.tag))
+            and (not self.pool or self._is_in_pool(machine))
         )
 
     def matches_id(self, machine: Machine) -> bool:
@@ -96,7 +96,7 @@ class Filters:
         host = wanted.partition(".")[0]  # web1.example.com finds the machine web1
         return normalize_name(wanted) in name or normalize_name(host) == name
 
-    def _passes_pool_filter(self, machine: Machine) -> bool:
+    def _is_in_pool(self, machine: Machine) -> bool:
         wanted = normalize_name(self.pool)
         pool = normalize_name(machine.pool)
         return wanted in ("", pool) or pool.startswith(f"{wanted}/")

@@ -4,7 +4,7 @@ An action between two responses can look like a crash or a stale lock: the statu
 its task, or the task list from before its status. Such evidence is read again before it is used.
 """
 
-from collections.abc import Collection, Container
+from collections.abc import Collection
 from dataclasses import replace
 
 from ...models import Machine
@@ -21,7 +21,7 @@ MAX_STATUS_AGE = 30  # seconds; /cluster/resources lags by up to 15 s, and a cal
 def fetch_machines_and_history(
     reader: ClusterReader,
     machines: list[Machine],
-    examined_ids: Container[int],
+    examined_ids: Collection[int],
     nodes: Collection[str],
     horizon: float,
 ) -> tuple[list[Machine], TaskHistory]:
@@ -33,20 +33,22 @@ def fetch_machines_and_history(
     history = fetch_history(reader, nodes, horizon)
     result = fetch_machines_with_tasks(reader, machines, history)
     later_reader = ClusterReader(reader.api, DETAIL_TIMEOUT)
-    doubtful = []
-    for index, machine in enumerate(result):
+    doubtful_ids = set()
+    for machine in result:
         if machine.vm_id in examined_ids and _probe_unexplained(history, machine):
             later_reader.prefetch(CLUSTER_TASKS)
-            doubtful.append(index)
-    if not doubtful:
+            doubtful_ids.add(machine.vm_id)
+    if not doubtful_ids:
         return result, history
     later_tasks = later_reader.fetch_list(CLUSTER_TASKS)
     if later_tasks != reader.fetch_list(CLUSTER_TASKS):
         history = fetch_history(reader, nodes, horizon, later_tasks)
         result = fetch_machines_with_tasks(reader, machines, history)
-    for index in doubtful:
-        result[index] = _fetch_later_status(later_reader, history, result[index])
-    return result, history
+        doubtful_ids.update(examined_ids)  # every status is older than the new tasks
+    return [
+        _fetch_later_status(later_reader, history, m) if m.vm_id in doubtful_ids else m
+        for m in result
+    ], history
 
 
 def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:

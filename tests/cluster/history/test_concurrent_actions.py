@@ -112,3 +112,10 @@ def test_a_machine_that_exits_just_after_its_start_is_still_reported(monkeypatch
     ChangingCluster(recorded).start(monkeypatch)
     (machine,) = new_client().get_all_machines(name="web").machines
     assert machine.stopped_by.startswith("no stop task in Proxmox")
+
+
+def test_tasks_read_again_for_another_machine_do_not_turn_a_start_into_a_crash(monkeypatch):
+    other = set_resource("lxc/200", lock="snapshot")
+    before, after = (healthy_recording(STARTED, other, *state) for state in ACTIONS["a start"])
+    RacingCluster(before, after, READS).start(monkeypatch)
+    assert "no stop task" not in str(new_client().get_overview())
