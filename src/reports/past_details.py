@@ -134,9 +134,9 @@ def fetch_backup_details(selection: Selection) -> Details:
             note = "The backups of {} could not be checked"
             if good.is_good:
                 when = times.format_when(good.end_time)
-                # The missing tasks may have destroyed that machine and reused its ID.
-                note = f"A backup under the ID of {{}} ended {when}"
-                note += ". Later ones could not be checked"
+                # A missing task may have destroyed that machine and reused its ID.
+                owner = "under the ID of" if history.complete_since > good.end_time else "of"
+                note = f"A backup {owner} {{}} ended {when}. Later ones could not be checked"
             reason = _describe_missing_backups(history, machine)
             names_by_note[f"{note}: {reason}."].append(machine.short)
         elif not results:
@@ -155,4 +155,4 @@ def _describe_missing_backups(history: TaskHistory, machine: Machine) -> str:
         return "the token cannot see the tasks"
     if nodes := sorted({machine.node, *history.reader.nodes} - history.indexes.keys()):
         return f"the tasks of {join_truncated(nodes)} are unavailable"
-    return "some tasks or logs are missing"
+    return "not all tasks and logs were read"

@@ -132,8 +132,13 @@ def test_a_storage_that_the_cluster_has_not_measured_has_unknown_usage():
         ({"mem": 15 * GIB, "memhost": 16 * GIB}, "15.0 of 16.0 GiB", None),
         ({"mem": 15 * GIB, "memhost": GIB}, "15.0 of 16.0 GiB", None),
         ({"mem": 2 * GIB, "memhost": None}, "2.0 of 16.0 GiB", None),
+        (
+            {"mem": 17 * GIB, "memhost": None},
+            "16.0 GiB configured, its process uses 17.0 GiB",
+            None,
+        ),
     ],
-    ids=["no balloon driver", "different", "similar", "huge pages", "Proxmox VE 8"],
+    ids=["no balloon", "different", "similar", "huge pages", "version 8", "version 8, above size"],
 )
 def test_the_memory_of_a_vm_says_what_it_measures(monkeypatch, figures, cell, on_node):
     size = set_row("/nodes/pve1/qemu", "vmid", 100, maxmem=16 * GIB)

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from ...cluster.history.lifetimes import find_lifetime, was_on_node_at
 from ...cluster.history.outages import fetch_outages
+from ...cluster.history.runs import list_backup_jobs
 from ...cluster.history.stop_times import fetch_serving_node
 from ...cluster.inventory.backups import probe_backup_covered
 from ...cluster.tasks.task import ROOT_USER
@@ -128,12 +129,21 @@ def _mark_count(
         )
     elif first.type is InferredEvent.NODE_LOSS or (first.boot and first.boot.may_hide_crash):
         first.is_countable = False  # other outages can be part of the lines about boots
+    elif first.type == "vzdump" and first.vm_id and _has_failed_job_during(scope, group):
+        first.is_countable = False  # a job that fails at once does not name its machines
     elif len(group) > 1:
         actions = {(entry.type, entry.subject) for entry in group}
         first.is_countable = not any(
             (entry.type, entry.subject) in actions and first.time <= entry.time <= group[-1].time
             for entry in hidden
         )
+
+
+def _has_failed_job_during(scope: TimelineScope, group: EntryGroup) -> bool:
+    return any(
+        job.failed and job.user == group[0].user and job.overlaps(group[0].time, group[-1].time)
+        for job in list_backup_jobs(scope.history, group[0].node)
+    )
 
 
 def _mark_latest_backup(

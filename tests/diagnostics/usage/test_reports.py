@@ -697,3 +697,9 @@ def test_a_stop_task_does_not_prove_that_a_vm_ran_until_then(call_and_track):
         since="2d",
     )
     assert get_machine_usage(result, 105)["running_share"] == pytest.approx(0.25, abs=0.01)
+
+
+def test_no_peak_is_ruled_out_that_is_shorter_than_the_rows(call_and_track):
+    rows = set_coarse_rrd_data(set_node_rrd_data, "pve1")
+    result = call_and_track("list_infrastructure", *rows, since="4d")
+    assert "that lasted 30 min or more" in result.text

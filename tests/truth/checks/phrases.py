@@ -135,7 +135,7 @@ UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
 NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup.* is known")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
-ENDED_BACKUP = re.compile(r"A backup under the ID of .* ended [^.]*")
+ENDED_BACKUP = re.compile(r"A backup (?:under the ID )?of .* ended [^.]*")
 MISSED_BACKUP = re.compile(r"missed the backup[^.]*")
 
 RUNNING_SHARE = re.compile(
