@@ -138,8 +138,6 @@ def fetch_earlier_stops(
 
     A stop is omitted if one of `ha_starts` dates it, or if the machine was recovered elsewhere.
     """
-    max_uptime = history.reader.now - start + HOUR  # any longer, and it ran throughout the period
-    machines = [machine for machine in machines if (machine.uptime or 0) < max_uptime]
     runs = [
         (machine, run)
         for machine in machines

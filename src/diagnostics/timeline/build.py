@@ -111,32 +111,30 @@ def _fetch_groups(
     # Unless its log was read, a backup may have taken unrelated tasks for its own steps.
     steps = [step for backup in backups if not backup.backup for step in backup.subtasks]
     for group in groups:
-        _mark_count(scope, logs, group, unlisted + steps)
+        first = group[0]
+        lacks_logs = first.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
+        first.may_have_more = first.time <= scope.record_start or lacks_logs
+        first.is_countable = _is_countable(scope, logs, group, unlisted + steps)
     return groups, unlisted
 
 
-def _mark_count(
+def _is_countable(
     scope: TimelineScope, logs: LogReader, group: EntryGroup, hidden: list[Entry]
-) -> None:
-    """Record whether a line's entries are all repetitions of its action within its time."""
+) -> bool:
+    """Whether a line's entries are all repetitions of its action within its time."""
     first = group[0]
-    lacks_logs = first.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
-    first.may_have_more = first.time <= scope.record_start or lacks_logs
     if first.type == "vzdump" and first.user in (None, ROOT_USER) and not first.failed:
         # The machine may also be in runs whose lines name no machines, or whose logs are unread.
-        first.is_countable = scope.vm_ids is not None and not logs.has_unread_backup_jobs(
-            first.time
-        )
-    elif first.type is InferredEvent.NODE_LOSS or (first.boot and first.boot.may_hide_crash):
-        first.is_countable = False  # other outages can be part of the lines about boots
-    elif first.type == "vzdump" and first.vm_id and _has_failed_job_during(scope, group):
-        first.is_countable = False  # a job that fails at once does not name its machines
-    elif len(group) > 1:
-        actions = {(entry.type, entry.subject) for entry in group}
-        first.is_countable = not any(
-            (entry.type, entry.subject) in actions and first.time <= entry.time <= group[-1].time
-            for entry in hidden
-        )
+        return scope.vm_ids is not None and not logs.has_unread_backup_jobs(first.time)
+    if first.type is InferredEvent.NODE_LOSS or (first.boot and first.boot.may_hide_crash):
+        return False  # other outages can be part of the lines about boots
+    if first.type == "vzdump" and first.vm_id and _has_failed_job_during(scope, group):
+        return False  # a job that fails at once does not name its machines
+    actions = {(entry.type, entry.subject) for entry in group}
+    return len(group) == 1 or not any(
+        (entry.type, entry.subject) in actions and first.time <= entry.time <= group[-1].time
+        for entry in hidden
+    )
 
 
 def _has_failed_job_during(scope: TimelineScope, group: EntryGroup) -> bool:

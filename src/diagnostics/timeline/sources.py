@@ -13,6 +13,7 @@ from ...cluster.history.stops import Stop, StopCause, fetch_earlier_stops, fetch
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED
+from ...text.times import HOUR
 from ...transport.endpoints import NODE_STATUS
 from .entry import LONG_ACTION_SECONDS, Entry, InferredEvent
 from .scope import TimelineScope
@@ -177,7 +178,9 @@ def _fetch_stops(scope: TimelineScope, ha_starts: Container[Task]) -> list[Stop]
         if machine.status == "stopped"
         and not (machine.template or probe_booting(history, machine.node))
     ]
-    stops = fetch_earlier_stops(history, machines, timeframes, scope.start, scope.end, ha_starts)
+    max_uptime = scope.reader.now - scope.start + HOUR  # any longer, and it ran all the time
+    recent = [machine for machine in machines if (machine.uptime or 0) < max_uptime]
+    stops = fetch_earlier_stops(history, recent, timeframes, scope.start, scope.end, ha_starts)
     return stops + fetch_last_stops(history, stopped, timeframes, scope.start)
 
 
