@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from ...text.times import DAY
 from ...transport.reader import OPTIONAL_NODE_STATUS
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
@@ -65,6 +66,7 @@ def fetch_outages(
 def _build_query(history: TaskHistory, node: str, boot: Boot | None) -> StopQuery:
     """Ask when a node stopped running, between its last task and its next boot."""
     end = boot.time if boot else history.reader.now
-    tasks = history.list_node_tasks(node, end=end)
+    # The last day nearly always has a task, and is much quicker to list.
+    tasks = history.list_node_tasks(node, end - DAY, end) or history.list_node_tasks(node, end=end)
     run = Run(node, tasks[-1].start_time, tasks[-1], end=end) if tasks else Run(node, 0, end=end)
     return StopQuery(f"nodes/{node}", run)
