@@ -262,6 +262,7 @@ def test_a_replica_on_a_node_that_the_rule_allows_is_no_obstacle(monkeypatch):
     text = replay_everyday(monkeypatch, "first-backup-job-fails", 3).text
     assert "HA runs CT 200 (pihole) only on pve1, then pve2." in text
     assert "Obstacles" not in text
+    assert "unshared storage" not in text
     assert "cannot recover" not in text
 
 
