@@ -175,7 +175,7 @@ def _explain_failure(
         if ":hastart:" in upid:  # the HA task does not log why the start failed
             explanation = explain_last_start_failure(reader, after)
         else:
-            explanation = explain_start_error(reader, after, reason)
+            explanation = explain_start_error(reader, after, request.before.node, reason)
         sentences += [explanation, *_explain_start_effects(api, request)]
     if "can't lock" in exit_status:
         advice = advise_on_held_lock(request, fetch_power_tasks(api, after))

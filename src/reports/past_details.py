@@ -84,7 +84,7 @@ def _add_failed_start(details: Details, history: TaskHistory, stop: Stop) -> Non
     error_time = reader.fetch_time_formatter().format_with_age(start.end_time)
     details.update(machine, start_error=error, start_error_time=error_time)
     if start.end_time <= reader.now - DAY:  # `check_failed_tasks` reports the later ones
-        explanation = explain_start_error(reader, machine, error)
+        explanation = explain_start_error(reader, machine, start.node, error)
         if explanation or start.node != machine.node:
             text = f"{machine.short} failed to start on {start.node}. {explanation}"
             details.findings.append(Finding(Severity.NOTICE, text))

@@ -95,3 +95,18 @@ def test_an_estimate_names_its_day_first(ask):
         row["cpu"] = 0
     rrd = set_response("/nodes/pve1/qemu/102/rrddata?timeframe=day", rows)
     assert "- Today at about 18:02 VM 102 (broken) stopped" in ask(start, rrd).text
+
+
+def test_a_vague_start_error_points_to_the_node_where_it_happened(ask):
+    error = "start failed: QEMU exited with code 1"
+    failure = add_task_at(0, "qmstart", 100, node="pve2", status=error)
+    text = ask(failure, set_resource("qemu/100", status="stopped", uptime=0)).text
+    assert "Run journalctl -e on pve2 for details." in text
+
+
+def test_an_old_backup_belongs_to_the_machine_if_no_task_is_missing(ask):
+    later = [add_backup_task(NOW - hours * HOUR, 103) for hours in range(2, 40)]
+    text = ask(
+        add_backup_task(NOW - 2 * DAY, 100, id="100"), *later, tool="list_machines", name="web"
+    ).text
+    assert "A backup of VM 100 (web) ended" in text

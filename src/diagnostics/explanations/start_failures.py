@@ -33,12 +33,12 @@ def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
         return ""
     reason = fetch_failure_reason(reader, task.path, task.status)
     when = reader.fetch_time_formatter().format_when(task.end_time)
-    explanation = explain_start_error(reader, machine, reason)
+    explanation = explain_start_error(reader, machine, task.node, reason)
     return f"The last start failed {when}: {quote(reason)}. {explanation}".strip()
 
 
-def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) -> str:
-    """Explain the error message `reason` of a failed start.
+def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reason: str) -> str:
+    """Explain the error message `reason` of a start that failed on `node`.
 
     The message may mention memory, another machine, LXC, QEMU, a volume or a storage. The result
     describes the current state of that item or gives advice, or is "" if the message mentions none.
@@ -55,7 +55,7 @@ def explain_start_error(reader: ClusterReader, machine: Machine, reason: str) ->
         needs = f"The container requires {required}. " if required else ""
         return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} for details."
     if machine.type == "qemu" and reason.endswith(VAGUE_QEMU_ERRORS):
-        return f"Run journalctl -e on {machine.node} for details."
+        return f"Run journalctl -e on {node} for details."
     return join_present(
         _explain_affected_volumes(reader, machine, reason),
         explain_recovered_storage(reader, machine.node, reason),

@@ -88,7 +88,7 @@ def _explain_failure(
         sentences.append(_explain_machines_left_without_disks(reader, restored))
     elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.vm_id in machines:
         if len(tasks) == 1:
-            sentences.append(explain_start_error(reader, machines[last.vm_id], reason))
+            sentences.append(explain_start_error(reader, machines[last.vm_id], last.node, reason))
         else:  # only the storage's state applies to all of the machines
             sentences.append(explain_recovered_storage(reader, last.node, reason))
     return " ".join(filter(None, sentences))

@@ -60,7 +60,7 @@ def _explain_slow_container(context: RuleContext, task: Task, logs: list[BackupL
             if seconds < max(MIN_SLOW_BACKUP_DURATION, SLOW_BACKUP_RATIO * usual):
                 break
             return (
-                f"It has been at {machine.short} for {format_duration(seconds)}, whose last backup "
+                f"It has spent {format_duration(seconds)} on {machine.short}, whose last backup "
                 f"took {format_duration(usual)}."
             )
     return ""

@@ -58,6 +58,18 @@ ACTIONS = {  # the cluster before and after
             set_vm("running", 15, "pve2"),
         ],
     ),
+    "the end of an offline migration": (
+        [
+            STOPPED,
+            add_task_at(JUST_NOW - 5, "qmigrate", 100, status=""),
+            set_vm("stopped", lock="migrate"),
+        ],
+        [
+            STOPPED,
+            add_task_at(JUST_NOW - 5, "qmigrate", 100, seconds=6),
+            set_vm("stopped", node="pve2"),
+        ],
+    ),
     "the start of a backup": (
         [RUNNING],
         [

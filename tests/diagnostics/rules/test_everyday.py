@@ -114,7 +114,7 @@ def test_a_backup_that_is_at_one_container_for_hours_is_a_warning(ask, vm_id, ho
     kind = "lxc" if vm_id == 200 else "qemu"
     begun = (f"INFO: Starting Backup of VM {vm_id} ({kind})",)
     running = add_backup_task(NOW - int(hours * HOUR), 100, end=begun, status=None, endtime=None)
-    warning = "It has been at CT 200 (ct) for 4 h 59 min, whose last backup took 1 min."
+    warning = "It has spent 4 h 59 min on CT 200 (ct), whose last backup took 1 min."
     assert [warning in line for line in ask(running).data["attention"]] == [True] * is_slow
 
 
