@@ -77,6 +77,11 @@ class ClusterReader:
                 self._now = self.api.now
             return self._now
 
+    @property
+    def is_out_of_time(self) -> bool:
+        """Whether waiting for a new request could exceed the call's deadline."""
+        return time.monotonic() + GRACE_TIMEOUT > self._deadline
+
     def fetch_time_formatter(self) -> TimeFormatter:
         """Return a TimeFormatter for the cluster's time zone, or for UTC if the zone is unknown."""
         zone = self.fetch_time_zone()

@@ -1,4 +1,4 @@
-"""Scenarios for the recordings with RRD data: periods, failover and everyday."""
+"""Scenarios for the recordings in the format of tests/recordings/periods."""
 
 import json
 from datetime import datetime
@@ -21,7 +21,7 @@ def build_period_scenarios(name: str, folder: str = "periods") -> list[Scenario]
         before = {
             f"/{response['path']}": _expand_rrd(response)
             for response in state["api"]
-            if response["answer"] <= position
+            if response["answer"] <= position or response["path"] == "storage"
         }
         now = datetime.fromisoformat(f"{answer['day']}T{answer['at']}Z").timestamp()
         tool, _, arguments = answer["call"].partition(" ")
@@ -35,21 +35,30 @@ def build_other_call(scenario: Scenario, tool: str, **arguments: Any) -> Scenari
     return scenario._replace(tool=tool, arguments=arguments)
 
 
-def replay_everyday(
-    patch: Patch,
-    state: str,
-    position: int = -1,
-    *overrides: Override,
-    tool: str = "",
-    **arguments: Any,
-) -> Answer:
-    """Repeat a recorded call in one of the everyday states, or make another call at its time."""
-    scenario = build_period_scenarios(state, "everyday")[position]
+def build_recorded_call(
+    state: str, position: int = -1, *overrides: Override, tool: str = "", **arguments: Any
+) -> Scenario:
+    """Repeat a recorded call, or make another call at its time. Example of `state`: ceph/full."""
+    folder, name = state.split("/")
+    scenario = build_period_scenarios(name, folder)[position]
     for override in overrides:
         override(scenario.recorded)
-    if tool:
-        scenario = build_other_call(scenario, tool, **arguments)
-    return run_scenario(scenario, patch)[0]
+    return build_other_call(scenario, tool, **arguments) if tool else scenario
+
+
+def replay_state(patch: Patch, state: str, *args: Any, **options: Any) -> Answer:
+    """Return the answer to a call. The arguments are those of `build_recorded_call`."""
+    return run_scenario(build_recorded_call(state, *args, **options), patch)[0]
+
+
+def replay_everyday(patch: Patch, state: str, *args: Any, **options: Any) -> Answer:
+    return replay_state(patch, f"everyday/{state}", *args, **options)
+
+
+def list_section(answer: Answer, title: str) -> list[str]:
+    """Return the lines of the section of an answer's text whose title begins with `title`."""
+    blocks = (block for block in answer.text.split("\n\n") if block.startswith(title))
+    return [line.removeprefix("- ") for line in next(blocks, "").splitlines()[1:]]
 
 
 def _expand_rrd(response: Row) -> Row:

@@ -29,6 +29,7 @@ MAX_MACHINES_WITH_BOTH_MEMORY_FIGURES = 3
 MEMORY_EXPLANATION = "as seen inside the guest, unless marked"
 YES_OR_NO = {True: "yes", False: "no", None: ""}
 EMPTY_CELL = "-"
+SHARED_SPACE_BY_TYPE = {"rbd": "Ceph OSDs", "cephfs": "Ceph OSDs"}
 # A node's line mentions these values only if they reach these fractions.
 SIGNIFICANT_ZFS_CACHE = 0.1  # of its memory
 SIGNIFICANT_SWAP = 0.25  # of its swap space
@@ -244,8 +245,8 @@ def format_storage(storage: Storage) -> str:
         used = f"{percent} of {format_bytes(storage.total)} used"
     free = storage.available is not None and f"{format_bytes(storage.available)} free"
     if free and storage.shares_free_space_with:
-        same_pool = " and ".join(storage.shares_free_space_with)
-        free = f"{free} (shared with {same_pool} on the same ZFS pool)"
+        place = SHARED_SPACE_BY_TYPE.get(storage.type, "ZFS pool")
+        free += f" (shared with {' and '.join(storage.shares_free_space_with)} on the same {place})"
     scope = "shared by" if storage.shared else "on each of" if len(storage.nodes) > 1 else "on"
     state = join_present(
         storage.state,

@@ -1,4 +1,4 @@
-"""Physical disks, ZFS pools, LVM volume groups and Ceph."""
+"""Physical disks, ZFS pools and LVM volume groups."""
 
 import re
 from collections.abc import Collection, Iterator
@@ -6,12 +6,12 @@ from concurrent.futures import Future
 from dataclasses import replace
 from typing import NamedTuple, TypedDict
 
-from ...models import Disk, ProxmoxError
+from ...models import Disk
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl, is_answered
 from ...transport.endpoint import DETAIL_TIMEOUT, PROBE_TIMEOUT, Cost, Endpoint
 from ...transport.reader import ClusterReader
-from ...transport.values import Flag, Number, Row, parse_bool, parse_int, parse_rows, parse_text
+from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows, parse_text
 from .smart import start_smart_queries
 
 
@@ -49,18 +49,6 @@ class DeviceTree(TypedDict, total=False):
     cksum: Number
 
 
-class CephStatus(TypedDict, total=False):
-    """The response of ceph/status."""
-
-    health: Row
-
-
-class CephMetadata(TypedDict, total=False):
-    """The response of cluster/ceph/metadata."""
-
-    node: Row  # by the name of each node that has Ceph
-
-
 WORN_OUT_RATIO = 0.85  # of an SSD's rated life
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
 UNREADABLE_SMART_STATES = ("SMART Disabled", "UNKNOWN!")  # Proxmox passes these on from smartctl
@@ -88,14 +76,6 @@ ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
 )
 VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
-# Only a node with Ceph installed can report its status, but every node knows the Ceph hosts.
-CEPH_STATUS: Endpoint[CephStatus] = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)
-# A node waits 5 s for Ceph before it responds with an error.
-NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint("nodes/{node}/ceph/status", timeout=8.0)
-CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
-    "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
-)
-CEPH_NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
 
 
 def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
@@ -205,13 +185,3 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> tuple[s
             if disk_or_partition.fullmatch(name) or any(disk_id in name for disk_id in ids):
                 return group
     return None
-
-
-def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None:
-    """Return Ceph's status, or None if no node has Ceph. A failed request returns its error."""
-    status = reader.fetch(CEPH_STATUS)
-    if isinstance(status, ProxmoxError) and CEPH_NOT_INSTALLED_PATTERN.search(status.detail):
-        hosts = reader.fetch_dict(CEPH_HOSTS).get("node") or {}
-        host = next((node for node in reader.online if node in hosts), None)
-        return reader.fetch(NODE_CEPH_STATUS, host) if host else None
-    return status

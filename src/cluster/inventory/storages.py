@@ -12,6 +12,7 @@ from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_number, parse_rows
+from .ceph import CEPH_POOLS, fetch_ceph_host
 from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
 
 # A node checks its storages one by one, and needs 4 to 6 s to find out that an NFS server is gone.
@@ -37,15 +38,21 @@ CEPH_TYPES = ("rbd", "cephfs")
 MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
 
 
-class StorageConfig(TypedDict, total=False):
-    """A row of /storage."""
-
-    storage: str
-    vgname: str  # for LVM
-    pool: str  # for ZFS, such as rpool/data
-    nodes: str  # comma-separated; missing means all nodes
-
-
+# A row of /storage.
+StorageConfig = TypedDict(
+    "StorageConfig",
+    {
+        "storage": str,
+        "type": str,
+        "nodes": str,  # comma-separated; missing means all nodes
+        "vgname": str,  # for LVM
+        "pool": str,  # for ZFS, such as rpool/data, and for Ceph RBD
+        "data-pool": str,  # for Ceph RBD with erasure coding
+        "fs-name": str,  # for CephFS
+        "monhost": str,  # for an external Ceph
+    },
+    total=False,
+)
 STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint("storage", timeout=DETAIL_TIMEOUT)
 
 
@@ -93,6 +100,18 @@ def fetch_ceph_storages(reader: ClusterReader) -> list[tuple[str, str]]:
     """Return the node and the name of each Ceph storage."""
     rows = reader.fetch_list(CLUSTER_STORAGE)
     return [(row["node"], row["storage"]) for row in rows if row.get("plugintype") in CEPH_TYPES]
+
+
+def fetch_ceph_pools_by_storage(reader: ClusterReader) -> dict[str, set[str]]:
+    """Return the pools of the cluster's own Ceph that each RBD or CephFS storage writes to."""
+    pools = {}
+    for row in reader.fetch_list(STORAGE_CONFIGS):
+        if row.get("type") == "rbd" and "monhost" not in row:
+            pool = row.get("pool", "rbd")
+            pools[row["storage"]] = {pool, row.get("data-pool", pool)}
+        elif row.get("type") == "cephfs" and "monhost" not in row:
+            pools[row["storage"]] = {f"{row.get('fs-name', 'cephfs')}_data"}  # as Proxmox names it
+    return pools
 
 
 def fetch_zfs_node_names(reader: ClusterReader) -> set[str]:
@@ -211,38 +230,59 @@ def _identify_file_system(storage: Storage) -> object:
 def fetch_storages_with_shared_free_space(
     reader: ClusterReader, storages: list[Storage]
 ) -> list[Storage]:
-    """Return the storages with the field `shares_free_space_with` filled in.
+    """Return the storages with the field `shares_free_space_with` filled in."""
+    result = []
+    for storage in storages:
+        sharers = fetch_sharers(reader, storage, storages)
+        sharers += _fetch_storages_on_same_zfs_pool(reader, storage, storages)
+        result.append(replace(storage, shares_free_space_with=tuple(s.storage for s in sharers)))
+    return result
 
-    Storages share their free space if they are on the same ZFS pool.
-    """
+
+def fetch_sharers(
+    reader: ClusterReader, storage: Storage, storages: list[Storage]
+) -> list[Storage]:
+    """Return the other `storages` whose Ceph pools are on the same OSDs."""
+    others = [s for s in storages if s.storage != storage.storage and s.type in CEPH_TYPES]
+    if not (storage.type in CEPH_TYPES and storage.active and others):
+        return []
+    rules = _fetch_crush_rules(reader, storage)
+    return [other for other in others if rules and _fetch_crush_rules(reader, other) == rules]
+
+
+def _fetch_crush_rules(reader: ClusterReader, storage: Storage) -> set[int]:
+    """Return the rules that choose the OSDs for a storage's pools."""
+    pools = fetch_ceph_pools_by_storage(reader).get(storage.storage)
+    if not (pools and (host := fetch_ceph_host(reader))):
+        return set()
+    rows = reader.fetch_list(CEPH_POOLS, host)
+    return {row["crush_rule"] for row in rows if row["pool_name"] in pools}
+
+
+def _fetch_storages_on_same_zfs_pool(
+    reader: ClusterReader, storage: Storage, storages: list[Storage]
+) -> list[Storage]:
     candidates = [
-        s for s in storages if s.type in ("zfspool", "dir") and s.available and not s.shared
+        other
+        for other in storages
+        if other.type in ("zfspool", "dir") and other.available and not other.shared
+        if _has_same_free_space(storage, other)
     ]
-    zfs_storages = [storage for storage in candidates if storage.type == "zfspool"]
-    if not zfs_storages:
-        return storages
-    datasets = {row.get("storage"): row.get("pool") for row in reader.fetch_list(STORAGE_CONFIGS)}
+    if storage not in candidates or not (pool := _fetch_zfs_pool(reader, storage, candidates)):
+        return []
+    others = (other for other in candidates if other is not storage)
+    return [other for other in others if _fetch_zfs_pool(reader, other, candidates) == pool]
 
-    def find_pool(storage: Storage) -> str | None:
-        if storage.type == "zfspool":
-            return (datasets.get(storage.storage) or f"pool of {storage.storage}").partition("/")[0]
-        # A directory storage's configuration names no ZFS pool. Assume a pool if it is the only one
-        # on the node with the same amount of free space.
-        pools = {find_pool(other) for other in zfs_storages if _has_same_free_space(storage, other)}
-        return pools.pop() if len(pools) == 1 else None
 
-    def list_sharers(storage: Storage) -> tuple[str, ...]:
-        if storage not in candidates or not (pool := find_pool(storage)):
-            return ()
-        return tuple(
-            other.storage
-            for other in candidates
-            if other is not storage
-            and _has_same_free_space(storage, other)
-            and find_pool(other) == pool
-        )
-
-    return [replace(storage, shares_free_space_with=list_sharers(storage)) for storage in storages]
+def _fetch_zfs_pool(reader: ClusterReader, storage: Storage, storages: list[Storage]) -> str:
+    """Return the ZFS pool of a storage, or "". `storages` have the same amount of free space."""
+    if storage.type == "zfspool":
+        datasets = {r.get("storage"): r.get("pool") for r in reader.fetch_list(STORAGE_CONFIGS)}
+        return (datasets.get(storage.storage) or f"pool of {storage.storage}").partition("/")[0]
+    # A directory storage's configuration names no ZFS pool. Assume a pool if it is the only one
+    # on the node with the same amount of free space.
+    pools = {_fetch_zfs_pool(reader, other, []) for other in storages if other.type == "zfspool"}
+    return pools.pop() if len(pools) == 1 else ""
 
 
 def _has_same_free_space(first: Storage, second: Storage) -> bool:

@@ -1,11 +1,12 @@
 """Descriptions of problems with the storages that machines use."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from ...cluster.inventory.guest_config import GuestConfig
 from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages
 from ...models import Machine, Storage
-from ...text.formatting import format_percent, pluralize
+from ...text.formatting import format_percent, inflect, join_truncated, pluralize
+from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
 
@@ -15,6 +16,12 @@ USAGE_TREND_TEXTS = {
     "irregular": "usage grew too irregularly for a forecast",
     "unknown": "usage trend is unknown",
 }
+
+
+def format_storage_names(names: Iterable[str]) -> str:
+    """Name storages, or return "" if there are none. Example: storages "fast", "tank"."""
+    quoted = sorted(set(map(quote, names)))
+    return f"{inflect(quoted, 'storage', 'storages')} {join_truncated(quoted)}" if quoted else ""
 
 
 def format_usage_trend(storage: Storage) -> str:

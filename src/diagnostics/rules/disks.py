@@ -1,4 +1,4 @@
-"""Report failing disks, and problems of ZFS pools, thin pools, multipath LUNs and Ceph."""
+"""Report failing disks, and problems of ZFS pools, thin pools and multipath LUNs."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -6,15 +6,12 @@ from typing import TypedDict
 
 from ...cluster.inventory.disks import (
     CACHED_DISK_LIST,
-    CEPH_HOSTS,
-    CEPH_STATUS,
     HEALTHY_SMART_STATES,
     WORN_OUT_RATIO,
     ZFS_POOLS,
     DeviceTree,
     DiskRow,
     ZfsPool,
-    fetch_ceph_status,
     fetch_disk_group,
     fetch_zfs_pools,
     is_failing,
@@ -44,7 +41,8 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import Endpoint
 from ...transport.gaps import DISK_QUERY_ADVICE
 from ...transport.reader import ClusterReader
-from ...transport.values import Number, Row, parse_bool, parse_int, parse_number, parse_rows
+from ...transport.values import Number, parse_int, parse_number, parse_rows
+from ..explanations.storages import format_storage_names
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
@@ -167,8 +165,7 @@ def _explain_disk_contents(
     text = f"{kind} {quote(name)}"
     if not (storages := fetch_storages_in_pool(reader, node, name)):
         return text, ()
-    noun = inflect(storages, "storage", "storages")
-    text += f", which holds {noun} {join_truncated(quote(storage) for _, storage in storages)}"
+    text += f", which holds {format_storage_names(storage for _, storage in storages)}"
     machines = [machine for machine in context.fetch_all_machines() if machine.node == node]
     affected = [
         machine
@@ -284,43 +281,7 @@ def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Fi
     return Finding(severity, text, storages=[(node, storage) for node in states_by_node])
 
 
-def check_ceph(context: RuleContext) -> Iterator[Finding]:
-    storages = fetch_ceph_storages(context.reader)
-    if not storages and context.fetch_used_storages() is not None:
-        return
-    status = fetch_ceph_status(context.reader)
-    if not isinstance(status, ProxmoxError):
-        health = status.get("health") if status else None
-        if health and health["status"] == "HEALTH_OK":
-            yield Finding(Severity.OK, "Ceph reports HEALTH_OK.")
-        elif health:
-            checks = health.get("checks", {}).values()
-            problems = join_truncated(
-                (_describe_ceph_check(c) for c in checks if not parse_bool(c.get("muted"))), "; "
-            )
-            text = f"Ceph reports {sanitize(health['status'], 40)}: {problems}."
-            yield Finding(Severity.WARNING, f"{text} See Datacenter > Ceph.", storages=storages)
-    elif status.status == 500:
-        text = (
-            f"Ceph is not responding, so machines with Ceph disks may hang. {status.cause} "
-            "Run ceph -s on a monitor node."
-        )
-        yield Finding(Severity.CRITICAL, text, storages=storages)
-    else:
-        context.reader.gaps.add("Ceph", status)
-
-
-def _describe_ceph_check(check: Row) -> str:
-    """Quote a failed health check with its details, such as the OSD that is down and its host."""
-    summary = sanitize(check.get("summary", {}).get("message"))
-    messages = [sanitize(row.get("message"), 120) for row in parse_rows(check.get("detail"))]
-    # A line for each placement group would add nothing to the summary.
-    details = join_truncated(quote(text) for text in messages if not text.startswith("pg "))
-    return f"{summary} ({details})" if details else summary
-
-
 RULES = (
-    Rule("Ceph", Topic.STORAGE, check_ceph, (CEPH_STATUS, CEPH_HOSTS)),
     Rule("ZFS pools", Topic.STORAGE, check_zfs_pools, (ZFS_POOLS,)),
     Rule("thin pools", Topic.STORAGE, check_thin_pool_metadata, (THIN_POOLS,)),
     Rule("multipath LUNs", Topic.STORAGE, check_multipath, (SAN_STATUS,)),

@@ -2,6 +2,7 @@
 
 from . import (
     backups,
+    ceph,
     disks,
     expiry,
     failed_tasks,
@@ -26,6 +27,7 @@ ALL_RULES = (
     *stops.RULES,
     *waits.RULES,
     *ha.RULES,
+    *ceph.RULES,
     *disks.RULES,
     *storages.RULES,
     *failed_tasks.RULES,

@@ -6,11 +6,13 @@ from ...cluster.inventory.guest_config import VolumeKind, fetch_machines_with_co
 from ...cluster.inventory.nodes import probe_hung, probe_unresponsive
 from ...cluster.inventory.parsing import parse_node
 from ...cluster.inventory.storages import (
+    CEPH_TYPES,
     CLUSTER_STORAGE,
     NODE_STORAGE,
     TREND_MIN_USAGE_RATIO,
     fetch_merged_storages,
     fetch_node_storages,
+    fetch_sharers,
     fetch_storages_with_forecasts,
     group_by_file_system,
 )
@@ -28,7 +30,7 @@ from ...text.names import format_names_or_count
 from ...text.sanitize import quote
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
-from ..explanations.storages import format_days_left, format_usage_trend
+from ..explanations.storages import format_days_left, format_storage_names, format_usage_trend
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
@@ -45,13 +47,18 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     naming them takes a request for each machine.
     """
     online = context.online
+    all_storages = fetch_merged_storages(context.reader, online)
     storages = [
         storage
-        for storage in fetch_merged_storages(context.reader, online)
+        for storage in all_storages
         if storage.fullness >= TREND_MIN_USAGE_RATIO and not set(storage.nodes).isdisjoint(online)
     ]
     storages = fetch_storages_with_forecasts(context.reader, storages)
     for group in group_by_file_system([*storages, *_find_full_root_disks(context)]):
+        if group[0].is_full and (sharers := fetch_sharers(context.reader, group[0], all_storages)):
+            group = sorted([group[0], *sharers], key=_rank_by_usage)
+            if group[0] in sharers:
+                continue  # the storage that has taken the space gets the finding
         days_left = group[0].full_in_days
         text = _describe_usage(group)
         if group[0].fullness >= CRITICAL_ROOT_DISK_RATIO and not group[-1].type:
@@ -65,6 +72,10 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
         if group[0].is_full or context.is_storage_list:
             text = " ".join([text, *_explain_space_usage(context, group)])
         yield Finding(severity, text, storages=_list_node_storages(group))
+
+
+def _rank_by_usage(storage: Storage) -> tuple[float, int, str]:
+    return -round(storage.fullness, 2), -(storage.used or 0), storage.storage
 
 
 def _list_node_storages(storages: list[Storage]) -> NodeStorages:
@@ -102,7 +113,8 @@ def _describe_usage(group: list[Storage]) -> str:
         f"storage {quote(storage.storage)}" if storage.type else "the root disk"
         for storage in others
     )
-    return f"{text}. It shares its file system with {other_names}." if others else f"{text}."
+    space = "free space" if first.type in CEPH_TYPES else "file system"
+    return f"{text}. It shares its {space} with {other_names}." if others else f"{text}."
 
 
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:
@@ -220,9 +232,7 @@ def _check_machines_on_inactive_storages(
     if affected:
         names = format_names_or_count(affected)
         verb = inflect(affected, "is", "are")
-        noun = inflect(storages, "storage", "storages")
-        storage_names = join_truncated(map(quote, sorted(storages)))
-        text = f"{names} {verb} running with disks on inactive {noun} {storage_names}."
+        text = f"{names} {verb} running with disks on inactive {format_storage_names(storages)}."
         yield Finding(Severity.CRITICAL, text, storages=_list_node_storages(inactive))
 
 

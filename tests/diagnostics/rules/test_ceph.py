@@ -1,9 +1,13 @@
-"""Test that Ceph's health warnings are reported, whichever node runs Ceph."""
+"""Test that Ceph's health warnings are reported, whichever node runs Ceph.
+
+The `truth` of each file in tests/recordings/ceph says what happened.
+"""
 
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, set_resource, set_response
+from tests.support.overrides import Override, set_resource, set_response, set_row
+from tests.support.periods import list_section, replay_state
 from tests.support.replay import Row
 from tests.support.scenarios import Scenario, infrastructure_scenario
 from tests.support.transcripts import assert_golden, assert_no_findings
@@ -72,3 +76,135 @@ def test_ceph_problems_are_reported(monkeypatch: Patch) -> None:
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
 def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert_no_findings(scenario, monkeypatch)
+
+
+def list_ceph_problems(patch, state, *overrides):
+    problems = replay_state(patch, f"ceph/{state}", 0, *overrides).data["attention"]
+    return [problem for problem in problems if "Ceph" in problem]
+
+
+def edit_status(edit):
+    return lambda recorded: edit(recorded["before"][CEPH_STATUS_PATH]["data"])
+
+
+@edit_status
+def mute_all_checks(status):
+    status["health"]["status"] = "HEALTH_OK"
+    for check in status["health"]["checks"].values():
+        check["muted"] = True
+
+
+@pytest.mark.parametrize("state", ["healthy", "after-failed-start", "pool-with-two-copies"])
+def test_a_healthy_ceph_gives_no_problem(monkeypatch, state):
+    answer = replay_state(monkeypatch, f"ceph/{state}", 0)
+    assert "Ceph reports HEALTH_OK." in answer.data["good_news"]
+    assert "Ceph" not in " ".join(answer.data["attention"] + answer.data["not_seen"])
+
+
+@pytest.mark.parametrize("overrides", [(), (mute_all_checks,)], ids=["reported", "muted"])
+@pytest.mark.parametrize(
+    ("state", "expected"),
+    [
+        ("full", 'machines with disks on storages "fast", "vmpool" hang when they write.'),
+        ("pool-at-quota", 'machines with disks on storage "vmpool" hang when they write.'),
+        ("rebooted-while-degraded", "12 of 33 placement groups, which are inactive, so machines"),
+    ],
+)
+def test_hanging_io_is_critical(monkeypatch, state, expected, overrides):
+    (problem,) = list_ceph_problems(monkeypatch, state, *overrides)
+    assert problem.startswith("CRITICAL: Ceph blocks ")
+    assert expected in problem
+
+
+def test_a_pool_at_its_quota_does_not_make_other_pools_hang(monkeypatch):
+    fast = {"type": "storage", "storage": "fast", "node": "pve1", "plugintype": "rbd"}
+    (problem,) = list_ceph_problems(
+        monkeypatch,
+        "pool-at-quota",
+        set_row("/cluster/resources?type=storage", "id", "storage/pve1/fast", **fast),
+        set_row("/storage", "storage", "fast", type="rbd", pool="fast"),
+    )
+    assert 'on storage "vmpool" hang' in problem
+
+
+def test_peering_alone_is_no_alarm(monkeypatch):
+    @edit_status
+    def peer(status):
+        states = [{"count": 21, "state_name": "active+clean"}]
+        states += [{"count": 12, "state_name": "remapped+peering"}]
+        status["pgmap"] |= {"pgs_by_state": states, "inactive_pgs_ratio": 12 / 33}
+
+    assert list_ceph_problems(monkeypatch, "healthy", peer) == []
+
+
+def test_health_err_is_always_critical(monkeypatch):
+    error = edit_status(lambda status: status["health"].update(status="HEALTH_ERR"))
+    assert list_ceph_problems(monkeypatch, "one-monitor-down", error)[0].startswith("CRITICAL: ")
+
+
+def test_an_osd_that_is_down_and_out_is_a_warning(monkeypatch):
+    answer = replay_state(monkeypatch, "ceph/osd-dead-after-recovery", 0)
+    assert "WARNING: 1 of 6 Ceph OSDs is down. Ceph reports HEALTH_OK." in answer.text
+    assert "Ceph" not in " ".join(answer.data["good_news"])
+
+
+def test_an_osd_that_is_out_is_reported_during_the_recovery(monkeypatch):
+    marked_out = edit_status(lambda status: status["health"]["checks"].pop("OSD_DOWN"))
+    (problem,) = list_ceph_problems(monkeypatch, "one-osd-down", marked_out)
+    assert "1 of 6 Ceph OSDs is down. Ceph reports HEALTH_WARN: Degraded data" in problem
+
+
+def test_muted_checks_are_named(monkeypatch):
+    answer = replay_state(monkeypatch, "ceph/one-monitor-down", 0, mute_all_checks)
+    assert "HEALTH_OK. Muted checks: MON_DOWN (1/3 mons down, quorum pve1,pve2)." in answer.text
+
+
+def test_checks_have_a_fixed_order_and_do_not_repeat_each_other(monkeypatch):
+    @edit_status
+    def reverse(status):
+        status["health"]["checks"] = dict(reversed(status["health"]["checks"].items()))
+
+    expected = (
+        "WARNING: Ceph reports HEALTH_WARN: 2 osds down (osd.2, osd.3 on pve2); 1/3 mons down "
+        "(mon.pve2), quorum pve1,pve3; Degraded data redundancy: 272/816 objects degraded "
+        "(33.333%), 33 pgs degraded. See Datacenter > Ceph."
+    )
+    assert list_ceph_problems(monkeypatch, "node-down") == [expected]
+    assert list_ceph_problems(monkeypatch, "node-down", reverse) == [expected]
+
+
+def test_without_monitor_quorum_the_advice_is_a_command_that_does_not_hang(monkeypatch):
+    (problem,) = list_ceph_problems(monkeypatch, "monitor-quorum-lost")
+    assert "check the ceph-mon services" in problem
+    assert "ceph -s" not in problem
+
+
+def test_pools_on_the_same_osds_share_their_free_space(monkeypatch):
+    answer = replay_state(monkeypatch, "ceph/full", 1)
+    (problem,) = [line for line in list_section(answer, "Problems") if "% full" in line]
+    assert 'Storage "vmpool" is 100% full. It shares its free space with storage "fast".' in problem
+    assert "VM 106" not in problem
+    assert "free (shared with vmpool on the same Ceph OSDs)" in answer.text
+
+
+@pytest.mark.parametrize(
+    "override",
+    [
+        set_row("/nodes/pve1/ceph/pool", "pool_name", "fast", crush_rule=1),
+        set_row("/storage", "storage", "fast", monhost="192.0.2.7"),
+    ],
+    ids=["another rule", "an external Ceph"],
+)
+def test_pools_on_other_osds_do_not_share_their_free_space(monkeypatch, override):
+    answer = replay_state(monkeypatch, "ceph/pool-with-two-copies", 2, override)
+    assert "fast (rbd)" in answer.text
+    assert "shared with" not in answer.text
+
+
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
+@pytest.mark.parametrize(
+    ("state", "has_ceph"), [("ceph/healthy", True), ("everyday/after-reboot-of-pve2", False)]
+)
+def test_a_period_says_that_cephs_past_health_is_unknown(monkeypatch, tool, state, has_ceph):
+    answer = replay_state(monkeypatch, state, tool=tool, since="10m")
+    assert ("Ceph's past health: not available" in list_section(answer, "Not checked")) is has_ceph
