@@ -10,6 +10,8 @@ from dataclasses import replace
 
 from ..cluster.inventory.guest_config import build_pending_changes_endpoint
 from ..cluster.tasks.task import Task
+from ..cluster.tasks.task_lists import find_failed_start_of_process
+from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
 from ..transport.endpoints import RESOURCES
@@ -21,6 +23,7 @@ from .overlap import PowerCall
 from .preflight import refuse_if_busy, refuse_if_impossible
 from .request import (
     ACTION_BY_TASK_TYPE,
+    TASK_TYPES_WITH_FOLLOW_UP,
     PowerRequest,
     fetch_live_state,
     fetch_machine,
@@ -29,10 +32,7 @@ from .request import (
 )
 from .wait import wait_for_outcome
 
-# These tasks end before their action is complete: a VM's reboot task when the guest is down, and
-# an HA task when the request is queued.
-TASK_TYPES_WITH_FOLLOW_UP = ("qmreboot", "hastart", "hastop")
-FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after such a task
+FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after a task with a follow-up
 
 
 def execute_power_action(
@@ -57,7 +57,9 @@ def execute_power_action(
             audit.write("in progress", request.task)
             result = _wait_for_joined_action(request, start_time)
         else:
-            result = request.build_result(request.before, _describe_no_op(request.before))
+            result = request.build_result(
+                request.before, _explain_no_op(request.reader.api, request.before)
+            )
     except BaseException as error:
         call.close()
         call.outcome.set_exception(error)
@@ -151,13 +153,15 @@ def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
     return latest if is_recent and machine.runs != should_run else None
 
 
-def _describe_no_op(machine: Machine) -> str:
+def _explain_no_op(api: Api, machine: Machine) -> str:
     message = f"{machine.label} is already {machine.status}. Nothing was sent."
     if machine.status == "stopped":
         if machine.ha in ("started", "migrate", "relocate"):
             message += " HA may start the machine again: Datacenter > HA says that it should run."
         if machine.lock == "backup":
             message += " A backup is in progress and may start the machine again."
+    elif find_failed_start_of_process(fetch_power_tasks(api, machine), machine, api.now):
+        message = f"The last start of {machine.label} failed. {UNCONFIRMED_BOOT} Nothing was sent."
     return message
 
 

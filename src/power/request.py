@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from ..cluster.inventory.machines import parse_live_status
 from ..cluster.inventory.parsing import parse_machine
-from ..cluster.tasks.task import Task
+from ..cluster.tasks.task import Task, parse_start_time
 from ..cluster.tasks.task_lists import fetch_machine_tasks
 from ..diagnostics.explanations.machines import (
     build_isolated_node_error,
@@ -30,6 +30,9 @@ ACTION_BY_TASK_TYPE: dict[str, Action] = {
     f"{kind.task}{action}": action for kind in KINDS.values() for action in TARGET_STATUS_BY_ACTION
 }
 ACTION_BY_TASK_TYPE |= {"hastart": "start", "hastop": "shutdown"}
+# These tasks end before their action is complete: a VM's reboot task when the guest is down, and
+# an HA task when the request is queued.
+TASK_TYPES_WITH_FOLLOW_UP = ("qmreboot", "hastart", "hastop")
 
 
 @dataclass
@@ -120,7 +123,7 @@ def fetch_later_tasks(api: Api, machine: Machine, upid: str) -> list[Task]:
 
     Examples are the start that follows a VM's reboot task, and the tasks that HA runs.
     """
-    start_time = int(upid.split(":")[4], 16)
+    start_time = parse_start_time(upid)
     tasks = fetch_power_tasks(api, machine)
     return [task for task in tasks if task.start_time >= start_time and task.upid != upid]
 

@@ -4,12 +4,14 @@ import time
 from dataclasses import replace
 from typing import TypedDict
 
+from ..cluster.history.lifetimes import START_TYPES
 from ..cluster.inventory.guest_agent import fetch_addresses
 from ..cluster.inventory.guest_config import build_pending_changes_endpoint, fetch_config
 from ..cluster.inventory.machines import build_live_status_endpoint, parse_live_status
 from ..cluster.tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
-from ..cluster.tasks.task import build_task_path, is_success
+from ..cluster.tasks.task import build_task_path, is_success, parse_start_time
 from ..diagnostics.explanations.start_failures import (
+    UNCONFIRMED_BOOT,
     describe_resource_shortages,
     explain_last_start_failure,
     explain_start_error,
@@ -24,11 +26,18 @@ from ..transport.failover import choose_url
 from ..transport.reader import ClusterReader
 from .advice import (
     advise_after_failure,
+    advise_forced_stop,
     advise_on_held_lock,
     describe_pending_outcome,
     describe_status,
 )
-from .request import PowerRequest, fetch_later_tasks, fetch_machine, fetch_power_tasks
+from .request import (
+    TASK_TYPES_WITH_FOLLOW_UP,
+    PowerRequest,
+    fetch_later_tasks,
+    fetch_machine,
+    fetch_power_tasks,
+)
 
 POWER_TIMEOUT = 45.0  # seconds; MCP clients commonly give up after 60
 # A container whose start has failed briefly appears to run, so its status needs time to settle.
@@ -59,7 +68,8 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
     while True:
         machine, exit_status = _fetch_progress(api, request, machine, exit_status)
         elapsed = time.monotonic() - start_time
-        if exit_status and request.has_reached_target_status(machine, elapsed):
+        has_target_status = request.has_reached_target_status(machine, elapsed)
+        if exit_status and has_target_status and _probe_started(api, request, machine, exit_status):
             message = _explain_success(api, request, machine, exit_status, elapsed)
             return request.build_result(machine, message)
         if not exit_status:
@@ -77,13 +87,32 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
             if later_tasks and later_tasks[0].failed:
                 follow_up = later_tasks[0]
                 follow_up_error = str(follow_up.status)
-                if machine.ha == "error" or not machine.managed:  # otherwise HA will retry
+                will_ha_retry = machine.managed and machine.ha != "error" and not has_target_status
+                if not will_ha_retry:
                     raise _explain_failure(api, request, machine, follow_up_error, follow_up.upid)
         if elapsed > POWER_TIMEOUT:
             return _explain_unfinished(api, request, machine, exit_status, follow_up_error)
         time.sleep(min(1.0, 0.1 + elapsed / 4))
         if machine.status == "unknown":  # only waiting may move to another node of the cluster
             api = api.with_url(api.route.urls[0])
+
+
+def _probe_started(api: Api, request: PowerRequest, machine: Machine, exit_status: str) -> bool:
+    """Whether a start task has succeeded, if the action needs one.
+
+    The status "running" only means that a process exists. QEMU may hang while it opens a disk.
+    """
+    has_follow_up = request.task.split(":")[5] in TASK_TYPES_WITH_FOLLOW_UP
+    if request.target_status == "stopped" or (is_success(exit_status) and not has_follow_up):
+        return True
+    since = parse_start_time(request.task)
+    starts = [
+        task
+        for task in fetch_power_tasks(api, machine)
+        if task.type in START_TYPES and (task.is_running or task.end_time >= since)
+    ]
+    # A token without Sys.Audit does not see the start that root runs on its behalf.
+    return any(task.succeeded for task in starts) if starts else is_success(exit_status)
 
 
 def _fetch_progress(
@@ -177,11 +206,15 @@ def _explain_failure(
         else:
             explanation = explain_start_error(reader, after, request.before.node, reason)
         sentences += [explanation, *_explain_start_effects(api, request)]
+    status = describe_status(after)
     if "can't lock" in exit_status:
         advice = advise_on_held_lock(request, fetch_power_tasks(api, after))
+    elif "start:" in upid and after.status == "running":
+        status = UNCONFIRMED_BOOT
+        advice = f"If the guest hangs, {advise_forced_stop(request)}"
     else:
         advice = advise_after_failure(request, after, exit_status)
-    return ProxmoxError(" ".join(filter(None, sentences)), f"{describe_status(after)} {advice}")
+    return ProxmoxError(" ".join(filter(None, sentences)), f"{status} {advice}")
 
 
 def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:

@@ -14,8 +14,10 @@ from ..diagnostics.rules.base import (
     record_errors_as_unchecked,
     run_rules,
 )
+from ..diagnostics.rules.disks import DISK_HEALTH_RULE
 from ..diagnostics.rules.nodes import NODE_MEMORY_RULE
 from ..diagnostics.rules.registry import select_rules
+from ..transport.endpoint import DEFAULT_GAP_LABEL
 from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
@@ -35,6 +37,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     machine_details.fetch_node_load,
     machine_details.fetch_guest_details,
     machine_details.fetch_config_details,
+    machine_details.fetch_replication_details,
     machine_details.fetch_pending_changes,
     machine_details.fetch_snapshot_details,
 )
@@ -57,6 +60,8 @@ def fetch_details(selection: Selection) -> Details:
     reader = selection.reader
     context = _build_rule_context(selection)
     rules = select_rules(context.topic)
+    if selection.filters.is_empty and not selection.wants_details:
+        rules = [rule for rule in rules if rule is not DISK_HEALTH_RULE]  # it wakes sleeping disks
     online = context.online
     reader.prefetch(*collect_endpoints(rules), nodes=online)
     details = Details()
@@ -92,7 +97,7 @@ def fetch_details(selection: Selection) -> Details:
 
 def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
     """Run a function that fetches machine details. Record an exception as an unchecked item."""
-    with record_errors_as_unchecked(selection.reader, "some details"):
+    with record_errors_as_unchecked(selection.reader, DEFAULT_GAP_LABEL):
         return fetcher(selection)
     return Details()
 

@@ -5,7 +5,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import timezone
-from itertools import accumulate
 from typing import NamedTuple
 from zoneinfo import available_timezones
 
@@ -14,19 +13,17 @@ from ..diagnostics.timeline.phrases import QUOTED_ERROR
 from ..models import Event, ProxmoxError
 from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
+from ..transport.endpoint import DEFAULT_GAP_LABEL
 from ..transport.endpoints import PERMISSIONS
 from ..transport.reader import ClusterReader
 from ..transport.time_zone import UTC_NAMES
 
 MAX_FINDING_CHARS = 2_000
-MAX_SECTION_LINES = 20
-MAX_SECTION_CHARS = 10_000
 NUMBER = re.compile(r"\d+")
 
 PROBLEMS = "Problems"
 NOTES = "Notes"
 NOT_CHECKED = "Not checked"
-LESS_SEVERE_REMARK = "none of them more severe"  # for the problems that a section omits
 FIXED_OFFSET_REMARK = (
     "so all times use the current offset, even those before a clock change; to fix this, install "
     "or update the Python package tzdata"
@@ -88,15 +85,6 @@ def format_events(events: list[Event], findings: list[Finding]) -> list[str]:
     return lines
 
 
-def truncate_section(lines: list[str], remark: str) -> list[str]:
-    """Shorten a long section. The last line then says how many lines were omitted."""
-    count = sum(chars <= MAX_SECTION_CHARS for chars in accumulate(map(len, lines)))
-    if len(lines) <= min(count, MAX_SECTION_LINES):
-        return lines
-    count = min(count, MAX_SECTION_LINES - 1)
-    return [*lines[:count], f"And {len(lines) - count} more, {remark}."]
-
-
 def explain_local_time(reader: ClusterReader) -> str:
     """State the time and its zone. Example: Fri 2026-12-25 19:44 CET (Europe/Paris)."""
     now = reader.fetch_time_formatter().format_now()
@@ -153,7 +141,7 @@ def record_optional_timeouts(reader: ClusterReader) -> None:
     """
     listed_nodes = {gap.node for gap in reader.gaps if gap.timed_out}
     for node in reader.timeouts.keys() - listed_nodes:
-        reader.gaps.add("some details", reader.timeouts[node], node)
+        reader.gaps.add(DEFAULT_GAP_LABEL, reader.timeouts[node], node)
 
 
 def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:

@@ -105,7 +105,11 @@ class Api:
         url = self.url
         node = parse_node_from_path(path)
         try:
-            return getattr(self.clients_by_url[url](path), method)(**params)
+            data = getattr(self.clients_by_url[url](path), method)(**params)
+            # proxmoxer returns a body that it cannot decode, such as a truncated one, as "errors".
+            if not (isinstance(data, dict) and isinstance(data.get("errors"), bytes)):
+                return data
+            failure = build_not_proxmox_error(url)
         except ResourceException as error:
             failure = error_from_response(error, url, node, self.settings)
         except requests.HTTPError as error:

@@ -11,6 +11,8 @@ from .connection import parse_node_from_path
 T_co = TypeVar("T_co", covariant=True)
 CacheKey = tuple[str, object]
 
+DEFAULT_GAP_LABEL = "some details"
+OPTIONAL = ""  # as a gap label
 LIST_TIMEOUT = 10.0
 EXTENDED_LIST_TIMEOUT = 25.0  # a tool call with `since` or `details` sends many more requests
 PROBE_TIMEOUT = 8.0  # for the requests that test a node; leaves time to confirm a timeout
@@ -31,8 +33,8 @@ class Endpoint(Generic[T_co]):
 
     Attributes:
         path: The API path. `{node}` is a placeholder for a node's name.
-        gap_label: The name to show under "Not checked" if the request fails. If the label is empty,
-            the request is optional.
+        gap_label: The name to show under "Not checked" if the request fails. OPTIONAL if the
+            answer is complete without the response, or if the caller reports the failure.
         timeout: Seconds to wait for the response.
         cache_ttl: Seconds for which later tool calls may reuse the parsed response.
         max_age: The maximum age of a cached response, if cache_ttl is too long for this caller.
@@ -47,7 +49,7 @@ class Endpoint(Generic[T_co]):
     """
 
     path: str
-    gap_label: str = ""
+    gap_label: str = DEFAULT_GAP_LABEL
     timeout: float = LIST_TIMEOUT
     cache_ttl: float = 0.0
     max_age: float | None = None

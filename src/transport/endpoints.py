@@ -6,7 +6,7 @@ sends; they are not validated. Proxmox omits most fields that it has no value fo
 
 from typing import TypedDict
 
-from .endpoint import DETAIL_TIMEOUT, PROBE_TIMEOUT, Endpoint
+from .endpoint import PROBE_TIMEOUT, Endpoint
 from .values import Flag, Number
 
 Permissions = dict[str, dict[str, int]]  # by path and privilege: 1 if it propagates, otherwise 0
@@ -99,32 +99,14 @@ HaStatusRow = TypedDict(
 )
 
 
-class ReplicationJob(TypedDict, total=False):
-    """A replication job, from /cluster/replication or from nodes/{node}/replication.
-
-    Only the node's response includes `error` and the times.
-    """
-
-    id: str
-    guest: Number
-    target: str
-    disable: Flag
-    error: str
-    last_sync: Number
-    next_sync: Number
-
-
 NODES: Endpoint[list[ResourceRow]] = Endpoint("nodes")
 # Each node broadcasts its rows every 10 s. They stay for five minutes after the node stops.
 RESOURCES: Endpoint[list[ResourceRow]] = Endpoint(
     "cluster/resources", "cluster-wide list of machines and storages"
 )
-PERMISSIONS: Endpoint[Permissions] = Endpoint("access/permissions")
+PERMISSIONS: Endpoint[Permissions] = Endpoint("access/permissions", "the token's privileges")
 CLUSTER_STATUS: Endpoint[list[ClusterStatusRow]] = Endpoint("cluster/status", "quorum")
 HA_STATUS: Endpoint[list[HaStatusRow]] = Endpoint("cluster/ha/status/current", "HA status")
 NODE_STATUS: Endpoint[NodeStatus] = Endpoint(
     "nodes/{node}/status", "live node metrics", PROBE_TIMEOUT
-)
-REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
-    "cluster/replication", "replication jobs", DETAIL_TIMEOUT
 )

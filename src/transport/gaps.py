@@ -9,6 +9,8 @@ from .cache import Ttl
 from .errors import NotProxmoxError, TokenRejectedByNodeError, is_timeout
 
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
+NO_RESPONSE = "no response in time"
+STILL_BEING_READ = "still being read, try again in a minute"
 DISK_QUERY_ADVICE = (
     f"For disk health, call list_storage in {Ttl.RECENT_DISK_LIST // MINUTE} minutes: a failed "
     "disk query is not repeated sooner."
@@ -41,9 +43,7 @@ class GapLog:
         if isinstance(reason, str):
             gap = Gap(subject, reason, node)
         elif is_timeout(reason):
-            gap = Gap(
-                subject, "no response in time", node, advice or TIMEOUT_ADVICE, timed_out=True
-            )
+            gap = Gap(subject, NO_RESPONSE, node, advice or TIMEOUT_ADVICE, timed_out=True)
         else:
             if reason.status >= 595 or isinstance(
                 reason, NotProxmoxError | TokenRejectedByNodeError
@@ -53,7 +53,11 @@ class GapLog:
         self._gaps.add(gap)
 
     def __iter__(self) -> Iterator[Gap]:
-        return iter(sorted(self._gaps))
+        gaps = sorted(self._gaps)
+        silent_nodes = {gap.node for gap in gaps if gap.timed_out}
+        for gap in gaps:
+            is_stuck = gap.reason == STILL_BEING_READ and gap.node in silent_nodes
+            yield gap._replace(reason=NO_RESPONSE) if is_stuck else gap
 
 
 def _describe_error(error: ProxmoxError) -> str:

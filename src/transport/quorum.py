@@ -9,7 +9,7 @@ from typing import NamedTuple, TypedDict
 from ..text.times import MINUTE
 from .api import Api
 from .connection import CONNECT_TIMEOUT
-from .endpoint import DETAIL_TIMEOUT, Endpoint
+from .endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
 from .endpoints import CLUSTER_STATUS, HA_STATUS, HaStatusRow
 from .errors import NotProxmoxError
 from .reader import ClusterReader
@@ -29,7 +29,7 @@ QDeviceStatus = TypedDict(
 )
 
 COROSYNC_NODES: Endpoint[list[CorosyncNode]] = Endpoint(
-    "cluster/config/nodes", timeout=DETAIL_TIMEOUT
+    "cluster/config/nodes", OPTIONAL, DETAIL_TIMEOUT
 )
 # Proxmox returns {} if there is no QDevice, and also if the queried node does not run it.
 QDEVICE: Endpoint[QDeviceStatus] = Endpoint("cluster/config/qdevice", "QDevice")
@@ -37,6 +37,7 @@ QDEVICE_CONNECTED = "Connected"
 # In the status of a node's LRM. Older versions do not mention the watchdog, which an active LRM
 # always holds. An LRM stays active while its HA machines are stopped.
 ACTIVE_WATCHDOG_PATTERN = re.compile(r"watchdog active|\(active,")
+IDLE_SERVICE_STATES = ("stopped", "disabled", "ignored", "error", "freeze")
 OLD_TIMESTAMP_MARKER = "old timestamp"  # in an HA daemon's status if its timestamp is 30 s old
 MAX_RESET_DELAY = 5 * MINUTE  # a node that is still up this long without quorum has no watchdog
 
@@ -103,7 +104,17 @@ def fetch_nodes_with_active_watchdog(reader: ClusterReader) -> set[str]:
         for row in reader.fetch_list(HA_STATUS)
         if row.get("type") == "lrm" and row["node"] in reader.online
         if ACTIVE_WATCHDOG_PATTERN.search(row["status"]) or _probe_hidden_watchdog(reader, row)
+        # A drained node has released its watchdog, although Proxmox prints "watchdog active".
+        if "maintenance mode" not in row["status"] or _probe_active_machines(reader, row["node"])
     }
+
+
+def _probe_active_machines(reader: ClusterReader, node: str) -> bool:
+    return any(
+        row.get("type") == "service" and row.get("state") not in IDLE_SERVICE_STATES
+        for row in reader.fetch_list(HA_STATUS)
+        if row.get("node") == node
+    )
 
 
 def _probe_hidden_watchdog(reader: ClusterReader, lrm: HaStatusRow) -> bool:
@@ -114,9 +125,5 @@ def _probe_hidden_watchdog(reader: ClusterReader, lrm: HaStatusRow) -> bool:
     """
     if OLD_TIMESTAMP_MARKER not in lrm["status"] or fetch_quorum(reader)[1] is not False:
         return False
-    has_machines = any(
-        row.get("state") == "started" and row["node"] == lrm["node"]
-        for row in reader.fetch_list(HA_STATUS)
-    )
     earliest = max(reader.fetch_boot_time(lrm["node"]), reader.now - MAX_RESET_DELAY)
-    return has_machines and lrm["timestamp"] > earliest
+    return _probe_active_machines(reader, lrm["node"]) and lrm["timestamp"] > earliest

@@ -12,11 +12,11 @@ from typing import Any, NamedTuple, TypeVar, cast
 from ..models import ProxmoxError
 from ..text.times import TimeFormatter
 from .api import Api, wait_for_result
-from .cache import Request
-from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, CacheKey, Cost, Endpoint
+from .cache import Request, is_answered
+from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, OPTIONAL, CacheKey, Cost, Endpoint
 from .endpoints import NODE_STATUS, NODES, PERMISSIONS, ResourceRow
 from .errors import NotProxmoxError, is_timeout
-from .gaps import DISK_QUERY_ADVICE, GapLog
+from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog
 from .permissions import has_privilege
 from .throttle import LOCALLY_SERVED_RRD_PATH, Throttle
 from .time_zone import CLUSTER_ZONE, NODE_TIME, ClusterZone, choose_time_zone
@@ -27,7 +27,7 @@ K = TypeVar("K")
 D = TypeVar("D", bound=Mapping[str, object])
 
 GRACE_TIMEOUT = 1.0  # seconds for a request that starts near or after the call's deadline
-OPTIONAL_NODE_STATUS = replace(NODE_STATUS, gap_label="", timeout=DETAIL_TIMEOUT)
+OPTIONAL_NODE_STATUS = replace(NODE_STATUS, gap_label=OPTIONAL, timeout=DETAIL_TIMEOUT)
 
 
 class PendingRequest(NamedTuple):
@@ -35,6 +35,7 @@ class PendingRequest(NamedTuple):
 
     request: Request
     deadline: float
+    timeout: float  # of the endpoint that started the request
 
 
 class ClusterReader:
@@ -122,21 +123,31 @@ class ClusterReader:
     def fetch(self, endpoint: Endpoint[T], node: str = "") -> T | ProxmoxError:
         """Return the parsed response, or the error if the request fails.
 
-        If the endpoint has a `gap_label`, a failure is also recorded as an unchecked item.
+        Unless the endpoint is optional, a failure is also recorded as an unchecked item.
         """
         endpoint, node = endpoint.for_node(node), node or endpoint.node
         is_offline = self._needs_offline_node(endpoint)
         result = ProxmoxError("offline") if is_offline else self._wait_for_response(endpoint)
         if not isinstance(result, ProxmoxError):
             return result
-        if endpoint.gap_label:
-            is_cached = endpoint.cost is Cost.WAKES_DISKS and is_timeout(result)
-            self.gaps.add(endpoint.gap_label, result, node, DISK_QUERY_ADVICE if is_cached else "")
-        if result.lost or isinstance(result, NotProxmoxError):
+        if not (result.lost or isinstance(result, NotProxmoxError)):
+            self._record_gap(endpoint, result, node)
+            return result
+        request, _, timeout = self._start_request(endpoint)
+        # Proxmox runs smartctl on each disk in turn, which often takes longer than a short wait.
+        has_failed = request.response.done() and not is_answered(request.response)
+        if endpoint.cost is Cost.WAKES_DISKS and timeout <= DETAIL_TIMEOUT and not has_failed:
+            self.gaps.add(endpoint.gap_label, STILL_BEING_READ, node)
+        else:
+            self._record_gap(endpoint, result, node)
             self.timeouts.setdefault(node, result)
-            # A timeout must not hide a problem that the previous cached response reported.
-            return self._start_request(endpoint).request.known_problem or result
-        return result
+        # A timeout must not hide a problem that the previous cached response reported.
+        return request.known_problem or result
+
+    def _record_gap(self, endpoint: Endpoint[Any], error: ProxmoxError, node: str) -> None:
+        if endpoint.gap_label != OPTIONAL:
+            is_cached = endpoint.cost is Cost.WAKES_DISKS and is_timeout(error)
+            self.gaps.add(endpoint.gap_label, error, node, DISK_QUERY_ADVICE if is_cached else "")
 
     def fetch_many(self, endpoints: Mapping[K, Endpoint[T]]) -> dict[K, T | ProxmoxError]:
         """Fetch several endpoints concurrently, and return the results under the same keys."""
@@ -221,11 +232,11 @@ class ClusterReader:
                 thread_pool, timeout = self.throttle.choose_thread_pool_and_timeout(endpoint)
                 request = self.api.start_get(endpoint, thread_pool)
                 deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT))
-                self._requests[endpoint.key] = PendingRequest(request, deadline)
+                self._requests[endpoint.key] = PendingRequest(request, deadline, timeout)
             return self._requests[endpoint.key]
 
     def _wait_for_response(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
-        request, deadline = self._start_request(endpoint)
+        request, deadline, _ = self._start_request(endpoint)
         result: T | ProxmoxError = wait_for_result(request.response, deadline - time.monotonic())
         return result
 

@@ -11,9 +11,15 @@ from tests.support.overrides import (
     apply_to_all_nodes,
     set_resource,
     set_response,
+    set_row,
     set_vm_disks,
 )
-from tests.support.periods import build_other_call, build_period_scenarios, replay_everyday
+from tests.support.periods import (
+    build_other_call,
+    build_period_scenarios,
+    build_recorded_call,
+    replay_everyday,
+)
 from tests.support.replay import RECORDINGS, Replay, load_recording
 from tests.support.scenarios import healthy_scenario
 from tests.support.states import STATE_NAMES, build_scenarios
@@ -22,8 +28,9 @@ from tests.support.transcripts import run_scenario
 STATES = [f"states/{name}" for name in STATE_NAMES]
 STATES += sorted(
     f"{folder}/{path.stem}"
-    for folder in ("everyday", "failover")
+    for folder in ("everyday", "failover", "ceph")
     for path in RECORDINGS.glob(f"{folder}/*.json")
+    if path.stem != "power-no-mon-quorum"  # it has no lists
 )
 PROBLEM = re.compile("CRITICAL: |WARNING: |NOTICE: ")
 MACHINE = re.compile(r"\b(?:VM|CT) (\d+) \(")
@@ -93,10 +100,17 @@ def test_each_machine_has_the_problems_of_the_overview_that_concern_it(monkeypat
 
 FAILING_DISK = {"devpath": "/dev/sda", "health": "FAILED!", "serial": "S1", "used": "LVM"}
 VOLUME_GROUP = {"children": [{"name": "pve", "children": [{"name": "/dev/sda3", "leaf": 1}]}]}
+STORAGE_CONFIGS = [
+    {"storage": "thin", "vgname": "pve"},
+    {"storage": "other", "vgname": "data"},
+    {"storage": "local", "path": "/var/lib/vz"},
+    {"storage": "files", "path": "/tank/files"},
+    {"storage": "fast", "pool": "tank/vms"},
+]
 FAILING_DISKS = (
     apply_to_all_nodes("disks/list", set_response("/nodes/pve1/disks/list", [FAILING_DISK])),
     apply_to_all_nodes("disks/lvm", set_response("/nodes/pve1/disks/lvm", VOLUME_GROUP)),
-    set_response("/storage", [{"storage": "thin", "vgname": "pve"}]),
+    set_response("/storage", STORAGE_CONFIGS),
 )
 
 
@@ -109,7 +123,7 @@ def ask_about_web(patch, *overrides):
     return " ".join(notes), woken, cluster.clock.now
 
 
-@pytest.mark.parametrize(("storage", "is_affected"), [("thin", True), ("local", False)])
+@pytest.mark.parametrize(("storage", "is_affected"), [("thin", True), ("other", False)])
 def test_a_machine_has_the_failing_disk_under_its_storage_and_wakes_no_other_node(
     monkeypatch, storage, is_affected
 ):
@@ -119,14 +133,91 @@ def test_a_machine_has_the_failing_disk_under_its_storage_and_wakes_no_other_nod
     assert woken == ["pve1"]
 
 
+MAY_CONCERN = 'This may concern storage "local", whose underlying disks are unknown.'
+DEGRADED = 'ZFS pool "tank" on pve1 is DEGRADED.'
+DEGRADED_POOL = (
+    set_row("/nodes/pve1/disks/zfs", "name", "tank", health="DEGRADED"),
+    set_response("/storage", STORAGE_CONFIGS),
+    *(
+        set_resource(
+            f"storage/pve1/{name}", type="storage", storage=name, node="pve1", status="available"
+        )
+        for name in ("fast", "files")
+    ),
+)
+
+
+@pytest.mark.parametrize("overrides", [FAILING_DISKS, DEGRADED_POOL], ids=["disk", "pool"])
+def test_a_problem_of_the_node_may_concern_a_directory_that_cannot_be_traced(
+    monkeypatch, overrides
+):
+    assert MAY_CONCERN in ask_about_web(monkeypatch, *overrides)[0]
+
+
+def test_a_directory_on_a_zfs_pool_has_the_problems_of_only_that_pool(monkeypatch):
+    disks = set_vm_disks("qemu/100", "files")
+    notes = ask_about_web(monkeypatch, *FAILING_DISKS, *DEGRADED_POOL, disks)[0]
+    assert DEGRADED in notes
+    assert "/dev/sda" not in notes
+    assert "may concern" not in notes
+
+
+@pytest.mark.parametrize(
+    ("path", "gap"),
+    [
+        ("/storage", "storage configuration"),
+        ("/nodes/pve1/qemu/100/config?current=1", "machine configurations on pve1"),
+    ],
+)
+def test_a_failed_request_does_not_hide_the_degraded_pool_of_a_machine(monkeypatch, path, gap):
+    disks = set_vm_disks("qemu/100", "fast")
+    notes = ask_about_web(monkeypatch, *DEGRADED_POOL, disks, delay_response(path, 60))[0]
+    assert DEGRADED in notes
+    assert f"{gap}: no response in time" in notes
+
+
+def test_a_machine_has_the_full_root_disk_of_its_node(monkeypatch):
+    full = [set_row("/nodes", "node", node, disk=1000, maxdisk=1000) for node in NODES]
+    notes = ask_about_web(monkeypatch, *full, set_vm_disks("qemu/100", "thin"))[0]
+    assert "CRITICAL: The root disk on pve1 is 100% full." in notes
+    assert "pve2" not in notes
+
+
+def test_a_storage_of_the_same_name_on_another_node_does_not_concern_a_machine(ask):
+    """Both nodes have a storage "thin" on a failing disk. Only the VM on pve1 uses its own."""
+    answer = ask(
+        *FAILING_DISKS,
+        *(set_resource(f"qemu/{vm_id}", pool="pair") for vm_id in (100, 300)),
+        set_vm_disks("qemu/100", "thin"),
+        set_vm_disks("qemu/300", "other", node="pve2"),
+        tool="list_machines",
+        pool="pair",
+    )
+    assert [machine["node"] for machine in answer.data["machines"]] == ["pve1", "pve2"]
+    assert "Disk /dev/sda on pve1" in answer.text
+    assert "Disk /dev/sda on pve2" not in answer.text
+
+
+@pytest.mark.parametrize(
+    ("arguments", "wakes_disks"),
+    [({}, False), ({"since": "1h"}, False), ({"details": True}, True), ({"name": "dns"}, True)],
+)
+def test_only_a_filter_or_details_let_a_short_list_wake_disks(monkeypatch, arguments, wakes_disks):
+    cluster = ChangingCluster(build_recorded_call("ceph/healthy").recorded)
+    cluster.start(monkeypatch)
+    assert 0 < len(new_client().get_all_machines(**arguments).machines) <= 10
+    assert bool(cluster.requests_to("/nodes/pve1/disks/list")) is wakes_disks
+
+
 def test_a_machine_on_shared_storage_wakes_no_disks(monkeypatch):
     shared = set_resource("storage/pve1/nas", shared=1)
     assert ask_about_web(monkeypatch, shared, set_vm_disks("qemu/100", "nas"))[1] == []
 
 
 def test_a_question_about_a_machine_does_not_wait_for_sleeping_disks(monkeypatch):
-    notes, _, seconds = ask_about_web(monkeypatch, delay_response("/nodes/pve1/disks/list", 16))
-    assert "Not checked: disk health on pve1" in notes
+    notes, _, seconds = ask_about_web(monkeypatch, delay_response("/nodes/pve1/disks/list", 2))
+    assert "Not checked: disk health on pve1: still being read, try again in a minute." in notes
+    assert "10 minutes" not in notes
     assert seconds < 1.5
 
 

@@ -13,7 +13,7 @@ from src.app.rendering.rows import format_machine_table
 from src.models import Event, Machine, Period, Storage, Totals, Usage
 from src.reports.infrastructure import InfrastructureReport
 from src.reports.machines import MachineReport
-from src.reports.sections import Section, truncate_section
+from src.reports.sections import Section
 from src.reports.storages import StorageReport
 from tests.support.cluster import GIB
 from tests.support.faults import fill_node_memory
@@ -195,7 +195,7 @@ def test_the_zfs_cache_is_mentioned_only_where_it_can_matter(
     assert expected in run_scenario(scenario, monkeypatch)[0].text
 
 
-def test_many_different_backup_failures_do_not_displace_the_machines(monkeypatch):
+def test_many_different_backup_failures_are_all_shown_before_the_machines(monkeypatch):
     vm_ids = range(100, 200)
     errors = {
         f"_{vm_id}": f"no space for {' '.join(words) * 10}"
@@ -213,15 +213,15 @@ def test_many_different_backup_failures_do_not_displace_the_machines(monkeypatch
     scenario = healthy_scenario("", "list_machines", *overrides, details=True)
     result = run_scenario(scenario, monkeypatch)[0]
     assert max(len(result.text), len(json.dumps(result.data))) < MAX_RESPONSE_CHARS
-    assert len(re.findall(r"(?m)^VM \d+ .* \| pve1 \|", result.text)) == 100
-    assert re.search(r"And \d\d more, which a filter shows", result.text)
-    assert 30 < len(result.data["machines"]) == 100 - result.data["not_shown"]
+    for form in (result.text, "\n".join(result.data["notes"])):
+        assert form.count("WARNING: Backup of VM") == 100
+    assert len(result.data["machines"]) == 100 - result.data["not_shown"]
 
 
 def build_lines(count, words=20):
     """Return distinct lines with characters that JSON must escape."""
     digests = (hashlib.sha256(bytes(number)).hexdigest() for number in range(count))
-    return [f"WARNING: {digest}" + ' "größe"' * words for digest in digests]
+    return [digest + ' "größe"' * words for digest in digests]
 
 
 def build_oversized_reports():
@@ -266,10 +266,22 @@ def test_both_forms_stay_within_the_limit_whatever_the_sections_contain(report):
     assert len(report.notes) == 13  # the client's result is unchanged
 
 
-@pytest.mark.parametrize(("count", "words", "kept"), [(100, 1, 19), (10, 200, 5)])
-def test_a_section_with_many_or_long_lines_counts_the_omitted_ones(count, words, kept):
-    lines = build_lines(count, words)
-    assert truncate_section(lines, "all alike") == [
-        *lines[:kept],
-        f"And {count - kept} more, all alike.",
-    ]
+@pytest.mark.parametrize(("count", "is_cut"), [(140, False), (400, True)])
+def test_problems_are_cut_only_at_the_size_limit_and_after_everything_else(count, is_cut):
+    problems = [f"WARNING: Problem {number} {'x' * 240}." for number in range(count)]
+    load = build_lines(12)
+    machine = Machine(vm_id=100, node="pve1", type="qemu", status="running")
+    report = MachineReport(
+        summary="A cluster",
+        notes=load + problems,
+        machines=[replace(machine, vm_id=n) for n in range(100, 999)],
+        after_rows=[Section("Load", load), Section("Problems", problems)],
+    )
+    text, content = render(report)
+    assert max(len(text), len(json.dumps(content, default=vars))) < MAX_RESPONSE_CHARS
+    for form in (text, "\n".join(content["notes"])):
+        shown = [problem for problem in problems if problem in form]
+        assert shown == problems[: len(shown)]
+        assert len(shown) >= 140
+        assert (f"Not shown: the {count - len(shown)} least severe problems" in form) is is_cut
+        assert any(line in form for line in load) is not is_cut

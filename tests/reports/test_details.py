@@ -67,7 +67,7 @@ def test_snapshots_are_reported_as_unknown_if_their_request_times_out(monkeypatc
     text = call_list_machines(monkeypatch, hang, details=True).text
     assert "Snapshots are unknown for 1 machine." in text
     assert "No listed machine has a snapshot" not in text
-    assert "some details on pve1: no response in time" in text
+    assert "snapshots on pve1: no response in time" in text
 
 
 def track_concurrency(cluster, get_queue_name):

@@ -132,7 +132,7 @@ def test_nodes_with_full_memory_are_queried_concurrently(monkeypatch: Patch) -> 
     ("path", "subject"),
     [
         ("storage/fast/rrddata?timeframe=week", "storage forecasts"),
-        ("qemu/112/config?current=1", "some details"),
+        ("qemu/112/config?current=1", "machine configurations"),
     ],
 )
 def test_list_infrastructure_reports_requests_that_timed_out(

@@ -132,7 +132,7 @@ def test_a_disk_that_passes_smart_shows_its_serial_number_only_if_it_has_bad_sec
     assert ("serial SSD1" in result.text) == bool(problems)
 
 
-def test_many_problems_are_counted_and_do_not_displace_the_storages(monkeypatch: Patch) -> None:
+def test_many_problems_are_all_shown_and_do_not_displace_the_storages(monkeypatch: Patch) -> None:
     rows = [
         {"storage": f"tank{n}", "type": "lvmthin", "active": 1, "used": n << 40, "total": n << 40}
         for n in range(1, 61)
@@ -140,7 +140,7 @@ def test_many_problems_are_counted_and_do_not_displace_the_storages(monkeypatch:
     scenario = healthy_scenario("", TOOL, set_response("/nodes/pve1/storage", rows))
     result, _ = run_scenario(scenario, monkeypatch)
     for form in (result.text, "\n".join(result.data["notes"])):
-        assert "And 41 more, none of them more severe." in form
+        assert form.count("is 100% full") == 60
     assert result.data["not_shown"] == 0
 
 

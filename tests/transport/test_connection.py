@@ -191,6 +191,18 @@ def test_each_connection_error_says_how_to_fix_it(
     )
 
 
+@pytest.mark.parametrize("body", [b'{"data": "\xff"}', b'{"data": "UPID:pve1:'])
+def test_a_body_that_cannot_be_decoded_is_a_lost_response(call, sample_cluster, body):
+    async def garble(_):
+        return web.Response(body=body)
+
+    sample_cluster.raw["/nodes/pve2/qemu/106/status/start"] = garble
+    answer = call("start_machine", vm_id=106, node="pve2")
+    assert answer.is_error
+    assert "was lost, so the outcome is unknown" in answer.text
+    assert len(sample_cluster.posts) == 1
+
+
 def test_a_wrong_secret_is_not_blamed_on_the_node_in_the_path(
     cluster: Cluster, connect: Connect
 ) -> None:

@@ -2,10 +2,14 @@
 
 import pytest
 
+from src.models import ProxmoxError
 from src.text.times import MINUTE
+from src.transport.endpoint import OPTIONAL, Endpoint
+from tests.support.cluster import build_stub_reader
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import set_response
+from tests.support.periods import list_section
 from tests.support.scenarios import healthy_scenario, infrastructure_scenario
 from tests.support.transcripts import run_scenario
 
@@ -54,3 +58,30 @@ def test_old_cached_responses_do_not_hide_a_hung_pvedaemon(monkeypatch: Patch) -
         replay.before[f"/nodes/pve1/{path}"] = {"status": 200, "hangs": True}
     replay.clock.sleep(MINUTE)  # the services, disks and thin pools are still cached
     assert "CRITICAL: Node pve1 is not responding" in call_tool("list_infrastructure").text
+
+
+def test_a_failed_request_is_a_gap_unless_its_endpoint_is_optional():
+    error = ProxmoxError("internal error", status=500)
+    reader = build_stub_reader({}, {"new": error, "extra": error})
+    reader.fetch(Endpoint("extra", OPTIONAL))
+    assert list(reader.gaps) == []
+    reader.fetch(Endpoint("new"))
+    assert [(gap.subject, gap.reason) for gap in reader.gaps] == [
+        ("some details", "internal error")
+    ]
+
+
+@pytest.mark.parametrize(
+    ("path", "subject"),
+    [
+        ("/nodes/pve3/qemu/400/agent/get-fsinfo", "file systems of VMs"),
+        ("/nodes/pve3/qemu/400/pending", "pending changes"),
+        ("/nodes/pve3/qemu/400/snapshot", "snapshots"),
+        ("/nodes/pve3/qemu/400/status/current", "live machine status"),
+        ("/cluster/ha/rules", "HA rules"),
+        ("/access/permissions", "the token's privileges"),
+    ],
+)
+def test_the_list_for_a_node_names_the_details_that_it_could_not_read(ask, path, subject):
+    answer = ask(set_response(path, None, 500, "got timeout"), tool="list_machines", node="pve3")
+    assert list_section(answer, "Not checked")[0].startswith(subject)

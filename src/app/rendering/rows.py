@@ -125,6 +125,7 @@ def _format_details(machine: Machine) -> dict[str, str]:
         "Start at boot": YES_OR_NO[machine.starts_at_boot],
         "Snapshots": _format_snapshots(machine),
         "Last backup": _format_last_backup(machine),
+        "Replication": machine.replication or "",
     }
 
 

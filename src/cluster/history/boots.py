@@ -141,15 +141,27 @@ def fetch_last_shutdown(reader: ClusterReader, node: str) -> Task | None:
     return _fetch_shutdown(reader, sorted(tasks, key=lambda task: task.start_time), reader.now)
 
 
-def probe_shutting_down(reader: ClusterReader, node: str) -> bool:
-    """Whether an online node's stopall task is running, or has just ended and nothing followed."""
-    return any(
-        (task.is_running or task == fetch_last_shutdown(reader, node))
-        and task.start_time > reader.fetch_boot_time(node)
-        for task in reader.fetch_list(CLUSTER_TASKS)
-        if task.node == node and is_shutdown_task(task)
-        if task.overlaps(reader.now - MAX_SHUTDOWN_DELAY, math.inf)
-    )
+def probe_shutting_down(history: TaskHistory, node: str) -> bool:
+    """Whether an online node has run its stopall task, and is still stopping or moving machines.
+
+    That includes the ten minutes after the last departure, and any time in which pvestatd stays
+    silent: a machine that cannot move holds up the shutdown without a task.
+    """
+    reader = history.reader
+    jobs = [
+        job for job in history.list_jobs(node) if job.type == "startall" or is_shutdown_task(job)
+    ]
+    if not jobs or not is_shutdown_task(stopall := jobs[-1]):
+        return False
+    tasks = history.list_node_tasks(node, stopall.start_time)
+    last_departure = stopall.end_time or math.inf
+    for task in tasks:
+        if task.operation in DEPARTURES and task.start_time < last_departure + MAX_SHUTDOWN_DELAY:
+            last_departure = max(last_departure, task.end_time or math.inf)
+    if last_departure < reader.now - MAX_SHUTDOWN_DELAY and node in reader.reporting:
+        return False
+    is_shutdown = last_departure == math.inf or _fetch_shutdown(reader, tasks, reader.now)
+    return bool(is_shutdown) and stopall.start_time > reader.fetch_boot_time(node)
 
 
 def fetch_next_boot(history: TaskHistory, node: str, time: float) -> Boot | None:

@@ -7,7 +7,7 @@ from typing import NamedTuple, TypedDict
 from ...models import ProxmoxError
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
-from ...transport.endpoint import Endpoint
+from ...transport.endpoint import OPTIONAL, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.throttle import MAX_CONCURRENT_REQUESTS
 from ...transport.values import Row, parse_bool, parse_rows
@@ -55,14 +55,18 @@ class Refusal(NamedTuple):
 
 
 # Only a node with Ceph installed can report its status, but every node knows the Ceph hosts.
-CEPH_STATUS: Endpoint[CephStatus] = Endpoint("cluster/ceph/status", cache_ttl=Ttl.CEPH_STATUS)
+CEPH_STATUS: Endpoint[CephStatus] = Endpoint(
+    "cluster/ceph/status", OPTIONAL, cache_ttl=Ttl.CEPH_STATUS
+)
 CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
     "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
 )
 CEPH_TIMEOUT = 8.0  # a node waits 5 s for Ceph before it responds with an error
-NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint("nodes/{node}/ceph/status", timeout=CEPH_TIMEOUT)
-MONITORS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/mon", timeout=CEPH_TIMEOUT)
-OSD_TREE: Endpoint[OsdTree] = Endpoint("nodes/{node}/ceph/osd", timeout=CEPH_TIMEOUT)
+NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint(
+    "nodes/{node}/ceph/status", OPTIONAL, CEPH_TIMEOUT
+)
+MONITORS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/mon", OPTIONAL, CEPH_TIMEOUT)
+OSD_TREE: Endpoint[OsdTree] = Endpoint("nodes/{node}/ceph/osd", OPTIONAL, CEPH_TIMEOUT)
 CEPH_POOLS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/pool", "Ceph pools", CEPH_TIMEOUT)
 NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
 
@@ -135,4 +139,4 @@ def fetch_refusal(
 def _build_safety_endpoint(host: str, daemon: Daemon) -> Endpoint[Row]:
     """The response has `safe`, which is 0 or 1 before Proxmox VE 9, and perhaps a `status`."""
     path = f"nodes/{host}/ceph/cmd-safety?service={daemon.service}&id={daemon.id}&action=stop"
-    return Endpoint(path, timeout=CEPH_TIMEOUT, throttle_per_node=True, parse=dict)
+    return Endpoint(path, OPTIONAL, CEPH_TIMEOUT, throttle_per_node=True, parse=dict)

@@ -75,7 +75,9 @@ CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=Non
 ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
 )
-VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint("nodes/{node}/disks/lvm", timeout=5.0)
+VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint(
+    "nodes/{node}/disks/lvm", "volume groups", timeout=5.0
+)
 
 
 def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from ...models import FileSystem, Machine, ProxmoxError
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
-from ...transport.endpoint import Endpoint
+from ...transport.endpoint import OPTIONAL, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_int, parse_rows
 from .guest_config import fetch_machines_with_configs, parse_ip, parse_mac
@@ -51,6 +51,7 @@ def build_addresses_endpoint(
     path = f"{machine.path}/{resource}"
     return Endpoint(
         path,
+        OPTIONAL,  # many guests have no agent
         timeout=timeout,
         cache_ttl=Ttl.MISSING_AGENT if (machine.uptime or 0) > Ttl.MISSING_AGENT else 0,
         cached_error=NO_AGENT_ERROR,
@@ -98,7 +99,12 @@ def fetch_file_systems(
     node's three pvedaemon workers for seconds.
     """
     endpoints = {
-        vm.vm_id: Endpoint(f"{vm.path}/agent/get-fsinfo", timeout=1.0, parse=parse_file_systems)
+        vm.vm_id: Endpoint(
+            f"{vm.path}/agent/get-fsinfo",
+            "file systems of VMs",
+            timeout=1.0,
+            parse=parse_file_systems,
+        )
         for vm in vms
     }
     return {

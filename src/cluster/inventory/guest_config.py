@@ -79,6 +79,7 @@ class Volume(NamedTuple):
     storage: str
     kind: VolumeKind
     size: int | None  # as configured, in bytes
+    replicate: bool = True  # False if replication jobs skip the volume
 
 
 class Device(NamedTuple):
@@ -123,17 +124,9 @@ class GuestConfig(NamedTuple):
         return list(dict.fromkeys(disk.storage for disk in self.disks))
 
 
-def fetch_configs(
-    reader: ClusterReader, machines: Iterable[Machine], subject: str = ""
-) -> dict[int, GuestConfig]:
-    """Fetch the machines' configurations concurrently, and return them by vm_id.
-
-    A machine is omitted if its request fails. Pass `subject` to show such failures under that label
-    in the "Not checked" section of the tool's result.
-    """
-    responses = reader.fetch_many(
-        {machine.vm_id: build_config_endpoint(machine, subject) for machine in machines}
-    )
+def fetch_configs(reader: ClusterReader, machines: Iterable[Machine]) -> dict[int, GuestConfig]:
+    """Fetch the machines' configurations concurrently, by vm_id. Failed requests are omitted."""
+    responses = reader.fetch_many({m.vm_id: build_config_endpoint(m) for m in machines})
     return {
         vm_id: parse_config(response)
         for vm_id, response in responses.items()
@@ -147,19 +140,19 @@ def fetch_config(reader: ClusterReader, machine: Machine) -> GuestConfig | None:
 
 
 def fetch_machines_with_configs(
-    reader: ClusterReader, machines: Collection[Machine], subject: str = ""
+    reader: ClusterReader, machines: Collection[Machine]
 ) -> list[tuple[Machine, GuestConfig]]:
     """Like `fetch_configs`, but return each machine together with its configuration."""
-    configs = fetch_configs(reader, machines, subject)
+    configs = fetch_configs(reader, machines)
     return [(machine, configs[machine.vm_id]) for machine in machines if machine.vm_id in configs]
 
 
-def build_config_endpoint(machine: Machine, subject: str = "") -> Endpoint[Row]:
+def build_config_endpoint(machine: Machine) -> Endpoint[Row]:
     # Without `current`, Proxmox includes pending changes, which apply at the next start.
     query = "?current=1" if machine.runs else ""
     path = f"{machine.path}/config{query}"
     return Endpoint(
-        path, subject, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.GUEST_CONFIG, throttle_per_node=True
+        path, "machine configurations", DETAIL_TIMEOUT, Ttl.GUEST_CONFIG, throttle_per_node=True
     )
 
 
@@ -184,7 +177,9 @@ def parse_config(config: Row) -> GuestConfig:
         elif not name.startswith("/"):
             kind = _parse_volume_kind(prefix, properties, name)
             storage = name.partition(":")[0]
-            volumes.append(Volume(option, name, storage, kind, _parse_volume_size(properties)))
+            size = _parse_volume_size(properties)
+            replicate = properties.get("replicate") not in ("0", "no", "off", "false")
+            volumes.append(Volume(option, name, storage, kind, size, replicate))
         elif not parse_bool(properties.get("shared")):  # a shared path exists on all nodes
             devices.append(
                 Device(DeviceKind.DIRECTORY if prefix == "mp" else DeviceKind.DISK, name)
@@ -277,7 +272,9 @@ def _parse_volume_size(properties: Properties) -> int | None:
 
 
 def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[str]]:
-    return Endpoint(f"{machine.path}/pending", timeout=DETAIL_TIMEOUT, parse=parse_pending_changes)
+    return Endpoint(
+        f"{machine.path}/pending", "pending changes", DETAIL_TIMEOUT, parse=parse_pending_changes
+    )
 
 
 def parse_pending_changes(data: object) -> list[str]:

@@ -9,7 +9,7 @@ from typing import TypedDict
 
 from ...models import KINDS, Machine
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_number, parse_rows
@@ -104,13 +104,13 @@ def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float
 def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample]:
     """Fetch the latest metrics of one node, or of all nodes if `node` is None."""
     path = f"cluster/metrics/export?history=1&start-time={int(reader.now) - METRICS_WINDOW}"
-    endpoint: Endpoint[MetricsExport] = Endpoint(path, timeout=DETAIL_TIMEOUT)
+    endpoint: Endpoint[MetricsExport] = Endpoint(path, "disk I/O of machines", DETAIL_TIMEOUT)
     # `node-list` limits the request to one node. Without it, one pveproxy worker queries every node
     # in turn, and waits up to 20 s for each node that hangs. A standalone host rejects the
     # parameter.
     if node and len(reader.nodes) > 1:
         filtered = replace(endpoint, path=f"{path}&node-list={node}")
-        error = reader.fetch_error(filtered)
+        error = reader.fetch_error(replace(filtered, gap_label=OPTIONAL))
         if not error or error.status != 400:  # the parameter is unknown before Proxmox VE 9.0.8
             endpoint = filtered
     return parse_rows(reader.fetch_dict(endpoint).get("data"))

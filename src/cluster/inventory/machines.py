@@ -92,7 +92,7 @@ def _probe_stale_lock(machine: Machine, history: TaskHistory) -> bool:
 
 
 def build_live_status_endpoint(machine: Machine) -> Endpoint[GuestStatus]:
-    return Endpoint(f"{machine.path}/status/current", timeout=5.0)
+    return Endpoint(f"{machine.path}/status/current", "live machine status", timeout=5.0)
 
 
 def parse_live_status(row: GuestStatus, machine: Machine) -> Machine:

@@ -2,16 +2,19 @@
 
 import re
 from enum import Enum, auto
+from operator import attrgetter
 from typing import TypedDict
 
-from ...models import Machine
+from ...models import Machine, Storage
+from ...text.formatting import group_by
 from ...text.sanitize import quote
-from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ...transport.endpoints import HA_STATUS, PERMISSIONS, REPLICATION_JOBS
+from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.endpoints import HA_STATUS, PERMISSIONS
 from ...transport.quorum import COROSYNC_NODES, QDEVICE
 from ...transport.reader import ClusterReader
-from ...transport.values import Flag, parse_bool, parse_int
-from .guest_config import GuestConfig, VolumeKind
+from ...transport.values import Flag, parse_bool
+from .guest_config import GuestConfig, Volume, VolumeKind
+from .replication import fetch_replica_nodes
 from .storages import fetch_node_storages
 
 
@@ -48,11 +51,13 @@ class HaResource(TypedDict, total=False):
     group: str
 
 
-CLUSTER_OPTIONS: Endpoint[ClusterOptions] = Endpoint("cluster/options", timeout=DETAIL_TIMEOUT)
-HA_RULES: Endpoint[list[HaRule]] = Endpoint("cluster/ha/rules", timeout=DETAIL_TIMEOUT)
+CLUSTER_OPTIONS: Endpoint[ClusterOptions] = Endpoint("cluster/options", OPTIONAL, DETAIL_TIMEOUT)
+HA_RULES: Endpoint[list[HaRule]] = Endpoint("cluster/ha/rules", OPTIONAL, DETAIL_TIMEOUT)
 # Proxmox VE 8 has HA groups instead of rules.
-HA_GROUPS: Endpoint[list[HaGroup]] = Endpoint("cluster/ha/groups", timeout=DETAIL_TIMEOUT)
-HA_RESOURCES: Endpoint[list[HaResource]] = Endpoint("cluster/ha/resources", timeout=DETAIL_TIMEOUT)
+HA_GROUPS: Endpoint[list[HaGroup]] = Endpoint("cluster/ha/groups", "HA rules", DETAIL_TIMEOUT)
+HA_RESOURCES: Endpoint[list[HaResource]] = Endpoint(
+    "cluster/ha/resources", "HA rules", DETAIL_TIMEOUT
+)
 REBOOT_ENDPOINTS = (CLUSTER_OPTIONS, HA_RULES, HA_STATUS, COROSYNC_NODES, QDEVICE, PERMISSIONS)
 
 GuestConfigs = dict[int, GuestConfig]  # by vm_id
@@ -138,15 +143,46 @@ def fetch_migration_obstacles(
     if not config:
         return [*obstacles, "a configuration that could not be read"]
     obstacles += (device.label for device in config.devices)
-    unshared = fetch_unshared_storages(reader, {machine.node, *targets})
-    # An administrator can move disks to another storage during a migration, but HA cannot.
-    moves_disks = not machine.managed or targets & fetch_replica_nodes(reader, machine)
-    obstacles += (
-        f"{volume.kind.value} on unshared storage {volume.storage}"
-        for volume in config.volumes
-        if volume.storage in unshared and (volume.kind is VolumeKind.ISO or not moves_disks)
-    )
+    storages = group_by(fetch_node_storages(reader, []), attrgetter("storage"))
+    for volume in config.volumes:
+        # An administrator can move disks to another storage during a migration, but HA cannot.
+        if volume.storage in storages and (machine.managed or volume.kind is VolumeKind.ISO):
+            copies = storages[volume.storage]
+            if text := _fetch_volume_obstacle(reader, machine, config, volume, copies, targets):
+                obstacles.append(f"{volume.kind.value} {text}")
     return list(dict.fromkeys(obstacles))
+
+
+def _fetch_volume_obstacle(
+    reader: ClusterReader,
+    machine: Machine,
+    config: GuestConfig,
+    volume: Volume,
+    storages: list[Storage],
+    targets: set[str],
+) -> str:
+    """Say why a volume cannot move, or return "". `storages` has its storage once for each node.
+
+    HA copies local disks and cloud-init drives to the storage of the same name on the target.
+    """
+    usable = targets & {storage.nodes[0] for storage in storages if storage.active is not False}
+    is_shared = any(storage.shared for storage in storages)
+    if is_shared and usable == targets:
+        return ""
+    if is_shared or volume.kind is VolumeKind.ISO:
+        return f"on unshared storage {volume.storage}"
+    if targets and not usable:
+        return f"on storage {volume.storage} that no target node has"
+    if volume.kind is VolumeKind.CLOUD_INIT:
+        return ""
+    replicas = fetch_replica_nodes(reader, machine)
+    if replicas and not volume.replicate:
+        return f"{volume.option} with replicate=0"
+    # A container is stopped for its migration, so ZFS and Btrfs can send its snapshots along.
+    moves_snapshots = machine.type == "lxc" and storages[0].type in ("zfspool", "btrfs")
+    if config.has_snapshots and not (moves_snapshots or usable & replicas):
+        return f"on local storage {volume.storage} with snapshots and no replica"
+    return ""
 
 
 def _apply_ha_rule(rule: HaRule, nodes: set[str], machines: list[Machine]) -> set[str]:
@@ -164,39 +200,6 @@ def _is_in_rule(machine: Machine, rule: HaRule) -> bool:
     return str(machine.vm_id) in re.findall(r"\d+", str(rule.get("resources")))
 
 
-def fetch_unshared_storages(reader: ClusterReader, nodes: set[str]) -> set[str]:
-    """Return the storages that are local, or that one of the `nodes` cannot use."""
-    storages = fetch_node_storages(reader, [])
-    usable = {(s.storage, s.nodes[0]) for s in storages if s.shared and s.active is not False}
-    return {
-        storage.storage
-        for storage in storages
-        if any((storage.storage, node) not in usable for node in nodes)
-    }
-
-
-def fetch_replica_nodes(reader: ClusterReader, machine: Machine) -> set[str]:
-    """Return the nodes to which an enabled job replicates a machine's disks."""
-    return {
-        job["target"]
-        for job in reader.fetch_list(REPLICATION_JOBS)
-        if parse_int(job.get("guest")) == machine.vm_id and not parse_bool(job.get("disable"))
-    }
-
-
-def fetch_unreplicated_machines(
-    reader: ClusterReader, machines: list[Machine], configs: GuestConfigs
-) -> list[Machine]:
-    """Return the machines that have a disk on a local storage, and no replication job."""
-    local = {s.storage for s in fetch_node_storages(reader, []) if not s.shared}
-    return [
-        machine
-        for machine in machines
-        if machine.vm_id in configs and local.intersection(configs[machine.vm_id].storages)
-        if not (fetch_replica_nodes(reader, machine) or reader.fetch_error(REPLICATION_JOBS))
-    ]
-
-
 def probe_ha_ignores_machines(reader: ClusterReader) -> bool:
     """Whether HA is disarmed in mode "ignore". /cluster/resources keeps the HA states even then."""
     return any(row.get("resource_mode") == "ignore" for row in reader.fetch_list(HA_STATUS))
@@ -210,6 +213,8 @@ def fetch_ha_rules(reader: ClusterReader, machines: list[Machine]) -> list[HaRul
     rules = reader.fetch_list(HA_RULES)
     if (error := reader.fetch_error(HA_RULES)) and error.status == 501:
         rules = _fetch_ha_groups_as_rules(reader)
+    elif error:
+        reader.gaps.add("HA rules", error)
     return [
         rule
         for rule in rules

@@ -13,6 +13,7 @@ from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_number, parse_rows
 from .ceph import CEPH_POOLS, fetch_ceph_host
+from .disks import ZFS_POOLS
 from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
 
 # A node checks its storages one by one, and needs 4 to 6 s to find out that an NFS server is gone.
@@ -45,6 +46,7 @@ StorageConfig = TypedDict(
         "storage": str,
         "type": str,
         "nodes": str,  # comma-separated; missing means all nodes
+        "path": str,  # for a directory
         "vgname": str,  # for LVM
         "pool": str,  # for ZFS, such as rpool/data, and for Ceph RBD
         "data-pool": str,  # for Ceph RBD with erasure coding
@@ -53,7 +55,9 @@ StorageConfig = TypedDict(
     },
     total=False,
 )
-STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint("storage", timeout=DETAIL_TIMEOUT)
+STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint(
+    "storage", "storage configuration", DETAIL_TIMEOUT
+)
 
 
 def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
@@ -91,9 +95,29 @@ def fetch_storages_in_pool(reader: ClusterReader, node: str, name: str) -> list[
     return sorted(
         (node, str(row["storage"]))
         for row in reader.fetch_list(STORAGE_CONFIGS)
-        if name in (row.get("vgname"), str(row.get("pool")).partition("/")[0])
-        and node in str(row.get("nodes") or node).split(",")
+        if name == _parse_pool(row) and node in str(row.get("nodes") or node).split(",")
     )
+
+
+def _parse_pool(config: StorageConfig) -> str:
+    """Return a storage's volume group or ZFS pool. A pool is mounted at /NAME by default."""
+    location = config.get("vgname") or config.get("pool") or config.get("path") or ""
+    return location.strip("/").partition("/")[0]
+
+
+def fetch_untraced_storages(reader: ClusterReader, node: str) -> list[tuple[str, str]]:
+    """Return the node and the name of each local storage that may be on any of the node's disks."""
+    pools = {row.get("name") for row in reader.fetch_list(ZFS_POOLS, node)}
+    traced = {
+        row["storage"]
+        for row in reader.fetch_list(STORAGE_CONFIGS)
+        if "path" not in row or _parse_pool(row) in pools
+    }
+    return [
+        (node, storage.storage)
+        for storage in fetch_node_storages(reader, [])
+        if storage.nodes == [node] and not storage.shared and storage.storage not in traced
+    ]
 
 
 def fetch_ceph_storages(reader: ClusterReader) -> list[tuple[str, str]]:

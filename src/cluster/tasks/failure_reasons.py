@@ -76,7 +76,8 @@ def fetch_log_tail(reader: ClusterReader, path: str) -> str:
 
 
 def _fetch_log(reader: ClusterReader, path: str) -> list[str]:
-    return reader.fetch_list(Endpoint(f"{path}/log?limit=0", timeout=5.0, parse=parse_log_lines))
+    endpoint = Endpoint(f"{path}/log?limit=0", "task logs", timeout=5.0, parse=parse_log_lines)
+    return reader.fetch_list(endpoint)
 
 
 def parse_failure_reason(status: str, log: list[str]) -> str:

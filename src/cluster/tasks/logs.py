@@ -17,7 +17,10 @@ WHOLE_LOG = 0
 
 
 def build_log_endpoint(
-    task: Task, parse: Callable[[object], T], max_lines: int = WHOLE_LOG, gap_label: str = ""
+    task: Task,
+    parse: Callable[[object], T],
+    max_lines: int = WHOLE_LOG,
+    gap_label: str = "task logs",
 ) -> Endpoint[T]:
     """Return the endpoint for a task's log. The log of a finished task is cached."""
     return Endpoint(

@@ -170,3 +170,7 @@ def parse_log_lines(data: object) -> list[str]:
 def build_task_path(upid: str) -> str:
     """Return the API path of a task. Only the node that ran the task can serve this path."""
     return f"nodes/{upid.split(':')[1]}/tasks/{upid}"
+
+
+def parse_start_time(upid: str) -> int:
+    return int(upid.split(":")[4], 16)

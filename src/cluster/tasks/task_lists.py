@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 from ...models import Machine
 from ...text.formatting import group_by
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_number, parse_rows
@@ -34,6 +34,8 @@ REPORTED_FAILURE_TYPES = re.compile(
     r"(qm|vz)start|vzdump|.*(migrate|restore|clone|snapshot|rollback)|startall|bulk.*|prune.*"
     r"|qmmove|move_volume|resize|(qm|vz)(create|destroy|template)|acme.*|ceph.*"
 )
+LOCK_ERROR = re.compile("is locked|can't lock")  # such a task did nothing
+MAX_UPTIME_LAG = 15  # seconds, in /cluster/resources
 # A node rotates its task index at this size and keeps one old file, so a smaller list has lost no
 # tasks. A line of the index has the UPID, the end time in eight digits, and the exit status.
 INDEX_ROTATION_BYTES = 50_000
@@ -245,7 +247,7 @@ def fetch_history(
     ]
     # While pvestatd is stopped, a finished backup stays listed as running. Its log shows the end.
     backups = [task for task in recent if task.is_running and task.type == "vzdump" and task.upid]
-    logs = fetch_vzdump_logs(reader, backups, gap_label="")
+    logs = fetch_vzdump_logs(reader, backups, OPTIONAL)
     recent = [logs[task].task if task in logs else task for task in recent]
     responses = {node: reader.fetch(NODE_TASKS, node) for node in nodes}
     indexes = {node: index for node, index in responses.items() if isinstance(index, NodeTaskIndex)}
@@ -291,6 +293,26 @@ def find_last_failed_start(tasks: Iterable[Task]) -> Task | None:
     ]
     last = max(starts + stops, key=lambda task: task.start_time, default=None)
     return last if last and last.failed else None
+
+
+def find_failed_start_of_process(
+    tasks: Iterable[Task], machine: Machine, now: float
+) -> Task | None:
+    """Return the failed start that launched a running VM's process, unless another one succeeded.
+
+    If QEMU hangs while it opens a disk, the task times out, but Proxmox reports the VM as running.
+    A container is different: it has an uptime only once its init process runs.
+    """
+    launch = now - (machine.uptime or 0)
+    starts = [
+        task
+        for task in tasks
+        if task.type == "qmstart" and task.overlaps(launch - MAX_UPTIME_LAG, math.inf)
+        if not (task.found_machine_running or LOCK_ERROR.search(str(task.status)))
+    ]
+    if not (machine.uptime and all(task.failed for task in starts)):
+        return None
+    return next((task for task in starts if task.start_time <= launch + MAX_UPTIME_LAG), None)
 
 
 def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task]:

@@ -12,6 +12,7 @@ from ...cluster.tasks.task_lists import fetch_machine_tasks, find_last_failed_st
 from ...models import KINDS, Machine
 from ...text.formatting import format_bytes, format_percent, join_present, join_truncated
 from ...text.sanitize import quote
+from ...transport.endpoint import OPTIONAL
 from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
@@ -21,9 +22,13 @@ STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
 # Failures of LXC itself, of which only its debug log has all details.
 LXC_FAILURE_PATTERN = re.compile(f"lxc|startup for container|another process|^{LXC_ERROR.pattern}")
 VAGUE_QEMU_ERRORS = ("QEMU exited with code 1", "failed: got timeout")
+UNCONFIRMED_BOOT = (
+    "A process exists, so its status is running, but the guest may never have booted. Check its "
+    "console and its storage."
+)
 ASK_BEFORE_STOPPING_ADVICE = "Ask the user before stopping another machine."
 # The request is slow if any storage is inactive, so it gets a short timeout.
-SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label="", timeout=1.0)
+SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label=OPTIONAL, timeout=1.0)
 
 
 def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:

@@ -38,6 +38,11 @@ def format_days_left(days: int) -> str:
     return f"full {when} at its recent rate"
 
 
+def explain_last_sync(reader: ClusterReader, time: int | None) -> str:
+    when = time and reader.fetch_time_formatter().format_when(time)
+    return f"last synced {when}" if when else "never synced"
+
+
 def fetch_storage_problems(
     reader: ClusterReader, nodes: Collection[str]
 ) -> dict[tuple[str, str], str]:

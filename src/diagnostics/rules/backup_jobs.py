@@ -10,7 +10,7 @@ from ...text.formatting import inflect, join_truncated, pluralize
 from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
 from .base import Finding, RuleContext, Severity
@@ -112,7 +112,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
 def _build_included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:
     path = f"cluster/backup/{job.id}/included_volumes"
     return Endpoint(
-        path, timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.BACKUP_VOLUMES, shows_problem=_has_omissions
+        path, OPTIONAL, DETAIL_TIMEOUT, Ttl.BACKUP_VOLUMES, shows_problem=_has_omissions
     )
 
 

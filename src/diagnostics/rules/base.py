@@ -7,10 +7,11 @@ from enum import IntEnum
 from threading import Lock
 from typing import Any, NamedTuple
 
-from ...cluster.inventory.guest_config import fetch_machines_with_configs
+from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import fetch_nodes
 from ...cluster.inventory.snapshot import fetch_machines_and_history
+from ...cluster.inventory.storages import fetch_node_storages
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine, Node, ProxmoxError
 from ...text.formatting import format_repeat_count
@@ -18,9 +19,11 @@ from ...text.times import TimeFormatter
 from ...transport.endpoint import Endpoint
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
+from ..explanations.storages import format_storage_names
 
 MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
 NodeStorages = Collection[tuple[str, str]]  # the names of a node and of a storage on that node
+ROOT_DISK = "root disk"  # as a storage name; every start writes its task log there
 
 log = logging.getLogger("mcp-proxmox")
 
@@ -124,8 +127,15 @@ class RuleContext:
         if self.is_cluster_wide or self.topic is Topic.NODE:
             return None
         live = [machine for machine in self.fetch_machines() if machine.live]
-        configs = fetch_machines_with_configs(self.reader, live)
-        return {(machine.node, name) for machine, config in configs for name in config.storages}
+        configs = fetch_configs(self.reader, live)
+        used = set()
+        for machine in live:
+            if config := configs.get(machine.vm_id):
+                names = config.storages
+            else:  # a failed request must not hide a problem
+                names = [storage.storage for storage in fetch_node_storages(self.reader, [])]
+            used |= {(machine.node, name) for name in names}
+        return used
 
     def covers(self, vm_id: int | None) -> bool:
         """Return True if the rules should report on the machine with this ID.
@@ -149,13 +159,15 @@ class Finding(NamedTuple):
     """One result of a health check.
 
     `times` says when the reported events happened, if the timeline may have the same events.
-    `storages` are the storages that a finding of Topic.STORAGE concerns.
+    `storages` are the storages that a finding of Topic.STORAGE concerns. `suspects` are those
+    that it may concern, because they cannot be traced to their disks.
     """
 
     severity: Severity
     text: str
     times: Sequence[float] = ()
     storages: NodeStorages = ()
+    suspects: NodeStorages = ()
     rule: "Rule | None" = None  # filled in by `run_rules`
 
 
@@ -190,8 +202,19 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
     with record_errors_as_unchecked(context.reader, rule.subject):
         findings.extend(rule.check(context))
     if rule.topic is Topic.STORAGE and (used := context.fetch_used_storages()) is not None:
-        findings = [f for f in findings if any(storage in used for storage in f.storages)]
+        used = {*used, *((node, ROOT_DISK) for node in context.node_names)}
+        findings = list(_select_findings(findings, used))
     return [finding._replace(rule=rule) for finding in findings]
+
+
+def _select_findings(findings: list[Finding], used: set[tuple[str, str]]) -> Iterator[Finding]:
+    """Yield the findings that concern the `used` storages, or that may concern them."""
+    for finding in findings:
+        if used.intersection(finding.storages):
+            yield finding
+        elif names := format_storage_names(name for _, name in used.intersection(finding.suspects)):
+            doubt = f"This may concern {names}, whose underlying disks are unknown."
+            yield finding._replace(text=f"{finding.text} {doubt}")
 
 
 @contextmanager

@@ -24,6 +24,7 @@ from ...cluster.inventory.storages import (
     fetch_ceph_storages,
     fetch_shared_storage_names,
     fetch_storages_in_pool,
+    fetch_untraced_storages,
 )
 from ...models import Disk, ProxmoxError, share
 from ...text.formatting import (
@@ -38,8 +39,8 @@ from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
 from ...transport.api import wait_for_all, wait_for_result
 from ...transport.cache import Ttl
-from ...transport.endpoint import Endpoint
-from ...transport.gaps import DISK_QUERY_ADVICE
+from ...transport.endpoint import OPTIONAL, Endpoint
+from ...transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
 from ...transport.reader import ClusterReader
 from ...transport.values import Number, parse_int, parse_number, parse_rows
 from ..explanations.storages import format_storage_names
@@ -75,7 +76,7 @@ THIN_POOLS: Endpoint[list[ThinPoolRow]] = Endpoint(
 )
 # Available since Proxmox VE 9.3.
 SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
-    "cluster/san/status", timeout=5.0, cache_ttl=Ttl.MULTIPATH_STATUS
+    "cluster/san/status", OPTIONAL, timeout=5.0, cache_ttl=Ttl.MULTIPATH_STATUS
 )
 
 
@@ -99,7 +100,9 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
         contents, storages = _explain_disk_contents(context, disk.node, row)
         usage = f"used for {contents}" if contents else "unused"
         text = f"Disk {_describe_disk_problems(disk)}. It is {usage}. {_advise(disk, contents)}"
-        yield Finding(Severity.WARNING, text, storages=storages)
+        is_unrelated = not contents or parse_int(row.get("osdid")) is not None
+        suspects = () if is_unrelated else fetch_untraced_storages(reader, disk.node)
+        yield Finding(Severity.WARNING, text, storages=storages, suspects=suspects)
     if problems := join_truncated((_describe_disk_problems(d) for d, _ in disks[limit:]), "; "):
         yield Finding(Severity.WARNING, f"More disks have problems: {problems}.")
 
@@ -124,7 +127,7 @@ def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
 def _record_unread_smart_attributes(reader: ClusterReader, node: str, row: DiskRow) -> None:
     query = row.get("smart_problems")
     if query and not query.done():
-        reader.gaps.add("SMART attributes", "still being read, try again in a minute", node)
+        reader.gaps.add("SMART attributes", STILL_BEING_READ, node)
     elif query and isinstance(error := wait_for_result(query, 0), ProxmoxError):
         reader.gaps.add("SMART attributes", error, node, DISK_QUERY_ADVICE)
 
@@ -186,7 +189,8 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
             severity = Severity.CRITICAL if has_failed else Severity.WARNING
             is_healthy = False
             storages = fetch_storages_in_pool(reader, pool.node, pool.name)
-            yield Finding(severity, text, storages=storages)
+            suspects = fetch_untraced_storages(reader, pool.node)
+            yield Finding(severity, text, storages=storages, suspects=suspects)
     if pools and is_healthy and not any(reader.fetch_error(ZFS_POOLS, n) for n in context.online):
         nodes = sorted({pool.node for pool in pools})
         subject = inflect(pools, f"ZFS pool {quote(pools[0].name)}", f"All {len(pools)} ZFS pools")
@@ -281,9 +285,10 @@ def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Fi
     return Finding(severity, text, storages=[(node, storage) for node in states_by_node])
 
 
+DISK_HEALTH_RULE = Rule("disk health", Topic.STORAGE, check_disk_health)
 RULES = (
     Rule("ZFS pools", Topic.STORAGE, check_zfs_pools, (ZFS_POOLS,)),
     Rule("thin pools", Topic.STORAGE, check_thin_pool_metadata, (THIN_POOLS,)),
     Rule("multipath LUNs", Topic.STORAGE, check_multipath, (SAN_STATUS,)),
-    Rule("disk health", Topic.STORAGE, check_disk_health),
+    DISK_HEALTH_RULE,
 )

@@ -11,6 +11,7 @@ from ...cluster.tasks.task_lists import (
     NODE_TASKS,
     TYPES_LEAVING_MACHINE_RUNNING,
     TaskHistory,
+    find_failed_start_of_process,
     find_unresolved_failures,
 )
 from ...cluster.tasks.task_types import Operation
@@ -20,7 +21,11 @@ from ...text.names import join_machine_names, join_or_count
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR
 from ...transport.reader import ClusterReader
-from ..explanations.start_failures import explain_recovered_storage, explain_start_error
+from ..explanations.start_failures import (
+    UNCONFIRMED_BOOT,
+    explain_recovered_storage,
+    explain_start_error,
+)
 from .base import Finding, MachinesById, Rule, RuleContext, Severity, Topic
 
 MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with delays, takes minutes
@@ -112,6 +117,22 @@ def _explain_machines_left_without_disks(reader: ClusterReader, machines: list[M
     return f"{join_machine_names(diskless)} {verb} no disks until a restore succeeds."
 
 
+def check_unconfirmed_boots(context: RuleContext) -> Iterator[Finding]:
+    """Report the VMs whose process is left over from a failed start, however long ago."""
+    reader = context.reader
+    history = context.fetch_history()
+    for machine in context.fetch_machines():
+        if machine.vm_id not in history.failed_ids:
+            continue
+        if task := find_failed_start_of_process(
+            history.list_tasks(machine.vm_id), machine, reader.now
+        ):
+            reason = quote(fetch_failure_reason(reader, task.path, task.status))
+            when = reader.fetch_time_formatter().format_when(task.end_time)
+            text = f"Start of {machine.label} failed {when}: {reason}. {UNCONFIRMED_BOOT}"
+            yield Finding(Severity.WARNING, text, [task.end_time])
+
+
 def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
     """Report the start tasks that have been running for much longer than a start takes."""
     reader = context.reader
@@ -134,5 +155,6 @@ def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:
 
 RULES = (
     Rule("failed tasks", Topic.MACHINE, check_failed_tasks, (CLUSTER_TASKS, NODE_TASKS)),
+    Rule("failed tasks", Topic.STATUS, check_unconfirmed_boots, (CLUSTER_TASKS,)),
     Rule("stuck starts", Topic.MACHINE, check_stuck_starts, (CLUSTER_TASKS,)),
 )

@@ -254,10 +254,11 @@ def _probe_ha_in_use(reader: ClusterReader) -> bool:
 def check_services(context: RuleContext) -> Iterator[Finding]:
     """Report enabled services that are not running, except on nodes that boot or shut down."""
     reader = context.reader
+    history = context.fetch_history()
     settled = [
         node
         for node in context.online
-        if not (probe_booting(context.fetch_history(), node) or probe_shutting_down(reader, node))
+        if not (probe_booting(history, node) or probe_shutting_down(history, node))
     ]
     nodes_by_service: dict[str, list[str]] = defaultdict(list)
     for node, service in reader.fetch_node_rows(SERVICES, settled):

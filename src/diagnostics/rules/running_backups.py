@@ -12,7 +12,7 @@ from ...text.times import DAY, HOUR
 from .base import Finding, RuleContext, Severity
 
 MIN_SLOW_BACKUP_DURATION = 2 * HOUR
-SLOW_BACKUP_RATIO = 10  # compared with the last backup of the same container
+SLOW_BACKUP_RATIO = 10  # compared with the last backup of the same container to the same storage
 
 
 def check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Iterator[Finding]:
@@ -55,12 +55,13 @@ def _explain_slow_container(context: RuleContext, task: Task, logs: list[BackupL
         return ""
     seconds = int(context.reader.now) - log.find_start(math.inf)
     for earlier in logs:
-        if (result := earlier.results.get(machine.vm_id)) and result.is_good:
+        result = earlier.results.get(machine.vm_id)
+        if result and result.is_good and earlier.storage == log.storage:
             usual = result.end_time - earlier.find_start(result.end_time)
             if seconds < max(MIN_SLOW_BACKUP_DURATION, SLOW_BACKUP_RATIO * usual):
                 break
             return (
                 f"It has spent {format_duration(seconds)} on {machine.short}, whose last backup "
-                f"took {format_duration(usual)}."
+                f"to that storage took {format_duration(usual)}."
             )
     return ""

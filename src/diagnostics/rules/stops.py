@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from ...cluster.history.boots import probe_booting
-from ...cluster.history.ha import fetch_ha_starts
-from ...cluster.history.lifetimes import format_user, get_lifetime
+from ...cluster.history.ha import HaStart, fetch_ha_starts
+from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
 from ...cluster.history.runs import Ending, fetch_runs
 from ...cluster.history.stops import Stop, StopCause, fetch_last_stops
 from ...cluster.inventory.guest_config import fetch_configs
-from ...cluster.inventory.reboot_impact import fetch_replica_nodes
+from ...cluster.inventory.replication import fetch_replica_nodes
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
 from ...cluster.tasks.task_types import Operation
@@ -30,7 +30,6 @@ from ..explanations.stops import explain_stop, format_stop_margin
 from .base import Finding, Rule, RuleContext, Severity, Topic, format_occasions
 
 MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
-ONBOOT_CHECK_LABEL = "start at boot of stopped machines"
 MIN_REPORTED_RESTARTS = 10  # in one day
 MAX_RESTART_PAUSE = 5 * MINUTE  # a stop and a start that are this close count as a restart
 
@@ -82,7 +81,7 @@ def _check_unexpected_stops(reader: ClusterReader, stops: list[Stop]) -> Iterato
 
 def _fetch_onboot_ids(reader: ClusterReader, stops: list[Stop]) -> set[int]:
     """Return the IDs of the stopped machines that are set to start at boot."""
-    configs = fetch_configs(reader, [stop.machine for stop in stops], ONBOOT_CHECK_LABEL)
+    configs = fetch_configs(reader, [stop.machine for stop in stops])
     return {vm_id for vm_id, config in configs.items() if config.starts_at_boot}
 
 
@@ -95,7 +94,7 @@ def _check_requested_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator
     stops = sorted(stops, key=lambda stop: -stop.time)
     if len(stops) > MAX_ONBOOT_LOOKUPS:
         reason = f"only the last {MAX_ONBOOT_LOOKUPS} of this week's {len(stops)} are checked"
-        reader.gaps.add(ONBOOT_CHECK_LABEL, reason)
+        reader.gaps.add("start at boot of stopped machines", reason)
         stops = stops[:MAX_ONBOOT_LOOKUPS]
     onboot_ids = _fetch_onboot_ids(reader, stops)
     stops = [stop for stop in stops if stop.machine.vm_id in onboot_ids]
@@ -126,12 +125,9 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     starts_by_cause = group_by(ha_starts, lambda start: (start.lost_node, start.is_certain))
     for (lost_node, is_certain), starts in sorted(starts_by_cause.items()):
         actor = "HA" if is_certain else "HA probably"
-        moments_by_name = {
-            name: [start.task.start_time for start in group]
-            for name, group in group_by(starts, lambda start: start.machine.short).items()
-        }
+        starts_by_name = group_by(starts, lambda start: start.machine.short)
         if lost_node:
-            names = join_or_count(moments_by_name)
+            names = join_or_count(starts_by_name)
             when = times.format_when(*(start.task.start_time for start in starts))
             text = f"{actor} recovered {names} {when} after losing node {lost_node}."
             machines = {start.machine.vm_id: start.machine for start in starts}.values()
@@ -142,14 +138,29 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
                 )
         else:
             names = join_or_count(
-                [
-                    f"{name} {format_occasions(moments, times, history.complete_since)}"
-                    for name, moments in moments_by_name.items()
-                ]
+                [f"{name} {_explain_restarts(history, g)}" for name, g in starts_by_name.items()]
             )
-            pronoun = inflect(moments_by_name, "it", "they")
+            pronoun = inflect(starts_by_name, "it", "they")
             text = f"{actor} restarted {names} because {pronoun} had stopped without a stop task."
         yield Finding(Severity.WARNING, text)
+
+
+def _explain_restarts(history: TaskHistory, starts: list[HaStart]) -> str:
+    """Say when HA restarted one machine, and how often if that is certain.
+
+    The first start on record is not known to be a restart, and a start that failed may have worked.
+    """
+    moments = [start.task.start_time for start in starts]
+    since = min(moments) - MAX_HA_DELAY
+    has_failed_start = any(
+        task.operation is Operation.START and task.failed and task.overlaps(since, max(moments))
+        for task in get_lifetime(history, starts[0].machine).tasks
+    )
+    is_exact = starts[0].is_certain and history.complete_since <= since and not has_failed_start
+    times = history.reader.fetch_time_formatter()
+    if is_exact or len(starts) == 1:
+        return format_occasions(moments, times, history.complete_since)
+    return f"repeatedly {times.format_when(*moments)}"
 
 
 def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:

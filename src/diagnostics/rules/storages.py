@@ -31,7 +31,7 @@ from ...text.sanitize import quote
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ..explanations.storages import format_days_left, format_storage_names, format_usage_trend
-from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
+from .base import ROOT_DISK, Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 GUEST_DISK_CONTENT_TYPES = {"images", "rootdir"}
 CRITICAL_ROOT_DISK_RATIO = 0.995
@@ -90,7 +90,7 @@ def _find_full_root_disks(context: RuleContext) -> Iterator[Storage]:
     for name in context.online:
         node = parse_node(context.reader.nodes[name])
         root_disk = Storage(
-            storage="root disk", type="", nodes=[name], used=node.disk_used, total=node.disk_total
+            storage=ROOT_DISK, type="", nodes=[name], used=node.disk_used, total=node.disk_total
         )
         if root_disk.is_full:
             yield root_disk
@@ -224,8 +224,7 @@ def _check_machines_on_inactive_storages(
     running = [m for m in context.fetch_machines() if m.status == "running" and m.node in nodes]
     affected = []
     storages = set[str]()
-    subject = "machines on inactive storages"
-    for machine, config in fetch_machines_with_configs(context.reader, running, subject):
+    for machine, config in fetch_machines_with_configs(context.reader, running):
         if missing := {name for name in config.storages if (machine.node, name) in lost}:
             affected.append(machine)
             storages |= missing

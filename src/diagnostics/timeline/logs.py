@@ -17,7 +17,7 @@ from ...cluster.tasks.logs import WHOLE_LOG, build_log_endpoint, fetch_vzdump_lo
 from ...cluster.tasks.task import Task, parse_log_lines
 from ...cluster.tasks.task_types import Operation
 from ...cluster.tasks.vzdump_log import BackupLog
-from ...transport.endpoint import Endpoint
+from ...transport.endpoint import OPTIONAL, Endpoint
 from .entry import Entry
 from .scope import TimelineScope
 
@@ -116,9 +116,7 @@ class LogReader:
 
         The caller must limit the number of tasks, usually with `reserve_requests`.
         """
-        logs = fetch_vzdump_logs(
-            self._reader, self._keep_tasks_of_reachable_nodes(tasks), gap_label=""
-        )
+        logs = fetch_vzdump_logs(self._reader, self._keep_tasks_of_reachable_nodes(tasks), OPTIONAL)
         return {task: log for task, log in logs.items() if not log.fetch_error}
 
     def has_unread_backup_jobs(self, since: float) -> bool:
@@ -205,7 +203,7 @@ def _build_log_endpoint(task: Task) -> Endpoint[list[str]]:
     """
     needs_whole_log = task.failed and is_status_vague(str(task.status))
     return build_log_endpoint(
-        task, parse_log_lines, WHOLE_LOG if needs_whole_log else LOG_HEAD_LINES
+        task, parse_log_lines, WHOLE_LOG if needs_whole_log else LOG_HEAD_LINES, OPTIONAL
     )
 
 

@@ -100,7 +100,7 @@ def test_a_failover_is_shown_after_the_shutdown_with_its_nodes(replay_call):
 @pytest.mark.parametrize("name", ["failed-over-after-shutdown", "quorum-lost"])
 def test_restarts_on_an_offline_node_are_not_undercounted_or_blamed_on_root(replay_call, name):
     text = replay_call(name, 0).text
-    assert "CT 200 (pihole) 3 times" in text
+    assert "CT 200 (pihole) repeatedly between 06:14 and 06:15" in text
     assert "HA or root@pam started CT 200 (pihole) on pve1 4 times." in text
     assert "HA or root@pam failed to start CT 200 (pihole)" in text
 

@@ -87,7 +87,7 @@ def test_a_start_with_the_node_is_not_a_restart_by_ha(monkeypatch):
     state = load_scenarios("disk-grown-but-not-inside")[0]
     data = run_scenario(build_other_call(state, "list_infrastructure"), monkeypatch)[0].data
     (warning,) = [line for line in data["attention"] if "HA restarted" in line]
-    assert "VM 110 (dns) twice" in warning
+    assert "VM 110 (dns) repeatedly at 10:25" in warning
     assert "VM 111" not in warning
 
 

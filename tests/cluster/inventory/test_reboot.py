@@ -166,7 +166,7 @@ OBSTACLES = {
     "a strict rule": (set_response("/cluster/ha/rules", [STRICT_RULE]), NO_ALLOWED_NODE),
     "a local disk with a snapshot": (
         set_response(APP_CONFIG, {"scsi0": "local:400/vm-400-disk-0.qcow2", "parent": "before"}),
-        "disk on unshared storage local",
+        "disk on local storage local with snapshots and no replica",
     ),
     "a USB device": (set_response(APP_CONFIG, {"usb0": "host=1-2"}), "USB device 1-2"),
     "a lock": (set_resource("qemu/400", lock="snapshot"), 'lock "snapshot"'),
@@ -255,7 +255,65 @@ def test_ha_cannot_recover_a_machine_whose_disks_are_local_and_not_replicated(mo
     job = {"id": "402-0", "guest": 402, "target": "pve1"}
     text = fetch_text(monkeypatch, "pve3", set_response("/cluster/replication", [job]))
     assert "HA cannot recover VM 400 (app) on another node if pve3 stays down" in text
-    assert "Obstacles to migrating VM 400 (app): disk on unshared storage local." in text
+    assert "Obstacles" not in text
+
+
+APP_JOB = {"id": "400-0", "guest": 400, "target": "pve1"}
+REPLICATED = set_response("/cluster/replication", [APP_JOB])
+JOB_DISABLED = set_response("/cluster/replication", [APP_JOB | {"disable": 1}])
+ONLY_ON_PVE3 = set_resource(
+    "storage/pve3/scratch", type="storage", storage="scratch", node="pve3", status="available"
+)
+ROOT = {"scsi0": "local:vm-400-disk-0"}
+DISK_CASES = {  # the job, the configuration, the obstacle, and whether HA can recover the VM
+    "an ordinary local disk": ((), ROOT, "", False),
+    "a cloud-init drive": (
+        [REPLICATED],
+        ROOT | {"ide2": "local:vm-400-cloudinit,media=cdrom", "parent": "before"},
+        "",
+        True,
+    ),
+    "a disk that the job skips": (
+        [REPLICATED],
+        ROOT | {"scsi1": "local:vm-400-disk-1,replicate=0"},
+        "disk scsi1 with replicate=0",
+        False,
+    ),
+    "a storage that no target has": (
+        [REPLICATED],
+        ROOT | {"scsi1": "scratch:vm-400-disk-0,replicate=0"},
+        "disk on storage scratch that no target node has",
+        False,
+    ),
+    "snapshots with a disabled job": (
+        [JOB_DISABLED],
+        ROOT | {"parent": "before"},
+        "disk on local storage local with snapshots and no replica",
+        False,
+    ),
+}
+
+
+@pytest.mark.parametrize("case", DISK_CASES)
+def test_each_disk_decides_whether_a_machine_can_move_or_be_recovered(monkeypatch, case):
+    jobs, config, obstacle, is_recoverable = DISK_CASES[case]
+    overrides = (*jobs, ONLY_ON_PVE3, set_response(APP_CONFIG, config))
+    text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, *overrides)
+    assert (HOLDS_UP in text) is bool(obstacle)
+    assert (f"VM 400 (app) {HOLDS_UP}. Obstacles to migration: {obstacle}." in text) is bool(
+        obstacle
+    )
+    text = fetch_text(monkeypatch, "pve3", *overrides)
+    assert ("HA cannot recover VM 400" not in text) is is_recoverable
+
+
+@pytest.mark.parametrize(("storage_type", "holds_up"), [("zfspool", False), ("lvmthin", True)])
+def test_a_container_takes_its_snapshots_along_only_on_zfs(monkeypatch, storage_type, holds_up):
+    storages = [set_resource(f"storage/{node}/local", plugintype=storage_type) for node in NODES]
+    config = {"rootfs": "local:subvol-402-disk-0", "parent": "before"}
+    snapshot = set_response("/nodes/pve3/lxc/402/config?current=1", config)
+    text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, snapshot, *storages)
+    assert (f"CT 402 (ct3) {HOLDS_UP}" in text) is holds_up
 
 
 def test_a_replica_on_a_node_that_the_rule_allows_is_no_obstacle(monkeypatch):
@@ -277,6 +335,44 @@ def test_the_reboot_waits_for_a_node_that_is_shutting_down(monkeypatch):
 def test_a_node_is_still_shutting_down_just_after_its_machines(monkeypatch, minutes_ago, must_wait):
     shutdown = add_finished_task("stopall", "", minutes_ago, node="pve2")
     assert ("Wait for pve2" in fetch_text(monkeypatch, "pve1", shutdown)) is must_wait
+
+
+def add_migration(began, ended=None):
+    """Add a migration from pve2. The times are minutes ago."""
+    task = {"type": "qmigrate", "node": "pve2", "id": "300", "user": "root@pam"}
+    task |= {"status": "OK", "endtime": NOW - 60 * ended} if ended else {}
+    return set_row(
+        "/cluster/tasks", "upid", f"qmigrate:{began}", starttime=NOW - 60 * began, **task
+    )
+
+
+@pytest.mark.parametrize(
+    ("overrides", "must_wait"),
+    [
+        pytest.param([add_migration(39)], True, id="a migration is running"),
+        pytest.param([add_migration(39, 20), add_migration(20, 4)], True, id="one has just ended"),
+        pytest.param([set_row("/nodes", "node", "pve2", status="unknown")], True, id="no pvestatd"),
+        pytest.param([add_migration(39, 20)], False, id="the last one ended long ago"),
+        pytest.param([add_migration(5)], False, id="an unrelated migration"),
+    ],
+)
+def test_a_node_is_shutting_down_for_as_long_as_ha_empties_it(monkeypatch, overrides, must_wait):
+    shutdown = add_finished_task("stopall", "", 40, node="pve2")
+    text = fetch_text(monkeypatch, "pve1", shutdown, *overrides)
+    assert ("Wait for pve2" in text) is must_wait
+    assert ("keeps quorum" in text) is not must_wait
+
+
+@pytest.mark.parametrize(("state", "is_reset"), [("migrate", True), ("stopped", False)])
+def test_a_node_in_maintenance_is_reset_only_until_it_is_drained(monkeypatch, state, is_reset):
+    text = fetch_text(
+        monkeypatch,
+        "pve3",
+        keep_two_nodes,
+        set_lrm_status("pve1", "maintenance mode, watchdog active"),
+        set_row(HA_STATUS, "id", "service:vm:100", type="service", node="pve1", state=state),
+    )
+    assert ("resets pve1" in text) is is_reset
 
 
 def test_a_node_that_has_rebooted_counts_for_quorum_again(monkeypatch):

@@ -108,13 +108,30 @@ def test_a_recovery_from_a_replica_has_the_lost_writes_and_the_outage(monkeypatc
 
 
 @pytest.mark.parametrize(
-    ("vm_id", "hours", "is_slow"), [(200, 5, True), (200, 0.5, False), (112, 5, False)]
+    ("vm_id", "hours", "storage", "is_slow"),
+    [
+        (200, 5, "nas", True),
+        (200, 0.5, "nas", False),
+        (112, 5, "nas", False),
+        (200, 5, "usb", False),
+    ],
 )
-def test_a_backup_that_is_at_one_container_for_hours_is_a_warning(ask, vm_id, hours, is_slow):
+def test_a_backup_that_is_at_one_container_for_hours_is_a_warning(
+    ask, vm_id, hours, storage, is_slow
+):
     kind = "lxc" if vm_id == 200 else "qemu"
     begun = (f"INFO: Starting Backup of VM {vm_id} ({kind})",)
-    running = add_backup_task(NOW - int(hours * HOUR), 100, end=begun, status=None, endtime=None)
-    warning = "It has spent 4 h 59 min on CT 200 (ct), whose last backup took 1 min."
+    running = add_backup_task(
+        NOW - int(hours * HOUR),
+        100,
+        options=f"--all 1 --storage {storage}",
+        end=begun,
+        status=None,
+        endtime=None,
+    )
+    warning = (
+        "It has spent 4 h 59 min on CT 200 (ct), whose last backup to that storage took 1 min."
+    )
     assert [warning in line for line in ask(running).data["attention"]] == [True] * is_slow
 
 

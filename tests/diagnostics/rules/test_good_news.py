@@ -36,7 +36,7 @@ def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
         "HA is active and manages 4 machines without errors.",
         "Ceph reports HEALTH_OK.",
         "All 2 ZFS pools on pve1 are ONLINE without errors.",
-        "The only enabled replication job synced successfully at 18:58 (5 min ago).",
+        "Replication covers only VM 100 (web), and synced successfully at 18:58 (5 min ago).",
     ]
 
 

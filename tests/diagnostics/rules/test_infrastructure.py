@@ -127,6 +127,5 @@ def test_findings_are_kept_if_their_rule_later_raises_an_exception(monkeypatch: 
     )
     result, _ = run_scenario(infrastructure_scenario(""), monkeypatch)
     lines = result.data["attention"]
-    assert len(lines) == 20
-    assert lines[-2:] == ["NOTICE: Trouble 18.", "And 11 more, none of them more severe."]
+    assert lines == [f"NOTICE: Trouble {number}." for number in range(30)]
     assert "the rest: unexpected response" in result.text

@@ -36,7 +36,7 @@ class Problem(NamedTuple):
     about: tuple  # VM IDs, nodes and storages
     keywords: tuple[str, ...]
     overrides: tuple
-    subject: str = ""  # a word that may stand for the rule's subject in `not_seen`
+    subject: str = ""  # words, separated by |, that may stand for the rule's subject
 
     def matches(self, finding):
         words = (*map(str, self.about), *self.keywords)
@@ -240,6 +240,10 @@ LATE_CLOCK = (
     set_response("/nodes/pve1/time", {"time": NOW}),
     set_response("/nodes/pve2/time", {"time": NOW - 95}),
 )
+HUNG_START = (
+    set_resource("qemu/112", type="qemu", vmid=112, node="pve1", status="running", uptime=HOUR),
+    add_finished_task_with_age("qmstart", 112, HOUR, "got timeout"),
+)
 CONTAINER_WAITING_FOR_DISK_IO = set_row("/nodes/pve1/lxc", "vmid", 202, pressureiosome="61.00")
 GUEST_PROBLEMS = [
     build_problem("INFO", [202], ["61%"], CONTAINER_WAITING_FOR_DISK_IO),
@@ -249,16 +253,17 @@ GUEST_PROBLEMS = [
     build_problem("WARNING", [200], ["96"], set_resource("qemu/200", disk=96, maxdisk=100)),
     build_problem("WARNING", [900], ["900.conf"], set_resource("qemu/900", **VM_ON_REMOVED_NODE)),
     build_problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
-    build_problem("WARNING", [102], [], *VM_STOPPED_WITHOUT_TASK, subject="stop"),
+    build_problem("WARNING", [102], [], *VM_STOPPED_WITHOUT_TASK, subject="stop|configurations"),
     build_problem("WARNING", [300], [], *VM_RESTARTED_BY_HA),
     build_problem("WARNING", [201], ["12 times"], *VM_RESET_REPEATEDLY),
+    build_problem("WARNING", [112], ["never have booted"], *HUNG_START),
     build_problem("WARNING", [100], ["stuck"], add_running_task("qmstart", 100, 3 * HOUR)),
     build_problem("WARNING", ["pve2"], ["chronyc"], *LATE_CLOCK, subject="clock"),
     build_problem("WARNING", ["usbdisk"], [], set_storage_status("usbdisk", used=99, total=100)),
     build_problem("WARNING", ["archive"], [], *GROWING_STORAGE, subject="forecast"),
     build_problem("WARNING", ["filer"], ["pvesm status"], set_storage_status("filer", active=0)),
     build_problem(
-        "CRITICAL", [100, "filer"], [], set_vm_disks("qemu/100", "filer"), subject="storage"
+        "CRITICAL", [100, "filer"], [], set_vm_disks("qemu/100", "filer"), subject="configurations"
     ),
     build_problem(
         "WARNING",
@@ -359,7 +364,8 @@ def find_reporting_rules(problems):
 def collect_labels_for_unchecked_problem(problem, rule):
     """Return the labels that an answer may use in `not_seen` if `rule` cannot check `problem`."""
     endpoints = (*rule.endpoints, RESOURCES)  # every rule gets its guests from cluster/resources
-    return {problem.subject, rule.subject, *(endpoint.gap_label for endpoint in endpoints)} - {""}
+    labels = (endpoint.gap_label for endpoint in endpoints)
+    return {*problem.subject.split("|"), rule.subject, *labels} - {""}
 
 
 def test_every_rule_is_triggered_by_at_least_one_scenario(monkeypatch):

@@ -4,8 +4,8 @@ import pytest
 
 from tests.support.faults import REPLICATION_JOBS
 from tests.support.mcp_client import Patch
-from tests.support.overrides import set_response, use_health_recording
-from tests.support.scenarios import Scenario, infrastructure_scenario
+from tests.support.overrides import set_resource, set_response, set_vm_disks, use_health_recording
+from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
 from tests.support.transcripts import assert_golden, assert_no_findings
 
 NO_VM_AUDIT = "Permission check failed (/vms/104, VM.Audit)"
@@ -44,3 +44,42 @@ def test_replication_problems_are_reported(monkeypatch: Patch) -> None:
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
 def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert_no_findings(scenario, monkeypatch)
+
+
+JOB = {"id": "100-0", "guest": 100, "target": "pve2"}
+SYNCED = JOB | {"last_sync": NOW - 300, "next_sync": NOW + 600}
+STATUS = "/nodes/pve1/replication"
+SKIPPED_DISK = {"scsi0": "local:a", "scsi1": "local:b,replicate=0"}
+LAST_SYNC = "to pve2, last synced at 18:58 (5 min ago)"
+
+
+@pytest.mark.parametrize(
+    ("name", "overrides", "expected"),
+    [
+        ("100", [], LAST_SYNC),
+        ("101", [], "local disks not replicated"),
+        ("100", [set_response(STATUS, [JOB | {"last_sync": 0}])], "to pve2, never synced"),
+        ("100", [set_response(STATUS, None, 500)], "to pve2, last sync unknown"),
+        (
+            "100",
+            [set_response("/nodes/pve1/qemu/100/config?current=1", SKIPPED_DISK)],
+            f"{LAST_SYNC}, and scsi1 not replicated",
+        ),
+        (
+            "100",
+            [set_response("/cluster/replication", [JOB | {"disable": 1}])],
+            "local disks not replicated",
+        ),
+        ("101", [set_response("/cluster/replication", [])], None),
+        (
+            "112",
+            [set_vm_disks("qemu/112", "nas"), set_resource("storage/pve1/nas", shared=1)],
+            None,
+        ),
+    ],
+)
+def test_the_details_say_whether_a_machine_is_replicated(ask, name, overrides, expected):
+    job = set_response("/cluster/replication", [JOB]), set_response(STATUS, [SYNCED])
+    answer = ask(*job, *overrides, tool="list_machines", name=name)
+    assert answer.data["machines"][0].get("replication") == expected
+    assert (f"Replication: {expected}" in answer.text) is bool(expected)

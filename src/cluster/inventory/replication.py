@@ -1,0 +1,91 @@
+"""Replication jobs, their status, and the disks that they leave out."""
+
+from collections.abc import Collection
+from typing import TypedDict
+
+from ...models import Machine
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.quorum import fetch_quorum
+from ...transport.reader import ClusterReader
+from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
+from .guest_config import GuestConfig, Volume
+from .storages import fetch_node_storages
+
+
+class ReplicationJob(TypedDict, total=False):
+    """A replication job, from /cluster/replication or from nodes/{node}/replication.
+
+    Only the node's response includes `error` and the times.
+    """
+
+    id: str
+    guest: Number
+    target: str
+    disable: Flag
+    error: str
+    last_sync: Number
+    next_sync: Number
+
+
+REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
+    "cluster/replication", "replication jobs", DETAIL_TIMEOUT
+)
+# To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.
+# Proxmox retries a failed job after 5, 10 and 15 minutes, then every 30 minutes.
+REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
+    "nodes/{node}/replication",
+    "replication",
+    timeout=5.0,
+    cache_ttl=Ttl.REPLICATION_STATUS,
+    shows_problem=lambda jobs: any(map(is_failing, parse_rows(jobs))),
+)
+
+
+def parse_vm_id(job: ReplicationJob) -> int:
+    return parse_int(job.get("guest")) or 0
+
+
+def is_failing(job: ReplicationJob) -> bool:
+    return bool(job.get("error")) and not parse_bool(job.get("disable"))
+
+
+def fetch_enabled_jobs(reader: ClusterReader) -> list[ReplicationJob]:
+    return [
+        job for job in reader.fetch_list(REPLICATION_JOBS) if not parse_bool(job.get("disable"))
+    ]
+
+
+def fetch_job_statuses(
+    reader: ClusterReader, machines: Collection[Machine]
+) -> list[tuple[str, ReplicationJob]]:
+    """Return the jobs, each with its node, of the nodes on which a machine has an enabled job."""
+    vm_ids = set(map(parse_vm_id, fetch_enabled_jobs(reader)))
+    nodes = sorted({m.node for m in machines if m.vm_id in vm_ids} - reader.offline)
+    if nodes and fetch_quorum(reader)[1] is False:
+        reader.gaps.add("replication", "the cluster has no quorum")
+        return []
+    return list(reader.fetch_node_rows(REPLICATION_STATUS, nodes))
+
+
+def fetch_replica_nodes(reader: ClusterReader, machine: Machine) -> set[str]:
+    """Return the nodes to which an enabled job replicates a machine's disks."""
+    jobs = fetch_enabled_jobs(reader)
+    return {job["target"] for job in jobs if parse_vm_id(job) == machine.vm_id}
+
+
+def fetch_unreplicated_disks(
+    reader: ClusterReader, machine: Machine, config: GuestConfig
+) -> list[Volume]:
+    """Return the local disks of which no other node has a replica, or [] if that is unknown."""
+    if reader.fetch_error(REPLICATION_JOBS):
+        return []
+    replicas = fetch_replica_nodes(reader, machine)
+    storages = [storage for storage in fetch_node_storages(reader, []) if not storage.shared]
+    local = {storage.storage for storage in storages}
+    on_replicas = {storage.storage for storage in storages if storage.nodes[0] in replicas}
+    return [
+        disk
+        for disk in config.disks
+        if disk.storage in local and not (disk.replicate and disk.storage in on_replicas)
+    ]
