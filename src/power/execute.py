@@ -16,6 +16,7 @@ from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
 from ..transport.endpoints import RESOURCES
 from ..transport.failover import choose_url
+from ..transport.permissions import POWER_PRIVILEGE
 from ..transport.reader import ClusterReader
 from .advice import advise_checking_later
 from .audit import UNEXPECTED_ERROR, PowerActionAudit
@@ -175,6 +176,13 @@ def _post_action(request: PowerRequest) -> str:
             return _post_forced_stop(api, path)
         return str(api.post(path))
     except ProxmoxError as error:
+        if error.status == 403 and error.privilege != POWER_PRIVILEGE:
+            raise ProxmoxError(
+                f"The {request} was denied with HTTP 403",
+                f"Check that the token has {POWER_PRIVILEGE} on /vms/{machine.vm_id}, and that no "
+                "proxy or firewall blocks POST requests.",
+                error.status,
+            ) from None
         if not error.lost:
             cause = f"Proxmox did not carry out the {request}. {error.cause}"
             advice = error.advice or advise_checking_later(machine.vm_id)

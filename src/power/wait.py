@@ -4,21 +4,23 @@ import time
 from dataclasses import replace
 from typing import TypedDict
 
-from ..cluster.history.lifetimes import START_TYPES
+from ..cluster.history.lifetimes import START_TYPES, STOP_TYPES
 from ..cluster.inventory.guest_agent import fetch_addresses
 from ..cluster.inventory.guest_config import build_pending_changes_endpoint, fetch_config
 from ..cluster.inventory.machines import build_live_status_endpoint, parse_live_status
 from ..cluster.tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
-from ..cluster.tasks.task import build_task_path, is_success, parse_start_time
+from ..cluster.tasks.task import build_task_path, is_success, parse_exit_status, parse_start_time
 from ..diagnostics.explanations.start_failures import (
+    NO_MEMORY_ERROR,
     UNCONFIRMED_BOOT,
-    describe_resource_shortages,
+    compare_with_free_memory,
+    describe_full_storages,
     explain_last_start_failure,
     explain_start_error,
 )
 from ..models import Machine, PowerResult, ProxmoxError
 from ..text.formatting import inflect, join_truncated
-from ..text.sanitize import quote_proxmox, sanitize
+from ..text.sanitize import quote_proxmox
 from ..transport.api import Api, wait_for_result
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES
@@ -68,8 +70,8 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
     while True:
         machine, exit_status = _fetch_progress(api, request, machine, exit_status)
         elapsed = time.monotonic() - start_time
-        has_target_status = request.has_reached_target_status(machine, elapsed)
-        if exit_status and has_target_status and _probe_started(api, request, machine, exit_status):
+        is_reached = request.has_reached_target_status(machine, elapsed)
+        if exit_status and is_reached and _probe_complete(api, request, machine, exit_status):
             message = _explain_success(api, request, machine, exit_status, elapsed)
             return request.build_result(machine, message)
         if not exit_status:
@@ -87,7 +89,7 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
             if later_tasks and later_tasks[0].failed:
                 follow_up = later_tasks[0]
                 follow_up_error = str(follow_up.status)
-                will_ha_retry = machine.managed and machine.ha != "error" and not has_target_status
+                will_ha_retry = machine.managed and machine.ha != "error" and not is_reached
                 if not will_ha_retry:
                     raise _explain_failure(api, request, machine, follow_up_error, follow_up.upid)
         if elapsed > POWER_TIMEOUT:
@@ -97,13 +99,17 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
             api = api.with_url(api.route.urls[0])
 
 
-def _probe_started(api: Api, request: PowerRequest, machine: Machine, exit_status: str) -> bool:
-    """Whether a start task has succeeded, if the action needs one.
+def _probe_complete(api: Api, request: PowerRequest, machine: Machine, exit_status: str) -> bool:
+    """Whether the tasks confirm the machine's new status.
 
-    The status "running" only means that a process exists. QEMU may hang while it opens a disk.
+    The status "running" only means that a process exists: QEMU may hang while it opens a disk. And
+    a machine that HA stops is off before the task ends, which would make a start wait.
     """
     has_follow_up = request.task.split(":")[5] in TASK_TYPES_WITH_FOLLOW_UP
-    if request.target_status == "stopped" or (is_success(exit_status) and not has_follow_up):
+    if request.target_status == "stopped":
+        later_tasks = fetch_later_tasks(api, machine, request.task) if has_follow_up else []
+        return not any(task.is_running and task.type in STOP_TYPES for task in later_tasks)
+    if is_success(exit_status) and not has_follow_up:
         return True
     since = parse_start_time(request.task)
     starts = [
@@ -131,7 +137,7 @@ def _fetch_progress(
     task = reader.fetch_dict(task_endpoint)
     live_status = reader.fetch_dict(machine_endpoint)
     if task.get("status") == "stopped":
-        exit_status = sanitize(task["exitstatus"])
+        exit_status = parse_exit_status(str(task["exitstatus"]))
     elif not exit_status:
         exit_status = "" if task else None
     if live_status:
@@ -205,7 +211,8 @@ def _explain_failure(
             explanation = explain_last_start_failure(reader, after)
         else:
             explanation = explain_start_error(reader, after, request.before.node, reason)
-        sentences += [explanation, *_explain_start_effects(api, request)]
+        has_memory_figures = NO_MEMORY_ERROR in reason + explanation
+        sentences += [explanation, *_explain_start_effects(api, request, has_memory_figures)]
     status = describe_status(after)
     if "can't lock" in exit_status:
         advice = advise_on_held_lock(request, fetch_power_tasks(api, after))
@@ -217,7 +224,9 @@ def _explain_failure(
     return ProxmoxError(" ".join(filter(None, sentences)), f"{status} {advice}")
 
 
-def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
+def _explain_start_effects(
+    api: Api, request: PowerRequest, has_memory_figures: bool = False
+) -> list[str]:
     """Return notes on a start or reboot: applied configuration changes and resource shortages."""
     machine = request.before
     reader = request.reader
@@ -232,5 +241,9 @@ def _explain_start_effects(api: Api, request: PowerRequest) -> list[str]:
     if request.action == "start":
         config = fetch_config(reader, machine)
         storages = config.storages if config else ()
-        notes += describe_resource_shortages(machine, storages, reader.fetch_list(RESOURCES))
+        resources = reader.fetch_list(RESOURCES)
+        is_short, memory = compare_with_free_memory(machine, resources)
+        if is_short and not has_memory_figures:
+            notes.append(memory)
+        notes += describe_full_storages(machine, storages, resources)
     return notes

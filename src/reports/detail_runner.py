@@ -6,6 +6,7 @@ A detail fetcher is a function that fetches one kind of extra data, such as back
 from collections.abc import Callable
 from functools import partial
 
+from ..cluster.inventory.storages import NODE_STORAGE
 from ..diagnostics.rules.base import (
     RuleContext,
     Severity,
@@ -41,6 +42,8 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     machine_details.fetch_pending_changes,
     machine_details.fetch_snapshot_details,
 )
+# A node reports all its storages together, and needs 7 s for each server that drops packets.
+LOCAL_STORAGE_TIMEOUT = 2.0
 NO_DETAILS_HINT = (
     "Addresses, disks, snapshots and backups are shown for lists of up to "
     f"{MAX_MACHINES_WITH_DEFAULT_DETAILS} machines. "
@@ -75,6 +78,9 @@ def fetch_details(selection: Selection) -> Details:
         machine_details.prefetch_details(selection)
         details = run_fetcher(machine_details.fetch_live_states, selection)
         selection = selection.with_details(details)  # everything else depends on the status
+        if context.probe_only_local_storages():
+            for node in online:
+                reader.shorten_wait(NODE_STORAGE, node, LOCAL_STORAGE_TIMEOUT)
     workers = [reader.api.submit(run_fetcher, f, selection) for f in _choose_fetchers(selection)]
     details.findings += run_rules(rules, _build_rule_context(selection))
     details.load += (

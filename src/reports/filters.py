@@ -15,6 +15,7 @@ MAX_MACHINES_WITH_REQUESTED_DETAILS = 100  # the limit for `details`, and for us
 MAX_SUGGESTIONS = 5
 # The slash is kept, because it separates nested pools.
 REMOVE_PUNCTUATION_TABLE = str.maketrans("", "", " " + punctuation.replace("/", ""))
+TYPE_AND_ID = re.compile(r"(vm|ct)\W?(\d+)", re.IGNORECASE)
 IPV4_ADDRESS = re.compile(r"\d+(\.\d+){3}")
 
 # QEMU's RunState values, which Proxmox passes on as the status of a VM.
@@ -64,6 +65,13 @@ class Filters:
     @property
     def selects_stopped_machines(self) -> bool:
         return self.status == "stopped"
+
+    def separate_id(self, machines: Iterable[Machine]) -> "Filters":
+        """Read a name such as vm101 as an ID, unless it matches the name of a machine."""
+        match = TYPE_AND_ID.fullmatch(self.name or "")
+        if not match or any(self.matches_name(machine.name) for machine in machines):
+            return self
+        return replace(self, name=" ".join(match.groups()))
 
     def select_on_node(self, machines: Iterable[Machine]) -> list[Machine]:
         """Return the machines that pass the node filter."""

@@ -112,7 +112,7 @@ def fetch_backup_details(selection: Selection) -> Details:
     """Find each machine's last successful backup. If a later backup failed, add its error."""
     details = Details()
     history = selection.history
-    machines = selection.without_templates
+    machines = selection.shown
     logs = fetch_backup_logs(history, machines)
     times = selection.reader.fetch_time_formatter()
     names_by_note: dict[str, list[str]] = defaultdict(list)
@@ -140,7 +140,7 @@ def fetch_backup_details(selection: Selection) -> Details:
             reason = _describe_missing_backups(history, machine)
             names_by_note[f"{note}: {reason}."].append(machine.short)
         elif not results:
-            limit = f" since {times.format(known_since)}"
+            limit = f", but the records go back only to {times.format(known_since)}"
             note = f"No backup of {{}} is on record{limit if known_since else ''}."
             names_by_note[note].append(machine.short)
         if latest.error and not latest.is_good:

@@ -53,10 +53,12 @@ def format_duration(seconds: int) -> str:
     """Format a duration. Examples: 12 days, 28 h, 4 h 10 min, 25 min, 1 min 35 s, 5 s."""
     if seconds >= 2 * DAY:
         return f"{seconds // DAY} days"
+    if seconds >= 10 * HOUR:
+        return f"{seconds / HOUR:.0f} h"
     hours = seconds // HOUR
     minutes = seconds % HOUR // MINUTE
     if hours:
-        return f"{hours} h {minutes} min" if minutes and hours < 10 else f"{hours} h"
+        return f"{hours} h {minutes} min" if minutes else f"{hours} h"
     if minutes:
         rest = seconds % MINUTE
         return f"{minutes} min {rest} s" if rest and minutes < 5 else f"{minutes} min"

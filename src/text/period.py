@@ -114,9 +114,9 @@ def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
 
 
 def _translate_french_times(*texts: str) -> list[str]:
-    """Rewrite times such as 22h30 as 22:30, if one of them has an hour with a leading zero."""
+    """Rewrite times such as 22h30 as 22:30, if one of them cannot be a duration."""
     matches = list(map(FRENCH_TIME.fullmatch, texts))
-    is_french = any(match and re.fullmatch(r"0\d", match[2]) for match in matches)
+    is_french = any(m and (m[1] or m[3] or re.fullmatch(r"0\d", m[2])) for m in matches)
     return [
         f"{match[1] or ''}{match[2]}:{match[3] or '00'}" if match and is_french else text
         for text, match in zip(texts, matches, strict=True)

@@ -103,9 +103,9 @@ class TimeFormatter:
 
 
 def _format_age(seconds: float) -> str:
-    """Format an age in its largest unit. Examples: 5 min, 5 h, 3 days."""
+    """Format an age in its largest unit, rounded like a duration. Examples: 5 min, 5 h, 3 days."""
     if seconds < MINUTE:
         return "under 1 min"
     if seconds < HOUR:
         return f"{int(seconds // MINUTE)} min"
-    return f"{seconds / HOUR:.0f} h" if seconds < 2 * DAY else f"{seconds / DAY:.0f} days"
+    return f"{seconds / HOUR:.0f} h" if seconds < 2 * DAY else f"{seconds // DAY:.0f} days"

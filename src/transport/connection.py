@@ -82,7 +82,10 @@ class Connection(HTTPAdapter):
         if response.status_code >= 400:
             if not _is_proxmox_error(response):
                 raise requests.HTTPError(response=response)
-            # proxmoxer reports the reason phrase, which is only the message's first line.
+            # proxmoxer reports the reason phrase, which is only the message's first line. A
+            # proxy may have replaced it, so a plain body is better too.
+            if not response.text.startswith("{"):
+                response.reason = response.text.strip() or response.reason
             with suppress(ValueError, KeyError, TypeError):
                 response.reason = str(response.json()["message"]).strip()
         elif not PROXMOX_RESULT.match(response.content):

@@ -21,6 +21,7 @@ SOCKS_ERROR = requests.exceptions.InvalidSchema
 PROXY_ERRORS = (SOCKS_ERROR, requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
 CONNECT_ERRORS = (NewConnectionError, requests.ConnectTimeout)
 ERRORS_BEFORE_SENDING = (*PROXY_ERRORS, *CONNECT_ERRORS, requests.exceptions.SSLError)
+PORT_ADVICE = "PROXMOX_URL uses port 8006 unless it names another: for a proxy on 443, add :443."
 # Exception types, reason and advice. The first matching row applies.
 CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
     (
@@ -48,16 +49,17 @@ CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
         ConnectionRefusedError,
         "the connection was refused",
         (
-            "Check the port (usually 8006) and that pveproxy is running. Inside a container, "
-            "127.0.0.1 is the container itself."
+            f"Check that pveproxy is running. {PORT_ADVICE} Inside a container, 127.0.0.1 is the "
+            "container itself."
         ),
     ),
     (
         CONNECT_ERRORS,
         "the host is unreachable",
         (
-            "Check the node, the network and PROXMOX_URL, which can list several nodes. On macOS, "
-            "allow the MCP client under Privacy & Security > Local Network."
+            "Check the node, the network and PROXMOX_URL, which can list several nodes. "
+            f"{PORT_ADVICE} On macOS, allow the MCP client under Privacy & Security > Local "
+            "Network."
         ),
     ),
     (
@@ -97,6 +99,10 @@ TRUST_CA_ADVICE = (
 )
 
 PROXY_ADVICE = "Check the proxy, or point PROXMOX_URL directly at Proxmox (usually port 8006)."
+CHUNKED_ADVICE = (
+    "Make the proxy buffer requests and send a Content-Length, or point PROXMOX_URL directly at "
+    "Proxmox."
+)
 PROXY_ADVICE_BY_STATUS = {
     401: (
         "PROXMOX_URL must point at Proxmox VE (usually port 8006), not at Proxmox Backup Server "
@@ -241,6 +247,9 @@ def _build_error_for_status(
             return build_missing_privilege_error("/", "Sys.Audit", settings)
         advice = "Check the token's privileges, and whether a proxy or firewall blocks the request."
         return ProxmoxError(f"{url} denied the request. {quotation}", advice)
+    if status == 501 and "chunked" in detail:
+        cause = f"A proxy in front of Proxmox sent the request in chunks. {quotation}"
+        return ProxmoxError(cause, CHUNKED_ADVICE)
     if status in (400, 501):  # 501: this version lacks the endpoint
         return ProxmoxError(quotation)
     if status == 500:

@@ -149,6 +149,13 @@ class ClusterReader:
             is_cached = endpoint.cost is Cost.WAKES_DISKS and is_timeout(error)
             self.gaps.add(endpoint.gap_label, error, node, DISK_QUERY_ADVICE if is_cached else "")
 
+    def shorten_wait(self, endpoint: Endpoint[Any], node: str, timeout: float) -> None:
+        """Wait at most `timeout` more seconds for a node's response."""
+        endpoint = endpoint.for_node(node)
+        pending = self._start_request(endpoint)
+        deadline = min(pending.deadline, time.monotonic() + timeout)
+        self._requests[endpoint.key] = pending._replace(deadline=deadline)
+
     def fetch_many(self, endpoints: Mapping[K, Endpoint[T]]) -> dict[K, T | ProxmoxError]:
         """Fetch several endpoints concurrently, and return the results under the same keys."""
         self.prefetch(*endpoints.values())

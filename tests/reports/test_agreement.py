@@ -28,7 +28,7 @@ from tests.support.transcripts import run_scenario
 STATES = [f"states/{name}" for name in STATE_NAMES]
 STATES += sorted(
     f"{folder}/{path.stem}"
-    for folder in ("everyday", "failover", "ceph")
+    for folder in ("everyday", "failover", "ceph", "backup-server")
     for path in RECORDINGS.glob(f"{folder}/*.json")
     if path.stem != "power-no-mon-quorum"  # it has no lists
 )

@@ -1,5 +1,7 @@
 """Test that filters match names the way users type them."""
 
+from dataclasses import replace
+
 import pytest
 
 from src.client import ProxmoxClient
@@ -146,3 +148,15 @@ def test_power_tools_require_the_exact_node_name(call: Call, sample_cluster: Clu
     for node in ("PVE2", "pve2.example.com", "pve1"):
         assert call("start_machine", vm_id=106, node=node).is_error
     assert sample_cluster.posts == []
+
+
+@pytest.mark.parametrize(("name", "vm_ids"), [("vm110", [110]), ("VM-111", [111]), ("vm112", [7])])
+def test_a_type_with_an_id_finds_that_machine_unless_a_name_matches(name, vm_ids):
+    machines = [*MACHINES, replace(MACHINES[0], vm_id=7, name="vm112")]
+    filters = Filters(name=name).separate_id(machines)
+    assert [machine.vm_id for machine in machines if filters.match(machine)] == vm_ids
+
+
+def test_a_type_with_an_id_works_as_a_name_filter(ask):
+    (machine,) = ask(tool="list_machines", name="vm100").data["machines"]
+    assert machine["vm_id"] == 100

@@ -34,7 +34,7 @@ def test_unknown_usage_is_not_shown_as_zero():
     assert ", ? of 1.0 GiB used" in format_storage(storage)
 
 
-def test_a_node_shows_zfs_cache_swap_and_io_wait_only_if_significant(monkeypatch):
+def test_a_node_shows_zfs_cache_and_io_wait_only_if_significant(monkeypatch):
     def under_pressure(recorded):
         status = ensure_response(recorded, "/nodes/pve1/status")["data"]
         status |= {"wait": 0.31, "swap": {"used": 4 * GIB, "total": 8 * GIB}}

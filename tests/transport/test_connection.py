@@ -96,6 +96,12 @@ ERROR_RESPONSES = {
     "a node that is down": (NODE_STATUS_PATH, 595, "No route to host", ""),
     "a daemon that hangs": ("cluster/status", 596, "Connection timed out", ""),
     "an unknown path": ("nodes", 501, "Method 'GET /nodes' not implemented", ""),
+    "a proxy that sends a POST in chunks": (
+        START_VM_PATH,
+        501,
+        "Not Implemented",
+        "chunked transfer encoding not supported",
+    ),
     "a reverse proxy without Proxmox behind it": ("nodes", 502, "Bad Gateway", "<html>"),
 }
 CONNECT_ERRORS = {

@@ -29,10 +29,8 @@ MAX_MACHINES_WITH_BOTH_MEMORY_FIGURES = 3
 MEMORY_EXPLANATION = "as seen inside the guest, unless marked"
 YES_OR_NO = {True: "yes", False: "no", None: ""}
 EMPTY_CELL = "-"
-SHARED_SPACE_BY_TYPE = {"rbd": "Ceph OSDs", "cephfs": "Ceph OSDs"}
-# A node's line mentions these values only if they reach these fractions.
-SIGNIFICANT_ZFS_CACHE = 0.1  # of its memory
-SIGNIFICANT_SWAP = 0.25  # of its swap space
+SHARED_SPACE_BY_TYPE = {"rbd": "Ceph OSDs", "cephfs": "Ceph OSDs", "pbs": "datastore"}
+SIGNIFICANT_ZFS_CACHE = 0.1  # of a node's memory; its line omits a smaller cache
 
 
 def format_node(node: Node) -> str:
@@ -42,16 +40,13 @@ def format_node(node: Node) -> str:
     )
     if node.zfs_cache and share(node.zfs_cache, node.memory_total) >= SIGNIFICANT_ZFS_CACHE:
         memory = f"{memory} ({format_bytes(node.zfs_cache)} is ZFS cache)"
-    swap = None
-    if node.swap_total and share(node.swap_used, node.swap_total) >= SIGNIFICANT_SWAP:
-        swap = f"swap {format_bytes(node.swap_total, node.swap_used)}"
     return join_present(
         f"- {node.node}: {node.status}",
         node.online_in_cluster and "not responding although the cluster reports it online",
         node.maintenance and "in HA maintenance",
         format_node_cpu(node),
         memory,
-        swap,
+        node.swap_total and f"swap {_format_used_of_total(node.swap_total, node.swap_used)}",
         node.disk_total and f"root disk {_format_used_of_total(node.disk_total, node.disk_used)}",
         node.uptime and f"up {format_duration(node.uptime)}",
         node.version and f"version {node.version}",
@@ -122,6 +117,7 @@ def _format_details(machine: Machine) -> dict[str, str]:
         "IP": ", ".join(machine.addresses) + more_addresses,
         "Network": ", ".join(machine.networks),
         "Disks on": machine.disks_on or "",
+        "Volumes": ", ".join(machine.volumes),
         "Start at boot": YES_OR_NO[machine.starts_at_boot],
         "Snapshots": _format_snapshots(machine),
         "Last backup": _format_last_backup(machine),
@@ -240,7 +236,7 @@ def _format_snapshots(machine: Machine) -> str:
 
 def format_storage(storage: Storage) -> str:
     """Format a storage as one line."""
-    used = None
+    used = "size unknown" if storage.active else None
     if storage.total:
         percent = "?" if storage.used is None else format_percent(storage.fullness)
         used = f"{percent} of {format_bytes(storage.total)} used"

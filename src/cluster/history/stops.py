@@ -13,7 +13,7 @@ from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
-from .lifetimes import MIGRATION_TYPES, START_TYPES, get_lifetime
+from .lifetimes import MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
 from .runs import (
     Ending,
     Run,
@@ -41,7 +41,7 @@ class StopCause(Enum):
     IN_BULK = auto()  # a bulk shutdown, which a node also runs before it shuts down
     WITH_NODE = auto()  # the node crashed, lost power, or did not wait for the machine
     BY_BACKUP = auto()  # a backup in stop mode may not have started it again
-    DURING_TASK = auto()  # a task is still running and may start it again
+    DURING_TASK = auto()  # a task is still running: a stop, or one that may start it again
     NO_STOP_TASK = auto()  # shut down from inside, or its process exited
 
 
@@ -295,7 +295,8 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if machine.managed and history.complete_since > (run.start if boot_time else window.earliest):
         return stop  # HA may have recovered it on a node whose tasks are missing
     if machine.task and is_last:
-        return stop._replace(cause=StopCause.DURING_TASK)
+        stops = (t for t in history.running if t.vm_id == machine.vm_id and t.type in STOP_TYPES)
+        return stop._replace(cause=StopCause.DURING_TASK, task=next(stops, None))
     if not (run.start_task or window.time):  # a clone: the clone task has the ID of its source
         return stop if window.is_unread else stop._replace(cause=StopCause.NEVER_RAN)
     return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)

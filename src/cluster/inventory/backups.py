@@ -11,7 +11,7 @@ from urllib.parse import quote as escape
 
 from ...models import Machine
 from ...text.sanitize import quote, sanitize
-from ...text.times import DAY, HOUR
+from ...text.times import DAY, HOUR, MINUTE
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.errors import is_timeout
@@ -56,10 +56,11 @@ SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iteratio
 # Proxmox lists at most 100 runs of a schedule. That covers one day of a job that runs every
 # 15 minutes, or three months of a nightly job, so both periods are requested.
 SCHEDULE_LOOKBACK_DAYS = (1, 95)
+MAX_SCHEDULER_DELAY = 10  # seconds after a full minute
 ANY_STORAGE = ""
 NO_PRUNING = "prunes nothing"
 NO_BACKUP = BackupResult(0, "")
-# Logs are fetched in growing batches, 30 in total: an hourly job for other machines leaves 24 logs
+# Logs are fetched in growing batches, 30 per node: an hourly job for other machines leaves 24 logs
 # between two runs of a nightly job.
 LOG_BATCH_SIZES = (2, 4, 8, 16)
 
@@ -93,6 +94,24 @@ def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
     """
     rows = [row for row in reader.fetch_list(BACKUP_JOBS) if _job_matches_log(row, log)]
     return _get_job_name(rows[0]) if len(rows) == 1 else ""
+
+
+def probe_lone_guest_of_job(
+    reader: ClusterReader, log: BackupLog, machines: Collection[Machine]
+) -> bool:
+    """Whether a task that failed before it logged its command was a job's run for one machine.
+
+    If a node has only one of a job's guests, the task has that guest's ID, like a manual backup.
+    """
+    task = log.task
+    if not task.is_by_root or task.start_time % MINUTE > MAX_SCHEDULER_DELAY:
+        return False
+    on_node = [machine for machine in machines if machine.node == task.node]
+    return any(
+        [m.vm_id for m in on_node if _job_includes_machine(row, m)] == [task.vm_id]
+        for row in reader.fetch_list(BACKUP_JOBS)
+        if row["storage"] == log.storage
+    )
 
 
 def _job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
@@ -244,7 +263,8 @@ def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
     """Return the backup tasks that may have included a machine, newest first."""
     tasks = history.list_tasks(machine.vm_id)
     nodes = frozenset(history.indexes)
-    if not any(task.type == "hastop" for task in tasks):  # HA moves stopped machines without a task
+    # HA moves stopped machines without a task.
+    if not (machine.ha == "stopped" or any(task.type == "hastop" for task in tasks)):
         nodes &= _list_nodes(history, machine)
     own = [task for task in tasks if task.type == "vzdump" and task.node in nodes]
     jobs = _list_jobs_on_nodes(history, nodes)
@@ -280,7 +300,7 @@ def fetch_backup_logs(
         required.update((vm_id, log.storage) for vm_id in failed_ids & tasks_by_vm_id.keys())
     searches = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
     for size in LOG_BATCH_SIZES:
-        batch = {task for tasks in searches.values() for task in tasks[:size]}
+        batch = {task for tasks in searches.values() for task in _get_batch(tasks, size)}
         logs |= fetch_vzdump_logs(history.reader, batch - logs.keys())
         searches = _advance_searches(searches, logs, size)
     machines_by_id = {machine.vm_id: machine for machine in machines}
@@ -297,18 +317,26 @@ def _fetch_latest_logs(
     return fetch_vzdump_logs(reader, latest.values())
 
 
+def _get_batch(tasks: list[Task], size: int) -> list[Task]:
+    """Return the newest tasks: `size` for each node, because a job's run has a task on each."""
+    return tasks[: size * len({task.node for task in tasks})]
+
+
 def _advance_searches(searches: Searches, logs: dict[Task, BackupLog], size: int) -> Searches:
-    """Return the tasks that remain to be read after the first `size` of each search.
+    """Return the tasks that remain to be read after a batch of each search.
 
     Once a good backup is found, only the tasks that ended after it can have a later one.
     """
     slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
     remaining = {}
     for (vm_id, storage), tasks in searches.items():
-        results = get_backup_results([logs[task] for task in tasks[:size]], vm_id, storage)
+        batch = _get_batch(tasks, size)
+        results = get_backup_results([logs[task] for task in batch], vm_id, storage)
         since = find_last_good_backup(results).end_time
         remaining[vm_id, storage] = [
-            task for task in tasks[size:] if task.end_time >= since and task.node not in slow_nodes
+            task
+            for task in tasks[len(batch) :]
+            if task.end_time >= since and task.node not in slow_nodes
         ]
     return remaining
 

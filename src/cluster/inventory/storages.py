@@ -11,7 +11,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
-from ...transport.values import parse_bool, parse_number, parse_rows
+from ...transport.values import Flag, parse_bool, parse_number, parse_rows
 from .ceph import CEPH_POOLS, fetch_ceph_host
 from .disks import ZFS_POOLS
 from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
@@ -45,6 +45,7 @@ StorageConfig = TypedDict(
     {
         "storage": str,
         "type": str,
+        "disable": Flag,
         "nodes": str,  # comma-separated; missing means all nodes
         "path": str,  # for a directory
         "vgname": str,  # for LVM
@@ -52,6 +53,8 @@ StorageConfig = TypedDict(
         "data-pool": str,  # for Ceph RBD with erasure coding
         "fs-name": str,  # for CephFS
         "monhost": str,  # for an external Ceph
+        "server": str,
+        "datastore": str,  # of a Backup Server
     },
     total=False,
 )
@@ -83,6 +86,19 @@ def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[S
                 storage.active = False
             storages.append(storage)
     return storages
+
+
+def list_node_storages(storages: Iterable[Storage]) -> list[tuple[str, str]]:
+    return [(node, storage.storage) for storage in storages for node in storage.nodes]
+
+
+def holds_guest_disks(storage: Storage) -> bool:
+    return "images" in storage.content or "rootdir" in storage.content
+
+
+def fetch_disabled_storage_names(reader: ClusterReader) -> set[str]:
+    rows = reader.fetch_list(STORAGE_CONFIGS)
+    return {row["storage"] for row in rows if parse_bool(row.get("disable"))}
 
 
 def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
@@ -266,16 +282,20 @@ def fetch_storages_with_shared_free_space(
 def fetch_sharers(
     reader: ClusterReader, storage: Storage, storages: list[Storage]
 ) -> list[Storage]:
-    """Return the other `storages` whose Ceph pools are on the same OSDs."""
-    others = [s for s in storages if s.storage != storage.storage and s.type in CEPH_TYPES]
-    if not (storage.type in CEPH_TYPES and storage.active and others):
+    """Return the other `storages` on the same Ceph OSDs, or in the same backup datastore."""
+    types = CEPH_TYPES if storage.type in CEPH_TYPES else ("pbs",)
+    others = [s for s in storages if s.storage != storage.storage and s.type in types]
+    if not (storage.type in types and storage.active and others):
         return []
-    rules = _fetch_crush_rules(reader, storage)
-    return [other for other in others if rules and _fetch_crush_rules(reader, other) == rules]
+    space = _fetch_space(reader, storage)
+    return [other for other in others if space and _fetch_space(reader, other) == space]
 
 
-def _fetch_crush_rules(reader: ClusterReader, storage: Storage) -> set[int]:
-    """Return the rules that choose the OSDs for a storage's pools."""
+def _fetch_space(reader: ClusterReader, storage: Storage) -> set[object]:
+    """Identify a storage's datastore, or the CRUSH rules that choose the OSDs for its pools."""
+    for config in reader.fetch_list(STORAGE_CONFIGS):
+        if config["storage"] == storage.storage and "datastore" in config:
+            return {(config["server"], config["datastore"])}
     pools = fetch_ceph_pools_by_storage(reader).get(storage.storage)
     if not (pools and (host := fetch_ceph_host(reader))):
         return set()

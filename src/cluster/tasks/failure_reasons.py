@@ -19,6 +19,7 @@ GENERIC_ERROR = re.compile(
 HARMLESS_MESSAGE = re.compile(
     r"\b(info|warning|WARNING): |socket ignored$|^umount: .* not mounted|^unable to cleanup"
     r"|starting cleanup$|^could not notify|^error (before or during|after) data|^stopping swtpm"
+    r"|^run: "
 )
 FAILURE_PHRASE = re.compile(
     "fail|error|cannot|can't|could not|unable to|invalid|unsupported|^no |is not |too (many|small)"
@@ -31,6 +32,8 @@ LOG_LINE = re.compile(
     r"(?:migration aborted \(duration \S+ |Backup of VM \d+ failed - )?(.+)",
     re.MULTILINE,
 )
+# A word or an executable in a command line, but no other path and no option.
+PROGRAM_NAME = re.compile(r"(?:^|[\s']|bin/)(\w[\w.-]*)(?![^\s':])")
 HELPER_PROGRAMS = ("kvm", "zstd")  # the exit status does not name these when they fail
 # Errors that are quoted together with the preceding lines, which may explain them: the output of a
 # hook script, or a warning that the guest agent is not running.
@@ -101,7 +104,7 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
         return _join_lines(errors[:MAX_QUOTED_LINES])
     if status == "unexpected status":
         status += ": its process was killed"
-    programs = [*re.findall(r"[\w.-]+", status), *HELPER_PROGRAMS]
+    programs = [*PROGRAM_NAME.findall(status), *HELPER_PROGRAMS]
     return sanitize(_parse_root_cause(log, programs), MAX_STATUS_CHARS) or sanitize(status)
 
 
@@ -140,6 +143,8 @@ def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
     text = re.sub(r":\n+(ERROR: )?", ": ", "\n".join(log))
     program_message = first_error = last_failure = ""
     for level, message in LOG_LINE.findall(text):
+        if level == "INFO" and message.startswith("Error: "):
+            return str(message)  # the last words of proxmox-backup-client
         if GENERIC_ERROR.search(message):
             return program_message or first_error or last_failure
         if HARMLESS_MESSAGE.search(message):

@@ -15,6 +15,7 @@ ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
 HA_OR_ROOT = f"HA or {ROOT_USER}"
 ALREADY_RUNNING = "already running"
 GUEST_TYPE_BY_PREFIX = {kind.task: guest_type for guest_type, kind in KINDS.items()}
+QEMU_OPTIONS = re.compile(r" -id \d+ -name .*(?=' failed: )")
 UPTIME_TICKS_PER_SECOND = 100
 VM_ID_IN_TASK_ID = re.compile(r"(\d+)(?:$|@|-\w+>)", re.ASCII)
 
@@ -159,7 +160,12 @@ def parse_task(row: TaskRow) -> Task:
 
 @lru_cache(maxsize=256)  # nearly all tasks have the same few
 def _parse_status(status: str) -> str | None:
-    return None if status == "RUNNING" else sanitize(status, MAX_STATUS_CHARS)
+    return None if status == "RUNNING" else parse_exit_status(status)
+
+
+def parse_exit_status(status: str) -> str:
+    """Sanitise an exit status. QEMU's options would bury the reason, which comes after them."""
+    return sanitize(QEMU_OPTIONS.sub(" ...", status), MAX_STATUS_CHARS)
 
 
 def parse_log_lines(data: object) -> list[str]:

@@ -40,6 +40,7 @@ class BackupResult(NamedTuple):
     is_good: bool = False  # the archive is complete, even if a later step failed
     name: str = ""  # the machine's name at the time, if the log has it
     excluded_disks: tuple[str, ...] = ()  # includes mount points. Examples: scsi1, mp0
+    start_time: int = 0  # 0 if the log does not say
 
 
 class BackupLog(NamedTuple):
@@ -58,13 +59,6 @@ class BackupLog(NamedTuple):
     @property
     def is_scheduled(self) -> bool:
         return self.task.is_by_root and "--quiet 1" in self.command  # the scheduler adds it
-
-    def find_start(self, end_time: float) -> int:
-        """Return when the backup that ran just before a time began: when the one before ended."""
-        earlier = (
-            result.end_time for result in self.results.values() if result.end_time < end_time
-        )
-        return max(earlier, default=self.task.start_time)
 
     def may_have_stopped(self, vm_id: int, since: float) -> bool:
         """Whether a machine was shut down for a backup that was not yet over at a time."""
@@ -113,15 +107,21 @@ def _parse_finished_sections(
     results = {}
     offset = _infer_utc_offset(task, lines)
     section: list[str] = []
+    start_time = 0
     for line in lines:
         section.append(line)
-        if (match := TIMESTAMP_LINE.match(line)) and match[1] != "Backup started":
-            end_time = max(_parse_local_time(match) + offset, task.start_time)
-            end_time = min(end_time, task.end_time or end_time)  # the clock may have been changed
-            vm_id, status = _parse_section_status(section)
-            error = (status or "no reason given") if match[1] == "Failed" else ""
-            results[vm_id] = _parse_result(section[:-1], end_time, error)
-            section = []
+        if not (match := TIMESTAMP_LINE.match(line)):
+            continue
+        time = max(_parse_local_time(match) + offset, task.start_time)
+        time = min(time, task.end_time or time)  # the clock may have been changed
+        if match[1] == "Backup started":
+            start_time = time
+            continue
+        vm_id, status = _parse_section_status(section)
+        error = (status or "no reason given") if match[1] == "Failed" else ""
+        results[vm_id] = _parse_result(section[:-1], time, error)._replace(start_time=start_time)
+        section = []
+        start_time = 0
     return results, section
 
 

@@ -157,8 +157,10 @@ def _explain_machine_usage(
     if not measured:
         return []
     total = sum(usage[machine.vm_id] for machine in measured)
+    amount = explain_total_usage(reader, measured, resource, usage)
+    place = " as measured on the node" if resource is NodeResource.MEMORY else ""
     text = join_present(
-        f"Machines on {node.node} use {explain_total_usage(reader, measured, resource, usage)}",
+        f"Machines on {node.node} use {amount}{place}",
         _explain_top_consumers(reader, measured, resource, usage),
         separator=", led by ",
     )

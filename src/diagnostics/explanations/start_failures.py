@@ -21,7 +21,8 @@ DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
 # Failures of LXC itself, of which only its debug log has all details.
 LXC_FAILURE_PATTERN = re.compile(f"lxc|startup for container|another process|^{LXC_ERROR.pattern}")
-VAGUE_QEMU_ERRORS = ("QEMU exited with code 1", "failed: got timeout")
+NO_MEMORY_ERROR = "Cannot allocate memory"
+VAGUE_QEMU_ERROR = re.compile(r"(QEMU exited with code -?\d+|failed: got timeout)$")
 UNCONFIRMED_BOOT = (
     "A process exists, so its status is running, but the guest may never have booted. Check its "
     "console and its storage."
@@ -50,8 +51,8 @@ def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reas
     """
     if holder := DEVICE_HOLDER_PATTERN.search(reason):
         return _describe_vm_using_device(int(holder[1]), reader.fetch_list(RESOURCES))
-    if "Cannot allocate memory" in reason:
-        is_short, text = _compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
+    if NO_MEMORY_ERROR in reason:
+        is_short, text = compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
         return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
         config = fetch_config(reader, machine)
@@ -59,7 +60,7 @@ def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reas
         required = join_truncated(device.label for device in devices if not device.is_optional)
         needs = f"The container requires {required}. " if required else ""
         return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} for details."
-    if machine.type == "qemu" and reason.endswith(VAGUE_QEMU_ERRORS):
+    if machine.type == "qemu" and VAGUE_QEMU_ERROR.search(reason):
         return f"Run journalctl -e on {node} for details."
     return join_present(
         _explain_affected_volumes(reader, machine, reason),
@@ -113,15 +114,11 @@ def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> 
     return f"Storage {quote(storage)} is now active on {node}." if is_active else ""
 
 
-def describe_resource_shortages(
+def describe_full_storages(
     machine: Machine, storages: Iterable[str], resources: list[ResourceRow]
 ) -> list[str]:
-    """Return warnings if a machine's node is low on memory or the machine's storage is nearly full.
-
-    `storages` names the storages that hold the machine's disks.
-    """
-    is_short, text = _compare_with_free_memory(machine, resources)
-    shortages = [text] if is_short else []
+    """Warn of those of the machine's `storages` that are nearly full."""
+    shortages = []
     for row in resources:
         if row["type"] == "storage" and row["node"] == machine.node:
             storage = parse_storage_resource(row)
@@ -134,7 +131,7 @@ def describe_resource_shortages(
     return shortages
 
 
-def _compare_with_free_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
+def compare_with_free_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
     """Compare a machine's maximum memory with its node's free memory.
 
     Returns (True if the node has too little free memory, a sentence that states both amounts). The

@@ -59,6 +59,8 @@ def _describe_cause(stop: Stop) -> str:
         return f"{_describe_stop_task(task, task.user)} in a bulk shutdown"
     if task and stop.cause is StopCause.BY_TASK:
         return _describe_stop_task(task, format_user(task, stop.machine))
+    if task and stop.cause is StopCause.DURING_TASK:
+        return f"the {task.label} by {format_user(task, stop.machine)} is still running"
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")
     if stop.node_boot_time:  # the machine may also have gone down with its node

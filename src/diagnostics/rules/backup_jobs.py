@@ -4,7 +4,11 @@ from collections.abc import Iterator
 from typing import TypedDict
 
 from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob
-from ...cluster.inventory.storages import CLUSTER_STORAGE
+from ...cluster.inventory.storages import (
+    CLUSTER_STORAGE,
+    STORAGE_CONFIGS,
+    fetch_disabled_storage_names,
+)
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import inflect, join_truncated, pluralize
 from ...text.names import join_machine_names
@@ -13,6 +17,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
+from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity
 
 
@@ -30,10 +35,13 @@ class VolumeTree(TypedDict, total=False):
 
 
 def check_backup_jobs(
-    context: RuleContext, jobs: list[BackupJob], machines: list[Machine]
+    context: RuleContext,
+    jobs: list[BackupJob],
+    machines: list[Machine],
+    outcomes: list[BackupOutcome],
 ) -> Iterator[Finding]:
     enabled_jobs = [job for job in jobs if job.enabled]
-    yield from _check_job_storages(context.reader, enabled_jobs)
+    yield from _check_job_storages(context.reader, enabled_jobs, outcomes)
     if disabled := [job.name for job in jobs if not job.enabled]:
         noun = inflect(disabled, "job", "jobs")
         verb = inflect(disabled, "is", "are")
@@ -44,7 +52,9 @@ def check_backup_jobs(
     yield from _check_job_contents(context, enabled_jobs)
 
 
-def _check_job_storages(reader: ClusterReader, jobs: list[BackupJob]) -> Iterator[Finding]:
+def _check_job_storages(
+    reader: ClusterReader, jobs: list[BackupJob], outcomes: list[BackupOutcome]
+) -> Iterator[Finding]:
     """Report the backup jobs whose storage was renamed, removed or disabled."""
     storages = {
         row["storage"] for row in reader.fetch_list(CLUSTER_STORAGE) if row["type"] == "storage"
@@ -52,12 +62,20 @@ def _check_job_storages(reader: ClusterReader, jobs: list[BackupJob]) -> Iterato
     if not storages or reader.probe_lacks_privilege("/storage", "Datastore.Audit"):
         return
     for job in jobs:
-        if job.storage not in storages:
-            text = (
-                f"Backup job {job.name} cannot run: storage {quote(job.storage)} does not exist or "
-                "is disabled. Choose another storage in Datacenter > Backup."
-            )
-            yield Finding(Severity.WARNING, text)
+        if job.storage in storages:
+            continue
+        name = f"storage {quote(job.storage)}"
+        results = [outcome for outcome in outcomes if outcome.storage == job.storage]
+        severity = Severity.WARNING
+        if job.storage not in fetch_disabled_storage_names(reader):
+            state = "is not available" if reader.fetch_error(STORAGE_CONFIGS) else "does not exist"
+            text = f"cannot run: {name} {state}. Choose another storage in Datacenter > Backup."
+        elif any(o.is_up_to_date for o in results) and not any(o.is_problem for o in results):
+            severity = Severity.NOTICE  # a script may wake the server and enable it for each run
+            text = f"needs {name}, which is disabled now. Its last run succeeded."
+        else:
+            text = f"cannot run while {name} is disabled. Enable it in Datacenter > Storage."
+        yield Finding(severity, f"Backup job {job.name} {text}")
 
 
 def _check_machines_without_job(

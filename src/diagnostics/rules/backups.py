@@ -12,7 +12,6 @@ from ...cluster.inventory.backups import (
     get_backup_results,
     probe_backup_covered,
 )
-from ...cluster.inventory.storages import NODE_STORAGE
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ...cluster.tasks.vzdump_log import BackupLog
@@ -41,25 +40,25 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     jobs = fetch_backup_jobs(context.reader, machines)
     jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
     due = find_due_backups(jobs)
-    logs = fetch_backup_logs(context.fetch_history(), context.fetch_machines(), due)
-    yield from check_running_backups(context, logs)
-    yield from _check_last_backups(context, due, logs)
-    if not due:
-        yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
-    yield from check_backup_jobs(context, jobs, machines)
-
-
-def _check_last_backups(
-    context: RuleContext, due: DueBackups, logs: list[BackupLog]
-) -> Iterator[Finding]:
-    """Report failed and missed backups, and the number of successful backups on each storage."""
     history = context.fetch_history()
-    times = context.reader.fetch_time_formatter()
+    logs = fetch_backup_logs(history, context.fetch_machines(), due)
     outcomes = [
         outcome
         for job, machine in due.values()
         if (outcome := fetch_backup_outcome(history, job, machine, logs))
     ]
+    yield from check_running_backups(context, logs)
+    yield from _check_last_backups(context, due, logs, outcomes)
+    if not due:
+        yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
+    yield from check_backup_jobs(context, jobs, machines, outcomes)
+
+
+def _check_last_backups(
+    context: RuleContext, due: DueBackups, logs: list[BackupLog], outcomes: list[BackupOutcome]
+) -> Iterator[Finding]:
+    """Report failed and missed backups, and the number of successful backups on each storage."""
+    times = context.reader.fetch_time_formatter()
     # list_machines shows the failed backups of the listed machines, however old they are.
     since = times.now - DAY if context.is_cluster_wide else 0
     problems = [outcome for outcome in outcomes if outcome.is_problem]
@@ -195,5 +194,5 @@ def _check_unscheduled_backups(
         yield Finding(Severity.OK, text)
 
 
-BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, NODE_STORAGE, CLUSTER_TASKS, NODE_TASKS)
+BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, CLUSTER_TASKS, NODE_TASKS)
 RULES = (Rule("backups", Topic.MACHINE, check_backups, BACKUP_ENDPOINTS),)

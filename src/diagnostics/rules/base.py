@@ -11,7 +11,7 @@ from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import fetch_nodes
 from ...cluster.inventory.snapshot import fetch_machines_and_history
-from ...cluster.inventory.storages import fetch_node_storages
+from ...cluster.inventory.storages import fetch_node_storages, fetch_shared_storage_names
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine, Node, ProxmoxError
 from ...text.formatting import format_repeat_count
@@ -136,6 +136,12 @@ class RuleContext:
                 names = [storage.storage for storage in fetch_node_storages(self.reader, [])]
             used |= {(machine.node, name) for name in names}
         return used
+
+    def probe_only_local_storages(self) -> bool:
+        """Whether the call is about machines that use no shared storage."""
+        used = self.fetch_used_storages()
+        shared = fetch_shared_storage_names(self.reader)
+        return used is not None and shared.isdisjoint(name for _, name in used)
 
     def covers(self, vm_id: int | None) -> bool:
         """Return True if the rules should report on the machine with this ID.

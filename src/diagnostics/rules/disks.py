@@ -46,7 +46,6 @@ from ...transport.values import Number, parse_int, parse_number, parse_rows
 from ..explanations.storages import format_storage_names
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
-MAX_DISK_FINDINGS = 5  # further disks share a line, so that they do not displace other problems
 # A question about a machine does not wait for sleeping disks.
 AWAKE_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)
 SMART_TIMEOUT = 1.0  # later results serve the next call
@@ -95,16 +94,13 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             # Multipath lists a disk twice, with the same serial number.
             failing.setdefault(disk.serial or (node, disk.device), (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
-    limit = MAX_DISK_FINDINGS if context.is_cluster_wide else len(disks)
-    for disk, row in disks[:limit]:
+    for disk, row in disks:
         contents, storages = _explain_disk_contents(context, disk.node, row)
         usage = f"used for {contents}" if contents else "unused"
         text = f"Disk {_describe_disk_problems(disk)}. It is {usage}. {_advise(disk, contents)}"
         is_unrelated = not contents or parse_int(row.get("osdid")) is not None
         suspects = () if is_unrelated else fetch_untraced_storages(reader, disk.node)
         yield Finding(Severity.WARNING, text, storages=storages, suspects=suspects)
-    if problems := join_truncated((_describe_disk_problems(d) for d, _ in disks[limit:]), "; "):
-        yield Finding(Severity.WARNING, f"More disks have problems: {problems}.")
 
 
 def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:

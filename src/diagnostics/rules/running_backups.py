@@ -1,6 +1,5 @@
 """Report running backup tasks."""
 
-import math
 from collections.abc import Iterator
 
 from ...cluster.tasks.logs import fetch_vzdump_logs
@@ -53,11 +52,12 @@ def _explain_slow_container(context: RuleContext, task: Task, logs: list[BackupL
     machine = context.fetch_machines_by_id().get(log.current_id)
     if not machine or machine.type != "lxc":
         return ""
-    seconds = int(context.reader.now) - log.find_start(math.inf)
+    start = max((result.end_time for result in log.results.values()), default=task.start_time)
+    seconds = int(context.reader.now) - start
     for earlier in logs:
         result = earlier.results.get(machine.vm_id)
-        if result and result.is_good and earlier.storage == log.storage:
-            usual = result.end_time - earlier.find_start(result.end_time)
+        if result and result.is_good and result.start_time and earlier.storage == log.storage:
+            usual = result.end_time - result.start_time
             if seconds < max(MIN_SLOW_BACKUP_DURATION, SLOW_BACKUP_RATIO * usual):
                 break
             return (

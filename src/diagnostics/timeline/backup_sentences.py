@@ -44,7 +44,7 @@ def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
         if entry.backup
         for vm_id, result in entry.backup.results.items()
     ]
-    if not results or not all(entry.backup for entry in group):
+    if not all(entry.backup and entry.backup.results for entry in group):
         return _describe_backups_without_results(formatter, group)
     text = _describe_results(formatter, group, results) + _format_stop_mode_note(group, results)
     if late_failures := [result for result in results if result.is_complete and result.error]:
@@ -79,6 +79,8 @@ def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
     title = _format_backup_title(formatter, group)
     text = f"{title}{_format_storage(group)} ran without errors{_format_nodes(formatter, group)}"
     if _format_run_count(group):
+        if group[0].has_failed_runs:
+            text = f"In the other runs, {text[0].lower()}{text[1:]}"
         time = group[-1].time
         day = "today " if formatter.is_today(time) else ""
         text += f", most recently {day}{formatter.times.format_moment(time)}"
@@ -105,10 +107,11 @@ def _describe_backups_without_results(formatter: NameFormatter, group: EntryGrou
     error = format_task_error(group) if first.failed else ""
     title = _format_backup_title(formatter, group)
     place = _format_storage(group) + _format_nodes(formatter, group)
+    names_machines = all(entry.vm_id for entry in group)
     if first.is_waiting:
-        subject = f" of {formatter.format_machines(group)}" if first.vm_id else ""
+        subject = f" of {formatter.format_machines(group)}" if names_machines else ""
         return f"{title}{subject}{place} is waiting for another backup to finish"
-    if first.vm_id:
+    if names_machines:
         verb = "failed to back up" if first.failed else "backed up"
         verb = "began to back up" if first.is_running else verb
         machines = (

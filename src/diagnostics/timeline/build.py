@@ -83,7 +83,7 @@ def fetch_timeline(
     ]
     if is_period or any(entry.window and not entry.window.is_exact for entry in entries):
         notes += _explain_rrd_gap(scope)
-    if any(entry.is_node_shutdown for entry in entries):
+    if is_period and any(entry.is_node_shutdown for entry in entries):
         notes.append(NODE_SHUTDOWN_NOTE)
     return Timeline(events, notes, scope.record_start <= start)
 
@@ -110,8 +110,10 @@ def _fetch_groups(
     unlisted = [e for e in chain(*omitted, *more_omitted) if _is_confirmed(scope, e)]
     # Unless its log was read, a backup may have taken unrelated tasks for its own steps.
     steps = [step for backup in backups if not backup.backup for step in backup.subtasks]
+    failed_jobs = [entry for entry in entries if entry.is_backup_job and entry.failed]
     for group in groups:
         first = group[0]
+        first.has_failed_runs = any(_may_be_later_run(failure, first) for failure in failed_jobs)
         lacks_logs = first.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
         first.may_have_more = first.time <= scope.record_start or lacks_logs
         first.is_countable = _is_countable(scope, logs, group, unlisted + steps)
@@ -279,8 +281,17 @@ def _is_caused_by_backup(subtask: Entry, log: BackupLog) -> bool:
     return subtask.vm_id in log.results or log.task.is_running  # a pause or resume in suspend mode
 
 
-def _get_time_sort_key(entry: Entry) -> tuple[int, str]:
-    return entry.time, entry.task.upid if entry.task else ""
+def _may_be_later_run(later: Entry, run: Entry) -> bool:
+    """Whether an entry may be a later run of the same job. One that fails early has no name."""
+    if run.backup and later.backup and later.backup.storage not in ("", run.backup.storage):
+        return False
+    return later.job in (run.job, "") and later.end_time >= run.time
+
+
+def _get_time_sort_key(entry: Entry) -> tuple[int, bool, str]:
+    """Order by time. With equal times, a node's outage comes before its boot."""
+    is_loss = entry.type is InferredEvent.NODE_LOSS
+    return entry.time, not is_loss, entry.task.upid if entry.task else ""
 
 
 def _build_event(group: EntryGroup, text: str) -> Event:

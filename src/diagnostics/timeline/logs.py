@@ -5,7 +5,7 @@ from itertools import zip_longest
 
 from ...cluster.history.lifetimes import MIGRATION_TYPES, may_have_created
 from ...cluster.history.runs import list_backup_jobs
-from ...cluster.inventory.backups import fetch_backup_job_name
+from ...cluster.inventory.backups import fetch_backup_job_name, probe_lone_guest_of_job
 from ...cluster.tasks.failure_reasons import is_status_vague, parse_failure_reason
 from ...cluster.tasks.log_details import (
     CLONE_TYPES,
@@ -24,6 +24,7 @@ from .scope import TimelineScope
 MAX_LOG_REQUESTS = 20  # per call
 MAX_FAILED_BACKUP_LOGS = 30  # in addition
 MAX_CLONE_LOG_REQUESTS = 10  # to find the clones that created the selected machines
+MAX_MACHINES_WITH_OWN_BACKUP_LINES = 3
 LOG_REQUESTS_FOR_DESTROYED_MACHINES = 2  # the names of destroyed machines are looked up last
 
 
@@ -154,6 +155,8 @@ class LogReader:
         if log.command:
             entry.user = None if log.is_scheduled else log.task.user
             entry.job = fetch_backup_job_name(self._reader, log) if log.is_scheduled else ""
+        elif probe_lone_guest_of_job(self._reader, log, self._scope.machines.values()):
+            entry.user = None
         if self._scope.vm_ids is not None:
             lifetimes = self._scope.lifetimes
             ids = {vm_id for vm_id in lifetimes if lifetimes[vm_id][0].start <= entry.end_time}
@@ -163,6 +166,10 @@ class LogReader:
                 if vm_id in ids and lifetimes[vm_id][0].start <= result.end_time
             }
             log = log._replace(results=results, stopped_ids=log.stopped_ids & ids)
+            if results and log.task.end_time and not log.error:  # show the machines' own times
+                entry.time = min(r.start_time or r.end_time for r in results.values())
+                entry.end_time = max(result.end_time for result in results.values())
+                entry.has_own_times = len(lifetimes) <= MAX_MACHINES_WITH_OWN_BACKUP_LINES
         entry.backup = log
         entry.failed_vm_id = next(
             (id_ for id_, result in log.results.items() if result.error), None

@@ -41,9 +41,9 @@ def group_and_limit_entries(
     """
     previous = _map_entries_to_predecessors(entries)
     _raise_ranks_of_follow_ups(entries, previous)
-    # All repetitions for one machine get the same rank, so that a line counts them all.
+    # All repetitions for one machine or backup job get the same rank, so that they share a line.
     keys = {entry: _build_action_key(entry) for entry in entries}
-    for group in group_by(entries, lambda entry: (keys[entry], entry.subject)).values():
+    for group in group_by(entries, lambda e: (keys[e], e.is_backup_job or e.subject)).values():
         rank = max(entry.rank for entry in group)
         for entry in group:
             entry.min_rank = rank
@@ -152,7 +152,9 @@ def _build_action_key(entry: Entry) -> Hashable:
         parent and (parent.type, parent.user, parent.node),
         # Names such as "sdb" only mean something together with their node. HA chooses a node.
         entry.node if type_info.subject not in ("", MACHINE_SUBJECT) or entry.is_ha_start else None,
-        entry.vm_id if type_info.operation is Operation.CLONE else entry.vm_id is None,
+        entry.vm_id if type_info.operation is Operation.CLONE else None,
+        # On a node with only one of a job's guests, the job's task has that guest's ID.
+        entry.vm_id is None or entry.is_backup_job,
     )
 
 
@@ -160,7 +162,8 @@ def _build_route_or_item_key(entry: Entry) -> Hashable:
     """Return a key for an entry's details, such as a migration's nodes or a backup's storage."""
     if entry.task and entry.task.operation is Operation.MIGRATE:
         return entry.node, entry.target_node
-    return entry.details.item, entry.backup and entry.backup.storage
+    machines = entry.has_own_times and frozenset(entry.vm_ids)
+    return entry.details.item, entry.backup and entry.backup.storage, machines
 
 
 def _map_entries_to_predecessors(entries: Iterable[Entry]) -> dict[Entry, Entry]:

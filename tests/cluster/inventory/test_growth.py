@@ -197,4 +197,5 @@ def test_storages_on_one_full_file_system_are_reported_as_one_finding(monkeypatc
     result, _ = run_scenario(infrastructure_scenario("", fill_root_disk), monkeypatch)
     text = 'Storage "backup" on pve1 is 95% full, and its usage trend is unknown. It shares its '
     text += 'file system with storage "iso", storage "local", the root disk.'
-    assert result.data["attention"] == [f"WARNING: {text} It holds no guest disks."]
+    effect = "Backups to it will fail when its space runs out."
+    assert result.data["attention"] == [f"WARNING: {text} {effect}"]

@@ -2,7 +2,10 @@
 
 import pytest
 
-from src.diagnostics.explanations.start_failures import describe_resource_shortages
+from src.diagnostics.explanations.start_failures import (
+    compare_with_free_memory,
+    describe_full_storages,
+)
 from src.models import Machine
 from src.transport.values import Row
 
@@ -31,4 +34,5 @@ STORAGE = {"type": "storage", "node": "pve1", "storage": "local", "status": "ava
 )
 def test_a_start_with_enough_resources_reports_no_shortage(row: Row) -> None:
     machine = Machine(vm_id=1, node="pve1", type="qemu", status="stopped", memory_total=4 << 30)
-    assert describe_resource_shortages(machine, ["local"], [row]) == []
+    assert describe_full_storages(machine, ["local"], [row]) == []
+    assert not compare_with_free_memory(machine, [row])[0]

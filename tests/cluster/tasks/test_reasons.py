@@ -91,6 +91,8 @@ RECORDED_CAUSES = {
     "clone failed: copy failed": ("qemu-img: Could not open 'zeroinit:",),
     "command 'set -o pipefail": ("zstd: error 70 : Write error",),
     "command 'rsync": ("rsync: [receiver] write failed",),
+    "command '/usr/bin/proxmox-backup-client": ("Error: ",),
+    "error pruning backups": ("prune 'ct/",),
     "command 'mount": ("mount: /mnt/vzsnap0: unknown filesystem type",),
     "migration aborted": ("can't migrate local disk",),
     "migration problems": ("online migrate failure - drive-virtio0: throttle node",),

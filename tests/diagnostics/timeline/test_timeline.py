@@ -258,7 +258,7 @@ def test_a_broken_pipe_during_a_node_shutdown_is_not_a_failure(fetch_timeline):
     ) == ["18:00 pve1 rebooted."]
 
 
-def test_an_answer_says_once_that_nobody_is_on_record_for_a_reboot(call_on_healthy_cluster):
+def test_only_a_period_says_that_nobody_is_on_record_for_a_reboot(call_on_healthy_cluster):
     reboots = [
         override
         for at, node in ((0, "pve1"), (900, "pve2"))
@@ -268,9 +268,10 @@ def test_an_answer_says_once_that_nobody_is_on_record_for_a_reboot(call_on_healt
             set_boot_time(at + 60, node),
         )
     ]
-    text = call_on_healthy_cluster(*reboots).text
-    assert len(re.findall(r"pve\d rebooted", text)) == 2
-    assert text.count("Proxmox does not record who") == 1
+    for arguments, count in (({}, 0), ({"since": "24h"}, 1)):
+        text = call_on_healthy_cluster(*reboots, **arguments).text
+        assert len(re.findall(r"pve\d rebooted", text)) == 2
+        assert text.count("Proxmox does not record who") == count
 
 
 def test_a_running_bulk_shutdown_by_root_is_shown_as_a_possible_node_shutdown(fetch_timeline):

@@ -1,0 +1,183 @@
+"""Test the reasons given for failures of a real Proxmox Backup Server.
+
+The `truth` of each file in tests/recordings/backup-server says what happened.
+"""
+
+import pytest
+
+from src.cluster.tasks.failure_reasons import parse_failure_reason
+from tests.support.faults import add_finished_task
+from tests.support.overrides import set_response, set_row
+from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.transcripts import run_scenario
+
+FINGERPRINT_STEPS = "Check the Backup Server's new certificate, then update the storage's"
+
+
+@pytest.fixture
+def replay(monkeypatch):
+    def replay(state, *args, **options):
+        return replay_state(monkeypatch, f"backup-server/{state}", *args, **options)
+
+    return replay
+
+
+def find_lines(answer, title, text):
+    return [line for line in list_section(answer, title) if text in line]
+
+
+@pytest.mark.parametrize(
+    ("state", "error"),
+    [
+        ("owner-mismatch", '"Error: backup owner check failed (pve@pbs != old@pbs)"'),
+        ("datastore-full", 'No space left on device (os error 28)"'),
+    ],
+)
+def test_the_clients_error_is_quoted_instead_of_its_command_line(replay, state, error):
+    answer = replay(state, 0)
+    assert find_lines(answer, "Problems", error)
+    assert "--exclude" not in answer.text
+
+
+def test_different_errors_of_the_client_are_different_events(replay):
+    first, second = find_lines(replay("datastore-full", 0), "Recent", '"nightly" failed')
+    assert "CT 201 (wiki)" in first
+    assert "owner check failed" in first
+    assert "CT 202 (files)" in second
+    assert "owner" not in second
+
+
+@pytest.mark.parametrize("word", ["var", "exclude", "skip-lost-and-found"])
+def test_a_path_or_an_option_is_not_taken_for_a_program(word):
+    status = (
+        "command '/usr/bin/proxmox-backup-client backup --skip-lost-and-found "
+        "'--exclude=/var/run/?*.pid'' failed: exit code 255"
+    )
+    error = "Error: backup owner check failed (pve@pbs != old@pbs)"
+    assert parse_failure_reason(status, [f"INFO: {word}: /", f"INFO: {error}"]) == error
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_an_error_is_not_quoted_once_the_storage_has_worked_again(replay, position):
+    (line,) = find_lines(replay("fingerprint-before-job", position), "Problems", '"pbs" (pbs)')
+    assert line.endswith("is inactive on pve1, pve2. Run pvesm status on each affected node.")
+
+
+def test_a_current_error_comes_with_the_next_step(replay):
+    (line,) = find_lines(replay("off-refused", 1), "Problems", '"pbs" (pbs)')
+    assert line.endswith('(Connection refused)". Run pvesm status on each affected node.')
+
+
+def keep_tasks_until_fingerprint_error(recorded):
+    """Return to the time at which the job had just failed because of the new certificate."""
+    tasks = recorded["before"]["/cluster/tasks"]["data"]
+    end = max(task["endtime"] for task in tasks if "fingerprint" in task.get("status", ""))
+    tasks[:] = [task for task in tasks if task["starttime"] <= end]
+    set_row("/nodes/pve1/storage", "storage", "pbs", active=0)(recorded)
+
+
+def test_a_changed_fingerprint_has_its_own_steps(replay):
+    answer = replay("prune-denied", 0, keep_tasks_until_fingerprint_error, tool="list_storage")
+    (line,) = find_lines(answer, "Problems", "is inactive")
+    assert f'not verified, abort!". {FINGERPRINT_STEPS}' in line
+
+
+def test_a_missing_zfs_pool_has_its_own_step(ask):
+    error = (
+        "could not activate storage 'tank', zfs error: cannot import 'tank': no such pool available"
+    )
+    answer = ask(
+        set_row("/nodes/pve1/storage", "storage", "tank", type="zfspool", enabled=1, active=0),
+        add_finished_task("qmstart", 101, 5, error),
+    )
+    assert find_lines(answer, "Problems", f'"{error}". Run zpool import on pve1.')
+
+
+def test_a_disabled_storage_is_a_notice_if_the_last_run_succeeded(replay):
+    (line,) = find_lines(replay("disabled-by-day", 0), "Problems", '"pbs"')
+    assert line == (
+        'NOTICE: Backup job nightly needs storage "pbs", which is disabled now. Its last run '
+        "succeeded."
+    )
+
+
+def test_a_disabled_storage_is_a_warning_if_the_last_run_failed(replay):
+    responses = build_recorded_call("backup-server/disabled-by-day", 0).recorded["before"]
+    paths = [path for path in responses if path.endswith(("/storage", "type=storage"))]
+    disable = [set_response(path, responses[path]["data"]) for path in paths]
+    (line,) = find_lines(replay("off-refused", 0, *disable), "Problems", "job nightly")
+    assert line == (
+        'WARNING: Backup job nightly cannot run while storage "pbs" is disabled. Enable it in '
+        "Datacenter > Storage."
+    )
+
+
+def test_the_storage_list_names_disabled_storages(replay):
+    assert list_section(replay("disabled-by-day", 1), "Notes") == [
+        'Disabled, and therefore not listed: storages "pbs", "pbs-lab".'
+    ]
+
+
+def test_the_storages_that_hang_are_named(replay):
+    (line,) = find_lines(replay("off-dropped", 0), "Problems", "may be hanging")
+    assert 'storages "pbs", "pbs-lab", which a task failed to activate' in line
+
+
+def test_a_machine_on_local_storage_does_not_wait_for_the_backup_server(monkeypatch):
+    scenario = build_recorded_call("backup-server/off-dropped", 2)
+    answer, cluster = run_scenario(scenario, monkeypatch)
+    assert cluster.clock.now < 3  # virtual seconds
+    assert "may be hanging" not in answer.text
+    assert find_lines(answer, "Not checked", "storage status")
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_a_storage_without_a_size_is_not_checked_for_being_full(replay, position):
+    answer = replay("size-zero-verify-failed", position)
+    assert find_lines(answer, "Not checked", 'whether storage "pbs-lab" is full')
+    assert bool(find_lines(answer, "Storages", "active, size unknown")) == bool(position)
+
+
+def test_a_full_datastore_says_that_backups_will_fail(replay):
+    (line,) = find_lines(replay("datastore-full", 1), "Problems", "99% full")
+    assert line.endswith("Backups to it will fail when its space runs out.")
+
+
+@pytest.mark.parametrize(("datastore", "count"), [("main", 2), ("other", 0)])
+def test_namespaces_of_one_datastore_share_their_free_space(replay, datastore, count):
+    move = set_row("/storage", "storage", "pbs-lab", datastore=datastore)
+    answer = replay("two-namespaces", 1, move)
+    assert len(find_lines(answer, "Storages", "on the same datastore)")) == count
+
+
+def test_a_run_is_one_line_although_a_node_has_only_one_of_its_guests(replay):
+    assert find_lines(replay("local-and-pbs", 0), "Recent", "usb-copy") == [
+        '20:09 Backup job "usb-copy" backed up CT 200 (dns), CT 201 (wiki), CT 202 (files).'
+    ]
+
+
+def test_a_run_that_fails_before_it_logs_anything_is_not_blamed_on_root(replay):
+    assert find_lines(replay("off-refused", 0), "Recent", "to storage")[1:] == [
+        '20:10 A backup job to storage "pbs" on pve1, pve2 failed.',
+        '20:10 A backup job failed to back up CT 203 (sandbox) to storage "pbs-lab".',
+    ]
+
+
+@pytest.mark.parametrize(
+    ("state", "name", "time", "storage"),
+    [
+        ("healthy-first", "wiki", "20:06", "pbs"),
+        ("two-namespaces", "sandbox", "20:08", "pbs-lab"),
+        ("local-and-pbs", "wiki", "20:09", "usb"),
+        ("off-refused", "sandbox", "20:08", "pbs-lab"),
+        ("off-dropped", "wiki", "20:10", "usb"),
+        ("disabled-by-day", "wiki", "20:19", "pbs"),
+        ("prune-denied", "wiki", "20:23", "pbs"),
+        ("owner-mismatch", "wiki", "20:23", "pbs"),
+        ("datastore-full", "files", "20:24", "pbs"),
+    ],
+)
+def test_the_last_good_backup_is_found(replay, state, name, time, storage):
+    (line,) = find_lines(replay(state, tool="list_machines", name=name), "Machines", "Last backup")
+    assert f"Last backup: {time} (" in line
+    assert line.endswith(f' ago) to "{storage}"')
