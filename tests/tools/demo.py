@@ -76,8 +76,9 @@ MORE_EXAMPLES_HINT = (
     f"Add --all for {len(MORE_EXAMPLES)} more examples, or --serve to ask your own."
 )
 CONTAINER_HINT = (
-    "A container reaches it on Linux with docker run --network=host, and with Docker Desktop if "
-    "you write host.docker.internal instead of 127.0.0.1."
+    "A container reaches it on Linux with docker run --network=host. For Compose, replace "
+    '"networks: [proxmox]" with "network_mode: host" in docker-compose.yml. With Docker Desktop, '
+    "write host.docker.internal instead of 127.0.0.1 in both cases."
 )
 
 
