@@ -49,12 +49,11 @@ def fetch_ha_starts(
     logs = history.reader.fetch_many(endpoints)
     results = []
     for starts in candidates:
-        is_certain = True
+        # One lost log makes all of a machine's starts uncertain, so that they are counted together.
+        is_certain = not any(isinstance(logs.get(start.task), ProxmoxError) for start in starts)
         for candidate in reversed(starts):
             lines = logs.get(candidate.task, logs[starts[0].task])
-            if isinstance(lines, ProxmoxError):
-                is_certain = False
-            elif parse_log_details(candidate.task, lines).by_ha is False:
+            if isinstance(lines, list) and parse_log_details(candidate.task, lines).by_ha is False:
                 break  # HA did not manage the machine yet
             # An earlier recovery, or a migration, may be among the missing tasks.
             may_have_moved = candidate.lost_node and (

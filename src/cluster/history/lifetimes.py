@@ -156,7 +156,7 @@ def get_lifetime(history: TaskHistory, machine: Machine) -> Lifetime:
 
 
 def find_lifetime(
-    history: TaskHistory, vm_id: int, time: float, task: Task | None = None
+    history: TaskHistory, vm_id: int, time: float, task: Task | None
 ) -> Lifetime | None:
     """Return the lifetime of the machine that had an ID at `time`, or None if the ID was free.
 
