@@ -264,7 +264,7 @@ def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
     tasks = history.list_tasks(machine.vm_id)
     nodes = frozenset(history.indexes)
     # HA moves stopped machines without a task.
-    if not (machine.ha == "stopped" or any(task.type == "hastop" for task in tasks)):
+    if machine.ha != "stopped" and "hastop" not in {task.type for task in tasks}:
         nodes &= _list_nodes(history, machine)
     own = [task for task in tasks if task.type == "vzdump" and task.node in nodes]
     jobs = _list_jobs_on_nodes(history, nodes)
@@ -279,7 +279,7 @@ def _list_jobs_on_nodes(history: TaskHistory, nodes: frozenset[str]) -> list[Tas
 
 def _list_nodes(history: TaskHistory, machine: Machine) -> set[str]:
     """Return the nodes on which a machine is known to have been."""
-    return {machine.node, *(task.node for task in history.list_tasks(machine.vm_id))}
+    return {task.node for task in history.list_tasks(machine.vm_id)} | {machine.node}
 
 
 def fetch_backup_logs(
@@ -330,6 +330,8 @@ def _advance_searches(searches: Searches, logs: dict[Task, BackupLog], size: int
     slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
     remaining = {}
     for (vm_id, storage), tasks in searches.items():
+        if not tasks:
+            continue
         batch = _get_batch(tasks, size)
         results = get_backup_results([logs[task] for task in batch], vm_id, storage)
         since = find_last_good_backup(results).end_time

@@ -45,8 +45,10 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         failed = [s for s in suspects if _fetch_current_failure(context, s.storage, s.nodes)]
         names = format_storage_names(storage.storage for storage in failed)
         subject = f"{names}, which a task failed to activate," if failed else "a storage"
-        text = f"The storage list timed out on {join_truncated(nodes)}, so {subject} may be"
-        text += f" hanging. {format_command_advice(nodes, 'pvesm status')}"
+        text = (
+            f"The storage list timed out on {join_truncated(nodes)}, so {subject} may be hanging. "
+            f"{format_command_advice(nodes, 'pvesm status')}"
+        )
         yield Finding(Severity.WARNING, text, storages=list_node_storages(failed or suspects))
 
 

@@ -3,6 +3,8 @@
 The `truth` of each file in tests/recordings/ceph says what happened.
 """
 
+import json
+
 import pytest
 
 from tests.support.mcp_client import Patch
@@ -208,3 +210,14 @@ def test_pools_on_other_osds_do_not_share_their_free_space(monkeypatch, override
 def test_a_period_says_that_cephs_past_health_is_unknown(monkeypatch, tool, state, has_ceph):
     answer = replay_state(monkeypatch, state, tool=tool, since="10m")
     assert ("Ceph's past health: not available" in list_section(answer, "Not checked")) is has_ceph
+
+
+def test_a_cephfs_storage_is_traced_to_its_data_pool(monkeypatch):
+    def rename_pool(recorded):
+        recorded["before"] = json.loads(
+            json.dumps(recorded["before"]).replace("pool 'vmpool'", "pool 'cephfs_data'")
+        )
+
+    cephfs = set_row("/storage", "storage", "vmpool", type="cephfs")
+    answer = replay_state(monkeypatch, "ceph/pool-at-quota", 0, rename_pool, cephfs)
+    assert 'machines with disks on storage "vmpool" hang when they write' in answer.text
