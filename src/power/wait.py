@@ -10,6 +10,7 @@ from ..cluster.inventory.guest_config import build_pending_changes_endpoint, fet
 from ..cluster.inventory.machines import build_live_status_endpoint, parse_live_status
 from ..cluster.tasks.failure_reasons import fetch_failure_reason, fetch_log_tail
 from ..cluster.tasks.task import build_task_path, is_success, parse_exit_status, parse_start_time
+from ..cluster.tasks.task_lists import fetch_machine_tasks
 from ..diagnostics.explanations.start_failures import (
     NO_MEMORY_ERROR,
     UNCONFIRMED_BOOT,
@@ -106,19 +107,18 @@ def _probe_complete(api: Api, request: PowerRequest, machine: Machine, exit_stat
     a machine that HA stops is off before the task ends, which would make a start wait.
     """
     has_follow_up = request.task.split(":")[5] in TASK_TYPES_WITH_FOLLOW_UP
-    if request.target_status == "stopped":
-        later_tasks = fetch_later_tasks(api, machine, request.task) if has_follow_up else []
-        return not any(task.is_running and task.type in STOP_TYPES for task in later_tasks)
-    if is_success(exit_status) and not has_follow_up:
+    is_stop = request.target_status == "stopped"
+    if not has_follow_up and (is_stop or is_success(exit_status)):
         return True
+    reader = ClusterReader(api)
     since = parse_start_time(request.task)
-    starts = [
-        task
-        for task in fetch_power_tasks(api, machine)
-        if task.type in START_TYPES and (task.is_running or task.end_time >= since)
-    ]
+    tasks = [t for t in fetch_machine_tasks(reader, machine) if t.is_running or t.end_time >= since]
+    if is_stop:
+        return not any(task.is_running and task.type in STOP_TYPES for task in tasks)
+    if starts := [task for task in tasks if task.type in START_TYPES]:
+        return any(task.succeeded for task in starts)
     # A token without Sys.Audit does not see the start that root runs on its behalf.
-    return any(task.succeeded for task in starts) if starts else is_success(exit_status)
+    return is_success(exit_status) and not reader.timeouts
 
 
 def _fetch_progress(
@@ -187,7 +187,8 @@ def _explain_unfinished(
             "Call list_infrastructure to see what is wrong.",
             lost=True,
         )
-    progress = "is not confirmed" if exit_status is None else "has not finished"
+    is_unconfirmed = exit_status is None or (exit_status and after.status == request.target_status)
+    progress = "is not confirmed" if is_unconfirmed else "has not finished"
     message = f"The {request} {progress} after {POWER_TIMEOUT:.0f} s. {describe_status(after)}"
     detail = follow_up_error
     if exit_status == "":

@@ -18,20 +18,19 @@ from ..text.formatting import group_by, join_present, join_truncated
 from ..text.sanitize import quote
 from ..transport.reader import ClusterReader
 
+BadAndGoodNews = tuple[list[str], list[str]]
 CONSEQUENCE_BY_SERVICE = {
     "mon": "Ceph's monitors would lose their quorum",
     "osd": "part of the data would be unavailable",
 }
 
 
-def explain_ceph_safety(
-    reader: ClusterReader, node: str, leaving: set[str]
-) -> tuple[list[str], list[str]]:
-    """Say whether Ceph agrees to a node's reboot. Return the bad news and the good news.
+def explain_ceph_safety(reader: ClusterReader, node: str, leaving: set[str]) -> BadAndGoodNews:
+    """Say whether Ceph agrees to a node's reboot.
 
     `leaving` are the other nodes that are shutting down, which Ceph cannot foresee.
     """
-    status = fetch_ceph_status(reader)
+    status = fetch_ceph_status(reader) or reader.fetch_error(CEPH_HOSTS)
     if isinstance(status, ProxmoxError):
         return [_describe_unknown(node, status)] if _probe_may_have_ceph(reader, node) else [], []
     if not (status and status.get("osdmap")):

@@ -134,3 +134,16 @@ def test_the_lists_keep_a_failed_start_while_its_process_lasts(ask, history, arg
     text = ask(*overrides, **arguments).text
     assert ("WARNING: Start of VM 100 (web) on pve1 failed" in text) is is_problem
     assert (UNCONFIRMED in text) is is_problem
+
+
+def test_a_lost_task_list_is_no_evidence_that_a_start_by_ha_succeeded(monkeypatch):
+    recorded = load_hanging_start()
+    post, task = recorded["post"], get_task_status(recorded)
+    post["data"] = post["data"].replace("qmstart", "hastart")
+    task |= {"t": 1, "path": task["path"].replace("qmstart", "hastart")}
+    task["data"]["exitstatus"] = "OK"
+    recorded["after"].append({"t": 0, "path": TASKS, "status": 200, "hangs": True})
+    list_start(recorded, 31, "got timeout")
+    answer, _ = call(monkeypatch, recorded)
+    assert not answer.data["finished"]
+    assert "is not confirmed after 45 s" in answer.text

@@ -134,6 +134,12 @@ def test_another_node_is_asked_if_the_one_that_we_connect_to_has_no_ceph(monkeyp
     assert NOT_SAFE in advise(monkeypatch, "one-osd-down", "pve2", move_ceph, no_ceph)[0]
 
 
+def test_ceph_is_unknown_if_the_request_for_its_nodes_fails(monkeypatch):
+    no_ceph = set_response("/cluster/ceph/status", None, 500, "binary not installed")
+    lost = set_response("/cluster/ceph/metadata?scope=versions", None, 500, "got timeout")
+    assert UNKNOWN in advise(monkeypatch, "one-osd-down", "pve2", no_ceph, lost)[0]
+
+
 def ask_about_node(patch, state, *overrides):
     """Return the notes of the list for pve2, and the cluster that served it."""
     cluster = ChangingCluster(build_recorded_call(state, -1, *overrides).recorded)

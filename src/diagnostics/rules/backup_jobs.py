@@ -65,12 +65,12 @@ def _check_job_storages(
         if job.storage in storages:
             continue
         name = f"storage {quote(job.storage)}"
-        results = [outcome for outcome in outcomes if outcome.storage == job.storage]
+        saved = {o.machine.vm_id for o in outcomes if o.storage == job.storage and o.is_up_to_date}
         severity = Severity.WARNING
         if job.storage not in fetch_disabled_storage_names(reader):
             state = "is not available" if reader.fetch_error(STORAGE_CONFIGS) else "does not exist"
             text = f"cannot run: {name} {state}. Choose another storage in Datacenter > Backup."
-        elif any(o.is_up_to_date for o in results) and not any(o.is_problem for o in results):
+        elif saved and saved.issuperset(machine.vm_id for machine in job.machines):
             severity = Severity.NOTICE  # a script may wake the server and enable it for each run
             text = f"needs {name}, which is disabled now. Its last run succeeded."
         else:

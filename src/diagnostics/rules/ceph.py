@@ -48,7 +48,7 @@ def _check_health(reader: ClusterReader, status: CephStatus, storages: NodeStora
     checks = status["health"].get("checks", {})
     muted = {name: check for name, check in checks.items() if parse_bool(check.get("muted"))}
     reported = {name: check for name, check in checks.items() if name not in muted}
-    hang = _explain_hanging_io(reader, status, {name for _, name in storages})
+    hang = _explain_hanging_io(reader, status, checks)
     down_osds = _describe_unreported_osds(status, reported)
     mutes = join_truncated(
         f"{sanitize(name)} ({_get_summary(muted[name])})" for name in sorted(muted)
@@ -66,9 +66,9 @@ def _check_health(reader: ClusterReader, status: CephStatus, storages: NodeStora
     return Finding(severity, f"{text} See Datacenter > Ceph.", storages=storages)
 
 
-def _explain_hanging_io(reader: ClusterReader, status: CephStatus, storages: set[str]) -> str:
+def _explain_hanging_io(reader: ClusterReader, status: CephStatus, checks: Row) -> str:
     """Say that I/O hangs, and on which storages, or return "". Muting a check changes nothing."""
-    checks = status["health"].get("checks", {})
+    storages = {name for _, name in fetch_ceph_storages(reader)}
     if count := _count_inactive_placement_groups(status):
         total = status["pgmap"]["num_pgs"]
         cause = f"Ceph blocks I/O to {count} of {total} placement groups, which are inactive"

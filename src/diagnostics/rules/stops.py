@@ -150,16 +150,16 @@ def _explain_restarts(history: TaskHistory, starts: list[HaStart]) -> str:
 
     The first start on record is not known to be a restart, and a start that failed may have worked.
     """
-    machine, last, _, is_certain = starts[0]
+    latest = starts[0]
     moments = [start.task.start_time for start in starts]
     since = min(moments) - MAX_HA_DELAY
     has_failed_start = any(
         task.operation is Operation.START and task.failed and task.overlaps(since, max(moments))
-        for task in get_lifetime(history, machine).tasks
+        for task in get_lifetime(history, latest.machine).tasks
     )
-    is_on_record = last.node in history.indexes and history.complete_since <= since
+    is_on_record = latest.task.node in history.indexes and history.complete_since <= since
     times = history.reader.fetch_time_formatter()
-    if (is_certain and is_on_record and not has_failed_start) or len(starts) == 1:
+    if (latest.is_certain and is_on_record and not has_failed_start) or len(starts) == 1:
         return format_occasions(moments, times, history.complete_since)
     return f"repeatedly {times.format_when(*moments)}"
 

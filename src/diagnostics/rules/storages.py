@@ -114,9 +114,9 @@ def _describe_usage(group: list[Storage]) -> str:
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:
     """Name the largest guest disks on a full file system, or say what else it holds."""
     names = {storage.storage for storage in group if holds_guest_disks(storage)}
-    if not names and "backup" in group[0].content:
-        return ["Backups to it will fail when its space runs out."]
     if not names:
+        if "backup" in group[0].content:
+            return ["Backups to it will fail when its space runs out."]
         return ["It holds no guest disks."]
     if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
         return ["Call list_storage to see its largest disks."]

@@ -112,6 +112,16 @@ def test_a_disabled_storage_is_a_warning_if_the_last_run_failed(replay):
     )
 
 
+def test_a_run_is_not_said_to_have_succeeded_if_a_nodes_logs_are_lost(replay):
+    def lose_logs(recorded):
+        for path in recorded["before"]:
+            if path.startswith("/nodes/pve2/tasks/"):
+                set_response(path, None, 500, "got timeout")(recorded)
+
+    (line,) = find_lines(replay("disabled-by-day", 0, lose_logs), "Problems", "job nightly")
+    assert "cannot run while" in line
+
+
 def test_the_storage_list_names_disabled_storages(replay):
     assert list_section(replay("disabled-by-day", 1), "Notes") == [
         'Disabled, and therefore not listed: storages "pbs", "pbs-lab".'
