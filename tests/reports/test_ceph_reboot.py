@@ -24,6 +24,19 @@ def set_noout(recorded):
     recorded["before"][OSD_TREE]["data"]["flags"] += ",noout"
 
 
+def add_osds(count, seconds):
+    """Give pve2 OSDs that Ceph can spare. Each check takes `seconds`."""
+
+    def override(recorded):
+        osds = [{"type": "osd", "id": str(number), "host": "pve2"} for number in range(count)]
+        recorded["before"][OSD_TREE]["data"]["root"] = {"children": osds}
+        for number in range(count):
+            response = {"status": 200, "data": {"safe": True}, "seconds": seconds}
+            recorded["before"][SAFETY.format("osd", number)] = response
+
+    return override
+
+
 def add_bulk_shutdown(node):
     def override(recorded):
         task = {"type": "stopall", "node": node, "user": "root@pam", "starttime": recorded["now"]}
@@ -159,15 +172,15 @@ def test_a_cluster_without_its_own_ceph_gets_no_request_and_no_line(monkeypatch,
 
 @pytest.mark.parametrize(("seconds", "expected"), [(0.3, AGREES), (2, UNKNOWN), (60, UNKNOWN)])
 def test_24_osds_block_neither_the_workers_nor_the_deadline(monkeypatch, seconds, expected):
-    def add_osds(recorded):
-        osds = [{"type": "osd", "id": str(number), "host": "pve2"} for number in range(24)]
-        recorded["before"][OSD_TREE]["data"]["root"] = {"children": osds}
-        for number in range(24):
-            response = {"status": 200, "data": {"safe": True}, "seconds": seconds}
-            recorded["before"][SAFETY.format("osd", number)] = response
-
-    notes, cluster = ask_about_node(monkeypatch, "ceph/healthy", add_osds)
+    notes, cluster = ask_about_node(monkeypatch, "ceph/healthy", add_osds(24, seconds))
     assert expected in notes
     assert cluster.clock.now <= 10.1
     requests = cluster.requests_to("/nodes/pve1/ceph/cmd-safety")
     assert max(sum(r.sent <= other.sent < r.answered for r in requests) for other in requests) == 2
+
+
+def test_quick_checks_of_many_osds_end_at_the_deadline(monkeypatch):
+    notes, cluster = ask_about_node(monkeypatch, "ceph/healthy", add_osds(160, 0.2))
+    assert UNKNOWN in notes
+    assert "of 160 were checked in time" in notes
+    assert cluster.clock.now <= 10.5

@@ -7,7 +7,7 @@ import pytest
 
 from src.cluster.tasks.failure_reasons import parse_failure_reason
 from tests.support.faults import add_finished_task
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import set_response, set_row, set_vm_disks
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.transcripts import run_scenario
 
@@ -20,6 +20,15 @@ def replay(monkeypatch):
         return replay_state(monkeypatch, f"backup-server/{state}", *args, **options)
 
     return replay
+
+
+def lose_logs(node):
+    def override(recorded):
+        for path in recorded["before"]:
+            if path.startswith(f"/nodes/{node}/tasks/"):
+                set_response(path, None, 500, "got timeout")(recorded)
+
+    return override
 
 
 def find_lines(answer, title, text):
@@ -61,6 +70,24 @@ def test_a_path_or_an_option_is_not_taken_for_a_program(word):
 def test_an_error_is_not_quoted_once_the_storage_has_worked_again(replay, position):
     (line,) = find_lines(replay("fingerprint-before-job", position), "Problems", '"pbs" (pbs)')
     assert line.endswith("is inactive on pve1, pve2. Run pvesm status on each affected node.")
+
+
+def test_an_error_is_not_quoted_if_the_logs_of_later_backups_are_lost(replay):
+    answer = replay("fingerprint-before-job", 1, lose_logs("pve1"), lose_logs("pve2"))
+    assert len(find_lines(answer, "Problems", "is inactive")) == 2
+    assert not find_lines(answer, "Problems", "A task on")
+
+
+@pytest.mark.parametrize(("storage", "is_quoted"), [("tank", False), ("local", True)])
+def test_a_later_start_shows_that_its_storage_has_worked_again(ask, storage, is_quoted):
+    answer = ask(
+        set_row("/nodes/pve1/storage", "storage", "tank", type="nfs", enabled=1, active=0),
+        add_finished_task("qmstart", 100, 9, "storage 'tank' is not online"),
+        add_finished_task("qmstart", 100, 5),
+        set_vm_disks("qemu/100", storage),
+    )
+    (line,) = find_lines(answer, "Problems", "is inactive")
+    assert ("is not online" in line) is is_quoted
 
 
 def test_a_current_error_comes_with_the_next_step(replay):
@@ -113,12 +140,7 @@ def test_a_disabled_storage_is_a_warning_if_the_last_run_failed(replay):
 
 
 def test_a_run_is_not_said_to_have_succeeded_if_a_nodes_logs_are_lost(replay):
-    def lose_logs(recorded):
-        for path in recorded["before"]:
-            if path.startswith("/nodes/pve2/tasks/"):
-                set_response(path, None, 500, "got timeout")(recorded)
-
-    (line,) = find_lines(replay("disabled-by-day", 0, lose_logs), "Problems", "job nightly")
+    (line,) = find_lines(replay("disabled-by-day", 0, lose_logs("pve2")), "Problems", "job nightly")
     assert "cannot run while" in line
 
 
@@ -141,6 +163,21 @@ def test_a_machine_on_local_storage_does_not_wait_for_the_backup_server(monkeypa
     assert find_lines(answer, "Not checked", "storage status")
 
 
+def test_a_machine_on_a_shared_storage_waits_for_the_storage_list(monkeypatch):
+    disk = set_response("/nodes/pve2/lxc/203/config?current=1", {"rootfs": "usb:203/disk.raw"})
+    scenario = build_recorded_call(
+        "backup-server/off-dropped", 2, disk, tool="list_machines", name="sandbox"
+    )
+    assert run_scenario(scenario, monkeypatch)[1].clock.now > 7
+
+
+def test_an_iscsi_storage_is_not_expected_to_have_a_size(ask):
+    luns = set_row("/nodes/pve1/storage", "storage", "san", type="iscsi", active=1, total=0)
+    answer = ask(luns, tool="list_storage")
+    assert find_lines(answer, "Storages", "san (iscsi)")
+    assert not find_lines(answer, "Not checked", "is full")
+
+
 @pytest.mark.parametrize("position", [0, 1])
 def test_a_storage_without_a_size_is_not_checked_for_being_full(replay, position):
     answer = replay("size-zero-verify-failed", position)
@@ -153,9 +190,11 @@ def test_a_full_datastore_says_that_backups_will_fail(replay):
     assert line.endswith("Backups to it will fail when its space runs out.")
 
 
-@pytest.mark.parametrize(("datastore", "count"), [("main", 2), ("other", 0)])
-def test_namespaces_of_one_datastore_share_their_free_space(replay, datastore, count):
-    move = set_row("/storage", "storage", "pbs-lab", datastore=datastore)
+@pytest.mark.parametrize(
+    ("changes", "count"), [({}, 2), ({"datastore": "other"}, 0), ({"server": "other"}, 0)]
+)
+def test_namespaces_of_one_datastore_share_their_free_space(replay, changes, count):
+    move = set_row("/storage", "storage", "pbs-lab", **changes)
     answer = replay("two-namespaces", 1, move)
     assert len(find_lines(answer, "Storages", "on the same datastore)")) == count
 
@@ -171,6 +210,19 @@ def test_a_run_that_fails_before_it_logs_anything_is_not_blamed_on_root(replay):
         '20:10 A backup job to storage "pbs" on pve1, pve2 failed.',
         '20:10 A backup job failed to back up CT 203 (sandbox) to storage "pbs-lab".',
     ]
+
+
+def test_a_backup_that_began_between_the_schedulers_runs_is_not_a_job(replay):
+    def delay_backups_of_203(recorded):
+        for path, response in recorded["before"].items():
+            if path.partition("?")[0].endswith("/tasks"):
+                for task in response["data"]:
+                    if task["id"] == "203" and "activate" in task.get("status", ""):
+                        task["starttime"] += 20
+                        task["endtime"] += 20
+
+    answer = replay("off-dropped", 0, delay_backups_of_203)
+    assert find_lines(answer, "Recent", "root@pam failed to back up CT 203")
 
 
 @pytest.mark.parametrize(

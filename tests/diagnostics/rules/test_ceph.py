@@ -221,3 +221,9 @@ def test_a_cephfs_storage_is_traced_to_its_data_pool(monkeypatch):
     cephfs = set_row("/storage", "storage", "vmpool", type="cephfs")
     answer = replay_state(monkeypatch, "ceph/pool-at-quota", 0, rename_pool, cephfs)
     assert 'machines with disks on storage "vmpool" hang when they write' in answer.text
+
+
+def test_a_storage_whose_pool_is_unknown_may_be_the_full_one(monkeypatch):
+    lost = set_response("/storage", None, 500, "got timeout")
+    answer = replay_state(monkeypatch, "ceph/pool-at-quota", 0, lost)
+    assert '"vmpool" hang when they write' in answer.text

@@ -5,6 +5,7 @@ import pytest
 from tests.support.faults import REPLICATION_JOBS
 from tests.support.mcp_client import Patch
 from tests.support.overrides import set_resource, set_response, set_vm_disks, use_health_recording
+from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
 from tests.support.transcripts import assert_golden, assert_no_findings
 
@@ -83,3 +84,12 @@ def test_the_details_say_whether_a_machine_is_replicated(ask, name, overrides, e
     answer = ask(*job, *overrides, tool="list_machines", name=name)
     assert answer.data["machines"][0].get("replication") == expected
     assert (f"Replication: {expected}" in answer.text) is bool(expected)
+
+
+@pytest.mark.parametrize(("status", "is_warned"), [(200, True), (500, False)])
+def test_a_disk_is_called_unreplicated_only_if_the_jobs_are_known(monkeypatch, status, is_warned):
+    jobs = set_response("/cluster/replication", [], status, "got timeout")
+    answer = replay_everyday(
+        monkeypatch, "failed-back", -1, jobs, tool="list_machines", node="pve2"
+    )
+    assert ("not replicated" in answer.text) is is_warned
