@@ -24,7 +24,7 @@ from . import details as machine_details
 from .activity import fetch_activity
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
-from .reboot import fetch_reboot_impact_details
+from .reboot.advice import fetch_reboot_impact_details
 from .sections import record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
 from .usage import fetch_machine_usage

@@ -1,39 +1,20 @@
-"""The cluster's quorum: whether it exists, its votes, and which nodes HA resets without it.
+"""Whether the cluster has quorum, and which nodes HA resets without it.
 
 These facts are in the transport, because failover depends on them.
 """
 
 import re
-from typing import NamedTuple, TypedDict
 
 from ..text.times import MINUTE
 from .api import Api
 from .connection import CONNECT_TIMEOUT
-from .endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
 from .endpoints import CLUSTER_STATUS, HA_STATUS, HaStatusRow
 from .errors import NotProxmoxError
 from .reader import ClusterReader
 from .route import Membership
-from .values import Number, parse_bool, parse_int, parse_text
+from .values import parse_bool, parse_text
 
-
-class CorosyncNode(TypedDict, total=False):
-    """A row of cluster/config/nodes."""
-
-    node: str
-    quorum_votes: Number
-
-
-QDeviceStatus = TypedDict(
-    "QDeviceStatus", {"State": str, "Algorithm": str, "QNetd host": str}, total=False
-)
-
-COROSYNC_NODES: Endpoint[list[CorosyncNode]] = Endpoint(
-    "cluster/config/nodes", OPTIONAL, DETAIL_TIMEOUT
-)
-# Proxmox returns {} if there is no QDevice, and also if the queried node does not run it.
-QDEVICE: Endpoint[QDeviceStatus] = Endpoint("cluster/config/qdevice", "QDevice")
-QDEVICE_CONNECTED = "Connected"
+QUORUM_ENDPOINTS = (CLUSTER_STATUS, HA_STATUS)
 # In the status of a node's LRM. Older versions do not mention the watchdog, which an active LRM
 # always holds. An LRM stays active while its HA machines are stopped.
 ACTIVE_WATCHDOG_PATTERN = re.compile(r"watchdog active|\(active,")
@@ -42,35 +23,39 @@ OLD_TIMESTAMP_MARKER = "old timestamp"  # in an HA daemon's status if its timest
 MAX_RESET_DELAY = 5 * MINUTE  # a node that is still up this long without quorum has no watchdog
 
 
-class Votes(NamedTuple):
-    """The quorum votes that are present, and those of the whole cluster."""
-
-    present: int
-    total: int
-
-    @property
-    def is_quorate(self) -> bool:
-        return self.present > self.total / 2
-
-
 def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:
     """Return the cluster's name and whether the cluster has quorum.
 
     Both values are None for a standalone host. The name is also None if corosync is not running.
+
+    The HA status decides, even in a cluster that does not use HA. /cluster/status is updated only
+    when a node joins or leaves, so it misses that a QDevice's vote has come or gone.
     """
+    reader.prefetch(*QUORUM_ENDPOINTS)
+    is_quorate = _fetch_quorum_from_ha(reader)
     for row in reader.fetch_list(CLUSTER_STATUS):
         if row.get("type") == "cluster":
-            return parse_text(row.get("name")), parse_bool(row.get("quorate"))
-    # Without corosync, /cluster/status makes a cluster node look standalone. The HA status still
-    # reports the missing quorum.
-    if any(row.get("quorate") == 0 for row in reader.fetch_list(HA_STATUS)):
+            if is_quorate is None:
+                is_quorate = parse_bool(row.get("quorate"))
+            return parse_text(row.get("name")), is_quorate
+    # Without corosync, /cluster/status makes a cluster node look standalone. HA reports a real
+    # standalone host as quorate.
+    if is_quorate is False:
         return None, False
     return None, None
+
+
+def _fetch_quorum_from_ha(reader: ClusterReader) -> bool | None:
+    for row in reader.fetch_list(HA_STATUS):
+        if row.get("type") == "quorum":
+            return parse_bool(row.get("quorate"))
+    return None
 
 
 def fetch_membership(api: Api) -> Membership:
     """Ask the node at the Api's URL about its cluster. Raises ProxmoxError if that fails."""
     reader = ClusterReader(api, CONNECT_TIMEOUT + 1)
+    reader.prefetch(*QUORUM_ENDPOINTS)
     if error := reader.fetch_error(CLUSTER_STATUS):
         if error.status != 403 or isinstance(error, NotProxmoxError):
             raise error
@@ -79,22 +64,6 @@ def fetch_membership(api: Api) -> Membership:
     rows = reader.fetch_list(CLUSTER_STATUS)
     nodes = {str(row.get("name")) for row in rows if row.get("type") == "node"}
     return Membership(*fetch_quorum(reader), nodes)
-
-
-def fetch_votes_without(reader: ClusterReader, nodes: set[str]) -> Votes:
-    """Count the votes that remain without these nodes and the offline ones."""
-    votes = {
-        row["node"]: parse_int(row.get("quorum_votes", 1)) or 0
-        for row in reader.fetch_list(COROSYNC_NODES)
-    }
-    total = sum(votes.values())
-    present = sum(votes[name] for name in votes.keys() - nodes - reader.offline)
-    if qdevice := reader.fetch_dict(QDEVICE):
-        # With "LMS" (last man standing), the QDevice has enough votes to keep one node quorate.
-        qdevice_votes = total - 1 if "LMS" in qdevice.get("Algorithm", "") else 1
-        total += qdevice_votes
-        present += qdevice_votes if qdevice.get("State") == QDEVICE_CONNECTED else 0
-    return Votes(present, total)
 
 
 def fetch_nodes_with_active_watchdog(reader: ClusterReader) -> set[str]:

@@ -14,13 +14,13 @@ from ..text.times import TimeFormatter
 from .api import Api, wait_for_result
 from .cache import Request, is_answered
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, OPTIONAL, CacheKey, Cost, Endpoint
-from .endpoints import NODE_STATUS, NODES, PERMISSIONS, ResourceRow
+from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
 from .errors import NotProxmoxError, is_timeout
 from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog
 from .permissions import has_privilege
 from .throttle import LOCALLY_SERVED_RRD_PATH, Throttle
 from .time_zone import CLUSTER_ZONE, NODE_TIME, ClusterZone, choose_time_zone
-from .values import parse_int
+from .values import parse_bool, parse_int
 
 T = TypeVar("T")
 K = TypeVar("K")
@@ -194,6 +194,11 @@ class ClusterReader:
         status = self.fetch_dict(OPTIONAL_NODE_STATUS, node)
         uptime = parse_int(status.get("uptime", self.nodes.get(node, {}).get("uptime")))
         return self.now - uptime if uptime else 0
+
+    def fetch_serving_node(self) -> str:
+        """Return the node that we connect to, or "" if that is unknown."""
+        rows = self.fetch_list(CLUSTER_STATUS)
+        return next((row["name"] for row in rows if parse_bool(row.get("local"))), "")
 
     def probe_lacks_privilege(self, path: str, privilege: str) -> bool:
         """Whether the token is known to lack a privilege, so that Proxmox silently omits rows."""

@@ -299,30 +299,17 @@ def test_a_machine_with_missing_data_is_mentioned_as_a_possible_match_for_a_filt
     assert_golden(f"{TOOL}/unknown-names", UNKNOWN_NAME_SCENARIOS, monkeypatch, about="also match")
 
 
-@pytest.mark.parametrize(
-    "scenario",
-    [
-        healthy_scenario(
-            "a console is open, and a backup is running on another node",
-            TOOL,
-            OPEN_CONSOLE,
-            BACKUP_ON_PVE1,
-            node="pve3",
-        ),
-        healthy_scenario(
-            "a QDevice votes",
-            TOOL,
-            use_health_recording("qdevice", "healthy"),
-            PVE3_WITHOUT_VOTE,
-            node="pve2",
-        ),
-    ],
-    ids=lambda scenario: scenario.title,
-)
-def test_conditions_that_do_not_affect_a_node_reboot_are_not_reported(
-    monkeypatch: Patch, scenario: Scenario
-) -> None:
+def test_a_console_and_a_backup_on_another_node_do_not_affect_a_reboot(monkeypatch: Patch) -> None:
+    scenario = healthy_scenario("", TOOL, OPEN_CONSOLE, BACKUP_ON_PVE1, node="pve3")
     assert not diff_from_baseline(scenario, monkeypatch)
+
+
+def test_a_qdevice_replaces_the_vote_of_a_node_only_with_a_known_link(monkeypatch: Patch) -> None:
+    qdevice = use_health_recording("qdevice", "healthy")
+    scenario = healthy_scenario("", TOOL, qdevice, PVE3_WITHOUT_VOTE, node="pve2")
+    (line,) = diff_from_baseline(scenario, monkeypatch)
+    assert "It would need the QDevice's vote (2 of 3 votes, 2 needed)" in line
+    assert "Run pvecm status on pve3 first" in line
 
 
 def test_the_table_has_a_header_even_for_a_single_machine(monkeypatch: Patch) -> None:

@@ -25,6 +25,10 @@ SETTINGS = Settings(("https://pve.lan:8006",), "mcp@pve", "t", SECRET)
 
 Row = dict[str, Any]
 
+NO_QUORUM: dict[str, list[Row]] = {
+    "/cluster/status": [{"type": "cluster", "name": "fakecluster", "quorate": 0}],
+    "/cluster/ha/status/current": [{"type": "quorum", "quorate": 0}],
+}
 # The responses of a node on which corosync is not running.
 NO_COROSYNC: dict[str, list[Row]] = {
     "/cluster/status": [{"type": "node", "name": "pve1", "online": 1}],

@@ -12,6 +12,14 @@ from typing import Any
 PRIVILEGES = ("Datastore.Audit", "SDN.Audit", "Sys.Audit", "VM.Audit", "VM.PowerMgmt")
 ACL_PATHS = ("/", "/access", "/nodes", "/sdn", "/storage", "/vms")
 GUEST_ADDRESS = "192.0.2.1"  # every guest's address; no test searches for it
+DEFAULT_CRUSH_RULE = """rule replicated_rule {
+\tid 0
+\ttype replicated
+\tstep take default
+\tstep chooseleaf firstn 0 type host
+\tstep emit
+}
+"""
 
 RESPONSES: dict[str, Any] = {
     "/access/permissions": dict.fromkeys(ACL_PATHS, dict.fromkeys(PRIVILEGES, 1)),
@@ -30,6 +38,7 @@ RESPONSES: dict[str, Any] = {
     "/cluster/replication": [],
     "/cluster/san/status": {"luns": [], "nodes": {}},
     "/nodes/*/apt/versions": [],
+    "/nodes/*/ceph/crush": DEFAULT_CRUSH_RULE,
     "/nodes/*/certificates/info": [],
     "/nodes/*/disks/list": [],
     "/nodes/*/disks/lvm": {"children": []},

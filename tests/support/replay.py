@@ -194,6 +194,9 @@ class Replay:
         data = healthy.find_response(path, healthy.RESPONSES, healthy.REPLAY_ONLY_RESPONSES)
         if re.fullmatch("/nodes/[^/]+/(qemu|lxc)/[^/]+/status/current", path):
             data = self._derive_machine_status(path)
+        if path == "/cluster/ha/status/current":  # it agrees with a recorded loss of quorum
+            rows = self._look_up_get("/cluster/status")[0].get("data") or []
+            data[0]["quorate"] = int(all(row.get("quorate", 1) for row in rows))
         if data is None:
             self.unknown.add(path)
             return {"status": 501, "reason": f"Method 'GET {path}' not implemented"}

@@ -20,7 +20,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.certificates import serve_with_certificate_files
-from tests.support.cluster import NO_COROSYNC, SECRET, Cluster, drop_connection
+from tests.support.cluster import NO_COROSYNC, NO_QUORUM, SECRET, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
 from tests.support.process import HANG_TIMEOUT
@@ -348,10 +348,7 @@ def test_a_connection_that_was_slow_to_open_is_reused(connect: Connect, monkeypa
     assert len(connections) == 1
 
 
-@pytest.mark.parametrize(
-    "status",
-    [{"/cluster/status": [{"type": "cluster", "name": "fakecluster", "quorate": 0}]}, NO_COROSYNC],
-)
+@pytest.mark.parametrize("status", [NO_QUORUM, NO_COROSYNC])
 def test_an_address_with_quorum_is_preferred_to_one_without(
     cluster: Cluster, other_node: Cluster, connect: Connect, status: dict[str, Any]
 ) -> None:
@@ -376,10 +373,9 @@ def test_concurrent_tool_calls_both_use_the_address_that_has_quorum(
         requests.append(request)
         while len(requests) % 2:
             await asyncio.sleep(0.01)
-        return web.json_response(
-            {"data": [{"type": "cluster", "name": "fakecluster", "quorate": 0}]}
-        )
+        return web.json_response({"data": NO_QUORUM["/cluster/status"]})
 
+    cluster.rows |= NO_QUORUM
     cluster.raw["/cluster/status"] = answer_two_at_once
     cluster.pve.add_node("pve2", online=False)
     other_node.pve.add_node("pve2")
@@ -399,7 +395,7 @@ def test_a_power_action_is_polled_through_another_address_if_the_first_loses_quo
 
     async def start_and_cut_off(_: web.Request) -> web.Response:
         cluster.raw = dict.fromkeys((task, machine), respond(595, "No route to host", ""))
-        cluster.rows["/cluster/status"] = [{"type": "cluster", "name": "fakecluster", "quorate": 0}]
+        cluster.rows |= NO_QUORUM
         return web.json_response({"data": upid})
 
     cluster.pve.add_vm(100, "web")

@@ -7,9 +7,7 @@ from typing import NamedTuple
 from ...models import ProxmoxError
 from ...text.times import MINUTE
 from ...transport.connection import parse_node_from_path
-from ...transport.endpoints import CLUSTER_STATUS
 from ...transport.reader import ClusterReader
-from ...transport.values import parse_bool
 from ..tasks.task import Task
 from .runs import Run
 from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint
@@ -82,19 +80,13 @@ def fetch_stop_windows(
     return list(map(_date_short_run, windows, queries))
 
 
-def fetch_serving_node(reader: ClusterReader) -> str:
-    """Return the node that we connect to, or "" if that is unknown. It serves all RRD data."""
-    rows = reader.fetch_list(CLUSTER_STATUS)
-    return next((row["name"] for row in rows if parse_bool(row.get("local"))), "")
-
-
 def _fetch_window_beyond_gaps(
     reader: ClusterReader, window: StopWindow, query: StopQuery, timeframe: str
 ) -> StopWindow:
     """Widen a window if another node's metrics may have ended because the serving node was down."""
     if window.metrics_end >= window.latest:
         return window
-    node = fetch_serving_node(reader)
+    node = reader.fetch_serving_node()  # it serves all RRD data
     if node in ("", query.run.node) or reader.fetch_boot_time(node) < window.earliest:
         return window
     measured_from = window.latest

@@ -136,10 +136,12 @@ def fetch_untraced_storages(reader: ClusterReader, node: str) -> list[tuple[str,
     ]
 
 
-def fetch_ceph_storages(reader: ClusterReader) -> list[tuple[str, str]]:
+def fetch_ceph_storages(
+    reader: ClusterReader, types: Collection[str] = CEPH_TYPES
+) -> list[tuple[str, str]]:
     """Return the node and the name of each Ceph storage."""
     rows = reader.fetch_list(CLUSTER_STORAGE)
-    return [(row["node"], row["storage"]) for row in rows if row.get("plugintype") in CEPH_TYPES]
+    return [(row["node"], row["storage"]) for row in rows if row.get("plugintype") in types]
 
 
 def fetch_ceph_pools_by_storage(reader: ClusterReader) -> dict[str, set[str]]:

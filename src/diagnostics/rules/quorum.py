@@ -1,17 +1,19 @@
-"""Report a cluster that has lost quorum or its QDevice."""
+"""Report a cluster that has lost quorum or its QDevice, or that has too few votes for HA."""
 
 from collections.abc import Iterator
 
-from ...text.formatting import join_truncated
-from ...text.sanitize import quote, sanitize
-from ...transport.endpoints import CLUSTER_STATUS
-from ...transport.quorum import (
+from ...cluster.inventory.votes import (
+    COROSYNC_NODES,
     QDEVICE,
     QDEVICE_CONNECTED,
-    fetch_nodes_with_active_watchdog,
-    fetch_quorum,
+    fetch_votes_without,
 )
+from ...text.formatting import join_truncated
+from ...text.sanitize import quote, sanitize
+from ...transport.endpoints import HA_STATUS
+from ...transport.quorum import QUORUM_ENDPOINTS, fetch_nodes_with_active_watchdog, fetch_quorum
 from ..explanations.machines import build_isolated_node_error
+from ..explanations.quorum import explain_two_vote_exceptions
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 
@@ -35,16 +37,44 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
 def check_qdevice(context: RuleContext) -> Iterator[Finding]:
     qdevice = context.reader.fetch_dict(QDEVICE)
     state = sanitize(qdevice.get("State", QDEVICE_CONNECTED), 60)
-    if state != QDEVICE_CONNECTED:
-        host = sanitize(qdevice.get("QNetd host"), 80)
+    if state == QDEVICE_CONNECTED:
+        return
+    host = sanitize(qdevice.get("QNetd host"), 80)
+    if context.fetch_quorum() is False:
+        consequence = "The QDevice's vote is missing."
+    else:
+        consequence = "It may lose quorum if a node fails."
+    text = (
+        f"The cluster cannot reach its QDevice at {host}: {quote(state)}. {consequence} Run "
+        "systemctl status corosync-qnetd on the QDevice host."
+    )
+    yield Finding(Severity.WARNING, text)
+
+
+def check_votes_for_ha(context: RuleContext) -> Iterator[Finding]:
+    """Report a cluster of two nodes that uses HA without a third vote."""
+    reader = context.reader
+    if len(reader.nodes) != 2:
+        return
+    has_ha_machines = any(
+        row.get("type") == "service" and row.get("state") != "ignored"
+        for row in reader.fetch_list(HA_STATUS)
+    )
+    if not has_ha_machines or reader.fetch_error(QDEVICE):
+        return
+    if error := reader.fetch_error(COROSYNC_NODES):
+        reader.gaps.add("quorum votes", error)
+    elif fetch_votes_without(reader, ()).total == 2:
         text = (
-            f"The cluster cannot reach its QDevice at {host}: {quote(state)}. It may lose quorum "
-            "if a node fails. Run systemctl status corosync-qnetd on the QDevice host."
+            "The cluster uses HA, but has only two votes. If a node fails, the other loses quorum, "
+            f"{explain_two_vote_exceptions(reader)}. Without quorum, HA recovers nothing, and a "
+            "node with HA machines resets itself. Add a QDevice."
         )
-        yield Finding(Severity.WARNING, text)
+        yield Finding(Severity.NOTICE, text)
 
 
 RULES = (
-    Rule("quorum", Topic.STATUS, check_quorum, (CLUSTER_STATUS,)),
+    Rule("quorum", Topic.STATUS, check_quorum, QUORUM_ENDPOINTS),
     Rule("QDevice", Topic.CLUSTER, check_qdevice, (QDEVICE,)),
+    Rule("quorum votes", Topic.CLUSTER, check_votes_for_ha, (HA_STATUS, QDEVICE)),
 )

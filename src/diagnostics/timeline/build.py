@@ -7,7 +7,6 @@ from typing import NamedTuple
 from ...cluster.history.lifetimes import find_lifetime, was_on_node_at
 from ...cluster.history.outages import fetch_outages
 from ...cluster.history.runs import list_backup_jobs
-from ...cluster.history.stop_times import fetch_serving_node
 from ...cluster.inventory.backups import probe_backup_covered
 from ...cluster.tasks.task import ROOT_USER
 from ...cluster.tasks.task_lists import TaskHistory
@@ -324,7 +323,7 @@ def _describe_omissions(scope: TimelineScope, unlisted: list[Entry]) -> list[str
 
 def _explain_rrd_gap(scope: TimelineScope) -> list[str]:
     """Return a note if the node that serves the RRD data of a cluster was down in the period."""
-    node = fetch_serving_node(scope.reader) if len(scope.reader.nodes) > 1 else ""
+    node = scope.reader.fetch_serving_node() if len(scope.reader.nodes) > 1 else ""
     outages = fetch_outages(scope.history, [node], scope.routine_event_cutoff) if node else []
     if not any(outage.window.earliest <= scope.end for outage in outages):
         return []

@@ -237,7 +237,8 @@ def test_the_nodes_in_maintenance_are_named(monkeypatch):
 
 def test_quorum_returns_with_the_second_of_two_nodes(monkeypatch):
     text = fetch_text(monkeypatch, "pve1", keep_two_nodes, set_lrm_status("pve3", IDLE_LRM))
-    assert "(1 of 2 votes). No machine can start until quorum returns with pve1." in text
+    assert "NO QUORUM without pve1 (1 of 2 votes, 2 needed), unless" in text
+    assert "No machine can start until quorum returns with pve1." in text
 
 
 def test_start_at_boot_decides_while_ha_ignores_its_machines(monkeypatch):
@@ -264,11 +265,28 @@ JOB_DISABLED = set_response("/cluster/replication", [APP_JOB | {"disable": 1}])
 ONLY_ON_PVE3 = set_resource(
     "storage/pve3/scratch", type="storage", storage="scratch", node="pve3", status="available"
 )
+REPLICATED_TO_BOTH = set_response(
+    "/cluster/replication", [APP_JOB, APP_JOB | {"id": "400-1", "target": "pve2"}]
+)
+ALSO_ON_PVE1 = set_resource(
+    "storage/pve1/scratch", type="storage", storage="scratch", node="pve1", status="available"
+)
+
+
+def prefer_nodes(nodes, **options):
+    rule = {"type": "node-affinity", "resources": "vm:400", "nodes": nodes} | options
+    return set_response("/cluster/ha/rules", [rule])
+
+
+ON_SCRATCH = {"scsi0": "scratch:vm-400-disk-0"}
+SCRATCH_IS_MISSING = "disk on storage scratch that is missing on pve2"
+NO_REPLICA = "disk on local storage local with snapshots and no replica"
+LINKED_CLONE = "disk of a linked clone on local storage local"
 ROOT = {"scsi0": "local:vm-400-disk-0"}
 DISK_CASES = {  # the job, the configuration, the obstacle, and whether HA can recover the VM
     "an ordinary local disk": ((), ROOT, "", False),
     "a cloud-init drive": (
-        [REPLICATED],
+        [REPLICATED_TO_BOTH],
         ROOT | {"ide2": "local:vm-400-cloudinit,media=cdrom", "parent": "before"},
         "",
         True,
@@ -276,7 +294,67 @@ DISK_CASES = {  # the job, the configuration, the obstacle, and whether HA can r
     "a disk that the job skips": (
         [REPLICATED],
         ROOT | {"scsi1": "local:vm-400-disk-1,replicate=0"},
-        "disk scsi1 with replicate=0",
+        "",
+        False,
+    ),
+    "snapshots of a disk that the job skips": (
+        [REPLICATED_TO_BOTH],
+        ROOT | {"scsi1": "local:vm-400-disk-1,replicate=0", "parent": "before"},
+        NO_REPLICA,
+        False,
+    ),
+    "snapshots with a replica on one of two targets": (
+        [REPLICATED],
+        ROOT | {"parent": "before"},
+        f"{NO_REPLICA} on pve2",
+        True,
+    ),
+    "snapshots with a replica on a node that is no target": (
+        [REPLICATED, prefer_nodes("pve2,pve3", strict=1)],
+        ROOT | {"parent": "before"},
+        f"{NO_REPLICA} on pve2",
+        True,
+    ),
+    "a storage that one target lacks": (
+        [REPLICATED, ALSO_ON_PVE1],
+        ON_SCRATCH,
+        SCRATCH_IS_MISSING,
+        True,
+    ),
+    "a rule prefers the target that has the storage": (
+        [REPLICATED, ALSO_ON_PVE1, prefer_nodes("pve1,pve3")],
+        ON_SCRATCH,
+        "",
+        True,
+    ),
+    "the target that has the storage has the higher priority": (
+        [REPLICATED, ALSO_ON_PVE1, prefer_nodes("pve1:2,pve2:1,pve3:3", strict=1)],
+        ON_SCRATCH,
+        "",
+        True,
+    ),
+    "a rule avoids the target that lacks the storage": (
+        [REPLICATED, ALSO_ON_PVE1, prefer_nodes("pve2", affinity="negative")],
+        ON_SCRATCH,
+        "",
+        True,
+    ),
+    "a rule prefers only the node itself": (
+        [REPLICATED, ALSO_ON_PVE1, prefer_nodes("pve3")],
+        ON_SCRATCH,
+        SCRATCH_IS_MISSING,
+        True,
+    ),
+    "a linked clone on ZFS": (
+        [REPLICATED],
+        {"scsi0": "local:base-900-disk-0/vm-400-disk-0"},
+        LINKED_CLONE,
+        True,
+    ),
+    "a linked clone in a directory": (
+        (),
+        {"scsi0": "local:900/base-900-disk-0.qcow2/400/vm-400-disk-0.qcow2"},
+        LINKED_CLONE,
         False,
     ),
     "a storage that no target has": (
@@ -327,7 +405,7 @@ def test_a_replica_on_a_node_that_the_rule_allows_is_no_obstacle(monkeypatch):
 def test_the_reboot_waits_for_a_node_that_is_shutting_down(monkeypatch):
     text = replay_everyday(monkeypatch, "reboot-waits-for-a-guest", 2).text
     assert "If pve1 is rebooted\n- Wait for pve2, which appears to be shutting down." in text
-    assert "The cluster has NO QUORUM without pve1 and pve2 (1 of 3 votes)." in text
+    assert "The cluster has NO QUORUM without pve1 and pve2 (1 of 3 votes, 2 needed)." in text
     assert "Free elsewhere: pve3" in text
 
 
@@ -377,7 +455,7 @@ def test_a_node_in_maintenance_is_reset_only_until_it_is_drained(monkeypatch, st
 
 def test_a_node_that_has_rebooted_counts_for_quorum_again(monkeypatch):
     answer = replay_everyday(monkeypatch, "after-reboot-of-pve2", tool="list_machines", node="pve1")
-    assert "The cluster keeps quorum without pve1 (2 of 3 votes)." in answer.text
+    assert "The cluster keeps quorum without pve1 (2 of 3 votes, 2 needed)." in answer.text
 
 
 @pytest.mark.parametrize("position", range(6))
@@ -398,3 +476,9 @@ def test_the_warning_of_a_reset_lasts_until_the_node_has_booted(monkeypatch, upt
     recorded["before"]["/nodes/pve3/status"]["data"]["uptime"] = uptime
     text = run_scenario(scenario, monkeypatch)[0].text
     assert ("HA is about to reset pve3 and all machines there" in text) is is_at_risk
+
+
+def test_a_linked_clone_on_a_shared_storage_is_no_obstacle(monkeypatch):
+    clone = set_response(APP_CONFIG, {"scsi0": "nas:base-900-disk-0/vm-400-disk-0"})
+    text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, add_shared_storage(*NODES), clone)
+    assert "Obstacles" not in text

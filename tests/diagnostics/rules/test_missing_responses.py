@@ -301,12 +301,21 @@ BACKUP_PROBLEMS = [
     build_problem("NOTICE", [100], ["scsi7"], subject="backup"),
     build_problem("WARNING", [102], ["dataset is busy"], *FAILED_REPLICATION),
 ]
-LOST_QUORUM = set_row("/cluster/status", "type", "cluster", quorate=0)
+LOST_QUORUM = (
+    set_row("/cluster/status", "type", "cluster", quorate=0),
+    set_row(HA_STATUS_PATH, "type", "quorum", quorate=0),
+)
+HA_ON_TWO_VOTES = (
+    set_response("/nodes", [{"node": node, "status": "online"} for node in ("pve1", "pve2")]),
+    set_response("/cluster/config/nodes", [{"node": "pve1"}, {"node": "pve2"}]),
+    VM_100_MANAGED_BY_HA,
+)
 SCENARIOS = {
     "nodes": NODE_PROBLEMS,
     "guests": GUEST_PROBLEMS,
     "backups": BACKUP_PROBLEMS,
-    "quorum": [build_problem("CRITICAL", [], ["NO QUORUM"], LOST_QUORUM)],
+    "quorum": [build_problem("CRITICAL", [], ["NO QUORUM"], *LOST_QUORUM)],
+    "two votes": [build_problem("NOTICE", [], ["only two votes"], *HA_ON_TWO_VOTES)],
 }
 
 

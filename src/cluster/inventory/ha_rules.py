@@ -1,0 +1,117 @@
+"""HA's affinity rules, and the nodes to which they let HA move a machine."""
+
+import re
+from typing import TypedDict
+
+from ...models import Machine
+from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.reader import ClusterReader
+from ...transport.values import Flag, parse_bool
+
+
+class HaRule(TypedDict, total=False):
+    """A row of cluster/ha/rules."""
+
+    type: str  # node-affinity or resource-affinity
+    resources: str  # Example: vm:100,ct:200
+    nodes: str  # with optional priorities. Example: pve1:2,pve2
+    affinity: str  # positive or negative
+    strict: Flag
+    disable: Flag
+    errors: object
+
+
+class HaGroup(TypedDict, total=False):
+    """A row of cluster/ha/groups."""
+
+    group: str
+    nodes: str
+    restricted: Flag
+
+
+class HaResource(TypedDict, total=False):
+    """A row of cluster/ha/resources."""
+
+    sid: str
+    group: str
+
+
+HA_RULES: Endpoint[list[HaRule]] = Endpoint("cluster/ha/rules", OPTIONAL, DETAIL_TIMEOUT)
+# Proxmox VE 8 has HA groups instead of rules.
+HA_GROUPS: Endpoint[list[HaGroup]] = Endpoint("cluster/ha/groups", "HA rules", DETAIL_TIMEOUT)
+HA_RESOURCES: Endpoint[list[HaResource]] = Endpoint(
+    "cluster/ha/resources", "HA rules", DETAIL_TIMEOUT
+)
+
+
+def fetch_ha_rules(reader: ClusterReader, machines: list[Machine]) -> list[HaRule]:
+    """Return the active HA rules that apply to any of the machines.
+
+    The HA groups of Proxmox VE 8 are converted to node affinity rules.
+    """
+    rules = reader.fetch_list(HA_RULES)
+    if (error := reader.fetch_error(HA_RULES)) and error.status == 501:
+        rules = _fetch_ha_groups_as_rules(reader)
+    elif error:
+        reader.gaps.add("HA rules", error)
+    return [
+        rule
+        for rule in rules
+        if not (parse_bool(rule.get("disable")) or rule.get("errors"))
+        and any(_is_in_rule(machine, rule) for machine in machines)
+    ]
+
+
+def _fetch_ha_groups_as_rules(reader: ClusterReader) -> list[HaRule]:
+    reader.prefetch(HA_GROUPS, HA_RESOURCES)
+    resources = reader.fetch_list(HA_RESOURCES)
+    return [
+        HaRule(
+            resources=",".join(
+                row["sid"] for row in resources if row.get("group") == group["group"]
+            ),
+            nodes=group["nodes"],
+            strict=group.get("restricted", 0),
+        )
+        for group in reader.fetch_list(HA_GROUPS)
+    ]
+
+
+def _is_in_rule(machine: Machine, rule: HaRule) -> bool:
+    return str(machine.vm_id) in re.findall(r"\d+", str(rule.get("resources")))
+
+
+def parse_node_priorities(rule: HaRule) -> dict[str, int]:
+    """Return the priority of each node in a node affinity rule. A higher number is preferred."""
+    entries = re.findall(r"([\w-]+)(?::(\d+))?", rule.get("nodes", ""))
+    return {node: int(priority or 0) for node, priority in entries}
+
+
+def fetch_ha_targets(
+    reader: ClusterReader, machine: Machine, nodes: set[str], all_machines: list[Machine]
+) -> set[str]:
+    """Return those of the `nodes` that HA may choose for a machine.
+
+    HA takes the nodes with the highest priority, and only then removes those that have a machine
+    which must be kept apart (`select_service_node` in pve-ha-manager).
+    """
+    occupied: set[str] = set()
+    for rule in fetch_ha_rules(reader, [machine]):
+        if rule.get("type") != "resource-affinity":
+            nodes = _select_preferred_nodes(rule, nodes)
+        elif rule.get("affinity") == "negative":
+            occupied |= {other.node for other in all_machines if _is_in_rule(other, rule)}
+    return nodes - occupied
+
+
+def _select_preferred_nodes(rule: HaRule, nodes: set[str]) -> set[str]:
+    priorities = parse_node_priorities(rule)
+    if rule.get("affinity") == "negative":
+        preferred = nodes - priorities.keys()
+    else:
+        named = nodes & priorities.keys()
+        highest = max((priorities[node] for node in named), default=0)
+        preferred = {node for node in named if priorities[node] == highest}
+    if preferred or parse_bool(rule.get("strict")):
+        return preferred
+    return nodes

@@ -1,0 +1,1 @@
+"""The advice on rebooting a node. It gives good news only for set-ups that its checks cover."""

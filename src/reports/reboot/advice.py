@@ -1,0 +1,157 @@
+"""Put the advice on a reboot together, and say what happens to the node's tasks and machines."""
+
+import re
+
+from ...cluster.inventory.ha_rules import HaRule, fetch_ha_rules, parse_node_priorities
+from ...cluster.inventory.reboot_impact import (
+    RebootOutcome,
+    fetch_predicted_reboot_outcomes,
+    probe_ha_ignores_machines,
+)
+from ...cluster.inventory.replication import fetch_unreplicated_disks
+from ...text.formatting import MAX_NAMES, group_by, join_truncated
+from ...text.names import format_names_or_ids
+from ...transport.values import parse_bool
+from ..selection import Details, Selection
+from .ceph import explain_ceph_safety
+from .migration import explain_migration
+from .quorum import explain_quorum
+from .situation import INACTIVE_HA_STATES, Reboot, fetch_reboot, fetch_shutdown_policy
+
+OUTCOME_TEMPLATES = {  # the most harmful first
+    RebootOutcome.LOSES_POWER: (
+        "Rebooting {node} forces off these paused or frozen VMs: {machines}."
+    ),
+    RebootOutcome.LACKS_STORAGE: (
+        "After the reboot, {machines} will stay stopped while {node} cannot use storage {storages}."
+    ),
+    RebootOutcome.IS_LOCKED: "After the reboot, {machines} will stay stopped because of a lock.",
+    RebootOutcome.STAYS_OFF: (
+        "After the reboot, {machines} will stay stopped: Start at boot is off."
+    ),
+    RebootOutcome.GOES_DOWN: "Rebooting {node} stops {machines}. Start at boot could not be read.",
+    RebootOutcome.RESTARTS: "Rebooting {node} restarts {machines}: Start at boot is on.",
+    RebootOutcome.STARTS: (
+        "At boot, {node} tries to start {machines}: stopped now, but Start at boot is on."
+    ),
+}
+HA_TEMPLATES_BY_POLICY = {
+    "migrate": (
+        "HA will try to migrate {machines} ({reason}). The shutdown of {node} waits, with no time "
+        "limit, for any machine that cannot move."
+    ),
+    "failover": (
+        "HA stops {machines}, and tries another node if {node} stays down for about two minutes "
+        "({reason})."
+    ),
+    "unknown": "HA either stops {machines} or tries to migrate them ({reason}).",
+}
+DEFAULT_HA_TEMPLATE = "HA stops {machines} until {node} has rebooted ({reason})."
+
+
+def fetch_reboot_impact_details(selection: Selection) -> Details:
+    """Explain what rebooting the selected node would do. What makes it unwise comes first."""
+    reader = selection.reader
+    node = selection.filters.node
+    if not node or node in reader.offline:
+        return Details()
+    reboot = fetch_reboot(selection.history, node, selection.all_machines)
+    ceph = explain_ceph_safety(reboot)
+    quorum = explain_quorum(reboot, has_ceph=bool(ceph.risks or ceph.facts))
+    migration = explain_migration(reboot)
+    lines = [
+        *quorum.risks,
+        *_describe_running_tasks(selection),
+        *migration.risks,
+        *_explain_limits_of_ha(reboot),
+        *_explain_outcomes(reboot),
+        *_explain_ha_actions(reboot),
+        *ceph.facts,
+        *quorum.facts,
+        *migration.facts,
+    ]
+    if reader.probe_lacks_privilege("/vms", "VM.Audit"):
+        lines.insert(0, f"{node} may run other machines, which are hidden from this token.")
+    return Details(reboot=[*ceph.risks, *lines])
+
+
+def _describe_running_tasks(selection: Selection) -> list[str]:
+    node = selection.filters.node
+    names = {str(machine.vm_id): machine.short for machine in selection.all_machines}
+    tasks = join_truncated(
+        f"{task.label} of {names.get(str(task.vm_id), task.id)}" if task.id else task.label
+        for task in selection.history.running
+        if task.node == node
+    )
+    return [f"Wait for running tasks to finish before rebooting {node}: {tasks}."] if tasks else []
+
+
+def _explain_outcomes(reboot: Reboot) -> list[str]:
+    """Say which machines stay off, and which start at boot."""
+    node = reboot.node
+    machines = [machine for machine in reboot.machines if machine.node == node]
+    outcomes, storages = fetch_predicted_reboot_outcomes(
+        reboot.reader, node, machines, reboot.configs
+    )
+    return [
+        template.format(node=node, machines=affected, storages=", ".join(storages))
+        for outcome, template in OUTCOME_TEMPLATES.items()
+        if (affected := format_names_or_ids(outcomes[outcome]))
+    ]
+
+
+def _explain_limits_of_ha(reboot: Reboot) -> list[str]:
+    """Name the machines that HA would not take care of."""
+    lines = []
+    if probe_ha_ignores_machines(reboot.reader):
+        lines.append("HA is disarmed and ignores its machines, so Start at boot decides for them.")
+    if inactive := format_names_or_ids([m for m in reboot.running if m.ha in INACTIVE_HA_STATES]):
+        lines.append(f"HA will not move or restart {inactive} while in HA state error or freeze.")
+    staying = reboot.managed if reboot.targets and not reboot.evacuated else []
+    if local := [
+        machine
+        for machine in staying
+        if (config := reboot.configs.get(machine.vm_id))
+        and fetch_unreplicated_disks(reboot.reader, machine, config)
+    ]:
+        lines.append(
+            f"HA cannot recover {format_names_or_ids(local)} on another node if {reboot.node} "
+            "stays down: a local disk is not replicated."
+        )
+    return lines
+
+
+def _explain_ha_actions(reboot: Reboot) -> list[str]:
+    """Say what HA does with the node's machines, and which of its rules apply."""
+    if not reboot.managed:
+        return []
+    policy, reason = fetch_shutdown_policy(reboot.reader, reboot.node)
+    text = HA_TEMPLATES_BY_POLICY.get(policy, DEFAULT_HA_TEMPLATE).format(
+        machines=format_names_or_ids(reboot.managed), node=reboot.node, reason=reason
+    )
+    if containers := format_names_or_ids([m for m in reboot.evacuated if m.type == "lxc"]):
+        text += f" HA stops containers to move them: {containers}."
+    names = {str(machine.vm_id): machine.short for machine in reboot.machines}
+    rules = fetch_ha_rules(reboot.reader, reboot.managed)[:MAX_NAMES]
+    return [text, *(_describe_ha_rule(rule, names) for rule in rules)]
+
+
+def _describe_ha_rule(rule: HaRule, names: dict[str, str]) -> str:
+    """Describe an HA rule. Example: HA runs VM 130 (portal) only on hv3, then hv1."""
+    resources = re.findall(r"(vm|ct):(\d+)", str(rule.get("resources")))
+    machines = join_truncated(names.get(id_, f"{kind.upper()} {id_}") for kind, id_ in resources)
+    is_negative = rule.get("affinity") == "negative"
+    if rule.get("type") == "resource-affinity":
+        return f"HA keeps {machines} on {'separate nodes' if is_negative else 'the same node'}."
+    nodes = _format_node_priorities(parse_node_priorities(rule))
+    is_strict = parse_bool(rule.get("strict"))
+    if is_negative:
+        return f"HA {'never runs' if is_strict else 'avoids running'} {machines} on {nodes}."
+    return f"HA runs {machines} {'only' if is_strict else 'preferably'} on {nodes}."
+
+
+def _format_node_priorities(priorities: dict[str, int]) -> str:
+    """Order nodes by their HA priority. Example: "a:1,b:2,c:2" becomes "b or c, then a"."""
+    nodes_by_priority = group_by(priorities, lambda node: priorities[node])
+    groups = (nodes_by_priority[priority] for priority in sorted(nodes_by_priority, reverse=True))
+    return ", then ".join(" or ".join(group) for group in groups)

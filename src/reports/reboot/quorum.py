@@ -1,0 +1,118 @@
+"""Explain whether the cluster keeps quorum while a node reboots, and what HA does without it."""
+
+from ...cluster.inventory.votes import (
+    COROSYNC_NODES,
+    DEFAULT_QDEVICE_ALGORITHM,
+    QDEVICE,
+    QDEVICE_CONNECTED,
+    Votes,
+    fetch_votes_without,
+)
+from ...diagnostics.explanations.quorum import explain_two_vote_exceptions
+from ...text.formatting import join_present, join_truncated
+from ...transport.endpoints import HA_STATUS
+from ...transport.quorum import fetch_nodes_with_active_watchdog, fetch_quorum
+from .situation import Advice, Reboot
+
+
+def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
+    """Say that the cluster keeps quorum, that it loses quorum, or why that is unknown."""
+    reader = reboot.reader
+    if len(reader.nodes) == 1:
+        return Advice()
+    absent = " and ".join([reboot.node, *sorted(reboot.leaving)])
+    unknown = f"Whether the cluster keeps quorum without {absent} is unknown."
+    if error := reader.fetch_error(COROSYNC_NODES):
+        return Advice(risks=[f"{unknown} {error.cause} Run pvecm status first."])
+    votes = fetch_votes_without(reader, {reboot.node, *reboot.leaving})
+    if not votes.is_quorate:
+        return Advice(risks=[_explain_lost_quorum(reboot, votes, absent)])
+    if doubt := _explain_doubt(reboot, votes):
+        return Advice(risks=[f"{unknown} {doubt}"])
+    text = join_present(
+        f"The cluster keeps quorum without {absent} ({_format_votes(votes)}).",
+        votes.rests_on_qdevice and "That includes the QDevice's vote.",
+        has_ceph and "That is corosync's quorum, not Ceph's.",
+        separator=" ",
+    )
+    return Advice(facts=[text])
+
+
+def _format_votes(votes: Votes) -> str:
+    return f"{votes.present} of {votes.total} votes, {votes.needed} needed"
+
+
+def _explain_doubt(reboot: Reboot, votes: Votes) -> str:
+    """Say why a sufficient count of votes cannot be trusted, and what to check, or return ""."""
+    reader = reboot.reader
+    if fetch_quorum(reader)[1] is False:
+        return "It has no quorum now. Run pvecm status first."
+    if reader.fetch_error(QDEVICE):
+        return "The request for a QDevice's status failed. Run pvecm status first."
+    if votes.rests_on_qdevice and (nodes := _fetch_nodes_with_unconfirmed_qdevice(reboot)):
+        return (
+            f"It would need the QDevice's vote ({_format_votes(votes)}), which a node gets only "
+            f"through its own link to the QDevice. Run pvecm status on {join_truncated(nodes)} "
+            f"first, and check that it counts that vote.{_explain_resets(reboot)}"
+        )
+    if not reboot.are_tasks_known:
+        return "Another node may be shutting down. Check the cluster's running tasks first."
+    return ""
+
+
+def _fetch_nodes_with_unconfirmed_qdevice(reboot: Reboot) -> list[str]:
+    """Return the remaining nodes that are not known to get the QDevice's vote."""
+    reader = reboot.reader
+    remaining = set(reader.online) - {reboot.node, *reboot.leaving}
+    # Only the serving node's link is visible, and only ffsplit was tried on a real cluster.
+    if reader.fetch_dict(QDEVICE).get("Algorithm") == DEFAULT_QDEVICE_ALGORITHM:
+        return sorted(remaining - {reader.fetch_serving_node()})
+    return sorted(remaining)
+
+
+def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str) -> str:
+    reader = reboot.reader
+    sentences = [
+        f"Wait for {node}, which appears to be shutting down." for node in sorted(reboot.leaving)
+    ]
+    count = _format_votes(votes)
+    if reader.offline:
+        count += f"; offline: {join_truncated(sorted(reader.offline))}"
+    verdict = f"The cluster has NO QUORUM without {absent} ({count})"
+    if votes.present == 1 and votes.total == 2:
+        verdict += f", {explain_two_vote_exceptions(reader)}"
+    sentences.append(f"{verdict}.")
+    if reader.fetch_dict(QDEVICE).get("State", QDEVICE_CONNECTED) != QDEVICE_CONNECTED:
+        sentences.append("The QDevice's vote is missing, because the QDevice cannot be reached.")
+    if fetch_votes_without(reader, reboot.leaving).is_quorate:
+        resets = _explain_resets(reboot)
+        sentences.append(f"No machine can start until quorum returns with {reboot.node}.{resets}")
+    else:
+        sentences.append(
+            f"No machine can start until quorum returns. The return of {reboot.node} alone does "
+            "not restore quorum."
+        )
+    return " ".join(sentences)
+
+
+def _explain_resets(reboot: Reboot) -> str:
+    """Name the other nodes that HA would reset if the cluster lost quorum."""
+    reader = reboot.reader
+    down = {reboot.node, *reboot.leaving, *reader.offline}
+    text = ""
+    if active := fetch_nodes_with_active_watchdog(reader) - down:
+        text += (
+            " After about a minute without quorum, the HA watchdog resets "
+            f"{join_truncated(sorted(active))} and all machines there."
+        )
+    # A watchdog also becomes active when an HA machine arrives, and its state may be unknown.
+    is_unknown = reader.fetch_error(HA_STATUS)
+    ha_nodes = {m.node for m in reboot.machines if m.ha == "started" or (m.managed and is_unknown)}
+    if reboot.evacuated:
+        ha_nodes |= reboot.targets
+    if at_risk := ha_nodes - active - down:
+        text += (
+            f" HA may reset {join_truncated(sorted(at_risk))} and all machines there: a node that "
+            "has or receives an HA machine resets itself after about a minute without quorum."
+        )
+    return text

@@ -1,0 +1,148 @@
+"""Test what the tools say about quorum, mostly on a real cluster of two nodes.
+
+The `truth` of each file in tests/recordings/two-nodes says what happened.
+"""
+
+import pytest
+
+from src.transport.quorum import fetch_membership
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.overrides import set_response, set_row
+from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.transcripts import run_scenario
+
+HA_STATUS = "/cluster/ha/status/current"
+QDEVICE = "/cluster/config/qdevice"
+QUORUM_LOST = "two-nodes/qdevice-node-and-qnetd-off"
+QUORUM_BACK = "two-nodes/qdevice-back-node-still-off"
+EXCEPTIONS = (
+    "unless two_node is set or the cluster has a QDevice that pve1 does not run, which pvecm "
+    "status shows."
+)
+
+
+def advise(patch, state, node, *overrides):
+    arguments = {"tool": "list_machines", "node": node}
+    answer = replay_state(patch, f"two-nodes/{state}", -1, *overrides, **arguments)
+    return " ".join(list_section(answer, f"If {node} is rebooted"))
+
+
+def test_the_loss_of_the_qdevice_is_noticed_although_no_node_has_left(monkeypatch):
+    overview = replay_state(monkeypatch, QUORUM_LOST).data
+    assert overview["quorate"] is False
+    assert overview["attention"][0].startswith("CRITICAL: The cluster has NO QUORUM")
+    assert "HA is about to reset pve1" in overview["attention"][0]
+    assert "may lose quorum" not in " ".join(overview["attention"])
+
+
+def test_the_return_of_the_qdevice_is_noticed(monkeypatch):
+    answer = replay_state(monkeypatch, QUORUM_BACK)
+    assert answer.data["quorate"] is True
+    assert "QUORUM" not in answer.text
+    assert "about to reset" not in answer.text
+
+
+def test_the_cluster_status_decides_if_the_ha_status_is_lost(monkeypatch):
+    answer = replay_state(monkeypatch, QUORUM_BACK, 0, set_response(HA_STATUS, None, 500))
+    assert answer.data["quorate"] is False
+    assert "HA status" in " ".join(answer.data["not_seen"])
+
+
+@pytest.mark.parametrize(("state", "is_quorate"), [(QUORUM_LOST, False), (QUORUM_BACK, True)])
+def test_failover_sees_the_current_quorum(monkeypatch, state, is_quorate):
+    ChangingCluster(build_recorded_call(state).recorded).start(monkeypatch)
+    assert fetch_membership(new_client().api).is_quorate is is_quorate
+
+
+@pytest.mark.parametrize(("state", "is_sent"), [(QUORUM_LOST, False), (QUORUM_BACK, True)])
+def test_a_reboot_is_refused_only_without_the_current_quorum(monkeypatch, state, is_sent):
+    running = set_row("/nodes/pve1/lxc", "vmid", 200, status="running")
+    scenario = build_recorded_call(state, 0, running, tool="reboot_machine", vm_id=200, node="pve1")
+    answer, replay = run_scenario(scenario, monkeypatch)
+    assert bool(replay.posts) is is_sent
+    assert ("The cluster has no quorum" in answer.text) is not is_sent
+
+
+@pytest.mark.parametrize("state", ["qdevice-healthy", "qdevice-daemon-off-on-other-node"])
+def test_the_vote_of_the_qdevice_counts_only_for_the_node_whose_link_was_seen(monkeypatch, state):
+    assert (
+        "The cluster keeps quorum without pve2 (2 of 3 votes, 2 needed). That includes the "
+        "QDevice's vote."
+    ) in advise(monkeypatch, state, "pve2")
+    text = advise(monkeypatch, state, "pve1")
+    assert text.startswith("Whether the cluster keeps quorum without pve1 is unknown.")
+    assert "Run pvecm status on pve2 first" in text
+    assert "the HA watchdog resets pve2" in text
+    assert "The cluster keeps quorum" not in text
+
+
+def test_another_algorithm_of_the_qdevice_is_not_approved(monkeypatch):
+    def use_lms(recorded):
+        recorded["before"][QDEVICE]["data"]["Algorithm"] = "LMS"
+
+    text = advise(monkeypatch, "qdevice-healthy", "pve2", use_lms)
+    assert "Run pvecm status on pve1 first" in text
+    assert "The cluster keeps quorum" not in text
+
+
+def test_the_missing_vote_of_the_qdevice_is_named(monkeypatch):
+    assert advise(monkeypatch, "qnetd-off", "pve2").startswith(
+        "The cluster has NO QUORUM without pve2 (1 of 3 votes, 2 needed). The QDevice's vote is "
+        "missing"
+    )
+
+
+def test_with_two_votes_the_warning_names_what_the_api_does_not_show(monkeypatch):
+    assert advise(monkeypatch, "two-node-option", "pve2").startswith(
+        f"The cluster has NO QUORUM without pve2 (1 of 2 votes, 2 needed), {EXCEPTIONS}"
+    )
+
+
+def remove_ha_machines(recorded):
+    response = recorded["before"][HA_STATUS]
+    response["data"] = [row for row in response["data"] if row["type"] != "service"]
+
+
+@pytest.mark.parametrize(
+    ("state", "overrides", "count"),
+    [
+        ("two-nodes-ha-no-qdevice", [], 1),
+        ("two-nodes-ha-no-qdevice", [remove_ha_machines], 0),
+        ("qdevice-healthy", [], 0),
+        ("qdevice-healthy", [set_response(QDEVICE, None, 500)], 0),
+        ("qnetd-off", [], 0),
+    ],
+)
+def test_ha_on_two_votes_is_a_notice(monkeypatch, state, overrides, count):
+    answer = replay_state(
+        monkeypatch, f"two-nodes/{state}", -1, *overrides, tool="list_infrastructure"
+    )
+    notices = [line for line in answer.data["attention"] if "only two votes" in line]
+    assert len(notices) == count
+    for notice in notices:
+        assert notice.startswith("NOTICE: ")
+        assert EXCEPTIONS in notice
+        assert notice.endswith("resets itself. Add a QDevice.")
+
+
+FOURTH_NODE = (
+    set_row("/nodes", "node", "pve4", status="online"),
+    set_row("/cluster/config/nodes", "node", "pve4", quorum_votes="1"),
+)
+
+
+def test_the_needed_votes_show_that_two_of_four_nodes_cannot_go_down_together(ask):
+    text = ask(*FOURTH_NODE, tool="list_machines", node="pve1").text
+    assert "- The cluster keeps quorum without pve1 (3 of 4 votes, 3 needed).\n" in text
+
+
+def test_a_qdevice_that_quorum_does_not_need_adds_no_qualifier(ask):
+    qdevice = set_response(QDEVICE, {"State": "Connected", "Algorithm": "Fifty-Fifty split"})
+    text = ask(*FOURTH_NODE, qdevice, tool="list_machines", node="pve1").text
+    assert "- The cluster keeps quorum without pve1 (4 of 5 votes, 3 needed).\n" in text
+
+
+def test_a_cluster_that_has_no_quorum_is_not_said_to_keep_it(ask):
+    lost = set_row(HA_STATUS, "id", "quorum", quorate=0)
+    text = ask(lost, tool="list_machines", node="pve1").text
+    assert "without pve1 is unknown. It has no quorum now. Run pvecm status first." in text
