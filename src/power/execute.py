@@ -6,18 +6,26 @@ wait for the result.
 
 import time
 from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import replace
 
 from ..cluster.inventory.guest_config import build_pending_changes_endpoint
+from ..cluster.inventory.machines import parse_live_status
+from ..cluster.inventory.starts import (
+    StartEvidence,
+    StartResult,
+    has_qemu_responded,
+    judge_start,
+    list_starts_of_process,
+)
 from ..cluster.tasks.task import Task
-from ..cluster.tasks.task_lists import find_failed_start_of_process
 from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
 from ..transport.endpoints import RESOURCES
 from ..transport.failover import choose_url
 from ..transport.permissions import POWER_PRIVILEGE
-from ..transport.reader import ClusterReader
+from ..transport.reader import ClusterReader, send_by_deadline
 from .advice import advise_checking_later
 from .audit import UNEXPECTED_ERROR, PowerActionAudit
 from .overlap import PowerCall
@@ -26,25 +34,27 @@ from .request import (
     ACTION_BY_TASK_TYPE,
     TASK_TYPES_WITH_FOLLOW_UP,
     PowerRequest,
-    fetch_live_state,
+    fetch_live_status,
     fetch_machine,
     fetch_power_tasks,
     format_action,
 )
-from .wait import wait_for_outcome
+from .wait import CALL_TIMEOUT, wait_for_outcome
 
 FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after a task with a follow-up
+MIN_SECONDS_FOR_POST = 10.0  # with less time left, the response could be cut off
 
 
 def execute_power_action(
     api: Api, node: str, vm_id: int, action: Action, cancelled: Callable[[], bool]
 ) -> PowerResult:
-    """Carry out the action, and wait up to POWER_TIMEOUT for its outcome.
+    """Carry out the action, and wait for its outcome. The call ends after CALL_TIMEOUT.
 
     Nothing is sent once `cancelled` returns True. Raises ProxmoxError if the action is refused or
     fails, or if its outcome is unknown.
     """
     start_time = time.monotonic()
+    api = api.with_deadline(start_time + CALL_TIMEOUT)
     call = PowerCall(api.settings.urls, vm_id, action)
     audit = PowerActionAudit(action, vm_id, node)
     try:
@@ -58,9 +68,7 @@ def execute_power_action(
             audit.write("in progress", request.task)
             result = _wait_for_joined_action(request, start_time)
         else:
-            result = request.build_result(
-                request.before, _explain_no_op(request.reader.api, request.before)
-            )
+            result = request.build_result(request.before, _explain_no_op(request))
     except BaseException as error:
         call.close()
         call.outcome.set_exception(error)
@@ -89,6 +97,8 @@ def _prepare_request(
             _check_live_state(request)
             if request.must_be_sent and cancelled():
                 raise ProxmoxError(f"The {request} was cancelled")
+            if request.must_be_sent and api.deadline - time.monotonic() < MIN_SECONDS_FOR_POST:
+                raise ProxmoxError(f"Proxmox answered the checks before the {request} too slowly")
             call.admit(request)
         return request
     except ProxmoxError as error:
@@ -104,8 +114,10 @@ def _check_live_state(request: PowerRequest) -> None:
     Raises ProxmoxError if the action cannot work.
     """
     api = request.reader.api
-    machine = fetch_live_state(api, request.before)
+    status = fetch_live_status(api, request.before)
+    machine = parse_live_status(status, request.before)
     request.before = machine
+    request.qemu_responded = has_qemu_responded(status)
     if request.must_be_sent and request.target_status == "running":
         # The action changes both responses, so request them now. The POST does not wait for them.
         request.reader.prefetch(build_pending_changes_endpoint(machine), RESOURCES)
@@ -125,7 +137,7 @@ def _wait_for_joined_action(request: PowerRequest, start_time: float) -> PowerRe
     note = f"A {format_action(request.action)} was already in progress, so this call sent nothing."
     try:
         if request.joined_outcome:
-            result = request.joined_outcome.result()
+            result = _wait_for_other_call(request, request.joined_outcome)
         else:
             result = wait_for_outcome(request, start_time)
     except ProxmoxError as error:
@@ -135,17 +147,27 @@ def _wait_for_joined_action(request: PowerRequest, start_time: float) -> PowerRe
     return replace(result, message=f"{note} {result.message}")
 
 
+def _wait_for_other_call(request: PowerRequest, outcome: Future[PowerResult]) -> PowerResult:
+    """Return the result of the call that sent the action. That call may have a later deadline."""
+    try:
+        return outcome.result(request.reader.api.deadline - time.monotonic())
+    except TimeoutError:
+        message = f"The {request} has not finished. {advise_checking_later(request.before.vm_id)}"
+        return request.build_result(replace(request.before, status="unknown"), message, False)
+
+
 def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
     """Return the task of the power action that is in progress on the machine, if any.
 
     The task itself may already have ended. For example, a VM's reboot task ends before the VM
-    starts again.
+    starts again. A lost task list does not hold up an action: the machine's lock in Proxmox
+    keeps two tasks apart.
     """
     tasks = fetch_power_tasks(api, machine)
-    if running := [task for task in tasks if task.is_running]:
-        return running[0]
     if not tasks:
         return None
+    if running := [task for task in tasks if task.is_running]:
+        return running[0]
     latest = tasks[0]
     if latest.status != "OK" or latest.type not in TASK_TYPES_WITH_FOLLOW_UP:
         return None
@@ -154,15 +176,24 @@ def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
     return latest if is_recent and machine.runs != should_run else None
 
 
-def _explain_no_op(api: Api, machine: Machine) -> str:
+def _explain_no_op(request: PowerRequest) -> str:
+    machine = request.before
     message = f"{machine.label} is already {machine.status}. Nothing was sent."
     if machine.status == "stopped":
         if machine.ha in ("started", "migrate", "relocate"):
             message += " HA may start the machine again: Datacenter > HA says that it should run."
         if machine.lock == "backup":
             message += " A backup is in progress and may start the machine again."
-    elif find_failed_start_of_process(fetch_power_tasks(api, machine), machine, api.now):
-        message = f"The last start of {machine.label} failed. {UNCONFIRMED_BOOT} Nothing was sent."
+        return message
+    api = request.reader.api
+    tasks = fetch_power_tasks(api, machine)
+    starts = list_starts_of_process(tasks or [], machine, api.now)
+    evidence = StartEvidence([task.status for task in starts], request.qemu_responded)
+    result = judge_start(machine, evidence)
+    if result is StartResult.FAILED:
+        return f"The last start of {machine.label} failed. {UNCONFIRMED_BOOT} Nothing was sent."
+    if result is StartResult.UNCONFIRMED and tasks is None:
+        message += " Whether it has booted is not confirmed: its tasks could not be read."
     return message
 
 
@@ -174,7 +205,7 @@ def _post_action(request: PowerRequest) -> str:
     try:
         if request.action == "stop" and not machine.managed:
             return _post_forced_stop(api, path)
-        return str(api.post(path))
+        return _post(api, path)
     except ProxmoxError as error:
         if error.status == 403 and error.privilege != POWER_PRIVILEGE:
             raise ProxmoxError(
@@ -199,9 +230,13 @@ def _post_action(request: PowerRequest) -> str:
 def _post_forced_stop(api: Api, path: str) -> str:
     """POST a forced stop that also aborts any shutdown task holding the machine's lock."""
     try:
-        return str(api.post(path, **{"overrule-shutdown": 1}))
+        return _post(api, path, **{"overrule-shutdown": 1})
     except ProxmoxError as error:
         # Before Proxmox VE 8.2, the parameter is rejected with HTTP 400 and nothing is done.
         if error.status != 400:
             raise
-        return str(api.post(path))
+        return _post(api, path)
+
+
+def _post(api: Api, path: str, **params: int) -> str:
+    return str(send_by_deadline(api, lambda: api.post(path, **params)))

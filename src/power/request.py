@@ -3,9 +3,8 @@
 from concurrent.futures import Future
 from dataclasses import dataclass
 
-from ..cluster.inventory.machines import parse_live_status
-from ..cluster.inventory.parsing import parse_machine
-from ..cluster.tasks.task import Task, parse_start_time
+from ..cluster.inventory.parsing import GuestStatus, parse_machine
+from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import fetch_machine_tasks
 from ..diagnostics.explanations.machines import (
     build_isolated_node_error,
@@ -17,7 +16,7 @@ from ..transport.endpoint import DETAIL_TIMEOUT
 from ..transport.endpoints import PERMISSIONS, ResourceRow
 from ..transport.permissions import has_privilege
 from ..transport.quorum import fetch_membership
-from ..transport.reader import ClusterReader, build_unknown_node_error
+from ..transport.reader import ClusterReader, build_unknown_node_error, send_by_deadline
 from ..transport.values import parse_int
 
 TARGET_STATUS_BY_ACTION: dict[Action, Goal] = {
@@ -43,6 +42,7 @@ class PowerRequest:
         before: The machine's state before the action.
         reader: Holds the pending changes and the node's resources from before the action. Its Api
             has the URL at which the action is checked and sent.
+        qemu_responded: Whether the VM's QEMU answered when `before` was read.
         task: The UPID of the task that carries out the action, or "" if there is none yet.
         was_in_progress: Whether the action was already in progress, so that this call sent nothing.
         was_interrupted: Whether another call has sent a forced stop during the action.
@@ -52,6 +52,7 @@ class PowerRequest:
     action: Action
     before: Machine
     reader: ClusterReader
+    qemu_responded: bool = False
     task: str = ""
     was_in_progress: bool = False
     was_interrupted: bool = False
@@ -60,6 +61,11 @@ class PowerRequest:
     @property
     def target_status(self) -> Goal:
         return TARGET_STATUS_BY_ACTION[self.action]
+
+    @property
+    def task_type(self) -> str:
+        """The type of the task that carries out the action. Example: qmstart."""
+        return self.task.split(":")[5]
 
     @property
     def must_be_sent(self) -> bool:
@@ -112,20 +118,15 @@ def format_action(action: Action) -> str:
     return "forced stop" if action == "stop" else action
 
 
-def fetch_power_tasks(api: Api, machine: Machine) -> list[Task]:
-    """Return the machine's start, stop, shutdown and reboot tasks, newest first."""
-    tasks = fetch_machine_tasks(ClusterReader(api), machine)
-    return [task for task in tasks if task.type in ACTION_BY_TASK_TYPE]
+def fetch_power_tasks(api: Api, machine: Machine) -> list[Task] | None:
+    """Return the machine's start, stop, shutdown and reboot tasks, newest first.
 
-
-def fetch_later_tasks(api: Api, machine: Machine, upid: str) -> list[Task]:
-    """Return the machine's power tasks that started after the given task, newest first.
-
-    Examples are the start that follows a VM's reboot task, and the tasks that HA runs.
+    Returns None if the request fails.
     """
-    start_time = parse_start_time(upid)
-    tasks = fetch_power_tasks(api, machine)
-    return [task for task in tasks if task.start_time >= start_time and task.upid != upid]
+    tasks = fetch_machine_tasks(ClusterReader(api), machine)
+    if tasks is None:
+        return None
+    return [task for task in tasks if task.type in ACTION_BY_TASK_TYPE]
 
 
 def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
@@ -133,7 +134,7 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
 
     Raises ProxmoxError if the machine does not exist, is not on `node`, or its node is offline.
     """
-    rows: list[ResourceRow] = api.get("cluster/resources")
+    rows: list[ResourceRow] = send_by_deadline(api, lambda: api.get("cluster/resources"))
     node_statuses = {str(row["node"]): row.get("status") for row in rows if row["type"] == "node"}
     matches = [row for row in rows if row["type"] in KINDS and parse_int(row["vmid"]) == vm_id]
     machine = parse_machine(None, matches[0]) if matches else None
@@ -173,6 +174,7 @@ def _explain_missing_machine(api: Api, vm_id: int) -> ProxmoxError:
     return ProxmoxError(cause, "Call list_machines to see the available machines.")
 
 
-def fetch_live_state(api: Api, machine: Machine) -> Machine:
-    """Fetch status/current from the machine's node."""
-    return parse_live_status(api.get(f"{machine.path}/status/current"), machine)
+def fetch_live_status(api: Api, machine: Machine) -> GuestStatus:
+    """Fetch status/current from the machine's node. Raises ProxmoxError if that fails."""
+    status: GuestStatus = send_by_deadline(api, lambda: api.get(f"{machine.path}/status/current"))
+    return status

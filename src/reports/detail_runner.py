@@ -6,12 +6,11 @@ A detail fetcher is a function that fetches one kind of extra data, such as back
 from collections.abc import Callable
 from functools import partial
 
-from ..cluster.inventory.storages import NODE_STORAGE
 from ..diagnostics.rules.base import (
-    RuleContext,
+    Finding,
+    Rule,
     Severity,
     Topic,
-    collect_endpoints,
     record_errors_as_unchecked,
     run_rules,
 )
@@ -42,8 +41,14 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     machine_details.fetch_pending_changes,
     machine_details.fetch_snapshot_details,
 )
-# A node reports all its storages together, and needs 7 s for each server that drops packets.
-LOCAL_STORAGE_TIMEOUT = 2.0
+STATUS_ONLY_HINT = (
+    "Only the machines' status was checked for problems. list_infrastructure has the rest, such as "
+    "disks, storages and backups."
+)
+MACHINES_ONLY_HINT = (
+    "Only the machines and their storages were checked for problems. list_infrastructure has the "
+    "rest, such as disks and services."
+)
 NO_DETAILS_HINT = (
     "Addresses, disks, snapshots and backups are shown for lists of up to "
     f"{MAX_MACHINES_WITH_DEFAULT_DETAILS} machines. "
@@ -61,44 +66,70 @@ def fetch_details(selection: Selection) -> Details:
     The results are always merged in the same order.
     """
     reader = selection.reader
-    context = _build_rule_context(selection)
-    rules = select_rules(context.topic)
-    if selection.filters.is_empty and not selection.wants_details:
-        rules = [rule for rule in rules if rule is not DISK_HEALTH_RULE]  # it wakes sleeping disks
-    online = context.online
-    reader.prefetch(*collect_endpoints(rules), nodes=online)
+    context = selection.build_rule_context()
+    rules = _choose_rules(selection, context.topic)
+    context.prefetch(rules)
     details = Details()
-    is_bulk = selection.has_many_machines and selection.is_detailed
-    if is_bulk:
-        reader.throttle.throttles_all_guest_requests = True
-        reader.throttle.shares_rrd_queue = True
     if selection.is_detailed:
-        # For their boot times. The timeline of an unfiltered list covers every node.
-        reader.prefetch(NODE_STATUS, nodes=reader.online if selection.filters.is_empty else online)
-        machine_details.prefetch_details(selection)
+        _prefetch_details(selection, context.online)
         details = run_fetcher(machine_details.fetch_live_states, selection)
         selection = selection.with_details(details)  # everything else depends on the status
-        if context.probe_only_local_storages():
-            for node in online:
-                reader.shorten_wait(NODE_STORAGE, node, LOCAL_STORAGE_TIMEOUT)
     workers = [reader.api.submit(run_fetcher, f, selection) for f in _choose_fetchers(selection)]
-    details.findings += run_rules(rules, _build_rule_context(selection))
-    details.load += (
-        finding.text
-        for finding in details.findings
-        if finding.severity is Severity.INFO and finding.rule is NODE_MEMORY_RULE
-    )
+    details.findings += run_rules(rules, selection.build_rule_context())
+    details.load += _list_remarks_on_load(details.findings)
     for worker in workers:
         details.merge(worker.result())
-    if selection.is_detailed or selection.filters.selects_stopped_machines or selection.period:
-        record_missing_privileges(reader, "/")
-    if is_bulk:
-        record_optional_timeouts(reader)
-    if selection.has_too_many_for_details and (selection.wants_details or selection.period):
-        details.notes.append(TOO_MANY_MACHINES_HINT)
-    elif not selection.is_detailed:
-        details.notes.append(NO_DETAILS_HINT)
+    _record_silent_gaps(selection)
+    details.notes += _describe_omissions(selection, context.topic)
     return details
+
+
+def _choose_rules(selection: Selection, topic: Topic) -> list[Rule]:
+    rules = select_rules(topic)
+    if selection.is_plain:
+        return [rule for rule in rules if rule is not DISK_HEALTH_RULE]  # it wakes sleeping disks
+    return rules
+
+
+def _prefetch_details(selection: Selection, nodes: list[str]) -> None:
+    reader = selection.reader
+    if selection.has_many_machines:
+        reader.throttle.throttles_all_guest_requests = True
+        reader.throttle.shares_rrd_queue = True
+    # For their boot times. The timeline of an unfiltered list covers every node.
+    reader.prefetch(NODE_STATUS, nodes=reader.online if selection.filters.is_empty else nodes)
+    machine_details.prefetch_details(selection)
+
+
+def _list_remarks_on_load(findings: list[Finding]) -> list[str]:
+    return [
+        finding.text
+        for finding in findings
+        if finding.severity is Severity.INFO and finding.rule is NODE_MEMORY_RULE
+    ]
+
+
+def _record_silent_gaps(selection: Selection) -> None:
+    """Record the missing data for which no failed request has left a gap."""
+    needs_tasks = selection.is_detailed or selection.filters.selects_stopped_machines
+    if needs_tasks or selection.period:
+        record_missing_privileges(selection.reader, "/")
+    if selection.has_many_machines and selection.is_detailed:
+        record_optional_timeouts(selection.reader)
+
+
+def _describe_omissions(selection: Selection, topic: Topic) -> list[str]:
+    """Say which problems and details the list leaves out, and how to get them."""
+    notes = []
+    if topic is Topic.STATUS:
+        notes.append(STATUS_ONLY_HINT)
+    elif selection.is_plain:
+        notes.append(MACHINES_ONLY_HINT)
+    if selection.has_too_many_for_details and (selection.wants_details or selection.period):
+        notes.append(TOO_MANY_MACHINES_HINT)
+    elif not selection.is_detailed:
+        notes.append(NO_DETAILS_HINT)
+    return notes
 
 
 def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
@@ -121,21 +152,3 @@ def _choose_fetchers(selection: Selection) -> list[Fetcher]:
     if selection.period and not selection.has_too_many_for_details:
         fetchers.append(partial(fetch_machine_usage, selection.period))
     return fetchers
-
-
-def _build_rule_context(selection: Selection) -> RuleContext:
-    """Return the nodes, machines and topics that the health rules should check.
-
-    Normally, the rules check the listed machines and their nodes. If the answer is about a
-    whole node, they check that node and all its machines.
-    """
-    reader = selection.reader
-    all_machines = selection.all_machines
-    machines = selection.shown
-    nodes = {machine.node for machine in machines} & reader.nodes.keys()
-    topic = Topic.STORAGE if selection.is_detailed else Topic.STATUS
-    if node := selection.filters.whole_node:
-        machines = selection.filters.select_on_node(all_machines)
-        nodes = {node}
-        topic = Topic.NODE
-    return RuleContext(reader, nodes, topic, machines, snapshot=(all_machines, selection.history))

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from typing import Any
 
 from ..cluster.inventory.ceph import fetch_ceph_nodes
-from ..cluster.inventory.storages import fetch_ceph_storages
+from ..cluster.inventory.ceph_storages import fetch_ceph_storages
 from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.timeline.build import Timeline, fetch_timeline
 from ..diagnostics.usage.records import VERSION
@@ -49,8 +49,9 @@ def open_list_reader(
     return reader, period
 
 
-def _record_missing_ceph_history(reader: ClusterReader) -> None:
-    """Keep a period without events from suggesting that Ceph was healthy throughout."""
+def _record_missing_history(reader: ClusterReader) -> None:
+    """Keep a period without events from suggesting that the storages were healthy throughout."""
+    reader.gaps.add("past storage usage", "a period does not cover it")
     if fetch_ceph_storages(reader) and fetch_ceph_nodes(reader):
         reader.gaps.add("Ceph's past health", "not available")
 
@@ -63,7 +64,7 @@ def fetch_period_timeline(
     node: str | None = None,
 ) -> Timeline:
     """Return the timeline of a period. If the period has no events, a note says so."""
-    _record_missing_ceph_history(history.reader)
+    _record_missing_history(history.reader)
     timeline = fetch_timeline(
         history,
         machines,

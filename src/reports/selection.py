@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import Any
 
 from ..cluster.tasks.task_lists import TaskHistory
-from ..diagnostics.rules.base import Finding
+from ..diagnostics.rules.base import Finding, RuleContext, Topic
 from ..models import Event, Machine
 from ..text.period import Span
 from ..transport.reader import ClusterReader
@@ -95,6 +95,11 @@ class Selection:
             self.wants_details and not self.has_too_many_for_details
         )
 
+    @property
+    def is_plain(self) -> bool:
+        """Whether the caller asked for neither particular machines nor details."""
+        return self.filters.is_empty and not self.wants_details
+
     def with_details(self, details: Details) -> "Selection":
         """Return a copy of the selection whose machines have the field values from `details`."""
         machines = [
@@ -102,3 +107,19 @@ class Selection:
             for machine in self.all_machines
         ]
         return replace(self, all_machines=machines)
+
+    def build_rule_context(self) -> RuleContext:
+        """Return the nodes, machines and topics that the health rules should check.
+
+        Normally, the rules check the listed machines and their nodes. If the answer is about a
+        whole node, they check that node and all its machines.
+        """
+        machines = self.shown
+        nodes = {machine.node for machine in machines} & self.reader.nodes.keys()
+        topic = Topic.STORAGE if self.is_detailed else Topic.STATUS
+        if node := self.filters.whole_node:
+            machines = self.filters.select_on_node(self.all_machines)
+            nodes = {node}
+            topic = Topic.NODE
+        snapshot = (self.all_machines, self.history)
+        return RuleContext(self.reader, nodes, topic, machines, snapshot=snapshot)

@@ -1,6 +1,7 @@
 """Send GET and POST requests to the Proxmox VE API, directly or in the background."""
 
 import logging
+import math
 from collections.abc import Collection, Mapping
 from concurrent.futures import Future, wait
 from copy import copy
@@ -40,11 +41,15 @@ class Api:
 
     All requests of an Api go to `url`, which never changes. A call gets its Api from
     `failover.choose_url`, so an action is always sent to the URL at which it was checked.
+
+    Attributes:
+        deadline: The value of time.monotonic() after which no ClusterReader of this Api waits.
     """
 
     def __init__(self, clients_by_url: Mapping[str, Any], settings: Settings) -> None:
         self.settings = settings
         self.url = settings.urls[0]
+        self.deadline = math.inf
         self.route = Route(settings.urls)
         self.clients_by_url = clients_by_url
         self._connection = Connection(settings)
@@ -68,6 +73,12 @@ class Api:
         """Return an Api for another URL in PROXMOX_URL, with the same connections and cache."""
         api = copy(self)
         api.url = url
+        return api
+
+    def with_deadline(self, deadline: float) -> "Api":
+        """Return an Api for a call that uses several readers, and has to end by `deadline`."""
+        api = copy(self)
+        api.deadline = deadline
         return api
 
     def get(self, path: str) -> Any:
@@ -123,6 +134,10 @@ class Api:
         raise failure
 
 
+def build_timeout_error() -> ProxmoxError:
+    return ProxmoxError("Proxmox did not respond in time", "Try again in a minute.", lost=True)
+
+
 def wait_for_all(requests: Collection[Future[T]], timeout: float) -> None:
     """Wait a limited time for requests. Unlike `wait_for_result`, this cancels none of them."""
     wait(requests, timeout)
@@ -133,7 +148,7 @@ def wait_for_result(request: Future[T], timeout: float) -> T | ProxmoxError:
     if not request.done():  # most are, and `wait` is slow
         wait([request], max(timeout, 0))
     if request.cancel() or not request.done():
-        return ProxmoxError("Proxmox did not respond in time", "Try again in a minute.", lost=True)
+        return build_timeout_error()
     error = request.exception()
     if error is None:
         return request.result()

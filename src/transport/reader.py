@@ -1,17 +1,17 @@
 """Read access to the cluster for the duration of one tool call."""
 
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from dataclasses import replace
 from datetime import UTC
 from functools import partial
-from threading import Lock
+from threading import TIMEOUT_MAX, Lock
 from typing import Any, NamedTuple, TypeVar, cast
 
 from ..models import ProxmoxError
 from ..text.times import TimeFormatter
-from .api import Api, wait_for_result
+from .api import Api, build_timeout_error, wait_for_all, wait_for_result
 from .cache import Request, is_answered
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, OPTIONAL, CacheKey, Cost, Endpoint
 from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
@@ -149,13 +149,6 @@ class ClusterReader:
             is_cached = endpoint.cost is Cost.WAKES_DISKS and is_timeout(error)
             self.gaps.add(endpoint.gap_label, error, node, DISK_QUERY_ADVICE if is_cached else "")
 
-    def shorten_wait(self, endpoint: Endpoint[Any], node: str, timeout: float) -> None:
-        """Wait at most `timeout` more seconds for a node's response."""
-        endpoint = endpoint.for_node(node)
-        pending = self._start_request(endpoint)
-        deadline = min(pending.deadline, time.monotonic() + timeout)
-        self._requests[endpoint.key] = pending._replace(deadline=deadline)
-
     def fetch_many(self, endpoints: Mapping[K, Endpoint[T]]) -> dict[K, T | ProxmoxError]:
         """Fetch several endpoints concurrently, and return the results under the same keys."""
         self.prefetch(*endpoints.values())
@@ -223,7 +216,8 @@ class ClusterReader:
 
     def fetch_time_zone(self) -> ClusterZone | ProxmoxError:
         """Return the cluster's time zone, or the error if the lookup fails."""
-        return wait_for_result(self.prefetch_time_zone(), DETAIL_TIMEOUT + GRACE_TIMEOUT)
+        timeout = min(DETAIL_TIMEOUT + GRACE_TIMEOUT, self.api.deadline - time.monotonic())
+        return wait_for_result(self.prefetch_time_zone(), timeout)
 
     def invalidate(self, endpoint: Endpoint[Any], node: str = "") -> None:
         """Remove an endpoint's cached response, so that the next tool call sends a new request."""
@@ -244,6 +238,7 @@ class ClusterReader:
                 thread_pool, timeout = self.throttle.choose_thread_pool_and_timeout(endpoint)
                 request = self.api.start_get(endpoint, thread_pool)
                 deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT))
+                deadline = min(deadline, self.api.deadline)
                 self._requests[endpoint.key] = PendingRequest(request, deadline, timeout)
             return self._requests[endpoint.key]
 
@@ -251,6 +246,18 @@ class ClusterReader:
         request, deadline, _ = self._start_request(endpoint)
         result: T | ProxmoxError = wait_for_result(request.response, deadline - time.monotonic())
         return result
+
+
+def send_by_deadline(api: Api, send: Callable[[], T]) -> T:
+    """Send a request that bypasses the readers, and wait for it until the Api's deadline.
+
+    Raises ProxmoxError if the request fails or takes longer.
+    """
+    response = api.submit(send)
+    wait_for_all([response], min(api.deadline - time.monotonic(), TIMEOUT_MAX))
+    if response.cancel() or not response.done():
+        raise build_timeout_error()
+    return response.result()
 
 
 def matches_node_name(node: str, name: str) -> bool:

@@ -2,15 +2,16 @@
 
 import pytest
 
-from tests.support.faults import add_finished_task
-from tests.support.overrides import set_resource, set_row
-from tests.support.replay import load_recording
+from tests.support.faults import add_finished_task, let_qemu_respond, silence_guest_agent
+from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.replay import Replay, load_recording
 from tests.support.scenarios import Scenario
 from tests.support.transcripts import run_scenario
 
 VM = "/nodes/pve3/qemu/105"
 TASKS = "/nodes/pve3/tasks?vmid=105&source=all"
 UNCONFIRMED = "A process exists, so its status is running, but the guest may never have booted."
+TOOL_BY_TASK_TYPE = {"hastart": "start_machine", "qmreboot": "reboot_machine"}
 START_TIME = 1798309503
 
 
@@ -22,6 +23,24 @@ def load_hanging_start():
     after = [row | {"t": 31 if "UPID" in row["path"] else 1} for row in rows if row["answer"]]
     before = {row["path"]: row for row in rows if not row["answer"] and not row.get("method")}
     return {"before": before, "post": post, "after": after}
+
+
+def load_action_with_follow_up(task_type):
+    """Return the hanging start as the sequel of a hastart or qmreboot task that ends after 1 s."""
+    recorded = load_hanging_start()
+    post, task = recorded["post"], get_task_status(recorded)
+    post["data"] = post["data"].replace("qmstart", task_type)
+    task |= {"t": 1, "path": task["path"].replace("qmstart", task_type)}
+    task["data"]["exitstatus"] = "OK"
+    before = recorded["before"][f"{VM}/status/current"]["data"]
+    after = next(row["data"] for row in recorded["after"] if row["path"].endswith("/current"))
+    after["uptime"] = 1
+    if task_type == "hastart":
+        before["ha"] = after["ha"] = {"managed": 1, "state": "started"}
+    else:
+        before |= {"status": "running", "qmpstatus": "running", "uptime": 900}
+        post["path"] = f"{VM}/status/reboot"
+    return recorded
 
 
 def get_task_status(recorded):
@@ -48,10 +67,22 @@ def test_a_failed_start_is_an_error_although_its_process_exists(monkeypatch):
     assert UNCONFIRMED in answer.text
 
 
-def test_already_running_is_evidence_of_a_start(monkeypatch):
+@pytest.mark.parametrize("responds", [True, False])
+def test_already_running_is_a_success_only_if_qemu_responds(monkeypatch, responds):
     recorded = load_hanging_start()
     get_task_status(recorded)["data"]["exitstatus"] = "VM 105 already running"
-    assert call(monkeypatch, recorded)[0].data["status"] == "running"
+    if responds:
+        let_qemu_respond(recorded)
+    assert call(monkeypatch, recorded)[0].data["finished"] is responds
+
+
+def test_a_vm_that_responds_after_its_start_timed_out_has_booted(monkeypatch):
+    recorded = load_hanging_start()
+    let_qemu_respond(recorded)
+    answer, _ = call(monkeypatch, recorded)
+    assert answer.data["finished"]
+    assert answer.text.startswith("VM 105 (testbox) on pve3 is running.")
+    assert "got timeout" in answer.text
 
 
 @pytest.mark.parametrize(("status", "is_error"), [("OK", False), ("got timeout", True)])
@@ -67,23 +98,10 @@ def test_another_start_is_evidence_only_if_it_succeeded(monkeypatch, status, is_
 def test_the_start_that_follows_a_reboot_or_a_request_to_ha_is_awaited(
     monkeypatch, task_type, status, is_error
 ):
-    recorded = load_hanging_start()
-    post, task = recorded["post"], get_task_status(recorded)
-    post["data"] = post["data"].replace("qmstart", task_type)
-    task |= {"t": 1, "path": task["path"].replace("qmstart", task_type)}
-    task["data"]["exitstatus"] = "OK"
-    before = recorded["before"][f"{VM}/status/current"]["data"]
-    after = next(row["data"] for row in recorded["after"] if row["path"].endswith("/current"))
-    after["uptime"] = 1
-    if task_type == "hastart":
-        before["ha"] = after["ha"] = {"managed": 1, "state": "started"}
-    else:
-        before |= {"status": "running", "qmpstatus": "running", "uptime": 900}
-        post["path"] = f"{VM}/status/reboot"
+    recorded = load_action_with_follow_up(task_type)
     list_start(recorded, 1, "RUNNING")
     list_start(recorded, 31, status)
-    tool = "start_machine" if task_type == "hastart" else "reboot_machine"
-    answer, replay = call(monkeypatch, recorded, tool)
+    answer, replay = call(monkeypatch, recorded, TOOL_BY_TASK_TYPE[task_type])
     assert replay.clock.now > 31
     assert answer.is_error is is_error
     assert (UNCONFIRMED in answer.text) is is_error
@@ -131,19 +149,87 @@ HISTORIES = {
 )
 def test_the_lists_keep_a_failed_start_while_its_process_lasts(ask, history, arguments):
     overrides, is_problem = HISTORIES[history]
-    text = ask(*overrides, **arguments).text
+    text = ask(*overrides, silence_guest_agent(100), **arguments).text
     assert ("WARNING: Start of VM 100 (web) on pve1 failed" in text) is is_problem
     assert (UNCONFIRMED in text) is is_problem
 
 
-def test_a_lost_task_list_is_no_evidence_that_a_start_by_ha_succeeded(monkeypatch):
-    recorded = load_hanging_start()
-    post, task = recorded["post"], get_task_status(recorded)
-    post["data"] = post["data"].replace("qmstart", "hastart")
-    task |= {"t": 1, "path": task["path"].replace("qmstart", "hastart")}
-    task["data"]["exitstatus"] = "OK"
-    recorded["after"].append({"t": 0, "path": TASKS, "status": 200, "hangs": True})
+RESPONDING_QEMU = set_response(
+    "/nodes/pve1/qemu/100/status/current",
+    {"status": "running", "qmpstatus": "running", "running-qemu": "10.0.2"},
+)
+
+
+@pytest.mark.parametrize(
+    "evidence", [(), (RESPONDING_QEMU, silence_guest_agent(100))], ids=["agent", "QEMU"]
+)
+@pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "name": "100"}])
+def test_the_lists_drop_a_failed_start_once_the_vm_responds(ask, evidence, arguments):
+    text = ask(*set_uptime(5), add_start(5, "got timeout"), *evidence, **arguments).text
+    assert "WARNING" not in text
+
+
+TASK_LISTS_WITHOUT_START = {
+    "hangs": {"status": 200, "hangs": True},
+    "HTTP 595": {"status": 595, "reason": "No route to host"},
+    "no Sys.Audit": {"status": 200, "data": []},
+}
+
+
+@pytest.mark.parametrize("responds", [True, False])
+@pytest.mark.parametrize("task_list", TASK_LISTS_WITHOUT_START)
+@pytest.mark.parametrize("task_type", TOOL_BY_TASK_TYPE)
+def test_without_a_visible_start_only_a_responding_qemu_confirms_it(
+    monkeypatch, task_type, task_list, responds
+):
+    recorded = load_action_with_follow_up(task_type)
+    if responds:
+        let_qemu_respond(recorded)
+    recorded["after"].append({"t": 0.5, "path": TASKS} | TASK_LISTS_WITHOUT_START[task_list])
+    answer, replay = call(monkeypatch, recorded, TOOL_BY_TASK_TYPE[task_type])
+    assert answer.data["finished"] is responds
+    assert ("is not confirmed after 45 s" in answer.text) is not responds
+    assert ("QEMU does not respond" in answer.text) is not responds
+    assert replay.clock.now <= 50.1
+
+
+def test_one_lost_task_list_does_not_turn_a_hanging_reboot_into_a_success(monkeypatch):
+    recorded = load_action_with_follow_up("qmreboot")
+    list_start(recorded, 1, "RUNNING")
+    recorded["after"].append({"t": 10, "path": TASKS} | TASK_LISTS_WITHOUT_START["HTTP 595"])
+    list_start(recorded, 12, "RUNNING")
     list_start(recorded, 31, "got timeout")
-    answer, _ = call(monkeypatch, recorded)
-    assert not answer.data["finished"]
-    assert "is not confirmed after 45 s" in answer.text
+    answer, _ = call(monkeypatch, recorded, "reboot_machine")
+    assert answer.is_error
+    assert UNCONFIRMED in answer.text
+
+
+@pytest.mark.parametrize("exit_time", [5, 6, 7, 8])
+def test_a_start_by_ha_that_works_at_the_second_try_is_a_success(monkeypatch, exit_time):
+    """The first QEMU exits while the task list, which takes 2 s, is on its way."""
+    recorded = load_action_with_follow_up("hastart")
+    running = next(row for row in recorded["after"] if row["path"].endswith("/current"))
+    stopped = recorded["before"][f"{VM}/status/current"]
+    send = Replay.send
+
+    def delay_task_list(replay, request, *, timeout):
+        replay.clock.sleep(2 if "/tasks?" in request.url else 0)
+        return send(replay, request, timeout=timeout)
+
+    monkeypatch.setattr(Replay, "send", delay_task_list)
+    list_start(recorded, 1, "RUNNING")
+    list_start(recorded, exit_time, "start failed: QEMU exited with code 1")
+    recorded["after"] += [stopped | {"t": exit_time}, running | {"t": 15}]
+    list_start(recorded, 15, "OK", began=START_TIME + 14)
+    answer, replay = call(monkeypatch, recorded)
+    assert not answer.is_error, answer.text
+    assert answer.data["finished"]
+    assert replay.clock.now > 15
+
+
+def test_a_second_start_does_not_take_a_lost_task_list_for_an_empty_one(monkeypatch):
+    recorded = load_hanging_start()
+    recorded["after"].append({"t": 0, "path": TASKS} | TASK_LISTS_WITHOUT_START["HTTP 595"])
+    answer, replay = call(monkeypatch, recorded, at=120)
+    assert "Whether it has booted is not confirmed" in answer.text
+    assert not replay.posts

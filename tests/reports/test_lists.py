@@ -3,6 +3,8 @@
 The other golden files show only how an answer differs from this text.
 """
 
+import pytest
+
 from src.client import ProxmoxClient
 from src.settings import Settings
 from tests.support.cluster import GIB, Cluster
@@ -36,3 +38,14 @@ def test_the_client_can_query_a_single_node(
     assert client.get_node_resources("pve1").memory_used == 25 * GIB
     storages = {storage.storage: storage.active for storage in client.get_storage_status("pve1")}
     assert (storages["nfs1"], storages["old-nas"]) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_status_only"),
+    [({}, True), ({"details": True}, False), ({"name": "web"}, False), ({"node": "pve1"}, False)],
+)
+def test_a_list_says_if_it_checked_only_the_status_of_machines(ask, arguments, is_status_only):
+    answer = ask(tool="list_machines", **arguments)
+    note = "Only the machines' status was checked for problems. list_infrastructure has the rest"
+    assert (note in answer.text) is is_status_only
+    assert (note in " ".join(answer.data["notes"])) is is_status_only

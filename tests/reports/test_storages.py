@@ -5,6 +5,7 @@ from collections.abc import Iterable
 import pytest
 
 from src.cluster.inventory.disks import parse_disk
+from src.cluster.inventory.storages import NODE_STORAGE
 from src.diagnostics.explanations.storages import fetch_storage_problems
 from src.transport.endpoints import RESOURCES
 from src.transport.reader import ClusterReader
@@ -164,11 +165,11 @@ def build_recorded_reader(name: str) -> ClusterReader:
 
 def test_a_storage_whose_server_is_down_is_inactive_on_each_node() -> None:
     reader = build_recorded_reader("health/nas-off")
-    expected = {("nas", "pve1"): "not active", ("nas", "pve2"): "not active"}
-    expected["tiny", "pve2"] = "not enabled on this node"
-    assert fetch_storage_problems(reader, reader.nodes) == expected
+    expected = {("pve1", "nas"): "not active", ("pve2", "nas"): "not active"}
+    expected["pve2", "tiny"] = "not enabled on this node"
+    assert fetch_storage_problems(reader, set(expected), NODE_STORAGE) == expected
     for resource_row in reader.fetch_list(RESOURCES):
         # Proxmox reports this for five minutes after the outage
         resource_row["status"] = "available"
-    assert fetch_storage_problems(reader, reader.nodes) == expected
-    assert fetch_storage_problems(reader, []) == {}
+    assert fetch_storage_problems(reader, set(expected), NODE_STORAGE) == expected
+    assert fetch_storage_problems(reader, set(), NODE_STORAGE) == {}

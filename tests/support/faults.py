@@ -53,3 +53,16 @@ STANDALONE = set_response(
 def fill_node_memory(recorded: Row) -> None:
     set_row("/nodes", "node", "pve1", mem=22 << 30)(recorded)
     ensure_response(recorded, "/nodes/pve1/status")["data"]["memory"]["used"] = 22 << 30
+
+
+def silence_guest_agent(vm_id: int) -> Override:
+    """Make the guest agent of a VM on pve1 fail to answer."""
+    path = f"/nodes/pve1/qemu/{vm_id}/agent/network-get-interfaces"
+    return set_response(path, None, 500, "QEMU guest agent is not running")
+
+
+def let_qemu_respond(recorded: Row) -> None:
+    """Add `running-qemu`, which the older recordings omit, to a VM's status after the POST."""
+    for row in recorded["after"]:
+        if row["path"].endswith("/status/current") and row["data"]["status"] == "running":
+            row["data"]["running-qemu"] = "10.0.2"

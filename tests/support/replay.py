@@ -24,6 +24,7 @@ RECORDINGS = Path(__file__).parents[1] / "recordings"
 ENVIRON = build_environ("https://pve1.example.com:8006", "mcp@pve", "mcp-token", SECRET, "true")
 ROUND_TRIP_SECONDS = 0.01  # seconds
 IGNORED_PARAMS = ("limit", "start", "since", "starttime", "start-time")
+GUEST_DISK_FILTER = "?content=images,rootdir"
 
 Row = dict[str, Any]
 
@@ -171,6 +172,9 @@ class Replay:
     def _look_up_get(self, path: str) -> tuple[Row, float]:
         """Return the recorded response to a GET, and the virtual seconds since it was recorded."""
         now = None if self.zero is None else self.clock.monotonic() - self.zero
+        if path not in self.before and path.endswith(GUEST_DISK_FILTER):
+            entry, age = self._look_up_get(path.removesuffix(GUEST_DISK_FILTER))
+            return _select_guest_disk_storages(entry), age
         if path not in self.before:  # fall back to the response without a type filter
             path = path.partition("?type=")[0]
         entry, age = self.before.get(path), now or 0.0
@@ -209,7 +213,9 @@ class Replay:
         resources = self._look_up_get("/cluster/resources")[0].get("data") or []
         rows = rows or [row for row in resources if row["type"] == kind and row["node"] == node]
         machine = next((row for row in rows if str(row["vmid"]) == vm_id), None)
-        state = next((row["status"] for row in resources if row["id"] == f"{kind}/{vm_id}"), None)
+        state = next(
+            (row["status"] for row in resources if row.get("id") == f"{kind}/{vm_id}"), None
+        )
         return machine and machine | {"qmpstatus": state or machine["status"]}
 
     def _filter_tasks(self, path: str, query: dict[str, str]) -> Row | None:
@@ -239,6 +245,24 @@ class Replay:
         response.reason = entry.get("reason")
         response._content = b"" if body is None else json.dumps(body).encode()
         return response
+
+
+def _select_guest_disk_storages(entry: Row) -> Row:
+    """Filter a node's storage list by content, as `storage_info` in pve-storage does.
+
+    If the filter omits every inactive storage, it also omits the delay that they caused.
+    """
+    if not entry.get("data"):
+        return entry
+    rows = [
+        row
+        for row in entry["data"]
+        if row.get("enabled", 1) and re.search("images|rootdir", row.get("content", "images"))
+    ]
+    inactive = [row for row in entry["data"] if row.get("enabled", 1) and not row.get("active")]
+    if inactive and not any(row in rows for row in inactive):
+        return entry | {"data": rows, "seconds": 0}
+    return entry | {"data": rows}
 
 
 def _send_through_adapter(

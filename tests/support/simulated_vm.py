@@ -71,8 +71,8 @@ class Scheduler(Clock):
         """Return a future that lets the other threads run while one waits for its result."""
         future: Any = Future()
 
-        def result() -> Any:
-            self.sleep_until(future.done)
+        def result(timeout: float) -> Any:
+            self.sleep_until(future.done, timeout)
             return Future.result(future, 0)
 
         future.result = result

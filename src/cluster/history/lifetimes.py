@@ -77,6 +77,10 @@ class Lifetime:
         return [task for task in self.tasks if task.type == "vzdump"]
 
     @cached_property
+    def reboots(self) -> list[Task]:
+        return [task for task in self.tasks if task.operation is Operation.REBOOT]
+
+    @cached_property
     def migration_by_step(self) -> dict[Task, Task]:
         """The migration that each task on a migration's target node belongs to."""
         return {

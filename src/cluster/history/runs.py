@@ -212,12 +212,29 @@ class _RunTracker:
             self._end_run(self._next_boot, Ending.NO_TASK)
 
     def _follow_start(self, task: Task) -> None:
+        if reboot := self._find_reboot_during(task):
+            self._follow_start_during_reboot(task, reboot)
+            return
         is_unrequested = task.is_by_root and task not in self._lifetime.request_by_task
         # HA recovers a machine after two minutes, by when its node may have booted again.
         was_cut_off = self.current or (self.runs and self._was_cut_off_on_other_node(task))
         self._end_run(task.start_time, Ending.NO_TASK)
         lost_node = self.runs[-1].node if is_unrequested and was_cut_off else ""
         self._begin_run(Run(task.node, task.start_time, task, lost_node))
+
+    def _find_reboot_during(self, start: Task) -> Task | None:
+        """Return the reboot task that was running when a start began."""
+        for task in self._lifetime.reboots:
+            if task.node == start.node and task.overlaps(start.start_time, start.start_time):
+                return task
+        return None
+
+    def _follow_start_during_reboot(self, start: Task, reboot: Task) -> None:
+        """HA can see a machine as stopped in the middle of its reboot, and start it itself."""
+        if self.current and self.current.start_task == reboot:
+            return  # a container's reboot has already begun the new run
+        self._end_run(reboot.start_time, Ending.BY_TASK, reboot)
+        self._begin_run(Run(start.node, start.start_time, start))
 
     def _was_cut_off_on_other_node(self, start: Task) -> bool:
         last = self.runs[-1]

@@ -24,7 +24,7 @@ from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog, BackupResult
-from .storages import STORAGE_CONFIGS
+from .storage_config import STORAGE_CONFIGS
 
 BackupJobRow = TypedDict(
     "BackupJobRow",

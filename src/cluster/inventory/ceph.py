@@ -4,10 +4,11 @@ import re
 from typing import TypedDict
 
 from ...models import ProxmoxError
+from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import OPTIONAL, Endpoint
 from ...transport.reader import ClusterReader
-from ...transport.values import Row
+from ...transport.values import Row, parse_rows
 
 
 class CephStatus(TypedDict, total=False):
@@ -65,3 +66,12 @@ def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None
         return reader.fetch(CEPH_STATUS)
     host = fetch_ceph_host(reader)
     return reader.fetch(NODE_CEPH_STATUS, host) if host else None
+
+
+def get_check_summary(check: Row) -> str:
+    """Return a health check's summary. Only some summaries end with a full stop, so none does."""
+    return sanitize(check.get("summary", {}).get("message", "")).removesuffix(".")
+
+
+def list_check_details(check: Row) -> list[str]:
+    return [sanitize(row.get("message"), 120) for row in parse_rows(check.get("detail"))]

@@ -1,4 +1,4 @@
-"""Physical disks, ZFS pools and LVM volume groups."""
+"""Physical disks, ZFS pools, and LVM volume groups and thin pools."""
 
 import re
 from collections.abc import Collection, Iterator
@@ -49,6 +49,15 @@ class DeviceTree(TypedDict, total=False):
     cksum: Number
 
 
+class ThinPoolRow(TypedDict, total=False):
+    """A row of nodes/{node}/disks/lvmthin."""
+
+    vg: str
+    lv: str
+    metadata_used: Number
+    metadata_size: Number
+
+
 WORN_OUT_RATIO = 0.85  # of an SSD's rated life
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
 UNREADABLE_SMART_STATES = ("SMART Disabled", "UNKNOWN!")  # Proxmox passes these on from smartctl
@@ -74,6 +83,9 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
 ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
+)
+THIN_POOLS: Endpoint[list[ThinPoolRow]] = Endpoint(
+    "nodes/{node}/disks/lvmthin", "thin pools", timeout=5.0, cache_ttl=Ttl.THIN_POOLS
 )
 VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint(
     "nodes/{node}/disks/lvm", "volume groups", timeout=5.0

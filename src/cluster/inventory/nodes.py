@@ -51,22 +51,23 @@ def probe_unreachable(reader: ClusterReader, node: str) -> bool:
     """Return True if a node sent no response, not even an error, to requests for its status."""
     error = reader.fetch_error(NODE_STATUS, node) if node in reader.online else None
     if is_timeout(error):
-        return probe_hung(reader, node, "status")
+        return probe_hung(reader, node, NODE_STATUS.path)
     return error is not None and error.status == 595
 
 
 def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
     """Return True if either pveproxy or pvedaemon does not respond on a node."""
     # ZFS pools and containers are listed by pvedaemon. `probe_unreachable` tests pveproxy.
-    is_hung = is_timeout(reader.fetch(ZFS_POOLS, node)) and probe_hung(reader, node, "lxc")
-    return is_hung or probe_unreachable(reader, node)
+    if is_timeout(reader.fetch(ZFS_POOLS, node)) and probe_hung(reader, node, "nodes/{node}/lxc"):
+        return True
+    return probe_unreachable(reader, node)
 
 
 def probe_hung(reader: ClusterReader, node: str, path: str) -> bool:
-    """After a timeout, send a request for nodes/NODE/PATH alone. Return True if it times out too.
+    """After a timeout, send a request for the API path alone. Return True if it times out too.
 
     The first timeout proves nothing: the request may have waited behind a slow one in its worker.
     """
     # The parser makes it a new request, even if this call has requested the path before.
-    endpoint = Endpoint(f"nodes/{node}/{path}", OPTIONAL, LIST_TIMEOUT - PROBE_TIMEOUT, parse=bool)
-    return is_timeout(reader.fetch(endpoint))
+    endpoint = Endpoint(path, OPTIONAL, LIST_TIMEOUT - PROBE_TIMEOUT, parse=bool)
+    return is_timeout(reader.fetch(endpoint, node))

@@ -2,30 +2,36 @@
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
-from typing import TypedDict
 
 from ...models import Storage
 from ...text.formatting import group_by
 from ...text.times import DAY
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Cost, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
-from ...transport.values import Flag, parse_bool, parse_number, parse_rows
+from ...transport.values import parse_bool, parse_number, parse_rows
 from .ceph import CEPH_POOLS, fetch_ceph_host
+from .ceph_storages import CEPH_TYPES, fetch_ceph_pools_by_storage
 from .disks import ZFS_POOLS
 from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
+from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, StorageConfig
 
-# A node checks its storages one by one, and needs 4 to 6 s to find out that an NFS server is gone.
-NODE_STORAGE: Endpoint[list[StorageRow]] = Endpoint(
+StorageEndpoint = Endpoint[list[StorageRow]]
+
+# A node checks its storages one by one. It needs 4 to 6 s to find out that an NFS server is gone,
+# and 7 s for each Backup Server that drops packets.
+NODE_STORAGE: StorageEndpoint = Endpoint(
     "nodes/{node}/storage",
     "storage status",
     timeout=7.0,
     cache_ttl=Ttl.STORAGE_STATUS,
     cost=Cost.SLOW,
 )
-# The storage rows alone are faster to fetch than all of /cluster/resources.
-CLUSTER_STORAGE = replace(RESOURCES, path="cluster/resources?type=storage")
+# For a detail that is not worth waiting for an inactive storage.
+SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label=OPTIONAL, timeout=1.0)
+# With `content`, the node does not touch other storages. It also omits those that are disabled.
+GUEST_DISK_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=images,rootdir")
 TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
 FORECAST_HORIZON_DAYS = 365
 # Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
@@ -34,43 +40,20 @@ TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast 
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 # The types that can share a file system. "" stands for a node's root disk.
 FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
-CEPH_TYPES = ("rbd", "cephfs")
 # A node measures its storages one after the other, so their free space can differ slightly.
 MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
 
 
-# A row of /storage.
-StorageConfig = TypedDict(
-    "StorageConfig",
-    {
-        "storage": str,
-        "type": str,
-        "disable": Flag,
-        "nodes": str,  # comma-separated; missing means all nodes
-        "path": str,  # for a directory
-        "vgname": str,  # for LVM
-        "pool": str,  # for ZFS, such as rpool/data, and for Ceph RBD
-        "data-pool": str,  # for Ceph RBD with erasure coding
-        "fs-name": str,  # for CephFS
-        "monhost": str,  # for an external Ceph
-        "server": str,
-        "datastore": str,  # of a Backup Server
-    },
-    total=False,
-)
-STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint(
-    "storage", "storage configuration", DETAIL_TIMEOUT
-)
-
-
-def fetch_node_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
+def fetch_node_storages(
+    reader: ClusterReader, nodes: Collection[str], endpoint: StorageEndpoint = NODE_STORAGE
+) -> list[Storage]:
     """Return one Storage per node for each storage that is enabled on that node.
 
-    The given `nodes` are queried directly. The data for other nodes comes from /cluster/resources.
+    The given `nodes` are queried directly. The data for other nodes, and for the storages that
+    `endpoint` omits, comes from /cluster/resources.
     """
     live_rows = {
-        (node, str(row["storage"])): row
-        for node, row in reader.fetch_node_rows(NODE_STORAGE, nodes)
+        (node, str(row["storage"])): row for node, row in reader.fetch_node_rows(endpoint, nodes)
     }
     storages = [
         parse_storage(node, row)
@@ -136,26 +119,6 @@ def fetch_untraced_storages(reader: ClusterReader, node: str) -> list[tuple[str,
     ]
 
 
-def fetch_ceph_storages(
-    reader: ClusterReader, types: Collection[str] = CEPH_TYPES
-) -> list[tuple[str, str]]:
-    """Return the node and the name of each Ceph storage."""
-    rows = reader.fetch_list(CLUSTER_STORAGE)
-    return [(row["node"], row["storage"]) for row in rows if row.get("plugintype") in types]
-
-
-def fetch_ceph_pools_by_storage(reader: ClusterReader) -> dict[str, set[str]]:
-    """Return the pools of the cluster's own Ceph that each RBD or CephFS storage writes to."""
-    pools = {}
-    for row in reader.fetch_list(STORAGE_CONFIGS):
-        if row.get("type") == "rbd" and "monhost" not in row:
-            pool = row.get("pool", "rbd")
-            pools[row["storage"]] = {pool, row.get("data-pool", pool)}
-        elif row.get("type") == "cephfs" and "monhost" not in row:
-            pools[row["storage"]] = {f"{row.get('fs-name', 'cephfs')}_data"}  # as Proxmox names it
-    return pools
-
-
 def fetch_zfs_node_names(reader: ClusterReader) -> set[str]:
     """Return the names of the nodes that have a ZFS storage."""
     return {
@@ -163,12 +126,14 @@ def fetch_zfs_node_names(reader: ClusterReader) -> set[str]:
     }
 
 
-def fetch_merged_storages(reader: ClusterReader, nodes: Collection[str]) -> list[Storage]:
+def fetch_merged_storages(
+    reader: ClusterReader, nodes: Collection[str], endpoint: StorageEndpoint = NODE_STORAGE
+) -> list[Storage]:
     """Return each shared storage once, and each local storage once per node.
 
     In a shared storage's `nodes` list, the nodes where the storage is active come first.
     """
-    storages = fetch_node_storages(reader, nodes)
+    storages = fetch_node_storages(reader, nodes, endpoint)
     storages.sort(key=lambda storage: (storage.storage, storage.nodes))
     groups = group_by(storages, lambda s: (s.storage, s.shared or s.nodes[0]))
     merged = []

@@ -8,7 +8,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar, cast
 
-from ...models import Machine
+from ...models import Machine, ProxmoxError
 from ...text.formatting import group_by
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
@@ -34,8 +34,6 @@ REPORTED_FAILURE_TYPES = re.compile(
     r"(qm|vz)start|vzdump|.*(migrate|restore|clone|snapshot|rollback)|startall|bulk.*|prune.*"
     r"|qmmove|move_volume|resize|(qm|vz)(create|destroy|template)|acme.*|ceph.*"
 )
-LOCK_ERROR = re.compile("is locked|can't lock")  # such a task did nothing
-MAX_UPTIME_LAG = 15  # seconds, in /cluster/resources
 # A node rotates its task index at this size and keeps one old file, so a smaller list has lost no
 # tasks. A line of the index has the UPID, the end time in eight digits, and the exit status.
 INDEX_ROTATION_BYTES = 50_000
@@ -295,28 +293,13 @@ def find_last_failed_start(tasks: Iterable[Task]) -> Task | None:
     return last if last and last.failed else None
 
 
-def find_failed_start_of_process(
-    tasks: Iterable[Task], machine: Machine, now: float
-) -> Task | None:
-    """Return the failed start that launched a running VM's process, unless another one succeeded.
+def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task] | None:
+    """Fetch a machine's latest tasks, newest first, from its current node. Bypasses the cache.
 
-    If QEMU hangs while it opens a disk, the task times out, but Proxmox reports the VM as running.
-    A container is different: it has an uptime only once its init process runs.
+    Returns None if the request fails.
     """
-    launch = now - (machine.uptime or 0)
-    starts = [
-        task
-        for task in tasks
-        if task.type == "qmstart" and task.overlaps(launch - MAX_UPTIME_LAG, math.inf)
-        if not (task.found_machine_running or LOCK_ERROR.search(str(task.status)))
-    ]
-    if not (machine.uptime and all(task.failed for task in starts)):
-        return None
-    return next((task for task in starts if task.start_time <= launch + MAX_UPTIME_LAG), None)
-
-
-def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task]:
-    """Fetch a machine's latest tasks, newest first, from its current node. Bypasses the cache."""
     path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit=20"
-    tasks = reader.fetch_list(Endpoint(path, timeout=5.0, parse=parse_tasks))
+    tasks = reader.fetch(Endpoint(path, timeout=5.0, parse=parse_tasks))
+    if isinstance(tasks, ProxmoxError):
+        return None
     return sorted(tasks, key=lambda task: -task.start_time)

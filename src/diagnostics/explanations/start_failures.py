@@ -2,17 +2,17 @@
 
 import re
 from collections.abc import Iterable
-from dataclasses import replace
+from typing import NamedTuple
 
 from ...cluster.inventory.guest_config import VolumeKind, fetch_config
 from ...cluster.inventory.parsing import parse_machine, parse_node, parse_storage_resource
-from ...cluster.inventory.storages import NODE_STORAGE
+from ...cluster.inventory.storages import SHORT_TIMEOUT_NODE_STORAGE
 from ...cluster.tasks.failure_reasons import LXC_ERROR, fetch_failure_reason
+from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import fetch_machine_tasks, find_last_failed_start
 from ...models import KINDS, Machine
 from ...text.formatting import format_bytes, format_percent, join_present, join_truncated
 from ...text.sanitize import quote
-from ...transport.endpoint import OPTIONAL
 from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
@@ -28,19 +28,28 @@ UNCONFIRMED_BOOT = (
     "console and its storage."
 )
 ASK_BEFORE_STOPPING_ADVICE = "Ask the user before stopping another machine."
-# The request is slow if any storage is inactive, so it gets a short timeout.
-SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label=OPTIONAL, timeout=1.0)
 
 
-def explain_last_start_failure(reader: ClusterReader, machine: Machine) -> str:
-    """Explain when and why a machine's last start failed. Return "" if no failure is on record."""
-    task = find_last_failed_start(fetch_machine_tasks(reader, machine))
+class StartFailure(NamedTuple):
+    """A start task that failed, with the reason from its log."""
+
+    task: Task
+    reason: str
+
+
+def fetch_last_start_failure(reader: ClusterReader, machine: Machine) -> StartFailure | None:
+    """Return a machine's last start if it is known to have failed."""
+    task = find_last_failed_start(fetch_machine_tasks(reader, machine) or [])
     if not task:
-        return ""
-    reason = fetch_failure_reason(reader, task.path, task.status)
-    when = reader.fetch_time_formatter().format_when(task.end_time)
-    explanation = explain_start_error(reader, machine, task.node, reason)
-    return f"The last start failed {when}: {quote(reason)}. {explanation}".strip()
+        return None
+    return StartFailure(task, fetch_failure_reason(reader, task.path, task.status))
+
+
+def explain_start_failure(reader: ClusterReader, machine: Machine, failure: StartFailure) -> str:
+    """Explain when and why a machine's last start failed."""
+    when = reader.fetch_time_formatter().format_when(failure.task.end_time)
+    explanation = explain_start_error(reader, machine, failure.task.node, failure.reason)
+    return f"The last start failed {when}: {quote(failure.reason)}. {explanation}".strip()
 
 
 def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reason: str) -> str:

@@ -3,7 +3,12 @@
 from collections.abc import Collection, Iterable
 
 from ...cluster.inventory.guest_config import GuestConfig
-from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages
+from ...cluster.inventory.storages import (
+    SHORT_TIMEOUT_NODE_STORAGE,
+    StorageEndpoint,
+    fetch_node_storages,
+    list_node_storages,
+)
 from ...models import Machine, Storage
 from ...text.formatting import format_percent, inflect, join_truncated, pluralize
 from ...text.sanitize import quote
@@ -38,34 +43,36 @@ def format_days_left(days: int) -> str:
     return f"full {when} at its recent rate"
 
 
-def explain_last_sync(reader: ClusterReader, time: int | None) -> str:
-    when = time and reader.fetch_time_formatter().format_when(time)
-    return f"last synced {when}" if when else "never synced"
-
-
 def fetch_storage_problems(
-    reader: ClusterReader, nodes: Collection[str]
+    reader: ClusterReader, used: set[tuple[str, str]], endpoint: StorageEndpoint
 ) -> dict[tuple[str, str], str]:
-    """Return each storage's problem, such as "not active", by storage ID and node.
+    """Return each storage's problem, such as "not active", by node and storage ID.
 
     Storages that are healthy or whose state is unknown are omitted.
     """
-    problems = {
-        (str(row["storage"]), node): "not enabled on this node"
-        for node, row in reader.fetch_node_rows(NODE_STORAGE, nodes)
-        if not parse_bool(row.get("enabled", 1))
-    }
-    for storage in fetch_node_storages(reader, nodes):
-        key = (storage.storage, storage.nodes[0])
+    # Query the nodes directly: /cluster/resources shows a lost storage as available for five more
+    # minutes.
+    storages = fetch_node_storages(reader, {node for node, _ in used}, endpoint)
+    problems = {}
+    for storage in storages:
+        key = (storage.nodes[0], storage.storage)
         if storage.active is False:
             problems[key] = "not active"
         elif storage.is_full:
             problems[key] = f"{format_percent(storage.fullness)} full"
+    # Only a node's complete list has the storages that are not enabled there.
+    nodes = {node for node, _ in used.difference(list_node_storages(storages))}
+    for node, row in reader.fetch_node_rows(SHORT_TIMEOUT_NODE_STORAGE, nodes):
+        if not parse_bool(row.get("enabled", 1)):
+            problems[node, row["storage"]] = "not enabled on this node"
     return problems
 
 
 def explain_disk_storages(
-    reader: ClusterReader, machines: Collection[Machine], configs: dict[int, GuestConfig]
+    reader: ClusterReader,
+    machines: Collection[Machine],
+    configs: dict[int, GuestConfig],
+    endpoint: StorageEndpoint,
 ) -> dict[int, str]:
     """Name the storages that hold each machine's disks, by vm_id.
 
@@ -75,15 +82,19 @@ def explain_disk_storages(
     """
     if not machines:
         return {}
-    # Query the nodes directly: /cluster/resources shows a lost storage as available for five more
-    # minutes.
-    problems = fetch_storage_problems(reader, {machine.node for machine in machines})
+    used = {
+        (machine.node, storage)
+        for machine in machines
+        if machine.vm_id in configs
+        for storage in configs[machine.vm_id].storages
+    }
+    problems = fetch_storage_problems(reader, used, endpoint)
     descriptions = {}
     for machine in machines:
         if config := configs.get(machine.vm_id):
             names = []
             for storage in config.storages:
-                problem = problems.get((storage, machine.node))
+                problem = problems.get((machine.node, storage))
                 names.append(f"{storage} ({problem})" if problem else storage)
             descriptions[machine.vm_id] = " and ".join(names) or "no storage"
     return descriptions

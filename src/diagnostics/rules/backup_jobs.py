@@ -4,11 +4,8 @@ from collections.abc import Iterator
 from typing import TypedDict
 
 from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob
-from ...cluster.inventory.storages import (
-    CLUSTER_STORAGE,
-    STORAGE_CONFIGS,
-    fetch_disabled_storage_names,
-)
+from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
+from ...cluster.inventory.storages import fetch_disabled_storage_names
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import inflect, join_truncated, pluralize
 from ...text.names import join_machine_names

@@ -11,7 +11,12 @@ from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import fetch_nodes
 from ...cluster.inventory.snapshot import fetch_machines_and_history
-from ...cluster.inventory.storages import fetch_node_storages, fetch_shared_storage_names
+from ...cluster.inventory.storages import (
+    GUEST_DISK_STORAGE,
+    NODE_STORAGE,
+    StorageEndpoint,
+    fetch_node_storages,
+)
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine, Node, ProxmoxError
 from ...text.formatting import format_repeat_count
@@ -81,9 +86,24 @@ class RuleContext:
         return self.is_cluster_wide and self.topic is Topic.STORAGE
 
     @property
+    def storage_endpoint(self) -> StorageEndpoint:
+        """A call about machines does not wait for backup or ISO storages, which may hang."""
+        if self.is_cluster_wide or self.topic is Topic.NODE:
+            return NODE_STORAGE
+        return GUEST_DISK_STORAGE
+
+    @property
     def online(self) -> list[str]:
         """The names of the examined nodes that are online."""
         return sorted(set(self.node_names) - self.reader.offline)
+
+    def prefetch(self, rules: Iterable["Rule"]) -> None:
+        """Start the requests that the rules need."""
+        endpoints = (
+            self.storage_endpoint if endpoint is NODE_STORAGE else endpoint
+            for endpoint in collect_endpoints(rules)
+        )
+        self.reader.prefetch(*endpoints, nodes=self.online)
 
     def fetch_history(self) -> TaskHistory:
         return self._fetch_snapshot()[1]
@@ -136,12 +156,6 @@ class RuleContext:
                 names = [storage.storage for storage in fetch_node_storages(self.reader, [])]
             used |= {(machine.node, name) for name in names}
         return used
-
-    def probe_only_local_storages(self) -> bool:
-        """Whether the call is about machines that use no shared storage."""
-        used = self.fetch_used_storages()
-        shared = fetch_shared_storage_names(self.reader)
-        return used is not None and shared.isdisjoint(name for _, name in used)
 
     def covers(self, vm_id: int | None) -> bool:
         """Return True if the rules should report on the machine with this ID.
@@ -196,7 +210,7 @@ def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
     Findings of equal severity keep the order of `rules`.
     """
     rules = list(rules)
-    context.reader.prefetch(*collect_endpoints(rules), nodes=context.online)
+    context.prefetch(rules)
     workers = [context.reader.api.submit(_run_rule, rule, context) for rule in rules]
     findings = [finding for worker in workers for finding in worker.result()]
     return sorted(findings, key=lambda finding: finding.severity)

@@ -4,9 +4,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TypedDict
 
+from ...cluster.inventory.ceph_storages import fetch_ceph_storages
 from ...cluster.inventory.disks import (
     CACHED_DISK_LIST,
     HEALTHY_SMART_STATES,
+    THIN_POOLS,
     WORN_OUT_RATIO,
     ZFS_POOLS,
     DeviceTree,
@@ -21,7 +23,6 @@ from ...cluster.inventory.disks import (
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
 from ...cluster.inventory.smart import TEMPERATURE_WARNING
 from ...cluster.inventory.storages import (
-    fetch_ceph_storages,
     fetch_shared_storage_names,
     fetch_storages_in_pool,
     fetch_untraced_storages,
@@ -42,7 +43,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import OPTIONAL, Endpoint
 from ...transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
 from ...transport.reader import ClusterReader
-from ...transport.values import Number, parse_int, parse_number, parse_rows
+from ...transport.values import parse_int, parse_number, parse_rows
 from ..explanations.storages import format_storage_names
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
@@ -57,22 +58,12 @@ METADATA_WARNING_RATIO = 0.8  # a thin pool with full metadata accepts no more w
 ALL_PATHS_LOST_STATES = ("failed", "missing")
 
 
-class ThinPoolRow(TypedDict, total=False):
-    vg: str
-    lv: str
-    metadata_used: Number
-    metadata_size: Number
-
-
 LunRow = TypedDict(
     "LunRow",
     {"name": str, "wwid": str, "used-by-storage": str, "nodes": dict[str, dict[str, str]]},
     total=False,
 )
 
-THIN_POOLS: Endpoint[list[ThinPoolRow]] = Endpoint(
-    "nodes/{node}/disks/lvmthin", "thin pools", timeout=5.0, cache_ttl=Ttl.THIN_POOLS
-)
 # Available since Proxmox VE 9.3.
 SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
     "cluster/san/status", OPTIONAL, timeout=5.0, cache_ttl=Ttl.MULTIPATH_STATUS

@@ -3,7 +3,16 @@
 from collections.abc import Iterator
 
 from ...cluster.history.lifetimes import list_lifetimes, may_be_former_machine
+from ...cluster.inventory.guest_agent import fetch_addresses, has_answered
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
+from ...cluster.inventory.machines import build_live_status_endpoint
+from ...cluster.inventory.starts import (
+    StartEvidence,
+    StartResult,
+    has_qemu_responded,
+    judge_start,
+    list_starts_of_process,
+)
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import (
@@ -11,7 +20,6 @@ from ...cluster.tasks.task_lists import (
     NODE_TASKS,
     TYPES_LEAVING_MACHINE_RUNNING,
     TaskHistory,
-    find_failed_start_of_process,
     find_unresolved_failures,
 )
 from ...cluster.tasks.task_types import Operation
@@ -121,16 +129,46 @@ def check_unconfirmed_boots(context: RuleContext) -> Iterator[Finding]:
     """Report the VMs whose process is left over from a failed start, however long ago."""
     reader = context.reader
     history = context.fetch_history()
-    for machine in context.fetch_machines():
-        if machine.vm_id not in history.failed_ids:
-            continue
-        if task := find_failed_start_of_process(
+    starts_by_id = {
+        machine.vm_id: list_starts_of_process(
             history.list_tasks(machine.vm_id), machine, reader.now
-        ):
+        )
+        for machine in context.fetch_machines()
+        if machine.vm_id in history.failed_ids
+    }
+    # The tasks clear most VMs, so only the others are asked whether they respond.
+    suspects = [
+        machine
+        for machine in context.fetch_machines()
+        if machine.vm_id in starts_by_id
+        and _has_failed(machine, starts_by_id[machine.vm_id], qemu_responds=False)
+    ]
+    responding_ids = _fetch_responding_ids(reader, suspects)
+    for machine in suspects:
+        starts = starts_by_id[machine.vm_id]
+        if _has_failed(machine, starts, qemu_responds=machine.vm_id in responding_ids):
+            task = next(task for task in starts if task.failed)
             reason = quote(fetch_failure_reason(reader, task.path, task.status))
             when = reader.fetch_time_formatter().format_when(task.end_time)
             text = f"Start of {machine.label} failed {when}: {reason}. {UNCONFIRMED_BOOT}"
             yield Finding(Severity.WARNING, text, [task.end_time])
+
+
+def _has_failed(machine: Machine, starts: list[Task], qemu_responds: bool) -> bool:
+    evidence = StartEvidence([task.status for task in starts], qemu_responds)
+    return judge_start(machine, evidence) is StartResult.FAILED
+
+
+def _fetch_responding_ids(reader: ClusterReader, vms: list[Machine]) -> set[int]:
+    """Return the IDs of the VMs whose QEMU or, failing that, whose guest agent answers."""
+    statuses = reader.fetch_many({vm.vm_id: build_live_status_endpoint(vm) for vm in vms})
+    ids = {
+        vm_id
+        for vm_id, status in statuses.items()
+        if isinstance(status, dict) and has_qemu_responded(status)
+    }
+    responses = fetch_addresses(reader, (vm for vm in vms if vm.vm_id not in ids), throttle=True)
+    return ids | {vm_id for vm_id, response in responses.items() if has_answered(response)}
 
 
 def check_stuck_starts(context: RuleContext) -> Iterator[Finding]:

@@ -3,10 +3,12 @@
 from collections.abc import Iterator
 
 from ...cluster.history.lifetimes import START_TYPES
+from ...cluster.inventory.disks import THIN_POOLS
 from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
 from ...cluster.inventory.nodes import probe_hung, probe_unresponsive
+from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import (
-    CLUSTER_STORAGE,
+    GUEST_DISK_STORAGE,
     NODE_STORAGE,
     fetch_node_storages,
     holds_guest_disks,
@@ -15,11 +17,18 @@ from ...cluster.inventory.storages import (
 from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
-from ...models import Storage
-from ...text.formatting import format_command_advice, group_by, inflect, join_truncated
+from ...models import ProxmoxError, Storage
+from ...text.formatting import (
+    format_command_advice,
+    group_by,
+    inflect,
+    join_present,
+    join_truncated,
+)
 from ...text.names import format_names_or_count
-from ...text.sanitize import quote
+from ...text.sanitize import quote, sanitize
 from ...transport.errors import is_timeout
+from ...transport.reader import ClusterReader
 from ..explanations.storages import format_storage_names
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
@@ -31,67 +40,130 @@ FINGERPRINT_ADVICE = (
 
 def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     online = context.online
-    storages = [s for s in fetch_node_storages(context.reader, online) if s.nodes[0] in online]
+    all_storages = fetch_node_storages(context.reader, online, context.storage_endpoint)
+    storages = [storage for storage in all_storages if storage.nodes[0] in online]
     inactive = [storage for storage in storages if storage.active is False]
     for name, group in sorted(group_by(inactive, lambda storage: storage.storage).items()):
         nodes = sorted(storage.nodes[0] for storage in group)
-        reason = _explain_inactive_storage(context, name, nodes)
+        reason = _explain_inactive_storage(context, group[0], nodes)
         text = f"Storage {quote(name)} ({group[0].type}) is inactive on {join_truncated(nodes)}."
         yield Finding(Severity.WARNING, f"{text} {reason}", storages=list_node_storages(group))
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
-    elif nodes := [node for node in online if _probe_storage_list_timed_out(context, node)]:
-        suspects = [storage for storage in storages if storage.nodes[0] in nodes]
-        failed = [s for s in suspects if _fetch_current_failure(context, s.storage, s.nodes)]
-        names = format_storage_names(storage.storage for storage in failed)
-        subject = f"{names}, which a task failed to activate," if failed else "a storage"
-        text = (
-            f"The storage list timed out on {join_truncated(nodes)}, so {subject} may be hanging. "
-            f"{format_command_advice(nodes, 'pvesm status')}"
-        )
-        yield Finding(Severity.WARNING, text, storages=list_node_storages(failed or suspects))
+    yield from _check_hanging_storages(context, storages)
 
 
-def _explain_inactive_storage(context: RuleContext, storage: str, nodes: list[str]) -> str:
-    """Quote the error that a storage currently causes, if there is one, and give the next step."""
-    task = _fetch_current_failure(context, storage, nodes)
-    error = str(task and task.status)
-    command = "zpool import" if "no such pool available" in error else "pvesm status"
-    advice = FINGERPRINT_ADVICE if "fingerprint" in error else format_command_advice(nodes, command)
-    if not task:
-        return advice
+def _check_hanging_storages(context: RuleContext, storages: list[Storage]) -> Iterator[Finding]:
+    """Report the nodes whose storage list timed out, unless an inactive storage explains that."""
+    if context.storage_endpoint is GUEST_DISK_STORAGE:
+        storages = list(filter(holds_guest_disks, storages))  # the request touched no others
+    if any(storage.active is False for storage in storages):
+        return
+    nodes = [node for node in context.online if _probe_storage_list_timed_out(context, node)]
+    if not nodes:
+        return
+    suspects = [storage for storage in storages if storage.nodes[0] in nodes]
+    failed = [s for s in suspects if _fetch_current_failure(context, s.storage, s.nodes)]
+    names = format_storage_names(storage.storage for storage in failed)
+    subject = f"{names}, which a task failed to activate," if failed else "a storage"
+    text = (
+        f"The storage list timed out on {join_truncated(nodes)}, so {subject} may be hanging. "
+        f"{format_command_advice(nodes, 'pvesm status')}"
+    )
+    yield Finding(Severity.WARNING, text, storages=list_node_storages(failed or suspects))
+
+
+def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
+    """Say why a storage is inactive, if that is known, and give the next step."""
+    if storage.type == "lvmthin" and (text := _explain_missing_thin_pool(context, storage, nodes)):
+        return text
+    task = _fetch_current_failure(context, storage.storage, nodes)
+    if not (task and task.status):
+        return format_command_advice(nodes, "pvesm status")
     when = context.reader.fetch_time_formatter().format_when(task.end_time)
-    return f"A task on {task.node} failed {when}: {quote(error)}. {advice}"
+    advice = _advise_on_error(task.status, nodes)
+    return f"A task on {task.node} failed {when}: {quote(task.status)}. {advice}"
+
+
+def _advise_on_error(error: str, nodes: list[str]) -> str:
+    if "fingerprint" in error:
+        return FINGERPRINT_ADVICE
+    command = "zpool import" if "no such pool available" in error else "pvesm status"
+    return format_command_advice(nodes, command)
+
+
+def _explain_missing_thin_pool(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
+    """Name those of the `nodes` that lack a storage's thin pool, or return "" if none does.
+
+    A node that joins a cluster gets the cluster's storages, whatever its own disks are.
+    """
+    reader = context.reader
+    configs = {row["storage"]: row for row in reader.fetch_list(STORAGE_CONFIGS)}
+    config = configs.get(storage.storage, {})
+    pool = join_present(config.get("vgname"), config.get("thinpool"), separator="/")
+    lacking = [node for node in nodes if _probe_lacks_thin_pool(reader, node, pool)]
+    if not lacking:
+        return ""
+    others = [node for node in nodes if node not in lacking]
+    return join_present(
+        "Its thin pool",
+        pool and quote(sanitize(pool)),
+        f"does not exist on {join_truncated(lacking)}.",
+        "Restrict the storage to the nodes that have the pool, in Datacenter > Storage.",
+        others and f"Run pvesm status on {join_truncated(others)}.",
+        separator=" ",
+    )
+
+
+def _probe_lacks_thin_pool(reader: ClusterReader, node: str, pool: str) -> bool:
+    """`pool` is a name such as pve/data. If it is unknown, any thin pool may be the right one."""
+    rows = reader.fetch(THIN_POOLS, node)
+    if isinstance(rows, ProxmoxError):
+        return False
+    names = [f"{row.get('vg')}/{row.get('lv')}" for row in rows]
+    return pool not in names if pool else not names
 
 
 def _fetch_current_failure(context: RuleContext, storage: str, nodes: list[str]) -> Task | None:
     """Return the last task that a storage made fail, unless a backup or start has used it since."""
-    reader = context.reader
-    errors = f"activate storage '{storage}'", f"storage '{storage}' is not online"
-    tasks = [task for task in reader.fetch_list(CLUSTER_TASKS) if task.node in nodes]
-    failures = [task for task in tasks if any(error in str(task.status) for error in errors)]
+    tasks = [task for task in context.reader.fetch_list(CLUSTER_TASKS) if task.node in nodes]
+    failures = [task for task in tasks if _has_failed_to_activate(task, storage)]
     if not failures:
         return None
     last = max(failures, key=lambda task: task.end_time)
     later = [task for task in tasks if task.start_time > last.end_time]
-    logs = fetch_vzdump_logs(reader, (task for task in later if task.type == "vzdump"))
-    if any(log.fetch_error or log.storage == storage for log in logs.values()):
+    if _probe_may_be_used_by_backup(context.reader, storage, later):
         return None
-    started_ids = {task.vm_id for task in later if task.type in START_TYPES and task.succeeded}
+    if _probe_used_by_start(context, storage, later):
+        return None
+    return last
+
+
+def _has_failed_to_activate(task: Task, storage: str) -> bool:
+    errors = f"activate storage '{storage}'", f"storage '{storage}' is not online"
+    return any(error in (task.status or "") for error in errors)
+
+
+def _probe_may_be_used_by_backup(reader: ClusterReader, storage: str, tasks: list[Task]) -> bool:
+    logs = fetch_vzdump_logs(reader, (task for task in tasks if task.type == "vzdump"))
+    return any(log.fetch_error or log.storage == storage for log in logs.values())
+
+
+def _probe_used_by_start(context: RuleContext, storage: str, tasks: list[Task]) -> bool:
+    started_ids = {task.vm_id for task in tasks if task.type in START_TYPES and task.succeeded}
     started = [machine for machine in context.fetch_all_machines() if machine.vm_id in started_ids]
-    configs = fetch_configs(reader, started).values()
-    return None if any(storage in config.required_storages for config in configs) else last
+    configs = fetch_configs(context.reader, started).values()
+    return any(storage in config.required_storages for config in configs)
 
 
 def _probe_storage_list_timed_out(context: RuleContext, node: str) -> bool:
     """Return True if a node answers other requests but the request for its storages timed out."""
     reader = context.reader
-    if not is_timeout(reader.fetch(NODE_STORAGE, node)) or context.probe_only_local_storages():
-        return False
-    if probe_unresponsive(reader, node):
+    endpoint = context.storage_endpoint
+    if not is_timeout(reader.fetch(endpoint, node)) or probe_unresponsive(reader, node):
         return False
     # list_storage has waited longer than disks take to wake up.
-    return context.is_storage_list or probe_hung(reader, node, "storage")
+    return context.is_storage_list or probe_hung(reader, node, endpoint.path)
 
 
 def _check_machines_on_inactive_storages(

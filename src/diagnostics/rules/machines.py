@@ -37,7 +37,8 @@ def check_qemu_states(context: RuleContext) -> Iterator[Finding]:
     """Report the VMs that are in an abnormal QEMU state, grouped by state."""
     reader = context.reader
     frozen = [machine for machine in context.fetch_machines() if machine.status == "io-error"]
-    storages_by_id = explain_disk_storages(reader, frozen, fetch_configs(reader, frozen))
+    configs = fetch_configs(reader, frozen)
+    storages_by_id = explain_disk_storages(reader, frozen, configs, context.storage_endpoint)
     abnormal = [
         machine
         for machine in context.fetch_machines()

@@ -19,7 +19,7 @@ from ...text.sanitize import quote, sanitize
 from ...text.times import HOUR
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
-from ..explanations.storages import explain_last_sync
+from ..explanations.replication import explain_last_sync
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 MAX_SYNC_DELAY = HOUR  # a job that has been due for longer is not reported as healthy

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
+from ...cluster.inventory.ceph_storages import CEPH_TYPES
 from ...cluster.inventory.guest_config import VolumeKind, fetch_machines_with_configs
 from ...cluster.inventory.parsing import parse_node
+from ...cluster.inventory.storage_config import CLUSTER_STORAGE
 from ...cluster.inventory.storages import (
-    CEPH_TYPES,
-    CLUSTER_STORAGE,
     NODE_STORAGE,
     TREND_MIN_USAGE_RATIO,
     fetch_merged_storages,
@@ -40,36 +40,66 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     The largest disks are named if it is nearly full, and by list_storage in both cases, because
     naming them takes a request for each machine.
     """
+    reader = context.reader
     online = context.online
-    all_storages = fetch_merged_storages(context.reader, online)
-    for storage in all_storages if context.is_cluster_wide else ():
-        if storage.active and not storage.total and storage.type not in TYPES_WITHOUT_SIZE:
-            subject = f"whether storage {quote(storage.storage)} is full"
-            context.reader.gaps.add(subject, "Proxmox does not report its size")
+    all_storages = fetch_merged_storages(reader, online, context.storage_endpoint)
+    if context.is_cluster_wide:
+        _record_unknown_sizes(reader, all_storages)
     storages = [
         storage
         for storage in all_storages
         if storage.fullness >= TREND_MIN_USAGE_RATIO and not set(storage.nodes).isdisjoint(online)
     ]
-    storages = fetch_storages_with_forecasts(context.reader, storages)
-    for group in group_by_file_system([*storages, *_find_full_root_disks(context)]):
-        if group[0].is_full and (sharers := fetch_sharers(context.reader, group[0], all_storages)):
-            group = sorted([group[0], *sharers], key=_rank_by_usage)
-            if group[0] in sharers:
-                continue  # the storage that has taken the space gets the finding
-        days_left = group[0].full_in_days
-        text = _describe_usage(group)
-        if group[0].fullness >= CRITICAL_ROOT_DISK_RATIO and not group[-1].type:
-            severity = Severity.CRITICAL  # the node cannot write its configuration or task logs
-        elif group[0].is_full:
-            severity = Severity.WARNING
-        elif days_left is not None and days_left <= FORECAST_NOTICE_DAYS:
-            severity = Severity.WARNING if days_left <= FORECAST_WARNING_DAYS else Severity.NOTICE
-        else:
+    storages = [*fetch_storages_with_forecasts(reader, storages), *_find_full_root_disks(context)]
+    for group in _fetch_groups_sharing_space(reader, storages, all_storages):
+        severity = _choose_severity(group)
+        if severity is None:
             continue
+        text = _describe_usage(group)
         if group[0].is_full or context.is_storage_list:
             text = " ".join([text, *_explain_space_usage(context, group)])
         yield Finding(severity, text, storages=list_node_storages(group))
+
+
+def _record_unknown_sizes(reader: ClusterReader, storages: list[Storage]) -> None:
+    for storage in storages:
+        if storage.active and not storage.total and storage.type not in TYPES_WITHOUT_SIZE:
+            subject = f"whether storage {quote(storage.storage)} is full"
+            reader.gaps.add(subject, "Proxmox does not report its size")
+
+
+def _fetch_groups_sharing_space(
+    reader: ClusterReader, storages: list[Storage], all_storages: list[Storage]
+) -> Iterator[list[Storage]]:
+    """Group the storages so that each full space is reported once, for its group's first storage.
+
+    A node measures its storages in turn, so those that share a datastore or Ceph's OSDs may or may
+    not look like one file system. Of several such groups, the one that has taken the most space
+    stands for the others.
+    """
+    groups = list(group_by_file_system(storages))
+    full = [group[0] for group in groups if group[0].is_full]
+    for group in groups:
+        first = group[0]
+        sharers = fetch_sharers(reader, first, all_storages) if first.is_full else []
+        sharer_names = {storage.storage for storage in sharers}
+        rivals = [storage for storage in full if storage.storage in sharer_names]
+        if min([first, *rivals], key=_rank_by_usage) is first:
+            others = [storage for storage in group[1:] if storage.storage not in sharer_names]
+            yield [first, *sorted(sharers, key=_rank_by_usage), *others]
+
+
+def _choose_severity(group: list[Storage]) -> Severity | None:
+    """Return how serious the usage of a file system is, or None if it is no problem."""
+    first = group[0]
+    has_root_disk = any(storage.storage == ROOT_DISK for storage in group)
+    if has_root_disk and first.fullness >= CRITICAL_ROOT_DISK_RATIO:
+        return Severity.CRITICAL  # the node cannot write its configuration or task logs
+    if first.is_full:
+        return Severity.WARNING
+    if first.full_in_days is None or first.full_in_days > FORECAST_NOTICE_DAYS:
+        return None
+    return Severity.WARNING if first.full_in_days <= FORECAST_WARNING_DAYS else Severity.NOTICE
 
 
 def _rank_by_usage(storage: Storage) -> tuple[float, int, str]:

@@ -63,6 +63,8 @@ SUBTASK_RULES = (
     SubtaskRule(("vzmigrate",), START_TYPES, MACHINE, by_ha=True, after=30),
     # The reboot task of a VM only shuts it down. Proxmox starts it again in another task.
     SubtaskRule(("qmreboot",), ("qmstart", "hastart"), MACHINE, after=MAX_RESTART_DELAY),
+    # HA can see a container as stopped in the middle of its reboot, and start it itself.
+    SubtaskRule(("vzreboot",), ("vzstart",), MACHINE),
     # These actions have an option to start the machine afterwards.
     SubtaskRule(CREATION_TASK_TYPES, START_TYPES, MACHINE, by_root=False, after=2),
     # A node stops and starts its machines itself, except for those that HA manages.

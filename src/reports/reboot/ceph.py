@@ -26,8 +26,13 @@ from ...cluster.inventory.ceph_daemons import (
     has_active_metadata_server,
     prefetch_verdicts,
 )
+from ...cluster.inventory.ceph_storages import (
+    CEPH_TYPES,
+    fetch_ceph_storages,
+    fetch_own_ceph_storages,
+    probe_abandoned,
+)
 from ...cluster.inventory.crush import PLACEMENT_ENDPOINTS, fetch_pools_with_other_rules
-from ...cluster.inventory.storages import CEPH_TYPES, fetch_ceph_storages
 from ...diagnostics.explanations.storages import format_storage_names
 from ...models import ProxmoxError
 from ...text.formatting import inflect, join_present, join_truncated
@@ -65,7 +70,7 @@ def explain_ceph_safety(reboot: Reboot) -> Advice:
     ]
     in_use = _select_daemons_in_use(daemons, reboot.node)
     prefetch_verdicts(reader, host, (daemon for daemon in in_use if daemon.service != "osd"))
-    risks = _explain_risks(reboot, host, daemons_by_service)
+    risks = _explain_risks(reboot, host, status, daemons_by_service)
     if in_use and (shutdowns := _explain_other_shutdowns(reboot, daemons)):
         risks.append(shutdowns)
     if risks or not in_use:
@@ -74,7 +79,8 @@ def explain_ceph_safety(reboot: Reboot) -> Advice:
 
 
 def _explain_missing_status(reboot: Reboot, error: ProxmoxError) -> Advice:
-    if not _probe_may_have_ceph(reboot.reader, reboot.node):
+    reader = reboot.reader
+    if not _probe_may_have_ceph(reader, reboot.node) or probe_abandoned(reader, error):
         return Advice()
     text = (
         f"Ceph could not be asked whether {reboot.node}'s monitors and OSDs may stop, so the "
@@ -106,7 +112,9 @@ def _select_daemons_in_use(daemons: list[Daemon], node: str) -> list[Daemon]:
     return [daemon for daemon in daemons if daemon.node == node and not daemon.is_standby]
 
 
-def _explain_risks(reboot: Reboot, host: str, daemons_by_service: DaemonsByService) -> list[str]:
+def _explain_risks(
+    reboot: Reboot, host: str, status: CephStatus, daemons_by_service: DaemonsByService
+) -> list[str]:
     """Ask Ceph about the node's daemons. Return its refusals, then what it could not confirm."""
     refusals = []
     doubts = []
@@ -121,7 +129,7 @@ def _explain_risks(reboot: Reboot, host: str, daemons_by_service: DaemonsByServi
         elif doubt := _explain_doubt(reboot, host, service, daemons, verdict):
             doubts.append(doubt)
     if refusals:
-        return [_explain_refusals(reboot, refusals), *doubts]
+        return [_explain_refusals(reboot, status, refusals), *doubts]
     return doubts
 
 
@@ -179,14 +187,15 @@ def _describe_doubt(node: str, service: str, reason: str, ids: Iterable[str]) ->
     )
 
 
-def _explain_refusals(reboot: Reboot, refusals: list[Refusal]) -> str:
+def _explain_refusals(reboot: Reboot, status: CephStatus, refusals: list[Refusal]) -> str:
     is_only_cephfs = all(daemon.service == "mds" for daemon, _ in refusals)
     effect = "CephFS may hang" if is_only_cephfs else "Ceph's I/O may stop"
     sentences = [f"Rebooting {reboot.node} is NOT SAFE: {effect} on all nodes."]
     for daemon, reason in refusals:
         consequence = f"Without {daemon.name}, {CONSEQUENCE_BY_SERVICE[daemon.service]}"
         sentences.append(join_present(consequence, reason and quote(reason), separator=": ") + ".")
-    storages = fetch_ceph_storages(reboot.reader, ("cephfs",) if is_only_cephfs else CEPH_TYPES)
+    types = ("cephfs",) if is_only_cephfs else CEPH_TYPES
+    storages = fetch_own_ceph_storages(reboot.reader, status, types)
     names = format_storage_names(name for _, name in storages)
     if names and is_only_cephfs:
         sentences.append(f"Anything that uses {names} may hang. RBD does not need this daemon.")

@@ -98,6 +98,7 @@ def build_power_action_scenario(name: str, tool: str, log: list[str], status: st
     }
     if status:
         responses[f"{path}/status"] = {"status": "stopped", "exitstatus": status.format(id=vm_id)}
+    recorded["after"] = [row for row in recorded["after"] if row["path"] not in responses]
     for path, data in responses.items():
         recorded["after"].append({"t": 1, "path": path, "status": 200, "data": data})
     return Scenario("", recorded, tool, {"vm_id": vm_id, "node": node})

@@ -6,12 +6,15 @@ The `truth` of each file in tests/recordings/backup-server says what happened.
 import pytest
 
 from src.cluster.tasks.failure_reasons import parse_failure_reason
+from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import add_finished_task
 from tests.support.overrides import set_response, set_row, set_vm_disks
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.transcripts import run_scenario
 
 FINGERPRINT_STEPS = "Check the Backup Server's new certificate, then update the storage's"
+
+GUEST_DISK_STORAGES = "/nodes/pve2/storage?content=images,rootdir"
 
 
 @pytest.fixture
@@ -160,15 +163,28 @@ def test_a_machine_on_local_storage_does_not_wait_for_the_backup_server(monkeypa
     answer, cluster = run_scenario(scenario, monkeypatch)
     assert cluster.clock.now < 3  # virtual seconds
     assert "may be hanging" not in answer.text
-    assert find_lines(answer, "Not checked", "storage status")
+    assert not find_lines(answer, "Not checked", "storage status")
 
 
-def test_a_machine_on_a_shared_storage_waits_for_the_storage_list(monkeypatch):
-    disk = set_response("/nodes/pve2/lxc/203/config?current=1", {"rootfs": "usb:203/disk.raw"})
-    scenario = build_recorded_call(
-        "backup-server/off-dropped", 2, disk, tool="list_machines", name="sandbox"
+@pytest.mark.parametrize("status", ["available", "unknown"], ids=["PBS up", "PBS inactive"])
+def test_a_machine_on_a_hanging_local_storage_has_a_warning(replay, status):
+    def hang(recorded):
+        recorded["before"][GUEST_DISK_STORAGES] = {"status": 200, "hangs": True}
+
+    server = set_row("/cluster/resources?type=storage", "id", "storage/pve2/pbs", status=status)
+    answer = replay("healthy-first", -1, hang, server, tool="list_machines", name="sandbox")
+    assert find_lines(answer, "Problems", "timed out on pve2, so a storage may be hanging")
+
+
+def test_the_storages_of_a_machine_do_not_stand_in_for_the_complete_list(monkeypatch):
+    cluster = ChangingCluster(build_recorded_call("backup-server/off-refused").recorded)
+    cluster.start(monkeypatch)
+    client = new_client()
+    client.get_all_machines(name="sandbox")
+    assert 'Storage "pbs" (pbs) is inactive on pve1, pve2' in " ".join(
+        client.get_overview().attention
     )
-    assert run_scenario(scenario, monkeypatch)[1].clock.now > 7
+    assert len(cluster.requests_to("/nodes/pve2/storage")) == 2
 
 
 def test_an_iscsi_storage_is_not_expected_to_have_a_size(ask):
@@ -243,3 +259,20 @@ def test_the_last_good_backup_is_found(replay, state, name, time, storage):
     (line,) = find_lines(replay(state, tool="list_machines", name=name), "Machines", "Last backup")
     assert f"Last backup: {time} (" in line
     assert line.endswith(f' ago) to "{storage}"')
+
+
+@pytest.mark.parametrize("extra_bytes", [-(1 << 22), -4096, 0, 4096, 1 << 22])
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_storage"])
+def test_a_full_datastore_is_one_problem_whichever_namespace_reports_more_use(
+    replay, tool, extra_bytes
+):
+    def measure_later(recorded):
+        for node in ("pve1", "pve2"):
+            for row in recorded["before"][f"/nodes/{node}/storage"]["data"]:
+                if row["type"] == "pbs":
+                    row["used"] = int(0.97 * row["total"])
+                    row["used"] += extra_bytes if row["storage"] == "pbs-lab" else 0
+
+    answer = replay("datastore-full", 1, measure_later, tool=tool)
+    (line,) = find_lines(answer, "Problems", "% full")
+    assert line.count('"pbs"') == line.count('"pbs-lab"') == 1

@@ -32,6 +32,7 @@ PG_DEGRADED = {
     "detail": [{"message": "pg 2.1f is active+undersized+degraded, acting [1,3]"}],
 }
 MUTED_NOSCRUB = {"summary": {"message": "noscrub flag(s) set"}, "muted": True}
+RBD_STORAGE = set_resource("storage/pve1/local", plugintype="rbd")
 CEPH_VERSIONS_PATH = "/cluster/ceph/metadata?scope=versions"
 NO_CEPH = set_response(CEPH_STATUS_PATH, None, 500, "binary not installed: /usr/bin/ceph-mon")
 CEPH_ON_PVE2 = (NO_CEPH, set_response(CEPH_VERSIONS_PATH, {"node": {"gone": {}, "pve2": {}}}))
@@ -40,7 +41,13 @@ SCENARIOS = [
         "one warning is muted", set_ceph_health("HEALTH_WARN", OSD_DOWN, PG_DEGRADED, MUTED_NOSCRUB)
     ),
     infrastructure_scenario(
-        "Ceph does not respond", set_response(CEPH_STATUS_PATH, None, 500, "got timeout")
+        "Ceph does not respond",
+        RBD_STORAGE,
+        set_response(CEPH_STATUS_PATH, None, 500, "got timeout"),
+    ),
+    infrastructure_scenario(
+        "Ceph does not respond, and no storage uses it",
+        set_response(CEPH_STATUS_PATH, None, 500, "got timeout"),
     ),
     infrastructure_scenario(
         "Ceph runs only on pve2, and has a warning",
@@ -54,6 +61,7 @@ SCENARIOS = [
     ),
     infrastructure_scenario(
         "Ceph runs only on pve2, and does not respond",
+        RBD_STORAGE,
         *CEPH_ON_PVE2,
         set_response(PVE2_CEPH_STATUS_PATH, None, 500, "got timeout"),
     ),
@@ -81,7 +89,8 @@ def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scen
 
 
 def list_ceph_problems(patch, state, *overrides):
-    problems = replay_state(patch, f"ceph/{state}", 0, *overrides).data["attention"]
+    state = state if "/" in state else f"ceph/{state}"
+    problems = replay_state(patch, state, 0, *overrides).data["attention"]
     return [problem for problem in problems if "Ceph" in problem]
 
 
@@ -129,14 +138,121 @@ def test_a_pool_at_its_quota_does_not_make_other_pools_hang(monkeypatch):
     assert 'on storage "vmpool" hang' in problem
 
 
-def test_peering_alone_is_no_alarm(monkeypatch):
-    @edit_status
-    def peer(status):
-        states = [{"count": 21, "state_name": "active+clean"}]
-        states += [{"count": 12, "state_name": "remapped+peering"}]
-        status["pgmap"] |= {"pgs_by_state": states, "inactive_pgs_ratio": 12 / 33}
+def set_placement_groups(state):
+    groups = [{"count": 21, "state_name": "active+clean"}, {"count": 12, "state_name": state}]
+    return edit_status(lambda status: status["pgmap"].update(pgs_by_state=groups))
 
-    assert list_ceph_problems(monkeypatch, "healthy", peer) == []
+
+def add_check(name, message, *details, severity="HEALTH_WARN"):
+    check = {"severity": severity, "summary": {"message": message}}
+    check["detail"] = [{"message": detail} for detail in details]
+
+    @edit_status
+    def add(status):
+        status["health"]["status"] = "HEALTH_WARN"
+        status["health"]["checks"][name] = check
+
+    return add
+
+
+@pytest.mark.parametrize(
+    "state",
+    ["remapped+peering", "activating", "unknown", "clean+premerge+peered", "stale+active+clean"],
+)
+def test_a_transient_state_is_a_hang_only_once_ceph_reports_it(monkeypatch, state):
+    groups = set_placement_groups(state)
+    assert list_ceph_problems(monkeypatch, "healthy", groups) == []
+    check = add_check("PG_AVAILABILITY", "Reduced data availability: 12 pgs inactive")
+    (problem,) = list_ceph_problems(monkeypatch, "healthy", groups, check)
+    assert problem.startswith("CRITICAL: Ceph blocks I/O to 12 of 33 placement groups")
+
+
+LAYOUT_HANGS = [
+    ("ceph-paused", "Ceph's I/O is paused, so machines", "pauserd,pausewr flag(s) set"),
+    ("ceph-stale-only", "Ceph blocks I/O to 3 of 65 placement groups", "3 pgs stale"),
+    ("ceph-slow-ops", "Ceph has blocked requests to OSDs for over a minute", "have slow ops"),
+]
+
+
+@pytest.mark.parametrize(("state", "expected", "check"), LAYOUT_HANGS)
+def test_a_hang_is_critical_and_its_check_survives_a_cut(monkeypatch, state, expected, check):
+    others = [add_check(f"A{n}", "other", severity="HEALTH_ERR") for n in range(12)]
+    for overrides in ([], others, [mute_all_checks]):
+        (problem,) = list_ceph_problems(monkeypatch, f"ceph-layouts/{state}", *overrides)
+        assert problem.startswith(f"CRITICAL: {expected}")
+        assert check in problem
+        assert ".." not in problem
+
+
+@pytest.mark.parametrize(
+    ("name", "message"),
+    [
+        ("SLOW_OPS", "4 slow ops, oldest one blocked for 76 sec, mon.pve1 has slow ops"),
+        ("SLOW_OPS", "4 slow ops, oldest one blocked for 35 sec, osd.4 has slow ops"),
+        ("OSDMAP_FLAGS", "noout flag(s) set"),
+    ],
+)
+def test_the_states_next_to_a_hang_are_only_warnings(monkeypatch, name, message):
+    (problem,) = list_ceph_problems(monkeypatch, "healthy", add_check(name, message))
+    assert problem == f"WARNING: Ceph reports HEALTH_WARN: {message}. See Datacenter > Ceph."
+
+
+def test_a_damaged_placement_group_is_named(monkeypatch):
+    detail = "pg 1.a is active+clean+inconsistent, acting [4,1,2]"
+    check = add_check("PG_DAMAGED", "Possible data damage: 1 pg inconsistent", detail)
+    assert f'1 pg inconsistent ("{detail}")' in list_ceph_problems(monkeypatch, "healthy", check)[0]
+
+
+@pytest.mark.parametrize("state", ["pool-at-quota", "rebooted-while-degraded"])
+@pytest.mark.parametrize(
+    ("monitors", "hangs"),
+    [
+        ("192.0.2.7 192.0.2.8", False),
+        ("[2001:db8::7]:6789", False),
+        ("10.77.0.11:6789;10.77.0.12:6789", True),
+        ("pve2.example.com", True),
+    ],
+)
+def test_a_storage_on_an_external_ceph_does_not_hang(monkeypatch, state, monitors, hangs):
+    row = {"type": "storage", "storage": "other", "node": "pve1", "plugintype": "rbd"}
+    (problem,) = list_ceph_problems(
+        monkeypatch,
+        state,
+        set_row("/cluster/resources?type=storage", "id", "storage/pve1/other", **row),
+        set_row("/storage", "storage", "other", type="rbd", pool="vmpool", monhost=monitors),
+    )
+    assert '"vmpool" hang' in problem
+    assert ('"other"' in problem) is hangs
+
+
+PURGED = "pveceph configuration not initialized - missing '/etc/pve/ceph.conf'"
+NO_MONITOR = "rados_connect failed - No such file or directory"
+EXTERNAL_STORAGE = (RBD_STORAGE, set_row("/storage", "storage", "local", monhost="192.0.2.7"))
+LOST_STORAGES = set_response("/cluster/resources?type=storage", None, 500, "got timeout")
+
+
+def abandon_ceph(error):
+    return (
+        set_response(CEPH_VERSIONS_PATH, {"node": {"pve1": {}, "pve2": {}}}),
+        set_response(CEPH_STATUS_PATH, None, 500, error),
+        set_response("/nodes/pve1/ceph/status", None, 500, error),
+    )
+
+
+@pytest.mark.parametrize("storages", [(), EXTERNAL_STORAGE], ids=["no storage", "external"])
+@pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "node": "pve2"}])
+@pytest.mark.parametrize(("error", "expected"), [(PURGED, []), (NO_MONITOR, ["- NOTICE"])])
+def test_an_abandoned_ceph_is_at_most_a_notice(ask, error, expected, arguments, storages):
+    lines = ask(*abandon_ceph(error), *storages, **arguments).text.splitlines()
+    assert [line.partition(":")[0] for line in lines if "Ceph" in line] == expected
+
+
+@pytest.mark.parametrize("storages", [RBD_STORAGE, LOST_STORAGES], ids=["used", "unknown"])
+@pytest.mark.parametrize("error", [PURGED, NO_MONITOR])
+def test_a_ceph_that_may_be_in_use_is_not_abandoned(ask, error, storages):
+    text = ask(*abandon_ceph(error), storages, tool="list_machines", node="pve2").text
+    assert "CRITICAL: Ceph is not responding" in text
+    assert "the reboot may stop I/O" in text
 
 
 def test_health_err_is_always_critical(monkeypatch):

@@ -193,3 +193,34 @@ def test_list_storage_names_the_largest_machines_on_a_storage_that_is_filling_up
     forecast = "will be full in about 15 days at its recent rate."
     assert f"{forecast} Largest disks by configured size: VM 100 (web) 32.0 GiB." in text
     assert f"{forecast}\n" in call_tool("list_infrastructure").text
+
+
+PVE2_THIN_POOLS = "/nodes/pve2/disks/lvmthin"
+INACTIVE_THIN_STORAGE = set_row(
+    "/nodes/pve2/storage", "storage", "local-lvm", type="lvmthin", enabled=1, active=0
+)
+THIN_STORAGE_CONFIG = set_row("/storage", "storage", "local-lvm", vgname="pve", thinpool="data")
+
+
+@pytest.mark.parametrize(
+    ("pools", "is_missing"),
+    [
+        (set_response(PVE2_THIN_POOLS, []), True),
+        (set_response(PVE2_THIN_POOLS, [{"vg": "ssd", "lv": "data"}]), True),
+        (set_response(PVE2_THIN_POOLS, [{"vg": "pve", "lv": "data"}]), False),
+        (set_response(PVE2_THIN_POOLS, None, 500, "got timeout"), False),
+    ],
+    ids=["no pools", "another pool", "the pool exists", "lost"],
+)
+def test_a_storage_whose_thin_pool_does_not_exist_is_to_be_restricted(ask, pools, is_missing):
+    (problem,) = ask(INACTIVE_THIN_STORAGE, THIN_STORAGE_CONFIG, pools).data["attention"]
+    advice = 'Its thin pool "pve/data" does not exist on pve2. Restrict the storage to the nodes'
+    assert (advice in problem) is is_missing
+    assert ("Run pvesm status" in problem) is not is_missing
+
+
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
+def test_a_period_says_that_it_does_not_cover_storage_usage(ask, tool):
+    line = "- past storage usage: a period does not cover it"
+    assert line in ask(tool=tool, since="1h").text
+    assert line not in ask(tool=tool).text

@@ -176,6 +176,8 @@ NO_CLAIM = (
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
     r"set to start at boot|not started since.*|as when a node is shut down|Unexplained",
+    r"^Only the machines.* checked for problems|^list_infrastructure has the rest.*",
+    r"past storage usage: a period does not cover it",
     r"^this is the latest backup",
     r"\d+ (?:missed|not backed up yet)|^Not every .* is listed|No recent backup is known",
     r"No machine with data shows|configured, its process uses",

@@ -1,0 +1,81 @@
+"""RBD and CephFS storages, and which of them are on the cluster's own Ceph."""
+
+import re
+from collections.abc import Collection
+
+from ...models import ProxmoxError
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_rows
+from .ceph import CephStatus
+from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
+
+CEPH_TYPES = ("rbd", "cephfs")
+# Ceph is still installed, but its configuration was purged, or its last monitor was removed.
+PURGED_ERROR = "pveceph configuration not initialized"
+NO_MONITOR_ERROR = "rados_connect failed"
+
+
+def fetch_ceph_storages(
+    reader: ClusterReader, types: Collection[str] = CEPH_TYPES
+) -> list[tuple[str, str]]:
+    """Return the node and the name of each Ceph storage."""
+    rows = reader.fetch_list(CLUSTER_STORAGE)
+    return [(row["node"], row["storage"]) for row in rows if row.get("plugintype") in types]
+
+
+def fetch_ceph_pools_by_storage(reader: ClusterReader) -> dict[str, set[str]]:
+    """Return the pools of the cluster's own Ceph that each RBD or CephFS storage writes to."""
+    pools = {}
+    for row in reader.fetch_list(STORAGE_CONFIGS):
+        if row.get("type") == "rbd" and "monhost" not in row:
+            pool = row.get("pool", "rbd")
+            pools[row["storage"]] = {pool, row.get("data-pool", pool)}
+        elif row.get("type") == "cephfs" and "monhost" not in row:
+            pools[row["storage"]] = {f"{row.get('fs-name', 'cephfs')}_data"}  # as Proxmox names it
+    return pools
+
+
+def fetch_own_ceph_storages(
+    reader: ClusterReader, status: CephStatus, types: Collection[str] = CEPH_TYPES
+) -> list[tuple[str, str]]:
+    """Return the node and the name of each Ceph storage that is not known to be external.
+
+    A storage on an external Ceph names its monitors. One on the cluster's own Ceph may do so too.
+    """
+    storages = fetch_ceph_storages(reader, types)
+    if not storages:
+        return []
+    own_monitors = set()
+    for monitor in parse_rows(status.get("monmap", {}).get("mons")):
+        own_monitors |= {monitor["name"], _parse_host(monitor["addr"])}
+    external = {
+        row["storage"]
+        for row in reader.fetch_list(STORAGE_CONFIGS)
+        if "monhost" in row
+        and own_monitors.isdisjoint(map(_parse_host, re.split(r"[\s,;]+", row["monhost"])))
+    }
+    return [(node, name) for node, name in storages if name not in external]
+
+
+def _parse_host(address: str) -> str:
+    """Return an IP address or a short host name. Examples: 10.0.0.1:6789/0, [fd00::1], pve1.lan."""
+    host = address.partition("/")[0]
+    if host.startswith("["):
+        return host[1:].partition("]")[0]
+    if host.count(":") == 1:
+        host = host.partition(":")[0]
+    return host if re.fullmatch(r"[\d.]+", host) else host.partition(".")[0]
+
+
+def probe_storages_known(reader: ClusterReader) -> bool:
+    """Whether a storage that is not listed does not exist."""
+    if reader.fetch_error(CLUSTER_STORAGE):
+        return False
+    return not reader.probe_lacks_privilege("/storage", "Datastore.Audit")
+
+
+def probe_abandoned(reader: ClusterReader, error: ProxmoxError) -> bool:
+    """Whether the error of a request for Ceph's status comes from a Ceph that nothing uses."""
+    if PURGED_ERROR not in error.detail and NO_MONITOR_ERROR not in error.detail:
+        return False
+    return probe_storages_known(reader) and not fetch_own_ceph_storages(reader, status={})

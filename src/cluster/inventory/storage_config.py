@@ -1,0 +1,34 @@
+"""The cluster-wide list of storages, and their configuration."""
+
+from dataclasses import replace
+from typing import TypedDict
+
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.endpoints import RESOURCES
+from ...transport.values import Flag
+
+# A row of /storage.
+StorageConfig = TypedDict(
+    "StorageConfig",
+    {
+        "storage": str,
+        "type": str,
+        "disable": Flag,
+        "nodes": str,  # comma-separated; missing means all nodes
+        "path": str,  # for a directory
+        "vgname": str,  # for LVM
+        "thinpool": str,  # for LVM-thin
+        "pool": str,  # for ZFS, such as rpool/data, and for Ceph RBD
+        "data-pool": str,  # for Ceph RBD with erasure coding
+        "fs-name": str,  # for CephFS
+        "monhost": str,  # for an external Ceph
+        "server": str,
+        "datastore": str,  # of a Backup Server
+    },
+    total=False,
+)
+STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint(
+    "storage", "storage configuration", DETAIL_TIMEOUT
+)
+# The storage rows alone are faster to fetch than all of /cluster/resources.
+CLUSTER_STORAGE = replace(RESOURCES, path="cluster/resources?type=storage")

@@ -1,0 +1,60 @@
+"""Test that a power call ends before an MCP client gives up, however slow Proxmox is."""
+
+import pytest
+
+from tests.support.replay import Replay, load_recording
+from tests.support.scenarios import Scenario
+from tests.support.transcripts import run_scenario
+
+RECORDINGS = {
+    "vm-start": "start_machine",
+    "vm-start-fails": "start_machine",
+    "ha-start-fails": "start_machine",
+    "vm-reboot": "reboot_machine",
+    "vm-shutdown-ignored": "stop_machine",
+}
+
+
+def call_with_delays(patch, name, choose_delay):
+    """`choose_delay` returns the seconds that a request takes, given its method and URL."""
+    send = Replay.send
+
+    def send_slowly(replay, request, *, timeout):
+        replay.clock.sleep(choose_delay(request.method, request.url))
+        return send(replay, request, timeout=timeout)
+
+    patch.setattr(Replay, "send", send_slowly)
+    recorded = load_recording(name)
+    arguments = {key: recorded["action"][key] for key in ("vm_id", "node")}
+    return run_scenario(Scenario("", recorded, RECORDINGS[name], arguments), patch)
+
+
+@pytest.mark.parametrize("seconds", [2, 4.9, 9, 17, 30])
+@pytest.mark.parametrize("name", RECORDINGS)
+def test_a_call_ends_after_50_seconds_if_every_response_is_slow(monkeypatch, name, seconds):
+    answer, replay = call_with_delays(monkeypatch, name, lambda *_: seconds)
+    assert replay.clock.now <= 50.1
+    assert len(replay.posts) == (0 if "Nothing was sent" in answer.text else 1)
+
+
+@pytest.mark.parametrize("seconds", [4.9, 30])
+def test_a_reboot_with_a_slow_task_list_ends_in_time(monkeypatch, seconds):
+    answer, replay = call_with_delays(
+        monkeypatch, "vm-reboot", lambda _, url: seconds if "/tasks?" in url else 0
+    )
+    assert not answer.is_error
+    assert replay.clock.now <= 50.1
+
+
+def test_no_action_is_sent_if_the_checks_leave_too_little_time_for_its_response(monkeypatch):
+    answer, replay = call_with_delays(monkeypatch, "vm-start", lambda *_: 19)
+    assert "too slowly. Nothing was sent." in answer.text
+    assert not replay.posts
+
+
+def test_a_post_that_is_cut_off_has_an_unknown_outcome(monkeypatch):
+    answer, replay = call_with_delays(
+        monkeypatch, "vm-start", lambda method, _: 30 if method == "POST" else 12
+    )
+    assert "so the outcome is unknown" in answer.text
+    assert len(replay.posts) == 1
