@@ -11,11 +11,10 @@ from ..diagnostics.rules.base import (
     Rule,
     Severity,
     Topic,
+    Trait,
     record_errors_as_unchecked,
     run_rules,
 )
-from ..diagnostics.rules.disks import DISK_HEALTH_RULE
-from ..diagnostics.rules.nodes import NODE_MEMORY_RULE
 from ..diagnostics.rules.registry import select_rules
 from ..transport.endpoint import DEFAULT_GAP_LABEL
 from ..transport.endpoints import NODE_STATUS
@@ -87,7 +86,7 @@ def fetch_details(selection: Selection) -> Details:
 def _choose_rules(selection: Selection, topic: Topic) -> list[Rule]:
     rules = select_rules(topic)
     if selection.is_plain:
-        return [rule for rule in rules if rule is not DISK_HEALTH_RULE]  # it wakes sleeping disks
+        return [rule for rule in rules if rule.trait is not Trait.WAKES_DISKS]
     return rules
 
 
@@ -105,7 +104,7 @@ def _list_remarks_on_load(findings: list[Finding]) -> list[str]:
     return [
         finding.text
         for finding in findings
-        if finding.severity is Severity.INFO and finding.rule is NODE_MEMORY_RULE
+        if finding.severity is Severity.INFO and finding.trait is Trait.DESCRIBES_LOAD
     ]
 
 

@@ -66,7 +66,7 @@ class Filters:
     def selects_stopped_machines(self) -> bool:
         return self.status == "stopped"
 
-    def separate_id(self, machines: Iterable[Machine]) -> "Filters":
+    def choose_between_name_and_id(self, machines: Iterable[Machine]) -> "Filters":
         """Read a name such as vm101 as an ID, unless it matches the name of a machine."""
         match = TYPE_AND_ID.fullmatch(self.name or "")
         if not match or any(self.matches_name(machine.name) for machine in machines):

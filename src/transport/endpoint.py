@@ -12,7 +12,7 @@ T_co = TypeVar("T_co", covariant=True)
 CacheKey = tuple[str, object]
 
 DEFAULT_GAP_LABEL = "some details"
-OPTIONAL = ""  # as a gap label
+NO_GAP = None  # in place of a gap label
 LIST_TIMEOUT = 10.0
 EXTENDED_LIST_TIMEOUT = 25.0  # a tool call with `since` or `details` sends many more requests
 PROBE_TIMEOUT = 8.0  # for the requests that test a node; leaves time to confirm a timeout
@@ -33,7 +33,7 @@ class Endpoint(Generic[T_co]):
 
     Attributes:
         path: The API path. `{node}` is a placeholder for a node's name.
-        gap_label: The name to show under "Not checked" if the request fails. OPTIONAL if the
+        gap_label: The name to show under "Not checked" if the request fails. NO_GAP if the
             answer is complete without the response, or if the caller reports the failure.
         timeout: Seconds to wait for the response.
         cache_ttl: Seconds for which later tool calls may reuse the parsed response.
@@ -49,7 +49,7 @@ class Endpoint(Generic[T_co]):
     """
 
     path: str
-    gap_label: str = DEFAULT_GAP_LABEL
+    gap_label: str | None = DEFAULT_GAP_LABEL
     timeout: float = LIST_TIMEOUT
     cache_ttl: float = 0.0
     max_age: float | None = None

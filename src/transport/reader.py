@@ -13,7 +13,7 @@ from ..models import ProxmoxError
 from ..text.times import TimeFormatter
 from .api import Api, build_timeout_error, wait_for_all, wait_for_result
 from .cache import Request, is_answered
-from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, OPTIONAL, CacheKey, Cost, Endpoint
+from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, NO_GAP, CacheKey, Cost, Endpoint
 from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
 from .errors import NotProxmoxError, is_timeout
 from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog
@@ -27,7 +27,7 @@ K = TypeVar("K")
 D = TypeVar("D", bound=Mapping[str, object])
 
 GRACE_TIMEOUT = 1.0  # seconds for a request that starts near or after the call's deadline
-OPTIONAL_NODE_STATUS = replace(NODE_STATUS, gap_label=OPTIONAL, timeout=DETAIL_TIMEOUT)
+OPTIONAL_NODE_STATUS = replace(NODE_STATUS, gap_label=NO_GAP, timeout=DETAIL_TIMEOUT)
 
 
 class PendingRequest(NamedTuple):
@@ -136,7 +136,8 @@ class ClusterReader:
         request, _, timeout = self._start_request(endpoint)
         # Proxmox runs smartctl on each disk in turn, which often takes longer than a short wait.
         has_failed = request.response.done() and not is_answered(request.response)
-        if endpoint.cost is Cost.WAKES_DISKS and timeout <= DETAIL_TIMEOUT and not has_failed:
+        is_being_read = endpoint.cost is Cost.WAKES_DISKS and not has_failed
+        if is_being_read and timeout <= DETAIL_TIMEOUT and endpoint.gap_label is not NO_GAP:
             self.gaps.add(endpoint.gap_label, STILL_BEING_READ, node)
         else:
             self._record_gap(endpoint, result, node)
@@ -145,7 +146,7 @@ class ClusterReader:
         return request.known_problem or result
 
     def _record_gap(self, endpoint: Endpoint[Any], error: ProxmoxError, node: str) -> None:
-        if endpoint.gap_label != OPTIONAL:
+        if endpoint.gap_label is not NO_GAP:
             is_cached = endpoint.cost is Cost.WAKES_DISKS and is_timeout(error)
             self.gaps.add(endpoint.gap_label, error, node, DISK_QUERY_ADVICE if is_cached else "")
 

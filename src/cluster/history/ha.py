@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from ...models import Machine, ProxmoxError
-from ...transport.endpoint import OPTIONAL
+from ...transport.endpoint import NO_GAP
 from ..tasks.log_details import LOG_HEAD_LINES, parse_log_details
 from ..tasks.logs import build_log_endpoint
 from ..tasks.task import Task, parse_log_lines
@@ -42,7 +42,7 @@ def fetch_ha_starts(
         if machine.managed
     ]
     endpoints = {
-        start.task: build_log_endpoint(start.task, parse_log_lines, LOG_HEAD_LINES, OPTIONAL)
+        start.task: build_log_endpoint(start.task, parse_log_lines, LOG_HEAD_LINES, NO_GAP)
         for starts in candidates
         for start in starts[:1] + starts[-MAX_CHECKED_STARTS:]
     }

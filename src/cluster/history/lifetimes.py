@@ -160,7 +160,7 @@ def get_lifetime(history: TaskHistory, machine: Machine) -> Lifetime:
 
 
 def find_lifetime(
-    history: TaskHistory, vm_id: int, time: float, task: Task | None
+    history: TaskHistory, vm_id: int, time: float, task: Task | None = None
 ) -> Lifetime | None:
     """Return the lifetime of the machine that had an ID at `time`, or None if the ID was free.
 

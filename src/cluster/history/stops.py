@@ -278,12 +278,10 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     run = stop.run
     is_last = run.end >= history.reader.now
     stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
-    if run.ending is Ending.UNKNOWN:
-        if run.node not in history.indexes:  # backups and short runs mislead without their tasks
-            return stop._replace(time=0)
-        # The machine may have been stopped on another node, and moved since.
-        if not window.time or history.complete_since > window.earliest:
-            return stop
+    if run.ending is Ending.UNKNOWN and run.node not in history.indexes:
+        return stop._replace(time=0)  # backups and short runs mislead without their tasks
+    if _may_lack_stop_task(history, run, window):
+        return stop
     if machine.lock == "suspended" and is_last:
         return stop  # a VM never hibernates without a task
 
@@ -292,14 +290,30 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if boot_time and window.cut_off.is_exact and not has_node_shut_down:
         time = int(min(window.time, boot_time))
         return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
-    if machine.managed and history.complete_since > (run.start if boot_time else window.earliest):
-        return stop  # HA may have recovered it on a node whose tasks are missing
+    if _may_have_been_recovered(history, machine, run.start if boot_time else window.earliest):
+        return stop
     if machine.task and is_last:
-        stops = (t for t in history.running if t.vm_id == machine.vm_id and t.type in STOP_TYPES)
-        return stop._replace(cause=StopCause.DURING_TASK, task=next(stops, None))
+        return stop._replace(cause=StopCause.DURING_TASK, task=_find_running_stop(history, machine))
     if not (run.start_task or window.time):  # a clone: the clone task has the ID of its source
         return stop if window.is_unread else stop._replace(cause=StopCause.NEVER_RAN)
     return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
+
+
+def _may_lack_stop_task(history: TaskHistory, run: Run, window: StopWindow) -> bool:
+    """Whether the machine may have been stopped on another node, and moved since."""
+    if run.ending is not Ending.UNKNOWN:
+        return False
+    return not window.time or history.complete_since > window.earliest
+
+
+def _may_have_been_recovered(history: TaskHistory, machine: Machine, since: float) -> bool:
+    """Whether HA may have recovered a machine on a node whose tasks are missing."""
+    return machine.managed and history.complete_since > since
+
+
+def _find_running_stop(history: TaskHistory, machine: Machine) -> Task | None:
+    stops = (t for t in history.running if t.vm_id == machine.vm_id and t.type in STOP_TYPES)
+    return next(stops, None)
 
 
 def _fetch_boot_after_stop(

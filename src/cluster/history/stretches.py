@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from ...text.times import DAY, HOUR
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.values import parse_rows
 
 # How far back each timeframe reaches at least, finest first. Proxmox VE 8 reaches a little further.
@@ -43,7 +43,7 @@ def choose_timeframes(now: float, since: float, use_hour: bool = False) -> Itera
 def build_stretches_endpoint(path: str, timeframe: str) -> Endpoint[list[Stretch]]:
     return Endpoint(
         f"{path}/rrddata?timeframe={timeframe}",
-        OPTIONAL,  # without metrics, there is no RRD file
+        NO_GAP,  # without metrics, there is no RRD file
         timeout=DETAIL_TIMEOUT,
         cache_ttl=Ttl.STOP_TIME,
         throttle_per_node=True,

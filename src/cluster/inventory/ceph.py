@@ -6,7 +6,7 @@ from typing import TypedDict
 from ...models import ProxmoxError
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
-from ...transport.endpoint import OPTIONAL, Endpoint
+from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_rows
 
@@ -30,15 +30,13 @@ class CephMetadata(TypedDict, total=False):
 
 # Only a node with Ceph installed can report its status, but every node knows the Ceph hosts.
 CEPH_STATUS: Endpoint[CephStatus] = Endpoint(
-    "cluster/ceph/status", OPTIONAL, cache_ttl=Ttl.CEPH_STATUS
+    "cluster/ceph/status", NO_GAP, cache_ttl=Ttl.CEPH_STATUS
 )
 CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
     "cluster/ceph/metadata?scope=versions", "Ceph", cache_ttl=Ttl.CEPH_HOSTS
 )
 CEPH_TIMEOUT = 8.0  # a node waits 5 s for Ceph before it responds with an error
-NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint(
-    "nodes/{node}/ceph/status", OPTIONAL, CEPH_TIMEOUT
-)
+NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint("nodes/{node}/ceph/status", NO_GAP, CEPH_TIMEOUT)
 CEPH_POOLS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/pool", "Ceph pools", CEPH_TIMEOUT)
 NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
 

@@ -5,7 +5,7 @@ from typing import NamedTuple, TypedDict
 
 from ...models import ProxmoxError
 from ...text.sanitize import sanitize
-from ...transport.endpoint import OPTIONAL, Endpoint
+from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.throttle import MAX_CONCURRENT_REQUESTS
 from ...transport.values import Row, parse_bool, parse_rows
@@ -47,10 +47,10 @@ class Refusal(NamedTuple):
     reason: str
 
 
-MONITORS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/mon", OPTIONAL, CEPH_TIMEOUT)
-OSD_TREE: Endpoint[OsdTree] = Endpoint("nodes/{node}/ceph/osd", OPTIONAL, CEPH_TIMEOUT)
-METADATA_SERVERS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/mds", OPTIONAL, CEPH_TIMEOUT)
-DAEMON_METADATA: Endpoint[CephMetadata] = Endpoint("cluster/ceph/metadata", OPTIONAL, CEPH_TIMEOUT)
+MONITORS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/mon", NO_GAP, CEPH_TIMEOUT)
+OSD_TREE: Endpoint[OsdTree] = Endpoint("nodes/{node}/ceph/osd", NO_GAP, CEPH_TIMEOUT)
+METADATA_SERVERS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/mds", NO_GAP, CEPH_TIMEOUT)
+DAEMON_METADATA: Endpoint[CephMetadata] = Endpoint("cluster/ceph/metadata", NO_GAP, CEPH_TIMEOUT)
 
 
 def has_active_metadata_server(status: CephStatus) -> bool:
@@ -134,4 +134,4 @@ def fetch_refusal(
 def _build_safety_endpoint(host: str, daemon: Daemon) -> Endpoint[Row]:
     """The response has `safe`, which is 0 or 1 before Proxmox VE 9, and perhaps a `status`."""
     path = f"nodes/{host}/ceph/cmd-safety?service={daemon.service}&id={daemon.id}&action=stop"
-    return Endpoint(path, OPTIONAL, CEPH_TIMEOUT, throttle_per_node=True, parse=dict)
+    return Endpoint(path, NO_GAP, CEPH_TIMEOUT, throttle_per_node=True, parse=dict)

@@ -4,7 +4,7 @@ import re
 
 from ...models import ProxmoxError
 from ...text.sanitize import sanitize
-from ...transport.endpoint import OPTIONAL, Endpoint
+from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from .ceph import CEPH_POOLS, CEPH_TIMEOUT
 
@@ -37,7 +37,7 @@ def parse_rules_separating_hosts(crush_map: str) -> set[int]:
 
 
 RULES_SEPARATING_HOSTS: Endpoint[set[int]] = Endpoint(
-    "nodes/{node}/ceph/crush", OPTIONAL, CEPH_TIMEOUT, parse=parse_rules_separating_hosts
+    "nodes/{node}/ceph/crush", NO_GAP, CEPH_TIMEOUT, parse=parse_rules_separating_hosts
 )
 PLACEMENT_ENDPOINTS = (CEPH_POOLS, RULES_SEPARATING_HOSTS)
 

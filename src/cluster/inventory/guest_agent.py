@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from ...models import FileSystem, Machine, ProxmoxError
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
-from ...transport.endpoint import OPTIONAL, Endpoint
+from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_int, parse_rows
 from .guest_config import fetch_machines_with_configs, parse_ip, parse_mac
@@ -51,7 +51,7 @@ def build_addresses_endpoint(
     path = f"{machine.path}/{resource}"
     return Endpoint(
         path,
-        OPTIONAL,  # many guests have no agent
+        NO_GAP,  # many guests have no agent
         timeout=timeout,
         cache_ttl=Ttl.MISSING_AGENT if (machine.uptime or 0) > Ttl.MISSING_AGENT else 0,
         cached_error=NO_AGENT_ERROR,

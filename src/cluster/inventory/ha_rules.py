@@ -4,7 +4,7 @@ import re
 from typing import TypedDict
 
 from ...models import Machine
-from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool
 
@@ -36,7 +36,7 @@ class HaResource(TypedDict, total=False):
     group: str
 
 
-HA_RULES: Endpoint[list[HaRule]] = Endpoint("cluster/ha/rules", OPTIONAL, DETAIL_TIMEOUT)
+HA_RULES: Endpoint[list[HaRule]] = Endpoint("cluster/ha/rules", NO_GAP, DETAIL_TIMEOUT)
 # Proxmox VE 8 has HA groups instead of rules.
 HA_GROUPS: Endpoint[list[HaGroup]] = Endpoint("cluster/ha/groups", "HA rules", DETAIL_TIMEOUT)
 HA_RESOURCES: Endpoint[list[HaResource]] = Endpoint(

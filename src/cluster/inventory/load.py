@@ -9,7 +9,7 @@ from typing import TypedDict
 
 from ...models import KINDS, Machine
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_number, parse_rows
@@ -110,7 +110,7 @@ def _fetch_metrics(reader: ClusterReader, node: str | None) -> list[MetricSample
     # parameter.
     if node and len(reader.nodes) > 1:
         filtered = replace(endpoint, path=f"{path}&node-list={node}")
-        error = reader.fetch_error(replace(filtered, gap_label=OPTIONAL))
+        error = reader.fetch_error(replace(filtered, gap_label=NO_GAP))
         if not error or error.status != 400:  # the parameter is unknown before Proxmox VE 9.0.8
             endpoint = filtered
     return parse_rows(reader.fetch_dict(endpoint).get("data"))

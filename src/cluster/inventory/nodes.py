@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from ...models import Node
 from ...text.sanitize import sanitize
-from ...transport.endpoint import LIST_TIMEOUT, OPTIONAL, PROBE_TIMEOUT, Endpoint
+from ...transport.endpoint import LIST_TIMEOUT, NO_GAP, PROBE_TIMEOUT, Endpoint
 from ...transport.endpoints import CLUSTER_STATUS, NODE_STATUS, RESOURCES, ClusterStatusRow
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
@@ -69,5 +69,5 @@ def probe_hung(reader: ClusterReader, node: str, path: str) -> bool:
     The first timeout proves nothing: the request may have waited behind a slow one in its worker.
     """
     # The parser makes it a new request, even if this call has requested the path before.
-    endpoint = Endpoint(path, OPTIONAL, LIST_TIMEOUT - PROBE_TIMEOUT, parse=bool)
+    endpoint = Endpoint(path, NO_GAP, LIST_TIMEOUT - PROBE_TIMEOUT, parse=bool)
     return is_timeout(reader.fetch(endpoint, node))

@@ -4,7 +4,7 @@ from enum import Enum, auto
 from typing import TypedDict
 
 from ...models import Machine
-from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.endpoints import HA_STATUS, PERMISSIONS
 from ...transport.reader import ClusterReader
 from .guest_config import GuestConfig
@@ -19,7 +19,7 @@ class ClusterOptions(TypedDict, total=False):
     ha: dict[str, str]
 
 
-CLUSTER_OPTIONS: Endpoint[ClusterOptions] = Endpoint("cluster/options", OPTIONAL, DETAIL_TIMEOUT)
+CLUSTER_OPTIONS: Endpoint[ClusterOptions] = Endpoint("cluster/options", NO_GAP, DETAIL_TIMEOUT)
 REBOOT_ENDPOINTS = (CLUSTER_OPTIONS, HA_RULES, HA_STATUS, COROSYNC_NODES, QDEVICE, PERMISSIONS)
 
 GuestConfigs = dict[int, GuestConfig]  # by vm_id

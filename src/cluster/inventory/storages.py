@@ -7,7 +7,7 @@ from ...models import Storage
 from ...text.formatting import group_by
 from ...text.times import DAY
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Cost, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Cost, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_number, parse_rows
@@ -29,7 +29,7 @@ NODE_STORAGE: StorageEndpoint = Endpoint(
     cost=Cost.SLOW,
 )
 # For a detail that is not worth waiting for an inactive storage.
-SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label=OPTIONAL, timeout=1.0)
+SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label=NO_GAP, timeout=1.0)
 # With `content`, the node does not touch other storages. It also omits those that are disabled.
 GUEST_DISK_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=images,rootdir")
 TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days

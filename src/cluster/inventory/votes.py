@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from typing import NamedTuple, TypedDict
 
-from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Number, parse_int
 
@@ -20,7 +20,7 @@ QDeviceStatus = TypedDict(
 )
 
 COROSYNC_NODES: Endpoint[list[CorosyncNode]] = Endpoint(
-    "cluster/config/nodes", OPTIONAL, DETAIL_TIMEOUT
+    "cluster/config/nodes", NO_GAP, DETAIL_TIMEOUT
 )
 # The response describes only the serving node's own link to the QDevice. It is {} if there is no
 # QDevice, and also if that node does not run corosync-qdevice.

@@ -20,7 +20,7 @@ def build_log_endpoint(
     task: Task,
     parse: Callable[[object], T],
     max_lines: int = WHOLE_LOG,
-    gap_label: str = "task logs",
+    gap_label: str | None = "task logs",
 ) -> Endpoint[T]:
     """Return the endpoint for a task's log. The log of a finished task is cached."""
     return Endpoint(
@@ -34,7 +34,7 @@ def build_log_endpoint(
 
 
 def fetch_vzdump_logs(
-    reader: ClusterReader, tasks: Iterable[Task], gap_label: str = "backups"
+    reader: ClusterReader, tasks: Iterable[Task], gap_label: str | None = "backups"
 ) -> dict[Task, BackupLog]:
     """Fetch and parse the log of each backup task. A failed request sets `fetch_error`."""
     endpoints = {

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 from ...models import Machine, ProxmoxError
 from ...text.formatting import group_by
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_number, parse_rows
@@ -245,7 +245,7 @@ def fetch_history(
     ]
     # While pvestatd is stopped, a finished backup stays listed as running. Its log shows the end.
     backups = [task for task in recent if task.is_running and task.type == "vzdump" and task.upid]
-    logs = fetch_vzdump_logs(reader, backups, OPTIONAL)
+    logs = fetch_vzdump_logs(reader, backups, NO_GAP)
     recent = [logs[task].task if task in logs else task for task in recent]
     responses = {node: reader.fetch(NODE_TASKS, node) for node in nodes}
     indexes = {node: index for node, index in responses.items() if isinstance(index, NodeTaskIndex)}

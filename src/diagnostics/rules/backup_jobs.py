@@ -11,7 +11,7 @@ from ...text.formatting import inflect, join_truncated, pluralize
 from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
 from .backup_outcomes import BackupOutcome
@@ -126,9 +126,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
 
 def _build_included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:
     path = f"cluster/backup/{job.id}/included_volumes"
-    return Endpoint(
-        path, OPTIONAL, DETAIL_TIMEOUT, Ttl.BACKUP_VOLUMES, shows_problem=_has_omissions
-    )
+    return Endpoint(path, NO_GAP, DETAIL_TIMEOUT, Ttl.BACKUP_VOLUMES, shows_problem=_has_omissions)
 
 
 def _has_omissions(tree: VolumeTree | None) -> bool:

@@ -31,7 +31,7 @@ from .backup_outcomes import (
     find_failed_outcomes,
     find_failed_task_logs,
 )
-from .base import Finding, Rule, RuleContext, Severity, Topic
+from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 from .running_backups import check_running_backups
 
 
@@ -195,4 +195,4 @@ def _check_unscheduled_backups(
 
 
 BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, CLUSTER_TASKS, NODE_TASKS)
-RULES = (Rule("backups", Topic.MACHINE, check_backups, BACKUP_ENDPOINTS),)
+RULES = (Rule("backups", Topic.MACHINE, check_backups, BACKUP_ENDPOINTS, Trait.DESCRIBES_BACKUPS),)

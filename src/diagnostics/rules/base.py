@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from enum import IntEnum
+from enum import Enum, IntEnum, auto
 from threading import Lock
 from typing import Any, NamedTuple
 
@@ -41,6 +41,15 @@ class Topic(IntEnum):
     STORAGE = 2  # the storages in `Finding.storages`; in lists of the machines that use them
     NODE = 3  # a node itself; in the list for that node
     CLUSTER = 4  # only in the overview
+
+
+class Trait(Enum):
+    """What makes a list treat a rule or its findings differently from the others."""
+
+    WAKES_DISKS = auto()  # a plain list of machines does not run the rule
+    DESCRIBES_LOAD = auto()  # its remarks go under "Load"
+    DESCRIBES_BACKUPS = auto()  # its good news goes under "Backups"
+    DESCRIBES_CRASHES = auto()  # the overview of a period shows those in the period
 
 
 class RuleContext:
@@ -190,6 +199,10 @@ class Finding(NamedTuple):
     suspects: NodeStorages = ()
     rule: "Rule | None" = None  # filled in by `run_rules`
 
+    @property
+    def trait(self) -> Trait | None:
+        return self.rule.trait if self.rule else None
+
 
 class Rule(NamedTuple):
     """A health check for one kind of problem."""
@@ -198,6 +211,7 @@ class Rule(NamedTuple):
     topic: Topic
     check: Callable[[RuleContext], Iterator[Finding]]
     endpoints: tuple[Endpoint[Any], ...] = ()  # prefetched before any rule runs
+    trait: Trait | None = None
 
 
 def collect_endpoints(rules: Iterable[Rule]) -> list[Endpoint[Any]]:

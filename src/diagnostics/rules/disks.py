@@ -40,12 +40,12 @@ from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
 from ...transport.api import wait_for_all, wait_for_result
 from ...transport.cache import Ttl
-from ...transport.endpoint import OPTIONAL, Endpoint
+from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_number, parse_rows
 from ..explanations.storages import format_storage_names
-from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
+from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait
 
 # A question about a machine does not wait for sleeping disks.
 AWAKE_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)
@@ -66,7 +66,7 @@ LunRow = TypedDict(
 
 # Available since Proxmox VE 9.3.
 SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
-    "cluster/san/status", OPTIONAL, timeout=5.0, cache_ttl=Ttl.MULTIPATH_STATUS
+    "cluster/san/status", NO_GAP, timeout=5.0, cache_ttl=Ttl.MULTIPATH_STATUS
 )
 
 
@@ -272,10 +272,9 @@ def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Fi
     return Finding(severity, text, storages=[(node, storage) for node in states_by_node])
 
 
-DISK_HEALTH_RULE = Rule("disk health", Topic.STORAGE, check_disk_health)
 RULES = (
     Rule("ZFS pools", Topic.STORAGE, check_zfs_pools, (ZFS_POOLS,)),
     Rule("thin pools", Topic.STORAGE, check_thin_pool_metadata, (THIN_POOLS,)),
     Rule("multipath LUNs", Topic.STORAGE, check_multipath, (SAN_STATUS,)),
-    DISK_HEALTH_RULE,
+    Rule("disk health", Topic.STORAGE, check_disk_health, trait=Trait.WAKES_DISKS),
 )

@@ -32,7 +32,7 @@ from ...transport.errors import TokenRejectedByNodeError
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_rows
 from ..explanations.load import explain_busiest_machines, explain_node_memory
-from .base import Finding, Rule, RuleContext, Severity, Topic, format_occasions
+from .base import Finding, Rule, RuleContext, Severity, Topic, Trait, format_occasions
 
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
@@ -311,8 +311,6 @@ def _is_service_down(service: ServiceRow) -> bool:
     return service.get("active-state") == "failed"
 
 
-NODE_MEMORY_RULE = Rule("node memory", Topic.MACHINE, check_node_memory, (NODE_STATUS,))
-CRASH_RULE = Rule("node crashes", Topic.MACHINE, check_crashes, (CLUSTER_TASKS, NODE_TASKS))
 RULES = (
     Rule(
         "nodes",
@@ -320,10 +318,16 @@ RULES = (
         check_node_availability,
         (NODE_STATUS, CLUSTER_TASKS, ZFS_POOLS),
     ),
-    NODE_MEMORY_RULE,
+    Rule("node memory", Topic.MACHINE, check_node_memory, (NODE_STATUS,), Trait.DESCRIBES_LOAD),
     Rule("node load", Topic.MACHINE, check_node_load, (NODE_STATUS,)),
     Rule("nodes", Topic.MACHINE, check_shutdowns, (CLUSTER_TASKS,)),
-    CRASH_RULE,
+    Rule(
+        "node crashes",
+        Topic.MACHINE,
+        check_crashes,
+        (CLUSTER_TASKS, NODE_TASKS),
+        Trait.DESCRIBES_CRASHES,
+    ),
     Rule("services", Topic.NODE, check_services, (SERVICES,)),
     Rule("services", Topic.NODE, check_corosync, (SERVICES, CLUSTER_STATUS)),
 )

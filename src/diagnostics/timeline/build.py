@@ -97,26 +97,43 @@ def _fetch_groups(
     """
     entries = _fetch_entries(scope, logs)
     backups = [entry for entry in entries if entry.type == "vzdump"]
-    logs.fetch_failed_backups([entry for entry in backups if _is_in_scope(scope, entry)])
-    entries = [entry for entry in entries if _is_in_scope(scope, entry)]
-    groups, omitted = group_and_limit_entries(entries, limit)
+    logs.fetch_failed_backups(_select_in_scope(scope, backups))
+    groups, omitted = group_and_limit_entries(_select_in_scope(scope, entries), limit)
     logs.fetch_entry_details(groups)
-    entries = list(chain(*groups))
-    entries += list(chain(*map(_detach_unrelated_backup_subtasks, entries)))
-    entries = [e for e in entries if _is_in_scope(scope, e) and _is_confirmed(scope, e)]
-    groups, more_omitted = group_and_limit_entries(sorted(entries, key=_get_time_sort_key), limit)
+    entries = _reselect_with_details(scope, groups)
+    groups, more_omitted = group_and_limit_entries(entries, limit)
     groups.sort(key=lambda group: _get_time_sort_key(group[0]))
     unlisted = [e for e in chain(*omitted, *more_omitted) if _is_confirmed(scope, e)]
-    # Unless its log was read, a backup may have taken unrelated tasks for its own steps.
-    steps = [step for backup in backups if not backup.backup for step in backup.subtasks]
+    hidden = unlisted + _list_unconfirmed_steps(backups)
     failed_jobs = [entry for entry in entries if entry.is_backup_job and entry.failed]
     for group in groups:
         first = group[0]
         first.has_failed_runs = any(_may_be_later_run(failure, first) for failure in failed_jobs)
-        lacks_logs = first.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
-        first.may_have_more = first.time <= scope.record_start or lacks_logs
-        first.is_countable = _is_countable(scope, logs, group, unlisted + steps)
+        first.may_have_more = _may_have_unseen_repetitions(scope, first)
+        first.is_countable = _is_countable(scope, logs, group, hidden)
     return groups, unlisted
+
+
+def _select_in_scope(scope: TimelineScope, entries: list[Entry]) -> list[Entry]:
+    return [entry for entry in entries if _is_in_scope(scope, entry)]
+
+
+def _reselect_with_details(scope: TimelineScope, groups: list[EntryGroup]) -> list[Entry]:
+    """Return the entries that belong to the timeline now that their logs are read, oldest first."""
+    entries = list(chain(*groups))
+    entries += list(chain(*map(_detach_unrelated_backup_subtasks, entries)))
+    confirmed = [e for e in _select_in_scope(scope, entries) if _is_confirmed(scope, e)]
+    return sorted(confirmed, key=_get_time_sort_key)
+
+
+def _list_unconfirmed_steps(backups: list[Entry]) -> list[Entry]:
+    """Unless its log was read, a backup may have taken unrelated tasks for its own steps."""
+    return [step for backup in backups if not backup.backup for step in backup.subtasks]
+
+
+def _may_have_unseen_repetitions(scope: TimelineScope, entry: Entry) -> bool:
+    lacks_logs = entry.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
+    return entry.time <= scope.record_start or lacks_logs
 
 
 def _is_countable(

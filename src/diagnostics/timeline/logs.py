@@ -17,7 +17,7 @@ from ...cluster.tasks.logs import WHOLE_LOG, build_log_endpoint, fetch_vzdump_lo
 from ...cluster.tasks.task import Task, parse_log_lines
 from ...cluster.tasks.task_types import Operation
 from ...cluster.tasks.vzdump_log import BackupLog
-from ...transport.endpoint import OPTIONAL, Endpoint
+from ...transport.endpoint import NO_GAP, Endpoint
 from .entry import Entry
 from .scope import TimelineScope
 
@@ -117,7 +117,7 @@ class LogReader:
 
         The caller must limit the number of tasks, usually with `reserve_requests`.
         """
-        logs = fetch_vzdump_logs(self._reader, self._keep_tasks_of_reachable_nodes(tasks), OPTIONAL)
+        logs = fetch_vzdump_logs(self._reader, self._keep_tasks_of_reachable_nodes(tasks), NO_GAP)
         return {task: log for task, log in logs.items() if not log.fetch_error}
 
     def has_unread_backup_jobs(self, since: float) -> bool:
@@ -152,32 +152,50 @@ class LogReader:
 
     def _add_backup_log(self, entry: Entry, log: BackupLog) -> None:
         self._read_backups.add(log.task)
+        self._identify_initiator(entry, log)
+        if self._scope.vm_ids is not None:
+            log = self._keep_selected_machines(log, entry.end_time)
+            self._use_times_of_machines(entry, log)
+        entry.backup = log
+        _add_backup_error(entry, log)
+
+    def _identify_initiator(self, entry: Entry, log: BackupLog) -> None:
+        """Decide whether a user or a backup job started a backup. A job has no user."""
         if log.command:
             entry.user = None if log.is_scheduled else log.task.user
             entry.job = fetch_backup_job_name(self._reader, log) if log.is_scheduled else ""
         elif probe_lone_guest_of_job(self._reader, log, self._scope.machines.values()):
             entry.user = None
-        if self._scope.vm_ids is not None:
-            lifetimes = self._scope.lifetimes
-            ids = {vm_id for vm_id in lifetimes if lifetimes[vm_id][0].start <= entry.end_time}
-            results = {
-                vm_id: result
-                for vm_id, result in log.results.items()
-                if vm_id in ids and lifetimes[vm_id][0].start <= result.end_time
-            }
-            log = log._replace(results=results, stopped_ids=log.stopped_ids & ids)
-            if results and log.task.end_time and not log.error:  # show the machines' own times
-                entry.time = min(r.start_time or r.end_time for r in results.values())
-                entry.end_time = max(result.end_time for result in results.values())
-                entry.has_own_times = len(lifetimes) <= MAX_MACHINES_WITH_OWN_BACKUP_LINES
-        entry.backup = log
-        entry.failed_vm_id = next(
-            (id_ for id_, result in log.results.items() if result.error), None
-        )
-        if log.task.failed and entry.failed_vm_id:
-            entry.error = log.results[entry.failed_vm_id].error
-        elif log.task.failed and (log.error or log.results):
-            entry.error = log.error
+
+    def _keep_selected_machines(self, log: BackupLog, end_time: int) -> BackupLog:
+        """Drop the results of other machines, and of earlier machines with the same ID."""
+        lifetimes = self._scope.lifetimes
+        ids = {vm_id for vm_id in lifetimes if lifetimes[vm_id][0].start <= end_time}
+        results = {
+            vm_id: result
+            for vm_id, result in log.results.items()
+            if vm_id in ids and lifetimes[vm_id][0].start <= result.end_time
+        }
+        return log._replace(results=results, stopped_ids=log.stopped_ids & ids)
+
+    def _use_times_of_machines(self, entry: Entry, log: BackupLog) -> None:
+        """Show when the machines were backed up, unless the task is running or failed as a whole."""
+        results = log.results.values()
+        if results and log.task.end_time and not log.error:
+            entry.time = min(result.start_time or result.end_time for result in results)
+            entry.end_time = max(result.end_time for result in results)
+            entry.has_own_times = len(self._scope.lifetimes) <= MAX_MACHINES_WITH_OWN_BACKUP_LINES
+
+
+def _add_backup_error(entry: Entry, log: BackupLog) -> None:
+    """Replace a failed task's exit status with the first machine's error, or with the job's."""
+    entry.failed_vm_id = next((id_ for id_, result in log.results.items() if result.error), None)
+    if not log.task.failed:
+        return
+    if entry.failed_vm_id:
+        entry.error = log.results[entry.failed_vm_id].error
+    elif log.error or log.results:
+        entry.error = log.error
 
 
 def _may_need_log(entry: Entry) -> bool:
@@ -210,7 +228,7 @@ def _build_log_endpoint(task: Task) -> Endpoint[list[str]]:
     """
     needs_whole_log = task.failed and is_status_vague(str(task.status))
     return build_log_endpoint(
-        task, parse_log_lines, WHOLE_LOG if needs_whole_log else LOG_HEAD_LINES, OPTIONAL
+        task, parse_log_lines, WHOLE_LOG if needs_whole_log else LOG_HEAD_LINES, NO_GAP
     )
 
 

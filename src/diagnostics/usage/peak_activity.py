@@ -12,7 +12,7 @@ from ...cluster.tasks.task_types import Operation
 from ...models import KINDS, Machine
 from ...text.formatting import join_truncated
 from ...text.sanitize import quote
-from ...transport.endpoint import OPTIONAL
+from ...transport.endpoint import NO_GAP
 from .peaks import MIN_PEAK_DURATION, Peak
 
 MIN_TASK_SHARE = 0.1  # of a peak's duration
@@ -73,7 +73,7 @@ def _fetch_task_name(history: TaskHistory, machines: list[Machine], task: Task) 
     """Name a task. Examples: disk move of VM 144 (files) by anna@pve, backup job "weekly"."""
     reader = history.reader
     if task.operation is Operation.BACKUP:
-        log = fetch_vzdump_logs(reader, [task], OPTIONAL)[task]
+        log = fetch_vzdump_logs(reader, [task], NO_GAP)[task]
         if log.is_scheduled:
             job = fetch_backup_job_name(reader, log)
             return f"backup job {quote(job)}" if job else "a backup job"

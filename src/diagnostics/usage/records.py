@@ -13,7 +13,7 @@ from ...models import ProxmoxError
 from ...text.period import Span
 from ...text.times import DAY, HOUR, MINUTE
 from ...transport.connection import parse_node_from_path
-from ...transport.endpoint import DETAIL_TIMEOUT, OPTIONAL, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
 from .peaks import Peak, detect_peaks, rank_peaks
@@ -31,7 +31,7 @@ class Version(TypedDict, total=False):
 
 
 # The node that we connect to serves all RRD data, so only its version matters.
-VERSION: Endpoint[Version] = Endpoint("version", OPTIONAL, DETAIL_TIMEOUT)
+VERSION: Endpoint[Version] = Endpoint("version", NO_GAP, DETAIL_TIMEOUT)
 # How far back each timeframe reaches, finest first. See create_rrd_data in pve-cluster's RRD.pm.
 TIMEFRAME_SECONDS_BEFORE_PVE_9 = {
     "hour": 70 * MINUTE,
@@ -132,7 +132,7 @@ def _fetch_and_parse_rrd(
     """Fetch {path}/rrddata for each API path in `parsers`, and return the parsed data by path."""
     query = f"timeframe={_fetch_timeframe(reader, period)}{options}"
     endpoints = {
-        path: Endpoint(f"{path}/rrddata?{query}", OPTIONAL, parse=parser)
+        path: Endpoint(f"{path}/rrddata?{query}", NO_GAP, parse=parser)
         for path, parser in parsers.items()
     }
     results = {}

@@ -376,7 +376,7 @@ def collect_labels_for_unchecked_problem(problem, rule):
     """Return the labels that an answer may use in `not_seen` if `rule` cannot check `problem`."""
     endpoints = (*rule.endpoints, RESOURCES)  # every rule gets its guests from cluster/resources
     labels = (endpoint.gap_label for endpoint in endpoints)
-    return {*problem.subject.split("|"), rule.subject, *labels} - {""}
+    return {*problem.subject.split("|"), rule.subject, *labels} - {"", None}
 
 
 def test_every_rule_is_triggered_by_at_least_one_scenario(monkeypatch):
