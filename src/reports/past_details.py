@@ -140,7 +140,7 @@ def fetch_backup_details(selection: Selection) -> Details:
             reason = _describe_missing_backups(history, machine)
             names_by_note[f"{note}: {reason}."].append(machine.short)
         elif not results:
-            limit = f", but the records go back only to {times.format(known_since)}"
+            limit = f", but the backup logs were read only back to {times.format(known_since)}"
             note = f"No backup of {{}} is on record{limit if known_since else ''}."
             names_by_note[note].append(machine.short)
         if latest.error and not latest.is_good:

@@ -144,7 +144,9 @@ def _summarize_outcomes(
             for key, (job, machine) in due.items()
             if job.storage == storage
         )
+        jobs = {job.id for job, _ in due.values() if job.storage == storage}
         count = f"{len(group)} of {pluralize(states.total(), 'machine')}"
+        count += f" in the backup {inflect(jobs, 'job', 'jobs')}"
         verb = inflect(group, "was", "were")
         when = reader.fetch_time_formatter().format_when(*(o.last_good_time for o in group))
         text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"

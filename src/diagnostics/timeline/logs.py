@@ -179,7 +179,7 @@ class LogReader:
         return log._replace(results=results, stopped_ids=log.stopped_ids & ids)
 
     def _use_times_of_machines(self, entry: Entry, log: BackupLog) -> None:
-        """Show when the machines were backed up, unless the task is running or failed as a whole."""
+        """Show when the machines were backed up, once the task has ended without its own error."""
         results = log.results.values()
         if results and log.task.end_time and not log.error:
             entry.time = min(result.start_time or result.end_time for result in results)

@@ -84,7 +84,7 @@ def describe_group(formatter: NameFormatter, group: EntryGroup, names_today: boo
 def _format_time(formatter: NameFormatter, group: EntryGroup, names_today: bool) -> str:
     """Format the time of a line, so that it covers all of the line's entries."""
     first = group[0]
-    end = max(entry.end_time if entry.is_long or entry.window else entry.time for entry in group)
+    end = max(map(_choose_shown_end, group))
     is_range = first.window and not first.window.is_exact
     text = formatter.times.format_span(first.time, end, "and" if is_range else "to")
     if names_today and formatter.is_today(first.time):
@@ -94,6 +94,13 @@ def _format_time(formatter: NameFormatter, group: EntryGroup, names_today: bool)
     elif first.window:  # after the day, if the text begins with one
         text = CLOCK.sub(r"at about \g<0>", text, count=1).removeprefix("at ")
     return text[0].upper() + text[1:]
+
+
+def _choose_shown_end(entry: Entry) -> int:
+    """A short action has one time. A machine's backup has both, as "Last backup" gives its end."""
+    if entry.is_long or entry.window or entry.has_own_times:
+        return entry.end_time
+    return entry.time
 
 
 def _describe_task(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
