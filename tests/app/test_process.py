@@ -25,12 +25,6 @@ from tests.support.process import COMMAND, ROOT, Server, wait_for
 StartServer = Callable[..., Server]
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
 HANG_SECONDS = 3600  # longer than any test
-# A server whose timeouts are just as long, so that no power action gives up on a busy computer.
-DISABLE_TIMEOUT_SCRIPT = (
-    "from src.transport import connection; "
-    f"connection.CONNECT_TIMEOUT = connection.READ_TIMEOUT = {HANG_SECONDS}; "
-    f"from src.power import wait; wait.POWER_TIMEOUT = {HANG_SECONDS}"
-)
 SLOW_GUESTS = pytest.mark.fakepve(time_scale=HANG_SECONDS / 60)  # an ignored shutdown takes 60 s
 # A server that reports a failed task at once, without waiting for the machine's status to settle.
 NO_GRACE_SCRIPT = "from src.power import wait; wait.FAILED_TASK_GRACE_SECONDS = 0"
@@ -59,9 +53,8 @@ def test_a_real_client_can_use_a_server_started_in_another_directory(
 ) -> None:
     """This test uses the newest MCP version. The demo tests the version that desktop apps use."""
     command = [str(ROOT / "src/server.py")]
-    server = StdioServerParameters(
-        command=sys.executable, args=command, env=configured, cwd=tmp_path
-    )
+    environ = configured | {"PYTHONPATH": os.environ["PYTHONPATH"]}  # for the lifted timeouts
+    server = StdioServerParameters(command=sys.executable, args=command, env=environ, cwd=tmp_path)
 
     async def session() -> list[Any]:
         async with Client(server) as client:
@@ -165,7 +158,7 @@ def test_sixty_machines_can_be_shut_down_at_once(
         cluster.pve.add_vm(vm_id, f"lab-{vm_id}", status="running")
         cluster.delay[f"/nodes/pve1/qemu/{vm_id}/status/shutdown"] = HANG_SECONDS
     cluster.pve.add_vm(160, "ignores-it", status="running").acpi = False
-    server = start_server(build_command(DISABLE_TIMEOUT_SCRIPT))
+    server = start_server()
     stops = [
         server.send(
             "tools/call",
@@ -202,7 +195,7 @@ def test_unfinished_power_actions_are_logged_when_sigterm_stops_the_server(
 ) -> None:
     sample_cluster.pve.guest(105).acpi = False  # it ignores a shutdown
     sample_cluster.delay["/nodes/pve1/qemu/100/status/shutdown"] = HANG_SECONDS
-    server = start_server(wrap_as_pid_1(build_command(DISABLE_TIMEOUT_SCRIPT)))
+    server = start_server(wrap_as_pid_1(COMMAND))
     for vm_id in (105, 100):
         server.send_tool_call("stop_machine", vm_id=vm_id, **PVE1)
     # Wait until one task is running and the other POST is still unanswered.
@@ -260,3 +253,8 @@ def test_the_server_works_if_stderr_is_closed(
     server = start_server(["sh", "-c", 'exec "$@" 2>&-', "sh", *COMMAND])
     assert server.call_tool("stop_machine", vm_id=100, **PVE1)["structuredContent"]["changed"]
     server.close()
+
+
+def test_the_timeouts_of_a_server_that_a_test_starts_are_lifted(patience: None) -> None:
+    script = "from src import client; print(client.CONNECT_TIMEOUT)"
+    assert subprocess.check_output([sys.executable, "-c", script], cwd=ROOT) == b"3600\n"

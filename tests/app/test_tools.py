@@ -20,7 +20,8 @@ from src.text.times import DAY
 from tests.support.cluster import GIB, Cluster, populate_large_cluster
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch, call_tool
-from tests.support.process import HANG_TIMEOUT, wait_for
+from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
+from tests.support.process import wait_for
 from tests.support.replay import Replay, load_recording
 
 NOT_SENT_PREFIX = "Nothing was sent to Proxmox: "

@@ -12,7 +12,8 @@ from src.client import ProxmoxClient
 from src.models import Action, PowerResult, ProxmoxError
 from src.settings import Settings
 from tests.support.cluster import Cluster, drop_connection
-from tests.support.process import HANG_TIMEOUT, wait_for
+from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
+from tests.support.process import wait_for
 
 SHUTDOWN = "/pve1/qemu/100/status/shutdown"
 JOIN_NOTE = "A shutdown was already in progress, so this call sent nothing."

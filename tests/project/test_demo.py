@@ -35,7 +35,7 @@ def extract_text_without_durations(picture):
     return re.sub(r"took \d+ s", "...", " ".join(words))
 
 
-def test_the_demo_output_matches_the_readme_picture() -> None:
+def test_the_demo_output_matches_the_readme_picture(patience: None) -> None:
     output = check_output([*DEMO_COMMAND, "--all"], cwd=ROOT, text=True)
     tools = {tool.name for tool in server.mcp._tool_manager.list_tools()}
     assert set(re.findall(r"(?m)^> (\w+)\(", output)) == tools
@@ -140,7 +140,7 @@ def test_the_past_of_the_demo_cluster_is_consistent(start: str, monkeypatch: Pat
 
 
 def test_the_settings_printed_by_serve_mode_include_the_ca_certificate(
-    capfd: pytest.CaptureFixture[str],
+    capfd: pytest.CaptureFixture[str], patience: None
 ) -> None:
     async def query_demo() -> None:
         async with anyio.create_task_group() as group:

@@ -153,7 +153,7 @@ def test_power_tools_require_the_exact_node_name(call: Call, sample_cluster: Clu
 @pytest.mark.parametrize(("name", "vm_ids"), [("vm110", [110]), ("VM-111", [111]), ("vm112", [7])])
 def test_a_type_with_an_id_finds_that_machine_unless_a_name_matches(name, vm_ids):
     machines = [*MACHINES, replace(MACHINES[0], vm_id=7, name="vm112")]
-    filters = Filters(name=name).separate_id(machines)
+    filters = Filters(name=name).choose_between_name_and_id(machines)
     assert [machine.vm_id for machine in machines if filters.match(machine)] == vm_ids
 
 

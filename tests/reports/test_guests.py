@@ -183,9 +183,11 @@ def test_a_search_by_ip_address_stops_querying_a_node_once_two_requests_hang(
 
     for vm in cluster.pve.vms:
         cluster.raw[f"/nodes/{vm.node}/qemu/{vm.vmid}/agent/network-get-interfaces"] = respond
-    monkeypatch.setattr("src.cluster.inventory.guest_agent.ADDRESS_SEARCH_TIMEOUT", 2.0)
-    # The requests for configurations queue behind the hanging ones, and always time out.
-    monkeypatch.setattr("src.cluster.inventory.guest_config.DETAIL_TIMEOUT", 0.1)
+
+    def time_out_once_both_nodes_hang(futures, timeout):
+        wait_for(lambda: hanging.total() == 4 or all(future.done() for future in futures))
+
+    monkeypatch.setattr("src.transport.api.wait", time_out_once_both_nodes_hang)
     result = call("list_machines", name="10.0.0.12")
     assert hanging == {"pve01": 2, "pve02": 2}
     assert result.data["total"] == 4

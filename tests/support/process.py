@@ -12,10 +12,10 @@ from threading import Timer
 from typing import Any, Self
 
 from tests.support.cluster import SECRET
+from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 
 ROOT = Path(__file__).parents[2]
 COMMAND = [sys.executable, "-m", "src.server"]
-HANG_TIMEOUT = 300  # seconds until a hanging test fails; no passing test comes close
 INITIALIZE_PARAMS = {"protocolVersion": "2025-06-18", "capabilities": {}}
 INITIALIZE_PARAMS |= {"clientInfo": {"name": "test", "version": "1"}}
 

@@ -14,7 +14,7 @@ from threading import Event, Thread, current_thread
 from typing import Any
 
 from tests.support import healthy
-from tests.support.process import HANG_TIMEOUT
+from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 from tests.support.replay import Clock, Replay, Row
 from tests.support.scenarios import NOW
 

@@ -6,6 +6,7 @@ question, it prints the question, the tool call and the answer.
 
 import asyncio
 import json
+import os
 import sys
 import time
 from base64 import b64encode
@@ -115,6 +116,8 @@ async def run(serve: bool, show_all: bool = False) -> None:
         entry = build_client_config_entry(environ)
         if not serve:
             examples = DEFAULT_EXAMPLES + MORE_EXAMPLES if show_all else DEFAULT_EXAMPLES
+            if path := os.environ.get("PYTHONPATH"):  # the SDK passes on only a few variables
+                entry["env"]["PYTHONPATH"] = path
             await run_calls(StdioServerParameters(**entry), examples)
             if not show_all:
                 print(f"\n{MORE_EXAMPLES_HINT}")

@@ -2,7 +2,7 @@
 
 import asyncio
 import weakref
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from dataclasses import replace
 from threading import Event
 
@@ -26,7 +26,8 @@ from tests.support.faults import (
 )
 from tests.support.mcp_client import Call, Patch, call_tool
 from tests.support.overrides import set_row, use_health_recording
-from tests.support.process import HANG_TIMEOUT
+from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
+from tests.support.process import wait_for
 from tests.support.replay import Clock
 from tests.support.scenarios import infrastructure_scenario
 from tests.support.transcripts import run_scenario
@@ -38,8 +39,10 @@ VERSION = Endpoint("version", cache_ttl=HANG_TIMEOUT)
 def nodes_response_gate(cluster: Cluster, monkeypatch: Patch) -> Event:
     """Block GET /nodes, and provide the threading.Event that unblocks it.
 
-    The client gets only one request thread, so later requests queue behind GET /nodes.
+    The client gets only one request thread, so later requests queue behind GET /nodes. These tests
+    are about timeouts, so the client waits only as long as each endpoint says.
     """
+    monkeypatch.setattr("src.transport.api.wait", wait)
     answered = Event()
 
     async def respond(_: web.Request) -> web.Response:
@@ -120,6 +123,7 @@ def test_a_request_that_timed_out_in_the_queue_is_sent_by_the_next_tool_call(
     api = ProxmoxClient(Settings.parse(configured)).api
     first, nodes = ClusterReader(api), Endpoint("nodes", cache_ttl=HANG_TIMEOUT, timeout=0.1)
     first.prefetch(nodes, replace(VERSION, timeout=0.1))
+    wait_for(lambda: cluster.sent)
     assert first.fetch_error(nodes)
     assert first.fetch_error(VERSION)
     nodes_response_gate.set()

@@ -23,7 +23,6 @@ from tests.support.certificates import serve_with_certificate_files
 from tests.support.cluster import NO_COROSYNC, NO_QUORUM, SECRET, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
-from tests.support.process import HANG_TIMEOUT
 from tests.support.replay import Clock
 
 Connect = Callable[..., ProxmoxClient]
@@ -141,10 +140,8 @@ def other_node(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def connect(configured: dict[str, str], monkeypatch: Patch) -> Connect:
+def connect(configured: dict[str, str]) -> Connect:
     """Provide a function that creates a client for these URLs, or for the fake cluster."""
-    # On a busy computer, a slow first address must not cause a failover.
-    monkeypatch.setattr("src.transport.failover.HEAD_START", HANG_TIMEOUT)
 
     def connect(*urls: str, verify: str = "") -> ProxmoxClient:
         changes = {"PROXMOX_URL": ",".join(urls), "PROXMOX_VERIFY_SSL": verify}
@@ -566,7 +563,6 @@ def test_failover_within_a_cluster_does_not_wait_for_a_silent_url(
     cluster: Cluster, two_urls: ProxmoxClient, monkeypatch: Patch
 ) -> None:
     monkeypatch.setattr("src.transport.failover.HEAD_START", 0.01)
-    monkeypatch.setattr("src.transport.quorum.CONNECT_TIMEOUT", 3600)
     cluster.raw["/cluster/status"] = hang
     assert list_names(two_urls) == ["prod-db"]
 

@@ -4,7 +4,7 @@ import pytest
 
 from src.models import ProxmoxError
 from src.text.times import MINUTE
-from src.transport.endpoint import OPTIONAL, Endpoint
+from src.transport.endpoint import NO_GAP, Endpoint
 from tests.support.cluster import build_stub_reader
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch, call_tool
@@ -63,7 +63,7 @@ def test_old_cached_responses_do_not_hide_a_hung_pvedaemon(monkeypatch: Patch) -
 def test_a_failed_request_is_a_gap_unless_its_endpoint_is_optional():
     error = ProxmoxError("internal error", status=500)
     reader = build_stub_reader({}, {"new": error, "extra": error})
-    reader.fetch(Endpoint("extra", OPTIONAL))
+    reader.fetch(Endpoint("extra", NO_GAP))
     assert list(reader.gaps) == []
     reader.fetch(Endpoint("new"))
     assert [(gap.subject, gap.reason) for gap in reader.gaps] == [

@@ -8,7 +8,8 @@ from aiohttp import web
 from src.client import ProxmoxClient
 from src.settings import Settings
 from src.transport.connection import INITIAL_CONNECTIONS
-from tests.support.process import HANG_TIMEOUT, wait_for
+from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
+from tests.support.process import wait_for
 from tests.support.replay import Clock
 
 IDLE_TIMEOUT = 5  # seconds after which Proxmox closes an idle connection

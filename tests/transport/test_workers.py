@@ -3,7 +3,7 @@
 from threading import current_thread
 
 from src.transport.workers import WorkerPool
-from tests.support.process import HANG_TIMEOUT
+from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 
 
 def test_an_idle_thread_exits_and_a_later_job_gets_a_new_thread():

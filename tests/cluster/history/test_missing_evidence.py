@@ -125,7 +125,7 @@ def test_a_task_list_that_consoles_have_filled_does_not_reach_back_further(ask):
     consoles = set_response("/nodes/pve2/tasks?source=all", rows)
     recent = set_response("/cluster/tasks", [rows[0] | {"node": "pve2", "type": "aptupdate"}])
     text = ask(consoles, recent, tool="list_machines", name="db").text
-    assert "VM 300 (db) is on record, but the records go back only to 04:42." in text
+    assert "VM 300 (db) is on record, but the backup logs were read only back to 04:42." in text
 
 
 def test_a_period_shows_the_warning_about_its_crashes(ask):

@@ -184,4 +184,5 @@ def test_a_monthly_job_is_not_expected_to_run_each_night(monkeypatch: Patch) -> 
         backup_scenario("", THIS_MORNING, monthly, good, add_backup_task(due, 300, node="pve2")),
         monkeypatch,
     )
-    assert '7 of 7 machines were backed up to storage "nas" between 2026-11-30' in result.text
+    assert '7 of 7 machines in the backup job were backed up to storage "nas"' in result.text
+    assert 'to storage "nas" between 2026-11-30' in result.text

@@ -8,8 +8,6 @@ from aiohttp import web
 
 from src.client import ProxmoxClient
 from src.settings import Settings
-from src.transport.api import wait_for_result
-from tests.support.process import HANG_TIMEOUT
 
 CALL_COUNT = 20
 MAX_DELAY = 0.01  # seconds
@@ -25,14 +23,8 @@ FORBIDDEN_PATHS = (
 
 
 @pytest.fixture
-def client_with_refused_requests(sample_cluster, configured, monkeypatch):
+def client_with_refused_requests(sample_cluster, configured):
     """Provide a client for a cluster that refuses some requests, each after a random delay."""
-    # On a busy computer, the first call's TLS handshakes can take longer than the 3 s that details
-    # get. Its answer then rightly lists timeouts, which are not what these tests compare.
-    monkeypatch.setattr(
-        "src.transport.reader.wait_for_result",
-        lambda request, _: wait_for_result(request, HANG_TIMEOUT),
-    )
     delays = random.Random(0)
 
     async def refuse(request):

@@ -354,7 +354,7 @@ def test_a_machines_timeline_has_only_the_backups_of_that_machine(call_on_health
     ]
     result = call_on_healthy_cluster(manual, *hourly, tool="list_machines", name="web")
     backups = [event["text"] for event in result.data["timeline"] if "back" in event["text"]]
-    assert backups == ['Mon 18:00 alice@pve backed up VM 100 (web) to storage "nas".']
+    assert backups == ['Mon 18:00 to 18:01 alice@pve backed up VM 100 (web) to storage "nas".']
 
 
 def test_only_the_content_has_the_recent_events_of_several_machines(

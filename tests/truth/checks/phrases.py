@@ -128,7 +128,9 @@ NO_START = re.compile(r"no start is on record")
 BACKUP = re.compile(r"[Bb]ackup")
 UNREAD_BACKUPS = re.compile(r"Not every successful")
 STOP_MODE_TALLY = re.compile(r"(?P<count>\d+|it) w\w+ stopped [\w ]*\(stop mode\)")
-MACHINE_TALLY = re.compile(r"(?P<good>\d+) of (?P<all>\d+) machines? \w+ backed up[^;.]*")
+MACHINE_TALLY = re.compile(
+    r"(?P<good>\d+) of (?P<all>\d+) machines? (?:in the backup jobs? )?\w+ backed up[^;.]*"
+)
 FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 # The last backup of these machines may have failed too.
 UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result|missed)")
