@@ -127,13 +127,14 @@ def test_the_short_setup_commands_have_the_same_effect_as_the_setup_script(etc_p
 
 def test_the_expire_option_from_the_readme_creates_a_token_for_30_days(etc_pve: Path) -> None:
     ((option, place),) = re.findall(r"add `(--expire .+)` after `(.+?)`", README)
+    began = int(time.time())
     assert "PROXMOX_URL" in run_setup_script(
         etc_pve, SETUP_SCRIPT.replace(f" {place} ", f" {place} {option} ")
     )
     (end,) = re.findall(
         r"token add mcp@pve mcp-token --expire (\d+)", (etc_pve / "user.cfg").read_text()
     )
-    assert 0 <= time.time() + 30 * 86_400 - int(end) < 60
+    assert began <= int(end) - 30 * 86_400 <= time.time()
 
 
 def test_the_settings_work_with_a_certificate_whose_ca_is_unknown(etc_pve: Path) -> None:

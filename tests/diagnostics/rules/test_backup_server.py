@@ -270,6 +270,7 @@ def test_a_full_datastore_is_one_problem_whichever_namespace_reports_more_use(
         for node in ("pve1", "pve2"):
             for row in recorded["before"][f"/nodes/{node}/storage"]["data"]:
                 if row["type"] == "pbs":
+                    row["total"] = 4 << 30
                     row["used"] = int(0.97 * row["total"])
                     row["used"] += extra_bytes if row["storage"] == "pbs-lab" else 0
 
