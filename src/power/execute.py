@@ -153,7 +153,8 @@ def _wait_for_other_call(request: PowerRequest, outcome: Future[PowerResult]) ->
         return outcome.result(request.reader.api.deadline - time.monotonic())
     except TimeoutError:
         message = f"The {request} has not finished. {advise_checking_later(request.before.vm_id)}"
-        return request.build_result(replace(request.before, status="unknown"), message, False)
+        result = request.build_result(request.before, message, finished=False)
+        return replace(result, status="unknown")
 
 
 def _fetch_active_task(api: Api, machine: Machine) -> Task | None:

@@ -38,8 +38,8 @@ class Progress(NamedTuple):
         exit_status: That of the action's task. It is "" while the task is running, and None if
             the task's status is unknown.
         qemu_responds: Whether the VM's QEMU answered when `machine` was read.
-        other_tasks: The machine's other power tasks, newest first. They were read before
-            `machine`. None if they were not needed, or if the request failed.
+        other_tasks: The machine's other power tasks, newest first. None if they were not needed,
+            or if the request failed.
     """
 
     machine: Machine
@@ -58,18 +58,22 @@ class Failure(NamedTuple):
 def fetch_progress(api: Api, request: PowerRequest, previous: Progress) -> Progress:
     """Read the action's task and the machine's status, and its other tasks if they matter.
 
-    The status is read after the other tasks. An older status could show the process of a start
-    that has failed since.
+    For a start, the status is read after the other tasks, because an older status could show the
+    process of a start that has failed since. For a stop it is the other way round, because an
+    older list could lack the task that is still stopping the machine.
     """
-    progress = previous
+    if request.target_status == "running" and _needs_other_tasks(request, previous):
+        progress = previous
+    else:
+        progress = _fetch_statuses(api, request, previous)
     if not _needs_other_tasks(request, progress):
-        progress = _fetch_statuses(api, request, progress)
-        if not _needs_other_tasks(request, progress):
-            return progress
+        return progress
     tasks = fetch_power_tasks(api, progress.machine)
     if tasks is not None:
         tasks = [task for task in tasks if task.upid != request.task]
-    return _fetch_statuses(api, request, progress)._replace(other_tasks=tasks)
+    if request.target_status == "running":
+        progress = _fetch_statuses(api, request, progress)
+    return progress._replace(other_tasks=tasks)
 
 
 def _needs_other_tasks(request: PowerRequest, progress: Progress) -> bool:

@@ -17,8 +17,8 @@ from .request import PowerRequest
 # These are seconds from the beginning of a call. MCP clients commonly give up after 60.
 POWER_TIMEOUT = 45.0  # no new round of polling begins after this time
 CALL_TIMEOUT = 50.0  # no response is awaited after this time
-# A container whose start has failed briefly appears to run, and a process may be that of HA's
-# next attempt. So a failure is reported only if it still stands after this time.
+# A container whose start has failed briefly appears to run, and a new process may be that of HA's
+# next attempt. So a failure is reported only once the tasks and the status have settled.
 FAILED_TASK_GRACE_SECONDS = 2.0
 
 
@@ -33,7 +33,9 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
     """
     api = request.reader.api
     progress = Progress(request.before)
-    failure_times: dict[Failure, float] = {}  # when each failure was first seen
+    last_failure: Failure | None = None
+    was_reached = False  # when `last_failure` was last seen
+    unchanged_since = 0.0  # since when both have been the same
     while True:
         progress = _keep_if_cut_off(request, progress, fetch_progress(api, request, progress))
         machine = progress.machine
@@ -43,12 +45,12 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
             message = explain_success(api, request, machine, progress.exit_status, elapsed)
             return request.build_result(machine, message)
         if failure := find_failure(request, progress):
-            age = elapsed - failure_times.setdefault(failure, elapsed)
+            if (failure, is_reached) != (last_failure, was_reached):
+                last_failure, was_reached, unchanged_since = failure, is_reached, elapsed
             may_succeed = may_still_succeed(request, progress, is_reached)
-            if _is_final(request, failure, may_succeed, age, elapsed):
+            if _is_final(request, failure, may_succeed, elapsed - unchanged_since, elapsed):
                 raise explain_failure(api, request, machine, failure)
         if elapsed > POWER_TIMEOUT:
-            last_failure = next(reversed(failure_times), None)
             return explain_unfinished(api, request, progress, last_failure, POWER_TIMEOUT)
         time.sleep(min(1.0, 0.1 + elapsed / 4))
         if machine.status == "unknown":  # only waiting may move to another node of the cluster
@@ -67,7 +69,7 @@ def _keep_if_cut_off(request: PowerRequest, previous: Progress, latest: Progress
 def _is_final(
     request: PowerRequest, failure: Failure, may_succeed: bool, age: float, elapsed: float
 ) -> bool:
-    """Whether to report a failure now. It was first seen `age` seconds ago."""
+    """Whether to report a failure now. Nothing has changed for `age` seconds."""
     if elapsed > POWER_TIMEOUT:  # an attempt that HA will repeat leaves the action unfinished
         return failure.upid == request.task or not may_succeed
     return age > FAILED_TASK_GRACE_SECONDS and not may_succeed

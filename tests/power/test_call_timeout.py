@@ -1,7 +1,10 @@
 """Test that a power call ends before an MCP client gives up, however slow Proxmox is."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from tests.support.changing_cluster import new_client
 from tests.support.replay import Replay, load_recording
 from tests.support.scenarios import Scenario
 from tests.support.transcripts import run_scenario
@@ -58,3 +61,22 @@ def test_a_post_that_is_cut_off_has_an_unknown_outcome(monkeypatch):
     )
     assert "so the outcome is unknown" in answer.text
     assert len(replay.posts) == 1
+
+
+def test_a_call_does_not_wait_beyond_its_own_deadline_for_the_call_that_it_joined(monkeypatch):
+    Replay(load_recording("vm-start"), at=0).start(monkeypatch)
+    timeouts = []
+
+    def result(timeout):
+        timeouts.append(timeout)
+        raise TimeoutError
+
+    def join(_, request):
+        request.joined_outcome = SimpleNamespace(result=result)
+        request.was_in_progress = True
+
+    monkeypatch.setattr("src.power.execute.PowerCall.join", join)
+    action = load_recording("vm-start")["action"]
+    outcome = new_client().set_machine_state(action["node"], action["vm_id"], "start")
+    assert timeouts == [pytest.approx(50, abs=1)]
+    assert (outcome.status, outcome.changed, outcome.finished) == ("unknown", False, False)

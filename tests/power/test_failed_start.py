@@ -233,3 +233,50 @@ def test_a_second_start_does_not_take_a_lost_task_list_for_an_empty_one(monkeypa
     answer, replay = call(monkeypatch, recorded, at=120)
     assert "Whether it has booted is not confirmed" in answer.text
     assert not replay.posts
+
+
+@pytest.mark.parametrize("second_try", range(14, 20))
+def test_the_process_of_the_second_try_is_not_blamed_on_the_first(monkeypatch, second_try):
+    """The second try begins after Proxmox has built the task list, which takes 3 s to arrive."""
+    recorded = load_action_with_follow_up("hastart")
+    running = next(row for row in recorded["after"] if row["path"].endswith("/current"))
+    running["t"] = second_try
+    list_start(recorded, 2, "start failed: QEMU exited with code 1")
+    list_start(recorded, second_try, "RUNNING", began=START_TIME + second_try)
+    list_start(recorded, second_try + 6, "OK", began=START_TIME + second_try)
+    for row in recorded["after"][-3:]:
+        row["seconds"] = 3
+    answer, _ = call(monkeypatch, recorded)
+    assert not answer.is_error, answer.text
+    assert answer.data["finished"]
+
+
+def test_a_start_just_before_a_reboot_does_not_confirm_it(monkeypatch):
+    recorded = load_action_with_follow_up("qmreboot")
+    list_start(recorded, 0, "OK", began=START_TIME - 3)
+    assert not call(monkeypatch, recorded, "reboot_machine")[0].data["finished"]
+
+
+def test_a_responding_qemu_does_not_turn_a_failed_reboot_into_a_success(monkeypatch):
+    recorded = load_action_with_follow_up("qmreboot")
+    get_task_status(recorded)["data"]["exitstatus"] = "VM quit/powerdown failed - got timeout"
+    let_qemu_respond(recorded)
+    assert call(monkeypatch, recorded, "reboot_machine")[0].is_error
+
+
+def test_a_start_that_is_still_running_after_the_wait_may_yet_fail(monkeypatch):
+    recorded = load_action_with_follow_up("hastart")
+    list_start(recorded, 1, "RUNNING")
+    answer, _ = call(monkeypatch, recorded)
+    assert "The start task is still running and may yet fail." in answer.text
+    assert "QEMU" not in answer.text
+
+
+def test_a_status_that_the_end_of_the_call_cuts_off_is_not_a_silent_node(monkeypatch):
+    recorded = load_action_with_follow_up("qmreboot")
+    running = next(row for row in recorded["after"] if row["path"].endswith("/current"))
+    recorded["after"].append(running | {"t": 43, "seconds": 4})
+    recorded["after"].append({"t": 43, "path": TASKS, "status": 200, "hangs": True})
+    answer, replay = call(monkeypatch, recorded, "reboot_machine")
+    assert replay.clock.now == pytest.approx(50)
+    assert (answer.data["status"], answer.data["finished"]) == ("running", False)

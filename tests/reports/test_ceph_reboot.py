@@ -315,7 +315,7 @@ def test_the_renamed_crush_host_of_another_node_matters_only_if_its_node_is_unkn
     assert AGREES in " ".join(advise(monkeypatch, state, "pve1", *verdicts))
     lost = set_response("/cluster/ceph/metadata", None, 500, "got timeout")
     lines = advise(monkeypatch, state, "pve1", *verdicts, lost)
-    assert "The node of osd.2, osd.3 is unknown. Run ceph osd ok-to-stop with" in lines[0]
+    assert "The node of osd.2, osd.3 is unknown. Run ceph osd ok-to-stop first, with" in lines[0]
     assert AGREES not in " ".join(lines)
 
 
@@ -328,3 +328,10 @@ def test_the_lists_of_daemons_and_rules_are_requested_together(monkeypatch):
     ]
     assert len(requests) == 5
     assert max(r.sent for r in requests) < min(r.answered for r in requests)
+
+
+def test_nothing_is_approved_if_the_shutdown_of_another_node_would_go_unnoticed(monkeypatch):
+    lines = advise(monkeypatch, "healthy", "pve2", set_response("/cluster/tasks", None, 500))
+    assert lines[0].startswith("Whether Ceph can spare pve2 is unknown. The running tasks could")
+    assert lines[1].startswith("Whether the cluster keeps quorum without pve2 is unknown. The runn")
+    assert AGREES not in " ".join(lines)

@@ -145,4 +145,5 @@ def test_a_qdevice_that_quorum_does_not_need_adds_no_qualifier(ask):
 def test_a_cluster_that_has_no_quorum_is_not_said_to_keep_it(ask):
     lost = set_row(HA_STATUS, "id", "quorum", quorate=0)
     text = ask(lost, tool="list_machines", node="pve1").text
-    assert "without pve1 is unknown. It has no quorum now. Run pvecm status first." in text
+    assert "rebooted\n- The cluster already has NO QUORUM. Run pvecm status first." in text
+    assert "keeps quorum" not in text

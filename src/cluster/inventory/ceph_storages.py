@@ -2,17 +2,33 @@
 
 import re
 from collections.abc import Collection
+from typing import NamedTuple
 
 from ...models import ProxmoxError
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_rows
 from .ceph import CephStatus
+from .guest_config import parse_ip
 from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 
 CEPH_TYPES = ("rbd", "cephfs")
 # Ceph is still installed, but its configuration was purged, or its last monitor was removed.
 PURGED_ERROR = "pveceph configuration not initialized"
 NO_MONITOR_ERROR = "rados_connect failed"
+REJECTED_ERROR = "Permission denied"  # a monitor has answered
+
+
+class OwnStorages(NamedTuple):
+    """The node and the name of each storage on the cluster's own Ceph.
+
+    Attributes:
+        certain: Those that name no monitors, or the cluster's own.
+        possible: Those whose monitors cannot be compared: they are given as DNS names, or Ceph's
+            status is missing.
+    """
+
+    certain: list[tuple[str, str]]
+    possible: list[tuple[str, str]]
 
 
 def fetch_ceph_storages(
@@ -37,24 +53,30 @@ def fetch_ceph_pools_by_storage(reader: ClusterReader) -> dict[str, set[str]]:
 
 def fetch_own_ceph_storages(
     reader: ClusterReader, status: CephStatus, types: Collection[str] = CEPH_TYPES
-) -> list[tuple[str, str]]:
-    """Return the node and the name of each Ceph storage that is not known to be external.
+) -> OwnStorages:
+    """Return the Ceph storages that are not known to be external.
 
     A storage on an external Ceph names its monitors. One on the cluster's own Ceph may do so too.
     """
     storages = fetch_ceph_storages(reader, types)
     if not storages:
-        return []
-    own_monitors = set()
+        return OwnStorages([], [])
+    own_monitors = set(reader.nodes)
     for monitor in parse_rows(status.get("monmap", {}).get("mons")):
         own_monitors |= {monitor["name"], _parse_host(monitor["addr"])}
-    external = {
-        row["storage"]
+    monitors_by_storage = {
+        row["storage"]: set(map(_parse_host, re.findall(r"[^\s,;]+", row["monhost"])))
         for row in reader.fetch_list(STORAGE_CONFIGS)
         if "monhost" in row
-        and own_monitors.isdisjoint(map(_parse_host, re.split(r"[\s,;]+", row["monhost"])))
     }
-    return [(node, name) for node, name in storages if name not in external]
+    result = OwnStorages([], [])
+    for node, name in storages:
+        monitors = monitors_by_storage.get(name)
+        if not monitors or monitors & own_monitors:
+            result.certain.append((node, name))
+        elif not (status and all(map(parse_ip, monitors))):
+            result.possible.append((node, name))
+    return result
 
 
 def _parse_host(address: str) -> str:
@@ -76,6 +98,19 @@ def probe_storages_known(reader: ClusterReader) -> bool:
 
 def probe_abandoned(reader: ClusterReader, error: ProxmoxError) -> bool:
     """Whether the error of a request for Ceph's status comes from a Ceph that nothing uses."""
-    if PURGED_ERROR not in error.detail and NO_MONITOR_ERROR not in error.detail:
+    is_purged = PURGED_ERROR in error.detail
+    has_no_monitor = NO_MONITOR_ERROR in error.detail and REJECTED_ERROR not in error.detail
+    if not (is_purged or has_no_monitor) or not probe_storages_known(reader):
         return False
-    return probe_storages_known(reader) and not fetch_own_ceph_storages(reader, status={})
+    storages = fetch_own_ceph_storages(reader, status={})
+    if storages.certain:
+        return False
+    # A storage that works without the cluster's own monitors is external.
+    available = {
+        (row["node"], row["storage"])
+        for row in reader.fetch_list(CLUSTER_STORAGE)
+        if row["type"] == "storage" and row.get("status") == "available"
+    }
+    return is_purged or all(
+        key in available for key in storages.possible if key[0] in reader.online
+    )

@@ -93,14 +93,19 @@ def fetch_ha_targets(
     """Return those of the `nodes` that HA may choose for a machine.
 
     HA takes the nodes with the highest priority, and only then removes those that have a machine
-    which must be kept apart (`select_service_node` in pve-ha-manager).
+    which must be kept apart (`select_service_node` in pve-ha-manager). A stopped machine keeps
+    none away. Machines that HA keeps together share their rules.
     """
-    occupied: set[str] = set()
+    group = [machine]
     for rule in fetch_ha_rules(reader, [machine]):
+        if rule.get("type") == "resource-affinity" and rule.get("affinity") != "negative":
+            group += (other for other in all_machines if _is_in_rule(other, rule))
+    occupied: set[str] = set()
+    for rule in fetch_ha_rules(reader, group):
         if rule.get("type") != "resource-affinity":
             nodes = _select_preferred_nodes(rule, nodes)
         elif rule.get("affinity") == "negative":
-            occupied |= {other.node for other in all_machines if _is_in_rule(other, rule)}
+            occupied |= {m.node for m in all_machines if m.runs and _is_in_rule(m, rule)}
     return nodes - occupied
 
 

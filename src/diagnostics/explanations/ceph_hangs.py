@@ -93,8 +93,8 @@ def _find_blocked_requests(checks: Row) -> Hang | None:
     match = BLOCKED_OSD_REQUEST.search(get_check_summary(checks.get("SLOW_OPS", {})))
     if not match or int(match[1]) <= MAX_REQUEST_DELAY:
         return None
-    cause = "Ceph has blocked requests to OSDs for over a minute"
-    return Hang(("SLOW_OPS",), cause, "hang if they use those OSDs")
+    cause = "Ceph has blocked requests for over a minute"
+    return Hang(("SLOW_OPS",), cause, "hang if they use the OSDs with slow ops")
 
 
 def explain_hang(reader: ClusterReader, hang: Hang, storages: set[str]) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 
 from ...cluster.inventory.guest_config import GuestConfig
 from ...cluster.inventory.storages import (
-    SHORT_TIMEOUT_NODE_STORAGE,
+    NODE_STORAGE,
     StorageEndpoint,
     fetch_node_storages,
     list_node_storages,
@@ -61,10 +61,11 @@ def fetch_storage_problems(
         elif storage.is_full:
             problems[key] = f"{format_percent(storage.fullness)} full"
     # Only a node's complete list has the storages that are not enabled there.
-    nodes = {node for node, _ in used.difference(list_node_storages(storages))}
-    for node, row in reader.fetch_node_rows(SHORT_TIMEOUT_NODE_STORAGE, nodes):
-        if not parse_bool(row.get("enabled", 1)):
-            problems[node, row["storage"]] = "not enabled on this node"
+    unlisted = used.difference(list_node_storages(storages))
+    if unlisted and not reader.probe_lacks_privilege("/storage", "Datastore.Audit"):
+        for node, row in reader.fetch_node_rows(NODE_STORAGE, {node for node, _ in unlisted}):
+            if not parse_bool(row.get("enabled", 1)):
+                problems[node, row["storage"]] = "not enabled on this node"
     return problems
 
 

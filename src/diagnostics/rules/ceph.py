@@ -52,22 +52,21 @@ def check_ceph(context: RuleContext) -> Iterator[Finding]:
 
 def _check_missing_status(reader: ClusterReader, error: ProxmoxError) -> Iterator[Finding]:
     """Report a Ceph that does not respond. After a purge, the nodes still say that they have it."""
-    storages = fetch_ceph_storages(reader)
     if probe_abandoned(reader, error):
         if NO_MONITOR_ERROR in error.detail:
             text = (
-                f"Ceph is set up, but has no reachable monitor, and no storage uses it. "
-                f"{error.cause} If Ceph is still needed, check the ceph-mon services."
+                f"Ceph is set up, but cannot be reached, and no storage uses it. {error.cause} "
+                "If Ceph is still needed, check the ceph-mon services."
             )
             yield Finding(Severity.NOTICE, text)
-    elif not storages and probe_storages_known(reader):
+    elif not fetch_ceph_storages(reader) and probe_storages_known(reader):
         text = f"Ceph is not responding. No storage uses it. {error.cause}"
         yield Finding(Severity.WARNING, f"{text} {NO_RESPONSE_ADVICE}")
     else:
-        # Without the status, a storage that names the cluster's own monitors looks external.
-        storages = fetch_own_ceph_storages(reader, status={}) or storages
+        own = fetch_own_ceph_storages(reader, status={})
         text = f"Ceph is not responding, so machines with Ceph disks may hang. {error.cause}"
-        yield Finding(Severity.CRITICAL, f"{text} {NO_RESPONSE_ADVICE}", storages=storages)
+        text += f" {NO_RESPONSE_ADVICE}"
+        yield Finding(Severity.CRITICAL, text, storages=own.certain, suspects=own.possible)
 
 
 def _check_health(reader: ClusterReader, status: CephStatus) -> Finding:
@@ -84,11 +83,13 @@ def _check_health(reader: ClusterReader, status: CephStatus) -> Finding:
     text = join_present(down_osds, f"{health}.", _describe_muted_checks(muted), separator=" ")
     if level == "HEALTH_OK" and not (hangs or down_osds):
         return Finding(Severity.OK, text)
-    storages = fetch_own_ceph_storages(reader, status)
+    own = fetch_own_ceph_storages(reader, status)
     if hangs:
-        text = f"{explain_hang(reader, hangs[0], {name for _, name in storages})} {text}"
+        text = f"{explain_hang(reader, hangs[0], {name for _, name in own.certain})} {text}"
     severity = Severity.CRITICAL if hangs or level == "HEALTH_ERR" else Severity.WARNING
-    return Finding(severity, f"{text} See Datacenter > Ceph.", storages=storages)
+    return Finding(
+        severity, f"{text} See Datacenter > Ceph.", storages=own.certain, suspects=own.possible
+    )
 
 
 def _describe_muted_checks(checks: Row) -> str:

@@ -75,14 +75,16 @@ def _check_hanging_storages(context: RuleContext, storages: list[Storage]) -> It
 
 def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
     """Say why a storage is inactive, if that is known, and give the next step."""
-    if storage.type == "lvmthin" and (text := _explain_missing_thin_pool(context, storage, nodes)):
-        return text
+    failure = ""
+    advice = format_command_advice(nodes, "pvesm status")
     task = _fetch_current_failure(context, storage.storage, nodes)
-    if not (task and task.status):
-        return format_command_advice(nodes, "pvesm status")
-    when = context.reader.fetch_time_formatter().format_when(task.end_time)
-    advice = _advise_on_error(task.status, nodes)
-    return f"A task on {task.node} failed {when}: {quote(task.status)}. {advice}"
+    if task and task.status:
+        when = context.reader.fetch_time_formatter().format_when(task.end_time)
+        failure = f"A task on {task.node} failed {when}: {quote(task.status)}."
+        advice = _advise_on_error(task.status, nodes)
+    if storage.type == "lvmthin":
+        advice = _explain_missing_thin_pool(context, storage, nodes) or advice
+    return join_present(failure, advice, separator=" ")
 
 
 def _advise_on_error(error: str, nodes: list[str]) -> str:
@@ -95,7 +97,8 @@ def _advise_on_error(error: str, nodes: list[str]) -> str:
 def _explain_missing_thin_pool(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
     """Name those of the `nodes` that lack a storage's thin pool, or return "" if none does.
 
-    A node that joins a cluster gets the cluster's storages, whatever its own disks are.
+    A node that joins a cluster gets the cluster's storages, whatever its own disks are. But a
+    pool also disappears if its disk fails.
     """
     reader = context.reader
     configs = {row["storage"]: row for row in reader.fetch_list(STORAGE_CONFIGS)}
@@ -104,15 +107,26 @@ def _explain_missing_thin_pool(context: RuleContext, storage: Storage, nodes: li
     lacking = [node for node in nodes if _probe_lacks_thin_pool(reader, node, pool)]
     if not lacking:
         return ""
+    if len(reader.nodes) == 1 or _probe_may_hold_disks(context, storage.storage, lacking):
+        advice = f"A disk may have failed. {format_command_advice(lacking, 'lsblk')}"
+    else:
+        advice = "Restrict the storage to the nodes that have the pool, in Datacenter > Storage."
     others = [node for node in nodes if node not in lacking]
     return join_present(
         "Its thin pool",
         pool and quote(sanitize(pool)),
         f"does not exist on {join_truncated(lacking)}.",
-        "Restrict the storage to the nodes that have the pool, in Datacenter > Storage.",
+        advice,
         others and f"Run pvesm status on {join_truncated(others)}.",
         separator=" ",
     )
+
+
+def _probe_may_hold_disks(context: RuleContext, storage: str, nodes: list[str]) -> bool:
+    """Whether a machine on one of the nodes has a disk on a storage, or that is unknown."""
+    machines = [machine for machine in context.fetch_all_machines() if machine.node in nodes]
+    configs = fetch_configs(context.reader, machines).values()
+    return len(configs) < len(machines) or any(storage in config.storages for config in configs)
 
 
 def _probe_lacks_thin_pool(reader: ClusterReader, node: str, pool: str) -> bool:

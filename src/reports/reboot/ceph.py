@@ -4,7 +4,7 @@ The API can ask Ceph about only one daemon at a time. Ceph's agreement for each 
 the node only if no daemon of the node stands in for another.
 """
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from ...cluster.inventory.ceph import (
     CEPH_HOSTS,
@@ -38,7 +38,7 @@ from ...models import ProxmoxError
 from ...text.formatting import inflect, join_present, join_truncated
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
-from .situation import Advice, Reboot
+from .situation import UNKNOWN_TASKS, Advice, Reboot
 
 DaemonsByService = dict[str, list[Daemon] | ProxmoxError]
 
@@ -176,14 +176,18 @@ def _explain_unchecked_placement(reader: ClusterReader, host: str, osds: list[Da
     return ""
 
 
-def _describe_doubt(node: str, service: str, reason: str, ids: Iterable[str]) -> str:
+def _describe_doubt(node: str, service: str, reason: str, ids: Sequence[str]) -> str:
     """Name the command that asks about all daemons at once. `ids` is empty if they are unknown."""
     noun = NOUN_BY_SERVICE[service]
-    arguments = " ".join(ids) or f"with the IDs of all {noun} on {node}"
+    command = f"ceph {service} ok-to-stop"
+    if ids:
+        advice = f"Run {command} {' '.join(ids)} first."
+    else:
+        advice = f"Run {command} first, with the IDs of all of {node}'s {noun}."
     effect = "CephFS" if service == "mds" else "I/O"
     return (
         f"Whether Ceph can spare the {noun} on {node} is unknown, so the reboot may stop {effect} "
-        f"on all nodes. {reason} Run ceph {service} ok-to-stop {arguments} first."
+        f"on all nodes. {reason} {advice}"
     )
 
 
@@ -195,8 +199,8 @@ def _explain_refusals(reboot: Reboot, status: CephStatus, refusals: list[Refusal
         consequence = f"Without {daemon.name}, {CONSEQUENCE_BY_SERVICE[daemon.service]}"
         sentences.append(join_present(consequence, reason and quote(reason), separator=": ") + ".")
     types = ("cephfs",) if is_only_cephfs else CEPH_TYPES
-    storages = fetch_own_ceph_storages(reboot.reader, status, types)
-    names = format_storage_names(name for _, name in storages)
+    own = fetch_own_ceph_storages(reboot.reader, status, types)
+    names = format_storage_names(name for _, name in own.certain + own.possible)
     if names and is_only_cephfs:
         sentences.append(f"Anything that uses {names} may hang. RBD does not need this daemon.")
     elif names:
@@ -212,10 +216,7 @@ def _explain_other_shutdowns(reboot: Reboot, daemons: list[Daemon]) -> str:
             "appears to be shutting down. Ceph's safety check does not foresee that."
         )
     if not reboot.are_tasks_known:
-        return (
-            f"Whether Ceph can spare {reboot.node} is unknown, because another of its nodes may "
-            "be shutting down. Check the cluster's running tasks first."
-        )
+        return f"Whether Ceph can spare {reboot.node} is unknown. {UNKNOWN_TASKS}"
     return ""
 
 

@@ -12,7 +12,7 @@ from ...diagnostics.explanations.quorum import explain_two_vote_exceptions
 from ...text.formatting import join_present, join_truncated
 from ...transport.endpoints import HA_STATUS
 from ...transport.quorum import fetch_nodes_with_active_watchdog, fetch_quorum
-from .situation import Advice, Reboot
+from .situation import UNKNOWN_TASKS, Advice, Reboot
 
 
 def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
@@ -27,6 +27,8 @@ def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
     votes = fetch_votes_without(reader, {reboot.node, *reboot.leaving})
     if not votes.is_quorate:
         return Advice(risks=[_explain_lost_quorum(reboot, votes, absent)])
+    if fetch_quorum(reader)[1] is False:  # some votes are missing that we cannot see
+        return Advice(risks=["The cluster already has NO QUORUM. Run pvecm status first."])
     if doubt := _explain_doubt(reboot, votes):
         return Advice(risks=[f"{unknown} {doubt}"])
     text = join_present(
@@ -45,8 +47,6 @@ def _format_votes(votes: Votes) -> str:
 def _explain_doubt(reboot: Reboot, votes: Votes) -> str:
     """Say why a sufficient count of votes cannot be trusted, and what to check, or return ""."""
     reader = reboot.reader
-    if fetch_quorum(reader)[1] is False:
-        return "It has no quorum now. Run pvecm status first."
     if reader.fetch_error(QDEVICE):
         return "The request for a QDevice's status failed. Run pvecm status first."
     if votes.rests_on_qdevice and (nodes := _fetch_nodes_with_unconfirmed_qdevice(reboot)):
@@ -56,7 +56,7 @@ def _explain_doubt(reboot: Reboot, votes: Votes) -> str:
             f"first, and check that it counts that vote.{_explain_resets(reboot)}"
         )
     if not reboot.are_tasks_known:
-        return "Another node may be shutting down. Check the cluster's running tasks first."
+        return UNKNOWN_TASKS
     return ""
 
 

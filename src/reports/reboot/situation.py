@@ -19,6 +19,10 @@ from ...transport.reader import ClusterReader
 
 MIGRATING_POLICIES = ("migrate", "unknown")
 INACTIVE_HA_STATES = ("error", "freeze")  # freeze: HA is disarmed
+UNKNOWN_TASKS = (
+    "The running tasks could not be read, so the shutdown of another node would go unnoticed. "
+    "Check the tasks in Proxmox first."
+)
 
 
 class Advice(NamedTuple):

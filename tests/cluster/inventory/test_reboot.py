@@ -482,3 +482,22 @@ def test_a_linked_clone_on_a_shared_storage_is_no_obstacle(monkeypatch):
     clone = set_response(APP_CONFIG, {"scsi0": "nas:base-900-disk-0/vm-400-disk-0"})
     text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, add_shared_storage(*NODES), clone)
     assert "Obstacles" not in text
+
+
+def test_a_machine_shares_the_node_rule_of_one_that_ha_keeps_with_it(monkeypatch):
+    together = {"type": "resource-affinity", "affinity": "positive", "resources": "vm:400,ct:402"}
+    nodes = {"type": "node-affinity", "resources": "ct:402", "nodes": "pve1,pve3", "strict": 1}
+    overrides = (MIGRATE_POLICY, ONLY_ON_PVE3, ALSO_ON_PVE1, set_response(APP_CONFIG, ON_SCRATCH))
+    for rules, holds_up in (([together, nodes], False), ([nodes], True)):
+        text = fetch_text(monkeypatch, "pve3", *overrides, set_response("/cluster/ha/rules", rules))
+        assert (HOLDS_UP in text) is holds_up
+
+
+@pytest.mark.parametrize(("other_id", "holds_up"), [(100, True), (101, False)], ids=["on", "off"])
+def test_only_a_running_machine_keeps_another_off_the_preferred_node(
+    monkeypatch, other_id, holds_up
+):
+    apart = SEPARATE_RULE | {"resources": f"vm:400,vm:{other_id}"}
+    preferred = {"type": "node-affinity", "resources": "vm:400", "nodes": "pve1"}
+    rules = set_response("/cluster/ha/rules", [apart, preferred])
+    assert (NO_ALLOWED_NODE in fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, rules)) is holds_up

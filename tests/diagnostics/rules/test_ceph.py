@@ -170,7 +170,7 @@ def test_a_transient_state_is_a_hang_only_once_ceph_reports_it(monkeypatch, stat
 LAYOUT_HANGS = [
     ("ceph-paused", "Ceph's I/O is paused, so machines", "pauserd,pausewr flag(s) set"),
     ("ceph-stale-only", "Ceph blocks I/O to 3 of 65 placement groups", "3 pgs stale"),
-    ("ceph-slow-ops", "Ceph has blocked requests to OSDs for over a minute", "have slow ops"),
+    ("ceph-slow-ops", "Ceph has blocked requests for over a minute", "have slow ops"),
 ]
 
 
@@ -225,6 +225,16 @@ def test_a_storage_on_an_external_ceph_does_not_hang(monkeypatch, state, monitor
     assert ('"other"' in problem) is hangs
 
 
+@pytest.mark.parametrize(
+    ("monitors", "is_shown"), [("ceph1.lan ceph2.lan", True), ("192.0.2.7", False)]
+)
+def test_a_hang_may_concern_a_storage_whose_monitors_are_dns_names(monkeypatch, monitors, is_shown):
+    config = set_row("/storage", "storage", "vmpool", monhost=monitors)
+    answer = replay_state(monkeypatch, "ceph/full", -1, config, tool="list_machines", name="107")
+    assert ("CRITICAL: Ceph blocks writes" in answer.text) is is_shown
+    assert ('This may concern storage "vmpool"' in answer.text) is is_shown
+
+
 PURGED = "pveceph configuration not initialized - missing '/etc/pve/ceph.conf'"
 NO_MONITOR = "rados_connect failed - No such file or directory"
 EXTERNAL_STORAGE = (RBD_STORAGE, set_row("/storage", "storage", "local", monhost="192.0.2.7"))
@@ -252,6 +262,21 @@ def test_an_abandoned_ceph_is_at_most_a_notice(ask, error, expected, arguments, 
 def test_a_ceph_that_may_be_in_use_is_not_abandoned(ask, error, storages):
     text = ask(*abandon_ceph(error), storages, tool="list_machines", node="pve2").text
     assert "CRITICAL: Ceph is not responding" in text
+    assert "the reboot may stop I/O" in text
+
+
+@pytest.mark.parametrize(
+    ("error", "overrides"),
+    [
+        (NO_MONITOR, [*EXTERNAL_STORAGE, set_resource("storage/pve1/local", status="unknown")]),
+        (NO_MONITOR, [RBD_STORAGE, set_row("/storage", "storage", "local", monhost="pve1")]),
+        ("rados_connect failed - Permission denied", []),
+    ],
+    ids=["a storage is down too", "a storage names a node", "a monitor answers"],
+)
+def test_a_ceph_that_shows_signs_of_use_is_not_abandoned(ask, error, overrides):
+    text = ask(*abandon_ceph(error), *overrides, tool="list_machines", node="pve2").text
+    assert "Ceph is not responding" in text
     assert "the reboot may stop I/O" in text
 
 

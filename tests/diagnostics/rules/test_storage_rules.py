@@ -224,3 +224,20 @@ def test_a_period_says_that_it_does_not_cover_storage_usage(ask, tool):
     line = "- past storage usage: a period does not cover it"
     assert line in ask(tool=tool, since="1h").text
     assert line not in ask(tool=tool).text
+
+
+def test_a_thin_pool_that_held_disks_may_have_failed(ask):
+    disk = set_response("/nodes/pve2/qemu/300/config?current=1", {"scsi0": "local-lvm:vm-300"})
+    text = ask(INACTIVE_THIN_STORAGE, THIN_STORAGE_CONFIG, disk).text
+    assert "does not exist on pve2. A disk may have failed. Run lsblk on pve2." in text
+    assert "Restrict" not in text
+
+
+def test_a_storage_that_is_not_enabled_is_named_although_the_complete_list_is_slow(ask):
+    def restrict(recorded):
+        set_row("/nodes/pve1/storage", "storage", "tank", type="zfspool", enabled=0)(recorded)
+        recorded["before"]["/nodes/pve1/storage"]["seconds"] = 1.5
+
+    disk = set_response("/nodes/pve1/qemu/100/config?current=1", {"scsi0": "tank:vm-100"})
+    text = ask(restrict, disk, tool="list_machines", name="100").text
+    assert "Disks on: tank (not enabled on this node)" in text
