@@ -5,6 +5,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from ...models import ProxmoxError
+from ...transport.endpoints import CLUSTER_STATUS
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_rows
 from .ceph import CephStatus
@@ -61,7 +62,8 @@ def fetch_own_ceph_storages(
     storages = fetch_ceph_storages(reader, types)
     if not storages:
         return OwnStorages([], [])
-    own_monitors = set(reader.nodes)
+    node_addresses = (row["ip"] for row in reader.fetch_list(CLUSTER_STATUS) if "ip" in row)
+    own_monitors = {*reader.nodes, *node_addresses}
     for monitor in parse_rows(status.get("monmap", {}).get("mons")):
         own_monitors |= {monitor["name"], _parse_host(monitor["addr"])}
     monitors_by_storage = {

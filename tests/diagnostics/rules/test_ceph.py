@@ -270,9 +270,13 @@ def test_a_ceph_that_may_be_in_use_is_not_abandoned(ask, error, storages):
     [
         (NO_MONITOR, [*EXTERNAL_STORAGE, set_resource("storage/pve1/local", status="unknown")]),
         (NO_MONITOR, [RBD_STORAGE, set_row("/storage", "storage", "local", monhost="pve1")]),
+        (
+            NO_MONITOR,
+            [*EXTERNAL_STORAGE, set_row("/cluster/status", "name", "pve1", ip="192.0.2.7")],
+        ),
         ("rados_connect failed - Permission denied", []),
     ],
-    ids=["a storage is down too", "a storage names a node", "a monitor answers"],
+    ids=["a storage is down too", "a node's name", "a node's address", "a monitor answers"],
 )
 def test_a_ceph_that_shows_signs_of_use_is_not_abandoned(ask, error, overrides):
     text = ask(*abandon_ceph(error), *overrides, tool="list_machines", node="pve2").text
