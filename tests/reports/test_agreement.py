@@ -16,7 +16,6 @@ from tests.support.overrides import (
 )
 from tests.support.periods import (
     build_other_call,
-    build_period_scenarios,
     build_recorded_call,
     replay_everyday,
 )
@@ -79,11 +78,10 @@ def may_concern(problem, machine):
 
 @pytest.mark.parametrize("state", STATES)
 def test_each_machine_has_the_problems_of_the_overview_that_concern_it(monkeypatch, state):
-    folder, name = state.split("/")
-    if folder == "states":
+    if state.startswith("states/"):
         scenario = build_scenarios(load_recording(state))[-1]
     else:
-        scenario = build_period_scenarios(name, folder)[-1]
+        scenario = build_recorded_call(state)
     Replay(scenario.recorded, 0).start(monkeypatch)
     client = new_client()
     overview = list_problems(client.get_overview().attention)

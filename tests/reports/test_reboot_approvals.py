@@ -12,8 +12,10 @@ from tests.support.replay import Replay, normalize_path
 
 KEEPS_QUORUM = "The cluster keeps quorum"
 CEPH_AGREES = "Ceph says that it is safe"
-# The other requests are about guests, disks and backups. Without /nodes, the whole call fails.
-ADVICE_PATH = re.compile(r"/access/|/cluster/(?!backup|jobs)|/nodes/\w+/(ceph/|status|tasks\?|rrd)")
+# The other requests are about guests, metrics, disks and backups. Without /nodes, the call fails.
+ADVICE_PATH = re.compile(
+    r"/access/|/cluster/(?!backup|jobs|metrics|san)|/nodes/\w+/(ceph/|tasks\?)"
+)
 FAULTS = {
     "timeout": {"status": 200, "hangs": True},
     "HTTP 500": {"status": 500, "reason": "got timeout"},

@@ -16,18 +16,21 @@ PERIOD_NAMES = sorted(path.stem for path in RECORDINGS.glob("periods/*.json"))
 def build_period_scenarios(name: str, folder: str = "periods") -> list[Scenario]:
     """Return a scenario for each tool call of a recording."""
     state = load_recording(f"{folder}/{name}")
-    scenarios = []
-    for position, answer in enumerate(state["answers"]):
-        before = {
-            f"/{response['path']}": _expand_rrd(response)
-            for response in state["api"]
-            if response["answer"] <= position or response["path"] == "storage"
-        }
-        now = datetime.fromisoformat(f"{answer['day']}T{answer['at']}Z").timestamp()
-        tool, _, arguments = answer["call"].partition(" ")
-        recorded = {"before": before, "now": int(now)}
-        scenarios.append(Scenario(state["truth"], recorded, tool, json.loads(arguments or "{}"), 0))
-    return scenarios
+    return [_build_scenario(state, position) for position in range(len(state["answers"]))]
+
+
+def _build_scenario(state: Row, position: int) -> Scenario:
+    responses = {
+        f"/{response['path']}": response
+        for response in state["api"]
+        if response["answer"] <= position or response["path"] == "storage"
+    }
+    before = {path: _expand_rrd(response) for path, response in responses.items()}
+    answer = state["answers"][position]
+    now = datetime.fromisoformat(f"{answer['day']}T{answer['at']}Z").timestamp()
+    tool, _, arguments = answer["call"].partition(" ")
+    recorded = {"before": before, "now": int(now)}
+    return Scenario(state["truth"], recorded, tool, json.loads(arguments or "{}"), 0)
 
 
 def build_other_call(scenario: Scenario, tool: str, **arguments: Any) -> Scenario:
@@ -39,8 +42,8 @@ def build_recorded_call(
     state: str, position: int = -1, *overrides: Override, tool: str = "", **arguments: Any
 ) -> Scenario:
     """Repeat a recorded call, or make another call at its time. Example of `state`: ceph/full."""
-    folder, name = state.split("/")
-    scenario = build_period_scenarios(name, folder)[position]
+    recording = load_recording(state)
+    scenario = _build_scenario(recording, range(len(recording["answers"]))[position])
     for override in overrides:
         override(scenario.recorded)
     return build_other_call(scenario, tool, **arguments) if tool else scenario
