@@ -280,3 +280,22 @@ def test_a_status_that_the_end_of_the_call_cuts_off_is_not_a_silent_node(monkeyp
     answer, replay = call(monkeypatch, recorded, "reboot_machine")
     assert replay.clock.now == pytest.approx(50)
     assert (answer.data["status"], answer.data["finished"]) == ("running", False)
+
+
+def test_a_responding_qemu_does_not_confirm_a_start_whose_task_is_still_running(monkeypatch):
+    recorded = load_action_with_follow_up("hastart")
+    let_qemu_respond(recorded)
+    list_start(recorded, 1, "RUNNING")
+    list_start(recorded, 20, "OK")
+    answer, replay = call(monkeypatch, recorded)
+    assert answer.data["finished"]
+    assert replay.clock.now > 20
+
+
+def test_the_uptime_of_a_container_confirms_a_start_that_the_token_cannot_see(monkeypatch):
+    recorded = load_recording("ha-ct-start")
+    vm_id, node = recorded["action"]["vm_id"], recorded["action"]["node"]
+    path = f"/nodes/{node}/tasks?vmid={vm_id}&source=all"
+    recorded["after"].append({"t": 0, "path": path, "status": 200, "data": []})
+    scenario = Scenario("", recorded, "start_machine", {"vm_id": vm_id, "node": node})
+    assert run_scenario(scenario, monkeypatch)[0].data["finished"]

@@ -335,3 +335,9 @@ def test_nothing_is_approved_if_the_shutdown_of_another_node_would_go_unnoticed(
     assert lines[0].startswith("Whether Ceph can spare pve2 is unknown. The running tasks could")
     assert lines[1].startswith("Whether the cluster keeps quorum without pve2 is unknown. The runn")
     assert AGREES not in " ".join(lines)
+
+
+def test_a_stopped_metadata_server_is_not_asked_about(monkeypatch):
+    stopped = set_row(METADATA_SERVERS, "name", "spare", host="pve3", state="stopped")
+    lines = advise(monkeypatch, "ceph-layouts/cephfs-with-standby", "pve3", stopped)
+    assert f"{AGREES} mon.pve3, osd.4, osd.5, mds.pve3, which" in " ".join(lines)

@@ -108,6 +108,7 @@ def remove_ha_machines(recorded):
     [
         ("two-nodes-ha-no-qdevice", [], 1),
         ("two-nodes-ha-no-qdevice", [remove_ha_machines], 0),
+        ("two-nodes-ha-no-qdevice", [set_row(HA_STATUS, "type", "service", state="ignored")], 0),
         ("qdevice-healthy", [], 0),
         ("qdevice-healthy", [set_response(QDEVICE, None, 500)], 0),
         ("qnetd-off", [], 0),
@@ -147,3 +148,20 @@ def test_a_cluster_that_has_no_quorum_is_not_said_to_keep_it(ask):
     text = ask(lost, tool="list_machines", node="pve1").text
     assert "rebooted\n- The cluster already has NO QUORUM. Run pvecm status first." in text
     assert "keeps quorum" not in text
+
+
+def test_a_lost_status_of_the_qdevice_is_not_taken_for_a_missing_qdevice(monkeypatch):
+    text = advise(monkeypatch, "qdevice-healthy", "pve2", set_response(QDEVICE, None, 500))
+    assert "2 needed), unless it has a QDevice, which pvecm status shows." in text
+    assert "does not run" not in text
+
+
+@pytest.mark.parametrize(
+    ("state", "may_be_lost"), [(QUORUM_LOST, True), ("two-nodes/qnetd-off", False)]
+)
+def test_without_the_ha_status_a_lost_qdevice_and_an_offline_node_put_quorum_in_doubt(
+    monkeypatch, state, may_be_lost
+):
+    text = replay_state(monkeypatch, state, 0, set_response(HA_STATUS, None, 500)).text
+    assert ("may already have lost quorum" in text) is may_be_lost
+    assert ("It may lose quorum if a node fails" in text) is not may_be_lost

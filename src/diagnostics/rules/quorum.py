@@ -42,6 +42,9 @@ def check_qdevice(context: RuleContext) -> Iterator[Finding]:
     host = sanitize(qdevice.get("QNetd host"), 80)
     if context.fetch_quorum() is False:
         consequence = "The QDevice's vote is missing."
+    elif context.reader.offline and context.reader.fetch_error(HA_STATUS):
+        # Only the HA status shows a loss of quorum that the QDevice has caused.
+        consequence = "The cluster may already have lost quorum, which pvecm status shows."
     else:
         consequence = "It may lose quorum if a node fails."
     text = (

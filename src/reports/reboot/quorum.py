@@ -79,7 +79,9 @@ def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str) -> str:
     if reader.offline:
         count += f"; offline: {join_truncated(sorted(reader.offline))}"
     verdict = f"The cluster has NO QUORUM without {absent} ({count})"
-    if votes.present == 1 and votes.total == 2:
+    if reader.fetch_error(QDEVICE):
+        verdict += ", unless it has a QDevice, which pvecm status shows"
+    elif votes.present == 1 and votes.total == 2:
         verdict += f", {explain_two_vote_exceptions(reader)}"
     sentences.append(f"{verdict}.")
     if reader.fetch_dict(QDEVICE).get("State", QDEVICE_CONNECTED) != QDEVICE_CONNECTED:

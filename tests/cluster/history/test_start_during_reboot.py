@@ -27,6 +27,12 @@ def test_a_start_during_a_reboot_belongs_to_the_reboot(monkeypatch, call, status
     assert "without a stop task" not in text
 
 
+def test_the_history_shows_the_reboot_and_its_start_as_one_event(monkeypatch):
+    answer = replay_state(monkeypatch, STATE, 0, tool="list_machines", name="201")
+    (event,) = [event for event in answer.data["timeline"] if event["time"] >= REBOOT_START]
+    assert "rebooted CT 201 (proxy)" in event["text"]
+
+
 def test_a_start_after_the_end_of_a_reboot_is_a_restart(monkeypatch):
     text = replay_state(monkeypatch, STATE, 0, edit_reboot(endtime=REBOOT_START + 2)).text
     assert "WARNING: HA restarted CT 201 (proxy)" in text

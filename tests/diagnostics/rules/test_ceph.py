@@ -372,3 +372,8 @@ def test_a_storage_whose_pool_is_unknown_may_be_the_full_one(monkeypatch):
     lost = set_response("/storage", None, 500, "got timeout")
     answer = replay_state(monkeypatch, "ceph/pool-at-quota", 0, lost)
     assert '"vmpool" hang when they write' in answer.text
+
+
+def test_a_ceph_is_not_abandoned_if_storages_are_hidden_from_the_token(ask):
+    permissions = set_response("/access/permissions", {"/": {"Sys.Audit": 1}})
+    assert "CRITICAL: Ceph is not responding" in ask(*abandon_ceph(NO_MONITOR), permissions).text

@@ -241,3 +241,9 @@ def test_a_storage_that_is_not_enabled_is_named_although_the_complete_list_is_sl
     disk = set_response("/nodes/pve1/qemu/100/config?current=1", {"scsi0": "tank:vm-100"})
     text = ask(restrict, disk, tool="list_machines", name="100").text
     assert "Disks on: tank (not enabled on this node)" in text
+
+
+def test_a_standalone_host_is_not_told_to_restrict_a_storage_to_other_nodes(ask):
+    only_pve2 = set_response("/nodes", [{"node": "pve2", "status": "online"}])
+    text = ask(INACTIVE_THIN_STORAGE, THIN_STORAGE_CONFIG, only_pve2).text
+    assert "does not exist on pve2. A disk may have failed." in text
