@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from dataclasses import replace
 from typing import NamedTuple, TypedDict
 
-from ...models import Disk
+from ...models import Disk, share
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl, is_answered
 from ...transport.endpoint import DETAIL_TIMEOUT, PROBE_TIMEOUT, Cost, Endpoint
@@ -38,7 +38,6 @@ class DeviceTree(TypedDict, total=False):
     leaf: Flag
     children: list["DeviceTree"]
     # ZFS only
-    health: str
     state: str
     status: str
     action: str
@@ -47,6 +46,19 @@ class DeviceTree(TypedDict, total=False):
     read: Number
     write: Number
     cksum: Number
+
+
+class ZfsPoolRow(TypedDict, total=False):
+    """A row of nodes/{node}/disks/zfs.
+
+    The sizes are raw: they include raidz's parity and ZFS's own reserve, and omit reservations. So
+    they say how full a pool is, but not how much more it can take.
+    """
+
+    name: str
+    health: str
+    size: Number
+    alloc: Number
 
 
 class ThinPoolRow(TypedDict, total=False):
@@ -59,6 +71,15 @@ class ThinPoolRow(TypedDict, total=False):
 
 
 WORN_OUT_RATIO = 0.85  # of an SSD's rated life
+ZFS_POOL = "ZFS pool"  # a kind of group that a disk can be in
+ZFS_POOL_NOTICE_RATIO = 0.85  # of a pool's raw size
+ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
+    "logs": "log device",
+    "cache": "cache device",
+    "spares": "spare",
+    "special": "special device",
+    "dedup": "dedup device",
+}
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
 UNREADABLE_SMART_STATES = ("SMART Disabled", "UNKNOWN!")  # Proxmox passes these on from smartctl
 # These SATA SSDs report the used share of their life as `wearout`, or always 100. The names are
@@ -81,7 +102,7 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     follow_up=start_smart_queries,
 )
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
-ZFS_POOLS: Endpoint[list[DeviceTree]] = Endpoint(
+ZFS_POOLS: Endpoint[list[ZfsPoolRow]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
 )
 THIN_POOLS: Endpoint[list[ThinPoolRow]] = Endpoint(
@@ -176,6 +197,23 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
     ]
 
 
+class ZfsPoolUsage(NamedTuple):
+    """How full a ZFS pool is, as the allocated fraction of its raw size."""
+
+    node: str
+    name: str
+    fullness: float
+
+
+def fetch_nearly_full_zfs_pools(
+    reader: ClusterReader, nodes: Collection[str]
+) -> Iterator[ZfsPoolUsage]:
+    for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes):
+        fullness = share(parse_int(row.get("alloc")), parse_int(row.get("size")))
+        if fullness >= ZFS_POOL_NOTICE_RATIO:
+            yield ZfsPoolUsage(node, sanitize(row.get("name")), fullness)
+
+
 def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
     """Yield the disks in the nested device tree of a ZFS pool or a volume group."""
     if parse_bool(group.get("leaf")):
@@ -184,10 +222,19 @@ def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
         yield from iter_leaf_devices(child)
 
 
+def iter_zfs_devices(pool: DeviceTree) -> Iterator[tuple[str, DeviceTree]]:
+    """Yield each disk of a ZFS pool with its role, which is "" for a data disk."""
+    for section in parse_rows(pool.get("children")):
+        # The section with the data disks has a state, and the pool's name, which may be "cache".
+        role = "" if "state" in section else ZFS_ROLE_BY_SECTION.get(section.get("name", ""), "")
+        for device in iter_leaf_devices(section):
+            yield role, device
+
+
 def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> tuple[str, str] | None:
     """Return the kind and name of the ZFS pool or LVM volume group that has a disk, if any."""
     reader.prefetch(VOLUME_GROUPS, nodes=[node])
-    members = {("ZFS pool", pool.name): pool.details for pool in fetch_zfs_pools(reader, [node])}
+    members = {(ZFS_POOL, pool.name): pool.details for pool in fetch_zfs_pools(reader, [node])}
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
         members["volume group", sanitize(row.get("name"))] = row
     # A member disk is listed by device path, or by an ID that contains its serial number or WWN.

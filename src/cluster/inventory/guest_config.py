@@ -108,6 +108,7 @@ class GuestConfig(NamedTuple):
     networks: tuple[str, ...]  # Example: vmbr0 VLAN 20
     has_snapshots: bool
     cpu_limit: float  # in cores, 0 if unlimited
+    bind_mounts: list[str]  # the paths on the node that a container mounts
 
     @property
     def disks(self) -> list[Volume]:
@@ -160,6 +161,7 @@ def parse_config(config: Row) -> GuestConfig:
     """Parse the configuration of a VM or a container."""
     volumes = []
     devices = []
+    lxc_mounts = _parse_lxc_mounts(config)
     for option, value in sorted(config.items()):
         prefix = option.rstrip("0123456789")
         if prefix not in VOLUME_KINDS and prefix not in DEVICE_KINDS:
@@ -191,13 +193,21 @@ def parse_config(config: Row) -> GuestConfig:
     ]
     return GuestConfig(
         volumes,
-        devices + _parse_lxc_mounts(config),
+        devices + lxc_mounts,
         starts_at_boot=parse_bool(config.get("onboot")),
         addresses=_parse_configured_addresses(interfaces),
         networks=tuple(_format_network(row) for row in interfaces if "bridge" in row),
         has_snapshots="parent" in config,
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
+        bind_mounts=_parse_bind_mounts(config) + [mount.name for mount in lxc_mounts],
     )
+
+
+def _parse_bind_mounts(config: Row) -> list[str]:
+    """Return the host paths of a container's mount points, even of those marked as shared."""
+    mount_points = (_parse_properties(config[o]) for o in config if re.fullmatch(r"mp\d+", o))
+    sources = (mount_point.get("") or mount_point.get("volume", "") for mount_point in mount_points)
+    return [source for source in sources if source.startswith("/")]
 
 
 def _parse_lxc_mounts(config: Row) -> list[Device]:

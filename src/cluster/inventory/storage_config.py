@@ -32,3 +32,15 @@ STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint(
 )
 # The storage rows alone are faster to fetch than all of /cluster/resources.
 CLUSTER_STORAGE = replace(RESOURCES, path="cluster/resources?type=storage")
+
+
+def parse_pool(config: StorageConfig) -> str:
+    """Return a storage's volume group or ZFS pool, if the storage is in one."""
+    return parse_pool_from_path(
+        config.get("vgname") or config.get("pool") or config.get("path") or ""
+    )
+
+
+def parse_pool_from_path(path: str) -> str:
+    """Return the ZFS pool that a dataset or directory would be in. Pools are mounted at /NAME."""
+    return path.strip("/").partition("/")[0]

@@ -1,4 +1,4 @@
-"""Storages: their state on each node, the space that they share, and when they will be full."""
+"""Storages: their state on each node, the pools that they are in, and when they will be full."""
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
@@ -11,11 +11,9 @@ from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Cost, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_number, parse_rows
-from .ceph import CEPH_POOLS, fetch_ceph_host
-from .ceph_storages import CEPH_TYPES, fetch_ceph_pools_by_storage
 from .disks import ZFS_POOLS
 from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
-from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, StorageConfig
+from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, parse_pool
 
 StorageEndpoint = Endpoint[list[StorageRow]]
 
@@ -38,10 +36,6 @@ FORECAST_HORIZON_DAYS = 365
 FORECAST_MAX_USAGE_RATIO = 0.98
 TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
-# The types that can share a file system. "" stands for a node's root disk.
-FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
-# A node measures its storages one after the other, so their free space can differ slightly.
-MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
 
 
 def fetch_node_storages(
@@ -94,14 +88,8 @@ def fetch_storages_in_pool(reader: ClusterReader, node: str, name: str) -> list[
     return sorted(
         (node, str(row["storage"]))
         for row in reader.fetch_list(STORAGE_CONFIGS)
-        if name == _parse_pool(row) and node in str(row.get("nodes") or node).split(",")
+        if name == parse_pool(row) and node in str(row.get("nodes") or node).split(",")
     )
-
-
-def _parse_pool(config: StorageConfig) -> str:
-    """Return a storage's volume group or ZFS pool. A pool is mounted at /NAME by default."""
-    location = config.get("vgname") or config.get("pool") or config.get("path") or ""
-    return location.strip("/").partition("/")[0]
 
 
 def fetch_untraced_storages(reader: ClusterReader, node: str) -> list[tuple[str, str]]:
@@ -110,7 +98,7 @@ def fetch_untraced_storages(reader: ClusterReader, node: str) -> list[tuple[str,
     traced = {
         row["storage"]
         for row in reader.fetch_list(STORAGE_CONFIGS)
-        if "path" not in row or _parse_pool(row) in pools
+        if "path" not in row or parse_pool(row) in pools
     }
     return [
         (node, storage.storage)
@@ -222,80 +210,3 @@ def _calculate_steady_growth_rate(samples: list[tuple[float, float]], days: int)
     # Growth is steady if 20% to 80% of it happened in the first half of the period. This excludes
     # one-off jumps, such as the creation of a disk.
     return growth / days if growth / 5 < midpoint - first < growth * 4 / 5 else 0
-
-
-def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]:
-    """Group the storages that appear to share a file system: same nodes, size and usage."""
-    return group_by(storages, _identify_file_system).values()
-
-
-def _identify_file_system(storage: Storage) -> object:
-    own_space = "" if storage.type in FILE_STORAGE_TYPES else storage.storage
-    return *storage.nodes, storage.total, round(storage.fullness, 3), own_space
-
-
-def fetch_storages_with_shared_free_space(
-    reader: ClusterReader, storages: list[Storage]
-) -> list[Storage]:
-    """Return the storages with the field `shares_free_space_with` filled in."""
-    result = []
-    for storage in storages:
-        sharers = fetch_sharers(reader, storage, storages)
-        sharers += _fetch_storages_on_same_zfs_pool(reader, storage, storages)
-        result.append(replace(storage, shares_free_space_with=tuple(s.storage for s in sharers)))
-    return result
-
-
-def fetch_sharers(
-    reader: ClusterReader, storage: Storage, storages: list[Storage]
-) -> list[Storage]:
-    """Return the other `storages` on the same Ceph OSDs, or in the same backup datastore."""
-    types = CEPH_TYPES if storage.type in CEPH_TYPES else ("pbs",)
-    others = [s for s in storages if s.storage != storage.storage and s.type in types]
-    if not (storage.type in types and storage.active and others):
-        return []
-    space = _fetch_space(reader, storage)
-    return [other for other in others if space and _fetch_space(reader, other) == space]
-
-
-def _fetch_space(reader: ClusterReader, storage: Storage) -> set[object]:
-    """Identify a storage's datastore, or the CRUSH rules that choose the OSDs for its pools."""
-    for config in reader.fetch_list(STORAGE_CONFIGS):
-        if config["storage"] == storage.storage and "datastore" in config:
-            return {(config["server"], config["datastore"])}
-    pools = fetch_ceph_pools_by_storage(reader).get(storage.storage)
-    if not (pools and (host := fetch_ceph_host(reader))):
-        return set()
-    rows = reader.fetch_list(CEPH_POOLS, host)
-    return {row["crush_rule"] for row in rows if row["pool_name"] in pools}
-
-
-def _fetch_storages_on_same_zfs_pool(
-    reader: ClusterReader, storage: Storage, storages: list[Storage]
-) -> list[Storage]:
-    candidates = [
-        other
-        for other in storages
-        if other.type in ("zfspool", "dir") and other.available and not other.shared
-        if _has_same_free_space(storage, other)
-    ]
-    if storage not in candidates or not (pool := _fetch_zfs_pool(reader, storage, candidates)):
-        return []
-    others = (other for other in candidates if other is not storage)
-    return [other for other in others if _fetch_zfs_pool(reader, other, candidates) == pool]
-
-
-def _fetch_zfs_pool(reader: ClusterReader, storage: Storage, storages: list[Storage]) -> str:
-    """Return the ZFS pool of a storage, or "". `storages` have the same amount of free space."""
-    if storage.type == "zfspool":
-        datasets = {r.get("storage"): r.get("pool") for r in reader.fetch_list(STORAGE_CONFIGS)}
-        return (datasets.get(storage.storage) or f"pool of {storage.storage}").partition("/")[0]
-    # A directory storage's configuration names no ZFS pool. Assume a pool if it is the only one
-    # on the node with the same amount of free space.
-    pools = {_fetch_zfs_pool(reader, other, []) for other in storages if other.type == "zfspool"}
-    return pools.pop() if len(pools) == 1 else ""
-
-
-def _has_same_free_space(first: Storage, second: Storage) -> bool:
-    difference = abs((first.available or 0) - (second.available or 0))
-    return first.nodes == second.nodes and difference <= MAX_FREE_SPACE_DIFFERENCE

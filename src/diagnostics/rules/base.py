@@ -7,10 +7,12 @@ from enum import Enum, IntEnum, auto
 from threading import Lock
 from typing import Any, NamedTuple
 
+from ...cluster.inventory.disks import ZFS_POOLS
 from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import fetch_nodes
 from ...cluster.inventory.snapshot import fetch_machines_and_history
+from ...cluster.inventory.storage_config import parse_pool_from_path
 from ...cluster.inventory.storages import (
     GUEST_DISK_STORAGE,
     NODE_STORAGE,
@@ -166,12 +168,30 @@ class RuleContext:
             used |= {(machine.node, name) for name in names}
         return used
 
+    def fetch_mounted_pools(self) -> NodeStorages:
+        """Return the ZFS pools of which the selected containers may bind-mount a directory."""
+        containers = [m for m in self.fetch_machines() if m.live and m.type == "lxc"]
+        configs = fetch_configs(self.reader, containers)
+        mounted = set()
+        for container in containers:
+            if config := configs.get(container.vm_id):
+                pools = list(map(parse_pool_from_path, config.bind_mounts))
+            else:  # a failed request must not hide a problem
+                pools = [row["name"] for row in self.reader.fetch_list(ZFS_POOLS, container.node)]
+            mounted |= {identify_pool(container.node, pool) for pool in pools}
+        return mounted
+
     def covers(self, vm_id: int | None) -> bool:
         """Return True if the rules should report on the machine with this ID.
 
         When the rules examine the whole cluster, the result is True even for a deleted machine.
         """
         return self.is_cluster_wide or vm_id in self.fetch_machines_by_id()
+
+
+def identify_pool(node: str, pool: str) -> tuple[str, str]:
+    """Return the entry of `Finding.storages` that stands for the bind mounts of a ZFS pool."""
+    return node, f"/{pool}"  # no storage's name has a slash
 
 
 class Severity(IntEnum):
@@ -236,7 +256,8 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
     with record_errors_as_unchecked(context.reader, rule.subject):
         findings.extend(rule.check(context))
     if rule.topic is Topic.STORAGE and (used := context.fetch_used_storages()) is not None:
-        used = {*used, *((node, ROOT_DISK) for node in context.node_names)}
+        root_disks = ((node, ROOT_DISK) for node in context.node_names)
+        used = {*used, *root_disks, *context.fetch_mounted_pools()}
         findings = list(_select_findings(findings, used))
     return [finding._replace(rule=rule) for finding in findings]
 

@@ -10,19 +10,22 @@ from ...cluster.inventory.disks import (
     HEALTHY_SMART_STATES,
     THIN_POOLS,
     WORN_OUT_RATIO,
+    ZFS_POOL,
     ZFS_POOLS,
     DeviceTree,
     DiskRow,
     ZfsPool,
     fetch_disk_group,
+    fetch_nearly_full_zfs_pools,
     fetch_zfs_pools,
     is_failing,
-    iter_leaf_devices,
+    iter_zfs_devices,
     parse_disk,
 )
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
 from ...cluster.inventory.smart import TEMPERATURE_WARNING
 from ...cluster.inventory.storages import (
+    fetch_node_storages,
     fetch_shared_storage_names,
     fetch_storages_in_pool,
     fetch_untraced_storages,
@@ -45,7 +48,7 @@ from ...transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_number, parse_rows
 from ..explanations.storages import format_storage_names
-from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait
+from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait, identify_pool
 
 # A question about a machine does not wait for sleeping disks.
 AWAKE_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)
@@ -153,8 +156,9 @@ def _explain_disk_contents(
         return sanitize(disk.get("used") or ""), ()
     kind, name = group
     text = f"{kind} {quote(name)}"
+    bind_mounts = [identify_pool(node, name)] if kind == ZFS_POOL else []
     if not (storages := fetch_storages_in_pool(reader, node, name)):
-        return text, ()
+        return text, bind_mounts
     text += f", which holds {format_storage_names(storage for _, storage in storages)}"
     machines = [machine for machine in context.fetch_all_machines() if machine.node == node]
     affected = [
@@ -162,7 +166,8 @@ def _explain_disk_contents(
         for machine, config in fetch_machines_with_configs(reader, machines)
         if any((node, storage) in storages for storage in config.storages)
     ]
-    return join_present(text, format_names_or_count(affected), separator=" with "), storages
+    text = join_present(text, format_names_or_count(affected), separator=" with ")
+    return text, storages + bind_mounts
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
@@ -176,9 +181,10 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
             severity = Severity.CRITICAL if has_failed else Severity.WARNING
             is_healthy = False
             storages = fetch_storages_in_pool(reader, pool.node, pool.name)
+            storages.append(identify_pool(pool.node, pool.name))
             suspects = fetch_untraced_storages(reader, pool.node)
             yield Finding(severity, text, storages=storages, suspects=suspects)
-    if pools and is_healthy and not any(reader.fetch_error(ZFS_POOLS, n) for n in context.online):
+    if pools and is_healthy and _probe_all_pools_usable(context):
         nodes = sorted({pool.node for pool in pools})
         subject = inflect(pools, f"ZFS pool {quote(pools[0].name)}", f"All {len(pools)} ZFS pools")
         verb = inflect(pools, "is", "are")
@@ -186,11 +192,26 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.OK, text)
 
 
+def _probe_all_pools_usable(context: RuleContext) -> bool:
+    """Whether no pool is missing or nearly full. Other rules report those that are."""
+    reader = context.reader
+    nodes = context.online
+    if any(reader.fetch_error(ZFS_POOLS, node) for node in nodes):
+        return False
+    # A pool that is not imported is not listed. Only its inactive storage shows it.
+    storages = fetch_node_storages(reader, nodes, context.storage_endpoint)
+    if any(storage.type == "zfspool" and storage.active is False for storage in storages):
+        return False
+    return not any(fetch_nearly_full_zfs_pools(reader, nodes))
+
+
 def _describe_pool_problem(pool: ZfsPool) -> str:
     """Describe what is wrong with a pool and quote ZFS's advice. Returns "" for a healthy pool."""
     errors = sanitize(pool.details.get("errors") or NO_ZFS_ERRORS_MESSAGE)
     problems = [quote(errors)] if errors != NO_ZFS_ERRORS_MESSAGE else []
-    problems += filter(None, map(_describe_device_problem, iter_leaf_devices(pool.details)))
+    for role, device in iter_zfs_devices(pool.details):
+        if problem := _describe_device_problem(device):
+            problems.append(join_present(role, problem, separator=" "))
     if pool.health == "ONLINE" and not problems:
         return ""
     text = f"ZFS pool {quote(pool.name)} on {pool.node} is {pool.health}"
@@ -218,7 +239,7 @@ def _describe_device_problem(device: DeviceTree) -> str:
         return f"{name} is {state}"
     if "resilver" in str(device.get("msg")):  # it lacks data until the resilver ends
         return f"{name} is resilvering"
-    return f"spare {name} is in use" if state == "INUSE" else ""
+    return f"{name} is in use" if state == "INUSE" else ""
 
 
 def check_thin_pool_metadata(context: RuleContext) -> Iterator[Finding]:

@@ -1,22 +1,28 @@
-"""Report storages that are full or filling up, and nodes with a full root disk."""
+"""Report storages that are full or filling up, and full ZFS pools and root disks."""
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from ...cluster.inventory.ceph_storages import CEPH_TYPES
+from ...cluster.inventory.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zfs_pools
 from ...cluster.inventory.guest_config import VolumeKind, fetch_machines_with_configs
 from ...cluster.inventory.parsing import parse_node
-from ...cluster.inventory.storage_config import CLUSTER_STORAGE
+from ...cluster.inventory.shared_space import (
+    fetch_sharers,
+    fetch_zfs_pool_name,
+    group_by_file_system,
+)
+from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import (
     NODE_STORAGE,
     TREND_MIN_USAGE_RATIO,
     fetch_merged_storages,
-    fetch_sharers,
     fetch_storages_with_forecasts,
-    group_by_file_system,
+    fetch_untraced_storages,
     holds_guest_disks,
     list_node_storages,
 )
-from ...models import Machine, Storage
+from ...models import FULL, Machine, Storage
 from ...text.formatting import (
     format_bytes,
     format_percent,
@@ -24,8 +30,8 @@ from ...text.formatting import (
 )
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
-from ..explanations.storages import format_days_left, format_usage_trend
-from .base import ROOT_DISK, Finding, Rule, RuleContext, Severity, Topic
+from ..explanations.storages import format_days_left, format_storage_names, format_usage_trend
+from .base import ROOT_DISK, Finding, Rule, RuleContext, Severity, Topic, identify_pool
 
 TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "esxi")  # they only pass on LUNs or guests
 CRITICAL_ROOT_DISK_RATIO = 0.995
@@ -34,31 +40,35 @@ FORECAST_NOTICE_DAYS = 30
 MAX_DISKS_LISTED = 3
 
 
-def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
-    """Report each file system that is nearly full, or that will be full within a month.
+class Shortage(NamedTuple):
+    """Storages that share a space which is nearly full or filling up. The first is the fullest."""
 
-    The largest disks are named if it is nearly full, and by list_storage in both cases, because
-    naming them takes a request for each machine.
+    severity: Severity
+    storages: list[Storage]
+
+    def concerns(self, storages: list[Storage]) -> bool:
+        return not set(list_node_storages(storages)).isdisjoint(list_node_storages(self.storages))
+
+
+def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
+    """Report each space that is nearly full, or that will be full within a month.
+
+    On ZFS, a storage's size is its own usage plus the pool's free space. Its percentage does not
+    show what else fills the pool, so each pool is judged too.
     """
     reader = context.reader
-    online = context.online
-    all_storages = fetch_merged_storages(reader, online, context.storage_endpoint)
+    storages = fetch_merged_storages(reader, context.online, context.storage_endpoint)
     if context.is_cluster_wide:
-        _record_unknown_sizes(reader, all_storages)
-    storages = [
-        storage
-        for storage in all_storages
-        if storage.fullness >= TREND_MIN_USAGE_RATIO and not set(storage.nodes).isdisjoint(online)
-    ]
-    storages = [*fetch_storages_with_forecasts(reader, storages), *_find_full_root_disks(context)]
-    for group in _fetch_groups_sharing_space(reader, storages, all_storages):
-        severity = _choose_severity(group)
-        if severity is None:
-            continue
-        text = _describe_usage(group)
-        if group[0].is_full or context.is_storage_list:
-            text = " ".join([text, *_explain_space_usage(context, group)])
-        yield Finding(severity, text, storages=list_node_storages(group))
+        _record_unknown_sizes(reader, storages)
+    storages += _find_full_root_disks(context)
+    shortages = list(_fetch_shortages(context, storages))
+    for pool in fetch_nearly_full_zfs_pools(reader, context.online):
+        members = _fetch_pool_members(reader, pool, storages)
+        in_pool = [shortage for shortage in shortages if shortage.concerns(members)]
+        shortages = [shortage for shortage in shortages if shortage not in in_pool]
+        yield _build_pool_finding(context, pool, members, in_pool)
+    for shortage in shortages:
+        yield _build_storage_finding(context, shortage)
 
 
 def _record_unknown_sizes(reader: ClusterReader, storages: list[Storage]) -> None:
@@ -68,32 +78,45 @@ def _record_unknown_sizes(reader: ClusterReader, storages: list[Storage]) -> Non
             reader.gaps.add(subject, "Proxmox does not report its size")
 
 
+def _fetch_shortages(context: RuleContext, all_storages: list[Storage]) -> Iterator[Shortage]:
+    reader = context.reader
+    online = set(context.online)
+    storages = [
+        storage
+        for storage in all_storages
+        if storage.fullness >= TREND_MIN_USAGE_RATIO and not online.isdisjoint(storage.nodes)
+    ]
+    storages = fetch_storages_with_forecasts(reader, storages)
+    for group in _fetch_groups_sharing_space(reader, storages, all_storages):
+        if (severity := _choose_severity(group)) is not None:
+            yield Shortage(severity, group)
+
+
 def _fetch_groups_sharing_space(
     reader: ClusterReader, storages: list[Storage], all_storages: list[Storage]
 ) -> Iterator[list[Storage]]:
     """Group the storages so that each full space is reported once, for its group's first storage.
 
-    A node measures its storages in turn, so those that share a datastore or Ceph's OSDs may or may
-    not look like one file system. Of several such groups, the one that has taken the most space
-    stands for the others.
+    A node measures its storages in turn, so those that share their space may or may not look like
+    one file system. Of several such groups, the fullest stands for the others.
     """
-    groups = list(group_by_file_system(storages))
-    full = [group[0] for group in groups if group[0].is_full]
-    for group in groups:
+    reported: set[tuple[str, str]] = set()
+    for group in sorted(group_by_file_system(storages), key=lambda group: _rank_by_usage(group[0])):
         first = group[0]
-        sharers = fetch_sharers(reader, first, all_storages) if first.is_full else []
-        sharer_names = {storage.storage for storage in sharers}
-        rivals = [storage for storage in full if storage.storage in sharer_names]
-        if min([first, *rivals], key=_rank_by_usage) is first:
+        if not first.is_full:
+            yield group
+        elif not reported.issuperset(list_node_storages(group)):
+            sharers = sorted(fetch_sharers(reader, first, all_storages), key=_rank_by_usage)
+            reported.update(list_node_storages(sharers))
+            sharer_names = {storage.storage for storage in sharers}
             others = [storage for storage in group[1:] if storage.storage not in sharer_names]
-            yield [first, *sorted(sharers, key=_rank_by_usage), *others]
+            yield [first, *sharers, *others]
 
 
 def _choose_severity(group: list[Storage]) -> Severity | None:
-    """Return how serious the usage of a file system is, or None if it is no problem."""
+    """Return how serious the usage of a shared space is, or None if it is no problem."""
     first = group[0]
-    has_root_disk = any(storage.storage == ROOT_DISK for storage in group)
-    if has_root_disk and first.fullness >= CRITICAL_ROOT_DISK_RATIO:
+    if any(s.storage == ROOT_DISK and s.fullness >= CRITICAL_ROOT_DISK_RATIO for s in group):
         return Severity.CRITICAL  # the node cannot write its configuration or task logs
     if first.is_full:
         return Severity.WARNING
@@ -120,6 +143,72 @@ def _find_full_root_disks(context: RuleContext) -> Iterator[Storage]:
             yield root_disk
 
 
+def _fetch_pool_members(
+    reader: ClusterReader, pool: ZfsPoolUsage, storages: list[Storage]
+) -> list[Storage]:
+    local = [storage for storage in storages if storage.nodes == [pool.node]]
+    return [s for s in local if fetch_zfs_pool_name(reader, s, local) == pool.name]
+
+
+def _build_pool_finding(
+    context: RuleContext, pool: ZfsPoolUsage, members: list[Storage], shortages: list[Shortage]
+) -> Finding:
+    """Report a nearly full pool, together with the shortages of the storages on it."""
+    reader = context.reader
+    percent = format_percent(pool.fullness)
+    sentences = [
+        f"ZFS pool {quote(pool.name)} on {pool.node} is {percent} full.",
+        "Writes fail before it reaches 100%.",  # ZFS keeps a reserve
+    ]
+    if names := format_storage_names(storage.storage for storage in members if storage.type):
+        sentences.append(f"It holds {names}.")
+    for shortage in shortages:
+        sentences.append(_explain_shortage(context, _omit_mere_sharers(shortage.storages)))
+    sentences.append(f"Run zfs list -o space on {pool.node} to see what uses the space.")
+    severity = Severity.WARNING if pool.fullness >= FULL else Severity.NOTICE
+    storages = [*members, *(storage for shortage in shortages for storage in shortage.storages)]
+    is_untraced = reader.fetch_error(STORAGE_CONFIGS)
+    return Finding(
+        min([severity, *(shortage.severity for shortage in shortages)]),
+        " ".join(sentences),
+        storages=[*list_node_storages(storages), identify_pool(pool.node, pool.name)],
+        suspects=fetch_untraced_storages(reader, pool.node) if is_untraced else (),
+    )
+
+
+def _build_storage_finding(context: RuleContext, shortage: Shortage) -> Finding:
+    """Thick disks can fill a ZFS storage, and with it a pool that has hardly any data."""
+    severity, group = shortage
+    storages = list_node_storages(group)
+    if zfs_storage := _find_zfs_storage(group):
+        pool = fetch_zfs_pool_name(context.reader, zfs_storage, group)
+        storages.append(identify_pool(zfs_storage.nodes[0], pool))
+    return Finding(severity, _explain_shortage(context, group), storages=storages)
+
+
+def _find_zfs_storage(group: list[Storage]) -> Storage | None:
+    return next((storage for storage in group if storage.type == "zfspool"), None)
+
+
+def _omit_mere_sharers(group: list[Storage]) -> list[Storage]:
+    """On ZFS, a storage that is not full itself holds little of what fills the pool."""
+    first, *others = group
+    return [first, *(storage for storage in others if storage.is_full)]
+
+
+def _explain_shortage(context: RuleContext, group: list[Storage]) -> str:
+    """Say how full a space is, and what it holds.
+
+    The largest disks are named if it is nearly full, and by list_storage also if it is filling up,
+    because naming them takes a request for each machine.
+    """
+    text = _describe_usage(group)
+    if not (group[0].is_full or context.is_storage_list):
+        return text
+    holders = _omit_mere_sharers(group) if _find_zfs_storage(group) else group
+    return " ".join([text, *_explain_space_usage(context, holders)])
+
+
 def _describe_usage(group: list[Storage]) -> str:
     """Describe how full a file system is and when it will run out of space.
 
@@ -137,7 +226,7 @@ def _describe_usage(group: list[Storage]) -> str:
         f"storage {quote(storage.storage)}" if storage.type else "the root disk"
         for storage in others
     )
-    space = "free space" if first.type in CEPH_TYPES else "file system"
+    space = "free space" if first.type in CEPH_TYPES or _find_zfs_storage(group) else "file system"
     return f"{text}. It shares its {space} with {other_names}." if others else f"{text}."
 
 
@@ -190,5 +279,10 @@ def _explain_largest_disks(
 
 
 RULES = (
-    Rule("storage usage", Topic.STORAGE, check_storage_usage, (CLUSTER_STORAGE, NODE_STORAGE)),
+    Rule(
+        "storage usage",
+        Topic.STORAGE,
+        check_storage_usage,
+        (CLUSTER_STORAGE, NODE_STORAGE, ZFS_POOLS),
+    ),
 )

@@ -1,0 +1,112 @@
+"""Which storages share their space: on a file system, a ZFS pool, Ceph's OSDs or a datastore."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from ...models import Storage
+from ...text.formatting import group_by
+from ...transport.reader import ClusterReader
+from .ceph import CEPH_POOLS, fetch_ceph_host
+from .ceph_storages import CEPH_TYPES, fetch_ceph_pools_by_storage
+from .disks import ZFS_POOLS
+from .storage_config import STORAGE_CONFIGS, parse_pool
+
+# The types that can share a file system, and those that can be on a node's ZFS pool. "" stands for
+# a node's root disk.
+FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
+ZFS_STORAGE_TYPES = {"", "dir", "zfspool"}
+# A node measures its storages one after the other, so their free space can differ slightly.
+MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
+
+
+def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]:
+    """Group the storages that appear to share a file system: same nodes, size and usage."""
+    return group_by(storages, _identify_file_system).values()
+
+
+def _identify_file_system(storage: Storage) -> object:
+    own_space = "" if storage.type in FILE_STORAGE_TYPES else storage.storage
+    return *storage.nodes, storage.total, round(storage.fullness, 3), own_space
+
+
+def fetch_storages_with_shared_free_space(
+    reader: ClusterReader, storages: list[Storage]
+) -> list[Storage]:
+    """Return the storages with the field `shares_free_space_with` filled in."""
+    result = []
+    for storage in storages:
+        names = tuple(sharer.storage for sharer in fetch_sharers(reader, storage, storages))
+        result.append(replace(storage, shares_free_space_with=names))
+    return result
+
+
+def fetch_sharers(
+    reader: ClusterReader, storage: Storage, storages: list[Storage]
+) -> list[Storage]:
+    """Return the other `storages` on the same ZFS pool, Ceph OSDs or backup datastore."""
+    if storage.type in ZFS_STORAGE_TYPES:
+        return _fetch_zfs_sharers(reader, storage, storages)
+    types = CEPH_TYPES if storage.type in CEPH_TYPES else ("pbs",)
+    others = [s for s in storages if s.storage != storage.storage and s.type in types]
+    if not (storage.type in types and storage.total and others):
+        return []
+    space = _fetch_space(reader, storage)
+    return [other for other in others if space and _fetch_space(reader, other) == space]
+
+
+def _fetch_space(reader: ClusterReader, storage: Storage) -> set[object]:
+    """Identify a storage's datastore, or the CRUSH rules that choose the OSDs for its pools."""
+    for config in reader.fetch_list(STORAGE_CONFIGS):
+        if config["storage"] == storage.storage and "datastore" in config:
+            return {(config["server"], config["datastore"])}
+    pools = fetch_ceph_pools_by_storage(reader).get(storage.storage)
+    if not (pools and (host := fetch_ceph_host(reader))):
+        return set()
+    rows = reader.fetch_list(CEPH_POOLS, host)
+    return {row["crush_rule"] for row in rows if row["pool_name"] in pools}
+
+
+def _fetch_zfs_sharers(
+    reader: ClusterReader, storage: Storage, storages: list[Storage]
+) -> list[Storage]:
+    """A storage on the same pool has a different amount of free space if a quota limits it."""
+    others = [
+        other
+        for other in storages
+        if other.type in ZFS_STORAGE_TYPES and other.storage != storage.storage
+        if _has_same_free_space(storage, other)
+    ]
+    if not (others and (pool := fetch_zfs_pool_name(reader, storage, storages))):
+        return []
+    return [other for other in others if fetch_zfs_pool_name(reader, other, storages) == pool]
+
+
+def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[Storage]) -> str:
+    """Return the ZFS pool that a storage is on, or "" if it cannot be traced to one.
+
+    A directory is traced by its path. The paths on a root pool, such as /var/lib/vz, name no pool.
+    Such a directory is on the only pool whose `storages` have the same amount of free space.
+    """
+    if storage.shared or storage.type not in ZFS_STORAGE_TYPES:
+        return ""
+    configs = {row["storage"]: row for row in reader.fetch_list(STORAGE_CONFIGS)}
+    name = parse_pool(configs.get(storage.storage, {}))
+    if storage.type == "zfspool":
+        return name or f"pool of {storage.storage}"
+    if any(row.get("name") == name for row in reader.fetch_list(ZFS_POOLS, storage.nodes[0])):
+        return name
+    pools = {
+        fetch_zfs_pool_name(reader, other, [])
+        for other in storages
+        if other.type == "zfspool" and _has_same_free_space(storage, other)
+    }
+    return pools.pop() if len(pools) == 1 else ""
+
+
+def _has_same_free_space(first: Storage, second: Storage) -> bool:
+    """/cluster/resources lacks `available`, but on ZFS that is the total minus the usage."""
+    if first.nodes != second.nodes or not (first.total and second.total):
+        return False
+    first_free = first.total - (first.used or 0)
+    second_free = second.total - (second.used or 0)
+    return abs(first_free - second_free) <= MAX_FREE_SPACE_DIFFERENCE
