@@ -21,7 +21,7 @@ class Ttl:
     LISTED_STORAGE_STATUS = 1  # list_storage wants fresher values
     CEPH_STATUS = 10
     MULTIPATH_STATUS = 10
-    GUEST_PRESSURE = 30  # in list_infrastructure; list_machines requests it each time
+    GUEST_LISTS = 30  # in list_infrastructure; list_machines requests them each time
     ZFS_POOLS = 30
     ZFS_POOL_DETAILS = MINUTE
     STOP_TIME = MINUTE  # when a machine stopped, according to its RRD data
@@ -52,6 +52,7 @@ class Request(NamedTuple):
 
     response: Future[Any]
     known_problem: Any = None  # the previous response if it showed a problem; used after a timeout
+    is_reused: bool = False  # True if it comes from the cache, so another tool call started it
 
 
 @dataclass
@@ -127,7 +128,7 @@ class ResponseCache:
             is_fresh = cached and cached.age < min(cached.max_reuse_age, max_age)
             # After a failover, a request to the previous URL may never get a response.
             if cached and is_fresh and (is_answered(cached.request.response) or cached.url == url):
-                return cached.request
+                return cached.request._replace(is_reused=True)
             request = Request(send(), cached.problem_response if cached else None)
             entry = _Entry(endpoint, url, request, time.monotonic(), time.time())
             self._entries[endpoint.key] = entry

@@ -6,7 +6,13 @@ import pytest
 
 from tests.support.events import add_task_at
 from tests.support.faults import DEFAULT_CERT, PVE3_OFFLINE, set_node_certificate
-from tests.support.overrides import NODES, apply_to_all_nodes, set_resource, set_response
+from tests.support.overrides import (
+    NODES,
+    apply_to_all_nodes,
+    set_machine,
+    set_resource,
+    set_response,
+)
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW
 from tests.support.tasks import DAY, HOUR, add_backup_task
@@ -100,7 +106,7 @@ def test_an_estimate_names_its_day_first(ask):
 def test_a_vague_start_error_points_to_the_node_where_it_happened(ask):
     error = "start failed: QEMU exited with code 1"
     failure = add_task_at(0, "qmstart", 100, node="pve2", status=error)
-    text = ask(failure, set_resource("qemu/100", status="stopped", uptime=0)).text
+    text = ask(failure, set_machine("qemu/100", status="stopped", uptime=0)).text
     assert "Run journalctl -e on pve2 for details." in text
 
 

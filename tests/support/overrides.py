@@ -59,6 +59,25 @@ def set_resource(name: str, **changes: Any) -> Override:
     return set_row("/cluster/resources", "id", name, **changes)
 
 
+def set_machine(name: str, **changes: Any) -> Override:
+    """Update a machine in /cluster/resources and in its node's list. Example: "qemu/100".
+
+    A new `node` must be one that is not queried, so the machine only leaves its node's list.
+    """
+
+    def override(recorded: Row) -> None:
+        resources = recorded["before"]["/cluster/resources"]["data"]
+        (resource,) = (row for row in resources if row.get("id") == name)
+        rows = ensure_response(recorded, f"/nodes/{resource['node']}/{resource['type']}")["data"]
+        (row,) = (row for row in rows if row["vmid"] == resource["vmid"])
+        resource |= changes
+        row |= changes
+        if "node" in changes:
+            rows.remove(row)
+
+    return override
+
+
 def use_health_recording(name: str, state: str = "") -> Override:
     """Return an override that copies responses from tests/recordings/health/NAME.json.
 

@@ -4,13 +4,15 @@ Nodes broadcast their status every 10 s, but the data in /cluster/resources can 
 minutes old. A node's guest lists therefore take precedence.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from ...models import KINDS, Machine, RunningTask
-from ...transport.endpoint import Endpoint
-from ...transport.endpoints import RESOURCES
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
+from ...transport.values import parse_int, parse_rows
 from ..history.boots import probe_booting
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
@@ -21,23 +23,46 @@ GUEST_LIST_ENDPOINTS: dict[str, Endpoint[list[GuestStatus]]] = {
     kind: Endpoint(f"nodes/{{node}}/{kind}", "live machine status", retry_on_500=True)
     for kind in KINDS
 }
+# The overview reads every node's lists, so it lets the next calls reuse them. Their own parser
+# keeps them apart from the lists above.
+CACHED_GUEST_LISTS = {
+    kind: replace(
+        endpoint,
+        timeout=DETAIL_TIMEOUT,
+        cache_ttl=Ttl.GUEST_LISTS,
+        cost=Cost.SLOW,
+        parse=parse_rows,
+    )
+    for kind, endpoint in GUEST_LIST_ENDPOINTS.items()
+}
+# A cached list and /cluster/resources, which normally lags by up to 15 s, are not equally old.
+MAX_UPTIME_DIFFERENCE = Ttl.GUEST_LISTS + 15
 SNAPSHOT_LOCKS = ("snapshot", "snapshot-delete")
 LOCKS_HELD_WITHOUT_TASK = ("fstrim", "mounted", "suspended")  # pct fstrim, pct mount, hibernation
 CREATION_LOCKS = ("clone", "create")  # a restore also uses "create"
 
 
-def fetch_machines(reader: ClusterReader, live_status_nodes: Collection[str] = ()) -> list[Machine]:
+def fetch_machines(
+    reader: ClusterReader,
+    live_status_nodes: Collection[str] = (),
+    cached_list_nodes: Collection[str] = (),
+) -> list[Machine]:
     """Return all machines, sorted by vm_id.
 
-    The nodes in `live_status_nodes` are queried for the live status of their machines. For other
-    nodes, the status comes from /cluster/resources.
+    The nodes in `live_status_nodes` are queried for the live status of their machines. So are those
+    in `cached_list_nodes`, unless a cached list confirms /cluster/resources. For other nodes, the
+    status comes from /cluster/resources.
     """
     resources = {
         int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
     }
     live_rows: dict[int, GuestStatus] = {}
     for kind, endpoint in GUEST_LIST_ENDPOINTS.items():
-        for node, row in reader.fetch_node_rows(endpoint, live_status_nodes):
+        node_rows = [
+            *reader.fetch_node_rows(endpoint, live_status_nodes),
+            *_fetch_rows_unless_confirmed(reader, kind, cached_list_nodes, resources),
+        ]
+        for node, row in node_rows:
             vm_id = int(row["vmid"])
             # A migrating machine may appear in the lists of both nodes.
             if vm_id not in live_rows or resources.get(vm_id, {}).get("node") == node:
@@ -48,6 +73,35 @@ def fetch_machines(reader: ClusterReader, live_status_nodes: Collection[str] = (
         is_node_offline = vm_id not in live_rows and resource["node"] not in reader.online
         machines.append(parse_machine(live_rows.get(vm_id), resource, is_node_offline))
     return machines
+
+
+def _fetch_rows_unless_confirmed(
+    reader: ClusterReader, kind: str, nodes: Collection[str], resources: dict[int, ResourceRow]
+) -> Iterator[tuple[str, GuestStatus]]:
+    """Yield the live rows of the nodes' guest lists, each with the name of its node.
+
+    A cached list is not live. If it contradicts /cluster/resources, either one may be outdated, so
+    the node is asked again.
+    """
+    cached_list = CACHED_GUEST_LISTS[kind]
+    doubtful_nodes = []
+    for node in nodes:
+        rows = reader.fetch_list(cached_list, node)
+        if not reader.is_reused(cached_list, node):
+            yield from ((node, row) for row in rows)
+        elif not all(_agrees(row, resources.get(int(row["vmid"]), {})) for row in rows):
+            doubtful_nodes.append(node)
+    endpoint = replace(GUEST_LIST_ENDPOINTS[kind], timeout=DETAIL_TIMEOUT)
+    yield from reader.fetch_node_rows(endpoint, doubtful_nodes)
+
+
+def _agrees(row: GuestStatus, resource: ResourceRow) -> bool:
+    """Whether two rows show the same run of a machine. Only `resource` has states like paused."""
+    status = resource.get("status", "unknown")
+    if status == "unknown" or (status == "stopped") != (row.get("status") == "stopped"):
+        return False
+    difference = (parse_int(row.get("uptime")) or 0) - (parse_int(resource.get("uptime")) or 0)
+    return abs(difference) <= MAX_UPTIME_DIFFERENCE
 
 
 def fetch_machines_with_tasks(

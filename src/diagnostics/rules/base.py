@@ -134,7 +134,10 @@ class RuleContext:
         with self._lock:
             if self._snapshot is None:
                 # Without pvestatd, /cluster/resources lacks even the names of a node's machines.
-                machines = fetch_machines(reader, set(self.online) - reader.reporting)
+                silent = set(self.online) - reader.reporting
+                # The overview requests the other nodes' guest lists in any case.
+                listed = sorted(reader.reporting) if self.topic is Topic.CLUSTER else []
+                machines = fetch_machines(reader, silent, listed)
                 nodes = () if self._horizon is None else self.node_names
                 ids = {machine.vm_id for machine in machines}
                 self._snapshot = fetch_machines_and_history(

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from ...cluster.history.lifetimes import START_TYPES
 from ...cluster.inventory.disks import THIN_POOLS
 from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
+from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import probe_hung, probe_unresponsive
 from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import (
@@ -186,8 +187,11 @@ def _check_machines_on_inactive_storages(
     """Report the running machines with a disk on a storage that is inactive on their node."""
     lost = set(list_node_storages(filter(holds_guest_disks, inactive)))
     nodes = {node for node, _ in lost}
+    machines = context.fetch_machines()
+    if context.is_storage_list:  # it has no live status, and a lost storage holds up pvestatd
+        machines = fetch_machines(context.reader, nodes)
     # check_qemu_states reports the machines that are already frozen.
-    running = [m for m in context.fetch_machines() if m.status == "running" and m.node in nodes]
+    running = [m for m in machines if m.status == "running" and m.node in nodes]
     affected = []
     storages = set[str]()
     for machine, config in fetch_machines_with_configs(context.reader, running):

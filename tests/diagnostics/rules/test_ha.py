@@ -8,7 +8,7 @@ from tests.support.overrides import (
     Override,
     apply_to_all_nodes,
     ensure_response,
-    set_resource,
+    set_machine,
     set_response,
     set_row,
     use_health_recording,
@@ -117,8 +117,8 @@ SCENARIOS = {
     "removed-node": [
         infrastructure_scenario(
             "a removed node still has two machines",
-            set_resource("qemu/105", node="pve9"),
-            set_resource("lxc/204", node="pve9"),
+            set_machine("qemu/105", node="pve9"),
+            set_machine("lxc/204", node="pve9"),
         ),
     ],
 }
@@ -142,7 +142,7 @@ HEALTHY_SCENARIOS = [
     ),
     infrastructure_scenario(
         "ha: a resource is recovered from a removed node",
-        set_resource("qemu/100", node="pve9", hastate="started"),
+        set_machine("qemu/100", node="pve9", hastate="started"),
     ),
 ]
 

@@ -7,7 +7,14 @@ import pytest
 from src.diagnostics.rules.base import Finding, Rule, RuleContext, Severity, Topic
 from src.diagnostics.rules.registry import ALL_RULES
 from tests.support.mcp_client import Patch
-from tests.support.overrides import Override, set_resource, set_response, set_row
+from tests.support.overrides import (
+    NODES,
+    Override,
+    set_machine,
+    set_resource,
+    set_response,
+    set_row,
+)
 from tests.support.replay import Row
 from tests.support.scenarios import (
     NOW,
@@ -41,6 +48,9 @@ def keep_only_node_resources(recorded: Row) -> None:
     """Simulate a token without VM.Audit and Datastore.Audit, which sees only the node resources."""
     resources = recorded["before"]["/cluster/resources"]
     resources["data"] = [entry for entry in resources["data"] if entry["type"] == "node"]
+    for node in NODES:
+        set_response(f"/nodes/{node}/qemu", [])(recorded)
+        set_response(f"/nodes/{node}/lxc", [])(recorded)
     permissions = {path: {"Sys.Audit": 1} for path in ("/", "/access", "/nodes")}
     set_response("/access/permissions", permissions)(recorded)
 
@@ -88,7 +98,7 @@ add_scenario(
     set_row("/cluster/tasks", "upid", "3", id="105", node="pve1", **OLD_FAILED_TASK),
     set_resource("qemu/100", status="io-error"),
     set_resource("qemu/300", status="guest-panicked"),
-    set_resource("lxc/200", disk=95, maxdisk=100),
+    set_machine("lxc/200", disk=95, maxdisk=100),
     set_resource("node/pve2", hastate="maintenance"),
     set_resource("storage/pve2/local", status="unknown"),
     set_row("/nodes/pve2/storage", "storage", "local", active=0),

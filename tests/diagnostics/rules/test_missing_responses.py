@@ -17,7 +17,7 @@ from src.transport.endpoints import RESOURCES
 from src.transport.failover import open_reader
 from tests.support.backup_nights import add_failed_backup, build_backup_recording
 from tests.support.faults import silence_guest_agent
-from tests.support.overrides import set_resource, set_response, set_row, set_vm_disks
+from tests.support.overrides import set_machine, set_resource, set_response, set_row, set_vm_disks
 from tests.support.replay import ENVIRON, Replay, normalize_path
 from tests.support.scenarios import NOW
 from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task, add_task
@@ -217,7 +217,7 @@ STOPPED_VM_RRD_DATA = [
     for time in range(NOW - 2 * HOUR, NOW, 600)
 ]
 VM_STOPPED_WITHOUT_TASK = (
-    set_resource("qemu/102", status="stopped"),
+    set_machine("qemu/102", status="stopped"),
     add_finished_task_with_age("qmstart", 102, 3 * DAY),
     set_response("/nodes/pve1/qemu/102/rrddata?timeframe=day", STOPPED_VM_RRD_DATA),
 )

@@ -10,7 +10,7 @@ import pytest
 from src.cluster.tasks.task_types import TASK_TYPES
 from src.diagnostics.timeline.subtasks import BULK_TYPES
 from tests.support.events import ALICE, ROOT, START, STARTED_BY_HA_LINE, add_task_at, set_boot_time
-from tests.support.overrides import set_resource, set_response
+from tests.support.overrides import set_machine, set_response
 from tests.support.replay import Replay
 from tests.support.scenarios import healthy_scenario
 from tests.support.tasks import DAY, HOUR, add_backup_task
@@ -43,7 +43,7 @@ def fetch_timeline(call_on_healthy_cluster):
 
     def timeline_lines(*overrides, **arguments):
         guests = ("qemu/100", "qemu/300", "qemu/400", "lxc/402")
-        uptimes = [set_resource(guest, uptime=30 * DAY) for guest in guests]
+        uptimes = [set_machine(guest, uptime=30 * DAY) for guest in guests]
         events = call_on_healthy_cluster(*uptimes, *overrides, **arguments).data["timeline"]
         return [event["text"].removeprefix("Today ") for event in events if event["time"] >= START]
 

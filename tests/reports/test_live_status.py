@@ -1,0 +1,105 @@
+"""Test that a node's own guest lists win over an outdated /cluster/resources.
+
+In zfs/pool-not-imported, /cluster/resources is three minutes old. VM 100 and CT 202 are running,
+and CT 201, whose storage is inactive, is stopped.
+"""
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.faults import delay_response
+from tests.support.overrides import set_machine, set_resource, set_response, set_row
+from tests.support.periods import build_recorded_call, replay_state
+
+OUTDATED = "zfs/pool-not-imported"
+VMS, CONTAINERS = "/nodes/pve/qemu", "/nodes/pve/lxc"
+FALSE_STATEMENTS = ("VM 100 (web) on pve stopped", "restarted without", "is running with disks")
+ON_INACTIVE_STORAGE = 'CRITICAL: {} is running with disks on inactive storage "tank".'
+
+
+def start_cluster(monkeypatch, state, *overrides):
+    cluster = ChangingCluster(build_recorded_call(state, 0, *overrides).recorded)
+    cluster.start(monkeypatch)
+    return cluster
+
+
+def list_false_statements(overview):
+    text = " ".join(overview.attention + overview.done)
+    return [statement for statement in FALSE_STATEMENTS if statement in text]
+
+
+def test_the_overview_believes_the_lists_that_it_has_fetched(monkeypatch):
+    cluster = start_cluster(monkeypatch, OUTDATED)
+    assert list_false_statements(new_client().get_overview()) == []
+    assert len(cluster.requests_to(VMS)) == len(cluster.requests_to(CONTAINERS)) == 1
+
+
+def test_a_repeated_overview_believes_the_nodes_too(monkeypatch):
+    start_cluster(monkeypatch, OUTDATED)
+    client = new_client()
+    client.get_overview()
+    assert list_false_statements(client.get_overview()) == []
+
+
+@pytest.mark.parametrize(
+    ("outdated", "requests"),
+    [
+        ({}, 1),
+        ({"status": "paused"}, 1),
+        ({"uptime": 985}, 1),
+        ({"uptime": 820}, 2),
+        ({"uptime": 5000}, 2),
+        ({"status": "stopped"}, 2),
+        ({"status": "unknown"}, 2),
+    ],
+    ids=str,
+)
+def test_a_node_is_asked_again_only_if_its_cached_list_contradicts_the_cluster(
+    monkeypatch, outdated, requests
+):
+    overrides = set_machine("qemu/100", uptime=1000), set_resource("qemu/100", **outdated)
+    cluster = start_cluster(monkeypatch, "zfs/full-by-snapshots", *overrides)
+    client = new_client()
+    client.get_overview()
+    client.get_overview()
+    assert len(cluster.requests_to(VMS)) == requests
+
+
+def test_a_cached_list_does_not_hide_a_later_stop(monkeypatch):
+    inactive = set_row("/nodes/pve/storage", "storage", "tank", active=0)
+    cluster = ChangingCluster(build_recorded_call("zfs/full-by-snapshots", -1, inactive).recorded)
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert "VM 101 (db), CT 201 (files) are running" in client.get_overview().attention[0]
+    stop = set_machine("qemu/101", status="stopped", uptime=0)
+    cluster.change_to(build_recorded_call("zfs/full-by-snapshots", -1, inactive, stop).recorded)
+    assert client.get_overview().attention[0] == ON_INACTIVE_STORAGE.format("CT 201 (files)")
+
+
+def test_the_overview_says_when_it_lacks_the_live_status(monkeypatch):
+    start_cluster(monkeypatch, OUTDATED, delay_response(CONTAINERS, 60))
+    gap = "live machine status, wait times of machines: no response in time"
+    assert gap in " ".join(new_client().get_overview().not_seen)
+
+
+def test_list_storage_does_not_believe_that_a_stopped_machine_runs(monkeypatch):
+    assert "CRITICAL" not in replay_state(monkeypatch, OUTDATED, 1).text
+
+
+@pytest.mark.parametrize("position", [0, 1], ids=["overview", "list_storage"])
+def test_a_machine_that_only_its_node_knows_to_run_is_at_risk(monkeypatch, position):
+    running = set_row(VMS, "vmid", 101, status="running", uptime=20)
+    answer = replay_state(monkeypatch, OUTDATED, position, running)
+    assert ON_INACTIVE_STORAGE.format("VM 101 (db)") in answer.text
+
+
+def test_list_storage_keeps_the_last_known_status_if_the_node_does_not_confirm_it(monkeypatch):
+    answer = replay_state(monkeypatch, OUTDATED, 1, set_response(CONTAINERS, None, 500, "failed"))
+    assert ON_INACTIVE_STORAGE.format("CT 201 (files)") in answer.text
+    assert "- live machine status: " in answer.text
+
+
+def test_list_storage_requests_no_guest_list_from_a_healthy_node(monkeypatch):
+    cluster = start_cluster(monkeypatch, "zfs/healthy")
+    assert new_client().get_all_storage().storages
+    assert not cluster.requests_to(VMS) + cluster.requests_to(CONTAINERS)
