@@ -341,3 +341,37 @@ def test_a_stopped_metadata_server_is_not_asked_about(monkeypatch):
     stopped = set_row(METADATA_SERVERS, "name", "spare", host="pve3", state="stopped")
     lines = advise(monkeypatch, "ceph-layouts/cephfs-with-standby", "pve3", stopped)
     assert f"{AGREES} mon.pve3, osd.4, osd.5, mds.pve3, which" in " ".join(lines)
+
+
+def test_a_metadata_server_that_is_taking_over_is_no_standby(monkeypatch):
+    replaying = set_row(METADATA_SERVERS, "name", "pve3", state="up:replay")
+    lines = advise(monkeypatch, "ceph-layouts/cephfs-with-standby", "pve3", replaying)
+    assert f"{AGREES} mon.pve3, osd.4, osd.5, mds.pve3, which" in " ".join(lines)
+
+
+def remap_placement_groups(recorded):
+    recorded["before"]["/cluster/ceph/status"]["data"]["pgmap"]["pgs_by_state"] = [
+        {"state_name": "active+clean", "count": 32},
+        {"state_name": "active+remapped+backfill_wait", "count": 1},
+    ]
+
+
+def test_several_osds_are_not_approved_while_data_is_moving(monkeypatch):
+    first, *others = advise(monkeypatch, "healthy", "pve2", remap_placement_groups)
+    assert first.startswith(UNKNOWN_OSDS)
+    assert first.endswith("may still be on one host. Run ceph osd ok-to-stop 2 3 first.")
+    assert AGREES not in " ".join(others)
+
+
+def test_moving_data_does_not_matter_for_a_node_with_one_osd(monkeypatch):
+    lines = advise(monkeypatch, "healthy", "pve2", remap_placement_groups, add_osds(1, 0))
+    assert f"{AGREES} mon.pve2, osd.0, which" in " ".join(lines)
+
+
+def test_a_cached_status_does_not_hide_moving_data(monkeypatch):
+    cluster = ChangingCluster(build_recorded_call("ceph/healthy").recorded)
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert AGREES in " ".join(client.get_all_machines("pve2").notes)
+    cluster.change_to(build_recorded_call("ceph/healthy", -1, remap_placement_groups).recorded)
+    assert AGREES not in " ".join(client.get_all_machines("pve2").notes)

@@ -38,6 +38,7 @@ CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
 CEPH_TIMEOUT = 8.0  # a node waits 5 s for Ceph before it responds with an error
 NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint("nodes/{node}/ceph/status", NO_GAP, CEPH_TIMEOUT)
 CEPH_POOLS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/pool", "Ceph pools", CEPH_TIMEOUT)
+# The node lacks the monitor's binary, or Ceph's configuration. It may have been removed or purged.
 NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
 
 
@@ -64,6 +65,12 @@ def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None
         return reader.fetch(CEPH_STATUS)
     host = fetch_ceph_host(reader)
     return reader.fetch(NODE_CEPH_STATUS, host) if host else None
+
+
+def list_placement_group_states(status: CephStatus) -> list[tuple[set[str], int]]:
+    """Return each combination of states, such as active+clean, with its number of groups."""
+    rows = parse_rows(status.get("pgmap", {}).get("pgs_by_state"))
+    return [(set(row["state_name"].split("+")), row["count"]) for row in rows]
 
 
 def get_check_summary(check: Row) -> str:

@@ -8,14 +8,12 @@ from ...models import ProxmoxError
 from ...transport.endpoints import CLUSTER_STATUS
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_rows
-from .ceph import CephStatus
+from .ceph import NOT_INSTALLED_PATTERN, CephStatus
 from .guest_config import parse_ip
 from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 
 CEPH_TYPES = ("rbd", "cephfs")
-# Ceph is still installed, but its configuration was purged, or its last monitor was removed.
-PURGED_ERROR = "pveceph configuration not initialized"
-NO_MONITOR_ERROR = "rados_connect failed"
+NO_MONITOR_ERROR = "rados_connect failed"  # as after the removal of the last monitor
 REJECTED_ERROR = "Permission denied"  # a monitor has answered
 
 
@@ -100,9 +98,9 @@ def probe_storages_known(reader: ClusterReader) -> bool:
 
 def probe_abandoned(reader: ClusterReader, error: ProxmoxError) -> bool:
     """Whether the error of a request for Ceph's status comes from a Ceph that nothing uses."""
-    is_purged = PURGED_ERROR in error.detail
+    is_removed = bool(NOT_INSTALLED_PATTERN.search(error.detail))
     has_no_monitor = NO_MONITOR_ERROR in error.detail and REJECTED_ERROR not in error.detail
-    if not (is_purged or has_no_monitor) or not probe_storages_known(reader):
+    if not (is_removed or has_no_monitor) or not probe_storages_known(reader):
         return False
     storages = fetch_own_ceph_storages(reader, status={})
     if storages.certain:
@@ -113,6 +111,6 @@ def probe_abandoned(reader: ClusterReader, error: ProxmoxError) -> bool:
         for row in reader.fetch_list(CLUSTER_STORAGE)
         if row["type"] == "storage" and row.get("status") == "available"
     }
-    return is_purged or all(
+    return is_removed or all(
         key in available for key in storages.possible if key[0] in reader.online
     )

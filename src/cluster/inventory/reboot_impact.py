@@ -1,5 +1,6 @@
 """Predict how rebooting a node would affect its machines."""
 
+from dataclasses import replace
 from enum import Enum, auto
 from typing import TypedDict
 
@@ -7,6 +8,7 @@ from ...models import Machine
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.endpoints import HA_STATUS, PERMISSIONS
 from ...transport.reader import ClusterReader
+from .ceph import CEPH_STATUS
 from .guest_config import GuestConfig
 from .ha_rules import HA_RULES
 from .storages import fetch_node_storages
@@ -20,7 +22,17 @@ class ClusterOptions(TypedDict, total=False):
 
 
 CLUSTER_OPTIONS: Endpoint[ClusterOptions] = Endpoint("cluster/options", NO_GAP, DETAIL_TIMEOUT)
-REBOOT_ENDPOINTS = (CLUSTER_OPTIONS, HA_RULES, HA_STATUS, COROSYNC_NODES, QDEVICE, PERMISSIONS)
+# The pools' rules are read anew, and an older status would not show that a new rule moves data.
+FRESH_CEPH_STATUS = replace(CEPH_STATUS, max_age=0)
+REBOOT_ENDPOINTS = (
+    CLUSTER_OPTIONS,
+    HA_RULES,
+    HA_STATUS,
+    COROSYNC_NODES,
+    QDEVICE,
+    PERMISSIONS,
+    FRESH_CEPH_STATUS,
+)
 
 GuestConfigs = dict[int, GuestConfig]  # by vm_id
 

@@ -3,17 +3,27 @@
 import re
 from typing import NamedTuple
 
-from ...cluster.inventory.ceph import CephStatus, get_check_summary, list_check_details
+from ...cluster.inventory.ceph import (
+    CEPH_POOLS,
+    CephStatus,
+    fetch_ceph_host,
+    get_check_summary,
+    list_check_details,
+    list_placement_group_states,
+)
 from ...cluster.inventory.ceph_storages import fetch_ceph_pools_by_storage
 from ...text.formatting import join_present
 from ...text.times import MINUTE
 from ...transport.reader import ClusterReader
-from ...transport.values import Row, parse_rows
+from ...transport.values import Row
 from .storages import format_storage_names
 
 # Placement groups pass through these states for seconds whenever an OSD or a manager restarts, or
 # the autoscaler shrinks a pool.
 TRANSIENT_PG_STATES = {"peering", "activating", "creating", "unknown", "premerge"}
+# A group's ID begins with its pool's. Example: pg 12.1e is stuck stale for 2m, current state ...
+PLACEMENT_GROUP = re.compile(r"^pg (\d+)\.(\w+) ", re.MULTILINE)
+MANAGER_POOL = ".mgr"  # it holds no guest data
 FULL_POOL = re.compile(r"pool '(.+)' is full")
 # Example: 4 slow ops, oldest one blocked for 76 sec, daemons [osd.1,osd.2] have slow ops.
 # Slow requests on monitors alone do not hold up I/O.
@@ -38,12 +48,12 @@ class Hang(NamedTuple):
     advice: str = ""
 
 
-def list_hangs(status: CephStatus) -> list[Hang]:
+def fetch_hangs(reader: ClusterReader, status: CephStatus) -> list[Hang]:
     """Return the reasons for which I/O hangs, the worst first. Muting a check changes nothing."""
     checks = status["health"].get("checks", {})
     hangs = (
         _find_pause(checks),
-        _find_unavailable_data(status, checks),
+        _fetch_unavailable_data(reader, status, checks),
         _find_full_pools(checks),
         _find_blocked_requests(checks),
     )
@@ -58,7 +68,7 @@ def _find_pause(checks: Row) -> Hang | None:
     return Hang(("OSDMAP_FLAGS",), "Ceph's I/O is paused", "hang", advice=advice)
 
 
-def _find_unavailable_data(status: CephStatus, checks: Row) -> Hang | None:
+def _fetch_unavailable_data(reader: ClusterReader, status: CephStatus, checks: Row) -> Hang | None:
     """Find the placement groups that serve no I/O.
 
     `pgmap` shows inactive groups a minute before the check PG_AVAILABILITY does. Groups that are
@@ -67,18 +77,28 @@ def _find_unavailable_data(status: CephStatus, checks: Row) -> Hang | None:
     is_lasting = "PG_AVAILABILITY" in checks
     inactive = 0
     stale = 0
-    for row in parse_rows(status.get("pgmap", {}).get("pgs_by_state")):
-        states = set(row["state_name"].split("+"))
+    for states, groups in list_placement_group_states(status):
         if "active" not in states and (is_lasting or states.isdisjoint(TRANSIENT_PG_STATES)):
-            inactive += row["count"]
+            inactive += groups
         elif "stale" in states and is_lasting:
-            stale += row["count"]
-    if not (inactive or stale):
+            stale += groups
+    if not (inactive or stale) or _probe_only_manager_pool(reader, checks, inactive + stale):
         return None
     count = f"{inactive + stale} of {status['pgmap']['num_pgs']}"
     state = join_present(inactive and "inactive", stale and "stale", separator=" or ")
     cause = f"Ceph blocks I/O to {count} placement groups, which are {state}"
     return Hang(("PG_AVAILABILITY",), cause, "hang if they use that data")
+
+
+def _probe_only_manager_pool(reader: ClusterReader, checks: Row, count: int) -> bool:
+    """Whether Ceph names all `count` unavailable groups, and all are in the managers' pool."""
+    details = list_check_details(checks.get("PG_AVAILABILITY", {}))
+    groups = set(PLACEMENT_GROUP.findall("\n".join(details)))
+    pool_ids = {pool_id for pool_id, _ in groups}
+    if len(groups) < count or len(pool_ids) > 1 or not (host := fetch_ceph_host(reader)):
+        return False
+    rows = reader.fetch_list(CEPH_POOLS, host)
+    return any(row["pool_name"] == MANAGER_POOL and str(row["pool"]) in pool_ids for row in rows)
 
 
 def _find_full_pools(checks: Row) -> Hang | None:

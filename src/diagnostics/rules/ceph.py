@@ -23,7 +23,7 @@ from ...text.formatting import group_by, join_present, join_truncated
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_bool
-from ..explanations.ceph_hangs import Hang, explain_hang, list_hangs
+from ..explanations.ceph_hangs import Hang, explain_hang, fetch_hangs
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 # Among checks of equal severity, these come first. Ceph itself lists its checks in random order.
@@ -75,7 +75,7 @@ def _check_health(reader: ClusterReader, status: CephStatus) -> Finding:
     checks = status["health"].get("checks", {})
     muted = {name: check for name, check in checks.items() if parse_bool(check.get("muted"))}
     reported = {name: check for name, check in checks.items() if name not in muted}
-    hangs = list_hangs(status)
+    hangs = fetch_hangs(reader, status)
     down_osds = _describe_unreported_osds(status, reported)
     health = join_present(
         f"Ceph reports {level}", _describe_checks(reported, hangs), separator=": "

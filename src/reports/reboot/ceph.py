@@ -12,6 +12,7 @@ from ...cluster.inventory.ceph import (
     fetch_ceph_host,
     fetch_ceph_nodes,
     fetch_ceph_status,
+    list_placement_group_states,
 )
 from ...cluster.inventory.ceph_daemons import (
     METADATA_SERVERS,
@@ -126,7 +127,7 @@ def _explain_risks(
         verdict = fetch_refusal(reboot.reader, host, in_use)
         if isinstance(verdict, Refusal):
             refusals.append(verdict)
-        elif doubt := _explain_doubt(reboot, host, service, daemons, verdict):
+        elif doubt := _explain_doubt(reboot, host, status, service, daemons, verdict):
             doubts.append(doubt)
     if refusals:
         return [_explain_refusals(reboot, status, refusals), *doubts]
@@ -134,7 +135,12 @@ def _explain_risks(
 
 
 def _explain_doubt(
-    reboot: Reboot, host: str, service: str, daemons: list[Daemon], error: ProxmoxError | None
+    reboot: Reboot,
+    host: str,
+    status: CephStatus,
+    service: str,
+    daemons: list[Daemon],
+    error: ProxmoxError | None,
 ) -> str:
     """Say why the node's daemons of one service are not known to be safe to stop, or return "".
 
@@ -148,7 +154,7 @@ def _explain_doubt(
         return ""
     local = [daemon for daemon in daemons if daemon.node == node]
     if service == "osd":
-        reason = _explain_unchecked_placement(reboot.reader, host, local)
+        reason = _explain_unchecked_placement(reboot.reader, host, status, local)
     elif len(local) > 1:
         reason = "The API can ask about only one of them at a time."
     else:
@@ -160,7 +166,9 @@ def _explain_doubt(
     return _describe_doubt(node, service, reason, ids=[daemon.id for daemon in local])
 
 
-def _explain_unchecked_placement(reader: ClusterReader, host: str, osds: list[Daemon]) -> str:
+def _explain_unchecked_placement(
+    reader: ClusterReader, host: str, status: CephStatus, osds: list[Daemon]
+) -> str:
     """Say why one node's OSDs may hold several copies of the same data, or return ""."""
     if len(osds) == 1:
         return ""
@@ -173,6 +181,9 @@ def _explain_unchecked_placement(reader: ClusterReader, host: str, osds: list[Da
         subject = inflect(pools, "rule of pool", "rules of pools")
         names = join_truncated(map(quote, pools))
         return f"The CRUSH {subject} {names} may put several copies on one host."
+    # After a change of its rule, a placement group uses its old OSDs until its data has moved.
+    if any("remapped" in states for states, _ in list_placement_group_states(status)):
+        return "Ceph is moving data between OSDs, so several copies may still be on one host."
     return ""
 
 

@@ -34,7 +34,8 @@ PG_DEGRADED = {
 MUTED_NOSCRUB = {"summary": {"message": "noscrub flag(s) set"}, "muted": True}
 RBD_STORAGE = set_resource("storage/pve1/local", plugintype="rbd")
 CEPH_VERSIONS_PATH = "/cluster/ceph/metadata?scope=versions"
-NO_CEPH = set_response(CEPH_STATUS_PATH, None, 500, "binary not installed: /usr/bin/ceph-mon")
+UNINSTALLED = "binary not installed: /usr/bin/ceph-mon"
+NO_CEPH = set_response(CEPH_STATUS_PATH, None, 500, UNINSTALLED)
 CEPH_ON_PVE2 = (NO_CEPH, set_response(CEPH_VERSIONS_PATH, {"node": {"gone": {}, "pve2": {}}}))
 SCENARIOS = [
     infrastructure_scenario(
@@ -138,8 +139,9 @@ def test_a_pool_at_its_quota_does_not_make_other_pools_hang(monkeypatch):
     assert 'on storage "vmpool" hang' in problem
 
 
-def set_placement_groups(state):
-    groups = [{"count": 21, "state_name": "active+clean"}, {"count": 12, "state_name": state}]
+def set_placement_groups(state, count=12):
+    groups = [{"count": 33 - count, "state_name": "active+clean"}]
+    groups.append({"count": count, "state_name": state})
     return edit_status(lambda status: status["pgmap"].update(pgs_by_state=groups))
 
 
@@ -165,6 +167,30 @@ def test_a_transient_state_is_a_hang_only_once_ceph_reports_it(monkeypatch, stat
     check = add_check("PG_AVAILABILITY", "Reduced data availability: 12 pgs inactive")
     (problem,) = list_ceph_problems(monkeypatch, "healthy", groups, check)
     assert problem.startswith("CRITICAL: Ceph blocks I/O to 12 of 33 placement groups")
+
+
+@pytest.mark.parametrize(
+    ("count", "named", "overrides", "severity"),
+    [
+        (1, ["2.0"], [], "WARNING"),
+        (1, ["1.0"], [], "CRITICAL"),
+        (2, ["2.0", "1.0"], [], "CRITICAL"),
+        (2, ["2.0"], [], "CRITICAL"),
+        (1, [], [], "CRITICAL"),
+        (1, ["2.0"], [set_response("/nodes/pve1/ceph/pool", None, 500, "got timeout")], "CRITICAL"),
+    ],
+)
+def test_machines_do_not_hang_if_all_unavailable_groups_are_in_the_managers_pool(
+    monkeypatch, count, named, overrides, severity
+):
+    """Pool 1 is vmpool, and pool 2 is .mgr."""
+    details = [f"pg {group} is stuck stale for 2m" for group in named]
+    check = add_check("PG_AVAILABILITY", f"Reduced data availability: {count} pgs stale", *details)
+    faults = set_placement_groups("stale+active+clean", count), check, *overrides
+    answer = replay_state(monkeypatch, "ceph/healthy", -1, *faults, tool="list_infrastructure")
+    (problem,) = [line for line in answer.data["attention"] if "Ceph" in line]
+    assert problem.startswith(severity)
+    assert ("hang" in problem) is (severity == "CRITICAL")
 
 
 LAYOUT_HANGS = [
@@ -251,14 +277,16 @@ def abandon_ceph(error):
 
 @pytest.mark.parametrize("storages", [(), EXTERNAL_STORAGE], ids=["no storage", "external"])
 @pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "node": "pve2"}])
-@pytest.mark.parametrize(("error", "expected"), [(PURGED, []), (NO_MONITOR, ["- NOTICE"])])
+@pytest.mark.parametrize(
+    ("error", "expected"), [(PURGED, []), (UNINSTALLED, []), (NO_MONITOR, ["- NOTICE"])]
+)
 def test_an_abandoned_ceph_is_at_most_a_notice(ask, error, expected, arguments, storages):
     lines = ask(*abandon_ceph(error), *storages, **arguments).text.splitlines()
     assert [line.partition(":")[0] for line in lines if "Ceph" in line] == expected
 
 
 @pytest.mark.parametrize("storages", [RBD_STORAGE, LOST_STORAGES], ids=["used", "unknown"])
-@pytest.mark.parametrize("error", [PURGED, NO_MONITOR])
+@pytest.mark.parametrize("error", [PURGED, UNINSTALLED, NO_MONITOR])
 def test_a_ceph_that_may_be_in_use_is_not_abandoned(ask, error, storages):
     text = ask(*abandon_ceph(error), storages, tool="list_machines", node="pve2").text
     assert "CRITICAL: Ceph is not responding" in text
@@ -377,3 +405,23 @@ def test_a_storage_whose_pool_is_unknown_may_be_the_full_one(monkeypatch):
 def test_a_ceph_is_not_abandoned_if_storages_are_hidden_from_the_token(ask):
     permissions = set_response("/access/permissions", {"/": {"Sys.Audit": 1}})
     assert "CRITICAL: Ceph is not responding" in ask(*abandon_ceph(NO_MONITOR), permissions).text
+
+
+def test_a_machine_has_the_warning_about_its_space_although_cephfs_is_fuller(monkeypatch):
+    def add_fuller_cephfs(recorded):
+        for path in ("/cluster/resources", "/cluster/resources?type=storage"):
+            rows = recorded["before"][path]["data"]
+            for row in [row for row in rows if row.get("storage") == "vmpool"]:
+                cephfs = {"storage": "cephfs", "plugintype": "cephfs", "content": "backup"}
+                rows.append(
+                    row | cephfs | {"disk": 2 * row["maxdisk"], "maxdisk": 2 * row["maxdisk"]}
+                )
+        set_row("/storage", "storage", "cephfs", type="cephfs")(recorded)
+        set_row("/nodes/pve1/ceph/pool", "pool_name", "cephfs_data", crush_rule=0)(recorded)
+
+    answer = replay_state(
+        monkeypatch, "ceph/full", -1, add_fuller_cephfs, tool="list_machines", name="100"
+    )
+    (problem,) = [line for line in list_section(answer, "Problems") if "% full" in line]
+    assert problem.startswith('WARNING: Storage "cephfs" is 100% full. It shares its free space')
+    assert 'storage "vmpool"' in problem
