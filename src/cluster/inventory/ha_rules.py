@@ -42,6 +42,17 @@ HA_GROUPS: Endpoint[list[HaGroup]] = Endpoint("cluster/ha/groups", "HA rules", D
 HA_RESOURCES: Endpoint[list[HaResource]] = Endpoint(
     "cluster/ha/resources", "HA rules", DETAIL_TIMEOUT
 )
+# In these states, even a stopped machine keeps others away (`get_used_service_nodes`).
+HA_STATES_OCCUPYING_NODE = (
+    "started",
+    "request_stop",
+    "fence",
+    "freeze",
+    "error",
+    "recovery",
+    "migrate",
+    "relocate",
+)
 
 
 def fetch_ha_rules(reader: ClusterReader, machines: list[Machine]) -> list[HaRule]:
@@ -93,8 +104,8 @@ def fetch_ha_targets(
     """Return those of the `nodes` that HA may choose for a machine.
 
     HA takes the nodes with the highest priority, and only then removes those that have a machine
-    which must be kept apart (`select_service_node` in pve-ha-manager). A stopped machine keeps
-    none away. Machines that HA keeps together share their rules.
+    which must be kept apart (`select_service_node` in pve-ha-manager). Machines that HA keeps
+    together share their rules.
     """
     group = [machine]
     for rule in fetch_ha_rules(reader, [machine]):
@@ -105,8 +116,12 @@ def fetch_ha_targets(
         if rule.get("type") != "resource-affinity":
             nodes = _select_preferred_nodes(rule, nodes)
         elif rule.get("affinity") == "negative":
-            occupied |= {m.node for m in all_machines if m.runs and _is_in_rule(m, rule)}
+            occupied |= {m.node for m in all_machines if _occupies_node(m) and _is_in_rule(m, rule)}
     return nodes - occupied
+
+
+def _occupies_node(machine: Machine) -> bool:
+    return machine.runs or machine.ha in HA_STATES_OCCUPYING_NODE
 
 
 def _select_preferred_nodes(rule: HaRule, nodes: set[str]) -> set[str]:

@@ -15,6 +15,8 @@ from ...cluster.inventory.reboot_impact import (
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, TaskHistory
 from ...models import Machine
 from ...text.sanitize import sanitize
+from ...transport.endpoints import PERMISSIONS
+from ...transport.permissions import has_privilege
 from ...transport.reader import ClusterReader
 
 MIGRATING_POLICIES = ("migrate", "unknown")
@@ -93,6 +95,8 @@ def fetch_shutdown_policy(reader: ClusterReader, node: str) -> tuple[str, str]:
     if node in fetch_nodes_in_maintenance(reader):
         return "migrate", f"{node} is in HA maintenance"
     options = reader.fetch_dict(CLUSTER_OPTIONS).get("ha") or {}
-    default = "unknown" if reader.fetch_error(CLUSTER_OPTIONS) else "conditional"
+    # Without Sys.Audit, Proxmox omits the option instead of refusing the request.
+    is_visible = has_privilege(reader.fetch_dict(PERMISSIONS), "/", "Sys.Audit")
+    default = "conditional" if is_visible and not reader.fetch_error(CLUSTER_OPTIONS) else "unknown"
     policy = sanitize(options.get("shutdown_policy") or default)
     return policy, f"shutdown_policy {policy}"

@@ -493,11 +493,32 @@ def test_a_machine_shares_the_node_rule_of_one_that_ha_keeps_with_it(monkeypatch
         assert (HOLDS_UP in text) is holds_up
 
 
-@pytest.mark.parametrize(("other_id", "holds_up"), [(100, True), (101, False)], ids=["on", "off"])
-def test_only_a_running_machine_keeps_another_off_the_preferred_node(
-    monkeypatch, other_id, holds_up
+@pytest.mark.parametrize(
+    ("other_id", "ha_state", "holds_up"),
+    [(100, "started", True), (101, "stopped", False), (101, "error", True), (101, None, False)],
+    ids=["running", "stopped", "stopped in HA state error", "not managed"],
+)
+def test_a_machine_that_ha_counts_keeps_another_off_the_preferred_node(
+    monkeypatch, other_id, ha_state, holds_up
 ):
     apart = SEPARATE_RULE | {"resources": f"vm:400,vm:{other_id}"}
     preferred = {"type": "node-affinity", "resources": "vm:400", "nodes": "pve1"}
     rules = set_response("/cluster/ha/rules", [apart, preferred])
-    assert (NO_ALLOWED_NODE in fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, rules)) is holds_up
+    state = set_resource(f"qemu/{other_id}", hastate=ha_state)
+    text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, rules, state)
+    assert (NO_ALLOWED_NODE in text) is holds_up
+
+
+@pytest.mark.parametrize(
+    ("overrides", "policy"),
+    [
+        ([], "conditional"),
+        ([set_response("/access/permissions", {"/vms": {"VM.Audit": 1}})], "unknown"),
+        ([set_response("/access/permissions", None, 500, "got timeout")], "unknown"),
+    ],
+    ids=["auditor", "no Sys.Audit", "privileges unknown"],
+)
+def test_a_missing_shutdown_policy_is_the_default_only_if_the_token_may_see_it(
+    monkeypatch, overrides, policy
+):
+    assert f"(shutdown_policy {policy})" in fetch_text(monkeypatch, "pve3", *overrides)
