@@ -55,12 +55,15 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
 
 
 def _check_hanging_storages(context: RuleContext, storages: list[Storage]) -> Iterator[Finding]:
-    """Report the nodes whose storage list timed out, unless an inactive storage explains that."""
+    """Report each node whose storage list timed out, unless it has an inactive storage."""
     if context.storage_endpoint is GUEST_DISK_STORAGE:
         storages = list(filter(holds_guest_disks, storages))  # the request touched no others
-    if any(storage.active is False for storage in storages):
-        return
-    nodes = [node for node in context.online if _probe_storage_list_timed_out(context, node)]
+    explained = {storage.nodes[0] for storage in storages if storage.active is False}
+    nodes = [
+        node
+        for node in context.online
+        if node not in explained and _probe_storage_list_timed_out(context, node)
+    ]
     if not nodes:
         return
     suspects = [storage for storage in storages if storage.nodes[0] in nodes]

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import (
     Override,
@@ -247,3 +248,14 @@ def test_a_standalone_host_is_not_told_to_restrict_a_storage_to_other_nodes(ask)
     only_pve2 = set_response("/nodes", [{"node": "pve2", "status": "online"}])
     text = ask(INACTIVE_THIN_STORAGE, THIN_STORAGE_CONFIG, only_pve2).text
     assert "does not exist on pve2. A disk may have failed." in text
+
+
+@pytest.mark.parametrize(("node", "is_explained"), [("pve1", False), ("pve2", True)])
+def test_only_an_inactive_storage_on_the_same_node_explains_a_timeout(ask, node, is_explained):
+    text = ask(
+        set_resource(f"storage/{node}/local", status="unknown"),
+        set_row(f"/nodes/{node}/storage", "storage", "local", active=0),
+        delay_response("/nodes/pve2/storage", 60),
+    ).text
+    assert f'Storage "local" (dir) is inactive on {node}.' in text
+    assert ("The storage list timed out on pve2, so" in text) is not is_explained
