@@ -5,7 +5,13 @@ from typing import NamedTuple, TypedDict
 
 from ..cluster.history.lifetimes import START_TYPES, STOP_TYPES
 from ..cluster.inventory.machines import build_live_status_endpoint, parse_live_status
-from ..cluster.inventory.starts import StartEvidence, StartResult, has_qemu_responded, judge_start
+from ..cluster.inventory.starts import (
+    LOCK_ERROR,
+    StartEvidence,
+    StartResult,
+    has_qemu_responded,
+    judge_start,
+)
 from ..cluster.tasks.task import (
     ALREADY_RUNNING,
     Task,
@@ -149,10 +155,24 @@ def find_failure(request: PowerRequest, progress: Progress) -> Failure | None:
         return None
     if not is_success(progress.exit_status):
         return Failure(request.task, progress.exit_status)
-    later = _list_later_tasks(request, progress)
+    tasks = _list_later_tasks(request, progress)
+    later = [task for task in tasks if not _was_locked_out_by_start(task, tasks)]
     if later and later[0].status and later[0].failed:
         return Failure(later[0].upid, later[0].status)
     return None
+
+
+def _was_locked_out_by_start(task: Task, tasks: list[Task]) -> bool:
+    """Whether a task did nothing because a start held the lock. That start decides the outcome."""
+    return _has_lock_error(task) and any(
+        other.type in START_TYPES and other.overlaps(task.end_time, task.end_time)
+        for other in tasks
+        if not _has_lock_error(other)
+    )
+
+
+def _has_lock_error(task: Task) -> bool:
+    return bool(LOCK_ERROR.search(task.status or ""))
 
 
 def may_still_succeed(request: PowerRequest, progress: Progress, is_reached: bool) -> bool:

@@ -299,3 +299,44 @@ def test_the_uptime_of_a_container_confirms_a_start_that_the_token_cannot_see(mo
     recorded["after"].append({"t": 0, "path": path, "status": 200, "data": []})
     scenario = Scenario("", recorded, "start_machine", {"vm_id": vm_id, "node": node})
     assert run_scenario(scenario, monkeypatch)[0].data["finished"]
+
+
+def list_start_of_another_user(recorded, began, ended):
+    """Add a start that timed out on the lock to each task list from `ended` seconds on."""
+    task = {"upid": f"UPID:pve3:2:2:{START_TIME + began:08X}:qmstart:105:anna@pve:", "id": "105"}
+    task |= {"type": "qmstart", "starttime": START_TIME + began, "endtime": START_TIME + ended}
+    task["status"] = "can't lock file '/var/lock/qemu-server/lock-105.conf' - got timeout"
+    for row in recorded["after"]:
+        if row["path"] == TASKS and row["t"] >= ended:
+            row["data"].insert(0, task)
+
+
+@pytest.mark.parametrize("status", ["OK", "start failed: QEMU exited with code 1"])
+def test_a_start_that_times_out_on_the_lock_does_not_decide_a_slow_reboot(monkeypatch, status):
+    recorded = load_action_with_follow_up("qmreboot")
+    list_start(recorded, 1, "RUNNING")
+    list_start(recorded, 13, "RUNNING")
+    list_start(recorded, 25, status)
+    list_start_of_another_user(recorded, 3, 13)
+    answer, replay = call(monkeypatch, recorded, "reboot_machine")
+    assert replay.clock.now > 25
+    assert answer.is_error is (status != "OK")
+    assert "lock" not in answer.text
+
+
+def test_a_reboot_fails_if_its_only_start_times_out_on_the_lock(monkeypatch):
+    recorded = load_action_with_follow_up("qmreboot")
+    list_start(recorded, 11, "can't lock file '/var/lock/qemu-server/lock-105.conf' - got timeout")
+    answer, _ = call(monkeypatch, recorded, "reboot_machine")
+    assert answer.is_error
+    assert "can't lock file" in answer.text
+
+
+def test_an_attempt_that_ha_will_repeat_leaves_the_start_unfinished(monkeypatch):
+    recorded = load_action_with_follow_up("hastart")
+    recorded["after"] = [row for row in recorded["after"] if not row["path"].endswith("/current")]
+    list_start(recorded, 8, "start failed: QEMU exited with code 1")
+    answer, _ = call(monkeypatch, recorded)
+    assert not answer.is_error
+    assert not answer.data["finished"]
+    assert "QEMU exited with code 1" in answer.text
