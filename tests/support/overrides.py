@@ -62,7 +62,7 @@ def set_resource(name: str, **changes: Any) -> Override:
 def set_machine(name: str, **changes: Any) -> Override:
     """Update a machine in /cluster/resources and in its node's list. Example: "qemu/100".
 
-    A new `node` must be one that is not queried, so the machine only leaves its node's list.
+    A new `node` moves the machine to that node's list.
     """
 
     def override(recorded: Row) -> None:
@@ -74,6 +74,9 @@ def set_machine(name: str, **changes: Any) -> Override:
         row |= changes
         if "node" in changes:
             rows.remove(row)
+            ensure_response(recorded, f"/nodes/{row['node']}/{resource['type']}")["data"].append(
+                row
+            )
 
     return override
 

@@ -13,7 +13,7 @@ from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
-from .lifetimes import MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
+from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
 from .runs import (
     Ending,
     Run,
@@ -285,7 +285,7 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if machine.lock == "suspended" and is_last:
         return stop  # a VM never hibernates without a task
 
-    boot_time, has_node_shut_down = _fetch_boot_after_stop(history, run, window)
+    boot_time, has_node_shut_down = _fetch_boot_after_stop(history, machine, run, window)
     # A node that shuts down stops each running machine with a task.
     if boot_time and window.cut_off.is_exact and not has_node_shut_down:
         time = int(min(window.time, boot_time))
@@ -317,15 +317,32 @@ def _find_running_stop(history: TaskHistory, machine: Machine) -> Task | None:
 
 
 def _fetch_boot_after_stop(
-    history: TaskHistory, run: Run, window: StopWindow
+    history: TaskHistory, machine: Machine, run: Run, window: StopWindow
 ) -> tuple[float, bool]:
     """Return `Stop.node_boot_time`, and whether a shutdown preceded the node's next boot."""
     boot = fetch_next_boot(history, run.node, window.earliest)
     has_shut_down = bool(boot and boot.shutdown)
-    if boot and boot.time <= window.latest + RRD_TOLERANCE:
+    was_taken_over = _was_taken_over(history, machine, run, window)
+    if boot and (was_taken_over or boot.time <= window.latest + RRD_TOLERANCE):
         return boot.time, has_shut_down
-    is_still_down = run.end >= history.reader.now and run.node in history.reader.offline
-    return math.inf if is_still_down else 0, has_shut_down
+    is_still_down = run.node in history.reader.offline
+    is_related = was_taken_over or run.end >= history.reader.now
+    return math.inf if is_still_down and is_related else 0, has_shut_down
+
+
+def _was_taken_over(history: TaskHistory, machine: Machine, run: Run, window: StopWindow) -> bool:
+    """Whether another node failed to start a machine, or moved it on, soon after a run's end.
+
+    No migration brought the machine there, so HA has taken it from a node that was down.
+    """
+    lifetime = get_lifetime(history, machine)
+    until = min(run.end, window.latest + MAX_HA_DELAY)
+    return any(
+        task.type in MIGRATION_TYPES or (task.type in START_TYPES and task.failed)
+        for task in lifetime.tasks
+        if task.node != run.node and task not in lifetime.migration_by_step
+        if run.start_task and window.earliest < task.start_time <= until
+    )
 
 
 def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:
