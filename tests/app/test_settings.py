@@ -441,3 +441,13 @@ def test_a_change_to_the_env_file_applies_to_the_next_call(
     assert "rejected the API token" in call("list_machines").text
     write_env_file(tmp_path / ".env", configured)
     assert not call("list_machines").is_error
+
+
+@pytest.mark.parametrize(
+    ("secret", "has_form"), [(f"mcp@pvemcp-token={SECRET}", True), (f"{SECRET} x", False)]
+)
+def test_a_damaged_whole_token_is_told_its_form(secret: str, has_form: bool) -> None:
+    with pytest.raises(ProxmoxError, match="PROXMOX_TOKEN_SECRET is malformed") as error:
+        Settings.parse({"PROXMOX_URL": "https://pve.lan", "PROXMOX_TOKEN_SECRET": secret})
+    assert ("user@realm!name=SECRET" in str(error.value)) is has_form
+    assert SECRET not in str(error.value)
