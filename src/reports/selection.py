@@ -116,6 +116,8 @@ class Selection:
         """
         machines = self.shown
         nodes = {machine.node for machine in machines} & self.reader.nodes.keys()
+        if self.filters.is_empty:  # HA may have moved every machine off an offline node
+            nodes |= self.reader.offline
         topic = Topic.STORAGE if self.is_detailed else Topic.STATUS
         if node := self.filters.whole_node:
             machines = self.filters.select_on_node(self.all_machines)

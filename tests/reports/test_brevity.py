@@ -92,7 +92,7 @@ def test_a_long_list_leaves_out_peaks_that_are_close_to_the_average(average, pea
     usage = Usage(cpu_average=average, cpu_peak=peak, cpu_peak_time=peak and "02:10")
     machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", usage=usage)
     header, rows = format_machine_table([machine] * 11, PERIOD)
-    assert header.endswith(" | details | Average CPU (and peak, if higher) | Running time")
+    assert header.endswith(" | details | Average CPU (and peak, if notable) | Running time")
     assert rows[0].endswith(f" | {cell} | running time unknown")
 
 

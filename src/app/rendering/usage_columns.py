@@ -21,7 +21,7 @@ MIN_PEAK_EXCESS = {Metric.CPU: 0.05, Metric.MEMORY: 64e6, Metric.DISK: 1e6, Metr
 def format_usage_cells(usage: Usage, period: Period) -> dict[str, str]:
     """Return a machine's cells by heading. Peaks that are close to the average are left out."""
     cells = {
-        f"Average {METRIC_LABELS[metric]} (and peak, if higher)": _format_cell(usage, metric)
+        f"Average {METRIC_LABELS[metric]} (and peak, if notable)": _format_cell(usage, metric)
         for metric in MIN_PEAK_EXCESS
     }
     return cells | {

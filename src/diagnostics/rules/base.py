@@ -38,7 +38,7 @@ log = logging.getLogger("mcp-proxmox")
 class Topic(IntEnum):
     """What a rule's findings are about. A wider list includes the topics of a narrower one."""
 
-    STATUS = 0  # the states of machines and of the quorum; in every list of machines
+    STATUS = 0  # machines' states, the quorum and offline nodes; in every list of machines
     MACHINE = 1  # a machine, or the state of its node; in lists with details
     STORAGE = 2  # the storages in `Finding.storages`; in lists of the machines that use them
     NODE = 3  # a node itself; in the list for that node

@@ -1,9 +1,9 @@
-"""Report the health of HA: whether it is disarmed, a daemon is dead, or node clocks differ."""
+"""Report the health of HA: its arming, its daemons, nodes in maintenance, and their clocks."""
 
 from collections.abc import Iterator
 
 from ...cluster.history.boots import probe_booting
-from ...cluster.inventory.nodes import probe_unreachable
+from ...cluster.inventory.nodes import fetch_nodes_in_maintenance, probe_unreachable
 from ...models import HA_STATES
 from ...text.formatting import (
     format_command_advice,
@@ -42,15 +42,15 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
             "over, arm it in Datacenter > HA."
         )
         yield Finding(Severity.CRITICAL, text)
-    waiting = list(_check_starting_machines(context, services))
-    yield from waiting
+    problems = [*_check_starting_machines(context, services), *_check_maintenance(reader)]
+    yield from problems
     # HA keeps the rows of nodes that were removed from the cluster.
     suspect_rows = [
         row for row in rows if row.get("node") in reader.nodes and _has_bad_timestamp(row)
     ]
     if suspect_rows:
         yield from _check_timestamps(context, suspect_rows)
-    elif not (is_disarmed or waiting):
+    elif not (is_disarmed or problems):
         yield from _report_if_healthy(context, rows, services)
 
 
@@ -67,6 +67,18 @@ def _check_starting_machines(
         verb = inflect(waiting, "it is", "they are")
         text = f"HA wants {join_machine_labels(waiting)} running, but {verb} stopped"
         yield Finding(Severity.WARNING, f"{text} (HA state starting). See Datacenter > HA.")
+
+
+def _check_maintenance(reader: ClusterReader) -> Iterator[Finding]:
+    """Report several nodes in maintenance mode. One at a time is normal during planned work."""
+    nodes = sorted(fetch_nodes_in_maintenance(reader))
+    if len(nodes) > 1:
+        text = (
+            f"Nodes {join_truncated(nodes)} are in HA maintenance, so HA moves no machine to them. "
+            "When the work on a node is done, run ha-manager crm-command node-maintenance disable "
+            "with its name."
+        )
+        yield Finding(Severity.NOTICE, text)
 
 
 def _parse_vm_id(service: HaStatusRow) -> int | None:

@@ -1,7 +1,7 @@
 """Report node problems: outages, high load, low memory, crashes and stopped services."""
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import NamedTuple, TypedDict
 
 from ...cluster.history.boots import (
@@ -17,6 +17,7 @@ from ...cluster.inventory.disks import ZFS_POOLS
 from ...cluster.inventory.load import fetch_arc_sizes
 from ...cluster.inventory.nodes import (
     fetch_cluster_members,
+    fetch_nodes,
     probe_unresponsive,
 )
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS, TaskHistory
@@ -64,11 +65,18 @@ class NodeOutage(NamedTuple):
     is_member: bool = False  # corosync reports the node online, but the API does not respond
 
 
+def check_offline_nodes(context: RuleContext) -> Iterator[Finding]:
+    return _check_outages(context, context.reader.offline.intersection(context.node_names))
+
+
 def check_node_availability(context: RuleContext) -> Iterator[Finding]:
-    """Report the nodes that are offline or that fail to answer some API requests."""
-    outages = {
-        node.node: _fetch_node_outage(context.reader, node) for node in context.fetch_nodes()
-    }
+    """Report the online nodes that fail to answer some API requests."""
+    return _check_outages(context, context.online)
+
+
+def _check_outages(context: RuleContext, names: Collection[str]) -> Iterator[Finding]:
+    reader = context.reader
+    outages = {node.node: _fetch_node_outage(reader, node) for node in fetch_nodes(reader, names)}
     for outage, nodes in group_by(outages, outages.get).items():
         if not outage:
             continue
@@ -80,7 +88,7 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
         if machines:
             text += f" Affected machines: {format_names_or_count(machines)}."
         if outage.is_member:
-            text += _explain_forwarding_addresses(context.reader, nodes)
+            text += _explain_forwarding_addresses(reader, nodes)
         advice = format_command_advice(nodes, outage.command) if outage.command else outage.advice
         yield Finding(outage.severity, f"{text} {advice}")
 
@@ -312,6 +320,7 @@ def _is_service_down(service: ServiceRow) -> bool:
 
 
 RULES = (
+    Rule("nodes", Topic.STATUS, check_offline_nodes, (CLUSTER_TASKS,)),
     Rule(
         "nodes",
         Topic.MACHINE,

@@ -16,6 +16,8 @@ from ...transport.endpoints import NODE_STATUS
 from ...transport.reader import ClusterReader
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
+# The list of all pending updates needs Sys.Modify.
+SCOPE_NOTE = "Only Proxmox's own packages were checked, not the rest of Debian."
 KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
 RUNNING_KERNEL_PATTERN = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...
 # By major version, from the FAQ in the Proxmox VE Administration Guide, which gives only the month.
@@ -41,18 +43,30 @@ PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
 def check_updates(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     nodes = [node for node in context.fetch_nodes() if node.node not in reader.offline]
-    packages_by_node = {node.node: _fetch_installed_packages(reader, node) for node in nodes}
+    packages_by_node = {
+        node.node: packages
+        for node in nodes
+        if (packages := _fetch_installed_packages(reader, node)) is not None
+    }
     yield from _check_end_of_life(nodes, reader.now)
-    yield from _check_pending_updates(packages_by_node)
+    pending = list(_check_pending_updates(packages_by_node))
+    yield from pending
     yield from _check_running_kernels(reader, packages_by_node)
-    yield from _check_apt_update_failures(context)
+    failures = _fetch_apt_update_failures(context)
+    yield from _check_apt_update_failures(failures)
+    if not pending and (current := sorted(packages_by_node.keys() - failures.keys())):
+        text = f"No Proxmox updates are pending on {join_truncated(current)}. {SCOPE_NOTE}"
+        yield Finding(Severity.OK, text)
 
 
-def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByName:
-    """Return a node's installed packages by name, or an empty dict if the response is outdated."""
+def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByName | None:
+    """Return a node's installed packages by name, or None if the response is lost or outdated."""
+    rows = reader.fetch(PACKAGES, node.node)
+    if not isinstance(rows, list):
+        return None
     packages = {
         sanitize(row.get("Package"), 60): row
-        for row in reader.fetch_list(PACKAGES, node.node)
+        for row in rows
         if row.get("CurrentState") == "Installed"
     }
     manager_version = str(packages.get("pve-manager", {}).get("ManagerVersion")).partition("/")[0]
@@ -60,7 +74,7 @@ def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByNa
         return packages
     # The node has been upgraded since its package list was cached.
     reader.invalidate(PACKAGES, node.node)
-    return {}
+    return None
 
 
 def _check_end_of_life(nodes: list[Node], now: float) -> Iterator[Finding]:
@@ -86,7 +100,7 @@ def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Itera
         names = join_truncated(dict.fromkeys(name for _, name in pending))
         text = (
             f"Updates are available on {join_truncated(nodes)}: {names}. "
-            "Install them on the node's Updates page."
+            f"Install them on the node's Updates page. {SCOPE_NOTE}"
         )
         yield Finding(Severity.NOTICE, text)
 
@@ -118,18 +132,21 @@ def _parse_version(version: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", version)]
 
 
-def _check_apt_update_failures(context: RuleContext) -> Iterator[Finding]:
-    """Report the nodes whose package lists are stale because the last apt-get update failed."""
+def _fetch_apt_update_failures(context: RuleContext) -> dict[str, str]:
+    """Return the reason for each node whose last apt-get update failed."""
     last_runs = {
         task.node: task
         for task in context.fetch_history().list_tasks(None)
         if task.type == "aptupdate"
     }
-    reasons = {
+    return {
         node: fetch_failure_reason(context.reader, task.path, task.status)
         for node, task in sorted(last_runs.items())
         if task.failed
     }
+
+
+def _check_apt_update_failures(reasons: dict[str, str]) -> Iterator[Finding]:
     for reason, nodes in group_by(reasons, reasons.__getitem__).items():
         text = (
             f"The check for updates failed on {join_truncated(nodes)}: {quote(reason)}. "

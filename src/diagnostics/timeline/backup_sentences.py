@@ -80,7 +80,7 @@ def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
     text = f"{title}{_format_storage(group)} ran without errors{_format_nodes(formatter, group)}"
     if _format_run_count(group):
         if group[0].has_failed_runs:
-            text = f"In the other runs, {text[0].lower()}{text[1:]}"
+            text = f"In some runs, {text[0].lower()}{text[1:]}"
         time = group[-1].time
         day = "today " if formatter.is_today(time) else ""
         text += f", most recently {day}{formatter.times.format_moment(time)}"

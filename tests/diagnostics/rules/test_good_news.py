@@ -37,6 +37,10 @@ def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
         "Ceph reports HEALTH_OK.",
         "All 2 ZFS pools on pve1 are ONLINE without errors.",
         "Replication covers only VM 100 (web), and synced successfully at 18:58 (5 min ago).",
+        (
+            "No Proxmox updates are pending on pve1, pve2, pve3. Only Proxmox's own packages were "
+            "checked, not the rest of Debian."
+        ),
     ]
 
 
@@ -49,6 +53,9 @@ CASES_WITHOUT_GOOD_NEWS = {
     ],
     "HA has a resource in error": [set_resource("qemu/400", hastate="error")],
     "HA has lost a node": [PVE3_OFFLINE],
+    "HA has two nodes in maintenance": [
+        set_resource(f"node/{node}", hastate="maintenance") for node in ("pve1", "pve2")
+    ],
     "Ceph is not installed": [
         set_response("/cluster/ceph/status", None, 500, "binary not installed")
     ],

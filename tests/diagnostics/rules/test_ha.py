@@ -9,6 +9,7 @@ from tests.support.overrides import (
     apply_to_all_nodes,
     ensure_response,
     set_machine,
+    set_resource,
     set_response,
     set_row,
     use_health_recording,
@@ -169,3 +170,11 @@ def test_the_warning_about_a_dead_ha_daemon_mentions_clock_skew_if_a_clock_is_un
     (finding,) = run_scenario(scenario, monkeypatch)[0].data["attention"]
     assert "A late clock looks the same" in finding
     assert "chronyc tracking" in finding
+
+
+def test_several_nodes_in_maintenance_get_one_notice_but_a_single_one_gets_none(ask):
+    pve1, pve2 = (set_resource(f"node/{n}", hastate="maintenance") for n in ("pve1", "pve2"))
+    (notice,) = ask(pve1, pve2).data["attention"]
+    assert notice.startswith("NOTICE: Nodes pve1, pve2 are in HA maintenance")
+    assert "ha-manager crm-command node-maintenance disable" in notice
+    assert ask(pve1).data["attention"] == []

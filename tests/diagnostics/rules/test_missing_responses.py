@@ -312,11 +312,13 @@ HA_ON_TWO_VOTES = (
     set_response("/cluster/config/nodes", [{"node": "pve1"}, {"node": "pve2"}]),
     VM_100_MANAGED_BY_HA,
 )
+SILENT_PVESTATD = set_row("/nodes", "node", "pve2", status="unknown")
 SCENARIOS = {
     "nodes": NODE_PROBLEMS,
     "guests": GUEST_PROBLEMS,
     "backups": BACKUP_PROBLEMS,
     "quorum": [build_problem("CRITICAL", [], ["NO QUORUM"], *LOST_QUORUM)],
+    "pvestatd": [build_problem("WARNING", ["pve2"], ["pvestatd"], SILENT_PVESTATD)],
     "two votes": [build_problem("NOTICE", [], ["only two votes"], *HA_ON_TWO_VOTES)],
 }
 

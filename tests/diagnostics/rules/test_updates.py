@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.faults import PVE1_STATUS, add_finished_task
 from tests.support.mcp_client import Patch, call_tool
-from tests.support.overrides import set_response, use_health_recording
+from tests.support.overrides import set_response, set_row, use_health_recording
 from tests.support.replay import Row, load_recording
 from tests.support.scenarios import NOW, infrastructure_scenario
 from tests.support.tasks import DAY, add_task
@@ -25,6 +25,7 @@ def add_failed_apt_update(recorded: Row) -> None:
 
 
 UPDATED_VERSIONS = {"pveversion": "pve-manager/9.2.12/0", "kversion": "Linux 6.17.9-1-pve #1 SMP"}
+OUTDATED_MANAGER = {"CurrentState": "Installed", "ManagerVersion": "9.1.2/0"}
 SCENARIOS = [
     infrastructure_scenario(
         "updates and a reboot are pending", use_health_recording("updates", "updates wait")
@@ -96,3 +97,22 @@ def test_a_version_past_its_end_of_life_gets_a_notice(
     )
     notices = [line for line in result.data["attention"] if "no more updates" in line]
     assert notices == ([notice] if end else [])
+
+
+@pytest.mark.parametrize(
+    "override",
+    [
+        add_failed_apt_update,
+        set_response("/nodes/pve1/apt/versions", None, 500, "got timeout"),
+        set_row("/nodes/pve1/apt/versions", "Package", "pve-manager", **OUTDATED_MANAGER),
+    ],
+    ids=["apt-get update failed", "lost", "outdated"],
+)
+def test_a_node_whose_updates_are_unknown_is_not_called_up_to_date(ask, override):
+    assert "- No Proxmox updates are pending on pve2, pve3. Only" in ask(override).text
+
+
+def test_pending_updates_say_that_other_packages_were_not_checked(ask):
+    text = ask(use_health_recording("updates", "updates wait")).text
+    assert "Updates page. Only Proxmox's own packages were checked" in text
+    assert "No Proxmox updates" not in text

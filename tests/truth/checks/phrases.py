@@ -179,6 +179,7 @@ NO_CLAIM = (
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
     r"set to start at boot|not started since.*|as when a node is shut down|Unexplained",
     r"^Only the machines.* checked for problems|^list_infrastructure has the rest.*",
+    r"^Only Proxmox's own packages were checked.*",
     r"past storage usage: a period does not cover it",
     r"^this is the latest backup",
     r"\d+ (?:missed|not backed up yet)|^Not every .* is listed|No recent backup is known",
