@@ -52,7 +52,7 @@ class Request(NamedTuple):
 
     response: Future[Any]
     known_problem: Any = None  # the previous response if it showed a problem; used after a timeout
-    is_reused: bool = False  # True if it comes from the cache, so another tool call started it
+    cache_age: float | None = None  # seconds since another tool call started it, if one did
 
 
 @dataclass
@@ -128,7 +128,7 @@ class ResponseCache:
             is_fresh = cached and cached.age < min(cached.max_reuse_age, max_age)
             # After a failover, a request to the previous URL may never get a response.
             if cached and is_fresh and (is_answered(cached.request.response) or cached.url == url):
-                return cached.request._replace(is_reused=True)
+                return cached.request._replace(cache_age=cached.age)
             request = Request(send(), cached.problem_response if cached else None)
             entry = _Entry(endpoint, url, request, time.monotonic(), time.time())
             self._entries[endpoint.key] = entry

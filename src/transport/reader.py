@@ -220,9 +220,9 @@ class ClusterReader:
         timeout = min(DETAIL_TIMEOUT + GRACE_TIMEOUT, self.api.deadline - time.monotonic())
         return wait_for_result(self.prefetch_time_zone(), timeout)
 
-    def is_reused(self, endpoint: Endpoint[Any], node: str = "") -> bool:
-        """Whether an endpoint's response comes from the cache, and may be older than this call."""
-        return self._start_request(endpoint.for_node(node)).request.is_reused
+    def get_cache_age(self, endpoint: Endpoint[Any], node: str = "") -> float | None:
+        """Return the age of a response in seconds, or None if it does not come from the cache."""
+        return self._start_request(endpoint.for_node(node)).request.cache_age
 
     def invalidate(self, endpoint: Endpoint[Any], node: str = "") -> None:
         """Remove an endpoint's cached response, so that the next tool call sends a new request."""

@@ -65,6 +65,18 @@ def test_a_node_is_asked_again_only_if_its_cached_list_contradicts_the_cluster(
     assert len(cluster.requests_to(VMS)) == requests
 
 
+def test_a_list_that_came_too_late_for_one_overview_serves_the_next(monkeypatch):
+    cluster = start_cluster(
+        monkeypatch, OUTDATED, *(delay_response(p, 4) for p in (VMS, CONTAINERS))
+    )
+    client = new_client()
+    client.get_overview()
+    cluster.clock.sleep(5)
+    started = cluster.clock.now
+    assert list_false_statements(client.get_overview()) == []
+    assert cluster.clock.now - started < 4
+
+
 def test_a_cached_list_does_not_hide_a_later_stop(monkeypatch):
     inactive = set_row("/nodes/pve/storage", "storage", "tank", active=0)
     cluster = ChangingCluster(build_recorded_call("zfs/full-by-snapshots", -1, inactive).recorded)

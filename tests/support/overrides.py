@@ -27,7 +27,7 @@ def ensure_response(recorded: Row, path: str) -> Row:
     return response
 
 
-def set_row(path: str, key: str, value: Any, **changes: Any) -> Override:
+def set_row(path: str, key: str, value: Any, /, **changes: Any) -> Override:
     """In the list response for `path`, update the rows whose field `key` equals `value`.
 
     If no row matches, a new row is added.

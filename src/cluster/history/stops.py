@@ -1,6 +1,7 @@
 """When and why machines stopped, and when nodes went down without a shutdown."""
 
 import math
+import re
 from collections.abc import Container, Iterable, Sequence
 from enum import Enum, auto
 from itertools import pairwise
@@ -27,6 +28,7 @@ from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
 # These tasks stop a machine without a separate stop task, and may fail to start it again.
 STOP_AND_START_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
 NO_PID_STATUS = "unable to get PID for CT"  # the container was launched, and may have run
+WRONG_NODE_ERROR = re.compile("Configuration file .* does not exist")
 MAX_EARLIER_STOPS = 25  # each costs a request for RRD data
 MAX_LATE_SHUTDOWN = HOUR  # a guest may still obey a shutdown after its task has timed out
 
@@ -333,7 +335,7 @@ def _fetch_boot_after_stop(
 def _was_taken_over(history: TaskHistory, machine: Machine, run: Run, window: StopWindow) -> bool:
     """Whether another node failed to start a machine, or moved it on, soon after a run's end.
 
-    No migration brought the machine there, so HA has taken it from a node that was down.
+    A migration to that node would have ended the run, so HA took the machine from a lost node.
     """
     lifetime = get_lifetime(history, machine)
     until = min(run.end, window.latest + MAX_HA_DELAY)
@@ -341,6 +343,7 @@ def _was_taken_over(history: TaskHistory, machine: Machine, run: Run, window: St
         task.type in MIGRATION_TYPES or (task.type in START_TYPES and task.failed)
         for task in lifetime.tasks
         if task.node != run.node and task not in lifetime.migration_by_step
+        if not WRONG_NODE_ERROR.search(task.status or "")
         if run.start_task and window.earliest < task.start_time <= until
     )
 

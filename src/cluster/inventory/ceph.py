@@ -38,7 +38,6 @@ CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
 CEPH_TIMEOUT = 8.0  # a node waits 5 s for Ceph before it responds with an error
 NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint("nodes/{node}/ceph/status", NO_GAP, CEPH_TIMEOUT)
 CEPH_POOLS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/pool", "Ceph pools", CEPH_TIMEOUT)
-# The node lacks the monitor's binary, or Ceph's configuration. It may have been removed or purged.
 NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
 
 
@@ -47,16 +46,27 @@ def fetch_ceph_nodes(reader: ClusterReader) -> set[str]:
     return set(reader.fetch_dict(CEPH_HOSTS).get("node") or ())
 
 
+def is_not_installed(error: ProxmoxError | None) -> bool:
+    """Whether a node lacks the monitor's binary or Ceph's configuration, as after a removal."""
+    return bool(error and NOT_INSTALLED_PATTERN.search(error.detail))
+
+
 def _probe_installed_on_serving_node(reader: ClusterReader) -> bool:
-    error = reader.fetch_error(CEPH_STATUS)
-    return not (error and NOT_INSTALLED_PATTERN.search(error.detail))
+    return not is_not_installed(reader.fetch_error(CEPH_STATUS))
 
 
 def fetch_ceph_host(reader: ClusterReader) -> str:
-    """Return the node to ask about Ceph, or "" if no online node has Ceph."""
+    """Return the node to ask about Ceph, or "" if no online node is listed as having Ceph.
+
+    A node stays listed after Ceph was removed from it, so it is chosen only if all are like that.
+    """
     if _probe_installed_on_serving_node(reader) and (node := reader.fetch_serving_node()):
         return node
-    return min(fetch_ceph_nodes(reader).intersection(reader.online), default="")
+    nodes = sorted(fetch_ceph_nodes(reader).intersection(reader.online))
+    for node in nodes:
+        if not is_not_installed(reader.fetch_error(NODE_CEPH_STATUS, node)):
+            return node
+    return min(nodes, default="")
 
 
 def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None:

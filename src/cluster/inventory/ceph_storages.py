@@ -8,7 +8,7 @@ from ...models import ProxmoxError
 from ...transport.endpoints import CLUSTER_STATUS
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_rows
-from .ceph import NOT_INSTALLED_PATTERN, CephStatus
+from .ceph import CephStatus, is_not_installed
 from .guest_config import parse_ip
 from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 
@@ -98,7 +98,7 @@ def probe_storages_known(reader: ClusterReader) -> bool:
 
 def probe_abandoned(reader: ClusterReader, error: ProxmoxError) -> bool:
     """Whether the error of a request for Ceph's status comes from a Ceph that nothing uses."""
-    is_removed = bool(NOT_INSTALLED_PATTERN.search(error.detail))
+    is_removed = is_not_installed(error)
     has_no_monitor = NO_MONITOR_ERROR in error.detail and REJECTED_ERROR not in error.detail
     if not (is_removed or has_no_monitor) or not probe_storages_known(reader):
         return False

@@ -4,7 +4,7 @@ Nodes broadcast their status every 10 s, but the data in /cluster/resources can 
 minutes old. A node's guest lists therefore take precedence.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from ...models import KINDS, Machine, RunningTask
@@ -23,8 +23,8 @@ GUEST_LIST_ENDPOINTS: dict[str, Endpoint[list[GuestStatus]]] = {
     kind: Endpoint(f"nodes/{{node}}/{kind}", "live machine status", retry_on_500=True)
     for kind in KINDS
 }
-# The overview reads every node's lists, so it lets the next calls reuse them. Their own parser
-# keeps them apart from the lists above.
+# The overview reads every node's lists, so it lets the next calls reuse them. The parser is part
+# of an endpoint's key, so one call can request both these and the lists above.
 CACHED_GUEST_LISTS = {
     kind: replace(
         endpoint,
@@ -56,13 +56,13 @@ def fetch_machines(
     resources = {
         int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
     }
-    live_rows: dict[int, GuestStatus] = {}
+    lists = _fetch_lists_unless_confirmed(reader, cached_list_nodes, resources)
     for kind, endpoint in GUEST_LIST_ENDPOINTS.items():
-        node_rows = [
-            *reader.fetch_node_rows(endpoint, live_status_nodes),
-            *_fetch_rows_unless_confirmed(reader, kind, cached_list_nodes, resources),
-        ]
-        for node, row in node_rows:
+        reader.prefetch(endpoint, nodes=live_status_nodes)
+        lists |= {(kind, node): reader.fetch_list(endpoint, node) for node in live_status_nodes}
+    live_rows: dict[int, GuestStatus] = {}
+    for (kind, node), rows in lists.items():
+        for row in rows:
             vm_id = int(row["vmid"])
             # A migrating machine may appear in the lists of both nodes.
             if vm_id not in live_rows or resources.get(vm_id, {}).get("node") == node:
@@ -75,24 +75,27 @@ def fetch_machines(
     return machines
 
 
-def _fetch_rows_unless_confirmed(
-    reader: ClusterReader, kind: str, nodes: Collection[str], resources: dict[int, ResourceRow]
-) -> Iterator[tuple[str, GuestStatus]]:
-    """Yield the live rows of the nodes' guest lists, each with the name of its node.
+def _fetch_lists_unless_confirmed(
+    reader: ClusterReader, nodes: Collection[str], resources: dict[int, ResourceRow]
+) -> dict[tuple[str, str], list[GuestStatus]]:
+    """Return guest lists by type and node, except the cached ones that confirm `resources`.
 
-    A cached list is not live. If it contradicts /cluster/resources, either one may be outdated, so
-    the node is asked again.
+    If a cached list contradicts `resources`, either may be outdated, so the node is asked again.
+    Without a response, the cached list wins, because only its age is known.
     """
-    cached_list = CACHED_GUEST_LISTS[kind]
-    doubtful_nodes = []
-    for node in nodes:
-        rows = reader.fetch_list(cached_list, node)
-        if not reader.is_reused(cached_list, node):
-            yield from ((node, row) for row in rows)
-        elif not all(_agrees(row, resources.get(int(row["vmid"]), {})) for row in rows):
-            doubtful_nodes.append(node)
-    endpoint = replace(GUEST_LIST_ENDPOINTS[kind], timeout=DETAIL_TIMEOUT)
-    yield from reader.fetch_node_rows(endpoint, doubtful_nodes)
+    lists = {}
+    rechecks = {}
+    for kind, cached_list in CACHED_GUEST_LISTS.items():
+        for node in nodes:
+            rows = reader.fetch_list(cached_list, node)
+            if reader.get_cache_age(cached_list, node) is None:
+                lists[kind, node] = rows
+            elif not all(_agrees(row, resources.get(int(row["vmid"]), {})) for row in rows):
+                lists[kind, node] = rows
+                endpoint = replace(GUEST_LIST_ENDPOINTS[kind], timeout=DETAIL_TIMEOUT)
+                rechecks[kind, node] = endpoint.for_node(node)
+    responses = reader.fetch_many(rechecks)
+    return lists | {key: rows for key, rows in responses.items() if isinstance(rows, list)}
 
 
 def _agrees(row: GuestStatus, resource: ResourceRow) -> bool:

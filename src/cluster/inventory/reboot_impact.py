@@ -23,6 +23,7 @@ class ClusterOptions(TypedDict, total=False):
 
 CLUSTER_OPTIONS: Endpoint[ClusterOptions] = Endpoint("cluster/options", NO_GAP, DETAIL_TIMEOUT)
 # The pools' rules are read anew, and an older status would not show that a new rule moves data.
+# This is prefetched before the rules ask for CEPH_STATUS, so they get the same response.
 FRESH_CEPH_STATUS = replace(CEPH_STATUS, max_age=0)
 REBOOT_ENDPOINTS = (
     CLUSTER_OPTIONS,

@@ -6,6 +6,7 @@ from dataclasses import replace
 from ...models import Storage
 from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
+from ...transport.values import parse_int
 from .ceph import CEPH_POOLS, fetch_ceph_host
 from .ceph_storages import CEPH_TYPES, fetch_ceph_pools_by_storage
 from .disks import ZFS_POOLS
@@ -15,6 +16,9 @@ from .storage_config import STORAGE_CONFIGS, parse_pool
 # a node's root disk.
 FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
 ZFS_STORAGE_TYPES = {"", "dir", "zfspool"}
+# The installer puts the root disk and the storage "local" on this pool.
+ROOT_POOL = "rpool"
+DEFAULT_STORAGE_PATH = "/var/lib/vz"
 # A node measures its storages one after the other, so their free space can differ slightly.
 MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
 
@@ -69,7 +73,7 @@ def _fetch_space(reader: ClusterReader, storage: Storage) -> set[object]:
 def _fetch_zfs_sharers(
     reader: ClusterReader, storage: Storage, storages: list[Storage]
 ) -> list[Storage]:
-    """A storage on the same pool has a different amount of free space if a quota limits it."""
+    """Return the other `storages` on the same pool, unless a quota gives them other free space."""
     others = [
         other
         for other in storages
@@ -84,16 +88,19 @@ def _fetch_zfs_sharers(
 def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[Storage]) -> str:
     """Return the ZFS pool that a storage is on, or "" if it cannot be traced to one.
 
-    A directory is traced by its path. The paths on a root pool, such as /var/lib/vz, name no pool.
-    Such a directory is on the only pool whose `storages` have the same amount of free space.
+    A directory is traced by its path. If that names no pool, the directory is on the only pool
+    whose `storages` have the same amount of free space.
     """
     if storage.shared or storage.type not in ZFS_STORAGE_TYPES:
         return ""
     configs = {row["storage"]: row for row in reader.fetch_list(STORAGE_CONFIGS)}
-    name = parse_pool(configs.get(storage.storage, {}))
+    config = configs.get(storage.storage, {})
+    name = parse_pool(config)
     if storage.type == "zfspool":
         return name or f"pool of {storage.storage}"
-    if any(row.get("name") == name for row in reader.fetch_list(ZFS_POOLS, storage.nodes[0])):
+    if not storage.type or config.get("path") == DEFAULT_STORAGE_PATH:
+        name = ROOT_POOL
+    if _probe_fits_in_pool(reader, storage, name):
         return name
     pools = {
         fetch_zfs_pool_name(reader, other, [])
@@ -103,10 +110,21 @@ def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[
     return pools.pop() if len(pools) == 1 else ""
 
 
+def _probe_fits_in_pool(reader: ClusterReader, storage: Storage, name: str) -> bool:
+    """Whether a storage's node has this pool, and the storage has no more free space than it."""
+    for row in reader.fetch_list(ZFS_POOLS, storage.nodes[0]):
+        if row.get("name") == name:
+            raw_free = (parse_int(row.get("size")) or 0) - (parse_int(row.get("alloc")) or 0)
+            return _get_free_space(storage) <= raw_free
+    return False
+
+
 def _has_same_free_space(first: Storage, second: Storage) -> bool:
-    """/cluster/resources lacks `available`, but on ZFS that is the total minus the usage."""
     if first.nodes != second.nodes or not (first.total and second.total):
         return False
-    first_free = first.total - (first.used or 0)
-    second_free = second.total - (second.used or 0)
-    return abs(first_free - second_free) <= MAX_FREE_SPACE_DIFFERENCE
+    return abs(_get_free_space(first) - _get_free_space(second)) <= MAX_FREE_SPACE_DIFFERENCE
+
+
+def _get_free_space(storage: Storage) -> int:
+    """Return the total minus the usage. On ZFS that is `available`, which not every source has."""
+    return (storage.total or 0) - (storage.used or 0)

@@ -172,7 +172,7 @@ class RuleContext:
         return used
 
     def fetch_mounted_pools(self) -> NodeStorages:
-        """Return the ZFS pools of which the selected containers may bind-mount a directory."""
+        """Return the ZFS pools that the containers' bind mounts would be in. They may not exist."""
         containers = [m for m in self.fetch_machines() if m.live and m.type == "lxc"]
         configs = fetch_configs(self.reader, containers)
         mounted = set()
@@ -211,8 +211,9 @@ class Finding(NamedTuple):
     """One result of a health check.
 
     `times` says when the reported events happened, if the timeline may have the same events.
-    `storages` are the storages that a finding of Topic.STORAGE concerns. `suspects` are those
-    that it may concern, because they cannot be traced to their disks.
+    `storages` are the storages that a finding of Topic.STORAGE concerns, including ROOT_DISK and
+    the results of `identify_pool`. `suspects` are those that it may concern, because they cannot be
+    traced to their disks.
     """
 
     severity: Severity

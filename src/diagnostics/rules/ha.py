@@ -71,12 +71,12 @@ def _check_starting_machines(
 
 def _check_maintenance(reader: ClusterReader) -> Iterator[Finding]:
     """Report several nodes in maintenance mode. One at a time is normal during planned work."""
-    nodes = sorted(fetch_nodes_in_maintenance(reader))
+    nodes = sorted(fetch_nodes_in_maintenance(reader) - reader.offline)  # a shutdown sets it too
     if len(nodes) > 1:
         text = (
             f"Nodes {join_truncated(nodes)} are in HA maintenance, so HA moves no machine to them. "
             "When the work on a node is done, run ha-manager crm-command node-maintenance disable "
-            "with its name."
+            "NODE."
         )
         yield Finding(Severity.NOTICE, text)
 

@@ -156,12 +156,10 @@ def _build_pool_finding(
     """Report a nearly full pool, together with the shortages of the storages on it."""
     reader = context.reader
     percent = format_percent(pool.fullness)
-    sentences = [
-        f"ZFS pool {quote(pool.name)} on {pool.node} is {percent} full.",
-        "Writes fail before it reaches 100%.",  # ZFS keeps a reserve
-    ]
+    sentences = [f"ZFS pool {quote(pool.name)} on {pool.node} is {percent} full."]
     if names := format_storage_names(storage.storage for storage in members if storage.type):
         sentences.append(f"It holds {names}.")
+    sentences.append("ZFS refuses writes before a pool reaches 100%.")  # it keeps a reserve
     for shortage in shortages:
         sentences.append(_explain_shortage(context, _omit_mere_sharers(shortage.storages)))
     sentences.append(f"Run zfs list -o space on {pool.node} to see what uses the space.")
@@ -177,13 +175,21 @@ def _build_pool_finding(
 
 
 def _build_storage_finding(context: RuleContext, shortage: Shortage) -> Finding:
-    """Thick disks can fill a ZFS storage, and with it a pool that has hardly any data."""
     severity, group = shortage
-    storages = list_node_storages(group)
-    if zfs_storage := _find_zfs_storage(group):
-        pool = fetch_zfs_pool_name(context.reader, zfs_storage, group)
-        storages.append(identify_pool(zfs_storage.nodes[0], pool))
+    storages = [*list_node_storages(group), *_fetch_reserved_pools(context.reader, group)]
     return Finding(severity, _explain_shortage(context, group), storages=storages)
+
+
+def _fetch_reserved_pools(reader: ClusterReader, group: list[Storage]) -> Iterator[tuple[str, str]]:
+    """Yield the ZFS pool that is as short of space as a group, as when thick disks reserve it.
+
+    A single storage below the pool's root dataset may only have reached its own quota.
+    """
+    if storage := _find_zfs_storage(group):
+        pool = fetch_zfs_pool_name(reader, storage, group)
+        datasets = {row["storage"]: row.get("pool") for row in reader.fetch_list(STORAGE_CONFIGS)}
+        if len(group) > 1 or datasets.get(storage.storage) == pool:
+            yield identify_pool(storage.nodes[0], pool)
 
 
 def _find_zfs_storage(group: list[Storage]) -> Storage | None:
@@ -191,7 +197,7 @@ def _find_zfs_storage(group: list[Storage]) -> Storage | None:
 
 
 def _omit_mere_sharers(group: list[Storage]) -> list[Storage]:
-    """On ZFS, a storage that is not full itself holds little of what fills the pool."""
+    """Keep the first storage and the full ones. On ZFS, the others hold little of the data."""
     first, *others = group
     return [first, *(storage for storage in others if storage.is_full)]
 

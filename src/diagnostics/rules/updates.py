@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import TypedDict
 
 from ...cluster.tasks.failure_reasons import fetch_failure_reason
+from ...cluster.tasks.task import Task
 from ...models import Node
 from ...text.formatting import group_by, join_truncated
 from ...text.sanitize import quote, sanitize
@@ -52,11 +53,28 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     pending = list(_check_pending_updates(packages_by_node))
     yield from pending
     yield from _check_running_kernels(reader, packages_by_node)
-    failures = _fetch_apt_update_failures(context)
-    yield from _check_apt_update_failures(failures)
-    if not pending and (current := sorted(packages_by_node.keys() - failures.keys())):
+    history = context.fetch_history()
+    refreshes = {task.node: task for task in history.list_tasks(None) if task.type == "aptupdate"}
+    yield from _check_apt_update_failures(reader, refreshes)
+    current = [
+        node
+        for node in packages_by_node
+        if node in history.indexes and _confirm_package_list(reader, node, refreshes.get(node))
+    ]
+    if current and not pending:
         text = f"No Proxmox updates are pending on {join_truncated(current)}. {SCOPE_NOTE}"
         yield Finding(Severity.OK, text)
+
+
+def _confirm_package_list(reader: ClusterReader, node: str, refresh: Task | None) -> bool:
+    """Whether a node's list follows a successful apt-get update. An older list is discarded."""
+    if not refresh:
+        return True
+    age = reader.get_cache_age(PACKAGES, node)
+    if age is not None and refresh.end_time >= reader.now - age:
+        reader.invalidate(PACKAGES, node)
+        return False
+    return not refresh.failed
 
 
 def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByName | None:
@@ -132,21 +150,15 @@ def _parse_version(version: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", version)]
 
 
-def _fetch_apt_update_failures(context: RuleContext) -> dict[str, str]:
-    """Return the reason for each node whose last apt-get update failed."""
-    last_runs = {
-        task.node: task
-        for task in context.fetch_history().list_tasks(None)
-        if task.type == "aptupdate"
-    }
-    return {
-        node: fetch_failure_reason(context.reader, task.path, task.status)
-        for node, task in sorted(last_runs.items())
+def _check_apt_update_failures(
+    reader: ClusterReader, refreshes: dict[str, Task]
+) -> Iterator[Finding]:
+    """Report the nodes whose package lists are stale because the last apt-get update failed."""
+    reasons = {
+        node: fetch_failure_reason(reader, task.path, task.status)
+        for node, task in sorted(refreshes.items())
         if task.failed
     }
-
-
-def _check_apt_update_failures(reasons: dict[str, str]) -> Iterator[Finding]:
     for reason, nodes in group_by(reasons, reasons.__getitem__).items():
         text = (
             f"The check for updates failed on {join_truncated(nodes)}: {quote(reason)}. "

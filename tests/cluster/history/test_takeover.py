@@ -61,3 +61,11 @@ def test_a_stopped_machine_that_left_before_its_node_was_lost_did_not_go_down_wi
     overrides = *leave_stopped_on("pve2"), migration, *FAILED_STARTS, *pve3
     answer = ask(*overrides, tool="list_machines", name="400")
     assert answer.data["machines"][0]["stopped_by"] == BY_ITSELF
+
+
+def test_a_start_on_the_wrong_node_is_no_takeover(ask):
+    error = "Configuration file 'nodes/pve2/qemu-server/400.conf' does not exist"
+    start = add_task_at(LOSS + 160, "qmstart", 400, ROOT, node="pve2", status=error)
+    overrides = *leave_stopped_on("pve3"), start, *PVE3_RETURNS[1:]
+    answer = ask(*overrides, tool="list_machines", name="400")
+    assert answer.data["machines"][0]["stopped_by"] == BY_ITSELF

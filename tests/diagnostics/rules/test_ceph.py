@@ -272,6 +272,7 @@ def abandon_ceph(error):
         set_response(CEPH_VERSIONS_PATH, {"node": {"pve1": {}, "pve2": {}}}),
         set_response(CEPH_STATUS_PATH, None, 500, error),
         set_response("/nodes/pve1/ceph/status", None, 500, error),
+        set_response(PVE2_CEPH_STATUS_PATH, None, 500, error),
     )
 
 
@@ -310,6 +311,12 @@ def test_a_ceph_that_shows_signs_of_use_is_not_abandoned(ask, error, overrides):
     text = ask(*abandon_ceph(error), *overrides, tool="list_machines", node="pve2").text
     assert "Ceph is not responding" in text
     assert "the reboot may stop I/O" in text
+
+
+def test_a_ceph_that_was_removed_from_only_one_node_is_asked_on_another(ask):
+    health = set_ceph_health("HEALTH_WARN", OSD_DOWN, path=PVE2_CEPH_STATUS_PATH)
+    (problem,) = ask(*abandon_ceph(UNINSTALLED), health).data["attention"]
+    assert problem.startswith("WARNING: Ceph reports HEALTH_WARN: 1 osds down")
 
 
 def test_health_err_is_always_critical(monkeypatch):

@@ -178,3 +178,5 @@ def test_several_nodes_in_maintenance_get_one_notice_but_a_single_one_gets_none(
     assert notice.startswith("NOTICE: Nodes pve1, pve2 are in HA maintenance")
     assert "ha-manager crm-command node-maintenance disable" in notice
     assert ask(pve1).data["attention"] == []
+    offline = set_row("/nodes", "node", "pve2", status="offline")
+    assert "maintenance" not in " ".join(ask(pve1, pve2, offline).data["attention"])

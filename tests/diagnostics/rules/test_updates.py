@@ -4,11 +4,12 @@ from datetime import datetime
 
 import pytest
 
+from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import PVE1_STATUS, add_finished_task
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import set_response, set_row, use_health_recording
 from tests.support.replay import Row, load_recording
-from tests.support.scenarios import NOW, infrastructure_scenario
+from tests.support.scenarios import NOW, healthy_recording, infrastructure_scenario
 from tests.support.tasks import DAY, add_task
 from tests.support.transcripts import assert_golden, run_scenario
 
@@ -105,8 +106,9 @@ def test_a_version_past_its_end_of_life_gets_a_notice(
         add_failed_apt_update,
         set_response("/nodes/pve1/apt/versions", None, 500, "got timeout"),
         set_row("/nodes/pve1/apt/versions", "Package", "pve-manager", **OUTDATED_MANAGER),
+        set_response("/nodes/pve1/tasks?source=all", None, 500, "got timeout"),
     ],
-    ids=["apt-get update failed", "lost", "outdated"],
+    ids=["apt-get update failed", "lost", "outdated", "tasks lost"],
 )
 def test_a_node_whose_updates_are_unknown_is_not_called_up_to_date(ask, override):
     assert "- No Proxmox updates are pending on pve2, pve3. Only" in ask(override).text
@@ -116,3 +118,16 @@ def test_pending_updates_say_that_other_packages_were_not_checked(ask):
     text = ask(use_health_recording("updates", "updates wait")).text
     assert "Updates page. Only Proxmox's own packages were checked" in text
     assert "No Proxmox updates" not in text
+
+
+def test_a_package_list_from_before_the_last_refresh_is_read_again(monkeypatch):
+    cluster = ChangingCluster(healthy_recording(add_finished_task("aptupdate", "", 60)))
+    cluster.start(monkeypatch)
+    client = new_client()
+    for _ in range(2):
+        assert "pending on pve1, pve2, pve3." in " ".join(client.get_overview().good_news)
+    cluster.clock.sleep(120)
+    refresh = add_finished_task("aptupdate", "", -1)
+    cluster.change_to(healthy_recording(refresh, use_health_recording("updates", "updates wait")))
+    assert "pending on pve2, pve3." in " ".join(client.get_overview().good_news)
+    assert "Updates are available on pve1" in " ".join(client.get_overview().attention)

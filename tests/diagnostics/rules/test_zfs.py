@@ -59,8 +59,8 @@ def lose(path):
 def test_a_pool_that_snapshots_fill_is_reported_without_a_guess_at_the_cause(list_problems, call):
     (problem,) = list_problems("full-by-snapshots", **call)
     assert problem == (
-        'WARNING: ZFS pool "rpool" on pve is 93% full. Writes fail before it reaches 100%. '
-        'It holds storages "local", "local-zfs". '
+        'WARNING: ZFS pool "rpool" on pve is 93% full. It holds storages "local", "local-zfs". '
+        "ZFS refuses writes before a pool reaches 100%. "
         "Run zfs list -o space on pve to see what uses the space."
     )
 
@@ -140,6 +140,24 @@ def test_a_full_storage_is_not_critical_while_the_root_disk_beside_it_has_room(l
     assert problem.startswith("WARNING: ")
 
 
+def test_the_root_pool_gives_one_warning_although_its_figures_are_of_different_moments(
+    list_problems,
+):
+    (problem,) = list_problems(
+        "full-by-data",
+        set_space("local", 2 * GIB, 30 << 20),
+        set_row("/nodes", "node", "pve", disk=2 * GIB, maxdisk=2 * GIB + (130 << 20)),
+    )
+    assert 'It holds storages "local", "local-zfs".' in problem
+    assert "The root disk on pve is 94% full." in problem
+
+
+def test_a_directory_with_more_free_space_than_a_pool_is_not_on_that_pool(list_problems):
+    usb = set_row("/storage", "storage", "backup", path="/media/usb/backup")
+    (problem,) = list_problems("raidz-full-bind-mount", usb)
+    assert "holds" not in problem
+
+
 def test_a_full_directory_on_another_disk_keeps_its_own_warning(list_problems):
     pool, directory = list_problems("full-by-snapshots", set_space("local", 95 * GIB, 5 * GIB))
     assert 'It holds storage "local-zfs".' in pool
@@ -213,9 +231,22 @@ def test_a_container_has_the_failing_disk_under_its_bind_mount(list_problems):
     assert list_problems("healthy", failing, name="100") == []
 
 
-def test_a_container_that_bind_mounts_a_reserved_pool_has_its_warning(list_problems):
-    (problem,) = list_problems("full-by-reservations", mount(mp0="/tank/a,mp=/a"), name="202")
-    assert 'Storage "tank" on pve is 95% full' in problem
+@pytest.mark.parametrize(
+    ("dataset", "free_beside_it", "is_affected"),
+    [("tank", GIB, True), ("tank/vms", 85 << 20, True), ("tank/vms", GIB, False)],
+    ids=["the whole pool", "another storage is as short", "a quota"],
+)
+def test_a_full_storage_concerns_bind_mounts_unless_it_may_have_a_quota(
+    list_problems, dataset, free_beside_it, is_affected
+):
+    problems = list_problems(
+        "full-by-reservations",
+        set_row("/storage", "storage", "tank", pool=dataset),
+        set_space("backup", 1 << 20, free_beside_it),
+        mount(mp0="/tank/films,mp=/films"),
+        name="202",
+    )
+    assert ['Storage "tank" on pve is 95%' in line for line in problems] == [True] * is_affected
 
 
 @pytest.mark.parametrize(
