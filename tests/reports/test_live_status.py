@@ -77,6 +77,15 @@ def test_a_list_that_came_too_late_for_one_overview_serves_the_next(monkeypatch)
     assert cluster.clock.now - started < 4
 
 
+def test_a_cached_list_does_not_hide_a_later_start_if_the_node_does_not_respond(monkeypatch):
+    cluster = start_cluster(monkeypatch, OUTDATED)
+    client = new_client()
+    client.get_overview()
+    started = set_resource("qemu/101", status="running", uptime=10)
+    cluster.change_to(build_recorded_call(OUTDATED, 0, started, delay_response(VMS, 60)).recorded)
+    assert client.get_overview().attention[0] == ON_INACTIVE_STORAGE.format("VM 101 (db)")
+
+
 def test_a_cached_list_does_not_hide_a_later_stop(monkeypatch):
     inactive = set_row("/nodes/pve/storage", "storage", "tank", active=0)
     cluster = ChangingCluster(build_recorded_call("zfs/full-by-snapshots", -1, inactive).recorded)

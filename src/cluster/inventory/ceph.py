@@ -1,6 +1,5 @@
 """The cluster's own Ceph: which nodes have it, its status and its pools."""
 
-import re
 from typing import TypedDict
 
 from ...models import ProxmoxError
@@ -38,7 +37,8 @@ CEPH_HOSTS: Endpoint[CephMetadata] = Endpoint(
 CEPH_TIMEOUT = 8.0  # a node waits 5 s for Ceph before it responds with an error
 NODE_CEPH_STATUS: Endpoint[CephStatus] = Endpoint("nodes/{node}/ceph/status", NO_GAP, CEPH_TIMEOUT)
 CEPH_POOLS: Endpoint[list[Row]] = Endpoint("nodes/{node}/ceph/pool", "Ceph pools", CEPH_TIMEOUT)
-NOT_INSTALLED_PATTERN = re.compile("not installed|not initialized")
+MISSING_BINARY_ERROR = "not installed"  # on one node
+MISSING_CONFIG_ERROR = "not initialized"  # in the whole cluster
 
 
 def fetch_ceph_nodes(reader: ClusterReader) -> set[str]:
@@ -48,7 +48,8 @@ def fetch_ceph_nodes(reader: ClusterReader) -> set[str]:
 
 def is_not_installed(error: ProxmoxError | None) -> bool:
     """Whether a node lacks the monitor's binary or Ceph's configuration, as after a removal."""
-    return bool(error and NOT_INSTALLED_PATTERN.search(error.detail))
+    detail = error.detail if error else ""
+    return MISSING_BINARY_ERROR in detail or MISSING_CONFIG_ERROR in detail
 
 
 def _probe_installed_on_serving_node(reader: ClusterReader) -> bool:
@@ -64,7 +65,8 @@ def fetch_ceph_host(reader: ClusterReader) -> str:
         return node
     nodes = sorted(fetch_ceph_nodes(reader).intersection(reader.online))
     for node in nodes:
-        if not is_not_installed(reader.fetch_error(NODE_CEPH_STATUS, node)):
+        error = reader.fetch_error(NODE_CEPH_STATUS, node)
+        if not (error and MISSING_BINARY_ERROR in error.detail):
             return node
     return min(nodes, default="")
 

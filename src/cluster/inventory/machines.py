@@ -81,8 +81,13 @@ def _fetch_lists_unless_confirmed(
     """Return guest lists by type and node, except the cached ones that confirm `resources`.
 
     If a cached list contradicts `resources`, either may be outdated, so the node is asked again.
-    Without a response, the cached list wins, because only its age is known.
+    Without a response, the cached list wins, except for a machine that may have started since.
     """
+    just_started = {
+        vm_id
+        for vm_id, resource in resources.items()
+        if 0 < (parse_int(resource.get("uptime")) or 0) <= MAX_UPTIME_DIFFERENCE
+    }
     lists = {}
     rechecks = {}
     for kind, cached_list in CACHED_GUEST_LISTS.items():
@@ -91,7 +96,7 @@ def _fetch_lists_unless_confirmed(
             if reader.get_cache_age(cached_list, node) is None:
                 lists[kind, node] = rows
             elif not all(_agrees(row, resources.get(int(row["vmid"]), {})) for row in rows):
-                lists[kind, node] = rows
+                lists[kind, node] = [row for row in rows if int(row["vmid"]) not in just_started]
                 endpoint = replace(GUEST_LIST_ENDPOINTS[kind], timeout=DETAIL_TIMEOUT)
                 rechecks[kind, node] = endpoint.for_node(node)
     responses = reader.fetch_many(rechecks)

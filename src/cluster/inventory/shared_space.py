@@ -21,6 +21,7 @@ ROOT_POOL = "rpool"
 DEFAULT_STORAGE_PATH = "/var/lib/vz"
 # A node measures its storages one after the other, so their free space can differ slightly.
 MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
+MAX_FREE_SPACE_DRIFT = 1 << 30  # between a live figure and that of pvestatd, while a pool fills
 
 
 def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]:
@@ -89,7 +90,7 @@ def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[
     """Return the ZFS pool that a storage is on, or "" if it cannot be traced to one.
 
     A directory is traced by its path. If that names no pool, the directory is on the only pool
-    whose `storages` have the same amount of free space.
+    whose `storages` have the same amount of free space, or else where the installer puts it.
     """
     if storage.shared or storage.type not in ZFS_STORAGE_TYPES:
         return ""
@@ -98,16 +99,27 @@ def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[
     name = parse_pool(config)
     if storage.type == "zfspool":
         return name or f"pool of {storage.storage}"
-    if not storage.type or config.get("path") == DEFAULT_STORAGE_PATH:
-        name = ROOT_POOL
     if _probe_fits_in_pool(reader, storage, name):
         return name
+    datasets = [s for s in storages if s.type == "zfspool" and s.nodes == storage.nodes]
     pools = {
-        fetch_zfs_pool_name(reader, other, [])
-        for other in storages
-        if other.type == "zfspool" and _has_same_free_space(storage, other)
+        fetch_zfs_pool_name(reader, s, []) for s in datasets if _has_same_free_space(storage, s)
     }
-    return pools.pop() if len(pools) == 1 else ""
+    if len(pools) == 1:
+        return pools.pop()
+    is_from_installer = not storage.type or config.get("path") == DEFAULT_STORAGE_PATH
+    return ROOT_POOL if is_from_installer and _probe_on_root_pool(reader, storage, datasets) else ""
+
+
+def _probe_on_root_pool(reader: ClusterReader, storage: Storage, datasets: list[Storage]) -> bool:
+    """Whether a storage's free space fits ROOT_POOL, which may also be a mere data pool."""
+    differences = [
+        abs(_get_free_space(storage) - _get_free_space(dataset))
+        for dataset in datasets
+        if fetch_zfs_pool_name(reader, dataset, []) == ROOT_POOL
+    ]
+    is_similar = min(differences, default=0) <= MAX_FREE_SPACE_DRIFT
+    return is_similar and _probe_fits_in_pool(reader, storage, ROOT_POOL)
 
 
 def _probe_fits_in_pool(reader: ClusterReader, storage: Storage, name: str) -> bool:

@@ -73,6 +73,9 @@ def _confirm_package_list(reader: ClusterReader, node: str, refresh: Task | None
     age = reader.get_cache_age(PACKAGES, node)
     if age is not None and refresh.end_time >= reader.now - age:
         reader.invalidate(PACKAGES, node)
+        reader.gaps.add(
+            "the latest updates", "the cached package list is outdated, try again", node
+        )
         return False
     return not refresh.failed
 

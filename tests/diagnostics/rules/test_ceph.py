@@ -319,6 +319,11 @@ def test_a_ceph_that_was_removed_from_only_one_node_is_asked_on_another(ask):
     assert problem.startswith("WARNING: Ceph reports HEALTH_WARN: 1 osds down")
 
 
+def test_a_purged_ceph_is_not_looked_for_on_other_nodes(ask):
+    unreachable = set_response(PVE2_CEPH_STATUS_PATH, None, 595, "No route to host")
+    assert "Ceph" not in ask(*abandon_ceph(PURGED), unreachable).text
+
+
 def test_health_err_is_always_critical(monkeypatch):
     error = edit_status(lambda status: status["health"].update(status="HEALTH_ERR"))
     assert list_ceph_problems(monkeypatch, "one-monitor-down", error)[0].startswith("CRITICAL: ")

@@ -152,6 +152,25 @@ def test_the_root_pool_gives_one_warning_although_its_figures_are_of_different_m
     assert "The root disk on pve is 94% full." in problem
 
 
+def test_a_root_disk_is_not_on_a_data_pool_that_is_named_rpool(list_problems):
+    root_disk, pool = list_problems(
+        "healthy",
+        allocate("rpool", 86),
+        set_space("local-zfs", 80 * GIB, 11 * GIB),
+        set_space("local", 20 * GIB, 0),
+        set_row("/nodes", "node", "pve", disk=20 * GIB, maxdisk=20 * GIB),
+    )
+    assert root_disk.startswith('CRITICAL: Storage "local" on pve is 100% full.')
+    assert pool.startswith('NOTICE: ZFS pool "rpool" on pve is 86% full.')
+    assert 'It holds storage "local-zfs".' in pool
+
+
+def test_equal_free_space_decides_the_pool_of_the_default_storage(list_problems):
+    on_tank = set_space("local", GIB, GIB), set_space("tank", GIB, GIB)
+    (problem,) = list_problems("healthy", allocate("tank", 93), *on_tank)
+    assert 'It holds storages "backup", "local", "tank".' in problem
+
+
 def test_a_directory_with_more_free_space_than_a_pool_is_not_on_that_pool(list_problems):
     usb = set_row("/storage", "storage", "backup", path="/media/usb/backup")
     (problem,) = list_problems("raidz-full-bind-mount", usb)
