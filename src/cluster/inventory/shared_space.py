@@ -89,8 +89,8 @@ def _fetch_zfs_sharers(
 def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[Storage]) -> str:
     """Return the ZFS pool that a storage is on, or "" if it cannot be traced to one.
 
-    A directory is traced by its path. If that names no pool, the directory is on the only pool
-    whose `storages` have the same amount of free space, or else where the installer puts it.
+    A directory is traced by its path, or to the pool where the installer puts it. Otherwise it is
+    on the only pool whose `storages` have the same amount of free space.
     """
     if storage.shared or storage.type not in ZFS_STORAGE_TYPES:
         return ""
@@ -102,13 +102,15 @@ def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[
     if _probe_fits_in_pool(reader, storage, name):
         return name
     datasets = [s for s in storages if s.type == "zfspool" and s.nodes == storage.nodes]
-    pools = {
-        fetch_zfs_pool_name(reader, s, []) for s in datasets if _has_same_free_space(storage, s)
-    }
-    if len(pools) == 1:
-        return pools.pop()
     is_from_installer = not storage.type or config.get("path") == DEFAULT_STORAGE_PATH
-    return ROOT_POOL if is_from_installer and _probe_on_root_pool(reader, storage, datasets) else ""
+    if is_from_installer and _probe_on_root_pool(reader, storage, datasets):
+        return ROOT_POOL
+    pools = {
+        fetch_zfs_pool_name(reader, dataset, [])
+        for dataset in datasets
+        if _has_same_free_space(storage, dataset)
+    }
+    return pools.pop() if len(pools) == 1 else ""
 
 
 def _probe_on_root_pool(reader: ClusterReader, storage: Storage, datasets: list[Storage]) -> bool:

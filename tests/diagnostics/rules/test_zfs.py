@@ -165,6 +165,15 @@ def test_a_root_disk_is_not_on_a_data_pool_that_is_named_rpool(list_problems):
     assert 'It holds storage "local-zfs".' in pool
 
 
+def test_the_default_storage_is_on_rpool_although_another_pool_is_as_full(list_problems):
+    full = [set_space(name, GIB, 0) for name in ("local", "tank")]
+    without_local_zfs = set_row("/storage", "storage", "local-zfs", pool="tank/data")
+    rpool, _ = list_problems(
+        "healthy", allocate("rpool", 97), allocate("tank", 97), without_local_zfs, *full
+    )
+    assert 'ZFS pool "rpool" on pve is 97% full. It holds storage "local".' in rpool
+
+
 def test_equal_free_space_decides_the_pool_of_the_default_storage(list_problems):
     on_tank = set_space("local", GIB, GIB), set_space("tank", GIB, GIB)
     (problem,) = list_problems("healthy", allocate("tank", 93), *on_tank)
