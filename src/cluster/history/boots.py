@@ -148,9 +148,8 @@ def probe_shutting_down(history: TaskHistory, node: str) -> bool:
     silent: a machine that cannot move holds up the shutdown without a task.
     """
     reader = history.reader
-    jobs = [
-        job for job in history.list_jobs(node) if job.type == "startall" or is_shutdown_task(job)
-    ]
+    bulk_actions = (job for job in history.list_jobs(node) if job.type in ("startall", "stopall"))
+    jobs = [job for job in bulk_actions if job.type == "startall" or is_shutdown_task(job)]
     if not jobs or not is_shutdown_task(stopall := jobs[-1]):
         return False
     tasks = history.list_node_tasks(node, stopall.start_time)

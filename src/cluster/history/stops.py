@@ -179,12 +179,14 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
         runs = [Run(origin.node, time, end=time, ending=Ending.BY_TASK, stop_task=origin)]
     since = runs[-1].end if runs else lifetime.start
     is_complete = history.complete_since <= since
+    if runs and is_complete:
+        return runs[-1]
     # After its last run, the machine may have moved to a node whose tasks are missing.
     may_have_left = machine.managed or any(
         task.type in MIGRATION_TYPES and task.end_time > since for task in lifetime.tasks
     )
     may_have_returned = may_have_left and history.reader.nodes.keys() - history.indexes.keys()
-    if runs and (is_complete or (runs[-1].node == machine.node and not may_have_returned)):
+    if runs and runs[-1].node == machine.node and not may_have_returned:
         return runs[-1]
     ending = Ending.NO_TASK if is_complete else Ending.UNKNOWN
     return Run(machine.node, since, end=history.reader.now, ending=ending)
@@ -323,11 +325,13 @@ def _fetch_boot_after_stop(
 ) -> tuple[float, bool]:
     """Return `Stop.node_boot_time`, and whether a shutdown preceded the node's next boot."""
     boot = fetch_next_boot(history, run.node, window.earliest)
+    is_still_down = run.node in history.reader.offline
+    if not (boot or is_still_down):
+        return 0, False
     has_shut_down = bool(boot and boot.shutdown)
     was_taken_over = _was_taken_over(history, machine, run, window)
     if boot and (was_taken_over or boot.time <= window.latest + RRD_TOLERANCE):
         return boot.time, has_shut_down
-    is_still_down = run.node in history.reader.offline
     is_related = was_taken_over or run.end >= history.reader.now
     return math.inf if is_still_down and is_related else 0, has_shut_down
 

@@ -264,7 +264,7 @@ def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
     tasks = history.list_tasks(machine.vm_id)
     nodes = frozenset(history.indexes)
     # HA moves stopped machines without a task.
-    was_stopped_by_ha = machine.ha == "stopped" or any(task.type == "hastop" for task in tasks)
+    was_stopped_by_ha = machine.ha == "stopped" or "hastop" in {task.type for task in tasks}
     if not was_stopped_by_ha:
         nodes &= _list_nodes(history, machine)
     own = [task for task in tasks if task.type == "vzdump" and task.node in nodes]
