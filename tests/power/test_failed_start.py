@@ -332,6 +332,20 @@ def test_a_reboot_fails_if_its_only_start_times_out_on_the_lock(monkeypatch):
     assert "can't lock file" in answer.text
 
 
+@pytest.mark.parametrize(
+    ("task_type", "ended"), [("qmshutdown", 14), ("qmstart", 2)], ids=["no start", "ended earlier"]
+)
+def test_only_a_start_that_held_the_lock_excuses_a_timeout(monkeypatch, task_type, ended):
+    recorded = load_action_with_follow_up("qmreboot")
+    recorded["after"] = [row for row in recorded["after"] if not row["path"].endswith("/current")]
+    list_start(recorded, 14, "got timeout")
+    recorded["after"][-1]["data"][0] |= {"type": task_type, "endtime": START_TIME + ended}
+    list_start_of_another_user(recorded, 3, 13)
+    answer, _ = call(monkeypatch, recorded, "reboot_machine")
+    assert answer.is_error
+    assert "can't lock file" in answer.text
+
+
 def test_an_attempt_that_ha_will_repeat_leaves_the_start_unfinished(monkeypatch):
     recorded = load_action_with_follow_up("hastart")
     recorded["after"] = [row for row in recorded["after"] if not row["path"].endswith("/current")]

@@ -28,8 +28,9 @@ def test_a_list_without_filters_reports_an_offline_node_once(ask, arguments, ove
     assert problem.startswith(f"CRITICAL: Node {node} is offline.")
 
 
-def test_a_list_for_another_node_does_not_report_it(ask):
-    answer = ask(PVE3_OFFLINE, tool="list_machines", node="pve1")
+@pytest.mark.parametrize("arguments", [{"node": "pve1"}, {"name": "100"}], ids=str)
+def test_a_list_of_other_machines_does_not_report_it(ask, arguments):
+    answer = ask(PVE3_OFFLINE, tool="list_machines", **arguments)
     assert "pve3" not in " ".join(list_section(answer, "Problems"))
 
 

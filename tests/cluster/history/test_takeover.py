@@ -15,6 +15,7 @@ LOSS = 600
 RETURN = 2400
 WITH_NODE = "went down with the node, or just before it; pve3 "
 BY_ITSELF = "no stop task in Proxmox, so the guest shut itself down or its process exited"
+ABORTED = "migration aborted"
 FAILED_STARTS = [
     add_task_at(at, "qmstart", 400, ROOT, node="pve2", status="QEMU exited with code 1")
     for at in (LOSS + 160, LOSS + 170)
@@ -69,3 +70,28 @@ def test_a_start_on_the_wrong_node_is_no_takeover(ask):
     overrides = *leave_stopped_on("pve3"), start, *PVE3_RETURNS[1:]
     answer = ask(*overrides, tool="list_machines", name="400")
     assert answer.data["machines"][0]["stopped_by"] == BY_ITSELF
+
+
+@pytest.mark.parametrize(
+    "tasks",
+    [
+        [add_task_at(LOSS + 1200, "qmstart", 400, node="pve2", status="QEMU exited with code 1")],
+        [
+            add_task_at(LOSS + 150, "qmigrate", 400, node="pve3", seconds=30, status=ABORTED),
+            *FAILED_STARTS,
+        ],
+    ],
+    ids=["a start long after the stop", "the steps of a failed migration"],
+)
+def test_other_failed_starts_on_another_node_are_no_takeover(ask, tasks):
+    overrides = *leave_stopped_on("pve3"), *tasks, *PVE3_RETURNS[1:]
+    answer = ask(*overrides, tool="list_machines", name="400")
+    assert answer.data["machines"][0]["stopped_by"] == BY_ITSELF
+
+
+def test_a_requested_start_that_works_on_another_node_is_no_takeover(ask):
+    start = add_task_at(LOSS + 400, "qmstart", 400, node="pve2")
+    stop = add_task_at(LOSS + 900, "qmshutdown", 400, node="pve2", seconds=9)
+    overrides = *leave_stopped_on("pve2"), start, stop, *PVE3_RETURNS[1:]
+    text = ask(*overrides, tool="list_machines", name="400").text
+    assert "About 18:10 VM 400 (app) stopped without a Proxmox task" in text

@@ -259,3 +259,54 @@ def test_only_an_inactive_storage_on_the_same_node_explains_a_timeout(ask, node,
     ).text
     assert f'Storage "local" (dir) is inactive on {node}.' in text
     assert ("The storage list timed out on pve2, so" in text) is not is_explained
+
+
+def add_zfs_layout(node, allocated, local_free):
+    """Give a node an "rpool" of 100 GiB with the storages "local" and "vms". Sizes are in GiB."""
+    vms = {"type": "zfspool", "used": 1 << 30, "avail": 5 << 30, "total": 6 << 30}
+    local = {"used": 1 << 30, "avail": local_free << 30, "total": (1 + local_free) << 30}
+    pool = {"health": "ONLINE", "size": 100 << 30, "alloc": allocated << 30}
+    return (
+        set_row(f"/nodes/{node}/disks/zfs", "name", "rpool", **pool),
+        set_row(f"/nodes/{node}/storage", "storage", "vms", enabled=1, active=1, **vms),
+        set_row(f"/nodes/{node}/storage", "storage", "local", **local),
+        set_row("/storage", "storage", "vms", pool="rpool/data"),
+    )
+
+
+def test_a_full_pool_does_not_take_in_the_shortage_of_its_namesake_on_another_node(ask):
+    reserved = set_row("/nodes/pve2/storage", "storage", "vms", used=95 << 30, total=100 << 30)
+    layouts = *add_zfs_layout("pve1", 93, 5), *add_zfs_layout("pve2", 10, 5)
+    pool, storage = ask(*layouts, reserved).data["attention"]
+    assert pool.startswith('WARNING: ZFS pool "rpool" on pve1 is 93% full.')
+    assert "pve2" not in pool
+    assert storage.startswith('WARNING: Storage "vms" on pve2 is 95% full')
+
+
+def test_storages_share_a_pool_only_on_their_own_node(monkeypatch):
+    layouts = *add_zfs_layout("pve1", 10, 5), *add_zfs_layout("pve2", 10, 5)
+    _, storages = call_list_storage(monkeypatch, *layouts)
+    assert storages["vms"]["shares_free_space_with"] == ["local"]
+
+
+def test_a_default_storage_with_more_free_space_than_rpool_is_not_on_it(ask):
+    pool = {"health": "ONLINE", "size": 10 << 30, "alloc": 9 << 30}
+    (problem,) = ask(
+        set_row("/nodes/pve1/disks/zfs", "name", "rpool", **pool),
+        set_row("/storage", "storage", "local", path="/var/lib/vz"),
+        add_local_storage("local", "dir", 20, 80),
+    ).data["attention"]
+    assert problem.startswith('WARNING: ZFS pool "rpool" on pve1 is 90% full. ZFS refuses')
+
+
+def test_the_free_space_of_another_node_does_not_take_a_directory_off_rpool(monkeypatch):
+    default_path = set_row("/storage", "storage", "local", path="/var/lib/vz")
+    layouts = *add_zfs_layout("pve1", 10, 5), *add_zfs_layout("pve2", 10, 5)
+    only_on_pve2 = set_row("/nodes/pve1/storage", "storage", "vms", enabled=0)
+    other_space = set_row("/nodes/pve2/storage", "storage", "vms", total=50 << 30)
+    on_pool = set_row("/storage", "storage", "files", path="/rpool/files")
+    files = add_local_storage("files", "dir", 1, 5)
+    _, storages = call_list_storage(
+        monkeypatch, default_path, *layouts, only_on_pve2, other_space, on_pool, files
+    )
+    assert storages["local"]["shares_free_space_with"] == ["files"]

@@ -221,6 +221,26 @@ def test_a_full_storage_is_reported_without_the_list_of_pools(list_problems, sta
         assert problem.startswith(f'WARNING: Storage "{storage}" on pve is 9')
 
 
+def test_the_disks_of_a_storage_that_only_shares_the_space_are_not_blamed(list_problems):
+    (problem,) = list_problems("full-by-data", lose(POOLS))
+    assert 'It shares its free space with storage "local-zfs". Backups to it' in problem
+    assert "Largest disks" not in problem
+
+
+def test_a_directory_that_is_marked_as_shared_is_on_no_local_pool(list_problems):
+    shared = set_row("/nodes/pve/storage", "storage", "backup", shared=1)
+    (problem,) = list_problems("healthy", allocate("tank", 93), shared)
+    assert 'It holds storage "tank".' in problem
+
+
+def test_a_directory_is_on_neither_of_two_pools_with_its_free_space(list_problems):
+    elsewhere = set_row("/storage", "storage", "backup", path="/mnt/backup")
+    alike = [set_space(name, GIB, GIB) for name in ("backup", "tank", "local-zfs")]
+    full = allocate("rpool", 93), allocate("tank", 93)
+    rpool, tank = list_problems("healthy", elsewhere, *alike, *full)
+    assert "backup" not in rpool + tank
+
+
 def test_a_full_pool_may_concern_a_machine_if_the_storage_configuration_is_lost(list_problems):
     (problem,) = list_problems("full-by-snapshots", lose("/storage"), name="100")
     assert 'This may concern storage "local-zfs"' in problem
