@@ -15,6 +15,7 @@ EXITED_BEFORE_RESPONSE = (
 )
 EXITED_WHILE_WAITING = "unknown: this server exited while waiting. See the task in Proxmox"
 UNEXPECTED_ERROR = "unknown: an unexpected error occurred"
+MAX_OUTCOME_CHARS = 600  # room for the verdict and for an error that Proxmox gave
 
 log = logging.getLogger("mcp-proxmox")
 _lock = Lock()
@@ -49,7 +50,7 @@ class PowerActionAudit:
             self.vm_id,
             json.dumps(self.node),
             self.task or "none",
-            json.dumps(sanitize(outcome)),
+            json.dumps(sanitize(outcome, MAX_OUTCOME_CHARS)),
         )
 
 

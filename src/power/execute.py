@@ -4,6 +4,7 @@ The steps are: fetch the machine's state, refuse an action that cannot work, sen
 wait for the result.
 """
 
+import re
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -43,6 +44,9 @@ from .wait import CALL_TIMEOUT, wait_for_outcome
 
 FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after a task with a follow-up
 MIN_SECONDS_FOR_POST = 10.0  # with less time left, the response could be cut off
+# `fork_worker` in pve-common lets the task run, and only then adds it to the node's task list. No
+# other step after that point can fail the request. Its errors name the list or the list's lock.
+TASK_LIST_ERROR = re.compile(r"/var/log/pve/tasks/(active|\.active\.lock)")
 
 
 def execute_power_action(
@@ -208,24 +212,32 @@ def _post_action(request: PowerRequest) -> str:
             return _post_forced_stop(api, path)
         return _post(api, path)
     except ProxmoxError as error:
-        if error.status == 403 and error.privilege != POWER_PRIVILEGE:
-            raise ProxmoxError(
-                f"The {request} was denied with HTTP 403",
-                f"Check that the token has {POWER_PRIVILEGE} on /vms/{machine.vm_id}, and that no "
-                "proxy or firewall blocks POST requests.",
-                error.status,
-            ) from None
-        if not error.lost:
-            cause = f"Proxmox did not carry out the {request}. {error.cause}"
-            advice = error.advice or advise_checking_later(machine.vm_id)
-            raise ProxmoxError(cause, advice, error.status) from None
-        raise ProxmoxError(
-            f"The response to the {request} was lost, so the outcome is unknown: Proxmox may "
-            f"still carry it out. {error.cause}",
-            f'Call list_machines(name="{machine.vm_id}") before you try again.',
+        raise _build_post_error(request, error) from None
+
+
+def _build_post_error(request: PowerRequest, error: ProxmoxError) -> ProxmoxError:
+    """Say whether a POST that failed was refused, or may still be carried out."""
+    machine = request.before
+    if error.status == 403 and error.privilege != POWER_PRIVILEGE:
+        return ProxmoxError(
+            f"The {request} was denied with HTTP 403",
+            f"Check that the token has {POWER_PRIVILEGE} on /vms/{machine.vm_id}, and that no "
+            "proxy or firewall blocks POST requests.",
             error.status,
-            lost=True,
-        ) from None
+        )
+    advice = f'Call list_machines(name="{machine.vm_id}") before you try again.'
+    if error.lost:
+        event = f"The response to the {request} was lost"
+    elif TASK_LIST_ERROR.search(error.detail):
+        event = f"The task for the {request} began but was not recorded"
+        if "No space left" in error.detail:
+            advice = f"The root disk of {machine.node} may be full. {advice}"
+    else:
+        cause = f"Proxmox did not carry out the {request}. {error.cause}"
+        advice = error.advice or advise_checking_later(machine.vm_id)
+        return ProxmoxError(cause, advice, error.status)
+    cause = f"{event}, so the outcome is unknown: Proxmox may still carry it out. {error.cause}"
+    return ProxmoxError(cause, advice, error.status, lost=True)
 
 
 def _post_forced_stop(api: Api, path: str) -> str:

@@ -1,0 +1,52 @@
+"""Test the errors that Proxmox raises after it has started the task of a power action."""
+
+import pytest
+
+from tests.support.periods import build_recorded_call
+from tests.support.replay import load_recording
+from tests.support.transcripts import run_scenario
+
+STATE = "default-host/root-full"
+START = "nodes/pve/qemu/102/status/start"
+
+
+def start_vm(patch, **changes):
+    (response,) = (row for row in load_recording(STATE)["api"] if row["path"] == START)
+    scenario = build_recorded_call(STATE)
+    scenario.recorded["post"] = response | {"path": f"/{START}", "body": {}} | changes
+    answer, replay = run_scenario(scenario, patch)
+    assert answer.is_error
+    assert len(replay.posts) == 1
+    return answer.text
+
+
+def test_a_start_on_a_full_root_disk_has_an_unknown_outcome(monkeypatch, caplog):
+    text = start_vm(monkeypatch)
+    assert "so the outcome is unknown: Proxmox may still carry it out" in text
+    assert text.endswith(
+        'The root disk of pve may be full. Call list_machines(name="102") before you try again.'
+    )
+    audit_lines = [line for line in caplog.messages if line.startswith("audit ")]
+    assert "the outcome is unknown" in audit_lines[-1]
+
+
+@pytest.mark.parametrize(
+    ("reason", "has_begun"),
+    [  # from the sources of pve-common
+        ("can't lock file '/var/log/pve/tasks/.active.lock' - got timeout", True),
+        ("write to '/var/log/pve/tasks/active' failed", True),
+        ("got no worker upid - start worker failed", False),
+        (
+            (
+                "starting worker failed: unable to create output file '/var/log/pve/tasks/B/UPID:"
+                "pve:000027A6:000519D1:6B3179DB:qmstart:102:root@pam:' - No space left on device"
+            ),
+            False,
+        ),
+    ],
+)
+def test_only_an_error_about_the_task_list_follows_the_start(monkeypatch, reason, has_begun):
+    text = start_vm(monkeypatch, reason=reason)
+    assert ("the outcome is unknown" in text) is has_begun
+    assert text.startswith("Proxmox did not carry out the start") is not has_begun
+    assert "root disk" not in text
