@@ -81,6 +81,24 @@ def set_machine(name: str, **changes: Any) -> Override:
     return override
 
 
+def set_storage(name: str, **changes: Any) -> Override:
+    """Update a storage in all lists of the host "pve". The fields are those of the node's list."""
+    resource_fields = {"used": "disk", "total": "maxdisk", "type": "plugintype"}
+    changes_by_path = {
+        "/nodes/pve/storage": changes,
+        "/cluster/resources": {resource_fields.get(key, key): changes[key] for key in changes},
+    }
+
+    def override(recorded: Row) -> None:
+        for path, response in recorded["before"].items():
+            if fields := changes_by_path.get(path.partition("?")[0]):
+                for row in response["data"]:
+                    if row.get("storage") == name:
+                        row |= fields
+
+    return override
+
+
 def use_health_recording(name: str, state: str = "") -> Override:
     """Return an override that copies responses from tests/recordings/health/NAME.json.
 

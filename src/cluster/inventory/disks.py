@@ -1,4 +1,4 @@
-"""Physical disks, ZFS pools, and LVM volume groups and thin pools."""
+"""Physical disks, ZFS pools, and LVM volume groups."""
 
 import re
 from collections.abc import Collection, Iterator
@@ -61,15 +61,6 @@ class ZfsPoolRow(TypedDict, total=False):
     alloc: Number
 
 
-class ThinPoolRow(TypedDict, total=False):
-    """A row of nodes/{node}/disks/lvmthin."""
-
-    vg: str
-    lv: str
-    metadata_used: Number
-    metadata_size: Number
-
-
 WORN_OUT_RATIO = 0.85  # of an SSD's rated life
 ZFS_POOL = "ZFS pool"  # a kind of group that a disk can be in
 ZFS_POOL_NOTICE_RATIO = 0.85  # of a pool's raw size
@@ -104,9 +95,6 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
 ZFS_POOLS: Endpoint[list[ZfsPoolRow]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
-)
-THIN_POOLS: Endpoint[list[ThinPoolRow]] = Endpoint(
-    "nodes/{node}/disks/lvmthin", "thin pools", timeout=5.0, cache_ttl=Ttl.THIN_POOLS
 )
 VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint(
     "nodes/{node}/disks/lvm", "volume groups", timeout=5.0

@@ -11,7 +11,8 @@ from ...transport.reader import ClusterReader
 from .ceph import CEPH_STATUS
 from .guest_config import GuestConfig
 from .ha_rules import HA_RULES
-from .storages import fetch_node_storages
+from .storages import fetch_node_storages, has_run_out, list_node_storages
+from .thin_pools import fetch_storages_on_thin_pool, fetch_thin_pools, fetch_untraced_thin_storages
 from .votes import COROSYNC_NODES, QDEVICE
 
 
@@ -43,6 +44,7 @@ class RebootOutcome(Enum):
 
     IS_LOCKED = auto()  # the node does not start a locked machine
     LACKS_STORAGE = auto()  # a storage that it needs is unavailable
+    MAY_NOT_START = auto()  # it has a disk on a thin pool that is full or has failed
     LOSES_POWER = auto()  # it is paused or frozen, so it cannot shut down
     RESTARTS = auto()
     GOES_DOWN = auto()  # whether it starts again is unknown
@@ -70,6 +72,7 @@ def fetch_predicted_reboot_outcomes(
     prevent machines from starting.
     """
     missing = _fetch_missing_storages(reader, node, configs)
+    on_broken_pool = _fetch_ids_on_broken_thin_pools(reader, node, configs)
     outcomes: dict[RebootOutcome, list[Machine]] = {outcome: [] for outcome in RebootOutcome}
     for machine in machines:
         onboot = configs[machine.vm_id].starts_at_boot if machine.vm_id in configs else None
@@ -79,9 +82,12 @@ def fetch_predicted_reboot_outcomes(
         if onboot and machine.lock_without_task and machine.lock != "backup":
             outcomes[RebootOutcome.IS_LOCKED].append(machine)
         elif machine.managed:
-            continue
+            if machine.runs and machine.vm_id in on_broken_pool:
+                outcomes[RebootOutcome.MAY_NOT_START].append(machine)
         elif onboot and missing[machine.vm_id]:
             outcomes[RebootOutcome.LACKS_STORAGE].append(machine)
+        elif onboot and machine.vm_id in on_broken_pool:
+            outcomes[RebootOutcome.MAY_NOT_START].append(machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
             outcomes[outcome].append(machine)
     blocked = outcomes[RebootOutcome.LACKS_STORAGE]
@@ -99,6 +105,23 @@ def _fetch_missing_storages(
     return {
         vm_id: {name for name in config.required_storages if not is_usable.get(name, may_be_hidden)}
         for vm_id, config in configs.items()
+    }
+
+
+def _fetch_ids_on_broken_thin_pools(
+    reader: ClusterReader, node: str, configs: GuestConfigs
+) -> set[int]:
+    """Return the machines with a disk on a thin pool that is full or has failed."""
+    storages = fetch_node_storages(reader, [node])
+    broken = list_node_storages(s for s in storages if s.type == "lvmthin" and has_run_out(s))
+    for pool in fetch_thin_pools(reader, [node]):
+        if pool.has_failed:
+            broken += fetch_storages_on_thin_pool(reader, pool)
+            broken += fetch_untraced_thin_storages(reader, node)
+    return {
+        vm_id
+        for vm_id, config in configs.items()
+        if any((node, storage) in broken for storage in config.storages)
     }
 
 

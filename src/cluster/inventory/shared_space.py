@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from ...models import Storage
 from ...text.formatting import group_by
+from ...transport.endpoints import ResourceRow
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
 from .ceph import CEPH_POOLS, fetch_ceph_host
@@ -22,6 +23,9 @@ DEFAULT_STORAGE_PATH = "/var/lib/vz"
 # A node measures its storages one after the other, so their free space can differ slightly.
 MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
 MAX_FREE_SPACE_DRIFT = 1 << 30  # between a live figure and that of pvestatd, while a pool fills
+# How far two measurements of a root disk can differ: in its steady figure, and in the other one.
+MAX_STEADY_DIFFERENCE = 1 << 20  # bytes
+MAX_DRIFT_RATIO = 0.01  # of its size
 
 
 def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]:
@@ -32,6 +36,29 @@ def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]
 def _identify_file_system(storage: Storage) -> object:
     own_space = "" if storage.type in FILE_STORAGE_TYPES else storage.storage
     return *storage.nodes, storage.total, round(storage.fullness, 3), own_space
+
+
+def is_on_root_disk(storage: Storage, node: ResourceRow) -> bool:
+    """Whether a directory storage has the size and usage of its node's root file system.
+
+    The node's figures are some seconds old. Meanwhile, writes to the root disk change its usage,
+    and on ZFS, writes elsewhere in the pool change its size.
+    """
+    if storage.type != "dir" or storage.nodes != [node["node"]] or not storage.total:
+        return False
+    size_difference = abs(storage.total - (parse_int(node.get("maxdisk")) or 0))
+    usage_difference = abs((storage.used or 0) - (parse_int(node.get("disk")) or 0))
+    smaller, larger = sorted([size_difference, usage_difference])
+    return smaller <= MAX_STEADY_DIFFERENCE and larger <= MAX_DRIFT_RATIO * storage.total
+
+
+def is_shared_with_other_node(storage: Storage, storages: list[Storage]) -> bool:
+    """Whether another node has the same figures for a storage that is marked as shared."""
+    return storage.shared and any(
+        abs(_get_free_space(other) - _get_free_space(storage)) <= MAX_FREE_SPACE_DIFFERENCE
+        for other in storages
+        if other.storage == storage.storage and other.nodes != storage.nodes
+    )
 
 
 def fetch_storages_with_shared_free_space(

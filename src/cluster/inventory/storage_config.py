@@ -34,6 +34,10 @@ STORAGE_CONFIGS: Endpoint[list[StorageConfig]] = Endpoint(
 CLUSTER_STORAGE = replace(RESOURCES, path="cluster/resources?type=storage")
 
 
+def is_configured_for(config: StorageConfig, node: str) -> bool:
+    return node in str(config.get("nodes") or node).split(",")
+
+
 def parse_pool(config: StorageConfig) -> str:
     """Return a storage's volume group or ZFS pool, if the storage is in one."""
     return parse_pool_from_path(

@@ -13,7 +13,7 @@ from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_number, parse_rows
 from .disks import ZFS_POOLS
 from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
-from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, parse_pool
+from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, is_configured_for, parse_pool
 
 StorageEndpoint = Endpoint[list[StorageRow]]
 
@@ -36,6 +36,9 @@ FORECAST_HORIZON_DAYS = 365
 FORECAST_MAX_USAGE_RATIO = 0.98
 TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
+# A file system refuses writes slightly before its usage reaches its size: ext4 keeps 16 MiB.
+EXHAUSTED_RATIO = 0.99
+EXHAUSTED_FREE_BYTES = 32 << 20
 
 
 def fetch_node_storages(
@@ -73,6 +76,21 @@ def holds_guest_disks(storage: Storage) -> bool:
     return "images" in storage.content or "rootdir" in storage.content
 
 
+def has_run_out(storage: Storage) -> bool:
+    """Whether a storage has no room left.
+
+    `available` alone does not show that. On ext4 it is 0 while root, and so QEMU, can still write.
+    """
+    if not storage.is_full:
+        return False
+    if storage.type == "lvmthin":
+        return storage.fullness >= 1
+    if storage.type == "pbs" and storage.available is not None:  # it does not write as root
+        return storage.available <= EXHAUSTED_FREE_BYTES
+    free = (storage.total or 0) - (storage.used or 0)
+    return storage.fullness >= EXHAUSTED_RATIO and free <= EXHAUSTED_FREE_BYTES
+
+
 def fetch_disabled_storage_names(reader: ClusterReader) -> set[str]:
     rows = reader.fetch_list(STORAGE_CONFIGS)
     return {row["storage"] for row in rows if parse_bool(row.get("disable"))}
@@ -88,7 +106,7 @@ def fetch_storages_in_pool(reader: ClusterReader, node: str, name: str) -> list[
     return sorted(
         (node, str(row["storage"]))
         for row in reader.fetch_list(STORAGE_CONFIGS)
-        if name == parse_pool(row) and node in str(row.get("nodes") or node).split(",")
+        if name == parse_pool(row) and is_configured_for(row, node)
     )
 
 

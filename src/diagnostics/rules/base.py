@@ -49,6 +49,7 @@ class Trait(Enum):
     """What makes a list treat a rule or its findings differently from the others."""
 
     WAKES_DISKS = auto()  # a plain list of machines does not run the rule
+    CONCERNS_ISOS = auto()  # its findings also reach the machines with an ISO on a storage
     DESCRIBES_LOAD = auto()  # its remarks go under "Load"
     DESCRIBES_BACKUPS = auto()  # its good news goes under "Backups"
     DESCRIBES_CRASHES = auto()  # the overview of a period shows those in the period
@@ -156,7 +157,7 @@ class RuleContext:
         _, is_quorate = fetch_quorum(self.reader)
         return is_quorate
 
-    def fetch_used_storages(self) -> NodeStorages | None:
+    def fetch_used_storages(self, with_isos: bool = False) -> NodeStorages | None:
         """Return the storages that hold the selected machines, or None if all storages count."""
         if self.is_cluster_wide or self.topic is Topic.NODE:
             return None
@@ -165,7 +166,7 @@ class RuleContext:
         used = set()
         for machine in live:
             if config := configs.get(machine.vm_id):
-                names = config.storages
+                names = list(config.required_storages) if with_isos else config.storages
             else:  # a failed request must not hide a problem
                 names = [storage.storage for storage in fetch_node_storages(self.reader, [])]
             used |= {(machine.node, name) for name in names}
@@ -259,7 +260,8 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
     findings: list[Finding] = []
     with record_errors_as_unchecked(context.reader, rule.subject):
         findings.extend(rule.check(context))
-    if rule.topic is Topic.STORAGE and (used := context.fetch_used_storages()) is not None:
+    with_isos = rule.trait is Trait.CONCERNS_ISOS
+    if rule.topic is Topic.STORAGE and (used := context.fetch_used_storages(with_isos)) is not None:
         root_disks = ((node, ROOT_DISK) for node in context.node_names)
         used = {*used, *root_disks, *context.fetch_mounted_pools()}
         findings = list(_select_findings(findings, used))

@@ -1,4 +1,4 @@
-"""Report failing disks, and problems of ZFS pools, thin pools and multipath LUNs."""
+"""Report failing disks, and problems of ZFS pools and multipath LUNs."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -8,7 +8,6 @@ from ...cluster.inventory.ceph_storages import fetch_ceph_storages
 from ...cluster.inventory.disks import (
     CACHED_DISK_LIST,
     HEALTHY_SMART_STATES,
-    THIN_POOLS,
     WORN_OUT_RATIO,
     ZFS_POOL,
     ZFS_POOLS,
@@ -30,7 +29,7 @@ from ...cluster.inventory.storages import (
     fetch_storages_in_pool,
     fetch_untraced_storages,
 )
-from ...models import Disk, ProxmoxError, share
+from ...models import Disk, ProxmoxError
 from ...text.formatting import (
     format_command_advice,
     format_percent,
@@ -57,7 +56,6 @@ ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
 FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
-METADATA_WARNING_RATIO = 0.8  # a thin pool with full metadata accepts no more writes
 ALL_PATHS_LOST_STATES = ("failed", "missing")
 
 
@@ -242,24 +240,6 @@ def _describe_device_problem(device: DeviceTree) -> str:
     return f"{name} is in use" if state == "INUSE" else ""
 
 
-def check_thin_pool_metadata(context: RuleContext) -> Iterator[Finding]:
-    """Report LVM thin pools whose metadata is nearly full.
-
-    The usage that Proxmox reports for a storage does not include the metadata.
-    """
-    for node, pool in context.reader.fetch_node_rows(THIN_POOLS, context.online):
-        used = parse_number(pool.get("metadata_used"))
-        usage = share(used, parse_number(pool.get("metadata_size")))
-        if usage >= METADATA_WARNING_RATIO:
-            name = f"{sanitize(pool.get('vg'))}/{sanitize(pool.get('lv'))}"
-            text = (
-                f"The metadata of thin pool {quote(name)} on {node} is {format_percent(usage)} "
-                "full. Extend it: the pool fails when its metadata is full."
-            )
-            storages = fetch_storages_in_pool(context.reader, node, str(pool.get("vg")))
-            yield Finding(Severity.WARNING, text, storages=storages)
-
-
 def check_multipath(context: RuleContext) -> Iterator[Finding]:
     """Report the SAN LUNs that have lost some or all of their multipath paths."""
     reader = context.reader
@@ -295,7 +275,6 @@ def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Fi
 
 RULES = (
     Rule("ZFS pools", Topic.STORAGE, check_zfs_pools, (ZFS_POOLS,)),
-    Rule("thin pools", Topic.STORAGE, check_thin_pool_metadata, (THIN_POOLS,)),
     Rule("multipath LUNs", Topic.STORAGE, check_multipath, (SAN_STATUS,)),
     Rule("disk health", Topic.STORAGE, check_disk_health, trait=Trait.WAKES_DISKS),
 )

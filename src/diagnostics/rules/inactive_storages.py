@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from ...cluster.history.lifetimes import START_TYPES
-from ...cluster.inventory.disks import THIN_POOLS
 from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import probe_hung, probe_unresponsive
@@ -11,10 +10,12 @@ from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import (
     GUEST_DISK_STORAGE,
     NODE_STORAGE,
+    StorageEndpoint,
     fetch_node_storages,
     holds_guest_disks,
     list_node_storages,
 )
+from ...cluster.inventory.thin_pools import THIN_POOLS
 from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
@@ -31,17 +32,19 @@ from ...text.sanitize import quote, sanitize
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ..explanations.storages import format_storage_names
-from .base import Finding, Rule, RuleContext, Severity, Topic
+from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 
 FINGERPRINT_ADVICE = (
     "Check the Backup Server's new certificate, then update the storage's fingerprint in "
     "Datacenter > Storage."
 )
+THIN_POOL_ADVICE = "If the thin pool has failed its check, repair it as lvmthin(7) describes."
 
 
 def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     online = context.online
-    all_storages = fetch_node_storages(context.reader, online, context.storage_endpoint)
+    endpoint = NODE_STORAGE if _probe_needs_iso_share(context) else context.storage_endpoint
+    all_storages = fetch_node_storages(context.reader, online, endpoint)
     storages = [storage for storage in all_storages if storage.nodes[0] in online]
     inactive = [storage for storage in storages if storage.active is False]
     for name, group in sorted(group_by(inactive, lambda storage: storage.storage).items()):
@@ -51,30 +54,53 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, f"{text} {reason}", storages=list_node_storages(group))
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
-    yield from _check_hanging_storages(context, storages)
+    yield from _check_hanging_storages(context, storages, endpoint)
 
 
-def _check_hanging_storages(context: RuleContext, storages: list[Storage]) -> Iterator[Finding]:
+def _probe_needs_iso_share(context: RuleContext) -> bool:
+    """Whether a selected machine has an ISO on a network storage that GUEST_DISK_STORAGE omits."""
+    if context.storage_endpoint is not GUEST_DISK_STORAGE:
+        return False
+    shares = {
+        storage.storage
+        for storage in fetch_node_storages(context.reader, [])
+        if storage.shared and not holds_guest_disks(storage)
+    }
+    live = [machine for machine in context.fetch_machines() if machine.live]
+    configs = fetch_configs(context.reader, live).values()
+    return any(shares & config.required_storages for config in configs)
+
+
+def _check_hanging_storages(
+    context: RuleContext, storages: list[Storage], endpoint: StorageEndpoint
+) -> Iterator[Finding]:
     """Report each node whose storage list timed out, unless it has an inactive storage."""
-    if context.storage_endpoint is GUEST_DISK_STORAGE:
+    if endpoint is GUEST_DISK_STORAGE:
         storages = list(filter(holds_guest_disks, storages))  # the request touched no others
     explained = {storage.nodes[0] for storage in storages if storage.active is False}
     nodes = [
         node
         for node in context.online
-        if node not in explained and _probe_storage_list_timed_out(context, node)
+        if node not in explained and _probe_storage_list_timed_out(context, node, endpoint)
     ]
     if not nodes:
         return
-    suspects = [storage for storage in storages if storage.nodes[0] in nodes]
-    failed = [s for s in suspects if _fetch_current_failure(context, s.storage, s.nodes)]
-    names = format_storage_names(storage.storage for storage in failed)
-    subject = f"{names}, which a task failed to activate," if failed else "a storage"
-    text = (
-        f"The storage list timed out on {join_truncated(nodes)}, so {subject} may be hanging. "
-        f"{format_command_advice(nodes, 'pvesm status')}"
+    advice = "Call list_storage, which waits longer."
+    if context.is_storage_list:
+        advice = format_command_advice(nodes, "pvesm status")
+    candidates = []
+    for node in nodes:
+        on_node = [storage for storage in storages if storage.nodes[0] == node]
+        # Proxmox marks every type of network storage as shared.
+        candidates += [storage for storage in on_node if storage.shared] or on_node
+    names = format_storage_names(storage.storage for storage in candidates if storage.shared)
+    text = join_present(
+        f"The storage list timed out on {join_truncated(nodes)}, so a storage may be hanging.",
+        names and f"Candidates: network {names}.",
+        advice,
+        separator=" ",
     )
-    yield Finding(Severity.WARNING, text, storages=list_node_storages(failed or suspects))
+    yield Finding(Severity.WARNING, text, storages=list_node_storages(candidates))
 
 
 def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
@@ -87,7 +113,9 @@ def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: lis
         failure = f"A task on {task.node} failed {when}: {quote(task.status)}."
         advice = _advise_on_error(task.status, nodes)
     if storage.type == "lvmthin":
-        advice = _explain_missing_thin_pool(context, storage, nodes) or advice
+        advice = (
+            _explain_missing_thin_pool(context, storage, nodes) or f"{advice} {THIN_POOL_ADVICE}"
+        )
     return join_present(failure, advice, separator=" ")
 
 
@@ -174,10 +202,11 @@ def _probe_used_by_start(context: RuleContext, storage: str, tasks: list[Task]) 
     return any(storage in config.required_storages for config in configs)
 
 
-def _probe_storage_list_timed_out(context: RuleContext, node: str) -> bool:
+def _probe_storage_list_timed_out(
+    context: RuleContext, node: str, endpoint: StorageEndpoint
+) -> bool:
     """Return True if a node answers other requests but the request for its storages timed out."""
     reader = context.reader
-    endpoint = context.storage_endpoint
     if not is_timeout(reader.fetch(endpoint, node)) or probe_unresponsive(reader, node):
         return False
     # list_storage has waited longer than disks take to wake up.
@@ -209,5 +238,11 @@ def _check_machines_on_inactive_storages(
 
 
 RULES = (
-    Rule("storage status", Topic.STORAGE, check_inactive_storages, (CLUSTER_STORAGE, NODE_STORAGE)),
+    Rule(
+        "storage status",
+        Topic.STORAGE,
+        check_inactive_storages,
+        (CLUSTER_STORAGE, NODE_STORAGE),
+        Trait.CONCERNS_ISOS,
+    ),
 )

@@ -20,6 +20,15 @@ from ..explanations.machines import (
 from ..explanations.storages import explain_disk_storages
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
+FULL_FILE_SYSTEM_NOTES = {  # by guest type
+    # An unprivileged container cannot use ext4's reserve, so it is full at 94%.
+    "lxc": (
+        "A container's writes can fail before 100%. Add space with pct resize, if the storage has "
+        "room."
+    ),
+    "qemu": "At 100%, the guest's writes fail. Check inside the guest what uses the space.",
+}
+
 
 def check_ha_states(context: RuleContext) -> Iterator[Finding]:
     """Report the machines that are in an abnormal HA state, grouped by state."""
@@ -72,7 +81,8 @@ def check_file_systems(machines: list[Machine]) -> Iterator[Finding]:
     full = [
         (m, disk) for m in machines if (disk := m.fullest_file_system) and disk.fullness >= FULL
     ]
-    for mountpoint, group in group_by(full, lambda pair: pair[1].mountpoint).items():
+    groups = group_by(full, lambda pair: (pair[0].type, pair[1].mountpoint))
+    for (guest_type, mountpoint), group in groups.items():
         name = "root disk" if mountpoint == "/" else f"file system {quote(mountpoint)}"
         machines = [machine for machine, _ in group]
         usages = [format_percent(disk.fullness) for _, disk in group]
@@ -80,7 +90,7 @@ def check_file_systems(machines: list[Machine]) -> Iterator[Finding]:
         if len(group) > 1:
             details = (f"at {usage}" for usage in usages)
             text = describe_shared_problem(machines, f"have a nearly full {name}", details)
-        yield Finding(Severity.WARNING, text)
+        yield Finding(Severity.WARNING, f"{text} {FULL_FILE_SYSTEM_NOTES[guest_type]}")
 
 
 def check_stale_locks(context: RuleContext) -> Iterator[Finding]:

@@ -15,6 +15,8 @@ from . import (
     replication,
     stops,
     storages,
+    thin_pools,
+    unmounted_disks,
     updates,
     waits,
 )
@@ -30,7 +32,9 @@ ALL_RULES = (
     *ha.RULES,
     *ceph.RULES,
     *disks.RULES,
+    *thin_pools.RULES,
     *storages.RULES,
+    *unmounted_disks.RULES,
     *inactive_storages.RULES,
     *failed_tasks.RULES,
     *backups.RULES,

@@ -1,6 +1,8 @@
 """Report storages that are full or filling up, and full ZFS pools and root disks."""
 
+from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from ...cluster.inventory.ceph_storages import CEPH_TYPES
@@ -11,6 +13,7 @@ from ...cluster.inventory.shared_space import (
     fetch_sharers,
     fetch_zfs_pool_name,
     group_by_file_system,
+    is_on_root_disk,
 )
 from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import (
@@ -19,8 +22,14 @@ from ...cluster.inventory.storages import (
     fetch_merged_storages,
     fetch_storages_with_forecasts,
     fetch_untraced_storages,
+    has_run_out,
     holds_guest_disks,
     list_node_storages,
+)
+from ...cluster.inventory.thin_pools import (
+    THIN_POOLS,
+    fetch_storages_on_thin_pool,
+    fetch_thin_pools,
 )
 from ...models import FULL, Machine, Storage
 from ...text.formatting import (
@@ -30,6 +39,7 @@ from ...text.formatting import (
 )
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
+from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
 from ..explanations.storages import format_days_left, format_storage_names, format_usage_trend
 from .base import ROOT_DISK, Finding, Rule, RuleContext, Severity, Topic, identify_pool
 
@@ -37,7 +47,7 @@ TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "esxi")  # they only pass on LUNs 
 CRITICAL_ROOT_DISK_RATIO = 0.995
 FORECAST_WARNING_DAYS = 7
 FORECAST_NOTICE_DAYS = 30
-MAX_DISKS_LISTED = 3
+MAX_MACHINES_LISTED = 3
 
 
 class Shortage(NamedTuple):
@@ -60,7 +70,7 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     storages = fetch_merged_storages(reader, context.online, context.storage_endpoint)
     if context.is_cluster_wide:
         _record_unknown_sizes(reader, storages)
-    storages += _find_full_root_disks(context)
+    storages += list(_find_full_root_disks(context, storages))
     shortages = list(_fetch_shortages(context, storages))
     for pool in fetch_nearly_full_zfs_pools(reader, context.online):
         members = _fetch_pool_members(reader, pool, storages)
@@ -68,7 +78,17 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
         shortages = [shortage for shortage in shortages if shortage not in in_pool]
         yield _build_pool_finding(context, pool, members, in_pool)
     for shortage in shortages:
-        yield _build_storage_finding(context, shortage)
+        if not _probe_on_failed_thin_pool(reader, shortage.storages[0]):
+            yield _build_storage_finding(context, shortage)
+
+
+def _probe_on_failed_thin_pool(reader: ClusterReader, storage: Storage) -> bool:
+    """Whether `check_thin_pools` reports the storage. Its pool needs a repair before more space."""
+    return storage.type == "lvmthin" and any(
+        (pool.node, storage.storage) in fetch_storages_on_thin_pool(reader, pool)
+        for pool in fetch_thin_pools(reader, storage.nodes)
+        if pool.has_failed
+    )
 
 
 def _record_unknown_sizes(reader: ClusterReader, storages: list[Storage]) -> None:
@@ -117,7 +137,9 @@ def _choose_severity(group: list[Storage]) -> Severity | None:
     """Return how serious the usage of a shared space is, or None if it is no problem."""
     first = group[0]
     if any(s.storage == ROOT_DISK and s.fullness >= CRITICAL_ROOT_DISK_RATIO for s in group):
-        return Severity.CRITICAL  # the node cannot write its configuration or task logs
+        return Severity.CRITICAL
+    if any(holds_guest_disks(storage) and has_run_out(storage) for storage in group):
+        return Severity.CRITICAL
     if first.is_full:
         return Severity.WARNING
     if first.full_in_days is None or first.full_in_days > FORECAST_NOTICE_DAYS:
@@ -129,16 +151,22 @@ def _rank_by_usage(storage: Storage) -> tuple[float, int, str]:
     return -round(storage.fullness, 2), -(storage.used or 0), storage.storage
 
 
-def _find_full_root_disks(context: RuleContext) -> Iterator[Storage]:
+def _find_full_root_disks(context: RuleContext, storages: list[Storage]) -> Iterator[Storage]:
     """Yield a Storage for each node whose root file system is nearly full.
 
-    The `type` of each such Storage is empty.
+    The `type` of each such Storage is empty. It takes the newer figures of a storage on the same
+    file system, so that the two are reported together.
     """
     for name in context.online:
-        node = parse_node(context.reader.nodes[name])
+        row = context.reader.nodes[name]
+        node = parse_node(row)
         root_disk = Storage(
             storage=ROOT_DISK, type="", nodes=[name], used=node.disk_used, total=node.disk_total
         )
+        if directory := next((s for s in storages if is_on_root_disk(s, row)), None):
+            root_disk = replace(
+                root_disk, used=directory.used, total=directory.total, available=directory.available
+            )
         if root_disk.is_full:
             yield root_disk
 
@@ -162,7 +190,7 @@ def _build_pool_finding(
     sentences.append("ZFS refuses writes before a pool reaches 100%.")  # it keeps a reserve
     for shortage in shortages:
         sentences.append(_explain_shortage(context, _omit_mere_sharers(shortage.storages)))
-    sentences.append(f"Run zfs list -o space on {pool.node} to see what uses the space.")
+    sentences.append(ZFS_ADVICE.format(node=pool.node))
     severity = Severity.WARNING if pool.fullness >= FULL else Severity.NOTICE
     storages = [*members, *(storage for shortage in shortages for storage in shortage.storages)]
     is_untraced = reader.fetch_error(STORAGE_CONFIGS)
@@ -177,7 +205,8 @@ def _build_pool_finding(
 def _build_storage_finding(context: RuleContext, shortage: Shortage) -> Finding:
     severity, group = shortage
     storages = [*list_node_storages(group), *_fetch_reserved_pools(context.reader, group)]
-    return Finding(severity, _explain_shortage(context, group), storages=storages)
+    text = f"{_explain_shortage(context, group)} {advise_on_space(group)}"
+    return Finding(severity, text, storages=storages)
 
 
 def _fetch_reserved_pools(reader: ClusterReader, group: list[Storage]) -> Iterator[tuple[str, str]]:
@@ -203,12 +232,12 @@ def _omit_mere_sharers(group: list[Storage]) -> list[Storage]:
 
 
 def _explain_shortage(context: RuleContext, group: list[Storage]) -> str:
-    """Say how full a space is, and what it holds.
+    """Say how full a space is, what stops working, and what the space holds.
 
     The largest disks are named if it is nearly full, and by list_storage also if it is filling up,
     because naming them takes a request for each machine.
     """
-    text = _describe_usage(group)
+    text = f"{_describe_usage(group)} {describe_effects(group)}"
     if not (group[0].is_full or context.is_storage_list):
         return text
     holders = _omit_mere_sharers(group) if _find_zfs_storage(group) else group
@@ -237,14 +266,12 @@ def _describe_usage(group: list[Storage]) -> str:
 
 
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:
-    """Name the largest guest disks on a full file system, or say what else it holds."""
+    """Name the largest guest disks on a full file system."""
     names = {storage.storage for storage in group if holds_guest_disks(storage)}
     if not names:
-        if "backup" in group[0].content:
-            return ["Backups to it will fail when its space runs out."]
-        return ["It holds no guest disks."]
+        return [] if "backup" in group[0].content else ["It holds no guest disks."]
     if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
-        return ["Call list_storage to see its largest disks."]
+        return ["list_storage names its largest disks."]
     machines = [
         machine
         for machine in context.fetch_all_machines()
@@ -259,7 +286,7 @@ def _explain_largest_disks(
     """Name the largest guest disks and the unused guest disks on the given storages."""
     # The sizes come from the configurations. To see actual disk usage and backup files, a token
     # needs write access to the storage content.
-    disks = []
+    sizes_by_machine: dict[str, list[int]] = defaultdict(list)
     unused = []
     with_snapshots = []
     for machine, config in fetch_machines_with_configs(reader, machines):
@@ -269,19 +296,24 @@ def _explain_largest_disks(
             if volume.kind is VolumeKind.UNUSED:
                 unused.append(f"{volume.option} of {machine.short}")
             elif volume.kind is VolumeKind.DISK and volume.size:
-                disks.append((volume.size, machine.short))
+                sizes_by_machine[machine.short].append(volume.size)
         if config.has_snapshots and storages.intersection(config.storages):
             with_snapshots.append(machine.short)
-    disks.sort(key=lambda disk: -disk[0])
+    ranking = sorted(sizes_by_machine.items(), key=lambda item: -sum(item[1]))
     sentences = []
     if unused:
         sentences.append(f"Unused disks of unknown size: {join_truncated(unused)}.")
-    if disks:
-        largest = (f"{name} {format_bytes(size)}" for size, name in disks[:MAX_DISKS_LISTED])
+    if ranking:
+        largest = (_format_disks(name, sizes) for name, sizes in ranking[:MAX_MACHINES_LISTED])
         sentences.append(f"Largest disks by configured size: {', '.join(largest)}.")
     if with_snapshots:
         sentences.append(f"Machines with snapshots: {join_truncated(with_snapshots)}.")
     return sentences
+
+
+def _format_disks(machine: str, sizes: list[int]) -> str:
+    text = f"{machine} {format_bytes(sum(sizes))}"
+    return f"{text} in {len(sizes)} disks" if len(sizes) > 1 else text
 
 
 RULES = (
@@ -289,6 +321,6 @@ RULES = (
         "storage usage",
         Topic.STORAGE,
         check_storage_usage,
-        (CLUSTER_STORAGE, NODE_STORAGE, ZFS_POOLS),
+        (CLUSTER_STORAGE, NODE_STORAGE, ZFS_POOLS, THIN_POOLS),
     ),
 )

@@ -25,6 +25,9 @@ OUTCOME_TEMPLATES = {  # the most harmful first
     RebootOutcome.LACKS_STORAGE: (
         "After the reboot, {machines} will stay stopped while {node} cannot use storage {storages}."
     ),
+    RebootOutcome.MAY_NOT_START: (
+        "After the reboot, {machines} may not start because of a full or failed thin pool."
+    ),
     RebootOutcome.IS_LOCKED: "After the reboot, {machines} will stay stopped because of a lock.",
     RebootOutcome.STAYS_OFF: (
         "After the reboot, {machines} will stay stopped: Start at boot is off."

@@ -155,7 +155,7 @@ def test_the_storage_list_names_disabled_storages(replay):
 
 def test_the_storages_that_hang_are_named(replay):
     (line,) = find_lines(replay("off-dropped", 0), "Problems", "may be hanging")
-    assert 'storages "pbs", "pbs-lab", which a task failed to activate' in line
+    assert 'Candidates: network storages "pbs", "pbs-lab", "usb".' in line
 
 
 def test_a_machine_on_local_storage_does_not_wait_for_the_backup_server(monkeypatch):
@@ -201,9 +201,9 @@ def test_a_storage_without_a_size_is_not_checked_for_being_full(replay, position
     assert bool(find_lines(answer, "Storages", "active, size unknown")) == bool(position)
 
 
-def test_a_full_datastore_says_that_backups_will_fail(replay):
+def test_a_full_datastore_says_that_backups_fail(replay):
     (line,) = find_lines(replay("datastore-full", 1), "Problems", "99% full")
-    assert line.endswith("Backups to it will fail when its space runs out.")
+    assert "Its space has run out, so backups to it fail." in line
 
 
 @pytest.mark.parametrize(

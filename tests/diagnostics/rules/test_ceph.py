@@ -435,5 +435,5 @@ def test_a_machine_has_the_warning_about_its_space_although_cephfs_is_fuller(mon
         monkeypatch, "ceph/full", -1, add_fuller_cephfs, tool="list_machines", name="100"
     )
     (problem,) = [line for line in list_section(answer, "Problems") if "% full" in line]
-    assert problem.startswith('WARNING: Storage "cephfs" is 100% full. It shares its free space')
+    assert problem.startswith('CRITICAL: Storage "cephfs" is 100% full. It shares its free space')
     assert 'storage "vmpool"' in problem

@@ -177,6 +177,23 @@ NODE_PROBLEMS = [
     build_problem(
         "WARNING", ["pve1"], ["/dev/sdx"], set_response("/nodes/pve1/disks/list", [FAILING_DISK])
     ),
+    build_problem(
+        "NOTICE",
+        ["pve1"],
+        ["is_mountpoint"],
+        set_row("/storage", "storage", "usb", path="/mnt/usb"),
+        set_row("/nodes", "node", "pve1", disk=1 << 30, maxdisk=8 << 30),
+        set_row(
+            "/nodes/pve1/storage",
+            "storage",
+            "usb",
+            type="dir",
+            active=1,
+            used=1 << 30,
+            total=8 << 30,
+        ),
+        subject="storage configuration",
+    ),
     build_problem("WARNING", ["pve1"], ["evpn"], BROKEN_ZONE),
     build_problem(
         "WARNING",

@@ -34,6 +34,7 @@ def add_thin_pool_storage(recorded: Row) -> None:
     resource_row = {"type": "storage", "storage": "vmdata", "node": "pve1", "status": "available"}
     rows = recorded["before"]["/cluster/resources"]["data"]
     rows.append(resource_row | {"plugintype": "lvmthin", "content": "images"} | size)
+    set_row("/storage", "storage", "vmdata", vgname="vmdata", thinpool="vmdata")(recorded)
 
 
 def add_zfs_data_errors(recorded: Row) -> None:

@@ -191,9 +191,12 @@ def test_list_storage_names_the_largest_machines_on_a_storage_that_is_filling_up
         set_response("/nodes/pve1/storage/fast/rrddata?timeframe=week", history),
         set_vm_disks("qemu/100", "fast"),
     )
-    forecast = "will be full in about 15 days at its recent rate."
+    forecast = (
+        "will be full in about 15 days at its recent rate. When its space runs out, guests' writes "
+        "will fail (VMs pause, and containers' file systems can become read-only)."
+    )
     assert f"{forecast} Largest disks by configured size: VM 100 (web) 32.0 GiB." in text
-    assert f"{forecast}\n" in call_tool("list_infrastructure").text
+    assert f"{forecast} Add space with lvextend" in call_tool("list_infrastructure").text
 
 
 PVE2_THIN_POOLS = "/nodes/pve2/disks/lvmthin"

@@ -6,7 +6,7 @@ The `truth` of each file in tests/recordings/zfs says what happened.
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.overrides import set_response, set_row, set_storage
 from tests.support.periods import build_recorded_call, list_section, replay_state
 
 POOLS = "/nodes/pve/disks/zfs"
@@ -37,18 +37,7 @@ def allocate(pool, percent):
 
 
 def set_space(name, used, free):
-    """Change a storage in all of the lists that have it."""
-
-    def override(recorded):
-        set_resource(f"storage/pve/{name}", disk=used, maxdisk=used + free)(recorded)
-        for path, response in recorded["before"].items():
-            if path.partition("?")[0] in ("/nodes/pve/storage", "/cluster/resources"):
-                for row in response["data"]:
-                    if row.get("storage") == name:
-                        row |= {"used": used, "avail": free, "total": used + free}
-                        row |= {"disk": used, "maxdisk": used + free}
-
-    return override
+    return set_storage(name, used=used, avail=free, total=used + free)
 
 
 def lose(path):
@@ -70,7 +59,7 @@ def test_a_pool_and_the_storage_that_fills_it_give_one_warning(list_problems, ca
     (problem,) = list_problems("full-by-data", **call)
     assert problem.startswith('WARNING: ZFS pool "rpool" on pve is 93% full.')
     assert 'Storage "local" on pve is 97% full' in problem
-    assert "Backups to it will fail" in problem
+    assert "When its space runs out, backups to it will fail." in problem
     assert "Largest disks" not in problem
 
 
@@ -168,7 +157,7 @@ def test_a_root_disk_is_not_on_a_data_pool_that_is_named_rpool(list_problems):
 def test_the_default_storage_is_on_rpool_although_another_pool_is_as_full(list_problems):
     full = [set_space(name, GIB, 0) for name in ("local", "tank")]
     without_local_zfs = set_row("/storage", "storage", "local-zfs", pool="tank/data")
-    rpool, _ = list_problems(
+    _, rpool = list_problems(
         "healthy", allocate("rpool", 97), allocate("tank", 97), without_local_zfs, *full
     )
     assert 'ZFS pool "rpool" on pve is 97% full. It holds storage "local".' in rpool
@@ -196,7 +185,8 @@ def test_a_full_directory_on_another_disk_keeps_its_own_warning(list_problems):
 def test_a_pool_that_thick_disks_fill_keeps_the_warning_of_its_storage(list_problems, call):
     (problem,) = list_problems("full-by-reservations", **call)
     assert problem.startswith('WARNING: Storage "tank" on pve is 95% full')
-    assert 'It shares its free space with storage "backup". Largest disks' in problem
+    assert 'It shares its free space with storage "backup". When its space runs out' in problem
+    assert "will have no room (reserved disks can still write). Largest disks" in problem
 
 
 def test_storages_that_share_a_reserved_pool_give_one_warning(list_problems):
@@ -223,7 +213,8 @@ def test_a_full_storage_is_reported_without_the_list_of_pools(list_problems, sta
 
 def test_the_disks_of_a_storage_that_only_shares_the_space_are_not_blamed(list_problems):
     (problem,) = list_problems("full-by-data", lose(POOLS))
-    assert 'It shares its free space with storage "local-zfs". Backups to it' in problem
+    assert 'It shares its free space with storage "local-zfs". When its space' in problem
+    assert "backups to it will fail" in problem
     assert "Largest disks" not in problem
 
 

@@ -1,0 +1,87 @@
+"""What stops working when a space runs out, and the next step.
+
+A `group` holds the storages that share the space. A storage without a type is a node's root disk.
+"""
+
+from typing import NamedTuple
+
+from ...cluster.inventory.ceph_storages import CEPH_TYPES
+from ...cluster.inventory.storages import has_run_out, holds_guest_disks
+from ...models import Storage
+from .storages import format_storage_names
+
+
+class Effect(NamedTuple):
+    """A clause that says what a lack of space does, in two tenses."""
+
+    present: str
+    future: str
+
+
+ROOT_DISK_EFFECT = Effect(
+    "the node cannot write its configuration, tasks or logs",
+    "the node will be unable to write its configuration, tasks or logs",
+)
+# The API does not show that a container's file system has become read-only.
+GUEST_EFFECT = Effect(
+    "guests' writes fail (VMs pause, and containers' file systems can become read-only)",
+    "guests' writes will fail (VMs pause, and containers' file systems can become read-only)",
+)
+ZFS_EFFECT = Effect(
+    "containers, sparse disks and new snapshots have no room (reserved disks can still write)",
+    "containers, sparse disks and new snapshots will have no room (reserved disks can still write)",
+)
+CEPH_EFFECT = Effect("guests' writes hang", "guests' writes will hang")
+ALLOCATION_EFFECT = Effect("nothing can be added to it", "nothing more can be added to it")
+# Other types, such as thick LVM, may allocate a disk's whole size when it is created.
+GUEST_EFFECTS_BY_TYPE = {
+    **dict.fromkeys(("lvmthin", "dir", "btrfs", "nfs", "cifs", "glusterfs"), GUEST_EFFECT),
+    **dict.fromkeys(("zfspool", "zfs"), ZFS_EFFECT),
+    "rbd": CEPH_EFFECT,
+}
+
+ZFS_ADVICE = "Run zfs list -o space on {node} to see what uses the space."
+DIRECTORY_ADVICE = "Run du in the storage's directory on {node} to see what uses the space."
+SERVER_ADVICE = "Check on the storage's server what uses the space."
+ADVICE_BY_TYPE = {  # the first type that a group has decides
+    "zfspool": ZFS_ADVICE,
+    "": "Run du -xh -d 3 / on {node} to see what uses the space.",
+    **dict.fromkeys(CEPH_TYPES, "Run ceph df to see what uses the space."),
+    **dict.fromkeys(("dir", "btrfs"), DIRECTORY_ADVICE),
+    "lvmthin": "Add space with lvextend on {node}, or release unused blocks with fstrim.",
+    "lvm": "Add space with vgextend on {node}.",
+}
+
+
+def describe_effects(group: list[Storage]) -> str:
+    """Say what has stopped working if the space has run out, and otherwise what will."""
+    if exhausted := list(filter(has_run_out, group)):
+        clauses = [effect.present for effect in _list_effects(exhausted, group[0])]
+        return f"Its space has run out, so {_join_clauses(clauses)}."
+    clauses = [effect.future for effect in _list_effects(group, group[0])]
+    return f"When its space runs out, {_join_clauses(clauses)}."
+
+
+def _list_effects(storages: list[Storage], subject: Storage) -> list[Effect]:
+    """`subject` is the storage that the finding calls "it"."""
+    effects = []
+    if names := [storage.storage for storage in storages if "backup" in storage.content]:
+        target = "it" if subject.storage in names else format_storage_names(names)
+        effects.append(Effect(f"backups to {target} fail", f"backups to {target} will fail"))
+    for storage in filter(holds_guest_disks, storages):
+        effects.append(GUEST_EFFECTS_BY_TYPE.get(storage.type, ALLOCATION_EFFECT))
+    if any(not storage.type for storage in storages):
+        effects.append(ROOT_DISK_EFFECT)
+    return list(dict.fromkeys(effects)) or [ALLOCATION_EFFECT]
+
+
+def _join_clauses(clauses: list[str]) -> str:
+    *others, last = clauses
+    return f"{', '.join(others)}, and {last}" if others else last
+
+
+def advise_on_space(group: list[Storage]) -> str:
+    """Return a step that finds or adds space. We do not know what could be deleted."""
+    types = {storage.type for storage in group}
+    advice = next((text for type_, text in ADVICE_BY_TYPE.items() if type_ in types), SERVER_ADVICE)
+    return advice.format(node=group[0].nodes[0])

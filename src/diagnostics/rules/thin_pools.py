@@ -1,0 +1,49 @@
+"""Report LVM thin pools that have failed, or whose metadata is nearly full."""
+
+from collections.abc import Iterator
+
+from ...cluster.inventory.thin_pools import (
+    THIN_POOLS,
+    ThinPool,
+    fetch_storages_on_thin_pool,
+    fetch_thin_pools,
+    fetch_untraced_thin_storages,
+)
+from ...text.formatting import format_percent
+from ...text.sanitize import quote
+from ..explanations.storages import format_storage_names
+from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
+
+
+def check_thin_pools(context: RuleContext) -> Iterator[Finding]:
+    """Report what the usage of a pool's storages does not show."""
+    reader = context.reader
+    for pool in fetch_thin_pools(reader, context.online):
+        if pool.has_problem:
+            storages = fetch_storages_on_thin_pool(reader, pool)
+            yield Finding(
+                Severity.CRITICAL if pool.has_failed else Severity.WARNING,
+                _describe_problem(pool, storages),
+                storages=storages,
+                suspects=fetch_untraced_thin_storages(reader, pool.node),
+            )
+
+
+def _describe_problem(pool: ThinPool, storages: NodeStorages) -> str:
+    label = f"{quote(pool.name)} on {pool.node}"
+    target = format_storage_names(name for _, name in storages) or "it"
+    metadata = format_percent(pool.metadata_usage)
+    if pool.has_failed:
+        return (
+            f"Thin pool {label} has failed and is read-only, so writes to {target} fail (metadata "
+            f"{metadata} full, data {format_percent(pool.data_usage)}). Check and repair the pool "
+            "as lvmthin(7) describes, before you add space."
+        )
+    return (
+        f"The metadata of thin pool {label} is {metadata} full. When the metadata runs out, the "
+        f"pool will become read-only, and writes to {target} will fail. Add space with lvextend "
+        "--poolmetadatasize."
+    )
+
+
+RULES = (Rule("thin pools", Topic.STORAGE, check_thin_pools, (THIN_POOLS,)),)

@@ -1,0 +1,291 @@
+"""Test what is reported about full and missing disks on a real host with ext4 and LVM thin.
+
+The `truth` of each file in tests/recordings/default-host says what happened.
+"""
+
+import re
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.faults import delay_response
+from tests.support.overrides import set_resource, set_response, set_row, set_storage
+from tests.support.periods import build_recorded_call, list_section, replay_state
+
+MIB = 1 << 20
+GIB = 1 << 30
+ROOT_SIZE = 31526391808
+ROOT_USED_WITHOUT_USB = 22494851072
+THIN_POOLS = "/nodes/pve/disks/lvmthin"
+STORAGES = "/nodes/pve/storage"
+GUEST_DISK_STORAGES = f"{STORAGES}?content=images,rootdir"
+LOST_CONFIGS = set_response("/storage", None, 500, "got timeout")
+HOST_CALLS = [{}, {"tool": "list_storage"}, {"node": "pve"}]
+OTHER_SUBJECTS = re.compile(r"\w+: (VM|CT|Backup|\d+ machine|The 15-minute|Start of)")
+
+
+@pytest.fixture
+def replay(monkeypatch):
+    def replay(state, *overrides, tool="list_infrastructure", **arguments):
+        tool = "list_machines" if arguments else tool
+        state = f"default-host/{state}"
+        return replay_state(monkeypatch, state, 4, *overrides, tool=tool, **arguments)
+
+    return replay
+
+
+@pytest.fixture
+def list_problems(replay):
+    """Provide a function that returns a call's problems, except those of machines and backups."""
+
+    def list_problems(*args, **call):
+        lines = list_section(replay(*args, **call), "Problems")
+        return [line for line in lines if not OTHER_SUBJECTS.match(line)]
+
+    return list_problems
+
+
+def set_root_disk(used, total=ROOT_SIZE):
+    return set_row("/nodes", "node", "pve", disk=used, maxdisk=total)
+
+
+def set_pool(**changes):
+    return set_row(THIN_POOLS, "lv", "data", **changes)
+
+
+@pytest.mark.parametrize("call", [*HOST_CALLS, {"name": "101"}], ids=str)
+def test_the_healthy_host_has_no_problem(list_problems, call):
+    assert list_problems("healthy", **call) == []
+
+
+def test_the_healthy_host_needs_no_further_requests(monkeypatch):
+    cluster = ChangingCluster(build_recorded_call("default-host/healthy").recorded)
+    cluster.start(monkeypatch)
+    new_client().get_all_machines(name="101")
+    assert len(cluster.requests_to(STORAGES)) == 1
+    cluster.exchanges.clear()
+    client = new_client()
+    client.get_overview()
+    client.get_overview()
+    assert not cluster.requests_to("/storage")
+    assert len(cluster.requests_to(THIN_POOLS)) == 1
+
+
+@pytest.mark.parametrize(
+    ("state", "name"),
+    [
+        ("thin-data-full", "102"),
+        ("thin-metadata-full", "102"),
+        ("container-root-full", "100"),
+        ("usb-not-mounted", "100"),
+        ("nas-off", "100"),
+    ],
+)
+def test_a_machine_on_another_storage_gets_no_warning(list_problems, state, name):
+    assert list_problems(state, name=name) == []
+
+
+@pytest.mark.parametrize("call", HOST_CALLS, ids=str)
+def test_a_storage_whose_disk_is_not_mounted_gets_a_notice(list_problems, call):
+    (problem,) = list_problems("usb-not-mounted", **call)
+    assert problem.startswith('NOTICE: Storage "usb" is on the root disk of pve, so')
+    assert 'If "/mnt/usb" belongs on another disk, mount that disk and set' in problem
+    assert "is_mountpoint" in problem
+
+
+@pytest.mark.parametrize(
+    ("path", "count"), [("/media/usb/dump", 1), ("/mnt", 1), ("/backup", 0), ("/mnt2/usb", 0)]
+)
+def test_only_a_usual_mount_path_suggests_another_disk(list_problems, path, count):
+    config = set_row("/storage", "storage", "usb", path=path)
+    assert len(list_problems("usb-not-mounted", config)) == count
+
+
+@pytest.mark.parametrize(
+    ("more_used", "more_total", "count"),
+    [(-200 * MIB, 0, 1), (0, 200 * MIB, 1), (-GIB, 0, 0), (50 * MIB, 50 * MIB, 0)],
+    ids=["a backup is running", "a ZFS pool fills", "a disk of the same size", "a similar disk"],
+)
+def test_the_root_disk_is_recognised_by_older_figures(list_problems, more_used, more_total, count):
+    root_disk = set_root_disk(ROOT_USED_WITHOUT_USB + more_used, ROOT_SIZE + more_total)
+    assert len(list_problems("usb-not-mounted", root_disk)) == count
+
+
+@pytest.mark.parametrize(
+    ("shared", "used_on_pve2", "is_reported"), [(1, 5, False), (1, 6, True), (0, 5, True)]
+)
+def test_a_shared_directory_is_mounted_if_its_nodes_agree(ask, shared, used_on_pve2, is_reported):
+    row = {"type": "dir", "active": 1, "shared": shared, "total": 100 * GIB}
+    answer = ask(
+        set_row("/storage", "storage", "share", path="/mnt/share"),
+        set_row("/nodes", "node", "pve1", disk=5 * GIB, maxdisk=100 * GIB),
+        set_row("/nodes/pve1/storage", "storage", "share", used=5 * GIB, **row),
+        set_row("/nodes/pve2/storage", "storage", "share", used=used_on_pve2 * GIB, **row),
+    )
+    assert ('"share" is on the root disk of pve1, so' in answer.text) is is_reported
+
+
+@pytest.mark.parametrize("call", [{}, {"node": "pve"}, {"name": "101"}, {"name": "102"}], ids=str)
+def test_a_storage_list_that_times_out_names_the_network_storages(list_problems, call):
+    (problem,) = list_problems("nas-off", **call)
+    assert problem == (
+        "WARNING: The storage list timed out on pve, so a storage may be hanging. Candidates: "
+        'network storage "nas". Call list_storage, which waits longer.'
+    )
+
+
+def test_list_storage_does_not_point_to_itself(list_problems):
+    (problem,) = list_problems("nas-off", delay_response(STORAGES, 60), tool="list_storage")
+    assert problem.endswith('network storage "nas". Run pvesm status on pve.')
+
+
+def test_an_inactive_storage_concerns_a_machine_with_an_iso_on_it(list_problems):
+    (problem,) = list_problems("nas-off", delay_response(GUEST_DISK_STORAGES, 6), name="101")
+    assert problem.startswith('WARNING: Storage "nas" (nfs) is inactive on pve.')
+
+
+def test_a_share_without_guest_disks_is_checked_for_a_machine_with_an_iso_on_it(list_problems):
+    only_isos = set_storage("nas", content="iso"), set_response(GUEST_DISK_STORAGES, [])
+    (problem,) = list_problems("nas-off", *only_isos, name="101")
+    assert 'network storage "nas"' in problem
+
+
+def test_a_full_storage_does_not_concern_a_machine_with_an_iso_on_it(list_problems):
+    full = set_storage("nas", used=GIB, total=GIB, avail=0)
+    assert list_problems("healthy", full, name="101") == []
+
+
+@pytest.mark.parametrize("call", [*HOST_CALLS, {"name": "102"}], ids=str)
+def test_a_full_root_disk_says_what_has_stopped_working(list_problems, call):
+    (problem,) = list_problems("root-full", **call)
+    assert problem == (
+        'CRITICAL: Storage "local" on pve is 99% full. It shares its file system with the root '
+        "disk. Its space has run out, so backups to it fail, and the node cannot write its "
+        "configuration, tasks or logs. Run du -xh -d 3 / on pve to see what uses the space."
+    )
+
+
+def test_a_root_disk_that_has_just_filled_up_gives_one_finding(list_problems):
+    (problem,) = list_problems("root-full", set_root_disk(ROOT_SIZE - 250 * MIB))
+    assert problem.startswith("CRITICAL: ")
+
+
+@pytest.mark.parametrize(("free", "severity"), [(GIB, "WARNING"), (100 * MIB, "CRITICAL")])
+def test_the_node_can_still_write_to_the_reserve_of_its_root_disk(list_problems, free, severity):
+    used = ROOT_SIZE - free
+    (problem,) = list_problems("root-full", set_root_disk(used), set_storage("local", used=used))
+    assert problem.startswith(severity)
+    assert "the node will be unable to write" in problem
+
+
+@pytest.mark.parametrize("call", [*HOST_CALLS, {"name": "200"}], ids=str)
+def test_a_full_thin_pool_is_critical(list_problems, call):
+    (problem,) = list_problems("thin-data-full", **call)
+    assert problem.startswith(
+        'CRITICAL: Storage "local-lvm" on pve is 100% full. Its space has run out, so guests\' '
+        "writes fail (VMs pause, and containers' file systems can become read-only)."
+    )
+    assert "size: VM 101 (db) 104.0 GiB in 2 disks, VM 100 (web) 4.0 GiB, CT 200" in problem
+    assert "lvextend" in problem
+
+
+@pytest.mark.parametrize(
+    ("type_", "free", "severity", "effect"),
+    [
+        ("lvmthin", 10 * MIB, "WARNING", "When its space runs out, guests' writes will fail"),
+        ("dir", 4 * GIB, "WARNING", "When its space runs out, guests' writes will fail"),
+        ("dir", 16 * MIB, "CRITICAL", "has run out, so guests' writes fail"),
+        ("zfspool", 0, "CRITICAL", "snapshots have no room (reserved disks can still write)"),
+        ("rbd", 0, "CRITICAL", "guests' writes hang"),
+    ],
+)
+def test_writes_are_said_to_fail_only_without_room(list_problems, type_, free, severity, effect):
+    sizes = {"used": 100 * GIB - free, "total": 100 * GIB, "avail": 0}
+    (problem,) = list_problems("healthy", set_storage("local-lvm", type=type_, **sizes))
+    assert problem.startswith(severity)
+    assert effect in problem
+    assert ("lvextend" in problem) is (type_ == "lvmthin")
+
+
+@pytest.mark.parametrize(("type_", "has_run_out"), [("pbs", True), ("dir", False)])
+def test_a_backup_server_cannot_use_the_reserve_of_root(list_problems, type_, has_run_out):
+    full = set_storage("usb", type=type_, used=95 * GIB, total=100 * GIB, avail=0)
+    (problem,) = list_problems("healthy", full)
+    assert problem.startswith("WARNING: ")
+    assert ("has run out" in problem) is has_run_out
+
+
+def test_thick_lvm_that_is_wholly_allocated_is_no_problem(list_problems):
+    thick = set_storage("local-lvm", type="lvm", used=GIB, total=GIB, avail=0)
+    assert list_problems("healthy", thick) == []
+
+
+@pytest.mark.parametrize("call", [*HOST_CALLS, {"name": "100"}], ids=str)
+def test_a_thin_pool_that_needs_a_check_is_critical(list_problems, call):
+    (problem,) = list_problems("thin-metadata-full", **call)
+    assert problem.startswith('CRITICAL: Thin pool "pve/data" on pve has failed and is read-only')
+    assert 'writes to storage "local-lvm" fail (metadata 97% full, data 41%)' in problem
+    assert "lvmthin(7)" in problem
+
+
+def test_nearly_full_metadata_says_what_will_happen(list_problems):
+    (problem,) = list_problems("thin-metadata-full", set_pool(lv_state="a"))
+    assert problem.startswith('WARNING: The metadata of thin pool "pve/data" on pve is 97% full.')
+    assert "will become read-only" in problem
+
+
+def test_a_full_pool_that_has_failed_is_to_be_repaired_first(list_problems):
+    (problem,) = list_problems("thin-data-full", set_pool(lv_state="c"))
+    assert "data 100%). Check and repair" in problem
+
+
+def test_an_inactive_thin_pool_may_need_a_repair(list_problems):
+    inactive = set_pool(lv_state="-"), set_storage("local-lvm", active=0)
+    (problem,) = list_problems("healthy", *inactive)
+    assert "lvmthin(7)" in problem
+
+
+def test_a_failed_pool_does_not_concern_another_pool_of_its_volume_group(list_problems):
+    other_pool = set_row("/storage", "storage", "local-lvm", thinpool="other")
+    assert list_problems("thin-metadata-full", other_pool, name="100") == []
+
+
+def test_a_failed_pool_may_concern_a_machine_if_the_configuration_is_lost(list_problems):
+    (problem,) = list_problems("thin-metadata-full", LOST_CONFIGS, name="100")
+    assert 'This may concern storage "local-lvm"' in problem
+
+
+def test_a_repaired_pool_is_not_reported_from_the_cache(monkeypatch):
+    cluster = ChangingCluster(build_recorded_call("default-host/thin-metadata-full").recorded)
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert "has failed" in client.get_all_storage().notes[0]
+    cluster.change_to(build_recorded_call("default-host/healthy").recorded)
+    assert client.get_all_storage().notes == []
+
+
+@pytest.mark.parametrize(
+    ("state", "overrides", "is_doubtful"),
+    [
+        ("thin-data-full", [], True),
+        ("thin-metadata-full", [], True),
+        ("thin-metadata-full", [LOST_CONFIGS], True),
+        ("thin-metadata-full", [set_resource("qemu/100", hastate="started")], True),
+        ("thin-metadata-full", [set_pool(lv_state="a")], False),
+        ("thin-data-full", [set_storage("local-lvm", used=15 * GIB)], False),
+    ],
+)
+def test_a_reboot_may_not_bring_back_a_broken_thin_pool(replay, state, overrides, is_doubtful):
+    advice = " ".join(list_section(replay(state, *overrides, node="pve"), "If pve is rebooted"))
+    machines = "VM 100 (web), VM 101 (db), CT 200 (dns), CT 201 (jellyfin)"
+    assert (f"After the reboot, {machines} may not start" in advice) is is_doubtful
+    assert ("Rebooting pve restarts" in advice) is not is_doubtful
+
+
+@pytest.mark.parametrize("call", [{}, {"name": "201"}], ids=str)
+def test_the_writes_of_a_container_can_fail_before_100_percent(list_problems, call):
+    (problem,) = list_problems("container-root-full", **call)
+    assert problem == (
+        "WARNING: The root disk of CT 201 (jellyfin) on pve is 94% full. A container's writes can "
+        "fail before 100%. Add space with pct resize, if the storage has room."
+    )
