@@ -16,6 +16,7 @@ from pydantic import Field
 from pydantic.json_schema import SkipJsonSchema
 
 from .. import models
+from ..text.identifiers import IDENTIFIER_FORMATS
 from ..text.sanitize import sanitize
 
 Schema = dict[str, Any]
@@ -67,12 +68,7 @@ ARGUMENTS_ADDED_BY_CLIENTS = (  # arguments that MCP clients add to calls, and t
 )
 # The pattern of a valid value and its description, by parameter name or else by JSON type.
 ARGUMENT_FORMATS = {
-    "vm_id": (r"[1-9]\d{2,8}(\.0)?", "an integer from 100 to 999999999"),
-    # list_machines also accepts a fully qualified name, such as pve1.example.com.
-    "node": (
-        r"[A-Za-z0-9-]{1,63}(\.[A-Za-z][A-Za-z0-9.-]{0,99})?",
-        "a node name (letters, digits and hyphens)",
-    ),
+    **IDENTIFIER_FORMATS,
     # parse_period validates these, and its error has the accepted forms and the cluster's time.
     **dict.fromkeys(("since", "until"), (r"(?s).{1,1000}", "a time such as 24h or 02:00")),
     "string": (r"[^,;[\]{}]{1,100}", "a single value of at most 100 characters, without commas"),

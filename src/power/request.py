@@ -1,7 +1,7 @@
 """The PowerRequest class, and functions that fetch the target machine and its power tasks."""
 
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ..cluster.inventory.parsing import GuestStatus, parse_machine
 from ..cluster.tasks.task import Task
@@ -130,7 +130,20 @@ def fetch_power_tasks(api: Api, machine: Machine) -> list[Task] | None:
 
 
 def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
-    """Look up a machine in /cluster/resources, whose data is a few seconds old.
+    """Look up a machine in /cluster/resources, whose data is a few seconds old."""
+    return parse_machine(None, _fetch_resource(api, vm_id, node))
+
+
+def fetch_live_machine(api: Api, vm_id: int, node: str) -> Machine:
+    """Merge a machine's live status with /cluster/resources, as the list of machines does."""
+    resource = _fetch_resource(api, vm_id, node)
+    listed = parse_machine(None, resource)
+    live = parse_machine(fetch_live_status(api, listed), resource)
+    return replace(live, ha=listed.ha or live.ha)  # the live status lacks the state "ignored"
+
+
+def _fetch_resource(api: Api, vm_id: int, node: str) -> ResourceRow:
+    """Return a machine's row of /cluster/resources.
 
     Raises ProxmoxError if the machine does not exist, is not on `node`, or its node is offline.
     """
@@ -156,7 +169,7 @@ def fetch_machine(api: Api, vm_id: int, node: str = "") -> Machine:
             f"{machine.short} is on {machine.node}, which is offline",
             "Check the node's power. If HA manages the machine, call list_machines in 3 minutes.",
         )
-    return machine
+    return matches[0]
 
 
 def _explain_missing_machine(api: Api, vm_id: int) -> ProxmoxError:

@@ -157,6 +157,21 @@ def test_the_settings_printed_by_serve_mode_include_the_ca_certificate(
     anyio.run(query_demo)
 
 
+def test_the_python_example_in_the_readme_runs_on_the_demo_cluster(monkeypatch, capfd, patience):
+    readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    (example,) = re.findall(r"(?s)```python\n(.*?)```", readme)
+
+    async def run_example():
+        async with serve_cluster(DemoCluster()) as environ:
+            for name, value in environ.items():
+                monkeypatch.setenv(name, value)
+            await anyio.to_thread.run_sync(exec, example, {})
+
+    anyio.run(run_example)
+    assert len(set(re.findall(r"client\.(\w+)\(", example))) == 6
+    assert "on pve1 is already running. Nothing was sent." in capfd.readouterr().out
+
+
 def test_the_demo_states_the_required_version_if_python_is_too_old(monkeypatch: Patch) -> None:
     monkeypatch.setattr(install, "find_spec", lambda _: None)
     monkeypatch.setattr(install.sys, "version_info", (3, 10, 13))

@@ -308,12 +308,12 @@ def test_a_node_name_cannot_inject_anything_into_an_api_path(
     for node in ("pve1/qemu", "..", "pve1?x=1", "pve1#", "pve%31"):
         for tool, arguments in (("list_machines", {}), ("start_machine", {"vm_id": 100})):
             assert "node must be" in call(tool, node=node, **arguments).text
-        with pytest.raises(ProxmoxError, match="does not exist"):
+        with pytest.raises(ProxmoxError, match="node must be"):
             connect().get_machine_status(node, 100)
         for read in (connect().get_node_resources, connect().get_storage_status):
-            with pytest.raises(ProxmoxError, match="is not a valid node name"):
+            with pytest.raises(ProxmoxError, match="node must be"):
                 read(node)
-    assert {path for _, path in cluster.sent} == {"/api2/json/cluster/resources"}
+    assert cluster.sent == []
 
 
 def test_a_get_is_repeated_if_proxmox_closed_an_idle_connection(
@@ -341,7 +341,7 @@ def test_a_connection_that_was_slow_to_open_is_reused(connect: Connect, monkeypa
     monkeypatch.setattr("urllib3.util.connection.create_connection", create_slowly)
     monkeypatch.setattr("src.transport.connection.time", clock)
     client = connect()
-    assert client.get_nodes() == client.get_nodes()
+    assert client.get_version() == client.get_version()
     assert len(connections) == 1
 
 

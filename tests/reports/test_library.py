@@ -1,0 +1,153 @@
+"""Test that ProxmoxClient's methods give the values of the tools, and refuse the same input."""
+
+import json
+from dataclasses import asdict
+
+import pytest
+
+from src.client import ProxmoxClient
+from src.models import ProxmoxError
+from tests.support.changing_cluster import ChangingCluster
+from tests.support.faults import PVE3_OFFLINE
+from tests.support.mcp_client import call_tool
+from tests.support.overrides import set_resource, set_response
+from tests.support.periods import build_recorded_call
+from tests.support.replay import load_recording
+from tests.support.scenarios import healthy_recording
+
+RECORDINGS = {
+    "8.4": lambda: load_recording("lists"),
+    "9.2": lambda: load_recording("9.2/lists"),
+    "9.2 with ZFS": lambda: build_recorded_call("zfs/healthy").recorded,
+}
+MACHINE_FIELDS = (
+    "name",
+    "status",
+    "cpu",
+    "cpus",
+    "memory_used",
+    "memory_total",
+    "pool",
+    "tags",
+    "ha",
+)
+NODE_METHODS = ("get_node_resources", "get_storage_status")
+
+
+@pytest.fixture(params=RECORDINGS)
+def client(request, monkeypatch):
+    ChangingCluster(RECORDINGS[request.param]()).start(monkeypatch)
+    return ProxmoxClient()
+
+
+@pytest.fixture
+def start_cluster(monkeypatch):
+    def start_cluster(*overrides):
+        cluster = ChangingCluster(healthy_recording(*overrides))
+        cluster.start(monkeypatch)
+        return cluster
+
+    return start_cluster
+
+
+def to_row(result, fields):
+    row = json.loads(json.dumps(asdict(result)))
+    return {field: row[field] for field in fields}
+
+
+def catch_error(method, *arguments):
+    with pytest.raises(ProxmoxError) as caught:
+        getattr(ProxmoxClient(), method)(*arguments)
+    return str(caught.value)
+
+
+def test_a_node_has_the_values_of_the_overview(client):
+    rows = call_tool("list_infrastructure").data["nodes"]
+    for node, row in zip(client.get_nodes(), rows, strict=True):
+        assert row["cpu"] is not None
+        assert to_row(node, row) == row
+        assert client.get_node_resources(node.node) == node
+
+
+def test_a_machine_has_the_values_of_the_list(client):
+    rows = call_tool("list_machines").data["machines"]
+    assert any(row["cpu"] for row in rows)
+    for row in rows:
+        if row["vm_id"] != 310:  # 9.2/lists has it only in its node's list
+            machine = client.get_machine_status(row["node"], row["vm_id"])
+            assert to_row(machine, MACHINE_FIELDS) == {key: row.get(key) for key in MACHINE_FIELDS}
+
+
+def test_a_storage_has_the_values_of_the_list(client):
+    rows = call_tool("list_storage").data["storages"]
+    assert rows
+    for row in rows:
+        node = row["nodes"][0]
+        (storage,) = (s for s in client.get_storage_status(node) if s.storage == row["storage"])
+        assert to_row(storage, row) == row | {"nodes": [node]}
+
+
+def test_a_node_whose_own_status_has_no_cpu_usage_gets_that_of_the_cluster(start_cluster):
+    cluster = start_cluster(set_response("/nodes/pve1/status", {"cpu": 0}))
+    (row,) = (row for row in cluster.before["/nodes"]["data"] if row["node"] == "pve1")
+    assert ProxmoxClient().get_node_resources("pve1").cpu == round(row["cpu"], 4) > 0
+
+
+def test_a_machine_has_what_its_own_status_lacks(start_cluster):
+    status = {"status": "running", "cpu": 0, "ha": {"managed": 0}}
+    start_cluster(
+        set_resource("lxc/200", cpu=0.25, pool="lab", hastate="ignored"),
+        set_response("/nodes/pve1/lxc/200/status/current", status),
+    )
+    machine = ProxmoxClient().get_machine_status("pve1", 200)
+    assert (machine.cpu, machine.pool, machine.ha) == (0.25, "lab", "ignored")
+
+
+def test_an_id_in_digits_is_accepted(start_cluster):
+    start_cluster()
+    assert ProxmoxClient().get_machine_status("pve1", "100").vm_id == 100
+    assert "already running" in ProxmoxClient().set_machine_state("pve1", "100", "start").message
+
+
+@pytest.mark.parametrize("vm_id", [True, 100.5, "web", "1e2", "1\u0660\u0660", 99, [100]], ids=repr)
+def test_any_other_id_is_refused_as_the_tools_refuse_it(start_cluster, vm_id):
+    cluster = start_cluster()
+    error = catch_error("get_machine_status", "pve1", vm_id)
+    assert error == catch_error("set_machine_state", "pve1", vm_id, "stop")
+    assert call_tool("stop_machine", node="pve1", vm_id=vm_id).text.startswith(error)
+    assert cluster.exchanges == []
+
+
+@pytest.mark.parametrize("method", NODE_METHODS)
+@pytest.mark.parametrize("node", ["pve9", "PVE1"])
+def test_an_unknown_node_is_refused_with_the_names_of_the_nodes(start_cluster, method, node):
+    start_cluster()
+    expected = call_tool("list_machines", node="pve9").text.replace("pve9", node)
+    assert expected.endswith("Known nodes: pve1, pve2, pve3.")
+    assert catch_error(method, node) == expected
+
+
+@pytest.mark.parametrize("method", NODE_METHODS)
+def test_an_offline_node_is_called_offline_and_is_not_asked(start_cluster, method):
+    cluster = start_cluster(PVE3_OFFLINE)
+    assert catch_error(method, "pve3").startswith("Node pve3 is offline.")
+    assert [exchange.path for exchange in cluster.exchanges] == ["/nodes"]
+
+
+@pytest.mark.parametrize(
+    ("method", "path"), [*zip(NODE_METHODS, ["status", "storage"], strict=True)]
+)
+def test_a_failed_request_is_raised_and_not_replaced_by_older_values(start_cluster, method, path):
+    start_cluster(set_response(f"/nodes/pve1/{path}", None, 500, "got timeout"))
+    assert "got timeout" in catch_error(method, "pve1")
+
+
+def test_the_lists_are_iterable_and_truthy_even_if_empty(start_cluster):
+    start_cluster()
+    client = ProxmoxClient()
+    machines, storages = client.get_all_machines(), client.get_all_storage()
+    assert list(machines) == machines.machines != []
+    assert list(storages) == storages.storages != []
+    empty = client.get_all_machines(tag="nothing")
+    assert empty
+    assert list(empty) == []
