@@ -5,6 +5,7 @@ from datetime import date, datetime, time, timedelta, tzinfo
 from typing import NamedTuple
 
 from ..models import ProxmoxError
+from .formatting import pluralize
 from .sanitize import quote, sanitize
 from .times import DAY, HOUR, MINUTE, TimeFormatter
 
@@ -109,8 +110,21 @@ def _parse_period(since: str, until: str, now: float, zone: tzinfo) -> Span:
         match = CALENDAR_TIME.fullmatch(until)
         last = end - 1 if match and not match["hour"] else end
         first, second = (TimeFormatter(moment, zone).format_now() for moment in (start, last))
-        raise _InvalidTimeError(f"since ({first}) must be before until ({second})")
+        hint = _describe_hours_as_duration(since) or _describe_hours_as_duration(until)
+        raise _InvalidTimeError(f"since ({first}) must be before until ({second}){hint}")
     return Span(start, end)
+
+
+def _describe_hours_as_duration(text: str) -> str:
+    """Return a further sentence if a duration such as 3h may have been meant as a time of day."""
+    match = FRENCH_TIME.fullmatch(text)
+    if not match:
+        return ""
+    hour = int(match[2])
+    french = f"{hour:02}h" if hour < 10 else f"{hour}h00"
+    return (
+        f". {hour}h means {pluralize(hour, 'hour')} ago, and {french} or {hour}:00 is a time of day"
+    )
 
 
 def _translate_french_times(*texts: str) -> list[str]:

@@ -108,8 +108,8 @@ class ResponseCache:
 
     A response that arrives too late for one tool call can serve the next tool call.
 
-    A response that reports a problem, such as a failed service, is not reused. The next tool call
-    therefore notices if the problem has been fixed.
+    A response is not reused if its endpoint's `shows_problem` finds one, such as a failed service.
+    The next tool call therefore notices if the problem has been fixed.
     """
 
     def __init__(self) -> None:

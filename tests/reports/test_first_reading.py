@@ -1,5 +1,6 @@
 """Test the sentences that readers have misunderstood, and the facts that they have missed."""
 
+import re
 from datetime import UTC
 
 import pytest
@@ -45,13 +46,13 @@ def test_qemus_options_do_not_bury_the_reason(monkeypatch, position):
 
 
 @pytest.mark.parametrize(("storage", "is_marked"), [("nas", True), ("usb", False)])
-def test_good_runs_are_only_some_if_the_same_job_failed(ask_in_the_morning, storage, is_marked):
+def test_good_runs_are_listed_if_the_same_job_failed(ask_in_the_morning, storage, is_marked):
     failure = add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR.replace("nas", storage))
     text = ask_in_the_morning(
         *PREVIOUS_BACKUPS, PVE2_BACKUP, failure, tool="list_infrastructure", since="2d"
     ).text
     (line,) = [line for line in text.splitlines() if "ran without errors" in line]
-    assert ("In some runs, backup job" in line) is is_marked
+    assert bool(re.search(r"in these runs: \w+ 20:00 \(on pve2\), \w+ 20:00\.$", line)) is is_marked
 
 
 def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):

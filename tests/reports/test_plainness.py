@@ -31,7 +31,8 @@ def test_complete_records_need_no_qualifier(monkeypatch, state, position):
 
 
 def test_one_failure_on_all_nodes_is_one_warning(monkeypatch):
-    warning, _ = replay_everyday(monkeypatch, "first-backup-job-fails", 0).data["attention"]
+    warning, *others = replay_everyday(monkeypatch, "first-backup-job-fails", 0).data["attention"]
+    assert [line.partition(":")[0] for line in others] == ["NOTICE", "NOTICE"]
     assert warning.startswith("WARNING: A backup task failed on pve1, pve2, pve3 at 06:46")
 
 

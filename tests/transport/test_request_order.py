@@ -19,6 +19,7 @@ from tests.support.tasks import DAY
 # Short enough to be awaited: a slow request is held back only until a worker has accepted the rest.
 RESPONSE_SECONDS_BY_PATH = {
     "qemu": 0.2,
+    "lxc": 0.2,
     "services": 0.2,
     "disks/zfs": 0.1,
     "storage": 0.1,
@@ -34,7 +35,7 @@ def set_response_times(recorded):
 @pytest.mark.parametrize(
     ("call", "cheap_paths"),
     [
-        (methodcaller("get_overview"), ["services", "disks/zfs"]),
+        (methodcaller("get_overview"), ["services", "disks/zfs", "qemu", "lxc"]),
         (methodcaller("get_all_machines", node="pve1"), ["qemu", "disks/zfs"]),
         (methodcaller("get_all_storage"), ["disks/zfs"]),
     ],

@@ -109,6 +109,7 @@ class GuestConfig(NamedTuple):
     has_snapshots: bool
     cpu_limit: float  # in cores, 0 if unlimited
     bind_mounts: list[str]  # the paths on the node that a container mounts
+    device_options: dict[str, str]  # of a container, by path. Example: /dev/net/tun -> dev0
 
     @property
     def disks(self) -> list[Volume]:
@@ -161,6 +162,7 @@ def parse_config(config: Row) -> GuestConfig:
     """Parse the configuration of a VM or a container."""
     volumes = []
     devices = []
+    device_options = {}
     lxc_mounts = _parse_lxc_mounts(config)
     for option, value in sorted(config.items()):
         prefix = option.rstrip("0123456789")
@@ -169,6 +171,8 @@ def parse_config(config: Row) -> GuestConfig:
         properties = _parse_properties(value)
         key = next((key for key in MAIN_VALUE_KEYS if key in properties), "")
         name = sanitize(properties.get(key, ""))
+        if prefix == "dev":
+            device_options[name] = option
         if name in NODE_INDEPENDENT_DEVICES:
             continue
         if prefix in DEVICE_KINDS:
@@ -200,6 +204,7 @@ def parse_config(config: Row) -> GuestConfig:
         has_snapshots="parent" in config,
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
         bind_mounts=_parse_bind_mounts(config) + [mount.name for mount in lxc_mounts],
+        device_options=device_options,
     )
 
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from ...models import KINDS, Machine, RunningTask
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_rows
@@ -30,7 +30,6 @@ CACHED_GUEST_LISTS = {
         endpoint,
         timeout=DETAIL_TIMEOUT,
         cache_ttl=Ttl.GUEST_LISTS,
-        cost=Cost.SLOW,
         parse=parse_rows,
     )
     for kind, endpoint in GUEST_LIST_ENDPOINTS.items()

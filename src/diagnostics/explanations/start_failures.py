@@ -21,6 +21,12 @@ DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
 # Failures of LXC itself, of which only its debug log has all details.
 LXC_FAILURE_PATTERN = re.compile(f"lxc|startup for container|another process|^{LXC_ERROR.pattern}")
+# pve-container checks each passed-through device before LXC runs (get_device_mode_and_rdev).
+DEVICE_PATH = r"(/dev/[\w/.:@+-]+)"
+REJECTED_DEVICE_PATTERN = re.compile(
+    f"{DEVICE_PATH} is not a device|Device {DEVICE_PATH} does not exist|"
+    f"Error accessing device {DEVICE_PATH}"
+)
 NO_MEMORY_ERROR = "Cannot allocate memory"
 VAGUE_QEMU_ERROR = re.compile(r"(QEMU exited with code -?\d+|failed: got timeout)$")
 UNCONFIRMED_BOOT = (
@@ -55,14 +61,16 @@ def explain_start_failure(reader: ClusterReader, machine: Machine, failure: Star
 def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reason: str) -> str:
     """Explain the error message `reason` of a start that failed on `node`.
 
-    The message may mention memory, another machine, LXC, QEMU, a volume or a storage. The result
-    describes the current state of that item or gives advice, or is "" if the message mentions none.
+    The message may mention memory, another machine, a device, LXC, QEMU, a volume or a storage. The
+    result describes the current state of that item or gives advice. It is "" for other messages.
     """
     if holder := DEVICE_HOLDER_PATTERN.search(reason):
         return _describe_vm_using_device(int(holder[1]), reader.fetch_list(RESOURCES))
     if NO_MEMORY_ERROR in reason:
         is_short, text = compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
         return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
+    if machine.type == "lxc" and (device := REJECTED_DEVICE_PATTERN.search(reason)):
+        return _explain_rejected_device(reader, machine, node, join_present(*device.groups()))
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
         config = fetch_config(reader, machine)
         devices = config.devices if config else []
@@ -74,6 +82,16 @@ def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reas
     return join_present(
         _explain_affected_volumes(reader, machine, reason),
         explain_recovered_storage(reader, machine.node, reason),
+        separator=" ",
+    )
+
+
+def _explain_rejected_device(reader: ClusterReader, machine: Machine, node: str, path: str) -> str:
+    config = fetch_config(reader, machine)
+    option = config.device_options.get(path) if config else None
+    return join_present(
+        option and f"The container's option {option} requires this device.",
+        f"Run ls -ld {path} on {node}, and check the path on the container's Resources page.",
         separator=" ",
     )
 

@@ -193,7 +193,8 @@ def _build_pool_finding(
     sentences.append(ZFS_ADVICE.format(node=pool.node))
     severity = Severity.WARNING if pool.fullness >= FULL else Severity.NOTICE
     storages = [*members, *(storage for shortage in shortages for storage in shortage.storages)]
-    is_untraced = reader.fetch_error(STORAGE_CONFIGS)
+    # Only a ZFS storage shows the free space by which other directories are traced to the pool.
+    is_untraced = reader.fetch_error(STORAGE_CONFIGS) or not _find_zfs_storage(members)
     return Finding(
         min([severity, *(shortage.severity for shortage in shortages)]),
         " ".join(sentences),

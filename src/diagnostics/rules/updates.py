@@ -1,24 +1,27 @@
-"""Report pending Proxmox updates, kernels that need a reboot, and failed apt-get update runs."""
+"""Report pending Proxmox updates, kernels that need a reboot, and nodes that get no updates."""
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import TypedDict
 
 from ...cluster.tasks.failure_reasons import fetch_failure_reason
 from ...cluster.tasks.task import Task
 from ...models import Node
-from ...text.formatting import group_by, join_truncated
+from ...text.formatting import group_by, inflect, join_truncated
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import NODE_STATUS
 from ...transport.reader import ClusterReader
+from ...transport.values import parse_rows
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 # The list of all pending updates needs Sys.Modify.
 SCOPE_NOTE = "Only Proxmox's own packages were checked, not the rest of Debian."
+# Only the repositories of Proxmox VE have these, and not those of Ceph or the Backup Server.
+PVE_PACKAGES = ("pve-manager", "proxmox-ve")
 KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
 RUNNING_KERNEL_PATTERN = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...
 # By major version, from the FAQ in the Proxmox VE Administration Guide, which gives only the month.
@@ -30,6 +33,7 @@ class PackageRow(TypedDict, total=False):
     CurrentState: str
     OldVersion: str  # the installed version
     Version: str  # the newest available version
+    Origin: str  # of that version: "Proxmox", or "unknown" if no package list has it
     ManagerVersion: str  # only for pve-manager: 9.1.2/9d436f37a0ac4172
 
 
@@ -37,7 +41,11 @@ PackagesByName = dict[str, PackageRow]  # by name
 
 # To respond, a node opens its package cache, which takes about a second.
 PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
-    "nodes/{node}/apt/versions", "updates", timeout=DETAIL_TIMEOUT, cache_ttl=Ttl.PACKAGES
+    "nodes/{node}/apt/versions",
+    "updates",
+    timeout=DETAIL_TIMEOUT,
+    cache_ttl=Ttl.PACKAGES,
+    shows_problem=lambda rows: _lacks_repository(parse_rows(rows)),
 )
 
 
@@ -56,14 +64,42 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     history = context.fetch_history()
     refreshes = {task.node: task for task in history.list_tasks(None) if task.type == "aptupdate"}
     yield from _check_apt_update_failures(reader, refreshes)
+    without_repository = [
+        node for node, packages in packages_by_node.items() if _lacks_repository(packages.values())
+    ]
+    yield from _check_missing_repositories(without_repository)
     current = [
         node
         for node in packages_by_node
         if node in history.indexes and _confirm_package_list(reader, node, refreshes.get(node))
+        if node not in without_repository
     ]
     if current and not pending:
-        text = f"No Proxmox updates are pending on {join_truncated(current)}. {SCOPE_NOTE}"
-        yield Finding(Severity.OK, text)
+        # The lists may be old: apt-get update only warns if it cannot resolve a host name.
+        text = f"The package lists on {join_truncated(current)} have no newer Proxmox packages."
+        yield Finding(Severity.OK, f"{text} {SCOPE_NOTE}")
+
+
+def _lacks_repository(packages: Iterable[PackageRow]) -> bool:
+    """Whether a node's package lists offer none of PVE_PACKAGES.
+
+    pve-manager alone can be newer than the lists, as after a change to the enterprise repository.
+    """
+    rows = [row for row in packages if row.get("Package") in PVE_PACKAGES]
+    return bool(rows) and all(
+        row.get("Origin") == "unknown" and row.get("Version") == row.get("OldVersion")
+        for row in rows
+    )
+
+
+def _check_missing_repositories(nodes: list[str]) -> Iterator[Finding]:
+    if nodes:
+        text = (
+            f"No Proxmox VE repository is known on {join_truncated(nodes)}, so "
+            f"{inflect(nodes, 'it gets', 'they get')} no Proxmox updates. Check the node's "
+            "Updates > Repositories page, then click Refresh under Updates."
+        )
+        yield Finding(Severity.NOTICE, text)
 
 
 def _confirm_package_list(reader: ClusterReader, node: str, refresh: Task | None) -> bool:

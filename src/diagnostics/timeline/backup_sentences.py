@@ -4,10 +4,10 @@ from collections import Counter
 from typing import NamedTuple
 
 from ...cluster.tasks.vzdump_log import parse_storage_name
-from ...text.formatting import inflect
+from ...text.formatting import inflect, join_truncated
 from ...text.sanitize import quote, sanitize
 from .entry import Entry
-from .merging import MAX_BURST_INTERVAL, EntryGroup
+from .merging import MAX_BURST_INTERVAL, EntryGroup, group_into_bursts
 from .phrases import (
     MAX_NAMES_IN_ROUTINE_EVENT,
     STILL_RUNNING_SUFFIX,
@@ -80,7 +80,7 @@ def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
     text = f"{title}{_format_storage(group)} ran without errors{_format_nodes(formatter, group)}"
     if _format_run_count(group):
         if group[0].has_failed_runs:
-            text = f"In some runs, {text[0].lower()}{text[1:]}"
+            return f"{text} in these runs: {_format_runs(formatter, group)}"
         time = group[-1].time
         day = "today " if formatter.is_today(time) else ""
         text += f", most recently {day}{formatter.times.format_moment(time)}"
@@ -88,6 +88,16 @@ def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
         if format_nodes(latest) != format_nodes(group):
             text += f" on {format_nodes(latest)}"
     return text
+
+
+def _format_runs(formatter: NameFormatter, group: EntryGroup) -> str:
+    """List a job's runs, newest first. A run names its nodes unless it has all of the group's."""
+    labels = []
+    for run in reversed(group_into_bursts(group, {})):
+        time = formatter.times.format_with_day(run[0].time)
+        nodes = format_nodes(run)
+        labels.append(time if nodes == format_nodes(group) else f"{time} (on {nodes})")
+    return join_truncated(labels)
 
 
 def _format_backups(

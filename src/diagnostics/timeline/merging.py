@@ -187,7 +187,7 @@ def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list
     for entries in by_detail.values():
         series = list(_find_regular_series(entries))
         in_series = {entry for group in series for entry in group}
-        groups += series + _group_into_bursts([e for e in entries if e not in in_series], previous)
+        groups += series + group_into_bursts([e for e in entries if e not in in_series], previous)
     return groups
 
 
@@ -216,7 +216,7 @@ def _matches_series_interval(interval: int, elapsed: int) -> bool:
     )
 
 
-def _group_into_bursts(entries: EntryGroup, previous: dict[Entry, Entry]) -> list[EntryGroup]:
+def group_into_bursts(entries: EntryGroup, previous: dict[Entry, Entry]) -> list[EntryGroup]:
     """Group entries that are at most MAX_BURST_INTERVAL apart."""
     bursts: list[EntryGroup] = []
     for entry in entries:

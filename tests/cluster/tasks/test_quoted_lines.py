@@ -162,6 +162,32 @@ def test_optional_devices_are_not_blamed_for_a_failed_start(monkeypatch: Patch) 
         assert "ttyUSB0" not in result.text
 
 
+@pytest.mark.parametrize(
+    ("error", "path", "option"),
+    [  # from LXC/Tools.pm in pve-container
+        ("{} is not a device", "/dev/dri/renderD128", "dev1"),
+        ("Device {} does not exist", "/dev/net/tun", "dev0"),
+        ("Error accessing device {}", "/dev/dri/renderD128", "dev1"),
+        ("Device {} does not exist", "/dev/dri/card1", None),  # the option was changed since
+    ],
+)
+def test_a_rejected_device_is_named_with_its_option(monkeypatch, error, path, option):
+    error = error.format(path)
+    options = {"dev0": "path=/dev/net/tun", "dev1": "/dev/dri/renderD128,gid=104"}
+    config = set_response("/nodes/pve1/lxc/204/config", options)
+    start = build_power_action_scenario("ct-start-fails", "start_machine", "", error)
+    set_response("/nodes/pve1/lxc/203/config", options)(start.recorded)
+    failure = add_failed_task("vzstart", 204, error, "")
+    for scenario in (
+        start,
+        healthy_scenario("", "list_machines", failure, config, name="204"),
+        infrastructure_scenario("", failure, config),
+    ):
+        text = run_scenario(scenario, monkeypatch)[0].text
+        assert f"Run ls -ld {path} on pve1, and check the path" in text
+        assert [name for name in options if name in text] == ([option] if option else [])
+
+
 def test_only_the_end_of_a_long_hook_script_output_is_quoted(monkeypatch: Patch) -> None:
     output = [f"step {number}" for number in range(50)]
     result, _ = run_scenario(

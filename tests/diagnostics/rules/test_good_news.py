@@ -38,8 +38,8 @@ def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
         "All 2 ZFS pools on pve1 are ONLINE without errors.",
         "Replication covers only VM 100 (web), and synced successfully at 18:58 (5 min ago).",
         (
-            "No Proxmox updates are pending on pve1, pve2, pve3. Only Proxmox's own packages were "
-            "checked, not the rest of Debian."
+            "The package lists on pve1, pve2, pve3 have no newer Proxmox packages. Only Proxmox's "
+            "own packages were checked, not the rest of Debian."
         ),
     ]
 

@@ -225,7 +225,7 @@ def test_a_storage_whose_thin_pool_does_not_exist_is_to_be_restricted(ask, pools
 
 @pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
 def test_a_period_says_that_it_does_not_cover_storage_usage(ask, tool):
-    line = "- past storage usage: a period does not cover it"
+    line = "- how full the storages were in this period: only their current usage is read"
     assert line in ask(tool=tool, since="1h").text
     assert line not in ask(tool=tool).text
 
@@ -313,3 +313,18 @@ def test_the_free_space_of_another_node_does_not_take_a_directory_off_rpool(monk
         monkeypatch, default_path, *layouts, only_on_pve2, other_space, on_pool, files
     )
     assert storages["local"]["shares_free_space_with"] == ["files"]
+
+
+@pytest.mark.parametrize(("node", "is_affected"), [("pve1", True), ("pve2", False)])
+def test_a_bind_mount_has_the_problems_of_the_pool_on_its_own_node(ask, node, is_affected):
+    answer = ask(
+        set_resource("lxc/200", pool="pair"),
+        set_resource("qemu/300", pool="pair"),
+        set_response("/nodes/pve1/lxc/200/config?current=1", {"mp0": "/tank/films,mp=/films"}),
+        set_vm_disks("qemu/300", "other", node="pve2"),
+        set_row(f"/nodes/{node}/disks/zfs", "name", "tank", health="DEGRADED"),
+        tool="list_machines",
+        pool="pair",
+    )
+    assert [machine["node"] for machine in answer.data["machines"]] == ["pve1", "pve2"]
+    assert ("is DEGRADED" in answer.text) is is_affected

@@ -111,13 +111,13 @@ def test_a_version_past_its_end_of_life_gets_a_notice(
     ids=["apt-get update failed", "lost", "outdated", "tasks lost"],
 )
 def test_a_node_whose_updates_are_unknown_is_not_called_up_to_date(ask, override):
-    assert "- No Proxmox updates are pending on pve2, pve3. Only" in ask(override).text
+    assert "- The package lists on pve2, pve3 have no newer Proxmox packages." in ask(override).text
 
 
 def test_pending_updates_say_that_other_packages_were_not_checked(ask):
     text = ask(use_health_recording("updates", "updates wait")).text
     assert "Updates page. Only Proxmox's own packages were checked" in text
-    assert "No Proxmox updates" not in text
+    assert "no newer" not in text
 
 
 def test_a_package_list_from_before_the_last_refresh_is_read_again(monkeypatch):
@@ -125,11 +125,56 @@ def test_a_package_list_from_before_the_last_refresh_is_read_again(monkeypatch):
     cluster.start(monkeypatch)
     client = new_client()
     for _ in range(2):
-        assert "pending on pve1, pve2, pve3." in " ".join(client.get_overview().good_news)
+        assert "lists on pve1, pve2, pve3 have" in " ".join(client.get_overview().good_news)
     cluster.clock.sleep(120)
     refresh = add_finished_task("aptupdate", "", -1)
     cluster.change_to(healthy_recording(refresh, use_health_recording("updates", "updates wait")))
     overview = client.get_overview()
-    assert "pending on pve2, pve3." in " ".join(overview.good_news)
+    assert "lists on pve2, pve3 have" in " ".join(overview.good_news)
     assert overview.not_seen[0].startswith("the latest updates on pve1: ")
     assert "Updates are available on pve1" in " ".join(client.get_overview().attention)
+
+
+PACKAGES = "/nodes/pve1/apt/versions"
+
+
+def remove_repository(recorded):
+    """Use the packages of a real node whose lists had no repository."""
+    responses = load_recording("health/aptupdate-failed")["answers"]
+    (packages,) = (response["data"] for response in responses if response["path"] == PACKAGES)
+    set_response(PACKAGES, packages)(recorded)
+
+
+def offer(package, **changes):
+    fields = {"Origin": "Proxmox", "CurrentState": "Installed"} | changes
+    return set_row(PACKAGES, "Package", package, **fields)
+
+
+@pytest.mark.parametrize(
+    ("offered", "lacks_repository"),
+    [([], True), (["ceph-fuse"], True), (["pve-manager"], False), (["proxmox-ve"], False)],
+)
+def test_a_node_without_a_repository_gets_a_notice_and_no_good_news(ask, offered, lacks_repository):
+    text = ask(remove_repository, *map(offer, offered)).text
+    notice = (
+        "NOTICE: No Proxmox VE repository is known on pve1, so it gets no Proxmox updates. Check "
+        "the node's Updates > Repositories page"
+    )
+    assert (notice in text) is lacks_repository
+    nodes = "pve2, pve3" if lacks_repository else "pve1, pve2, pve3"
+    assert f"The package lists on {nodes} have no newer" in text
+
+
+def test_a_mirror_without_an_origin_counts_if_it_has_an_update(ask):
+    text = ask(remove_repository, offer("pve-manager", Origin="unknown", Version="9.9.9")).text
+    assert "Updates are available on pve1" in text
+    assert "repository is known" not in text
+
+
+def test_a_repository_that_was_added_in_a_shell_clears_the_notice_at_once(monkeypatch):
+    cluster = ChangingCluster(healthy_recording(remove_repository))
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert "repository" in " ".join(client.get_overview().attention)
+    cluster.change_to(healthy_recording(remove_repository, offer("pve-manager")))
+    assert "repository" not in " ".join(client.get_overview().attention)

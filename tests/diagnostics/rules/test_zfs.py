@@ -319,3 +319,16 @@ def test_the_overview_of_healthy_pools_does_not_request_the_storage_configuratio
     new_client().get_overview()
     assert len(cluster.requests_to(POOLS)) == 1
     assert not cluster.requests_to("/storage")
+
+
+@pytest.mark.parametrize(("pool", "is_suspect"), [("media", True), ("tank", False)])
+def test_a_full_pool_without_a_zfs_storage_may_concern_a_directory(list_problems, pool, is_suspect):
+    problems = list_problems(
+        "healthy",
+        allocate(pool, 96),
+        set_row("/storage", "storage", "backup", path="/mnt/media"),
+        set_space("backup", GIB, GIB),
+        mount(rootfs="backup:202/vm-202-disk-0.raw,size=1G"),
+        name="202",
+    )
+    assert ['may concern storage "backup"' in line for line in problems] == [True] * is_suspect

@@ -261,3 +261,15 @@ def test_every_printed_time_is_accepted_and_means_the_same(first_age, second_age
         assert parse_period(text, None, now, zone).start == start, text
     since, until = times.format_span(start, end).split(" to ")
     assert parse_period(since, until, now, zone) == (start, end)
+
+
+@pytest.mark.parametrize(
+    ("since", "until", "hint"),
+    [
+        ("3h", "5h", " 3h means 3 hours ago, and 03h or 3:00 is a time of day."),
+        ("14h", "16h", " 14h means 14 hours ago, and 14h00 or 14:00 is a time of day."),
+        ("3d", "5d", ""),
+    ],
+)
+def test_hours_in_the_wrong_order_may_have_been_meant_as_times_of_day(ask, since, until, hint):
+    assert f"UTC).{hint} Use a duration" in ask(since=since, until=until).text

@@ -180,7 +180,7 @@ NO_CLAIM = (
     r"set to start at boot|not started since.*|as when a node is shut down|Unexplained",
     r"^Only the machines.* checked for problems|^list_infrastructure has the rest.*",
     r"^Only Proxmox's own packages were checked.*",
-    r"past storage usage: a period does not cover it",
+    r"how full the storages were in this period: only their current usage is read",
     r"^this is the latest backup",
     r"\d+ (?:missed|not backed up yet)|^Not every .* is listed|No recent backup is known",
     r"No machine with data shows|configured, its process uses",
