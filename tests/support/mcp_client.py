@@ -1,6 +1,6 @@
 """Call the server's tools in this process through a real MCP client."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -22,18 +22,34 @@ class Answer(NamedTuple):
 
 Call = Callable[..., Answer]
 
+_valid_values: set[tuple[int, str]] = set()  # the ID of a field's schema, and a value's repr
+
 
 @cache
 def _get_output_validator(tool: str) -> Any:
     """Return the JSON Schema validator for a tool's output, cached because compiling is slow."""
-    from jsonschema.validators import validator_for
+    from jsonschema.validators import extend, validator_for
 
     from src import server
 
     schemas = {
         definition.name: definition.output_schema for definition in anyio.run(server.mcp.list_tools)
     }
-    return validator_for(schemas[tool])(schemas[tool])
+    validator = extend(validator_for(schemas[tool]), {"properties": _validate_new_properties})
+    return validator(schemas[tool])
+
+
+def _validate_new_properties(validator: Any, properties: Any, data: Any, _: Any) -> Iterator[Any]:
+    """Validate an object's fields. Most answers repeat values that have already passed."""
+    if not isinstance(data, dict):  # the keyword "type" reports that
+        return
+    for name in data.keys() & properties.keys():
+        key = id(properties[name]), repr(data[name])
+        if key not in _valid_values:
+            errors = list(validator.descend(data[name], properties[name], path=name))
+            if not errors:
+                _valid_values.add(key)
+            yield from errors
 
 
 def call_tool(tool: str, mode: str = "legacy", /, **arguments: Any) -> Answer:

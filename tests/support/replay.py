@@ -7,6 +7,7 @@ always gives exactly the same answer.
 import json
 import re
 from concurrent.futures import ALL_COMPLETED, Future
+from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -15,6 +16,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 import requests
 from proxmoxer.backends.https import ProxmoxHttpSession
+from proxmoxer.core import ProxmoxResource
 from requests.adapters import HTTPAdapter
 
 from tests.support import healthy
@@ -27,6 +29,27 @@ IGNORED_PARAMS = ("limit", "start", "since", "starttime", "start-time")
 GUEST_DISK_FILTER = "?content=images,rootdir"
 
 Row = dict[str, Any]
+
+# The tests replay so many requests that small costs of each add up.
+_join_url = cache(ProxmoxResource().url_join)
+
+
+class Body(bytes):
+    """The body of a response. proxmoxer formats its repr for a log line that is never written."""
+
+    def __repr__(self) -> str:
+        return f"<{len(self)} bytes>"
+
+
+class ReplayedResponse(requests.Response):
+    """A response without a cookie jar, and with a known encoding, which need not be guessed."""
+
+    def __init__(self, status: int, reason: str | None, body: str) -> None:
+        self.status_code = status
+        self.reason = reason
+        self.headers = {}
+        self.encoding = "utf-8"
+        self._content = Body(body.encode())
 
 
 def load_recording(name: str) -> Row:
@@ -132,6 +155,7 @@ class Replay:
         for module in ("api", "failover", "scheduler"):
             patch.setattr(f"src.transport.{module}.wait", self.clock.wait)
         patch.setattr(ProxmoxHttpSession, "request", _send_through_adapter)
+        patch.setattr(ProxmoxResource, "url_join", staticmethod(_join_url))
         patch.setattr(HTTPAdapter, "send", self.send)
         # Nothing is encrypted here, and reading the public CAs takes longer than most calls.
         patch.setattr("src.transport.connection.create_tls_context", lambda *_: None)
@@ -234,17 +258,16 @@ class Replay:
 
     def _build_response(self, entry: Row, age: float, path: str) -> requests.Response:
         body = entry.get("body")
-        if entry["status"] == 200:
+        if entry["status"] == 200 and not int(age):
+            body = {"data": entry.get("data")}
+        elif entry["status"] == 200:
             data = entry.get("data")
             stale_nodes = self.dead_nodes if path in ("/nodes", "/cluster/resources") else set()
             rows = data if type(data) is list else [data]
             rows = [_advance_uptime(row, int(age), stale_nodes) for row in rows]
             body = {"data": rows if type(data) is list else rows[0]}
-        response = requests.Response()
-        response.status_code = entry["status"]
-        response.reason = entry.get("reason")
-        response._content = b"" if body is None else json.dumps(body).encode()
-        return response
+        text = "" if body is None else json.dumps(body, check_circular=False)
+        return ReplayedResponse(entry["status"], entry.get("reason"), text)
 
 
 def _select_guest_disk_storages(entry: Row) -> Row:
@@ -296,6 +319,7 @@ def _advance_uptime(row: Any, seconds: int, stale_nodes: set[str]) -> Any:
     return row | {"uptime": row["uptime"] + seconds}
 
 
+@cache
 def normalize_path(path: str) -> str:
     """Sort a path's query parameters and drop IGNORED_PARAMS, so that equal requests match."""
     path, _, query = path.partition("?")

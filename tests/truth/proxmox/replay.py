@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 import requests
 
-from tests.support.replay import Replay, Row
+from tests.support.replay import Replay, ReplayedResponse, Row
 from tests.truth.proxmox.api import Api
 
 FAILURES = ({"status": 200, "hangs": True}, {"status": 596, "reason": "Connection timed out"})
@@ -38,10 +38,11 @@ class HistoryReplay(Replay):
 
     def _look_up_get(self, path: str) -> tuple[Row, float]:
         path = unquote(path.partition("?")[0])
-        random = Random(f"{self.loss.seed} {path}")
-        if re.search(self.loss.pattern, path) and random.random() < self.loss.share:
-            self.lost.append(path)
-            return random.choice(FAILURES), 0
+        if self.loss.share and re.search(self.loss.pattern, path):
+            random = Random(f"{self.loss.seed} {path}")
+            if random.random() < self.loss.share:
+                self.lost.append(path)
+                return random.choice(FAILURES), 0
         response = self.api.get(path, self._query)
         if path.endswith("/time") and "data" in response:
             for name in ("time", "localtime"):
@@ -49,7 +50,6 @@ class HistoryReplay(Replay):
         return response, self.clock.now
 
     def _build_response(self, entry: Row, age: float, path: str) -> requests.Response:
-        response = super()._build_response(entry, age, path)
         if "json" in entry:
-            response._content = f'{{"data":{entry["json"]}}}'.encode()
-        return response
+            return ReplayedResponse(entry["status"], None, f'{{"data":{entry["json"]}}}')
+        return super()._build_response(entry, age, path)
