@@ -1,5 +1,6 @@
 """The rows of the lists without their health checks, for programs that use ProxmoxClient."""
 
+from dataclasses import replace
 from typing import Any
 
 from ..cluster.inventory.storages import fetch_node_storages
@@ -13,6 +14,8 @@ from ..transport.reader import ClusterReader, build_unknown_node_error
 from .infrastructure import fetch_nodes_with_zfs_cache
 from .storages import FRESH_NODE_STORAGE, fetch_storages_with_details
 
+SERVING_NODE_ALIAS = "localhost"  # Proxmox accepts it for the node that we connect to
+
 
 def look_up_nodes(api: Api) -> list[Node]:
     reader = ClusterReader(choose_url(api))
@@ -21,7 +24,7 @@ def look_up_nodes(api: Api) -> list[Node]:
 
 
 def look_up_node(api: Api, name: str) -> Node:
-    reader = _open_node_reader(api, name, NODE_STATUS)
+    reader = _open_node_reader(api, name, replace(NODE_STATUS, timeout=READ_TIMEOUT))
     (node,) = fetch_nodes_with_zfs_cache(reader, [name])
     return node
 
@@ -39,7 +42,8 @@ def _open_node_reader(api: Api, node: str, endpoint: Endpoint[Any]) -> ClusterRe
     """
     reader = ClusterReader(choose_url(api), READ_TIMEOUT)
     error = reader.fetch_error(NODES)
-    if error and error.status >= 500:  # the node's own response may still answer the question
+    # Without its row in /nodes, the node's own response still answers the question.
+    if node == SERVING_NODE_ALIAS or (error and error.status >= 500):
         reader.nodes = {node: {"node": node, "status": "online"}}
     else:
         reader.fetch_nodes()

@@ -8,7 +8,7 @@ import pytest
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from tests.support.changing_cluster import ChangingCluster
-from tests.support.faults import PVE3_OFFLINE
+from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.mcp_client import call_tool
 from tests.support.overrides import set_resource, set_response
 from tests.support.periods import build_recorded_call
@@ -151,3 +151,10 @@ def test_the_lists_are_iterable_and_truthy_even_if_empty(start_cluster):
     empty = client.get_all_machines(tag="nothing")
     assert empty
     assert list(empty) == []
+
+
+@pytest.mark.parametrize("node", ["pve1", "localhost"])
+def test_a_slow_node_is_awaited_under_its_name_or_alias(start_cluster, node):
+    path = f"/nodes/{node}/status"
+    start_cluster(set_response(path, {"memory": {"used": 5}}), delay_response(path, 15))
+    assert ProxmoxClient().get_node_resources(node).memory_used == 5

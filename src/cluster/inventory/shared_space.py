@@ -19,6 +19,7 @@ FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
 ZFS_STORAGE_TYPES = {"", "dir", "zfspool"}
 # The installer puts the root disk and the storage "local" on this pool.
 ROOT_POOL = "rpool"
+DEFAULT_STORAGE = "local"
 DEFAULT_STORAGE_PATH = "/var/lib/vz"
 # A node measures its storages one after the other, so their free space can differ slightly.
 MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
@@ -38,18 +39,36 @@ def _identify_file_system(storage: Storage) -> object:
     return *storage.nodes, storage.total, round(storage.fullness, 3), own_space
 
 
-def is_on_root_disk(storage: Storage, node: ResourceRow) -> bool:
-    """Whether a directory storage has the size and usage of its node's root file system.
+def find_default_storage_on_root_disk(node: ResourceRow, storages: list[Storage]) -> Storage | None:
+    """Return a node's storage "local" if it has the root disk's size.
 
-    The node's figures are some seconds old. Meanwhile, writes to the root disk change its usage,
-    and on ZFS, writes elsewhere in the pool change its size.
+    Its usage can be live, whereas the node's own figure is as old as pvestatd's last round.
     """
-    if storage.type != "dir" or storage.nodes != [node["node"]] or not storage.total:
+    for storage in storages:
+        if storage.storage == DEFAULT_STORAGE and storage.nodes == [node["node"]]:
+            return storage if storage.total == parse_int(node.get("maxdisk")) else None
+    return None
+
+
+def is_on_root_disk(storage: Storage, node: ResourceRow, storages: list[Storage]) -> bool:
+    """Whether a directory storage has the size and usage of its node's root file system."""
+    if storage.type != "dir":
         return False
-    size_difference = abs(storage.total - (parse_int(node.get("maxdisk")) or 0))
-    usage_difference = abs((storage.used or 0) - (parse_int(node.get("disk")) or 0))
-    smaller, larger = sorted([size_difference, usage_difference])
-    return smaller <= MAX_STEADY_DIFFERENCE and larger <= MAX_DRIFT_RATIO * storage.total
+    if _has_figures(storage, parse_int(node.get("disk")), parse_int(node.get("maxdisk"))):
+        return True
+    local = find_default_storage_on_root_disk(node, storages)
+    return local is not None and _has_figures(storage, local.used, local.total)
+
+
+def _has_figures(storage: Storage, used: int | None, total: int | None) -> bool:
+    """Whether the figures can be those of the storage's file system at another moment.
+
+    Writes to it change only its usage. On ZFS, writes elsewhere in the pool change only its size.
+    """
+    if not (storage.total and storage.used and total and used):
+        return False
+    smaller, larger = sorted([abs(storage.total - total), abs(storage.used - used)])
+    return smaller <= MAX_STEADY_DIFFERENCE and larger <= MAX_DRIFT_RATIO * total
 
 
 def is_shared_with_other_node(storage: Storage, storages: list[Storage]) -> bool:

@@ -30,6 +30,7 @@ NODE_STORAGE: StorageEndpoint = Endpoint(
 SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label=NO_GAP, timeout=1.0)
 # With `content`, the node does not touch other storages. It also omits those that are disabled.
 GUEST_DISK_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=images,rootdir")
+ISO_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=iso")
 TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
 FORECAST_HORIZON_DAYS = 365
 # Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.

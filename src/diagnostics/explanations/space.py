@@ -24,15 +24,15 @@ ROOT_DISK_EFFECT = Effect(
 )
 # The API does not show that a container's file system has become read-only.
 GUEST_EFFECT = Effect(
-    "guests' writes fail (VMs pause, and containers' file systems can become read-only)",
-    "guests' writes will fail (VMs pause, and containers' file systems can become read-only)",
+    "writes to guest disks on it fail (VMs pause, and containers can become read-only)",
+    "writes to guest disks on it will fail (VMs pause, and containers can become read-only)",
 )
 ZFS_EFFECT = Effect(
     "containers, sparse disks and new snapshots have no room (reserved disks can still write)",
     "containers, sparse disks and new snapshots will have no room (reserved disks can still write)",
 )
 CEPH_EFFECT = Effect("guests' writes hang", "guests' writes will hang")
-ALLOCATION_EFFECT = Effect("nothing can be added to it", "nothing more can be added to it")
+ALLOCATION_EFFECT = Effect("new volumes have no room", "new volumes will have no room")
 # Other types, such as thick LVM, may allocate a disk's whole size when it is created.
 GUEST_EFFECTS_BY_TYPE = {
     **dict.fromkeys(("lvmthin", "dir", "btrfs", "nfs", "cifs", "glusterfs"), GUEST_EFFECT),
@@ -48,25 +48,29 @@ ADVICE_BY_TYPE = {  # the first type that a group has decides
     "": "Run du -xh -d 3 / on {node} to see what uses the space.",
     **dict.fromkeys(CEPH_TYPES, "Run ceph df to see what uses the space."),
     **dict.fromkeys(("dir", "btrfs"), DIRECTORY_ADVICE),
-    "lvmthin": "Add space with lvextend on {node}, or release unused blocks with fstrim.",
+    "lvmthin": (
+        "Add space with lvextend on {node}, or run fstrim in VMs and pct fstrim for containers."
+    ),
     "lvm": "Add space with vgextend on {node}.",
 }
 
 
-def describe_effects(group: list[Storage]) -> str:
-    """Say what has stopped working if the space has run out, and otherwise what will."""
+def describe_effects(group: list[Storage], subject: str = "") -> str:
+    """Say what has stopped working if the space has run out, and otherwise what will.
+
+    `subject` names the storage that the finding calls "it".
+    """
     if exhausted := list(filter(has_run_out, group)):
-        clauses = [effect.present for effect in _list_effects(exhausted, group[0])]
+        clauses = [effect.present for effect in _list_effects(exhausted, subject)]
         return f"Its space has run out, so {_join_clauses(clauses)}."
-    clauses = [effect.future for effect in _list_effects(group, group[0])]
+    clauses = [effect.future for effect in _list_effects(group, subject)]
     return f"When its space runs out, {_join_clauses(clauses)}."
 
 
-def _list_effects(storages: list[Storage], subject: Storage) -> list[Effect]:
-    """`subject` is the storage that the finding calls "it"."""
+def _list_effects(storages: list[Storage], subject: str) -> list[Effect]:
     effects = []
     if names := [storage.storage for storage in storages if "backup" in storage.content]:
-        target = "it" if subject.storage in names else format_storage_names(names)
+        target = "it" if subject in names else format_storage_names(names)
         effects.append(Effect(f"backups to {target} fail", f"backups to {target} will fail"))
     for storage in filter(holds_guest_disks, storages):
         effects.append(GUEST_EFFECTS_BY_TYPE.get(storage.type, ALLOCATION_EFFECT))
@@ -77,7 +81,8 @@ def _list_effects(storages: list[Storage], subject: Storage) -> list[Effect]:
 
 def _join_clauses(clauses: list[str]) -> str:
     *others, last = clauses
-    return f"{', '.join(others)}, and {last}" if others else last
+    separator = "; " if len(others) > 1 else ", "  # the clauses have commas of their own
+    return separator.join([*others, f"and {last}"]) if others else last
 
 
 def advise_on_space(group: list[Storage]) -> str:

@@ -6,9 +6,11 @@ from ...cluster.history.lifetimes import START_TYPES
 from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import probe_hung, probe_unresponsive
+from ...cluster.inventory.shared_space import DEFAULT_STORAGE
 from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import (
     GUEST_DISK_STORAGE,
+    ISO_STORAGE,
     NODE_STORAGE,
     StorageEndpoint,
     fetch_node_storages,
@@ -43,8 +45,14 @@ THIN_POOL_ADVICE = "If the thin pool has failed its check, repair it as lvmthin(
 
 def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     online = context.online
-    endpoint = NODE_STORAGE if _probe_needs_iso_share(context) else context.storage_endpoint
-    all_storages = fetch_node_storages(context.reader, online, endpoint)
+    reader = context.reader
+    iso_shares = _fetch_iso_shares(context)
+    reader.prefetch(ISO_STORAGE, nodes=online if iso_shares else [])
+    all_storages = fetch_node_storages(reader, online, context.storage_endpoint)
+    if iso_shares:
+        live = fetch_node_storages(reader, online, ISO_STORAGE)
+        all_storages = [storage for storage in all_storages if storage.storage not in iso_shares]
+        all_storages += [storage for storage in live if storage.storage in iso_shares]
     storages = [storage for storage in all_storages if storage.nodes[0] in online]
     inactive = [storage for storage in storages if storage.active is False]
     for name, group in sorted(group_by(inactive, lambda storage: storage.storage).items()):
@@ -54,13 +62,16 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, f"{text} {reason}", storages=list_node_storages(group))
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
-    yield from _check_hanging_storages(context, storages, endpoint)
+    yield from _check_hanging_storages(context, storages, context.storage_endpoint)
+    if iso_shares:
+        with_isos = [storage for storage in storages if "iso" in storage.content]
+        yield from _check_hanging_storages(context, with_isos, ISO_STORAGE)
 
 
-def _probe_needs_iso_share(context: RuleContext) -> bool:
-    """Whether a selected machine has an ISO on a network storage that GUEST_DISK_STORAGE omits."""
+def _fetch_iso_shares(context: RuleContext) -> set[str]:
+    """Name the network storages that the selected machines need and GUEST_DISK_STORAGE omits."""
     if context.storage_endpoint is not GUEST_DISK_STORAGE:
-        return False
+        return set()
     shares = {
         storage.storage
         for storage in fetch_node_storages(context.reader, [])
@@ -68,7 +79,7 @@ def _probe_needs_iso_share(context: RuleContext) -> bool:
     }
     live = [machine for machine in context.fetch_machines() if machine.live]
     configs = fetch_configs(context.reader, live).values()
-    return any(shares & config.required_storages for config in configs)
+    return {name for config in configs for name in shares & config.required_storages}
 
 
 def _check_hanging_storages(
@@ -91,16 +102,26 @@ def _check_hanging_storages(
     candidates = []
     for node in nodes:
         on_node = [storage for storage in storages if storage.nodes[0] == node]
-        # Proxmox marks every type of network storage as shared.
+        # Proxmox marks NFS, CIFS, iSCSI, Ceph and Backup Server storages as shared.
         candidates += [storage for storage in on_node if storage.shared] or on_node
     names = format_storage_names(storage.storage for storage in candidates if storage.shared)
     text = join_present(
         f"The storage list timed out on {join_truncated(nodes)}, so a storage may be hanging.",
-        names and f"Candidates: network {names}.",
+        names and f"Likely candidates: network {names}.",
         advice,
         separator=" ",
     )
-    yield Finding(Severity.WARNING, text, storages=list_node_storages(candidates))
+    directories = [  # one of these can be a network mount too
+        s
+        for s in storages
+        if s.type == "dir" and s.storage != DEFAULT_STORAGE and s.nodes[0] in nodes
+    ]
+    yield Finding(
+        Severity.WARNING,
+        text,
+        storages=list_node_storages(candidates),
+        suspects=list_node_storages(directories),
+    )
 
 
 def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: list[str]) -> str:

@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import NamedTuple
 
 from ...cluster.inventory.ceph_storages import CEPH_TYPES
@@ -10,10 +9,12 @@ from ...cluster.inventory.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_ful
 from ...cluster.inventory.guest_config import VolumeKind, fetch_machines_with_configs
 from ...cluster.inventory.parsing import parse_node
 from ...cluster.inventory.shared_space import (
+    DEFAULT_STORAGE,
+    ROOT_POOL,
     fetch_sharers,
     fetch_zfs_pool_name,
+    find_default_storage_on_root_disk,
     group_by_file_system,
-    is_on_root_disk,
 )
 from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import (
@@ -138,7 +139,7 @@ def _choose_severity(group: list[Storage]) -> Severity | None:
     first = group[0]
     if any(s.storage == ROOT_DISK and s.fullness >= CRITICAL_ROOT_DISK_RATIO for s in group):
         return Severity.CRITICAL
-    if any(holds_guest_disks(storage) and has_run_out(storage) for storage in group):
+    if any(s.storage == ROOT_DISK or holds_guest_disks(s) for s in filter(has_run_out, group)):
         return Severity.CRITICAL
     if first.is_full:
         return Severity.WARNING
@@ -154,19 +155,17 @@ def _rank_by_usage(storage: Storage) -> tuple[float, int, str]:
 def _find_full_root_disks(context: RuleContext, storages: list[Storage]) -> Iterator[Storage]:
     """Yield a Storage for each node whose root file system is nearly full.
 
-    The `type` of each such Storage is empty. It takes the newer figures of a storage on the same
-    file system, so that the two are reported together.
+    The `type` of each such Storage is empty. While the disk fills, it takes the newer usage of the
+    storage "local", so that the two are reported together.
     """
     for name in context.online:
         row = context.reader.nodes[name]
         node = parse_node(row)
+        local = find_default_storage_on_root_disk(row, storages)
+        used = max(node.disk_used or 0, local.used or 0) if local else node.disk_used
         root_disk = Storage(
-            storage=ROOT_DISK, type="", nodes=[name], used=node.disk_used, total=node.disk_total
+            storage=ROOT_DISK, type="", nodes=[name], used=used, total=node.disk_total
         )
-        if directory := next((s for s in storages if is_on_root_disk(s, row)), None):
-            root_disk = replace(
-                root_disk, used=directory.used, total=directory.total, available=directory.available
-            )
         if root_disk.is_full:
             yield root_disk
 
@@ -188,8 +187,15 @@ def _build_pool_finding(
     if names := format_storage_names(storage.storage for storage in members if storage.type):
         sentences.append(f"It holds {names}.")
     sentences.append("ZFS refuses writes before a pool reaches 100%.")  # it keeps a reserve
+    has_room = not any(has_run_out(s) for shortage in shortages for s in shortage.storages)
+    if members and has_room:
+        sentences.append(describe_effects(_add_root_disk(pool, members)))
     for shortage in shortages:
-        sentences.append(_explain_shortage(context, _omit_mere_sharers(shortage.storages)))
+        group = _omit_mere_sharers(shortage.storages)
+        sentences.append(_describe_usage(group))
+        if not has_room:
+            sentences.append(describe_effects(group, group[0].storage))
+        sentences += _explain_contents(context, group)
     sentences.append(ZFS_ADVICE.format(node=pool.node))
     severity = Severity.WARNING if pool.fullness >= FULL else Severity.NOTICE
     storages = [*members, *(storage for shortage in shortages for storage in shortage.storages)]
@@ -203,11 +209,23 @@ def _build_pool_finding(
     )
 
 
+def _add_root_disk(pool: ZfsPoolUsage, members: list[Storage]) -> list[Storage]:
+    """Add the root disk to the members of the installer's pool, however little it uses itself."""
+    if pool.name == ROOT_POOL and any(storage.storage == DEFAULT_STORAGE for storage in members):
+        return [*members, Storage(storage=ROOT_DISK, type="", nodes=[pool.node])]
+    return members
+
+
 def _build_storage_finding(context: RuleContext, shortage: Shortage) -> Finding:
     severity, group = shortage
     storages = [*list_node_storages(group), *_fetch_reserved_pools(context.reader, group)]
-    text = f"{_explain_shortage(context, group)} {advise_on_space(group)}"
-    return Finding(severity, text, storages=storages)
+    sentences = [
+        _describe_usage(group),
+        describe_effects(group, group[0].storage),
+        *_explain_contents(context, group),
+        advise_on_space(group),
+    ]
+    return Finding(severity, " ".join(sentences), storages=storages)
 
 
 def _fetch_reserved_pools(reader: ClusterReader, group: list[Storage]) -> Iterator[tuple[str, str]]:
@@ -232,17 +250,16 @@ def _omit_mere_sharers(group: list[Storage]) -> list[Storage]:
     return [first, *(storage for storage in others if storage.is_full)]
 
 
-def _explain_shortage(context: RuleContext, group: list[Storage]) -> str:
-    """Say how full a space is, what stops working, and what the space holds.
+def _explain_contents(context: RuleContext, group: list[Storage]) -> list[str]:
+    """Say what a space holds.
 
     The largest disks are named if it is nearly full, and by list_storage also if it is filling up,
     because naming them takes a request for each machine.
     """
-    text = f"{_describe_usage(group)} {describe_effects(group)}"
     if not (group[0].is_full or context.is_storage_list):
-        return text
+        return []
     holders = _omit_mere_sharers(group) if _find_zfs_storage(group) else group
-    return " ".join([text, *_explain_space_usage(context, holders)])
+    return _explain_space_usage(context, holders)
 
 
 def _describe_usage(group: list[Storage]) -> str:

@@ -6,7 +6,11 @@ Without the option is_mountpoint, a storage stays active while its disk is not m
 import re
 from collections.abc import Iterator
 
-from ...cluster.inventory.shared_space import is_on_root_disk, is_shared_with_other_node
+from ...cluster.inventory.shared_space import (
+    DEFAULT_STORAGE,
+    is_on_root_disk,
+    is_shared_with_other_node,
+)
 from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages, list_node_storages
 from ...text.formatting import group_by, join_truncated
@@ -14,7 +18,6 @@ from ...text.sanitize import quote, sanitize
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 MOUNT_PATH_PATTERN = re.compile(r"/(mnt|media)(/|$)")
-DEFAULT_STORAGE = "local"  # belongs on the root disk, so its configuration need not be requested
 
 
 def check_unmounted_disks(context: RuleContext) -> Iterator[Finding]:
@@ -25,10 +28,10 @@ def check_unmounted_disks(context: RuleContext) -> Iterator[Finding]:
         storage
         for storage in storages
         if storage.storage != DEFAULT_STORAGE and storage.nodes[0] in online
-        if is_on_root_disk(storage, reader.nodes[storage.nodes[0]])
+        if is_on_root_disk(storage, reader.nodes[storage.nodes[0]], storages)
         if not is_shared_with_other_node(storage, storages)  # then it is mounted
     ]
-    if not on_root_disk:
+    if not on_root_disk:  # then the configuration need not be requested
         return
     paths = {row["storage"]: row.get("path", "") for row in reader.fetch_list(STORAGE_CONFIGS)}
     for name, group in sorted(group_by(on_root_disk, lambda storage: storage.storage).items()):

@@ -155,7 +155,7 @@ def test_the_storage_list_names_disabled_storages(replay):
 
 def test_the_storages_that_hang_are_named(replay):
     (line,) = find_lines(replay("off-dropped", 0), "Problems", "may be hanging")
-    assert 'Candidates: network storages "pbs", "pbs-lab", "usb".' in line
+    assert 'Likely candidates: network storages "pbs", "pbs-lab", "usb".' in line
 
 
 def test_a_machine_on_local_storage_does_not_wait_for_the_backup_server(monkeypatch):

@@ -108,7 +108,13 @@ def test_only_a_usual_mount_path_suggests_another_disk(list_problems, path, coun
 )
 def test_the_root_disk_is_recognised_by_older_figures(list_problems, more_used, more_total, count):
     root_disk = set_root_disk(ROOT_USED_WITHOUT_USB + more_used, ROOT_SIZE + more_total)
-    assert len(list_problems("usb-not-mounted", root_disk)) == count
+    local_elsewhere = set_storage("local", total=100 * GIB)
+    assert len(list_problems("usb-not-mounted", root_disk, local_elsewhere)) == count
+
+
+def test_a_fast_backup_to_the_root_disk_does_not_hide_the_notice(list_problems):
+    (problem,) = list_problems("usb-not-mounted", set_root_disk(ROOT_USED_WITHOUT_USB - 2 * GIB))
+    assert "is_mountpoint" in problem
 
 
 @pytest.mark.parametrize(
@@ -129,8 +135,8 @@ def test_a_shared_directory_is_mounted_if_its_nodes_agree(ask, shared, used_on_p
 def test_a_storage_list_that_times_out_names_the_network_storages(list_problems, call):
     (problem,) = list_problems("nas-off", **call)
     assert problem == (
-        "WARNING: The storage list timed out on pve, so a storage may be hanging. Candidates: "
-        'network storage "nas". Call list_storage, which waits longer.'
+        "WARNING: The storage list timed out on pve, so a storage may be hanging. Likely "
+        'candidates: network storage "nas". Call list_storage, which waits longer.'
     )
 
 
@@ -144,10 +150,49 @@ def test_an_inactive_storage_concerns_a_machine_with_an_iso_on_it(list_problems)
     assert problem.startswith('WARNING: Storage "nas" (nfs) is inactive on pve.')
 
 
-def test_a_share_without_guest_disks_is_checked_for_a_machine_with_an_iso_on_it(list_problems):
-    only_isos = set_storage("nas", content="iso"), set_response(GUEST_DISK_STORAGES, [])
-    (problem,) = list_problems("nas-off", *only_isos, name="101")
-    assert 'network storage "nas"' in problem
+@pytest.mark.parametrize(
+    ("active", "seconds", "expected"),
+    [(1, 0, []), (0, 6, ['"nas" (nfs) is inactive']), (0, 60, ['network storage "nas"'])],
+)
+def test_a_share_without_guest_disks_is_checked_for_its_isos(
+    list_problems, active, seconds, expected
+):
+    nas = {"storage": "nas", "type": "nfs", "content": "iso", "shared": 1, "active": active}
+    problems = list_problems(
+        "nas-off",  # the complete list times out
+        set_storage("nas", content="iso"),
+        set_response(GUEST_DISK_STORAGES, []),
+        set_response(f"{STORAGES}?content=iso", [nas]),
+        delay_response(f"{STORAGES}?content=iso", seconds),
+        name="101",
+    )
+    assert all(text in problem for text, problem in zip(expected, problems, strict=True))
+
+
+def test_a_hanging_iso_share_does_not_hide_an_inactive_storage(replay):
+    answer = replay(
+        "healthy",
+        set_storage("nas", content="iso"),
+        set_storage("local-lvm", active=0),
+        delay_response(f"{STORAGES}?content=iso", 60),
+        name="101",
+    )
+    assert "CRITICAL: VM 101 (db) is running with disks on inactive storage" in answer.text
+
+
+def test_a_timeout_may_concern_a_directory_because_it_can_be_a_network_mount(list_problems):
+    (problem,) = list_problems("nas-off", set_storage("local-lvm", type="dir"), name="100")
+    assert 'This may concern storage "local-lvm"' in problem
+
+
+def test_older_figures_of_the_default_storage_do_not_hide_a_full_root_disk(list_problems):
+    (problem,) = list_problems("root-full", set_storage("local", used=ROOT_SIZE - GIB), name="100")
+    assert problem.startswith("CRITICAL: The root disk on pve")
+
+
+def test_a_small_root_disk_without_room_is_critical(list_problems):
+    (problem,) = list_problems("healthy", set_root_disk(2 * GIB - 16 * MIB, 2 * GIB))
+    assert problem.startswith("CRITICAL: The root disk on pve is 99% full. Its space has run out")
 
 
 def test_a_full_storage_does_not_concern_a_machine_with_an_iso_on_it(list_problems):
@@ -166,7 +211,7 @@ def test_a_full_root_disk_says_what_has_stopped_working(list_problems, call):
 
 
 def test_a_root_disk_that_has_just_filled_up_gives_one_finding(list_problems):
-    (problem,) = list_problems("root-full", set_root_disk(ROOT_SIZE - 250 * MIB))
+    (problem,) = list_problems("root-full", set_root_disk(ROOT_SIZE - GIB))
     assert problem.startswith("CRITICAL: ")
 
 
@@ -182,8 +227,8 @@ def test_the_node_can_still_write_to_the_reserve_of_its_root_disk(list_problems,
 def test_a_full_thin_pool_is_critical(list_problems, call):
     (problem,) = list_problems("thin-data-full", **call)
     assert problem.startswith(
-        'CRITICAL: Storage "local-lvm" on pve is 100% full. Its space has run out, so guests\' '
-        "writes fail (VMs pause, and containers' file systems can become read-only)."
+        'CRITICAL: Storage "local-lvm" on pve is 100% full. Its space has run out, so writes '
+        "to guest disks on it fail (VMs pause, and containers can become read-only)."
     )
     assert "size: VM 101 (db) 104.0 GiB in 2 disks, VM 100 (web) 4.0 GiB, CT 200" in problem
     assert "lvextend" in problem
@@ -192,9 +237,9 @@ def test_a_full_thin_pool_is_critical(list_problems, call):
 @pytest.mark.parametrize(
     ("type_", "free", "severity", "effect"),
     [
-        ("lvmthin", 10 * MIB, "WARNING", "When its space runs out, guests' writes will fail"),
-        ("dir", 4 * GIB, "WARNING", "When its space runs out, guests' writes will fail"),
-        ("dir", 16 * MIB, "CRITICAL", "has run out, so guests' writes fail"),
+        ("lvmthin", 10 * MIB, "WARNING", "runs out, writes to guest disks on it will fail"),
+        ("dir", 4 * GIB, "WARNING", "runs out, writes to guest disks on it will fail"),
+        ("dir", 16 * MIB, "CRITICAL", "has run out, so writes to guest disks on it fail"),
         ("zfspool", 0, "CRITICAL", "snapshots have no room (reserved disks can still write)"),
         ("rbd", 0, "CRITICAL", "guests' writes hang"),
     ],

@@ -192,8 +192,8 @@ def test_list_storage_names_the_largest_machines_on_a_storage_that_is_filling_up
         set_vm_disks("qemu/100", "fast"),
     )
     forecast = (
-        "will be full in about 15 days at its recent rate. When its space runs out, guests' writes "
-        "will fail (VMs pause, and containers' file systems can become read-only)."
+        "will be full in about 15 days at its recent rate. When its space runs out, writes to "
+        "guest disks on it will fail (VMs pause, and containers can become read-only)."
     )
     assert f"{forecast} Largest disks by configured size: VM 100 (web) 32.0 GiB." in text
     assert f"{forecast} Add space with lvextend" in call_tool("list_infrastructure").text

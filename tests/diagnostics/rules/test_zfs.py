@@ -49,7 +49,10 @@ def test_a_pool_that_snapshots_fill_is_reported_without_a_guess_at_the_cause(lis
     (problem,) = list_problems("full-by-snapshots", **call)
     assert problem == (
         'WARNING: ZFS pool "rpool" on pve is 93% full. It holds storages "local", "local-zfs". '
-        "ZFS refuses writes before a pool reaches 100%. "
+        "ZFS refuses writes before a pool reaches 100%. When its space runs out, backups to "
+        'storage "local" will fail; containers, sparse disks and new snapshots will have no room '
+        "(reserved disks can still write); and the node will be unable to write its configuration, "
+        "tasks or logs. "
         "Run zfs list -o space on pve to see what uses the space."
     )
 
@@ -59,7 +62,7 @@ def test_a_pool_and_the_storage_that_fills_it_give_one_warning(list_problems, ca
     (problem,) = list_problems("full-by-data", **call)
     assert problem.startswith('WARNING: ZFS pool "rpool" on pve is 93% full.')
     assert 'Storage "local" on pve is 97% full' in problem
-    assert "When its space runs out, backups to it will fail." in problem
+    assert 'backups to storage "local" will fail; containers, sparse disks' in problem
     assert "Largest disks" not in problem
 
 
