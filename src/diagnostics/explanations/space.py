@@ -8,6 +8,7 @@ from typing import NamedTuple
 from ...cluster.inventory.ceph_storages import CEPH_TYPES
 from ...cluster.inventory.storages import has_run_out, holds_guest_disks
 from ...models import Storage
+from ...text.formatting import inflect
 from .storages import format_storage_names
 
 
@@ -70,7 +71,9 @@ def describe_effects(group: list[Storage], subject: str = "") -> str:
 def _list_effects(storages: list[Storage], subject: str) -> list[Effect]:
     effects = []
     if names := [storage.storage for storage in storages if "backup" in storage.content]:
-        target = "it" if subject in names else format_storage_names(names)
+        target = format_storage_names(names)
+        if subject in names:  # the finding has just named them
+            target = inflect(names, "it", "these storages")
         effects.append(Effect(f"backups to {target} fail", f"backups to {target} will fail"))
     for storage in filter(holds_guest_disks, storages):
         effects.append(GUEST_EFFECTS_BY_TYPE.get(storage.type, ALLOCATION_EFFECT))

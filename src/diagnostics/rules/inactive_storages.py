@@ -47,10 +47,11 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     online = context.online
     reader = context.reader
     iso_shares = _fetch_iso_shares(context)
-    reader.prefetch(ISO_STORAGE, nodes=online if iso_shares else [])
     all_storages = fetch_node_storages(reader, online, context.storage_endpoint)
+    # Each request that hangs blocks one of pvedaemon's three workers.
+    responsive = [n for n in online if not is_timeout(reader.fetch(context.storage_endpoint, n))]
     if iso_shares:
-        live = fetch_node_storages(reader, online, ISO_STORAGE)
+        live = fetch_node_storages(reader, responsive, ISO_STORAGE)
         all_storages = [storage for storage in all_storages if storage.storage not in iso_shares]
         all_storages += [storage for storage in live if storage.storage in iso_shares]
     storages = [storage for storage in all_storages if storage.nodes[0] in online]
@@ -62,10 +63,10 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, f"{text} {reason}", storages=list_node_storages(group))
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
-    yield from _check_hanging_storages(context, storages, context.storage_endpoint)
+    yield from _check_hanging_storages(context, online, storages, context.storage_endpoint)
     if iso_shares:
         with_isos = [storage for storage in storages if "iso" in storage.content]
-        yield from _check_hanging_storages(context, with_isos, ISO_STORAGE)
+        yield from _check_hanging_storages(context, responsive, with_isos, ISO_STORAGE)
 
 
 def _fetch_iso_shares(context: RuleContext) -> set[str]:
@@ -83,15 +84,18 @@ def _fetch_iso_shares(context: RuleContext) -> set[str]:
 
 
 def _check_hanging_storages(
-    context: RuleContext, storages: list[Storage], endpoint: StorageEndpoint
+    context: RuleContext, asked: list[str], storages: list[Storage], endpoint: StorageEndpoint
 ) -> Iterator[Finding]:
     """Report each node whose storage list timed out, unless it has an inactive storage."""
+    iso_shares = []
     if endpoint is GUEST_DISK_STORAGE:
+        needed = _fetch_iso_shares(context)  # these may be on the server that hangs
+        iso_shares = [s for s in storages if s.storage in needed and s.active is not False]
         storages = list(filter(holds_guest_disks, storages))  # the request touched no others
     explained = {storage.nodes[0] for storage in storages if storage.active is False}
     nodes = [
         node
-        for node in context.online
+        for node in asked
         if node not in explained and _probe_storage_list_timed_out(context, node, endpoint)
     ]
     if not nodes:
@@ -104,6 +108,7 @@ def _check_hanging_storages(
         on_node = [storage for storage in storages if storage.nodes[0] == node]
         # Proxmox marks NFS, CIFS, iSCSI, Ceph and Backup Server storages as shared.
         candidates += [storage for storage in on_node if storage.shared] or on_node
+        candidates += [storage for storage in iso_shares if storage.nodes[0] == node]
     names = format_storage_names(storage.storage for storage in candidates if storage.shared)
     text = join_present(
         f"The storage list timed out on {join_truncated(nodes)}, so a storage may be hanging.",

@@ -163,6 +163,8 @@ def _find_full_root_disks(context: RuleContext, storages: list[Storage]) -> Iter
         node = parse_node(row)
         local = find_default_storage_on_root_disk(row, storages)
         used = max(node.disk_used or 0, local.used or 0) if local else node.disk_used
+        if local and local.active and context.is_storage_list:  # at most a second old
+            used = local.used
         root_disk = Storage(
             storage=ROOT_DISK, type="", nodes=[name], used=used, total=node.disk_total
         )
@@ -187,13 +189,13 @@ def _build_pool_finding(
     if names := format_storage_names(storage.storage for storage in members if storage.type):
         sentences.append(f"It holds {names}.")
     sentences.append("ZFS refuses writes before a pool reaches 100%.")  # it keeps a reserve
-    has_room = not any(has_run_out(s) for shortage in shortages for s in shortage.storages)
-    if members and has_room:
-        sentences.append(describe_effects(_add_root_disk(pool, members)))
+    exhausted = {storage.storage for storage in members if has_run_out(storage)}
+    if with_room := [s for s in _add_root_disk(pool, members) if s.storage not in exhausted]:
+        sentences.append(describe_effects(with_room))
     for shortage in shortages:
         group = _omit_mere_sharers(shortage.storages)
         sentences.append(_describe_usage(group))
-        if not has_room:
+        if any(map(has_run_out, group)):
             sentences.append(describe_effects(group, group[0].storage))
         sentences += _explain_contents(context, group)
     sentences.append(ZFS_ADVICE.format(node=pool.node))

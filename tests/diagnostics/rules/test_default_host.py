@@ -180,6 +180,16 @@ def test_a_hanging_iso_share_does_not_hide_an_inactive_storage(replay):
     assert "CRITICAL: VM 101 (db) is running with disks on inactive storage" in answer.text
 
 
+def test_a_node_whose_storages_hang_is_not_asked_for_its_isos_too(monkeypatch):
+    scenario = build_recorded_call("default-host/nas-off", 4, set_storage("nas", content="iso"))
+    cluster = ChangingCluster(scenario.recorded)
+    cluster.start(monkeypatch)
+    notes = new_client().get_all_machines(name="101").notes
+    (problem,) = (note for note in notes if "may be hanging" in note)
+    assert 'network storage "nas"' in problem
+    assert len(cluster.requests_to(STORAGES)) == 2  # the second confirms the timeout
+
+
 def test_a_timeout_may_concern_a_directory_because_it_can_be_a_network_mount(list_problems):
     (problem,) = list_problems("nas-off", set_storage("local-lvm", type="dir"), name="100")
     assert 'This may concern storage "local-lvm"' in problem
@@ -188,6 +198,10 @@ def test_a_timeout_may_concern_a_directory_because_it_can_be_a_network_mount(lis
 def test_older_figures_of_the_default_storage_do_not_hide_a_full_root_disk(list_problems):
     (problem,) = list_problems("root-full", set_storage("local", used=ROOT_SIZE - GIB), name="100")
     assert problem.startswith("CRITICAL: The root disk on pve")
+
+
+def test_list_storage_sees_at_once_that_the_root_disk_has_room_again(list_problems):
+    assert list_problems("root-full", set_storage("local", used=GIB), tool="list_storage") == []
 
 
 def test_a_small_root_disk_without_room_is_critical(list_problems):

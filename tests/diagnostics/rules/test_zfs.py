@@ -335,3 +335,9 @@ def test_a_full_pool_without_a_zfs_storage_may_concern_a_directory(list_problems
         name="202",
     )
     assert ['may concern storage "backup"' in line for line in problems] == [True] * is_suspect
+
+
+def test_a_dataset_at_its_quota_does_not_hide_what_a_full_pool_will_do(list_problems):
+    (problem,) = list_problems("healthy", allocate("tank", 93), set_space("backup", GIB, 0))
+    assert "When its space runs out, containers, sparse disks" in problem
+    assert '"backup" on pve is 100% full. Its space has run out, so backups to it fail' in problem
