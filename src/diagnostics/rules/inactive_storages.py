@@ -17,11 +17,11 @@ from ...cluster.inventory.storages import (
     holds_guest_disks,
     list_node_storages,
 )
-from ...cluster.inventory.thin_pools import THIN_POOLS
+from ...cluster.inventory.thin_pools import THIN_POOLS, fetch_thin_pools
 from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
-from ...models import ProxmoxError, Storage
+from ...models import Storage
 from ...text.formatting import (
     format_command_advice,
     group_by,
@@ -189,10 +189,9 @@ def _probe_may_hold_disks(context: RuleContext, storage: str, nodes: list[str]) 
 
 def _probe_lacks_thin_pool(reader: ClusterReader, node: str, pool: str) -> bool:
     """`pool` is a name such as pve/data. If it is unknown, any thin pool may be the right one."""
-    rows = reader.fetch(THIN_POOLS, node)
-    if isinstance(rows, ProxmoxError):
+    if reader.fetch_error(THIN_POOLS, node):
         return False
-    names = [f"{row.get('vg')}/{row.get('lv')}" for row in rows]
+    names = [thin_pool.name for thin_pool in fetch_thin_pools(reader, [node])]
     return pool not in names if pool else not names
 
 

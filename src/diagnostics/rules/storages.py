@@ -155,8 +155,8 @@ def _rank_by_usage(storage: Storage) -> tuple[float, int, str]:
 def _find_full_root_disks(context: RuleContext, storages: list[Storage]) -> Iterator[Storage]:
     """Yield a Storage for each node whose root file system is nearly full.
 
-    The `type` of each such Storage is empty. While the disk fills, it takes the newer usage of the
-    storage "local", so that the two are reported together.
+    The `type` of each such Storage is empty. If the storage "local" is on the root disk, the higher
+    of their two usages counts, because either can be outdated. list_storage uses that of "local".
     """
     for name in context.online:
         row = context.reader.nodes[name]

@@ -7,9 +7,17 @@ import re
 
 import pytest
 
+from src.diagnostics.rules.machines import check_file_systems
+from src.models import Machine
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import delay_response
-from tests.support.overrides import set_resource, set_response, set_row, set_storage
+from tests.support.overrides import (
+    set_resource,
+    set_response,
+    set_row,
+    set_storage,
+    set_vm_disks,
+)
 from tests.support.periods import build_recorded_call, list_section, replay_state
 
 MIB = 1 << 20
@@ -327,6 +335,8 @@ def test_a_repaired_pool_is_not_reported_from_the_cache(monkeypatch):
     ("state", "overrides", "is_doubtful"),
     [
         ("thin-data-full", [], True),
+        ("thin-data-full", [set_storage("local-lvm", type="zfspool")], False),
+        ("thin-metadata-full", [set_pool(lv_state="C")], True),
         ("thin-metadata-full", [], True),
         ("thin-metadata-full", [LOST_CONFIGS], True),
         ("thin-metadata-full", [set_resource("qemu/100", hastate="started")], True),
@@ -348,3 +358,79 @@ def test_the_writes_of_a_container_can_fail_before_100_percent(list_problems, ca
         "WARNING: The root disk of CT 201 (jellyfin) on pve is 94% full. A container's writes can "
         "fail before 100%. Add space with pct resize, if the storage has room."
     )
+
+
+def test_a_vm_does_not_get_the_advice_for_a_container():
+    full = {"node": "pve", "status": "running", "disk_used": 95, "disk_total": 100}
+    machines = [Machine(vm_id=200, type="lxc", **full), Machine(vm_id=100, type="qemu", **full)]
+    assert ["pct resize" in finding.text for finding in check_file_systems(machines)] == [
+        True,
+        False,
+    ]
+
+
+@pytest.mark.parametrize("ha_state", [None, "stopped"])
+def test_a_reboot_does_not_concern_a_machine_that_is_meant_to_stay_off(replay, ha_state):
+    answer = replay(
+        "thin-metadata-full",
+        set_resource("qemu/102", hastate=ha_state),
+        set_response("/nodes/pve/qemu/102/config", {"scsi0": "local-lvm:vm-102-disk-0"}),
+        node="pve",
+    )
+    (line,) = (line for line in answer.text.splitlines() if "may not start" in line)
+    assert "VM 102" not in line
+
+
+@pytest.mark.parametrize("changes", [{"thinpool": "other"}, {"nodes": "pve2"}], ids=str)
+def test_a_failed_pool_does_not_take_in_a_storage_that_is_elsewhere(list_problems, changes):
+    elsewhere = set_row("/storage", "storage", "local-lvm", **changes)
+    pool, storage = list_problems("thin-data-full", set_pool(lv_state="c"), elsewhere)
+    assert "local-lvm" not in pool
+    assert storage.startswith('CRITICAL: Storage "local-lvm" on pve is 100% full.')
+
+
+def test_a_failed_pool_does_not_concern_nfs_even_if_the_configuration_is_lost(list_problems):
+    assert list_problems("thin-metadata-full", LOST_CONFIGS, name="102") == []
+
+
+@pytest.mark.parametrize(("type_", "unit"), [("dir", MIB), ("pbs", GIB)])
+def test_a_storage_with_5_percent_available_has_not_run_out(list_problems, type_, unit):
+    sizes = {"used": 95 * unit, "total": 100 * unit, "avail": 5 * unit}
+    (problem,) = list_problems("healthy", set_storage("usb", type=type_, **sizes))
+    assert "When its space runs out" in problem
+
+
+def test_an_nfs_export_of_the_root_disk_is_not_an_unmounted_disk(list_problems):
+    assert list_problems("usb-not-mounted", set_storage("usb", type="nfs")) == []
+
+
+def test_a_timeout_does_not_concern_a_machine_on_the_default_storage(list_problems):
+    on_local = set_storage("local", content="images"), set_vm_disks("qemu/100", "local", node="pve")
+    assert list_problems("nas-off", *on_local, name="100") == []
+
+
+def test_the_overview_believes_the_fuller_figure_for_the_root_disk(list_problems):
+    (problem,) = list_problems("root-full", set_storage("local", used=GIB))
+    assert problem.startswith("CRITICAL: The root disk on pve")
+
+
+def test_a_full_root_disk_does_not_concern_another_node_with_a_disk_of_that_size(ask):
+    (problem,) = ask(
+        *(set_row("/nodes", "node", n, disk=GIB, maxdisk=ROOT_SIZE) for n in ("pve1", "pve2")),
+        set_row("/nodes/pve1/storage", "storage", "local", used=ROOT_SIZE, total=ROOT_SIZE),
+    ).data["attention"]
+    assert problem.startswith('CRITICAL: Storage "local" on pve1')
+
+
+@pytest.mark.parametrize("node", ["pve1", "pve2"])
+def test_the_list_for_a_node_has_only_its_own_unmounted_disk(ask, node):
+    sizes = {"disk": GIB, "maxdisk": ROOT_SIZE}
+    usb = {"type": "storage", "storage": "usb", "plugintype": "dir", "status": "available"}
+    answer = ask(
+        set_row("/storage", "storage", "usb", path="/mnt/usb"),
+        set_row("/nodes", "node", "pve1", **sizes),
+        set_resource("storage/pve1/usb", node="pve1", **usb, **sizes),
+        tool="list_machines",
+        node=node,
+    )
+    assert ("is_mountpoint" in answer.text) is (node == "pve1")

@@ -170,6 +170,7 @@ def test_equal_free_space_decides_the_pool_of_the_default_storage(list_problems)
     on_tank = set_space("local", GIB, GIB), set_space("tank", GIB, GIB)
     (problem,) = list_problems("healthy", allocate("tank", 93), *on_tank)
     assert 'It holds storages "backup", "local", "tank".' in problem
+    assert "the node will be unable" not in problem
 
 
 def test_a_directory_with_more_free_space_than_a_pool_is_not_on_that_pool(list_problems):
