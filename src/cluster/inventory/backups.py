@@ -16,6 +16,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import STORAGE_CONFIGS
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
 from ..history.lifetimes import get_lifetime, owns_backup, was_on_node_at
 from ..history.runs import list_backup_jobs
@@ -24,7 +25,6 @@ from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog, BackupResult
-from .storage_config import STORAGE_CONFIGS
 
 BackupJobRow = TypedDict(
     "BackupJobRow",

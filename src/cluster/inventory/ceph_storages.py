@@ -7,10 +7,10 @@ from typing import NamedTuple
 from ...models import ProxmoxError
 from ...transport.endpoints import CLUSTER_STATUS
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...transport.values import parse_rows
 from .ceph import CephStatus, is_not_installed
 from .guest_config import parse_ip
-from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 
 CEPH_TYPES = ("rbd", "cephfs")
 NO_MONITOR_ERROR = "rados_connect failed"  # as after the removal of the last monitor

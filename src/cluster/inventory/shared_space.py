@@ -7,11 +7,11 @@ from ...models import Storage
 from ...text.formatting import group_by
 from ...transport.endpoints import ResourceRow
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import STORAGE_CONFIGS, parse_pool
 from ...transport.values import parse_int
 from .ceph import CEPH_POOLS, fetch_ceph_host
 from .ceph_storages import CEPH_TYPES, fetch_ceph_pools_by_storage
 from .disks import ZFS_POOLS
-from .storage_config import STORAGE_CONFIGS, parse_pool
 
 # The types that can share a file system, and those that can be on a node's ZFS pool. "" stands for
 # a node's root disk.

@@ -10,10 +10,15 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Cost, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import (
+    CLUSTER_STORAGE,
+    STORAGE_CONFIGS,
+    is_configured_for,
+    parse_pool,
+)
 from ...transport.values import parse_bool, parse_number, parse_rows
 from .disks import ZFS_POOLS
 from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
-from .storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, is_configured_for, parse_pool
 
 StorageEndpoint = Endpoint[list[StorageRow]]
 

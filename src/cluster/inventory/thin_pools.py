@@ -8,8 +8,8 @@ from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import STORAGE_CONFIGS, is_configured_for
 from ...transport.values import Number, parse_number, parse_rows
-from .storage_config import STORAGE_CONFIGS, is_configured_for
 from .storages import fetch_node_storages, list_node_storages
 
 METADATA_WARNING_RATIO = 0.8

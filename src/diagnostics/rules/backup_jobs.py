@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from typing import TypedDict
 
 from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob
-from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import fetch_disabled_storage_names
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import inflect, join_truncated, pluralize
@@ -13,6 +12,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
 from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity

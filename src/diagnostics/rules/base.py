@@ -12,7 +12,6 @@ from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import fetch_nodes
 from ...cluster.inventory.snapshot import fetch_machines_and_history
-from ...cluster.inventory.storage_config import parse_pool_from_path
 from ...cluster.inventory.storages import (
     GUEST_DISK_STORAGE,
     NODE_STORAGE,
@@ -26,6 +25,7 @@ from ...text.times import TimeFormatter
 from ...transport.endpoint import Endpoint
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import parse_pool_from_path
 from ..explanations.storages import format_storage_names
 
 MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key

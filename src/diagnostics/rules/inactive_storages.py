@@ -7,7 +7,6 @@ from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import probe_hung, probe_unresponsive
 from ...cluster.inventory.shared_space import DEFAULT_STORAGE
-from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import (
     GUEST_DISK_STORAGE,
     ISO_STORAGE,
@@ -33,6 +32,7 @@ from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ..explanations.storages import format_storage_names
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 

@@ -16,7 +16,6 @@ from ...cluster.inventory.shared_space import (
     find_default_storage_on_root_disk,
     group_by_file_system,
 )
-from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import (
     NODE_STORAGE,
     TREND_MIN_USAGE_RATIO,
@@ -40,6 +39,7 @@ from ...text.formatting import (
 )
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
 from ..explanations.storages import format_days_left, format_storage_names, format_usage_trend
 from .base import ROOT_DISK, Finding, Rule, RuleContext, Severity, Topic, identify_pool

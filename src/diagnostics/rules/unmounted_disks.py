@@ -11,10 +11,10 @@ from ...cluster.inventory.shared_space import (
     is_on_root_disk,
     is_shared_with_other_node,
 )
-from ...cluster.inventory.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages, list_node_storages
 from ...text.formatting import group_by, join_truncated
 from ...text.sanitize import quote, sanitize
+from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 MOUNT_PATH_PATTERN = re.compile(r"/(mnt|media)(/|$)")

@@ -3,9 +3,9 @@
 from dataclasses import replace
 from typing import TypedDict
 
-from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ...transport.endpoints import RESOURCES
-from ...transport.values import Flag
+from .endpoint import DETAIL_TIMEOUT, Endpoint
+from .endpoints import RESOURCES
+from .values import Flag
 
 # A row of /storage.
 StorageConfig = TypedDict(
