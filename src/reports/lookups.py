@@ -30,6 +30,9 @@ def look_up_node(api: Api, name: str) -> Node:
 
 
 def look_up_storages(api: Api, node: str) -> list[Storage]:
+    # Under a second name, a node could get a second list while the first one hangs.
+    if node == SERVING_NODE_ALIAS and (name := ClusterReader(choose_url(api)).fetch_serving_node()):
+        return [replace(storage, nodes=[node]) for storage in look_up_storages(api, name)]
     reader = _open_node_reader(api, node, FRESH_NODE_STORAGE)
     storages = [s for s in fetch_node_storages(reader, [node]) if s.nodes == [node]]
     return fetch_storages_with_details(reader, storages)

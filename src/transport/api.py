@@ -25,6 +25,8 @@ from .errors import (
     error_from_foreign_response,
     error_from_response,
 )
+from .gate import Gate
+from .pvestatd import Pvestatd
 from .route import Route
 from .scheduler import Scheduler
 from .workers import WorkerPool
@@ -56,6 +58,7 @@ class Api:
         self._threads = WorkerPool(MAX_REQUEST_THREADS)
         self.submit = self._threads.submit  # runs a function in a worker thread
         self._scheduler = Scheduler()
+        self.gate = Gate(self.submit)
         self.cache = ResponseCache()
         for url, client in clients_by_url.items():
             session = client._store["session"]  # proxmoxer has no public accessor
@@ -83,16 +86,23 @@ class Api:
 
     def get(self, path: str) -> Any:
         """GET an API path, such as nodes/pve1/qemu, and return the data of the response."""
-        return self._request("get", path)
+        return self.gate.send(path, partial(self._request, "get", path))
 
     def post(self, path: str, **params: Any) -> Any:
         """Send a POST request. It is never retried."""
         return self._request("post", path, **params)
 
-    def start_get(self, endpoint: Endpoint[Any], thread_pool: WorkerPool | None = None) -> Request:
+    def start_get(
+        self,
+        endpoint: Endpoint[Any],
+        thread_pool: WorkerPool | None = None,
+        pvestatd: Pvestatd | None = None,
+    ) -> Request:
         """Start a GET request in the background, unless a valid result is in the cache."""
         send = partial(self._fetch, endpoint)
-        start = partial(self._scheduler.submit, thread_pool or self._threads, endpoint, send)
+        prepare = partial(self.gate.apply_evidence, endpoint.path, pvestatd) if pvestatd else None
+        threads = thread_pool or self._threads
+        start = partial(self._scheduler.submit, threads, endpoint, send, prepare)
         return self.cache.get_or_send_request(endpoint, self.url, start)
 
     def _fetch(self, endpoint: Endpoint[T]) -> T:

@@ -30,6 +30,7 @@ INITIAL_CONNECTIONS = 8
 REQUESTS_PER_NEW_CONNECTION = 8  # of those that find all connections busy
 MAX_WAIT_FOR_CONNECTION = 0.15  # seconds; the busy connections may all be waiting for a hung node
 PROXMOX_RESULT = re.compile(rb'\s*\{.*?"data"\s*:', re.DOTALL)  # other keys can come first
+STORAGE_LIST_PATH = re.compile(r"nodes/[^/]+/storage(\?|$)")
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )
@@ -56,7 +57,7 @@ class Connection(HTTPAdapter):
         return parsedate_to_datetime(date).timestamp() if date else time.time()
 
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # type: ignore[override]
-        """Send a request if the allowlist permits it. Retry a GET once if the connection breaks.
+        """Send a request if the allowlist permits it. Retry most GETs once if a connection breaks.
 
         If all connections are busy, most requests wait briefly for one instead of opening another.
         """
@@ -71,7 +72,9 @@ class Connection(HTTPAdapter):
             try:
                 response = super().send(request, **options)
             except requests.ConnectionError as error:
-                if request.method != "GET" or not isinstance(error.__context__, ProtocolError):
+                if not _may_be_repeated(request) or not isinstance(
+                    error.__context__, ProtocolError
+                ):
                     raise
                 response = super().send(request, **options)
             _ = response.content  # reading the body returns the connection to the pool
@@ -115,6 +118,11 @@ class Connection(HTTPAdapter):
 
     def cert_verify(self, *_: Any) -> None:
         """Do nothing, so that HTTPAdapter does not add the public CAs to our TLS context."""
+
+
+def _may_be_repeated(request: PreparedRequest) -> bool:
+    """A storage list may not, because the first one can still be hanging on the node."""
+    return request.method == "GET" and not STORAGE_LIST_PATH.search(str(request.url))
 
 
 def _is_proxmox_error(response: Response) -> bool:

@@ -120,6 +120,22 @@ class TokenRejectedByNodeError(ProxmoxError):
     """A node answered 401 to a request that the node at the URL had accepted and forwarded."""
 
 
+class ConnectionLostError(ProxmoxError):
+    """The connection broke before the response arrived, and before any timeout."""
+
+
+class WithheldError(ProxmoxError):
+    """A request was not sent, because it would probably hang. It counts as a timeout."""
+
+    def __init__(self, node: str) -> None:
+        super().__init__(
+            f"The request was not sent: a storage or disk may be hanging on {node}, and more "
+            "requests could block logins to Proxmox",
+            f"Run journalctl -k on {node}, and check the storages' servers and disks.",
+            lost=True,
+        )
+
+
 def is_timeout(error: object) -> bool:
     """Whether Proxmox left a request unanswered. A proxy reports that with HTTP 504."""
     if isinstance(error, NotProxmoxError):
@@ -146,7 +162,9 @@ def error_from_exception(error: Exception, url: str, node: str, settings: Settin
         row for row in CONNECTION_FAILURES if any(isinstance(cause, row[0]) for cause in causes)
     )
     _, reason, advice = next(matches)
-    return ProxmoxError(f"Cannot reach {target}: {reason}", advice, lost=lost)
+    was_dropped = lost and not isinstance(error, requests.Timeout)
+    error_type = ConnectionLostError if was_dropped else ProxmoxError
+    return error_type(f"Cannot reach {target}: {reason}", advice, lost=lost)
 
 
 def _describe_certificate_error(

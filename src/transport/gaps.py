@@ -6,10 +6,11 @@ from typing import NamedTuple
 from ..models import ProxmoxError
 from ..text.times import MINUTE
 from .cache import Ttl
-from .errors import NotProxmoxError, TokenRejectedByNodeError, is_timeout
+from .errors import NotProxmoxError, TokenRejectedByNodeError, WithheldError, is_timeout
 
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 NO_RESPONSE = "no response in time"
+WITHHELD = "not requested, because the request could hang; any figures shown are old"
 STILL_BEING_READ = "still being read, try again in a minute"
 DISK_QUERY_ADVICE = (
     f"For disk health, call list_storage in {Ttl.RECENT_DISK_LIST // MINUTE} minutes: a failed "
@@ -42,6 +43,8 @@ class GapLog:
         """Record that `subject` could not be checked. `advice` replaces the usual advice."""
         if isinstance(reason, str):
             gap = Gap(subject, reason, node)
+        elif isinstance(reason, WithheldError):
+            gap = Gap(subject, WITHHELD, node, timed_out=True)
         elif is_timeout(reason):
             gap = Gap(subject, NO_RESPONSE, node, advice or TIMEOUT_ADVICE, timed_out=True)
         else:

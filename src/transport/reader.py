@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from dataclasses import replace
 from datetime import UTC
 from functools import partial
-from threading import TIMEOUT_MAX, Lock
+from threading import TIMEOUT_MAX, RLock
 from typing import Any, NamedTuple, TypeVar, cast
 
 from ..models import ProxmoxError
@@ -18,6 +18,7 @@ from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, Resource
 from .errors import NotProxmoxError, is_timeout
 from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog
 from .permissions import has_privilege
+from .pvestatd import Pvestatd
 from .throttle import LOCALLY_SERVED_RRD_PATH, Throttle
 from .time_zone import CLUSTER_ZONE, NODE_TIME, ClusterZone, choose_time_zone
 from .values import parse_bool, parse_int
@@ -31,9 +32,10 @@ OPTIONAL_NODE_STATUS = replace(NODE_STATUS, gap_label=NO_GAP, timeout=DETAIL_TIM
 
 
 class PendingRequest(NamedTuple):
-    """A request, and the monotonic time at which the tool call stops waiting for the response."""
+    """A request, and the monotonic times at which the tool call starts and stops waiting for it."""
 
     request: Request
+    start: float
     deadline: float
     timeout: float  # of the endpoint that started the request
 
@@ -64,11 +66,12 @@ class ClusterReader:
         self.gaps = GapLog()
         self.throttle = Throttle()
         self.timeouts: dict[str, ProxmoxError] = {}
-        self._deadline = time.monotonic() + timeout
+        self._start = time.monotonic()
+        self._deadline = self._start + timeout
         self._now: float | None = None
         self._time_zone: Future[ClusterZone] | None = None
         self._requests: dict[CacheKey, PendingRequest] = {}
-        self._lock = Lock()
+        self._lock = RLock()  # a request at the gate starts other requests
 
     @property
     def now(self) -> float:
@@ -97,6 +100,10 @@ class ClusterReader:
     def reporting(self) -> set[str]:
         """The nodes whose pvestatd is sending status updates. Data about other nodes is stale."""
         return {name for name, row in self.nodes.items() if row.get("status") == "online"}
+
+    @property
+    def pvestatd(self) -> Pvestatd:
+        return Pvestatd(self.peek, self._start)
 
     def fetch_nodes(self) -> list[str]:
         """Fill in `nodes` and `offline`, and return `online`. Raises ProxmoxError on failure."""
@@ -133,7 +140,7 @@ class ClusterReader:
         if not (result.lost or isinstance(result, NotProxmoxError)):
             self._record_gap(endpoint, result, node)
             return result
-        request, _, timeout = self._start_request(endpoint)
+        request, _, _, timeout = self._start_request(endpoint)
         # Proxmox runs smartctl on each disk in turn, which often takes longer than a short wait.
         has_failed = request.response.done() and not is_answered(request.response)
         is_being_read = endpoint.cost is Cost.WAKES_DISKS and not has_failed
@@ -144,6 +151,25 @@ class ClusterReader:
             self.timeouts.setdefault(node, result)
         # A timeout must not hide a problem that the previous cached response reported.
         return request.known_problem or result
+
+    def peek(
+        self, endpoint: Endpoint[T], node: str = "", timeout: float = DETAIL_TIMEOUT
+    ) -> T | None:
+        """Return a response, or None if the request fails or takes longer than `timeout`.
+
+        This records no gap, and does not shorten the time for which `fetch` waits.
+        """
+        endpoint = endpoint.for_node(node)
+        if self._needs_offline_node(endpoint):
+            return None
+        request, start, deadline, _ = self._start_request(endpoint)
+        response = request.response
+        if not response.done():
+            wait_for_all([response], max(min(start + timeout, deadline) - time.monotonic(), 0))
+        return cast(T, response.result()) if is_answered(response) else None
+
+    def has_requested(self, endpoint: Endpoint[Any], node: str = "") -> bool:
+        return endpoint.for_node(node).key in self._requests
 
     def _record_gap(self, endpoint: Endpoint[Any], error: ProxmoxError, node: str) -> None:
         if endpoint.gap_label is not NO_GAP:
@@ -241,14 +267,14 @@ class ClusterReader:
             if endpoint.key not in self._requests:
                 now = time.monotonic()
                 thread_pool, timeout = self.throttle.choose_thread_pool_and_timeout(endpoint)
-                request = self.api.start_get(endpoint, thread_pool)
+                request = self.api.start_get(endpoint, thread_pool, self.pvestatd)
                 deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT))
                 deadline = min(deadline, self.api.deadline)
-                self._requests[endpoint.key] = PendingRequest(request, deadline, timeout)
+                self._requests[endpoint.key] = PendingRequest(request, now, deadline, timeout)
             return self._requests[endpoint.key]
 
     def _wait_for_response(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
-        request, deadline, _ = self._start_request(endpoint)
+        request, _, deadline, _ = self._start_request(endpoint)
         result: T | ProxmoxError = wait_for_result(request.response, deadline - time.monotonic())
         return result
 

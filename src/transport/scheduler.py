@@ -53,11 +53,18 @@ class Scheduler:
         self._lock = Lock()
 
     def submit(
-        self, thread_pool: WorkerPool, endpoint: Endpoint[Any], send: Callable[[], T]
+        self,
+        thread_pool: WorkerPool,
+        endpoint: Endpoint[Any],
+        send: Callable[[], T],
+        prepare: Callable[[], None] | None,
     ) -> Future[T]:
-        """Call `send` in a worker thread, after any delay that the request's cost requires."""
+        """Call `send` in a worker thread, after any delay that the request's cost requires.
+
+        `prepare` runs before that delay, and may wait for other responses.
+        """
         request = _ScheduledRequest(endpoint.node, endpoint.cost)
-        future = thread_pool.submit(self._wait_and_send, request, send)
+        future = thread_pool.submit(self._wait_and_send, request, send, prepare)
         with self._lock:
             self._futures[request.cost][request] = future
         return future
@@ -68,7 +75,11 @@ class Scheduler:
             for cost, futures in self._futures.items():
                 self._futures[cost] = {r: f for r, f in futures.items() if not f.done()}
 
-    def _wait_and_send(self, request: _ScheduledRequest, send: Callable[[], T]) -> T:
+    def _wait_and_send(
+        self, request: _ScheduledRequest, send: Callable[[], T], prepare: Callable[[], None] | None
+    ) -> T:
+        if prepare:
+            prepare()
         self._wait_for_cheaper_requests(request)
         self._pause_after_slow_request(request)
         request.sent = time.monotonic()

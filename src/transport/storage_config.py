@@ -1,11 +1,15 @@
 """The cluster-wide list of storages, and their configuration."""
 
+from collections.abc import Collection
 from dataclasses import replace
 from typing import TypedDict
 
 from .endpoint import DETAIL_TIMEOUT, Endpoint
 from .endpoints import RESOURCES
 from .values import Flag
+
+DEFAULT_STORAGE = "local"
+DIRECTORY_TYPES = ("dir", "btrfs")  # Proxmox does not mount these itself
 
 # A row of /storage.
 StorageConfig = TypedDict(
@@ -36,6 +40,12 @@ CLUSTER_STORAGE = replace(RESOURCES, path="cluster/resources?type=storage")
 
 def is_configured_for(config: StorageConfig, node: str) -> bool:
     return node in str(config.get("nodes") or node).split(",")
+
+
+def is_touched_by(path: str, content: Collection[str]) -> bool:
+    """Whether the storage list at an API path touches a storage with these content types."""
+    wanted = path.partition("?content=")[2]
+    return not wanted or any(content_type in content for content_type in wanted.split(","))
 
 
 def parse_pool(config: StorageConfig) -> str:

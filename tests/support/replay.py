@@ -26,7 +26,6 @@ RECORDINGS = Path(__file__).parents[1] / "recordings"
 ENVIRON = build_environ("https://pve1.example.com:8006", "mcp@pve", "mcp-token", SECRET, "true")
 ROUND_TRIP_SECONDS = 0.01  # seconds
 IGNORED_PARAMS = ("limit", "start", "since", "starttime", "start-time")
-GUEST_DISK_FILTER = "?content=images,rootdir"
 
 Row = dict[str, Any]
 
@@ -144,6 +143,7 @@ class Replay:
             patch.setenv(name, value)
         modules = (
             "transport.cache",
+            "transport.gate",
             "transport.scheduler",
             "transport.reader",
             "transport.connection",
@@ -152,7 +152,7 @@ class Replay:
             patch.setattr(f"src.{module}.time", self.clock)
         for module in ("api", "throttle"):
             patch.setattr(f"src.transport.{module}.WorkerPool", lambda *_, **__: self.clock)
-        for module in ("api", "failover", "scheduler"):
+        for module in ("api", "failover", "gate", "scheduler"):
             patch.setattr(f"src.transport.{module}.wait", self.clock.wait)
         patch.setattr(ProxmoxHttpSession, "request", _send_through_adapter)
         patch.setattr(ProxmoxResource, "url_join", staticmethod(_join_url))
@@ -196,9 +196,10 @@ class Replay:
     def _look_up_get(self, path: str) -> tuple[Row, float]:
         """Return the recorded response to a GET, and the virtual seconds since it was recorded."""
         now = None if self.zero is None else self.clock.monotonic() - self.zero
-        if path not in self.before and path.endswith(GUEST_DISK_FILTER):
-            entry, age = self._look_up_get(path.removesuffix(GUEST_DISK_FILTER))
-            return _select_guest_disk_storages(entry), age
+        if path not in self.before and "/storage?content=" in path:
+            path, _, content = path.partition("?content=")
+            entry, age = self._look_up_get(path)
+            return _select_storages(entry, content.replace(",", "|")), age
         if path not in self.before:  # fall back to the response without a type filter
             path = path.partition("?type=")[0]
         entry, age = self.before.get(path), now or 0.0
@@ -270,7 +271,7 @@ class Replay:
         return ReplayedResponse(entry["status"], entry.get("reason"), text)
 
 
-def _select_guest_disk_storages(entry: Row) -> Row:
+def _select_storages(entry: Row, content_pattern: str) -> Row:
     """Filter a node's storage list by content, as `storage_info` in pve-storage does.
 
     If the filter omits every inactive storage, it also omits the delay that they caused.
@@ -280,7 +281,7 @@ def _select_guest_disk_storages(entry: Row) -> Row:
     rows = [
         row
         for row in entry["data"]
-        if row.get("enabled", 1) and re.search("images|rootdir", row.get("content", "images"))
+        if row.get("enabled", 1) and re.search(content_pattern, row.get("content", "images"))
     ]
     inactive = [row for row in entry["data"] if row.get("enabled", 1) and not row.get("active")]
     if inactive and not any(row in rows for row in inactive):

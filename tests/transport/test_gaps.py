@@ -49,7 +49,8 @@ def test_a_node_whose_pvedaemon_answers_other_requests_is_slow_not_dead(monkeypa
     result, _ = run_scenario(infrastructure_scenario("", *delays), monkeypatch)
     (finding,) = result.data["attention"]
     assert finding.startswith("WARNING: The storage list timed out on pve1")
-    assert "ZFS pools, storage status on pve1: no response in time" in result.text
+    # The list of disks would take the last worker, so it waits.
+    assert "ZFS pools, disk health, storage status on pve1: no response in time" in result.text
 
 
 def test_old_cached_responses_do_not_hide_a_hung_pvedaemon(monkeypatch: Patch) -> None:

@@ -55,7 +55,7 @@ class LongRunningServer:
         for call in REPORT_CALLS.values():
             call(self.client)
 
-    def assert_answers_like_a_fresh_server(self):
+    def assert_answers_like_a_fresh_server(self, pause=0):
         """Assert that this client returns the same reports as a new client with an empty cache."""
         fresh_client = new_client()
         for name, call in REPORT_CALLS.items():
@@ -63,6 +63,7 @@ class LongRunningServer:
             expected = asdict(call(fresh_client))
             self.clock.now = start
             assert asdict(call(self.client)) == expected, name
+            self.clock.sleep(pause)
 
     def has_finding_containing(self, text):
         """Return whether a finding of list_infrastructure contains the text."""
@@ -165,7 +166,7 @@ def test_all_reports_stay_current_during_and_after_a_node_outage(monkeypatch, na
 
     server.change_to(OUTAGES[name])
     server.clock.sleep(HEALTH_CACHE_TTL)
-    server.assert_answers_like_a_fresh_server()
+    server.assert_answers_like_a_fresh_server(pause=2 * MINUTE)  # for the queue at the gate
     assert server.client.get_overview().attention
 
     server.change_to()

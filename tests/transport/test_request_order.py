@@ -9,8 +9,10 @@ from operator import methodcaller
 import pytest
 
 from src.cluster.inventory.disks import CACHED_DISK_LIST, ZFS_POOLS
+from src.transport.endpoints import NODES
 from src.transport.reader import ClusterReader
 from src.transport.scheduler import PAUSE_AFTER_SLOW_REQUEST
+from src.transport.storage_config import CLUSTER_STORAGE
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.overrides import ensure_response
 from tests.support.scenarios import healthy_recording
@@ -63,6 +65,7 @@ def test_a_cheap_request_is_not_sent_at_the_same_moment_as_a_slow_one(monkeypatc
     cluster = ChangingCluster(healthy_recording(set_response_times))
     cluster.start(monkeypatch)
     reader = ClusterReader(new_client().api)
+    reader.fetch_many({"nodes": NODES, "storages": CLUSTER_STORAGE})  # the gate reads these first
     reader.prefetch(CACHED_DISK_LIST, nodes=["pve1"])
     reader.prefetch(ZFS_POOLS, nodes=["pve1", "pve2"])
 

@@ -118,20 +118,23 @@ def fetch_runs(history: TaskHistory, machine: Machine) -> list[Run]:
         return [*earlier, last._replace(end=max(now, last.start), ending=ending)]
     if last.node != machine.node:
         ending = Ending.UNKNOWN
-    elif _is_restart_without_task(history, machine, last, started):
+    elif _probe_restart_without_task(history, machine, last, started):
         ending = Ending.RESTARTED
     else:
         return runs
     return [*earlier, last._replace(end=started, ending=ending), Run(machine.node, started)]
 
 
-def _is_restart_without_task(history: TaskHistory, machine: Machine, run: Run, time: float) -> bool:
+def _probe_restart_without_task(
+    history: TaskHistory, machine: Machine, run: Run, time: float
+) -> bool:
     """Whether a machine's uptime, which began at `time`, shows a restart that has no task."""
-    is_uptime_current = machine.uptime and (
-        machine.live or machine.node in history.reader.reporting
-    )
-    if not (is_uptime_current and run.start_task) or time < run.start + UPTIME_TOLERANCE:
+    if not (machine.uptime and run.start_task) or time < run.start + UPTIME_TOLERANCE:
         return False
+    reader = history.reader
+    node = machine.node
+    if not machine.live and (node not in reader.reporting or reader.pvestatd.probe_late(node)):
+        return False  # the uptime stands still while pvestatd hangs
     lifetime = get_lifetime(history, machine)
     bounds = time - UPTIME_TOLERANCE, time + UPTIME_TOLERANCE
     return (

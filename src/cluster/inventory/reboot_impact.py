@@ -50,6 +50,7 @@ class RebootOutcome(Enum):
     GOES_DOWN = auto()  # whether it starts again is unknown
     STAYS_OFF = auto()
     STARTS = auto()  # it is stopped now, but has `onboot`
+    STARTS_FROM_UNKNOWN = auto()  # its status is unknown, and it has `onboot`
 
 
 OUTCOME_BY_RUNNING_AND_ONBOOT = {  # None means that `onboot` is unknown
@@ -88,6 +89,8 @@ def fetch_predicted_reboot_outcomes(
             outcomes[RebootOutcome.LACKS_STORAGE].append(machine)
         elif onboot and machine.vm_id in on_broken_pool:
             outcomes[RebootOutcome.MAY_NOT_START].append(machine)
+        elif onboot and machine.status == "unknown":
+            outcomes[RebootOutcome.STARTS_FROM_UNKNOWN].append(machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
             outcomes[outcome].append(machine)
     blocked = outcomes[RebootOutcome.LACKS_STORAGE]

@@ -7,7 +7,7 @@ from ...models import Storage
 from ...text.formatting import group_by
 from ...transport.endpoints import ResourceRow
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import STORAGE_CONFIGS, parse_pool
+from ...transport.storage_config import DEFAULT_STORAGE, STORAGE_CONFIGS, parse_pool
 from ...transport.values import parse_int
 from .ceph import CEPH_POOLS, fetch_ceph_host
 from .ceph_storages import CEPH_TYPES, fetch_ceph_pools_by_storage
@@ -19,7 +19,6 @@ FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
 ZFS_STORAGE_TYPES = {"", "dir", "zfspool"}
 # The installer puts the root disk and the storage "local" on this pool.
 ROOT_POOL = "rpool"
-DEFAULT_STORAGE = "local"
 DEFAULT_STORAGE_PATH = "/var/lib/vz"
 # A node measures its storages one after the other, so their free space can differ slightly.
 MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes

@@ -7,8 +7,9 @@ from ...models import Storage
 from ...text.formatting import group_by
 from ...text.times import DAY
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Cost, Endpoint
-from ...transport.endpoints import RESOURCES
+from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ...transport.endpoints import NODES, RESOURCES, ResourceRow
+from ...transport.pvestatd import lacks_storage_report
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import (
     CLUSTER_STORAGE,
@@ -27,15 +28,12 @@ StorageEndpoint = Endpoint[list[StorageRow]]
 NODE_STORAGE: StorageEndpoint = Endpoint(
     "nodes/{node}/storage",
     "storage status",
-    timeout=7.0,
+    timeout=9.0,
     cache_ttl=Ttl.STORAGE_STATUS,
     cost=Cost.SLOW,
 )
-# For a detail that is not worth waiting for an inactive storage.
-SHORT_TIMEOUT_NODE_STORAGE = replace(NODE_STORAGE, gap_label=NO_GAP, timeout=1.0)
 # With `content`, the node does not touch other storages. It also omits those that are disabled.
 GUEST_DISK_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=images,rootdir")
-ISO_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=iso")
 TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
 FORECAST_HORIZON_DAYS = 365
 # Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
@@ -63,15 +61,34 @@ def fetch_node_storages(
         for (node, _), row in live_rows.items()
         if parse_bool(row.get("enabled", 1))  # 0 if disabled or restricted to other nodes
     ]
-    for row in reader.fetch_list(CLUSTER_STORAGE):
-        if row["type"] == "storage" and (row["node"], row["storage"]) not in live_rows:
+    rows = [row for row in reader.fetch_list(CLUSTER_STORAGE) if row["type"] == "storage"]
+    measured = _fetch_measured_nodes(reader, rows)
+    for row in rows:
+        if (row["node"], row["storage"]) not in live_rows:
             storage = parse_storage_resource(row)
             # /cluster/resources shows a lost storage as "available" for five more minutes, so that
             # status leaves `active` as None.
-            if row.get("status") != "available" and row["node"] in reader.reporting:
+            if row.get("status") != "available" and row["node"] in measured:
                 storage.active = False
             storages.append(storage)
     return storages
+
+
+def _fetch_measured_nodes(reader: ClusterReader, storage_rows: list[ResourceRow]) -> set[str]:
+    """Return the nodes for which /cluster/resources shows which storages were active."""
+    rows_by_node = group_by(storage_rows, lambda row: row["node"])
+    online = (row["node"] for row in reader.peek(NODES) or () if row.get("status") == "online")
+    return {node for node in online if not lacks_storage_report(rows_by_node.get(node, []))}
+
+
+def choose_endpoint(storage: Storage) -> StorageEndpoint:
+    """Return a list that has a storage, and that touches no Backup Server if it can avoid that."""
+    if holds_guest_disks(storage):
+        return GUEST_DISK_STORAGE
+    if not storage.content:
+        return NODE_STORAGE
+    content = min(storage.content, key=lambda name: (name != "iso", name == "backup"))
+    return replace(NODE_STORAGE, path=f"{NODE_STORAGE.path}?content={content}")
 
 
 def list_node_storages(storages: Iterable[Storage]) -> list[tuple[str, str]]:

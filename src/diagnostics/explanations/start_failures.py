@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from ...cluster.inventory.guest_config import VolumeKind, fetch_config
 from ...cluster.inventory.parsing import parse_machine, parse_node, parse_storage_resource
-from ...cluster.inventory.storages import SHORT_TIMEOUT_NODE_STORAGE
+from ...cluster.inventory.storage_status import probe_active
 from ...cluster.tasks.failure_reasons import LXC_ERROR, fetch_failure_reason
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import fetch_machine_tasks, find_last_failed_start
@@ -15,7 +15,6 @@ from ...text.formatting import format_bytes, format_percent, join_present, join_
 from ...text.sanitize import quote
 from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
-from ...transport.values import parse_bool
 
 DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
@@ -136,8 +135,7 @@ def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> 
     if not match:
         return ""
     storage = match[1]
-    rows = reader.fetch_list(SHORT_TIMEOUT_NODE_STORAGE, node)
-    is_active = any(row["storage"] == storage and parse_bool(row.get("active")) for row in rows)
+    is_active = probe_active(reader, node, storage)
     return f"Storage {quote(storage)} is now active on {node}." if is_active else ""
 
 

@@ -1,6 +1,6 @@
 """Descriptions of problems with the storages that machines use."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 
 from ...cluster.inventory.guest_config import GuestConfig
 from ...cluster.inventory.storages import (
@@ -10,7 +10,13 @@ from ...cluster.inventory.storages import (
     list_node_storages,
 )
 from ...models import Machine, Storage
-from ...text.formatting import format_percent, inflect, join_truncated, pluralize
+from ...text.formatting import (
+    format_command_advice,
+    format_percent,
+    inflect,
+    join_truncated,
+    pluralize,
+)
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
@@ -27,6 +33,11 @@ def format_storage_names(names: Iterable[str]) -> str:
     """Name storages, or return "" if there are none. Example: storages "fast", "tank"."""
     quoted = sorted(set(map(quote, names)))
     return f"{inflect(quoted, 'storage', 'storages')} {join_truncated(quoted)}" if quoted else ""
+
+
+def advise_on_dead_mount(nodes: Sequence[str]) -> str:
+    """Return a next step that touches no mount. pvesm status and df would hang too."""
+    return f"Check the storage's server or disk. {format_command_advice(nodes, 'journalctl -k')}"
 
 
 def format_usage_trend(storage: Storage) -> str:

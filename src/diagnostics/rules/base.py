@@ -8,10 +8,11 @@ from threading import Lock
 from typing import Any, NamedTuple
 
 from ...cluster.inventory.disks import ZFS_POOLS
-from ...cluster.inventory.guest_config import fetch_configs
+from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import fetch_nodes
 from ...cluster.inventory.snapshot import fetch_machines_and_history
+from ...cluster.inventory.storage_status import StorageStatus, fetch_storage_statuses
 from ...cluster.inventory.storages import (
     GUEST_DISK_STORAGE,
     NODE_STORAGE,
@@ -171,6 +172,17 @@ class RuleContext:
                 names = [storage.storage for storage in fetch_node_storages(self.reader, [])]
             used |= {(machine.node, name) for name in names}
         return used
+
+    def fetch_storage_statuses(self) -> list[StorageStatus]:
+        needed: NodeStorages = ()
+        if self.storage_endpoint is GUEST_DISK_STORAGE:
+            live = [machine for machine in self.fetch_machines() if machine.live]
+            needed = {
+                (machine.node, name)
+                for machine, config in fetch_machines_with_configs(self.reader, live)
+                for name in config.required_storages
+            }
+        return fetch_storage_statuses(self.reader, self.online, self.storage_endpoint, needed)
 
     def fetch_mounted_pools(self) -> NodeStorages:
         """Return the ZFS pools that the containers' bind mounts would be in. They may not exist."""

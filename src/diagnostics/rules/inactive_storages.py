@@ -1,18 +1,13 @@
-"""Report storages that are inactive or hang, and the running machines that use them."""
+"""Report storages that are inactive, and the running machines that use them."""
 
 from collections.abc import Iterator
 
 from ...cluster.history.lifetimes import START_TYPES
 from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
 from ...cluster.inventory.machines import fetch_machines
-from ...cluster.inventory.nodes import probe_hung, probe_unresponsive
-from ...cluster.inventory.shared_space import DEFAULT_STORAGE
+from ...cluster.inventory.storage_status import probe_may_have_dead_mount
 from ...cluster.inventory.storages import (
-    GUEST_DISK_STORAGE,
-    ISO_STORAGE,
     NODE_STORAGE,
-    StorageEndpoint,
-    fetch_node_storages,
     holds_guest_disks,
     list_node_storages,
 )
@@ -30,10 +25,9 @@ from ...text.formatting import (
 )
 from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
-from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
-from ..explanations.storages import format_storage_names
+from ..explanations.storages import advise_on_dead_mount, format_storage_names
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 
 FINGERPRINT_ADVICE = (
@@ -44,18 +38,8 @@ THIN_POOL_ADVICE = "If the thin pool has failed its check, repair it as lvmthin(
 
 
 def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
-    online = context.online
-    reader = context.reader
-    iso_shares = _fetch_iso_shares(context)
-    all_storages = fetch_node_storages(reader, online, context.storage_endpoint)
-    # Each request that hangs blocks one of pvedaemon's three workers.
-    responsive = [n for n in online if not is_timeout(reader.fetch(context.storage_endpoint, n))]
-    if iso_shares:
-        live = fetch_node_storages(reader, responsive, ISO_STORAGE)
-        all_storages = [storage for storage in all_storages if storage.storage not in iso_shares]
-        all_storages += [storage for storage in live if storage.storage in iso_shares]
-    storages = [storage for storage in all_storages if storage.nodes[0] in online]
-    inactive = [storage for storage in storages if storage.active is False]
+    statuses = context.fetch_storage_statuses()
+    inactive = [storage for status in statuses for storage in status.inactive]
     for name, group in sorted(group_by(inactive, lambda storage: storage.storage).items()):
         nodes = sorted(storage.nodes[0] for storage in group)
         reason = _explain_inactive_storage(context, group[0], nodes)
@@ -63,81 +47,17 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, f"{text} {reason}", storages=list_node_storages(group))
     if inactive:
         yield from _check_machines_on_inactive_storages(context, inactive)
-    yield from _check_hanging_storages(context, online, storages, context.storage_endpoint)
-    if iso_shares:
-        with_isos = [storage for storage in storages if "iso" in storage.content]
-        yield from _check_hanging_storages(context, responsive, with_isos, ISO_STORAGE)
-
-
-def _fetch_iso_shares(context: RuleContext) -> set[str]:
-    """Name the network storages that the selected machines need and GUEST_DISK_STORAGE omits."""
-    if context.storage_endpoint is not GUEST_DISK_STORAGE:
-        return set()
-    shares = {
-        storage.storage
-        for storage in fetch_node_storages(context.reader, [])
-        if storage.shared and not holds_guest_disks(storage)
-    }
-    live = [machine for machine in context.fetch_machines() if machine.live]
-    configs = fetch_configs(context.reader, live).values()
-    return {name for config in configs for name in shares & config.required_storages}
-
-
-def _check_hanging_storages(
-    context: RuleContext, asked: list[str], storages: list[Storage], endpoint: StorageEndpoint
-) -> Iterator[Finding]:
-    """Report each node whose storage list timed out, unless it has an inactive storage."""
-    iso_shares = []
-    if endpoint is GUEST_DISK_STORAGE:
-        needed = _fetch_iso_shares(context)  # these may be on the server that hangs
-        iso_shares = [s for s in storages if s.storage in needed and s.active is not False]
-        storages = list(filter(holds_guest_disks, storages))  # the request touched no others
-    explained = {storage.nodes[0] for storage in storages if storage.active is False}
-    nodes = [
-        node
-        for node in asked
-        if node not in explained and _probe_storage_list_timed_out(context, node, endpoint)
-    ]
-    if not nodes:
-        return
-    advice = "Call list_storage, which waits longer."
-    if context.is_storage_list:
-        advice = format_command_advice(nodes, "pvesm status")
-    candidates = []
-    for node in nodes:
-        on_node = [storage for storage in storages if storage.nodes[0] == node]
-        # Proxmox marks NFS, CIFS, iSCSI, Ceph and Backup Server storages as shared.
-        candidates += [storage for storage in on_node if storage.shared] or on_node
-        candidates += [storage for storage in iso_shares if storage.nodes[0] == node]
-    names = format_storage_names(storage.storage for storage in candidates if storage.shared)
-    text = join_present(
-        f"The storage list timed out on {join_truncated(nodes)}, so a storage may be hanging.",
-        names and f"Likely candidates: network {names}.",
-        advice,
-        separator=" ",
-    )
-    directories = [  # one of these can be a network mount too
-        s
-        for s in storages
-        if s.type == "dir" and s.storage != DEFAULT_STORAGE and s.nodes[0] in nodes
-    ]
-    yield Finding(
-        Severity.WARNING,
-        text,
-        storages=list_node_storages(candidates),
-        suspects=list_node_storages(directories),
-    )
 
 
 def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
     """Say why a storage is inactive, if that is known, and give the next step."""
     failure = ""
-    advice = format_command_advice(nodes, "pvesm status")
+    advice = _explain_how_to_check(context, nodes)
     task = _fetch_current_failure(context, storage.storage, nodes)
     if task and task.status:
         when = context.reader.fetch_time_formatter().format_when(task.end_time)
         failure = f"A task on {task.node} failed {when}: {quote(task.status)}."
-        advice = _advise_on_error(task.status, nodes)
+        advice = _advise_on_error(task.status, nodes) or advice
     if storage.type == "lvmthin":
         advice = (
             _explain_missing_thin_pool(context, storage, nodes) or f"{advice} {THIN_POOL_ADVICE}"
@@ -145,11 +65,17 @@ def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: lis
     return join_present(failure, advice, separator=" ")
 
 
+def _explain_how_to_check(context: RuleContext, nodes: list[str]) -> str:
+    statuses = [status for status in context.fetch_storage_statuses() if status.node in nodes]
+    if any(probe_may_have_dead_mount(context.reader, status) for status in statuses):
+        return advise_on_dead_mount(nodes)
+    return format_command_advice(nodes, "pvesm status")
+
+
 def _advise_on_error(error: str, nodes: list[str]) -> str:
     if "fingerprint" in error:
         return FINGERPRINT_ADVICE
-    command = "zpool import" if "no such pool available" in error else "pvesm status"
-    return format_command_advice(nodes, command)
+    return format_command_advice(nodes, "zpool import") if "no such pool available" in error else ""
 
 
 def _explain_missing_thin_pool(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
@@ -175,7 +101,7 @@ def _explain_missing_thin_pool(context: RuleContext, storage: Storage, nodes: li
         pool and quote(sanitize(pool)),
         f"does not exist on {join_truncated(lacking)}.",
         advice,
-        others and f"Run pvesm status on {join_truncated(others)}.",
+        others and _explain_how_to_check(context, others),
         separator=" ",
     )
 
@@ -225,17 +151,6 @@ def _probe_used_by_start(context: RuleContext, storage: str, tasks: list[Task]) 
     started = [machine for machine in context.fetch_all_machines() if machine.vm_id in started_ids]
     configs = fetch_configs(context.reader, started).values()
     return any(storage in config.required_storages for config in configs)
-
-
-def _probe_storage_list_timed_out(
-    context: RuleContext, node: str, endpoint: StorageEndpoint
-) -> bool:
-    """Return True if a node answers other requests but the request for its storages timed out."""
-    reader = context.reader
-    if not is_timeout(reader.fetch(endpoint, node)) or probe_unresponsive(reader, node):
-        return False
-    # list_storage has waited longer than disks take to wake up.
-    return context.is_storage_list or probe_hung(reader, node, endpoint.path)
 
 
 def _check_machines_on_inactive_storages(

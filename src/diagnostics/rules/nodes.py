@@ -121,7 +121,8 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
         return NodeOutage(
             Severity.CRITICAL, "not responding to some or all requests", command=command
         )
-    if reader.nodes[node.node].get("status") == "unknown":
+    is_silent = reader.nodes[node.node].get("status") == "unknown"
+    if is_silent and not reader.pvestatd.probe_starting(node.node):
         problem = "not reporting machine and storage status"
         return NodeOutage(Severity.WARNING, problem, command="systemctl status pvestatd")
     return None

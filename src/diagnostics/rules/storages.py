@@ -9,7 +9,6 @@ from ...cluster.inventory.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_ful
 from ...cluster.inventory.guest_config import VolumeKind, fetch_machines_with_configs
 from ...cluster.inventory.parsing import parse_node
 from ...cluster.inventory.shared_space import (
-    DEFAULT_STORAGE,
     ROOT_POOL,
     fetch_sharers,
     fetch_zfs_pool_name,
@@ -39,7 +38,7 @@ from ...text.formatting import (
 )
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
+from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
 from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
 from ..explanations.storages import format_days_left, format_storage_names, format_usage_trend
 from .base import ROOT_DISK, Finding, Rule, RuleContext, Severity, Topic, identify_pool

@@ -7,14 +7,13 @@ import re
 from collections.abc import Iterator
 
 from ...cluster.inventory.shared_space import (
-    DEFAULT_STORAGE,
     is_on_root_disk,
     is_shared_with_other_node,
 )
 from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages, list_node_storages
 from ...text.formatting import group_by, join_truncated
 from ...text.sanitize import quote, sanitize
-from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
+from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 MOUNT_PATH_PATTERN = re.compile(r"/(mnt|media)(/|$)")

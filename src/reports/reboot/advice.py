@@ -37,6 +37,9 @@ OUTCOME_TEMPLATES = {  # the most harmful first
     RebootOutcome.STARTS: (
         "At boot, {node} tries to start {machines}: stopped now, but Start at boot is on."
     ),
+    RebootOutcome.STARTS_FROM_UNKNOWN: (
+        "At boot, {node} tries to start {machines}: status unknown, and Start at boot is on."
+    ),
 }
 HA_TEMPLATES_BY_POLICY = {
     "migrate": (

@@ -89,15 +89,24 @@ RECORDED_CAUSES = {
     "command 'ha-manager": ("service 'vm:401' in error state",),
     "command 'apt-get update'": ("Failed to fetch",),
     "clone failed: copy failed": ("qemu-img: Could not open 'zeroinit:",),
-    "command 'set -o pipefail": ("zstd: error 70 : Write error",),
+    "command 'set -o pipefail": (
+        "zstd: error 70 : Write error",
+        "zstd: /*stdout*\\: No space left on device",
+    ),
     "command 'rsync": ("rsync: [receiver] write failed",),
     "command '/usr/bin/proxmox-backup-client": ("Error: ",),
     "error pruning backups": ("prune 'ct/",),
     "command 'mount": ("mount: /mnt/vzsnap0: unknown filesystem type",),
     "migration aborted": ("can't migrate local disk",),
     "migration problems": ("online migrate failure - drive-virtio0: throttle node",),
-    "vma_queue_write": ("zstd: error 70 : Write error",),
-    "zstd --threads=1 failed": ("zstd: error 70 : Write error",),
+    "vma_queue_write": (
+        "zstd: error 70 : Write error",
+        "zstd: /*stdout*\\: No space left on device",
+    ),
+    "zstd --threads=1 failed": (
+        "zstd: error 70 : Write error",
+        "zstd: /*stdout*\\: No space left on device",
+    ),
 }
 
 

@@ -155,7 +155,8 @@ def test_the_storage_list_names_disabled_storages(replay):
 
 def test_the_storages_that_hang_are_named(replay):
     (line,) = find_lines(replay("off-dropped", 0), "Problems", "may be hanging")
-    assert 'Likely candidates: network storages "pbs", "pbs-lab", "usb".' in line
+    assert 'Likely candidates: directory storage "usb" at "/mnt/backup"; ' in line
+    assert '; network storages "pbs", "pbs-lab".' in line
 
 
 def test_a_machine_on_local_storage_does_not_wait_for_the_backup_server(monkeypatch):

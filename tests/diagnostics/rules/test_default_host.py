@@ -28,6 +28,7 @@ THIN_POOLS = "/nodes/pve/disks/lvmthin"
 STORAGES = "/nodes/pve/storage"
 GUEST_DISK_STORAGES = f"{STORAGES}?content=images,rootdir"
 LOST_CONFIGS = set_response("/storage", None, 500, "got timeout")
+SAFE_ADVICE = "Check the storage's server or disk. Run journalctl -k on pve."
 HOST_CALLS = [{}, {"tool": "list_storage"}, {"node": "pve"}]
 OTHER_SUBJECTS = re.compile(r"\w+: (VM|CT|Backup|\d+ machine|The 15-minute|Start of)")
 
@@ -142,15 +143,19 @@ def test_a_shared_directory_is_mounted_if_its_nodes_agree(ask, shared, used_on_p
 @pytest.mark.parametrize("call", [{}, {"node": "pve"}, {"name": "101"}, {"name": "102"}], ids=str)
 def test_a_storage_list_that_times_out_names_the_network_storages(list_problems, call):
     (problem,) = list_problems("nas-off", **call)
+    directories, advice = 'directory storage "usb" at "/mnt/usb"; ', SAFE_ADVICE
+    if "name" in call:  # its list does not touch the directory
+        directories, advice = "", "Call list_storage, which waits longer."
     assert problem == (
         "WARNING: The storage list timed out on pve, so a storage may be hanging. Likely "
-        'candidates: network storage "nas". Call list_storage, which waits longer.'
+        f'candidates: {directories}network storage "nas". Storage figures are old or missing. '
+        f"{advice}"
     )
 
 
 def test_list_storage_does_not_point_to_itself(list_problems):
     (problem,) = list_problems("nas-off", delay_response(STORAGES, 60), tool="list_storage")
-    assert problem.endswith('network storage "nas". Run pvesm status on pve.')
+    assert problem.endswith(SAFE_ADVICE)
 
 
 def test_an_inactive_storage_concerns_a_machine_with_an_iso_on_it(list_problems):
@@ -195,12 +200,12 @@ def test_a_node_whose_storages_hang_is_not_asked_for_its_isos_too(monkeypatch):
     notes = new_client().get_all_machines(name="101").notes
     (problem,) = (note for note in notes if "may be hanging" in note)
     assert 'network storage "nas"' in problem
-    assert len(cluster.requests_to(STORAGES)) == 2  # the second confirms the timeout
+    assert len(cluster.requests_to(STORAGES)) == 1
 
 
 def test_a_timeout_may_concern_a_directory_because_it_can_be_a_network_mount(list_problems):
     (problem,) = list_problems("nas-off", set_storage("local-lvm", type="dir"), name="100")
-    assert 'This may concern storage "local-lvm"' in problem
+    assert 'Likely candidates: directory storage "local-lvm"' in problem
 
 
 def test_older_figures_of_the_default_storage_do_not_hide_a_full_root_disk(list_problems):

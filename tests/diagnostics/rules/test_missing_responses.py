@@ -16,7 +16,7 @@ from src.settings import Settings
 from src.transport.endpoints import RESOURCES
 from src.transport.failover import open_reader
 from tests.support.backup_nights import add_failed_backup, build_backup_recording
-from tests.support.faults import silence_guest_agent
+from tests.support.faults import delay_response, silence_guest_agent
 from tests.support.overrides import set_machine, set_resource, set_response, set_row, set_vm_disks
 from tests.support.replay import ENVIRON, Replay, normalize_path
 from tests.support.scenarios import NOW
@@ -330,12 +330,16 @@ HA_ON_TWO_VOTES = (
     VM_100_MANAGED_BY_HA,
 )
 SILENT_PVESTATD = set_row("/nodes", "node", "pve2", status="unknown")
+SLOW_STORAGE_LIST = delay_response("/nodes/pve1/storage", 20)
 SCENARIOS = {
     "nodes": NODE_PROBLEMS,
     "guests": GUEST_PROBLEMS,
     "backups": BACKUP_PROBLEMS,
     "quorum": [build_problem("CRITICAL", [], ["NO QUORUM"], *LOST_QUORUM)],
-    "pvestatd": [build_problem("WARNING", ["pve2"], ["pvestatd"], SILENT_PVESTATD)],
+    "pvestatd": [
+        build_problem("WARNING", ["pve2"], ["status pvestatd"], SILENT_PVESTATD),
+        build_problem("WARNING", ["pve1"], ["may be hanging"], SLOW_STORAGE_LIST),
+    ],
     "two votes": [build_problem("NOTICE", [], ["only two votes"], *HA_ON_TWO_VOTES)],
 }
 

@@ -1,0 +1,148 @@
+"""Tell from pvestatd's reports whether a node's storages respond, without touching them.
+
+Every 10 s, pvestatd reports the node's uptime, then its guests, and then measures its storages with
+the same code as a storage list. If a storage hangs, the reported uptime therefore stands still.
+"""
+
+from collections.abc import Collection
+from typing import Protocol, TypeVar
+
+from ..text.times import MINUTE
+from .connection import STORAGE_LIST_PATH
+from .endpoint import Endpoint
+from .endpoints import NODE_STATUS, NODES, ResourceRow
+from .storage_config import (
+    CLUSTER_STORAGE,
+    DEFAULT_STORAGE,
+    DIRECTORY_TYPES,
+    STORAGE_CONFIGS,
+    is_touched_by,
+    parse_pool,
+)
+from .values import parse_int, parse_rows
+
+T = TypeVar("T")
+
+MAX_ROUND_SECONDS = 30  # a storage list that takes longer gets no response either
+REPORT_LIFETIME = 5 * MINUTE  # after that, the node, its guests and its storages are "unknown"
+MAX_UPTIME_BEFORE_FIRST_REPORT = 3 * MINUTE
+# Proxmox accesses these without first checking that a server responds, as it does for nfs and cifs.
+UNCHECKED_MOUNT_TYPES = (*DIRECTORY_TYPES, "cephfs")
+PATHS_THAT_SCAN_LVM = ("/disks/list", "/disks/lvm", "/disks/lvmthin")
+
+
+def _parse_service_state(services: object) -> str:
+    states = {row.get("service"): row.get("active-state") for row in parse_rows(services)}
+    return states.get("pvestatd") or ""
+
+
+# The health checks cache this path for too long to tell a hang from a stop.
+SERVICE_STATE = Endpoint("nodes/{node}/services", parse=_parse_service_state)
+
+
+class Peek(Protocol):
+    """The signature of `ClusterReader.peek`."""
+
+    def __call__(self, endpoint: Endpoint[T], node: str = "") -> T | None: ...
+
+
+class Pvestatd:
+    """What the responses of one tool call show about each node's pvestatd."""
+
+    def __init__(self, peek: Peek, call_start: float) -> None:
+        self._peek = peek
+        self._call_start = call_start  # on the monotonic clock; no response is older
+
+    def probe_starting(self, node: str) -> bool:
+        """Whether a node has booted so recently that no report is due yet."""
+        return 0 < self._fetch_live_uptime(node) < MAX_UPTIME_BEFORE_FIRST_REPORT
+
+    def probe_late(self, node: str) -> bool:
+        """Whether /cluster/resources still shows a report that is older than one round."""
+        return (self._fetch_report_age(node) or 0) > MAX_ROUND_SECONDS
+
+    def probe_stalled(self, node: str) -> bool:
+        """Whether pvestatd's report is overdue, although the service is not known to be stopped."""
+        is_overdue = self._probe_expired(node) or self.probe_late(node)
+        return is_overdue and self._peek(SERVICE_STATE, node) not in ("inactive", "failed")
+
+    def probe_finished_round_since(self, node: str, moment: float) -> bool:
+        """Whether pvestatd has measured all storages since a time on the monotonic clock.
+
+        The first report after that time proves nothing, because its round may hang afterwards.
+        """
+        is_online = self._fetch_node_row(node).get("status") == "online"
+        if not is_online or self._probe_expired(node) or self.probe_late(node):
+            return False
+        age = self._fetch_report_age(node)
+        report_time = self._call_start - (REPORT_LIFETIME if age is None else age)
+        return report_time > moment + MAX_ROUND_SECONDS
+
+    def probe_would_hang(self, node: str, path: str) -> bool:
+        """Whether a request would touch a storage on which pvestatd may be hanging."""
+        if STORAGE_LIST_PATH.search(path):
+            contents = (row.get("content", "").split(",") for row in self.fetch_suspects(node))
+            return any(is_touched_by(path, content) for content in contents)
+        if path.endswith(PATHS_THAT_SCAN_LVM) and self._probe_expired(node):
+            types = {row.get("plugintype") for row in self.fetch_suspects(node)}
+            return not types.isdisjoint(("lvm", "lvmthin"))
+        return False  # zpool normally answers even for a suspended pool, and names the cause
+
+    def fetch_suspects(self, node: str) -> list[ResourceRow]:
+        """Return the storages on which pvestatd may be hanging, or [] if it does not hang.
+
+        These are the storages that can be on a dead mount. Without one, all storages are suspects,
+        but only once the report has expired: a round has taken 3 minutes on an overloaded node.
+        """
+        storages = self._fetch_storage_rows(node)
+        mounts = [row for row in storages if may_be_mount(row["storage"], row.get("plugintype"))]
+        has_expired = self._probe_expired(node)
+        if not ((mounts or has_expired) and self.probe_stalled(node)):
+            return []
+        on_zfs = self._fetch_names_on_zfs()
+        if suspects := [row for row in mounts if row["storage"] not in on_zfs]:
+            return suspects
+        return storages if has_expired and self._peek(SERVICE_STATE, node) == "active" else []
+
+    def _fetch_names_on_zfs(self) -> set[str]:
+        configs = self._peek(STORAGE_CONFIGS) or []
+        pools = {parse_pool(config) for config in configs if config.get("type") == "zfspool"}
+        return {config["storage"] for config in configs if parse_pool(config) in pools}
+
+    def _probe_expired(self, node: str) -> bool:
+        """Whether pvestatd has not finished a round for REPORT_LIFETIME."""
+        is_unknown = self._fetch_node_row(node).get("status") == "unknown"
+        is_missing = is_unknown or lacks_storage_report(self._fetch_storage_rows(node))
+        return is_missing and not self.probe_starting(node)
+
+    def _fetch_report_age(self, node: str) -> int | None:
+        """Return the seconds since the last report. Both uptimes need Sys.Audit."""
+        reported = parse_int(self._fetch_node_row(node).get("uptime"))
+        if not (reported and (live := self._fetch_live_uptime(node))):
+            return None
+        return max(live - reported, 0)  # after a boot, the old uptime stays for some seconds
+
+    def _fetch_live_uptime(self, node: str) -> int:
+        status = self._peek(NODE_STATUS, node) or {}
+        return parse_int(status.get("uptime")) or 0
+
+    def _fetch_node_row(self, node: str) -> ResourceRow:
+        return next((row for row in self._peek(NODES) or [] if row["node"] == node), ResourceRow())
+
+    def _fetch_storage_rows(self, node: str) -> list[ResourceRow]:
+        rows = self._peek(CLUSTER_STORAGE) or []
+        return [row for row in rows if row["type"] == "storage" and row["node"] == node]
+
+
+def may_be_mount(name: str, storage_type: str | None) -> bool:
+    """Whether a storage can be on a network mount that hangs a request when its server is gone."""
+    return storage_type in UNCHECKED_MOUNT_TYPES and name != DEFAULT_STORAGE
+
+
+def lacks_storage_report(rows: Collection[ResourceRow]) -> bool:
+    """Whether none of a node's storage rows has figures, not even that of its root disk.
+
+    A pvestatd that is restarted during a hang reports the node once more, but no storage.
+    """
+    has_default = any(row["storage"] == DEFAULT_STORAGE for row in rows)
+    return has_default and len(rows) > 1 and all(row.get("status") == "unknown" for row in rows)

@@ -1,0 +1,74 @@
+"""Test what is reported on a real host whose NAS is gone. See tests/recordings/lost-nas."""
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.overrides import set_response, set_storage
+from tests.support.periods import build_recorded_call, list_section, replay_state
+
+
+@pytest.fixture
+def replay(monkeypatch):
+    return lambda state, *args, **call: replay_state(
+        monkeypatch, f"lost-nas/{state}", *args, **call
+    )
+
+
+@pytest.mark.parametrize("position", [0, 1], ids=["overview", "list_storage"])
+def test_the_directories_that_may_hang_are_named_with_their_paths(replay, position):
+    problems = list_section(replay("fstab-nfs-gone", position), "Problems")
+    assert (
+        "WARNING: The status report of pvestatd is overdue on pve, so a storage may be hanging. "
+        'Likely candidates: directory storages "synology" at "/mnt/synology", "usb" at "/mnt/usb". '
+        "Storage figures are old or missing until pvestatd reports again, because requesting them "
+        "could block logins to Proxmox. Check the storage's server or disk. Run journalctl -k on "
+        "pve."
+    ) in problems
+
+
+@pytest.mark.parametrize("state", ["fstab-nfs-gone", "workers-stuck", "grey"])
+def test_no_next_step_touches_a_dead_mount(replay, state):
+    problems = " ".join(replay(state, tool="list_infrastructure").data["attention"])
+    assert "may be hanging" in problems
+    assert "pvesm" not in problems
+    assert "list_storage" not in problems
+
+
+@pytest.mark.parametrize(("state", "name"), [("nfs-gone", "nas"), ("cifs-off", "smb")])
+def test_list_storage_names_a_share_that_is_off(replay, state, name):
+    storages = {row["storage"]: row for row in replay(state, 1).data["storages"]}
+    assert storages[name]["active"] is False
+    assert storages["usb"]["active"] is True
+
+
+def test_uptimes_that_stand_still_show_no_restart(replay):
+    assert "restarted without" not in replay("workers-stuck").text
+
+
+def test_a_machine_of_unknown_status_is_not_called_stopped(replay):
+    text = replay("grey").text
+    assert "stopped now" not in text
+    assert "status unknown" in text
+
+
+def test_pvestatd_is_given_time_after_a_boot(replay):
+    text = replay("booting").text
+    assert "pvestatd" not in text
+    assert "may be hanging" not in text
+    later = set_response("/nodes/pve/status", {"uptime": 200})
+    assert "Run systemctl status pvestatd" in replay("booting", 0, later).text
+
+
+def test_a_list_of_machines_does_not_ask_about_an_unavailable_share(monkeypatch):
+    """VM 101 has its ISO on the share, and has failed to start because of that."""
+    scenario = build_recorded_call(
+        "lost-nas/nas-late-up",
+        -1,
+        set_storage("nas", content="iso", active=0, status="unknown"),
+    )
+    cluster = ChangingCluster(scenario.recorded)
+    cluster.start(monkeypatch)
+    notes = " ".join(new_client().get_all_machines(name="101").notes)
+    assert 'Storage "nas" (nfs) is inactive' in notes
+    assert "Start of VM 101 (db) failed" in notes
+    assert len(cluster.requests_to("/nodes/pve/storage")) == 1  # for guest disks

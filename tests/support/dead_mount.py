@@ -1,0 +1,87 @@
+"""A replayed host with three pvedaemon workers, and a directory storage on a mount that can die."""
+
+import re
+from copy import deepcopy
+
+from tests.support.changing_cluster import ChangingCluster
+from tests.support.periods import build_recorded_call
+
+ROUND_SECONDS = 10
+REPORT_LIFETIME = 300
+UPTIME = 3000
+TIMEOUT = {"status": 596, "reason": "Connection timed out", "seconds": 30}
+PVEDAEMON_PATH = re.compile(r"/nodes/\w+/(storage|disks|services|qemu$|lxc$)")
+LISTS_WITH_BACKUPS = r"/storage(\?content=backup)?$"
+
+
+class DeadMountHost(ChangingCluster):
+    """The host of lost-nas/nas-late-up. It never gets a hung worker back.
+
+    `hung` has the path of each request that took a worker.
+    """
+
+    def __init__(self, *overrides):
+        super().__init__(build_recorded_call("lost-nas/nas-late-up", -1, *overrides).recorded)
+        self.hung = []
+        self.service_state = "active"
+        self.shows_uptime = True
+        self.recover()
+
+    def fail(self, paths=LISTS_WITH_BACKUPS, response=TIMEOUT, stalls_pvestatd=True):
+        """Let requests hang. pvestatd reports the node once more, and then hangs too."""
+        self.hanging_paths = paths
+        self.response = response
+        if stalls_pvestatd:
+            self.storage_report = self._find_current_round()
+            self.node_report = self.storage_report + ROUND_SECONDS
+
+    def recover(self):
+        self.hanging_paths = None
+        self.node_report = self.storage_report = float("inf")  # the last ones
+
+    def stop_pvestatd(self, state="inactive"):
+        self.service_state = state
+        self.node_report = self.storage_report = self._find_current_round()
+
+    def restart_pvestatd(self):
+        self.node_report = self.clock.now
+
+    def _find_current_round(self):
+        return int(self.clock.now) // ROUND_SECONDS * ROUND_SECONDS
+
+    def send(self, request, *, timeout):
+        path = request.url.partition("/api2/json")[2]
+        self._failure = None
+        if PVEDAEMON_PATH.match(path):
+            if len(self.hung) == 3:
+                self._failure = TIMEOUT
+            elif self.hanging_paths and re.search(self.hanging_paths, path):
+                self.hung.append(path)
+                self._failure = self.response
+        return super().send(request, timeout=timeout)
+
+    def _look_up_get(self, path):
+        if self._failure:
+            return self._failure, 0
+        entry, age = super()._look_up_get(path)
+        if not re.match("/nodes$|/nodes/pve/(status|services)|/cluster/resources", path):
+            return entry, age
+        data = deepcopy(entry["data"])
+        if isinstance(data, dict):
+            data["uptime"] = UPTIME + int(self.clock.now)
+        else:
+            for row in data:
+                self._update_row(row)
+        return {"status": 200, "data": data}, 0
+
+    def _update_row(self, row):
+        if row.get("service") == "pvestatd":
+            row["active-state"] = self.service_state
+        if row.get("type") == "node" and self.shows_uptime:
+            row["uptime"] = UPTIME + int(min(self.node_report, self._find_current_round()))
+        elif row.get("type") == "node":
+            del row["uptime"]
+        report = self.storage_report if row.get("type") == "storage" else self.node_report
+        if "type" in row and self.clock.now - report > REPORT_LIFETIME:
+            row["status"] = "unknown"
+            row.pop("uptime", None)

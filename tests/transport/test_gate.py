@@ -1,0 +1,222 @@
+"""Test that a dead mount or disk cannot make the server use up the workers that logins need."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from operator import methodcaller
+
+import pytest
+from aiohttp import web
+
+from src.client import ProxmoxClient
+from src.models import ProxmoxError
+from src.settings import Settings
+from tests.support.changing_cluster import new_client
+from tests.support.dead_mount import TIMEOUT, DeadMountHost
+from tests.support.faults import delay_response
+from tests.support.overrides import set_storage
+from tests.support.patience.lifted_timeouts import STOPPED_CLOCK
+from tests.support.replay import ENVIRON
+
+STORAGES = "/nodes/pve/storage"
+CALLS = [
+    methodcaller("get_overview"),
+    methodcaller("get_all_storage"),
+    methodcaller("get_all_machines"),
+    methodcaller("get_all_machines", name="101"),
+    methodcaller("get_all_machines", node="pve"),
+]
+DROPPED = {"status": 0, "error": ""}
+NO_DIRECTORY = set_storage("usb", type="lvm")
+
+
+@pytest.fixture
+def start_host(monkeypatch):
+    def start_host(*overrides):
+        host = DeadMountHost(*overrides)
+        host.start(monkeypatch)
+        return host
+
+    return start_host
+
+
+def is_read_live(client):
+    return all(storage.active for storage in client.get_all_storage().storages)
+
+
+def warns_of_hang(client):
+    return any("may be hanging" in line for line in client.get_overview().attention)
+
+
+@pytest.mark.parametrize(
+    "response",
+    [TIMEOUT, {"status": 200, "hangs": True}, DROPPED],
+    ids=["596", "timeout", "dropped"],
+)
+def test_an_outage_costs_one_worker_and_the_server_recovers(start_host, response):
+    host = start_host()
+    client = new_client()
+    host.fail(response=response)
+    for pause in (0, 12, 200):
+        for call in CALLS:
+            call(client)
+            host.clock.sleep(pause)
+    for call in CALLS:
+        call(new_client())
+    assert host.hung == [STORAGES]
+    assert warns_of_hang(client)
+
+    host.recover()
+    host.clock.sleep(10)
+    assert is_read_live(client)
+    assert not warns_of_hang(client)
+
+
+def test_simultaneous_calls_cost_one_worker(start_host):
+    host = start_host()
+    client = new_client()
+    host.fail("/storage($|[?])")
+    for future in [host.clock.submit(call, client) for call in CALLS]:
+        future.result()
+    assert host.hung == [STORAGES]
+
+
+@pytest.mark.parametrize("drops_connection", [False, True])
+def test_real_threads_send_one_list_and_do_not_retry_it(
+    sample_cluster, configured, drops_connection, monkeypatch
+):
+    monkeypatch.setattr("src.transport.reader.time", STOPPED_CLOCK)  # so no new round is seen
+    monkeypatch.setattr("src.transport.gate.time", STOPPED_CLOCK)
+    hung = []
+
+    async def hang(request):
+        hung.append(request.path_qs)
+        await asyncio.sleep(0.2)
+        if drops_connection:
+            request.transport.abort()
+        return web.Response(status=596, reason="Connection timed out")
+
+    sample_cluster.raw["/nodes/pve1/storage"] = hang
+    client = ProxmoxClient()
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(lambda call: call(client), CALLS[:4]))
+    assert len(hung) == 1
+
+
+@pytest.mark.parametrize("seconds", [45, 305, 900])
+def test_a_new_server_does_not_touch_the_storage_on_which_pvestatd_hangs(start_host, seconds):
+    host = start_host()
+    host.fail()
+    host.clock.sleep(seconds)
+    for call in CALLS:
+        call(new_client())
+    for node in ("pve", "localhost"):
+        with pytest.raises(ProxmoxError, match="The request was not sent"):
+            new_client().get_storage_status(node)
+    assert host.hung == []
+    assert host.requests_to(STORAGES)  # the storages for guest disks are still read
+    assert warns_of_hang(new_client())
+
+
+def test_another_url_gets_no_second_list(start_host):
+    host = start_host()
+    host.fail()
+    urls = "https://pve1.example.com:8006,https://pve2.example.com:8006"
+    client = ProxmoxClient(Settings.parse(ENVIRON | {"PROXMOX_URL": urls}))
+    for url in urls.split(","):
+        client.api.route.prefer(url)
+        client.get_overview()
+    assert host.hung == [STORAGES]
+
+
+def test_the_report_of_a_restarted_pvestatd_is_no_recovery(start_host):
+    host = start_host()
+    client = new_client()
+    host.fail()
+    client.get_overview()
+    host.clock.sleep(600)
+    host.restart_pvestatd()
+    assert not any("inactive" in line for line in client.get_overview().attention)
+    assert warns_of_hang(new_client())
+    assert host.hung == [STORAGES]
+
+
+@pytest.mark.parametrize(("state", "seconds"), [("inactive", 100), ("failed", 900)])
+def test_storages_are_read_live_while_pvestatd_is_stopped(start_host, state, seconds):
+    host = start_host()
+    client = new_client()
+    client.get_overview()  # caches the services
+    host.stop_pvestatd(state)
+    host.clock.sleep(seconds)
+    assert is_read_live(client)
+    assert not warns_of_hang(client)
+
+
+def test_stopping_pvestatd_does_not_allow_a_second_list(start_host):
+    host = start_host()
+    client = new_client()
+    host.fail()
+    client.get_all_storage()
+    host.stop_pvestatd()
+    host.clock.sleep(900)
+    assert warns_of_hang(client)
+    assert host.hung == [STORAGES]
+
+
+@pytest.mark.parametrize("is_pvestatd_stopped", [False, True])
+def test_a_dropped_connection_does_not_silence_a_healthy_node(start_host, is_pvestatd_stopped):
+    host = start_host()
+    client = new_client()
+    host.fail(response=DROPPED, stalls_pvestatd=False)
+    assert not warns_of_hang(client)
+    host.recover()
+    if is_pvestatd_stopped:
+        host.stop_pvestatd()
+    host.clock.sleep(61 if is_pvestatd_stopped else 41)
+    assert is_read_live(client)
+
+
+def test_without_uptimes_only_a_node_that_stays_online_has_recovered(start_host):
+    host = start_host()
+    host.shows_uptime = False
+    client = new_client()
+    host.fail()
+    for _ in range(5):
+        client.get_all_storage()
+        host.clock.sleep(90)
+    assert host.hung == [STORAGES]
+    host.recover()
+    assert is_read_live(client)
+
+
+def test_list_storage_waits_for_the_slow_list_of_the_overview(start_host):
+    host = start_host(delay_response(STORAGES, 25))
+    client = new_client()
+    assert warns_of_hang(client)
+    assert is_read_live(client)
+    assert len(host.requests_to(STORAGES)) == 1
+
+
+def test_a_disk_that_blocks_lvm_leaves_a_worker_for_logins(start_host):
+    host = start_host(NO_DIRECTORY)
+    client = new_client()
+    host.fail("/storage($|[?])|/disks/l")
+    for call in CALLS:
+        call(client)
+        host.clock.sleep(100)
+    for call in CALLS:
+        call(new_client())
+    assert host.hung == ["/nodes/pve/disks/lvmthin", STORAGES]
+
+    host.recover()
+    host.clock.sleep(10)
+    assert not any("disk health" in line for line in client.get_overview().not_seen)
+
+
+def test_a_hanging_pool_is_queried_once(start_host):
+    host = start_host()
+    client = new_client()
+    host.fail("/disks/zfs")
+    for call in CALLS:
+        call(client)
+        host.clock.sleep(100)
+    assert host.hung == ["/nodes/pve/disks/zfs"]
