@@ -36,7 +36,7 @@ def fetch_stop_details(selection: Selection) -> Details:
     timeframes = list(REACH_BY_TIMEFRAME) if selection.is_detailed else []
     stops = fetch_last_stops(history, stopped, timeframes)
     for stop in stops:
-        _add_stop(details, history, stop)
+        _add_stop(details, selection, stop)
         if selection.is_detailed:
             _add_failed_start(details, history, stop)
     unexplained = join_truncated(
@@ -52,12 +52,13 @@ def fetch_stop_details(selection: Selection) -> Details:
     return details
 
 
-def _add_stop(details: Details, history: TaskHistory, stop: Stop) -> None:
+def _add_stop(details: Details, selection: Selection, stop: Stop) -> None:
+    history = selection.history
     reader = history.reader
     machine = stop.machine
     is_booting = probe_booting(history, machine.node)
     cause = join_present(
-        explain_stop(reader, stop),
+        explain_stop(reader, stop, reads_log=selection.has_few_machines),
         is_booting and f"{machine.node} is still starting its machines",
         separator="; ",
     )

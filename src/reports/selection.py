@@ -124,4 +124,11 @@ class Selection:
             nodes = {node}
             topic = Topic.NODE
         snapshot = (self.all_machines, self.history)
-        return RuleContext(self.reader, nodes, topic, machines, snapshot=snapshot)
+        return RuleContext(
+            self.reader,
+            nodes,
+            topic,
+            machines,
+            snapshot=snapshot,
+            has_few_machines=self.has_few_machines,
+        )

@@ -137,6 +137,9 @@ def test_each_invalid_setting_is_reported_with_its_fix(monkeypatch: Patch, tmp_p
     with monkeypatch.context() as patch:
         patch.setattr(os, "getpid", lambda: 1)
         add("no .env in a container")
+        for name, value in (VALID_SETTINGS | {TOKEN_SECRET: ""}).items():
+            patch.setenv(name, value)
+        add("--env-file without the secret")
     env_file = tmp_path / ".env"
     env_file.write_bytes((PROJECT / ".env.example").read_bytes())
     add("an unedited .env.example")

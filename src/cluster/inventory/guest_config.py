@@ -203,16 +203,19 @@ def parse_config(config: Row) -> GuestConfig:
         networks=tuple(_format_network(row) for row in interfaces if "bridge" in row),
         has_snapshots="parent" in config,
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
-        bind_mounts=_parse_bind_mounts(config) + [mount.name for mount in lxc_mounts],
+        bind_mounts=_parse_bind_mounts(config)
+        + [mount.name for mount in lxc_mounts if mount.kind is DeviceKind.DIRECTORY],
         device_options=device_options,
     )
 
 
 def _parse_bind_mounts(config: Row) -> list[str]:
     """Return the host paths of a container's mount points, even of those marked as shared."""
-    mount_points = (_parse_properties(config[o]) for o in config if re.fullmatch(r"mp\d+", o))
+    mount_points = (
+        _parse_properties(config[o]) for o in sorted(config) if re.fullmatch(r"mp\d+", o)
+    )
     sources = (mount_point.get("") or mount_point.get("volume", "") for mount_point in mount_points)
-    return [source for source in sources if source.startswith("/")]
+    return [s for s in sources if s.startswith("/") and not s.startswith("/dev/")]
 
 
 def _parse_lxc_mounts(config: Row) -> list[Device]:

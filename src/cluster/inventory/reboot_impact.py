@@ -1,17 +1,21 @@
 """Predict how rebooting a node would affect its machines."""
 
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from enum import Enum, auto
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
-from ...models import Machine
+from ...models import Machine, Storage
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.endpoints import HA_STATUS, PERMISSIONS
 from ...transport.reader import ClusterReader
+from .bind_mounts import fetch_needed_storages, fetch_storage_mounts
 from .ceph import CEPH_STATUS
 from .guest_config import GuestConfig
 from .ha_rules import HA_RULES
-from .storages import fetch_node_storages, has_run_out, list_node_storages
+from .shared_space import build_root_disk
+from .storage_status import fetch_storage_statuses
+from .storages import has_run_out, list_node_storages
 from .thin_pools import fetch_storages_on_thin_pool, fetch_thin_pools, fetch_untraced_thin_storages
 from .votes import COROSYNC_NODES, QDEVICE
 
@@ -44,7 +48,10 @@ class RebootOutcome(Enum):
 
     IS_LOCKED = auto()  # the node does not start a locked machine
     LACKS_STORAGE = auto()  # a storage that it needs is unavailable
-    MAY_NOT_START = auto()  # it has a disk on a thin pool that is full or has failed
+    HAS_BROKEN_POOL = auto()  # it has a disk on a thin pool that is full or has failed
+    HAS_FULL_ROOT_DISK = auto()  # its node cannot write tasks
+    MAY_LACK_STORAGE = auto()  # a storage that it needs may be hanging
+    HAS_EMPTY_MOUNT = auto()  # the storage of a bind mount is unavailable, but it may start
     LOSES_POWER = auto()  # it is paused or frozen, so it cannot shut down
     RESTARTS = auto()
     GOES_DOWN = auto()  # whether it starts again is unknown
@@ -61,71 +68,96 @@ OUTCOME_BY_RUNNING_AND_ONBOOT = {  # None means that `onboot` is unknown
 }
 
 
-def fetch_predicted_reboot_outcomes(
-    reader: ClusterReader,
-    node: str,
-    machines: list[Machine],
-    configs: GuestConfigs,
-) -> tuple[dict[RebootOutcome, list[Machine]], list[str]]:
-    """Predict what would happen to each machine if its node were rebooted.
+class Prediction(NamedTuple):
+    """An outcome for one machine, with the storages that cause it."""
 
-    Returns the machines grouped by outcome, and the names of the unavailable storages that would
-    prevent machines from starting.
-    """
-    missing = _fetch_missing_storages(reader, node, configs)
-    on_broken_pool = _fetch_ids_on_broken_thin_pools(reader, node, configs)
-    outcomes: dict[RebootOutcome, list[Machine]] = {outcome: [] for outcome in RebootOutcome}
+    outcome: RebootOutcome
+    machine: Machine
+    storages: Collection[str] = ()
+
+
+class _StorageTrouble(NamedTuple):
+    """What is wrong with a node's storages. The sets hold their names."""
+
+    missing: set[str]
+    on_broken_pool: set[str]
+    hanging: set[str]
+    is_root_disk_full: bool
+
+
+def fetch_reboot_predictions(
+    reader: ClusterReader, node: str, machines: list[Machine], configs: GuestConfigs
+) -> Iterator[Prediction]:
+    """Predict what would happen to each machine if its node were rebooted."""
+    trouble = _fetch_storage_trouble(reader, node, configs)
     for machine in machines:
-        onboot = configs[machine.vm_id].starts_at_boot if machine.vm_id in configs else None
+        config = configs.get(machine.vm_id)
+        onboot = config.starts_at_boot if config else None
+        obstacle = _fetch_obstacle(reader, machine, config, trouble) if config else None
         if machine.trouble:
-            outcomes[RebootOutcome.LOSES_POWER].append(machine)
+            yield Prediction(RebootOutcome.LOSES_POWER, machine)
         # Before a node starts its machines, Proxmox removes the locks of backups.
         if onboot and machine.lock_without_task and machine.lock != "backup":
-            outcomes[RebootOutcome.IS_LOCKED].append(machine)
+            yield Prediction(RebootOutcome.IS_LOCKED, machine)
         elif machine.managed:
-            if machine.runs and machine.vm_id in on_broken_pool:
-                outcomes[RebootOutcome.MAY_NOT_START].append(machine)
-        elif onboot and missing[machine.vm_id]:
-            outcomes[RebootOutcome.LACKS_STORAGE].append(machine)
-        elif onboot and machine.vm_id in on_broken_pool:
-            outcomes[RebootOutcome.MAY_NOT_START].append(machine)
+            if machine.runs and obstacle:
+                yield obstacle
+        elif onboot and obstacle:
+            yield obstacle
         elif onboot and machine.status == "unknown":
-            outcomes[RebootOutcome.STARTS_FROM_UNKNOWN].append(machine)
+            yield Prediction(RebootOutcome.STARTS_FROM_UNKNOWN, machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
-            outcomes[outcome].append(machine)
-    blocked = outcomes[RebootOutcome.LACKS_STORAGE]
-    return outcomes, sorted({storage for machine in blocked for storage in missing[machine.vm_id]})
+            yield Prediction(outcome, machine)
 
 
-def _fetch_missing_storages(
+def _fetch_obstacle(
+    reader: ClusterReader, machine: Machine, config: GuestConfig, trouble: _StorageTrouble
+) -> Prediction | None:
+    """Return the most serious way in which the storages would affect a machine's start."""
+    mounts = fetch_storage_mounts(reader, machine.node, config)
+    mounted = {mount.storage for mount in mounts}
+    required = config.required_storages | {m.storage for m in mounts if m.is_required}
+    missing = set() if machine.managed else trouble.missing  # HA may start it on another node
+    if names := required & missing:
+        return Prediction(RebootOutcome.LACKS_STORAGE, machine, names)
+    if trouble.on_broken_pool.intersection(config.storages):
+        return Prediction(RebootOutcome.HAS_BROKEN_POOL, machine)
+    if trouble.is_root_disk_full:
+        return Prediction(RebootOutcome.HAS_FULL_ROOT_DISK, machine)
+    if names := required & trouble.hanging:
+        return Prediction(RebootOutcome.MAY_LACK_STORAGE, machine, names)
+    if names := mounted & (missing | trouble.hanging):
+        return Prediction(RebootOutcome.HAS_EMPTY_MOUNT, machine, names)
+    return None
+
+
+def _fetch_storage_trouble(
     reader: ClusterReader, node: str, configs: GuestConfigs
-) -> dict[int, set[str]]:
-    """Return each machine's required storages that are unavailable on `node`, by vm_id."""
-    storages = (s for s in fetch_node_storages(reader, [node]) if s.nodes[0] == node)
-    is_usable = {storage.storage: storage.active is not False for storage in storages}
+) -> _StorageTrouble:
+    (status,) = fetch_storage_statuses(reader, [node])
+    needed = {name for c in configs.values() for name in fetch_needed_storages(reader, node, c)}
+    is_usable = {storage.storage: storage.active is not False for storage in status.storages}
     # A storage that a complete list lacks has been removed. An empty list is a failed request.
     may_be_hidden = not is_usable or reader.probe_lacks_privilege("/storage", "Datastore.Audit")
-    return {
-        vm_id: {name for name in config.required_storages if not is_usable.get(name, may_be_hidden)}
-        for vm_id, config in configs.items()
-    }
+    candidates = status.shares + status.mounts or status.unanswered or []
+    return _StorageTrouble(
+        missing={name for name in needed if not is_usable.get(name, may_be_hidden)},
+        on_broken_pool=_fetch_names_on_broken_thin_pools(reader, node, status.storages),
+        hanging=set() if status.is_slowed_by_inactive_storage else {s.storage for s in candidates},
+        is_root_disk_full=has_run_out(build_root_disk(reader.nodes[node], status.storages)),
+    )
 
 
-def _fetch_ids_on_broken_thin_pools(
-    reader: ClusterReader, node: str, configs: GuestConfigs
-) -> set[int]:
-    """Return the machines with a disk on a thin pool that is full or has failed."""
-    storages = fetch_node_storages(reader, [node])
+def _fetch_names_on_broken_thin_pools(
+    reader: ClusterReader, node: str, storages: list[Storage]
+) -> set[str]:
+    """Name the storages on a thin pool that is full or has failed."""
     broken = list_node_storages(s for s in storages if s.type == "lvmthin" and has_run_out(s))
     for pool in fetch_thin_pools(reader, [node]):
         if pool.has_failed:
             broken += fetch_storages_on_thin_pool(reader, pool)
             broken += fetch_untraced_thin_storages(reader, node)
-    return {
-        vm_id
-        for vm_id, config in configs.items()
-        if any((node, storage) in broken for storage in config.storages)
-    }
+    return {name for _, name in broken}
 
 
 def probe_ha_ignores_machines(reader: ClusterReader) -> bool:

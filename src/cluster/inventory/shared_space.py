@@ -12,11 +12,13 @@ from ...transport.values import parse_int
 from .ceph import CEPH_POOLS, fetch_ceph_host
 from .ceph_storages import CEPH_TYPES, fetch_ceph_pools_by_storage
 from .disks import ZFS_POOLS
+from .parsing import parse_node
 
 # The types that can share a file system, and those that can be on a node's ZFS pool. "" stands for
 # a node's root disk.
 FILE_STORAGE_TYPES = {"", "dir", "btrfs", "nfs", "cifs", "cephfs", "pbs"}
 ZFS_STORAGE_TYPES = {"", "dir", "zfspool"}
+ROOT_DISK = "root disk"  # as a storage name; every start writes its task log there
 # The installer puts the root disk and the storage "local" on this pool.
 ROOT_POOL = "rpool"
 DEFAULT_STORAGE_PATH = "/var/lib/vz"
@@ -47,6 +49,20 @@ def find_default_storage_on_root_disk(node: ResourceRow, storages: list[Storage]
         if storage.storage == DEFAULT_STORAGE and storage.nodes == [node["node"]]:
             return storage if storage.total == parse_int(node.get("maxdisk")) else None
     return None
+
+
+def build_root_disk(row: ResourceRow, storages: list[Storage], are_fresh: bool = False) -> Storage:
+    """Return a node's root file system as a Storage whose `type` is empty.
+
+    If the storage "local" is on the root disk, the higher of their two usages counts, because
+    either can be outdated. If the `storages` are fresh, that of "local" counts.
+    """
+    node = parse_node(row)
+    local = find_default_storage_on_root_disk(row, storages)
+    used = max(node.disk_used or 0, local.used or 0) if local else node.disk_used
+    if local and local.active and are_fresh:
+        used = local.used
+    return Storage(storage=ROOT_DISK, type="", nodes=[node.node], used=used, total=node.disk_total)
 
 
 def is_on_root_disk(storage: Storage, node: ResourceRow, storages: list[Storage]) -> bool:
@@ -144,7 +160,7 @@ def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[
     name = parse_pool(config)
     if storage.type == "zfspool":
         return name or f"pool of {storage.storage}"
-    if _probe_fits_in_pool(reader, storage, name):
+    if probe_fits_in_pool(reader, storage, name):
         return name
     datasets = [s for s in storages if s.type == "zfspool" and s.nodes == storage.nodes]
     is_from_installer = not storage.type or config.get("path") == DEFAULT_STORAGE_PATH
@@ -166,10 +182,10 @@ def _probe_on_root_pool(reader: ClusterReader, storage: Storage, datasets: list[
         if fetch_zfs_pool_name(reader, dataset, []) == ROOT_POOL
     ]
     is_similar = min(differences, default=0) <= MAX_FREE_SPACE_DRIFT
-    return is_similar and _probe_fits_in_pool(reader, storage, ROOT_POOL)
+    return is_similar and probe_fits_in_pool(reader, storage, ROOT_POOL)
 
 
-def _probe_fits_in_pool(reader: ClusterReader, storage: Storage, name: str) -> bool:
+def probe_fits_in_pool(reader: ClusterReader, storage: Storage, name: str) -> bool:
     """Whether a storage's node has this pool, and the storage has no more free space than it."""
     for row in reader.fetch_list(ZFS_POOLS, storage.nodes[0]):
         if row.get("name") == name:

@@ -28,12 +28,14 @@ class StorageStatus(NamedTuple):
     Attributes:
         unanswered: The storages of a list that timed out or was withheld. One may be hanging.
         is_withheld: No list was sent, because pvestatd or an earlier list hangs.
+        was_dropped: The list was lost with its connection, which is no sign of a hang.
     """
 
     node: str
     storages: list[Storage]
     unanswered: list[Storage] | None = None
     is_withheld: bool = False
+    was_dropped: bool = False
 
     @property
     def inactive(self) -> list[Storage]:
@@ -114,17 +116,19 @@ def _fetch_unanswered_status(
     node = status.node
     gate = reader.api.gate
     is_stalled = bool(reader.pvestatd.fetch_suspects(node))
-    if gate.is_blocked_by_dropped_connection(node, endpoint.path) and not is_stalled:
-        return status
     is_withheld = isinstance(reader.fetch(endpoint, node), WithheldError)
     paths = [endpoint.path, *gate.list_blocking_paths(node, endpoint.path)]
-    unanswered = [
-        storage
-        for storage in status.storages
-        if not storage.active
-        if is_stalled or storage in omitted or any(is_touched_by(p, storage.content) for p in paths)
-    ]
-    return status._replace(unanswered=unanswered, is_withheld=is_withheld)
+
+    def may_hang(storage: Storage) -> bool:
+        if is_stalled or (storage in omitted and storage.shared):  # it may be on the same server
+            return True
+        return any(is_touched_by(path, storage.content) for path in paths)
+
+    return status._replace(
+        unanswered=[s for s in status.storages if not s.active and may_hang(s)],
+        is_withheld=is_withheld,
+        was_dropped=gate.is_blocked_by_dropped_connection(node, endpoint.path) and not is_stalled,
+    )
 
 
 def probe_may_have_dead_mount(reader: ClusterReader, status: StorageStatus) -> bool:
@@ -132,8 +136,8 @@ def probe_may_have_dead_mount(reader: ClusterReader, status: StorageStatus) -> b
     return bool(status.is_withheld or status.mounts or reader.pvestatd.fetch_suspects(status.node))
 
 
-def probe_active(reader: ClusterReader, node: str, name: str) -> bool:
-    """Whether a node says that a storage is active. It is not asked about an unavailable one."""
+def probe_active(reader: ClusterReader, node: str, name: str) -> bool | None:
+    """Whether a storage is active, or None if unknown. An unavailable one is not requested."""
     reported = {s.storage: s for s in fetch_node_storages(reader, []) if s.nodes == [node]}
     storage = reported.get(name)
     endpoint = choose_endpoint(storage) if storage else GUEST_DISK_STORAGE
@@ -143,4 +147,5 @@ def probe_active(reader: ClusterReader, node: str, name: str) -> bool:
     if storage and storage.active is False and not is_requested:
         return False
     rows = reader.peek(endpoint, node, endpoint.timeout if is_requested else RECOVERY_TIMEOUT)
-    return any(row["storage"] == name and parse_bool(row.get("active")) for row in rows or ())
+    states = {row["storage"]: parse_bool(row.get("active")) for row in rows or ()}
+    return states.get(name, storage.active if storage else None)

@@ -8,7 +8,7 @@ from ...text.formatting import group_by
 from ...text.times import DAY
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
-from ...transport.endpoints import NODES, RESOURCES, ResourceRow
+from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.pvestatd import lacks_storage_report
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import (
@@ -62,7 +62,7 @@ def fetch_node_storages(
         if parse_bool(row.get("enabled", 1))  # 0 if disabled or restricted to other nodes
     ]
     rows = [row for row in reader.fetch_list(CLUSTER_STORAGE) if row["type"] == "storage"]
-    measured = _fetch_measured_nodes(reader, rows)
+    measured = _find_measured_nodes(reader, rows)
     for row in rows:
         if (row["node"], row["storage"]) not in live_rows:
             storage = parse_storage_resource(row)
@@ -74,11 +74,12 @@ def fetch_node_storages(
     return storages
 
 
-def _fetch_measured_nodes(reader: ClusterReader, storage_rows: list[ResourceRow]) -> set[str]:
+def _find_measured_nodes(reader: ClusterReader, storage_rows: list[ResourceRow]) -> set[str]:
     """Return the nodes for which /cluster/resources shows which storages were active."""
-    rows_by_node = group_by(storage_rows, lambda row: row["node"])
-    online = (row["node"] for row in reader.peek(NODES) or () if row.get("status") == "online")
-    return {node for node in online if not lacks_storage_report(rows_by_node.get(node, []))}
+    if not reader.nodes:  # a power action does not request the list of nodes
+        return {row["node"] for row in storage_rows if row.get("status") == "available"}
+    by_node = group_by(storage_rows, lambda row: row["node"])
+    return {node for node in reader.reporting if not lacks_storage_report(by_node.get(node, []))}
 
 
 def choose_endpoint(storage: Storage) -> StorageEndpoint:

@@ -44,39 +44,39 @@ GUEST_EFFECTS_BY_TYPE = {
 ZFS_ADVICE = "Run zfs list -o space on {node} to see what uses the space."
 DIRECTORY_ADVICE = "Run du in the storage's directory on {node} to see what uses the space."
 SERVER_ADVICE = "Check on the storage's server what uses the space."
+READ_ONLY_CONTAINER_ADVICE = "Afterwards, reboot its containers, which can stay read-only."
 ADVICE_BY_TYPE = {  # the first type that a group has decides
     "zfspool": ZFS_ADVICE,
     "": "Run du -xh -d 3 / on {node} to see what uses the space.",
     **dict.fromkeys(CEPH_TYPES, "Run ceph df to see what uses the space."),
     **dict.fromkeys(("dir", "btrfs"), DIRECTORY_ADVICE),
-    "lvmthin": (
-        "Add space with lvextend on {node}, or run fstrim in VMs and pct fstrim for containers."
-    ),
+    "lvmthin": "Add space with lvextend on {node}.",
     "lvm": "Add space with vgextend on {node}.",
 }
 
 
-def describe_effects(group: list[Storage], subject: str = "") -> str:
+def describe_effects(group: list[Storage], subject: str = "", has_guest_disks: bool = True) -> str:
     """Say what has stopped working if the space has run out, and otherwise what will.
 
     `subject` names the storage that the finding calls "it".
     """
     if exhausted := list(filter(has_run_out, group)):
-        clauses = [effect.present for effect in _list_effects(exhausted, subject)]
+        clauses = [effect.present for effect in _list_effects(exhausted, subject, has_guest_disks)]
         return f"Its space has run out, so {_join_clauses(clauses)}."
-    clauses = [effect.future for effect in _list_effects(group, subject)]
+    clauses = [effect.future for effect in _list_effects(group, subject, has_guest_disks)]
     return f"When its space runs out, {_join_clauses(clauses)}."
 
 
-def _list_effects(storages: list[Storage], subject: str) -> list[Effect]:
+def _list_effects(storages: list[Storage], subject: str, has_guest_disks: bool) -> list[Effect]:
     effects = []
     if names := [storage.storage for storage in storages if "backup" in storage.content]:
         target = format_storage_names(names)
         if subject in names:  # the finding has just named them
             target = inflect(names, "it", "these storages")
         effects.append(Effect(f"backups to {target} fail", f"backups to {target} will fail"))
-    for storage in filter(holds_guest_disks, storages):
-        effects.append(GUEST_EFFECTS_BY_TYPE.get(storage.type, ALLOCATION_EFFECT))
+    for storage in storages:
+        if has_guest_disks and holds_guest_disks(storage):
+            effects.append(GUEST_EFFECTS_BY_TYPE.get(storage.type, ALLOCATION_EFFECT))
     if any(not storage.type for storage in storages):
         effects.append(ROOT_DISK_EFFECT)
     return list(dict.fromkeys(effects)) or [ALLOCATION_EFFECT]
@@ -92,4 +92,6 @@ def advise_on_space(group: list[Storage]) -> str:
     """Return a step that finds or adds space. We do not know what could be deleted."""
     types = {storage.type for storage in group}
     advice = next((text for type_, text in ADVICE_BY_TYPE.items() if type_ in types), SERVER_ADVICE)
+    if "lvmthin" in types and any(map(has_run_out, group)):
+        advice += f" {READ_ONLY_CONTAINER_ADVICE}"
     return advice.format(node=group[0].nodes[0])

@@ -1,10 +1,10 @@
 """Explain why a machine failed to start, and warn of low memory or storage space at a start."""
 
 import re
-from collections.abc import Iterable
 from typing import NamedTuple
 
-from ...cluster.inventory.guest_config import VolumeKind, fetch_config
+from ...cluster.inventory.bind_mounts import fetch_mounted_storages
+from ...cluster.inventory.guest_config import VolumeKind, fetch_config, fetch_machines_with_configs
 from ...cluster.inventory.parsing import parse_machine, parse_node, parse_storage_resource
 from ...cluster.inventory.storage_status import probe_active
 from ...cluster.tasks.failure_reasons import LXC_ERROR, fetch_failure_reason
@@ -15,6 +15,9 @@ from ...text.formatting import format_bytes, format_percent, join_present, join_
 from ...text.sanitize import quote
 from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
+from .storages import format_storage_names
+
+StorageStates = dict[tuple[str, str], bool | None]  # whether each is active, by node and name
 
 DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
@@ -26,12 +29,18 @@ REJECTED_DEVICE_PATTERN = re.compile(
     f"{DEVICE_PATH} is not a device|Device {DEVICE_PATH} does not exist|"
     f"Error accessing device {DEVICE_PATH}"
 )
+MISSING_BRIDGE_PATTERN = re.compile(r"bridge '[^']+' does not exist")
+MISSING_BRIDGE_ADVICE = (
+    "Check the bridge in the machine's network settings against the node's System > Network page."
+)
 NO_MEMORY_ERROR = "Cannot allocate memory"
 VAGUE_QEMU_ERROR = re.compile(r"(QEMU exited with code -?\d+|failed: got timeout)$")
 UNCONFIRMED_BOOT = (
     "A process exists, so its status is running, but the guest may never have booted. Check its "
     "console and its storage."
 )
+FULL_DISK_EFFECT = "The machine will freeze or fail if its disks cannot grow."
+FULL_MOUNT_EFFECT = "Writes to the bind mounts on it will fail if the space runs out."
 ASK_BEFORE_STOPPING_ADVICE = "Ask the user before stopping another machine."
 
 
@@ -60,29 +69,75 @@ def explain_start_failure(reader: ClusterReader, machine: Machine, failure: Star
 def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reason: str) -> str:
     """Explain the error message `reason` of a start that failed on `node`.
 
-    The message may mention memory, another machine, a device, LXC, QEMU, a volume or a storage. The
-    result describes the current state of that item or gives advice. It is "" for other messages.
+    The message may mention memory, another machine, a bridge, a device, LXC, QEMU, a volume or a
+    storage. The result describes the state of that item or gives advice. It is "" for others.
     """
     if holder := DEVICE_HOLDER_PATTERN.search(reason):
         return _describe_vm_using_device(int(holder[1]), reader.fetch_list(RESOURCES))
     if NO_MEMORY_ERROR in reason:
         is_short, text = compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
         return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
+    if MISSING_BRIDGE_PATTERN.search(reason):
+        return MISSING_BRIDGE_ADVICE
     if machine.type == "lxc" and (device := REJECTED_DEVICE_PATTERN.search(reason)):
         return _explain_rejected_device(reader, machine, node, join_present(*device.groups()))
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
-        config = fetch_config(reader, machine)
-        devices = config.devices if config else []
-        required = join_truncated(device.label for device in devices if not device.is_optional)
-        needs = f"The container requires {required}. " if required else ""
-        return f"{needs}Run pct start {machine.vm_id} --debug on {machine.node} for details."
+        return _explain_lxc_failure(reader, machine)
     if machine.type == "qemu" and VAGUE_QEMU_ERROR.search(reason):
         return f"Run journalctl -e on {node} for details."
     return join_present(
         _explain_affected_volumes(reader, machine, reason),
-        explain_recovered_storage(reader, machine.node, reason),
+        _explain_recovered_storage(reader, machine.node, reason),
         separator=" ",
     )
+
+
+def explain_shared_start_error(
+    reader: ClusterReader, machines: list[Machine], node: str, reason: str
+) -> str:
+    """Like `explain_start_error`, but for several machines that failed for the same reason."""
+    if MISSING_BRIDGE_PATTERN.search(reason):
+        return MISSING_BRIDGE_ADVICE
+    containers = [m for m in machines if m.type == "lxc" and LXC_FAILURE_PATTERN.search(reason)]
+    states = _fetch_mounted_storage_states(reader, containers)
+    return _describe_mounted_storages(states) or _explain_recovered_storage(reader, node, reason)
+
+
+def _explain_lxc_failure(reader: ClusterReader, machine: Machine) -> str:
+    config = fetch_config(reader, machine)
+    devices = config.devices if config else []
+    required = join_truncated(device.label for device in devices if not device.is_optional)
+    states = _fetch_mounted_storage_states(reader, [machine])
+    advice = f"Run pct start {machine.vm_id} --debug on {machine.node} for details."
+    if False in states.values():  # another start could hang on the dead mount
+        advice = "Bring the storage back first."
+    return join_present(
+        required and f"The container requires {required}.",
+        _describe_mounted_storages(states),
+        advice,
+        separator=" ",
+    )
+
+
+def _fetch_mounted_storage_states(
+    reader: ClusterReader, containers: list[Machine]
+) -> StorageStates:
+    return {
+        (container.node, name): probe_active(reader, container.node, name)
+        for container, config in fetch_machines_with_configs(reader, containers)
+        for name in sorted(fetch_mounted_storages(reader, container.node, config))
+    }
+
+
+def _describe_mounted_storages(states: StorageStates) -> str:
+    if not states:
+        return ""
+    sentences = [f"Bind mounts use {format_storage_names(name for _, name in states)}."]
+    for (node, name), is_active in states.items():
+        if is_active is not None:
+            state = "now active" if is_active else "inactive"
+            sentences.append(f"Storage {quote(name)} is {state} on {node}.")
+    return " ".join(sentences)
 
 
 def _explain_rejected_device(reader: ClusterReader, machine: Machine, node: str, path: str) -> str:
@@ -126,7 +181,7 @@ def _describe_vm_using_device(vm_id: int, resources: list[ResourceRow]) -> str:
     return ""
 
 
-def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> str:
+def _explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> str:
     """Say that the storage named in the error message `reason` is active again.
 
     Returns "" if the message names no storage, or if the storage is not active.
@@ -139,20 +194,20 @@ def explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> 
     return f"Storage {quote(storage)} is now active on {node}." if is_active else ""
 
 
-def describe_full_storages(
-    machine: Machine, storages: Iterable[str], resources: list[ResourceRow]
-) -> list[str]:
-    """Warn of those of the machine's `storages` that are nearly full."""
+def explain_full_storages(reader: ClusterReader, machine: Machine) -> list[str]:
+    """Warn of the nearly full storages that hold the machine's disks or bind mounts."""
+    config = fetch_config(reader, machine)
+    if not config:
+        return []
+    effects = dict.fromkeys(fetch_mounted_storages(reader, machine.node, config), FULL_MOUNT_EFFECT)
+    effects |= dict.fromkeys(config.storages, FULL_DISK_EFFECT)
     shortages = []
-    for row in resources:
+    for row in reader.fetch_list(RESOURCES):
         if row["type"] == "storage" and row["node"] == machine.node:
             storage = parse_storage_resource(row)
-            if storage.storage in storages and storage.is_full:
+            if storage.is_full and (effect := effects.get(storage.storage)):
                 usage = format_percent(storage.fullness)
-                shortages.append(
-                    f"Storage {quote(storage.storage)} is {usage} full. The machine will freeze or "
-                    "fail if its disks cannot grow."
-                )
+                shortages.append(f"Storage {quote(storage.storage)} is {usage} full. {effect}")
     return shortages
 
 

@@ -9,6 +9,7 @@ from ...cluster.tasks.task_types import Operation
 from ...text.formatting import format_duration
 from ...text.times import DAY, HOUR, MINUTE
 from ...transport.reader import ClusterReader
+from .task_remarks import fetch_kill_line
 
 NO_STOP_TASK = "no stop task in Proxmox"
 STOP_CAUSE_TEXTS = {
@@ -26,15 +27,18 @@ STOP_VERBS = {
 }
 
 
-def explain_stop(reader: ClusterReader, stop: Stop) -> str:
+def explain_stop(reader: ClusterReader, stop: Stop, reads_log: bool = False) -> str:
     """Describe who or what stopped a machine, or return "" if that is unknown.
 
     The text omits the machine's name, so that one sentence can cover several machines.
 
     Callers put the text after a colon. Example: shut down by ops@pve
+
+    Only with `reads_log` can the text say that a shutdown killed a VM.
     """
     node = stop.run.node
-    clauses = [_describe_cause(stop)]
+    was_killed = bool(reads_log and stop.task and fetch_kill_line(reader, stop.task))
+    clauses = [_describe_cause(stop, was_killed)]
     if stop.node_boot_time == math.inf:
         clauses.append(f"{node} is offline")
     elif stop.node_boot_time:
@@ -53,8 +57,12 @@ def format_stop_margin(stop: Stop) -> str:
     return f", give or take {format_duration(math.ceil(margin / unit) * unit)}"
 
 
-def _describe_cause(stop: Stop) -> str:
+def _describe_cause(stop: Stop, was_killed: bool) -> str:
     task = stop.task
+    if task and was_killed and stop.cause is StopCause.IN_BULK:
+        return f"killed after it ignored a bulk shutdown by {task.user}"
+    if task and was_killed and stop.cause is StopCause.BY_TASK:
+        return f"killed after it ignored a shutdown by {format_user(task, stop.machine)}"
     if task and stop.cause is StopCause.IN_BULK:
         return f"{_describe_stop_task(task, task.user)} in a bulk shutdown"
     if task and stop.cause is StopCause.BY_TASK:

@@ -2,7 +2,8 @@
 
 from collections.abc import Collection, Iterable, Sequence
 
-from ...cluster.inventory.guest_config import GuestConfig
+from ...cluster.inventory.bind_mounts import fetch_needed_storages
+from ...cluster.inventory.guest_config import GuestConfig, fetch_config
 from ...cluster.inventory.storages import (
     NODE_STORAGE,
     StorageEndpoint,
@@ -110,3 +111,23 @@ def explain_disk_storages(
                 names.append(f"{storage} ({problem})" if problem else storage)
             descriptions[machine.vm_id] = " and ".join(names) or "no storage"
     return descriptions
+
+
+def explain_lost_storages(
+    reader: ClusterReader, machine: Machine, has_started: bool = False
+) -> str:
+    """Name the storages that a machine needs and /cluster/resources shows as unavailable.
+
+    This sends no storage list. A start has activated all storages except those of bind mounts.
+    """
+    node = machine.node
+    config = fetch_config(reader, machine)
+    if not config:
+        return ""
+    needed = fetch_needed_storages(reader, node, config)
+    if has_started:
+        needed -= config.required_storages
+    storages = fetch_node_storages(reader, []) if needed else []
+    inactive = {s.storage for s in storages if s.nodes == [node] and s.active is False}
+    names = format_storage_names(needed & inactive)
+    return names and f"The machine uses {names}, which {node} reports as unavailable."

@@ -34,6 +34,12 @@ from .backup_outcomes import (
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 from .running_backups import check_running_backups
 
+QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
+IO_ERROR_ADVICE = (
+    "The cause can be either the VM's own storage or the backup's target. See the node's kernel "
+    "log (journalctl -k)."
+)
+
 
 def check_backups(context: RuleContext) -> Iterator[Finding]:
     machines = [machine for machine in context.fetch_machines() if not machine.template]
@@ -115,7 +121,8 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
             f"{names} missed the backup{target} that was due {when}, unless added to the job "
             f'since. {last_good} The job option "Repeat missed" catches up after node downtime.'
         )
-    return f"Backup of {names}{target} failed {when}: {error}. {last_good}"
+    text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
+    return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text
 
 
 def _format_target_storage(storage: str) -> str:

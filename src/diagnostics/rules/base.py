@@ -7,10 +7,15 @@ from enum import Enum, IntEnum, auto
 from threading import Lock
 from typing import Any, NamedTuple
 
+from ...cluster.inventory.bind_mounts import (
+    fetch_mounted_storages,
+    fetch_needed_storages,
+)
 from ...cluster.inventory.disks import ZFS_POOLS
 from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.nodes import fetch_nodes
+from ...cluster.inventory.shared_space import ROOT_DISK
 from ...cluster.inventory.snapshot import fetch_machines_and_history
 from ...cluster.inventory.storage_status import StorageStatus, fetch_storage_statuses
 from ...cluster.inventory.storages import (
@@ -31,7 +36,7 @@ from ..explanations.storages import format_storage_names
 
 MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
 NodeStorages = Collection[tuple[str, str]]  # the names of a node and of a storage on that node
-ROOT_DISK = "root disk"  # as a storage name; every start writes its task log there
+
 
 log = logging.getLogger("mcp-proxmox")
 
@@ -64,6 +69,7 @@ class RuleContext:
     Attributes:
         selected_machines: The machines to examine. None selects the whole cluster.
         topic: The widest topic that the call is about.
+        has_few_machines: The list is short enough to read the logs of successful tasks.
     """
 
     def __init__(
@@ -75,6 +81,7 @@ class RuleContext:
         *,
         snapshot: tuple[list[Machine], TaskHistory] | None = None,
         horizon: float | None = None,
+        has_few_machines: bool = False,
     ) -> None:
         """Pass all machines and their history as `snapshot` if they have been fetched already.
 
@@ -85,6 +92,7 @@ class RuleContext:
         self.node_names = node_names
         self.topic = topic
         self.selected_machines = selected_machines
+        self.has_few_machines = has_few_machines
         self._horizon = horizon
         self._snapshot = snapshot  # fetched on first use, so that only the rules that need it wait
         self._lock = Lock()
@@ -168,6 +176,7 @@ class RuleContext:
         for machine in live:
             if config := configs.get(machine.vm_id):
                 names = list(config.required_storages) if with_isos else config.storages
+                names += fetch_mounted_storages(self.reader, machine.node, config)
             else:  # a failed request must not hide a problem
                 names = [storage.storage for storage in fetch_node_storages(self.reader, [])]
             used |= {(machine.node, name) for name in names}
@@ -180,7 +189,7 @@ class RuleContext:
             needed = {
                 (machine.node, name)
                 for machine, config in fetch_machines_with_configs(self.reader, live)
-                for name in config.required_storages
+                for name in fetch_needed_storages(self.reader, machine.node, config)
             }
         return fetch_storage_statuses(self.reader, self.online, self.storage_endpoint, needed)
 

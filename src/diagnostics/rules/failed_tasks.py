@@ -31,7 +31,7 @@ from ...text.times import DAY, HOUR
 from ...transport.reader import ClusterReader
 from ..explanations.start_failures import (
     UNCONFIRMED_BOOT,
-    explain_recovered_storage,
+    explain_shared_start_error,
     explain_start_error,
 )
 from .base import Finding, MachinesById, Rule, RuleContext, Severity, Topic
@@ -102,8 +102,9 @@ def _explain_failure(
     elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.vm_id in machines:
         if len(tasks) == 1:
             sentences.append(explain_start_error(reader, machines[last.vm_id], last.node, reason))
-        else:  # only the storage's state applies to all of the machines
-            sentences.append(explain_recovered_storage(reader, last.node, reason))
+        else:
+            failed = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
+            sentences.append(explain_shared_start_error(reader, failed, last.node, reason))
     return " ".join(filter(None, sentences))
 
 

@@ -47,7 +47,7 @@ def check_hanging_storages(context: RuleContext) -> Iterator[Finding]:
 
 def _probe_needs_finding(context: RuleContext, status: StorageStatus) -> bool:
     """Whether a node's list is unanswered, and no other finding says why."""
-    if status.unanswered is None:
+    if status.unanswered is None or status.was_dropped:
         return False
     if status.is_slowed_by_inactive_storage and not context.is_storage_list:  # that waits longer
         return False

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from ...cluster.history.lifetimes import START_TYPES
+from ...cluster.inventory.bind_mounts import TYPES_WITH_PATH, fetch_mounted_storages
 from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
 from ...cluster.inventory.machines import fetch_machines
 from ...cluster.inventory.storage_status import probe_may_have_dead_mount
@@ -15,7 +16,7 @@ from ...cluster.inventory.thin_pools import THIN_POOLS, fetch_thin_pools
 from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
-from ...models import Storage
+from ...models import Machine, Storage
 from ...text.formatting import (
     format_command_advice,
     group_by,
@@ -156,25 +157,40 @@ def _probe_used_by_start(context: RuleContext, storage: str, tasks: list[Task]) 
 def _check_machines_on_inactive_storages(
     context: RuleContext, inactive: list[Storage]
 ) -> Iterator[Finding]:
-    """Report the running machines with a disk on a storage that is inactive on their node."""
-    lost = set(list_node_storages(filter(holds_guest_disks, inactive)))
-    nodes = {node for node, _ in lost}
+    """Report the running machines with a disk or a bind mount on an inactive storage."""
+    reader = context.reader
+    lost = set(list_node_storages(inactive))
+    running = _fetch_machines_at_risk(context, inactive)
+    disks = []
+    mounts = []
+    for machine, config in fetch_machines_with_configs(reader, running):
+        on_node = {name for node, name in lost if node == machine.node}
+        if names := on_node.intersection(config.storages):
+            disks.append((machine, names))
+        if names := on_node & fetch_mounted_storages(reader, machine.node, config):
+            mounts.append((machine, names))
+    for noun, affected in (("disks", disks), ("bind mounts", mounts)):
+        if affected:
+            machines = format_names_or_count(machine for machine, _ in affected)
+            storages = format_storage_names(name for _, names in affected for name in names)
+            verb = inflect(affected, "is", "are")
+            text = f"{machines} {verb} running with {noun} on inactive {storages}."
+            yield Finding(Severity.CRITICAL, text, storages=lost)
+
+
+def _fetch_machines_at_risk(context: RuleContext, inactive: list[Storage]) -> list[Machine]:
+    """Return the running machines that could use an inactive storage of their node."""
+    with_disks = {storage.nodes[0] for storage in inactive if holds_guest_disks(storage)}
+    with_paths = {storage.nodes[0] for storage in inactive if storage.type in TYPES_WITH_PATH}
     machines = context.fetch_machines()
     if context.is_storage_list:  # it has no live status, and a lost storage holds up pvestatd
-        machines = fetch_machines(context.reader, nodes)
-    # check_qemu_states reports the machines that are already frozen.
-    running = [m for m in machines if m.status == "running" and m.node in nodes]
-    affected = []
-    storages = set[str]()
-    for machine, config in fetch_machines_with_configs(context.reader, running):
-        if missing := {name for name in config.storages if (machine.node, name) in lost}:
-            affected.append(machine)
-            storages |= missing
-    if affected:
-        names = format_names_or_count(affected)
-        verb = inflect(affected, "is", "are")
-        text = f"{names} {verb} running with disks on inactive {format_storage_names(storages)}."
-        yield Finding(Severity.CRITICAL, text, storages=list_node_storages(inactive))
+        machines = fetch_machines(context.reader, with_disks | with_paths)
+    return [
+        machine
+        for machine in machines
+        if machine.status == "running"  # check_qemu_states reports those that are frozen
+        if machine.node in with_disks or (machine.type == "lxc" and machine.node in with_paths)
+    ]
 
 
 RULES = (

@@ -53,17 +53,21 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
             unexpected.append(stop)
         elif _was_requested_in_last_week(stop, reader.now):
             requested.append(stop)
-    yield from _check_unexpected_stops(reader, unexpected)
+    yield from _check_unexpected_stops(context, unexpected)
     yield from _check_requested_stops(reader, requested)
 
 
-def _check_unexpected_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator[Finding]:
+def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator[Finding]:
     """Report the machines that stopped unexpectedly in the last 24 hours.
 
     The finding is a warning if the machine is set to start at boot, and otherwise a notice.
     """
+    reader = context.reader
+    reads_log = context.has_few_machines
     onboot_ids = _fetch_onboot_ids(reader, stops)
-    groups = group_by(stops, lambda s: (s.machine.vm_id in onboot_ids, explain_stop(reader, s)))
+    groups = group_by(
+        stops, lambda s: (s.machine.vm_id in onboot_ids, explain_stop(reader, s, reads_log))
+    )
     for (starts_at_boot, cause), group in groups.items():
         machines = [stop.machine for stop in group]
         stop_times = [_format_stop_time(stop, reader.fetch_time_formatter()) for stop in group]

@@ -6,14 +6,15 @@ from typing import NamedTuple
 
 from ...cluster.inventory.ceph_storages import CEPH_TYPES
 from ...cluster.inventory.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zfs_pools
-from ...cluster.inventory.guest_config import VolumeKind, fetch_machines_with_configs
-from ...cluster.inventory.parsing import parse_node
+from ...cluster.inventory.guest_config import VolumeKind, fetch_configs, fetch_machines_with_configs
 from ...cluster.inventory.shared_space import (
+    ROOT_DISK,
     ROOT_POOL,
+    build_root_disk,
     fetch_sharers,
     fetch_zfs_pool_name,
-    find_default_storage_on_root_disk,
     group_by_file_system,
+    probe_fits_in_pool,
 )
 from ...cluster.inventory.storages import (
     NODE_STORAGE,
@@ -37,17 +38,19 @@ from ...text.formatting import (
     join_truncated,
 )
 from ...text.sanitize import quote
+from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
 from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
 from ..explanations.storages import format_days_left, format_storage_names, format_usage_trend
-from .base import ROOT_DISK, Finding, Rule, RuleContext, Severity, Topic, identify_pool
+from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
 
 TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "esxi")  # they only pass on LUNs or guests
 CRITICAL_ROOT_DISK_RATIO = 0.995
 FORECAST_WARNING_DAYS = 7
 FORECAST_NOTICE_DAYS = 30
 MAX_MACHINES_LISTED = 3
+NO_GUEST_DISKS = "It holds no guest disks."
 
 
 class Shortage(NamedTuple):
@@ -76,7 +79,8 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
         members = _fetch_pool_members(reader, pool, storages)
         in_pool = [shortage for shortage in shortages if shortage.concerns(members)]
         shortages = [shortage for shortage in shortages if shortage not in in_pool]
-        yield _build_pool_finding(context, pool, members, in_pool)
+        finding = _build_pool_finding(context, pool, members, in_pool)
+        yield finding._replace(suspects=_fetch_possible_members(reader, pool, members, storages))
     for shortage in shortages:
         if not _probe_on_failed_thin_pool(reader, shortage.storages[0]):
             yield _build_storage_finding(context, shortage)
@@ -152,21 +156,8 @@ def _rank_by_usage(storage: Storage) -> tuple[float, int, str]:
 
 
 def _find_full_root_disks(context: RuleContext, storages: list[Storage]) -> Iterator[Storage]:
-    """Yield a Storage for each node whose root file system is nearly full.
-
-    The `type` of each such Storage is empty. If the storage "local" is on the root disk, the higher
-    of their two usages counts, because either can be outdated. list_storage uses that of "local".
-    """
     for name in context.online:
-        row = context.reader.nodes[name]
-        node = parse_node(row)
-        local = find_default_storage_on_root_disk(row, storages)
-        used = max(node.disk_used or 0, local.used or 0) if local else node.disk_used
-        if local and local.active and context.is_storage_list:  # at most a second old
-            used = local.used
-        root_disk = Storage(
-            storage=ROOT_DISK, type="", nodes=[name], used=used, total=node.disk_total
-        )
+        root_disk = build_root_disk(context.reader.nodes[name], storages, context.is_storage_list)
         if root_disk.is_full:
             yield root_disk
 
@@ -178,11 +169,22 @@ def _fetch_pool_members(
     return [s for s in local if fetch_zfs_pool_name(reader, s, local) == pool.name]
 
 
+def _fetch_possible_members(
+    reader: ClusterReader, pool: ZfsPoolUsage, members: list[Storage], storages: list[Storage]
+) -> set[tuple[str, str]]:
+    """Return the storages that cannot be traced, unless they have more room than the pool."""
+    # Only a ZFS storage shows the free space by which other directories are traced to the pool.
+    if _find_zfs_storage(members) and not reader.fetch_error(STORAGE_CONFIGS):
+        return set()
+    local = [storage for storage in storages if storage.nodes == [pool.node]]
+    elsewhere = list_node_storages(s for s in local if not probe_fits_in_pool(reader, s, pool.name))
+    return set(fetch_untraced_storages(reader, pool.node)).difference(elsewhere)
+
+
 def _build_pool_finding(
     context: RuleContext, pool: ZfsPoolUsage, members: list[Storage], shortages: list[Shortage]
 ) -> Finding:
     """Report a nearly full pool, together with the shortages of the storages on it."""
-    reader = context.reader
     percent = format_percent(pool.fullness)
     sentences = [f"ZFS pool {quote(pool.name)} on {pool.node} is {percent} full."]
     if names := format_storage_names(storage.storage for storage in members if storage.type):
@@ -200,13 +202,10 @@ def _build_pool_finding(
     sentences.append(ZFS_ADVICE.format(node=pool.node))
     severity = Severity.WARNING if pool.fullness >= FULL else Severity.NOTICE
     storages = [*members, *(storage for shortage in shortages for storage in shortage.storages)]
-    # Only a ZFS storage shows the free space by which other directories are traced to the pool.
-    is_untraced = reader.fetch_error(STORAGE_CONFIGS) or not _find_zfs_storage(members)
     return Finding(
         min([severity, *(shortage.severity for shortage in shortages)]),
         " ".join(sentences),
         storages=[*list_node_storages(storages), identify_pool(pool.node, pool.name)],
-        suspects=fetch_untraced_storages(reader, pool.node) if is_untraced else (),
     )
 
 
@@ -220,13 +219,37 @@ def _add_root_disk(pool: ZfsPoolUsage, members: list[Storage]) -> list[Storage]:
 def _build_storage_finding(context: RuleContext, shortage: Shortage) -> Finding:
     severity, group = shortage
     storages = [*list_node_storages(group), *_fetch_reserved_pools(context.reader, group)]
+    is_unused = _probe_unused_by_guests(context, group)
     sentences = [
         _describe_usage(group),
-        describe_effects(group, group[0].storage),
-        *_explain_contents(context, group),
+        describe_effects(group, group[0].storage, has_guest_disks=not is_unused),
+        *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group)),
         advise_on_space(group),
     ]
     return Finding(severity, " ".join(sentences), storages=storages)
+
+
+def _probe_unused_by_guests(context: RuleContext, group: list[Storage]) -> bool:
+    """Whether a full space allows guest disks, but all configurations show that it has none.
+
+    Disks > Directory allows every content type, even on a disk for backups. The free space of ZFS
+    and Ceph also serves other datasets and pools.
+    """
+    reader = context.reader
+    first = group[0]
+    if not (first.is_full and any(map(holds_guest_disks, group))):
+        return False
+    if first.type in CEPH_TYPES or _find_zfs_storage(group):
+        return False
+    machines = [machine for machine in context.fetch_all_machines() if machine.node in first.nodes]
+    may_be_hidden = reader.fetch_error(RESOURCES) or reader.probe_lacks_privilege(
+        "/vms", "VM.Audit"
+    )
+    if may_be_hidden or (first.shared and not context.is_cluster_wide):
+        return False
+    configs = fetch_configs(reader, (m for m in machines if m.status != "unknown")).values()
+    used = {v.storage for config in configs for v in config.volumes if v.kind is not VolumeKind.ISO}
+    return len(configs) == len(machines) and used.isdisjoint(s.storage for s in group)
 
 
 def _fetch_reserved_pools(reader: ClusterReader, group: list[Storage]) -> Iterator[tuple[str, str]]:
@@ -288,7 +311,7 @@ def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str
     """Name the largest guest disks on a full file system."""
     names = {storage.storage for storage in group if holds_guest_disks(storage)}
     if not names:
-        return [] if "backup" in group[0].content else ["It holds no guest disks."]
+        return [] if "backup" in group[0].content else [NO_GUEST_DISKS]
     if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
         return ["list_storage names its largest disks."]
     machines = [

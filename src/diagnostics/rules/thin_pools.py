@@ -11,6 +11,7 @@ from ...cluster.inventory.thin_pools import (
 )
 from ...text.formatting import format_percent
 from ...text.sanitize import quote
+from ..explanations.space import READ_ONLY_CONTAINER_ADVICE
 from ..explanations.storages import format_storage_names
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
@@ -37,7 +38,7 @@ def _describe_problem(pool: ThinPool, storages: NodeStorages) -> str:
         return (
             f"Thin pool {label} has failed and is read-only, so writes to {target} fail (metadata "
             f"{metadata} full, data {format_percent(pool.data_usage)}). Check and repair the pool "
-            "as lvmthin(7) describes, before you add space."
+            f"as lvmthin(7) describes, before you add space. {READ_ONLY_CONTAINER_ADVICE}"
         )
     return (
         f"The metadata of thin pool {label} is {metadata} full. When the metadata runs out, the "

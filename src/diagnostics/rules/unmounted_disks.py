@@ -39,8 +39,9 @@ def check_unmounted_disks(context: RuleContext) -> Iterator[Finding]:
             text = (
                 f"Storage {quote(name)} is on the root disk of {nodes}, so whatever is stored "
                 f"there fills that disk. If {quote(sanitize(paths[name]))} belongs on another "
-                "disk, mount that disk and set the storage's is_mountpoint option to its mount "
-                "point."
+                "disk, first move its files aside while nothing uses them, because a mount would "
+                "hide them. Then mount that disk, move the files onto it, and set the storage's "
+                "is_mountpoint option to its mount point."
             )
             yield Finding(Severity.NOTICE, text, storages=list_node_storages(group))
 

@@ -67,7 +67,9 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     without_repository = [
         node for node, packages in packages_by_node.items() if _lacks_repository(packages.values())
     ]
-    yield from _check_missing_repositories(without_repository)
+    # A failed refresh leaves a fresh install without package lists, and has its own notice.
+    failed = {node for node, task in refreshes.items() if task.failed}
+    yield from _check_missing_repositories([n for n in without_repository if n not in failed])
     current = [
         node
         for node in packages_by_node

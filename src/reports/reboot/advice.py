@@ -5,7 +5,7 @@ import re
 from ...cluster.inventory.ha_rules import HaRule, fetch_ha_rules, parse_node_priorities
 from ...cluster.inventory.reboot_impact import (
     RebootOutcome,
-    fetch_predicted_reboot_outcomes,
+    fetch_reboot_predictions,
     probe_ha_ignores_machines,
 )
 from ...cluster.inventory.replication import fetch_unreplicated_disks
@@ -25,8 +25,18 @@ OUTCOME_TEMPLATES = {  # the most harmful first
     RebootOutcome.LACKS_STORAGE: (
         "After the reboot, {machines} will stay stopped while {node} cannot use storage {storages}."
     ),
-    RebootOutcome.MAY_NOT_START: (
+    RebootOutcome.HAS_BROKEN_POOL: (
         "After the reboot, {machines} may not start because of a full or failed thin pool."
+    ),
+    RebootOutcome.HAS_FULL_ROOT_DISK: (
+        "After the reboot, {machines} may not start because the root disk of {node} is full."
+    ),
+    RebootOutcome.MAY_LACK_STORAGE: (
+        "After the reboot, {machines} may not start because storage {storages} may be hanging."
+    ),
+    RebootOutcome.HAS_EMPTY_MOUNT: (
+        "After the reboot, {machines} may start with an empty bind mount if {node} cannot use "
+        "storage {storages}."
     ),
     RebootOutcome.IS_LOCKED: "After the reboot, {machines} will stay stopped because of a lock.",
     RebootOutcome.STAYS_OFF: (
@@ -96,14 +106,17 @@ def _explain_outcomes(reboot: Reboot) -> list[str]:
     """Say which machines stay off, and which start at boot."""
     node = reboot.node
     machines = [machine for machine in reboot.machines if machine.node == node]
-    outcomes, storages = fetch_predicted_reboot_outcomes(
-        reboot.reader, node, machines, reboot.configs
-    )
-    return [
-        template.format(node=node, machines=affected, storages=", ".join(storages))
-        for outcome, template in OUTCOME_TEMPLATES.items()
-        if (affected := format_names_or_ids(outcomes[outcome]))
-    ]
+    predictions = fetch_reboot_predictions(reboot.reader, node, machines, reboot.configs)
+    groups = group_by(predictions, lambda prediction: prediction.outcome)
+    lines = []
+    for outcome, template in OUTCOME_TEMPLATES.items():
+        if group := groups.get(outcome):
+            affected = format_names_or_ids([prediction.machine for prediction in group])
+            storages = sorted({name for prediction in group for name in prediction.storages})
+            lines.append(
+                template.format(node=node, machines=affected, storages=", ".join(storages))
+            )
+    return lines
 
 
 def _explain_limits_of_ha(reboot: Reboot) -> list[str]:

@@ -1,16 +1,32 @@
-"""Test the cases in which a machine's start gets no warning about low memory or storage space."""
+"""Test when a machine's start gets a warning about low memory or storage space."""
 
 import pytest
 
 from src.diagnostics.explanations.start_failures import (
     compare_with_free_memory,
-    describe_full_storages,
+    explain_full_storages,
 )
 from src.models import Machine
 from src.transport.values import Row
+from tests.support.cluster import build_stub_reader
 
 NODE = {"type": "node", "node": "pve1"}
 STORAGE = {"type": "storage", "node": "pve1", "storage": "local", "status": "available"}
+
+
+def build_reader(machine, row, **config):
+    storages = [{"storage": "local", "path": "/var/lib/vz"}]
+    responses = {"cluster/resources": [row], "storage": storages, f"{machine.path}/config": config}
+    reader = build_stub_reader({}, responses)
+    reader.prefetch = lambda *_: None
+    return reader
+
+
+def test_a_start_warns_of_a_full_storage_under_a_bind_mount():
+    machine = Machine(vm_id=1, node="pve1", type="lxc", status="stopped")
+    reader = build_reader(machine, STORAGE | {"maxdisk": 100, "disk": 95}, mp0="/var/lib/vz/a")
+    (warning,) = explain_full_storages(reader, machine)
+    assert warning.startswith('Storage "local" is 95% full. Writes to the bind mounts')
 
 
 @pytest.mark.parametrize(
@@ -34,5 +50,5 @@ STORAGE = {"type": "storage", "node": "pve1", "storage": "local", "status": "ava
 )
 def test_a_start_with_enough_resources_reports_no_shortage(row: Row) -> None:
     machine = Machine(vm_id=1, node="pve1", type="qemu", status="stopped", memory_total=4 << 30)
-    assert describe_full_storages(machine, ["local"], [row]) == []
+    assert explain_full_storages(build_reader(machine, row, scsi0="local:disk"), machine) == []
     assert not compare_with_free_memory(machine, [row])[0]

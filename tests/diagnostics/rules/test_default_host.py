@@ -98,7 +98,7 @@ def test_a_machine_on_another_storage_gets_no_warning(list_problems, state, name
 def test_a_storage_whose_disk_is_not_mounted_gets_a_notice(list_problems, call):
     (problem,) = list_problems("usb-not-mounted", **call)
     assert problem.startswith('NOTICE: Storage "usb" is on the root disk of pve, so')
-    assert 'If "/mnt/usb" belongs on another disk, mount that disk and set' in problem
+    assert 'If "/mnt/usb" belongs on another disk, first move its files aside' in problem
     assert "is_mountpoint" in problem
 
 
@@ -439,3 +439,47 @@ def test_the_list_for_a_node_has_only_its_own_unmounted_disk(ask, node):
         node=node,
     )
     assert ("is_mountpoint" in answer.text) is (node == "pve1")
+
+
+@pytest.mark.parametrize(("used", "is_full"), [(ROOT_SIZE, True), (ROOT_SIZE - GIB, False)])
+def test_machines_may_not_start_after_a_reboot_with_a_full_root_disk(replay, used, is_full):
+    text = replay("healthy", set_root_disk(used), node="pve").text
+    assert ("may not start because the root disk of pve is full" in text) is is_full
+    assert ("Rebooting pve restarts" in text) is not is_full
+
+
+@pytest.mark.parametrize("percent", [95, 100])
+def test_containers_need_a_reboot_only_after_their_thin_pool_has_run_out(list_problems, percent):
+    (problem,) = list_problems("healthy", set_storage("local-lvm", used=percent, total=100))
+    assert ("Afterwards, reboot its containers" in problem) is (percent == 100)
+    assert "fstrim" not in problem
+
+
+@pytest.mark.parametrize(
+    ("override", "is_unused"),
+    [
+        (set_vm_disks("qemu/100", "local-lvm", node="pve"), True),
+        (set_vm_disks("qemu/100", "usb", node="pve"), False),
+        (set_response("/nodes/pve/qemu/100/config?current=1", None, 500, "got timeout"), False),
+    ],
+    ids=["no disk", "a disk", "unknown"],
+)
+def test_a_full_backup_disk_pauses_no_vm_unless_it_may_hold_one(list_problems, override, is_unused):
+    full = set_storage("usb", content="backup,images,rootdir", used=GIB, total=GIB)
+    (problem,) = list_problems("healthy", full, override)
+    assert problem.startswith("CRITICAL")
+    assert ("It holds no guest disks." in problem) is is_unused
+    assert ("VMs pause" in problem) is not is_unused
+
+
+@pytest.mark.parametrize(("free", "may_concern"), [(50, True), (800, False)])
+def test_a_full_pool_does_not_concern_a_directory_with_more_room(list_problems, free, may_concern):
+    pool = {"health": "ONLINE", "size": 1000 * GIB, "alloc": 910 * GIB}
+    problems = list_problems(
+        "healthy",
+        set_row("/nodes/pve/disks/zfs", "name", "media", **pool),
+        set_storage("usb", content="images", used=GIB, total=free * GIB),
+        set_vm_disks("qemu/100", "usb", node="pve"),
+        name="100",
+    )
+    assert ('may concern storage "usb"' in " ".join(problems)) is may_concern

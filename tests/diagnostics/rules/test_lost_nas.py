@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.faults import delay_response
 from tests.support.overrides import set_response, set_storage
 from tests.support.periods import build_recorded_call, list_section, replay_state
 
@@ -72,3 +73,26 @@ def test_a_list_of_machines_does_not_ask_about_an_unavailable_share(monkeypatch)
     assert 'Storage "nas" (nfs) is inactive' in notes
     assert "Start of VM 101 (db) failed" in notes
     assert len(cluster.requests_to("/nodes/pve/storage")) == 1  # for guest disks
+
+
+def test_machines_on_a_share_may_not_start_while_the_storage_list_times_out(replay):
+    advice = list_section(
+        replay("nfs-gone", -1, delay_response("/nodes/pve/storage", 14)), "If pve"
+    )
+    assert advice == [
+        (
+            "After the reboot, VM 101 (db), VM 102 (files), CT 201 (jellyfin) may not start "
+            "because storage nas may be hanging."
+        ),
+        (
+            "Rebooting pve restarts VM 100 (web), CT 200 (dns), CT 202 (old-wiki): "
+            "Start at boot is on."
+        ),
+    ]
+
+
+def test_a_lost_share_that_no_machine_needs_does_not_change_the_reboot_advice(replay):
+    slow = delay_response("/nodes/pve/storage", 14), set_storage("smb", status="unknown")
+    advice = list_section(replay("cifs-off"), "If pve")
+    assert "storage" not in " ".join(advice)
+    assert list_section(replay("cifs-off", -1, *slow), "If pve") == advice

@@ -178,3 +178,13 @@ def test_a_repository_that_was_added_in_a_shell_clears_the_notice_at_once(monkey
     assert "repository" in " ".join(client.get_overview().attention)
     cluster.change_to(healthy_recording(remove_repository, offer("pve-manager")))
     assert "repository" not in " ".join(client.get_overview().attention)
+
+
+def test_a_fresh_install_without_a_subscription_gets_one_notice(ask):
+    fields = {"CurrentState": "Installed", "Origin": "unknown"}
+    fields |= {"Version": "9.2.11", "OldVersion": "9.2.11"}
+    no_lists = set_row("/nodes/pve1/apt/versions", "Package", "pve-manager", **fields)
+    (notice,) = ask(no_lists).data["attention"]
+    assert "No Proxmox VE repository is known on pve1" in notice
+    (notice,) = ask(no_lists, add_failed_apt_update).data["attention"]
+    assert "The check for updates failed on pve1" in notice
