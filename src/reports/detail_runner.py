@@ -75,7 +75,9 @@ def fetch_details(selection: Selection) -> Details:
         selection = selection.with_details(details)  # everything else depends on the status
     workers = [reader.api.submit(run_fetcher, f, selection) for f in _choose_fetchers(selection)]
     details.findings += run_rules(rules, selection.build_rule_context())
-    details.load += _list_remarks_on_load(details.findings)
+    details.load += _list_remarks(details.findings, Trait.DESCRIBES_LOAD)
+    if not selection.has_many_machines:
+        details.notes += _list_remarks(details.findings, Trait.DESCRIBES_BACKUPS)
     for worker in workers:
         details.merge(worker.result())
     _record_silent_gaps(selection)
@@ -100,11 +102,11 @@ def _prefetch_details(selection: Selection, nodes: list[str]) -> None:
     machine_details.prefetch_details(selection)
 
 
-def _list_remarks_on_load(findings: list[Finding]) -> list[str]:
+def _list_remarks(findings: list[Finding], trait: Trait) -> list[str]:
     return [
         finding.text
         for finding in findings
-        if finding.severity is Severity.INFO and finding.trait is Trait.DESCRIBES_LOAD
+        if finding.severity is Severity.INFO and finding.trait is trait
     ]
 
 

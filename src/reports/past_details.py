@@ -17,12 +17,12 @@ from ..cluster.inventory.backups import (
 )
 from ..cluster.tasks.failure_reasons import fetch_failure_reason
 from ..cluster.tasks.task_lists import TaskHistory, find_last_failed_start
+from ..diagnostics.explanations.backup_jobs import explain_jobs_of_machines
 from ..diagnostics.explanations.start_failures import explain_start_error
 from ..diagnostics.explanations.stops import explain_stop, format_stop_margin
 from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import join_present, join_truncated
-from ..text.names import format_names_or_ids
 from ..text.times import DAY
 from ..transport.values import parse_text
 from .selection import Details, Selection
@@ -92,20 +92,15 @@ def _add_failed_start(details: Details, history: TaskHistory, stop: Stop) -> Non
 
 
 def fetch_retention_details(selection: Selection) -> Details:
-    """Find the retention of the jobs that back up the machines. A note gives it once per job."""
+    """Find the retention of the jobs that back up the machines. A note describes each job."""
     details = Details()
     machines = selection.without_templates
-    machines_by_retention = defaultdict(list)
-    for machine in machines:
-        retentions = tuple(fetch_retentions(selection.reader, machine))
-        if not selection.has_many_machines:
+    if not selection.has_many_machines:
+        for machine in machines:
+            retentions = tuple(fetch_retentions(selection.reader, machine))
             details.update(machine, backup_retention=retentions)
-        for retention in retentions:
-            machines_by_retention[retention].append(machine)
     if selection.has_few_machines or selection.wants_details:
-        for retention, covered in machines_by_retention.items():
-            subject = "" if covered == machines else f" for {format_names_or_ids(covered)}"
-            details.notes.append(f"Backup retention{subject}: {retention}.")
+        details.notes += explain_jobs_of_machines(selection.reader, machines)
     return details
 
 

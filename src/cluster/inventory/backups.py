@@ -35,6 +35,7 @@ BackupJobRow = TypedDict(
         "schedule": str,
         "next-run": Number,
         "storage": str,
+        "dumpdir": str,  # in place of a storage
         "node": str,
         "pool": str,
         "vmid": str,
@@ -93,7 +94,7 @@ def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
     A vzdump log does not name its job, so the logged options are compared with each job's options.
     """
     rows = [row for row in reader.fetch_list(BACKUP_JOBS) if _job_matches_log(row, log)]
-    return _get_job_name(rows[0]) if len(rows) == 1 else ""
+    return get_job_name(rows[0]) if len(rows) == 1 else ""
 
 
 def probe_lone_guest_of_job(
@@ -108,7 +109,7 @@ def probe_lone_guest_of_job(
         return False
     on_node = [machine for machine in machines if machine.node == task.node]
     return any(
-        [m.vm_id for m in on_node if _job_includes_machine(row, m)] == [task.vm_id]
+        [m.vm_id for m in on_node if job_includes_machine(row, m)] == [task.vm_id]
         for row in reader.fetch_list(BACKUP_JOBS)
         if row["storage"] == log.storage
     )
@@ -150,12 +151,12 @@ def probe_backup_covered(
     if not was_on_node_at(history, machine, task.node, task.start_time):
         return False
     if log and log.command:
-        return _job_includes_machine(_parse_command(log.command), machine)
+        return job_includes_machine(_parse_command(log.command), machine)
     return _probe_in_any_job(history.reader, machine)
 
 
 def _probe_in_any_job(reader: ClusterReader, machine: Machine) -> bool:
-    return any(_job_includes_machine(row, machine) for row in reader.fetch_list(BACKUP_JOBS))
+    return any(job_includes_machine(row, machine) for row in reader.fetch_list(BACKUP_JOBS))
 
 
 def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
@@ -163,23 +164,30 @@ def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
 
     Example: job "nightly" keeps daily 7, weekly 4
     """
-    for row in reader.fetch_list(BACKUP_JOBS):
-        if parse_bool(row["enabled"]) and _job_includes_machine(row, machine):
-            configs = {c.get("storage"): c for c in reader.fetch_list(STORAGE_CONFIGS)}
-            storage = configs.get(row["storage"], {})
-            yield f"job {quote(_get_job_name(row))} {_describe_retention(row, storage)}"
+    for row in fetch_enabled_jobs(reader):
+        if job_includes_machine(row, machine):
+            yield f"job {quote(get_job_name(row))} {explain_retention(reader, row)}"
 
 
-def _describe_retention(job: BackupJobRow, storage: Mapping[str, object]) -> str:
+def fetch_enabled_jobs(reader: ClusterReader) -> list[BackupJobRow]:
+    return [row for row in reader.fetch_list(BACKUP_JOBS) if parse_bool(row["enabled"])]
+
+
+def describe_retention(job: BackupJobRow) -> str:
+    """Describe the job's own setting, or return "" if it has none."""
+    return _format_retention(job) if parse_bool(job["remove"]) else NO_PRUNING
+
+
+def explain_retention(reader: ClusterReader, job: BackupJobRow) -> str:
     """Describe the job's setting or, if it has none, the storage's.
 
     The API does not show vzdump.conf, which takes precedence over the storage, or the pruning that
     a Backup Server does itself. The text therefore says only what is set where.
     """
-    if not parse_bool(job["remove"]):
-        return NO_PRUNING
-    if retention := _format_retention(job):
+    if retention := describe_retention(job):
         return retention
+    configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
+    storage = configs.get(job["storage"], {})
     if retention := _format_retention(storage):
         name = quote(sanitize(storage["storage"], 80))
         return f"sets no retention, and the setting of storage {name} {retention}"
@@ -195,7 +203,7 @@ def _format_retention(config: Mapping[str, object]) -> str:
     return text and f"keeps {text}"
 
 
-def _get_job_name(row: BackupJobRow) -> str:
+def get_job_name(row: BackupJobRow) -> str:
     return sanitize(row.get("comment") or row.get("id"), 60)
 
 
@@ -233,7 +241,7 @@ def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]
         name=f"{job_id} ({quote(comment)})" if comment else job_id,
         enabled=parse_bool(row["enabled"]),
         storage=row["storage"],
-        machines=[machine for machine in machines if _job_includes_machine(row, machine)],
+        machines=[machine for machine in machines if job_includes_machine(row, machine)],
         last_due=last_due,
         # The job may have just started, or its schedule may be new. A backup therefore counts as
         # current for one full interval.
@@ -241,7 +249,7 @@ def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]
     )
 
 
-def _job_includes_machine(job: BackupJobRow, machine: Machine) -> bool:
+def job_includes_machine(job: BackupJobRow, machine: Machine) -> bool:
     """Return True if a backup job includes a machine.
 
     A job that backs up a pool does not include the machines in nested pools.

@@ -42,6 +42,7 @@ class DeviceTree(TypedDict, total=False):
     status: str
     action: str
     errors: str
+    scan: str  # the last scrub or resilver
     msg: str
     read: Number
     write: Number

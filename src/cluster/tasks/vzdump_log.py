@@ -24,6 +24,8 @@ EXIT_STATUS_LINE = re.compile(r"TASK (?:ERROR: )?(.+)")
 LOCK_WAIT_LINE = "INFO: trying to get global lock - waiting..."
 LOCK_ACQUIRED_LINE = "INFO: got global lock"  # logged only after waiting for another backup
 NAME_LINE = re.compile(r"^INFO: (?:VM|CT) Name: (.*)")
+# Logged only when the percentage changes. Its duration counts from the start of the transfer.
+PROGRESS_LINE = re.compile(r"^INFO: +(\d+% \(.+ of .+\) in .+)")
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
@@ -54,7 +56,10 @@ class BackupLog(NamedTuple):
     fetch_error: ProxmoxError | None = None  # why the log could not be fetched
     is_waiting: bool = False  # the task is waiting for another backup to finish
     command: str = ""  # the vzdump command line, if the task got as far as logging it
-    current_id: int = 0  # the machine being backed up; 0 after a wait, whose length is not logged
+    current_id: int = 0  # the machine being backed up
+    has_waited: bool = False  # for another backup; the length of the wait is not logged
+    current_start: datetime | None = None  # of that machine's backup, in the node's local time
+    progress: str = ""  # that machine's last progress line; a container has none
 
     @property
     def is_scheduled(self) -> bool:
@@ -96,7 +101,10 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         },
         is_waiting=task.is_running and lines[-1:] == [LOCK_WAIT_LINE],
         command=_find_first(COMMAND_LINE, lines),
-        current_id=0 if LOCK_ACQUIRED_LINE in lines else vm_id,
+        current_id=vm_id,
+        has_waited=LOCK_ACQUIRED_LINE in lines,
+        current_start=_parse_start(section),
+        progress=sanitize(_find_first(PROGRESS_LINE, section[::-1])),
     )
 
 
@@ -123,6 +131,12 @@ def _parse_finished_sections(
         section = []
         start_time = 0
     return results, section
+
+
+def _parse_start(section: list[str]) -> datetime | None:
+    """Return the only timestamp of an unfinished section."""
+    match = next(filter(None, map(TIMESTAMP_LINE.match, section)), None)
+    return datetime.fromisoformat(match[2]) if match else None
 
 
 def _end_stale_task(task: Task, lines: list[str], results: dict[int, BackupResult]) -> Task:

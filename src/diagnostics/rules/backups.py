@@ -22,6 +22,7 @@ from ...text.sanitize import quote
 from ...text.times import DAY, TimeFormatter
 from ...transport.endpoints import PERMISSIONS
 from ...transport.reader import ClusterReader
+from ..explanations.backup_jobs import explain_all_jobs
 from .backup_jobs import check_backup_jobs
 from .backup_outcomes import (
     BackupOutcome,
@@ -58,6 +59,8 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     if not due:
         yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
     yield from check_backup_jobs(context, jobs, machines, outcomes)
+    if context.is_cluster_wide:
+        yield from (Finding(Severity.OK, line) for line in explain_all_jobs(context.reader))
 
 
 def _check_last_backups(

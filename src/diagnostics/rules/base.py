@@ -57,7 +57,7 @@ class Trait(Enum):
     WAKES_DISKS = auto()  # a plain list of machines does not run the rule
     CONCERNS_ISOS = auto()  # its findings also reach the machines with an ISO on a storage
     DESCRIBES_LOAD = auto()  # its remarks go under "Load"
-    DESCRIBES_BACKUPS = auto()  # its good news goes under "Backups"
+    DESCRIBES_BACKUPS = auto()  # its good news goes under "Backups", and its remarks under "Notes"
     DESCRIBES_CRASHES = auto()  # the overview of a period shows those in the period
 
 

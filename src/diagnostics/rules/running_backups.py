@@ -3,11 +3,13 @@
 from collections.abc import Iterator
 
 from ...cluster.tasks.logs import fetch_vzdump_logs
-from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_types import Operation
 from ...cluster.tasks.vzdump_log import BackupLog
+from ...models import ProxmoxError
 from ...text.formatting import format_duration
+from ...text.sanitize import quote
 from ...text.times import DAY, HOUR
+from ...transport.reader import ClusterReader
 from .base import Finding, RuleContext, Severity
 
 MIN_SLOW_BACKUP_DURATION = 2 * HOUR
@@ -33,27 +35,61 @@ def check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Iterat
         activity = "waiting for another backup" if is_waiting else "running"
         since = reader.fetch_time_formatter().format_with_age(task.start_time)
         text = f"A backup on {task.node} has been {activity} since {since}."
-        severity = Severity.OK
+        log = fetch_vzdump_logs(reader, [task])[task]
+        severity = Severity.OK if context.is_cluster_wide else Severity.INFO
         if task.start_time < reader.now - DAY and not is_waiting:
             severity = Severity.WARNING
-            text += " It may be stuck. Check its task log."
-        elif delay := _explain_slow_container(context, task, logs):
+            text += f"{_explain_progress(context, log)} It may be stuck. Check its task log."
+        elif delay := _explain_slow_container(context, log, logs):
             severity = Severity.WARNING
             text += f" {delay} Check the task log."
+        else:
+            text += _explain_progress(context, log)
         yield Finding(severity, text)
 
 
-def _explain_slow_container(context: RuleContext, task: Task, logs: list[BackupLog]) -> str:
+def _explain_progress(context: RuleContext, log: BackupLog) -> str:
+    """Say which machine a backup is at and how far it is, with a leading space, or return ""."""
+    if not (log.current_id and log.task.is_running):
+        return ""
+    names = {machine.vm_id: machine.short for machine in context.fetch_all_machines()}
+    name = names.get(log.current_id, f"machine {log.current_id}")
+    if not log.progress:
+        return f" It is at {name}."
+    start = _fetch_current_start(context.reader, log)
+    if start is None:
+        return f" It is at {name}. Last progress line, of unknown age: {quote(log.progress)}."
+    since = context.reader.fetch_time_formatter().format_with_age(start)
+    return (
+        f" It has been at {name} since {since}. Last progress line, timed from about then: "
+        f"{quote(log.progress)}."
+    )
+
+
+def _fetch_current_start(reader: ClusterReader, log: BackupLog) -> float | None:
+    """Return when the current machine's backup began, or None if that is unknown."""
+    task = log.task
+    zone = reader.fetch_time_zone()
+    if log.current_start and not (isinstance(zone, ProxmoxError) or task.node in zone.other_zones):
+        start = log.current_start.replace(tzinfo=zone.zone).timestamp()
+        if task.start_time <= start <= reader.now:
+            return start
+    return None if log.has_waited else _find_end_of_previous_machine(log)
+
+
+def _find_end_of_previous_machine(log: BackupLog) -> int:
+    return max((result.end_time for result in log.results.values()), default=log.task.start_time)
+
+
+def _explain_slow_container(context: RuleContext, log: BackupLog, logs: list[BackupLog]) -> str:
     """Name the container that a backup is at, if that takes hours, and much longer than last time.
 
     A VM's backup can be that much slower for a good reason: it is no longer incremental.
     """
-    log = fetch_vzdump_logs(context.reader, [task])[task]
     machine = context.fetch_machines_by_id().get(log.current_id)
-    if not machine or machine.type != "lxc":
+    if not machine or machine.type != "lxc" or log.has_waited:
         return ""
-    start = max((result.end_time for result in log.results.values()), default=task.start_time)
-    seconds = int(context.reader.now) - start
+    seconds = int(context.reader.now) - _find_end_of_previous_machine(log)
     for earlier in logs:
         result = earlier.results.get(machine.vm_id)
         if result and result.is_good and result.start_time and earlier.storage == log.storage:

@@ -77,10 +77,11 @@ def _describe_results(
 
 def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
     title = _format_backup_title(formatter, group)
-    text = f"{title}{_format_storage(group)} ran without errors{_format_nodes(formatter, group)}"
+    text = f"{title}{_format_storage(group)} ran without errors"
+    if _format_run_count(group) and group[0].has_failed_runs:
+        return f"{text} in these runs: {_format_runs(formatter, group)}"
+    text += _format_nodes(formatter, group)
     if _format_run_count(group):
-        if group[0].has_failed_runs:
-            return f"{text} in these runs: {_format_runs(formatter, group)}"
         time = group[-1].time
         day = "today " if formatter.is_today(time) else ""
         text += f", most recently {day}{formatter.times.format_moment(time)}"
@@ -91,12 +92,12 @@ def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
 
 
 def _format_runs(formatter: NameFormatter, group: EntryGroup) -> str:
-    """List a job's runs, newest first. A run names its nodes unless it has all of the group's."""
+    """List a job's runs, newest first. A run names its nodes unless it had all of the cluster's."""
     labels = []
     for run in reversed(group_into_bursts(group, {})):
         time = formatter.times.format_with_day(run[0].time)
-        nodes = format_nodes(run)
-        labels.append(time if nodes == format_nodes(group) else f"{time} (on {nodes})")
+        is_everywhere = {entry.node for entry in run} >= formatter.nodes
+        labels.append(time if is_everywhere else f"{time} (on {format_nodes(run)})")
     return join_truncated(labels)
 
 

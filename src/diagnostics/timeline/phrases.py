@@ -26,7 +26,8 @@ class NameFormatter:
 
     def __init__(self, scope: TimelineScope, names: MachineNames) -> None:
         self.times = scope.reader.fetch_time_formatter()
-        self.is_cluster = len(scope.reader.nodes) > 1
+        self.nodes = set(scope.reader.nodes)
+        self.is_cluster = len(self.nodes) > 1
         self._token_id = scope.reader.settings.token_id
         self._names = names
 

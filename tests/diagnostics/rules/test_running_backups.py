@@ -20,8 +20,8 @@ RUNNING_BACKUP = (  # it has finished VM 100, and is now backing up VM 101
     set_resource("qemu/101", lock="backup"),
 )
 WARNING = (
-    "WARNING: A backup on pve1 has been running since Thu 20:00 (26 h ago). It may be stuck. "
-    "Check its task log."
+    "WARNING: A backup on pve1 has been running since Thu 20:00 (26 h ago). It is at VM 101 "
+    "(files). It may be stuck. Check its task log."
 )
 
 
@@ -33,7 +33,8 @@ def test_a_backup_that_takes_much_longer_than_last_time_is_no_problem(monkeypatc
     scenario = build_scenario(5 * HOUR, *PREVIOUS_BACKUPS, *RUNNING_BACKUP)
     data = run_scenario(scenario, monkeypatch)[0].data
     assert not data["attention"]
-    assert "A backup on pve1 has been running since Thu 20:00 (5 h ago)." in data["good_news"]
+    line = "A backup on pve1 has been running since Thu 20:00 (5 h ago). It is at VM 101 (files)."
+    assert line in data["good_news"]
 
 
 def test_a_backup_that_has_run_for_more_than_a_day_is_a_warning(monkeypatch):
