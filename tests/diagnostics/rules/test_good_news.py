@@ -33,6 +33,10 @@ def fetch_good_news_lines(monkeypatch, feature, *overrides):
 def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
     lines = fetch_good_news_lines(monkeypatch, "", HEALTHY_ZFS_POOLS, *add_replication_job())
     assert [line for line in lines if "backed up" not in line] == [
+        (
+            'Backup job "backup-nightly": storage "nas", schedule "21:00", sets no retention (its '
+            "storage may)."
+        ),
         "HA is active and manages 4 machines without errors.",
         "Ceph reports HEALTH_OK.",
         "All 2 ZFS pools on pve1 are ONLINE without errors.",

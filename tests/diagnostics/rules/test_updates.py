@@ -182,7 +182,7 @@ def test_a_repository_that_was_added_in_a_shell_clears_the_notice_at_once(monkey
 
 def test_a_fresh_install_without_a_subscription_gets_one_notice(ask):
     fields = {"CurrentState": "Installed", "Origin": "unknown"}
-    fields |= {"Version": "9.2.11", "OldVersion": "9.2.11"}
+    fields |= {"Version": "9.2.11", "OldVersion": "9.2.11", "ManagerVersion": "9.2.11"}
     no_lists = set_row("/nodes/pve1/apt/versions", "Package", "pve-manager", **fields)
     (notice,) = ask(no_lists).data["attention"]
     assert "No Proxmox VE repository is known on pve1" in notice

@@ -1,0 +1,108 @@
+"""Test the plain facts about a backup's progress, backup jobs and ZFS scrubs."""
+
+import pytest
+
+from tests.support.backup_nights import backup_scenario
+from tests.support.overrides import apply_to_all_nodes, set_resource, set_response, set_row
+from tests.support.periods import list_section, replay_state
+from tests.support.replay import load_recording
+from tests.support.scenarios import NOW
+from tests.support.tasks import HOUR, add_backup_job, add_task
+from tests.support.transcripts import run_scenario
+
+PROGRESS = '"85% (877.7 MiB of 1.0 GiB) in 6s, read: 146.3 MiB/s, write: 58.5 MiB/s"'
+BERLIN = {"time": 0, "localtime": HOUR, "timezone": "Europe/Berlin"}
+LOCK_LINES = ["INFO: trying to get global lock - waiting...", "INFO: got global lock"]
+
+
+def build_running_backup(waited=0, knows_zone=True):
+    """Cut off a recorded backup of VM 101 at 85%, and ask ten minutes after it began."""
+    backups = load_recording("health/backups")["answers"]
+    (backup,) = (row for row in backups if row.get("case") == "vm-running")
+    start = backup["row"]["starttime"]
+    task = backup["row"] | {"status": "RUNNING", "endtime": None, "starttime": start - waited}
+    log = [{"t": line} for line in LOCK_LINES if waited] + backup["log"][:16]
+    zone = set_response("/nodes/pve1/time", BERLIN, 200 if knows_zone else 500)
+    overrides = add_task(task, log), set_resource("qemu/101", lock="backup")
+    return backup_scenario("", start + 600, *overrides, apply_to_all_nodes("time", zone))
+
+
+@pytest.mark.parametrize("waited", [0, HOUR])
+def test_a_running_backup_has_its_machine_and_last_progress_line(monkeypatch, waited):
+    expected = (
+        "It has been at VM 101 (files) since 19:39 (10 min ago). Last progress line, timed from "
+        f"about then: {PROGRESS}."
+    )
+    overview = build_running_backup(waited)
+    machine = overview._replace(tool="list_machines", arguments={"name": "101"})
+    for scenario, field in ((overview, "good_news"), (machine, "notes")):
+        answer, _ = run_scenario(scenario, monkeypatch)
+        assert expected in answer.text
+        assert expected in " ".join(answer.data[field])
+    other = machine._replace(arguments={"name": "100"})
+    assert PROGRESS not in run_scenario(other, monkeypatch)[0].text
+
+
+@pytest.mark.parametrize("waited", [0, HOUR])
+def test_without_a_time_zone_a_wait_hides_the_age_of_the_progress(monkeypatch, waited):
+    text = run_scenario(build_running_backup(waited, knows_zone=False), monkeypatch)[0].text
+    assert PROGRESS in text
+    assert ("of unknown age" in text) is bool(waited)
+
+
+@pytest.mark.parametrize(("position", "field"), [(0, "good_news"), (3, "notes")])
+def test_a_job_has_its_storage_schedule_and_retention(monkeypatch, position, field):
+    line = 'Backup job "backup-daily": storage "usb", schedule "21:03", keeps last 7.'
+    answer = replay_state(monkeypatch, "default-host/healthy", position)
+    assert line in answer.text
+    assert line in answer.data[field]
+
+
+def test_the_overview_cuts_off_many_jobs_and_omits_disabled_ones(ask):
+    jobs = (add_backup_job(NOW - 2 * HOUR, id=f"job{n}", enabled=int(n > 0)) for n in range(8))
+    text = ask(*jobs).text
+    assert text.count(", schedule ") == 5
+    assert "Not listed: 3 more backup jobs." in text
+
+
+@pytest.mark.parametrize(
+    ("selection", "scope"),
+    [
+        ({"all": 1}, ""),
+        ({"all": 1, "exclude": "100,200"}, " for all listed machines except 100, 200"),
+        ({"vmid": "100,200"}, " for 100, 200"),
+    ],
+)
+def test_a_long_list_names_the_machines_of_a_job_or_the_exceptions(ask, selection, scope):
+    job = add_backup_job(NOW - 2 * HOUR, id="second", **selection)
+    assert f'Backup job "second"{scope}: ' in ask(job, tool="list_machines", details=True).text
+
+
+def test_list_storage_tells_a_scrub_from_a_resilver(monkeypatch):
+    answer = replay_state(monkeypatch, "zfs/full-by-data", 1)
+    resilver, _, scrub = list_section(answer, "ZFS scrubs")
+    assert "A resilver is no scrub" in resilver
+    assert scrub == (
+        'ZFS pool "tank" on pve: "scrub repaired 0B in 00:00:01 with 0 errors on Sun Dec 27 '
+        '12:12:26 2026".'
+    )
+    assert scrub in answer.data["notes"]
+
+
+def test_without_a_scan_the_last_scrub_is_unknown(monkeypatch):
+    (line,) = list_section(replay_state(monkeypatch, "zfs/healthy", 1), "ZFS scrubs")
+    assert line.endswith("so the last scrub is unknown.")
+
+
+def test_of_many_pools_only_those_with_the_oldest_scrubs_are_listed(ask):
+    overrides = []
+    days = ["Sun Dec 13", "Sun Dec  6", "Sun Nov 29", "Sun Nov  8", "Sun Oct 11", "Sun Sep 13"]
+    for number, day in enumerate(days):
+        scan = f"scrub repaired 0B in 00:00:01 with 0 errors on {day} 00:24:02 2026"
+        overrides += [
+            set_row("/nodes/pve1/disks/zfs", "name", f"p{number}", health="ONLINE"),
+            set_response(f"/nodes/pve1/disks/zfs/p{number}", {"scan": scan}),
+        ]
+    *listed, rest = list_section(ask(*overrides, tool="list_storage"), "ZFS scrubs")
+    assert [line.split('"')[1] for line in listed] == ["p5", "p4", "p3", "p2"]
+    assert rest.startswith("Not listed: 2 more pools, with a scrub on Sun Dec 6 00:24:02 2026 or")
