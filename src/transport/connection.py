@@ -30,7 +30,9 @@ INITIAL_CONNECTIONS = 8
 REQUESTS_PER_NEW_CONNECTION = 8  # of those that find all connections busy
 MAX_WAIT_FOR_CONNECTION = 0.15  # seconds; the busy connections may all be waiting for a hung node
 PROXMOX_RESULT = re.compile(rb'\s*\{.*?"data"\s*:', re.DOTALL)  # other keys can come first
-STORAGE_LIST_PATH = re.compile(r"nodes/[^/]+/storage(\?|$)")
+# The requests that can hang on a dead mount, pool or disk; see gate.py. disks/smart is sent only
+# after disks/list has run smartctl on the same disk.
+GATED_PATH = re.compile(r"nodes/[^/]+/(storage|disks/(list|lvm|lvmthin|zfs|zfs/[^/?]+))(\?|$)")
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )
@@ -121,8 +123,8 @@ class Connection(HTTPAdapter):
 
 
 def _may_be_repeated(request: PreparedRequest) -> bool:
-    """A storage list may not, because the first one can still be hanging on the node."""
-    return request.method == "GET" and not STORAGE_LIST_PATH.search(str(request.url))
+    """A gated request may not, because the first one can still be hanging on the node."""
+    return request.method == "GET" and not GATED_PATH.search(str(request.url))
 
 
 def _is_proxmox_error(response: Response) -> bool:

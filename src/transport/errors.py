@@ -127,7 +127,8 @@ class ConnectionLostError(ProxmoxError):
 class WithheldError(ProxmoxError):
     """A request was not sent, because it would probably hang. It counts as a timeout."""
 
-    def __init__(self, node: str) -> None:
+    def __init__(self, node: str, needs_reboot: bool = False) -> None:
+        self.needs_reboot = needs_reboot
         super().__init__(
             f"The request was not sent: a storage or disk may be hanging on {node}, and more "
             "requests could block logins to Proxmox",

@@ -11,6 +11,10 @@ from .errors import NotProxmoxError, TokenRejectedByNodeError, WithheldError, is
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 NO_RESPONSE = "no response in time"
 WITHHELD = "not requested, because the request could hang; any figures shown are old"
+HUNG_TWICE = (
+    "not requested, because a disk query hung twice; repair the disk or pool, then restart this "
+    "MCP server"
+)
 STILL_BEING_READ = "still being read, try again in a minute"
 DISK_QUERY_ADVICE = (
     f"For disk health, call list_storage in {Ttl.RECENT_DISK_LIST // MINUTE} minutes: a failed "
@@ -44,7 +48,9 @@ class GapLog:
         if isinstance(reason, str):
             gap = Gap(subject, reason, node)
         elif isinstance(reason, WithheldError):
-            gap = Gap(subject, WITHHELD, node, timed_out=True)
+            gap = Gap(
+                subject, HUNG_TWICE if reason.needs_reboot else WITHHELD, node, timed_out=True
+            )
         elif is_timeout(reason):
             gap = Gap(subject, NO_RESPONSE, node, advice or TIMEOUT_ADVICE, timed_out=True)
         else:

@@ -4,7 +4,6 @@ pvedaemon has three workers, which also serve logins. A timeout does not end a r
 its worker stays lost for as long as the storage is dead.
 """
 
-import re
 import time
 from collections import defaultdict
 from collections.abc import Callable
@@ -13,12 +12,10 @@ from threading import Lock
 from typing import Any, NamedTuple
 
 from ..models import ProxmoxError
-from .connection import READ_TIMEOUT, parse_node_from_path
+from .connection import GATED_PATH, READ_TIMEOUT, parse_node_from_path
 from .errors import ConnectionLostError, WithheldError
-from .pvestatd import MAX_ROUND_SECONDS, Pvestatd
+from .pvestatd import MAX_ROUND_SECONDS, REPORT_LIFETIME, STORAGE_LIST_PATH, Pvestatd
 
-# disks/smart needs no gate: it is sent only after disks/list has run smartctl on the same disk.
-GATED_PATH = re.compile(r"nodes/[^/]+/(storage|disks/(list|lvm|lvmthin|zfs|zfs/[^/?]+))(\?|$)")
 MAX_UNANSWERED_REQUESTS = 2  # per node; one dead disk can block several kinds of request
 
 
@@ -26,6 +23,7 @@ class _SentRequest(NamedTuple):
     path: str
     sent: float  # on the monotonic clock
     response: Future[Any]
+    is_retry: bool  # the previous request of its kind was lost
 
     @property
     def loss(self) -> ProxmoxError | None:
@@ -39,9 +37,17 @@ class _SentRequest(NamedTuple):
 
     @property
     def was_dropped(self) -> bool:
-        """Whether a connection broke, which is no sign of a hang. A proxy reports that with 502."""
-        loss = self.loss
-        return isinstance(loss, ConnectionLostError) or (loss is not None and loss.status == 502)
+        """Whether a connection broke, to us or behind a proxy. That is no sign of a hang."""
+        if not (loss := self.loss):
+            return False
+        if loss.status == 596:  # a hang gives "Connection timed out"
+            return bool(loss.detail) and "timed out" not in loss.detail
+        return isinstance(loss, ConnectionLostError) or loss.status in (502, 503)
+
+    @property
+    def needs_reboot(self) -> bool:
+        """Whether a disk query has hung again, on something that pvestatd does not touch."""
+        return self.is_retry and not self.was_dropped and not STORAGE_LIST_PATH.search(self.path)
 
 
 class Gate:
@@ -50,6 +56,7 @@ class Gate:
     def __init__(self, submit: Callable[[Callable[[], Any]], Future[Any]]) -> None:
         self._submit = submit
         self._requests: dict[str, list[_SentRequest]] = defaultdict(list)  # by node
+        self._retries: set[str] = set()  # the kinds whose next request is a retry
         self._lock = Lock()
 
     def apply_evidence(self, path: str, pvestatd: Pvestatd) -> None:
@@ -60,7 +67,10 @@ class Gate:
         lost = [request for request in self._list_unanswered(node) if request.loss]
         ended = [request for request in lost if _probe_has_ended(node, request, pvestatd)]
         with self._lock:
-            self._requests[node] = [r for r in self._requests[node] if r not in ended]
+            for request in ended:
+                if request in self._requests[node]:  # another thread may have been faster
+                    self._requests[node] = [r for r in self._requests[node] if r is not request]
+                    self._retries.add(_parse_kind(request.path))
         if pvestatd.probe_would_hang(node, path):
             raise WithheldError(node)
 
@@ -74,33 +84,43 @@ class Gate:
         node = parse_node_from_path(path)
         while True:
             with self._lock:
-                blockers = self._find_blockers(node, path)
+                blockers = self._find_blockers(path)
                 if not blockers:
-                    request = _SentRequest(path, time.monotonic(), self._submit(send))
-                    self._requests[node] = [*self._list_unanswered(node), request]
+                    request = self._start(node, path, send)
                     break
             pending = [blocker for blocker in blockers if not blocker.loss]
             if not pending:
-                raise WithheldError(node)
+                raise WithheldError(node, all(blocker.needs_reboot for blocker in blockers))
             request = pending[0]
             if request.path == path:
                 break
             wait([blocker.response for blocker in pending], READ_TIMEOUT, FIRST_COMPLETED)
         return request.response.result()
 
-    def list_blocking_paths(self, node: str, path: str) -> list[str]:
+    def list_blocking_paths(self, path: str) -> list[str]:
         """Return the paths of the unanswered requests that hold up a request for `path`."""
-        return [request.path for request in self._find_blockers(node, path)]
+        return [request.path for request in self._find_blockers(path)]
 
-    def is_blocked_by_dropped_connection(self, node: str, path: str) -> bool:
-        blockers = self._find_blockers(node, path)
-        return bool(blockers) and all(request.was_dropped for request in blockers)
+    def is_blocked_without_hang(self, path: str) -> bool:
+        """Whether only a dropped connection, or slow requests of other kinds, hold up `path`."""
+        blockers = self._find_blockers(path)
+        return bool(blockers) and all(
+            request.was_dropped if request.loss else _parse_kind(request.path) != _parse_kind(path)
+            for request in blockers
+        )
+
+    def _start(self, node: str, path: str, send: Callable[[], Any]) -> _SentRequest:
+        kind = _parse_kind(path)
+        request = _SentRequest(path, time.monotonic(), self._submit(send), kind in self._retries)
+        self._retries.discard(kind)
+        self._requests[node] = [*self._list_unanswered(node), request]
+        return request
 
     def _list_unanswered(self, node: str) -> list[_SentRequest]:
         return [request for request in self._requests[node] if request.is_unanswered]
 
-    def _find_blockers(self, node: str, path: str) -> list[_SentRequest]:
-        unanswered = self._list_unanswered(node)
+    def _find_blockers(self, path: str) -> list[_SentRequest]:
+        unanswered = self._list_unanswered(parse_node_from_path(path))
         same_kind = [other for other in unanswered if _parse_kind(other.path) == _parse_kind(path)]
         if same_kind or len(unanswered) < MAX_UNANSWERED_REQUESTS:
             return same_kind
@@ -109,13 +129,22 @@ class Gate:
 
 def _probe_has_ended(node: str, request: _SentRequest, pvestatd: Pvestatd) -> bool:
     """Whether there is evidence that a lost request no longer occupies a worker."""
-    if pvestatd.probe_finished_round_since(node, request.sent):
+    if request.was_dropped:
+        # A stopped pvestatd gives no evidence, and one that hangs would show it by this time.
+        is_old = time.monotonic() - request.sent > 2 * MAX_ROUND_SECONDS
+        if is_old and not request.is_retry and not pvestatd.probe_stalled(node):
+            return True
+        return pvestatd.probe_finished_round_since(node, request.sent)
+    if pvestatd.probe_booted_since(node, request.sent):
         return True
-    # A pvestatd that is stopped gives no evidence. One that hangs would show it by this time.
-    is_old = time.monotonic() - request.sent > 2 * MAX_ROUND_SECONDS
-    return request.was_dropped and is_old and not pvestatd.probe_stalled(node)
+    if request.needs_reboot:
+        return False
+    # A restart of pvestatd looks like a finished round until the storages' figures have expired.
+    since = request.sent + REPORT_LIFETIME if request.is_retry else request.sent
+    # While pvedaemon itself hangs, a retry would be lost too.
+    return pvestatd.probe_finished_round_since(node, since) and pvestatd.probe_daemon_responds(node)
 
 
 def _parse_kind(path: str) -> str:
-    """Return a path without its node and its query. Examples: storage, disks/zfs/tank."""
-    return path.partition("?")[0].split("/", 2)[2]
+    """Return a path without its query. All storage lists of a node are of one kind."""
+    return path.partition("?")[0]

@@ -4,12 +4,12 @@ Every 10 s, pvestatd reports the node's uptime, then its guests, and then measur
 the same code as a storage list. If a storage hangs, the reported uptime therefore stands still.
 """
 
+import re
 from collections.abc import Collection
 from typing import Protocol, TypeVar
 
 from ..text.times import MINUTE
-from .connection import STORAGE_LIST_PATH
-from .endpoint import Endpoint
+from .endpoint import PROBE_TIMEOUT, Endpoint
 from .endpoints import NODE_STATUS, NODES, ResourceRow
 from .storage_config import (
     CLUSTER_STORAGE,
@@ -28,6 +28,7 @@ REPORT_LIFETIME = 5 * MINUTE  # after that, the node, its guests and its storage
 MAX_UPTIME_BEFORE_FIRST_REPORT = 3 * MINUTE
 # Proxmox accesses these without first checking that a server responds, as it does for nfs and cifs.
 UNCHECKED_MOUNT_TYPES = (*DIRECTORY_TYPES, "cephfs")
+STORAGE_LIST_PATH = re.compile(r"nodes/[^/]+/storage(\?|$)")
 PATHS_THAT_SCAN_LVM = ("/disks/list", "/disks/lvm", "/disks/lvmthin")
 
 
@@ -38,12 +39,13 @@ def _parse_service_state(services: object) -> str:
 
 # The health checks cache this path for too long to tell a hang from a stop.
 SERVICE_STATE = Endpoint("nodes/{node}/services", parse=_parse_service_state)
+VM_LIST = Endpoint("nodes/{node}/qemu", parse=bool)  # it needs no privilege and touches no storage
 
 
 class Peek(Protocol):
     """The signature of `ClusterReader.peek`."""
 
-    def __call__(self, endpoint: Endpoint[T], node: str = "") -> T | None: ...
+    def __call__(self, endpoint: Endpoint[T], node: str = "", timeout: float = ...) -> T | None: ...
 
 
 class Pvestatd:
@@ -56,6 +58,13 @@ class Pvestatd:
     def probe_starting(self, node: str) -> bool:
         """Whether a node has booted so recently that no report is due yet."""
         return 0 < self._fetch_live_uptime(node) < MAX_UPTIME_BEFORE_FIRST_REPORT
+
+    def probe_booted_since(self, node: str, moment: float) -> bool:
+        return 0 < self._fetch_live_uptime(node) < self._call_start - moment
+
+    def probe_daemon_responds(self, node: str) -> bool:
+        """Whether pvedaemon has a free worker."""
+        return self._peek(VM_LIST, node) is not None
 
     def probe_late(self, node: str) -> bool:
         """Whether /cluster/resources still shows a report that is older than one round."""
@@ -100,8 +109,8 @@ class Pvestatd:
         if not ((mounts or has_expired) and self.probe_stalled(node)):
             return []
         on_zfs = self._fetch_names_on_zfs()
-        if suspects := [row for row in mounts if row["storage"] not in on_zfs]:
-            return suspects
+        if any(row["storage"] not in on_zfs for row in mounts):
+            return mounts
         return storages if has_expired and self._peek(SERVICE_STATE, node) == "active" else []
 
     def _fetch_names_on_zfs(self) -> set[str]:
@@ -123,7 +132,7 @@ class Pvestatd:
         return max(live - reported, 0)  # after a boot, the old uptime stays for some seconds
 
     def _fetch_live_uptime(self, node: str) -> int:
-        status = self._peek(NODE_STATUS, node) or {}
+        status = self._peek(NODE_STATUS, node, PROBE_TIMEOUT) or {}
         return parse_int(status.get("uptime")) or 0
 
     def _fetch_node_row(self, node: str) -> ResourceRow:

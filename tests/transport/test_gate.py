@@ -99,6 +99,7 @@ def test_real_threads_send_one_list_and_do_not_retry_it(
     client = ProxmoxClient()
     with ThreadPoolExecutor(4) as threads:
         list(threads.map(lambda call: call(client), CALLS[:4]))
+    client.get_all_storage()
     assert len(hung) == 1
 
 
@@ -163,10 +164,13 @@ def test_stopping_pvestatd_does_not_allow_a_second_list(start_host):
 
 
 @pytest.mark.parametrize("is_pvestatd_stopped", [False, True])
-def test_a_dropped_connection_does_not_silence_a_healthy_node(start_host, is_pvestatd_stopped):
+@pytest.mark.parametrize("response", [DROPPED, {"status": 596, "reason": "Broken pipe"}])
+def test_a_dropped_connection_does_not_silence_a_healthy_node(
+    start_host, response, is_pvestatd_stopped
+):
     host = start_host()
     client = new_client()
-    host.fail(response=DROPPED, stalls_pvestatd=False)
+    host.fail(response=response, stalls_pvestatd=False)
     assert not warns_of_hang(client)
     host.recover()
     if is_pvestatd_stopped:
@@ -220,3 +224,47 @@ def test_a_hanging_pool_is_queried_once(start_host):
         call(client)
         host.clock.sleep(100)
     assert host.hung == ["/nodes/pve/disks/zfs"]
+
+
+def test_a_disk_query_that_hangs_without_pvestatd_is_tried_only_twice(start_host):
+    host = start_host()
+    client = new_client()
+    host.fail("/disks/zfs", stalls_pvestatd=False)
+    for _ in range(4):
+        assert is_read_live(client)
+        host.clock.sleep(700)
+    assert len(host.hung) == 2
+    assert "a disk query hung twice" in " ".join(client.get_overview().not_seen)
+
+
+def test_restarting_pvestatd_again_and_again_leaves_a_worker(start_host):
+    host = start_host()
+    client = new_client()
+    host.fail()
+    for _ in range(7):
+        client.get_overview()
+        host.clock.sleep(70)
+        host.restart_pvestatd()
+    assert len(host.hung) == 2
+
+
+def test_a_list_that_waits_for_slow_disk_queries_is_no_hang(start_host):
+    start_host(*(delay_response(f"/nodes/pve/disks/{kind}", 12) for kind in ("zfs", "lvmthin")))
+    api = new_client().api
+    gate = api.gate
+    for kind in ("zfs", "lvmthin"):
+        api.submit(api.get, f"nodes/pve/disks/{kind}")
+    assert gate.is_blocked_without_hang("nodes/pve/storage")
+    assert not gate.is_blocked_without_hang("nodes/pve/disks/zfs")
+
+
+def test_no_command_is_advised_on_a_mount_that_may_be_dead(start_host):
+    host = start_host(set_storage("usb", used=95, total=100))
+    advice = " ".join(new_client().get_overview().attention)
+    assert "Run du" in advice
+    assert "Run pct start" in advice
+    host.fail()
+    host.clock.sleep(60)
+    advice = " ".join(new_client().get_overview().attention)
+    assert "Run du" not in advice
+    assert "Run pct start" not in advice

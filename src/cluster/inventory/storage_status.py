@@ -28,14 +28,14 @@ class StorageStatus(NamedTuple):
     Attributes:
         unanswered: The storages of a list that timed out or was withheld. One may be hanging.
         is_withheld: No list was sent, because pvestatd or an earlier list hangs.
-        was_dropped: The list was lost with its connection, which is no sign of a hang.
+        suggests_hang: The list is unanswered, and not for a reason such as a dropped connection.
     """
 
     node: str
     storages: list[Storage]
     unanswered: list[Storage] | None = None
     is_withheld: bool = False
-    was_dropped: bool = False
+    suggests_hang: bool = False
 
     @property
     def inactive(self) -> list[Storage]:
@@ -98,7 +98,7 @@ def _fetch_status(
     suspects = {row["storage"] for row in reader.pvestatd.fetch_suspects(node)} if omitted else ()
     if any(storage.storage in suspects for storage in omitted):
         unanswered = [storage for storage in status.storages if storage.storage in suspects]
-        return status._replace(unanswered=unanswered, is_withheld=True)
+        return status._replace(unanswered=unanswered, is_withheld=True, suggests_hang=True)
     return status
 
 
@@ -117,7 +117,8 @@ def _fetch_unanswered_status(
     gate = reader.api.gate
     is_stalled = bool(reader.pvestatd.fetch_suspects(node))
     is_withheld = isinstance(reader.fetch(endpoint, node), WithheldError)
-    paths = [endpoint.path, *gate.list_blocking_paths(node, endpoint.path)]
+    own_path = endpoint.for_node(node).path
+    paths = [own_path, *gate.list_blocking_paths(own_path)]
 
     def may_hang(storage: Storage) -> bool:
         if is_stalled or (storage in omitted and storage.shared):  # it may be on the same server
@@ -127,7 +128,7 @@ def _fetch_unanswered_status(
     return status._replace(
         unanswered=[s for s in status.storages if not s.active and may_hang(s)],
         is_withheld=is_withheld,
-        was_dropped=gate.is_blocked_by_dropped_connection(node, endpoint.path) and not is_stalled,
+        suggests_hang=is_stalled or not gate.is_blocked_without_hang(own_path),
     )
 
 

@@ -108,9 +108,12 @@ def _explain_lxc_failure(reader: ClusterReader, machine: Machine) -> str:
     devices = config.devices if config else []
     required = join_truncated(device.label for device in devices if not device.is_optional)
     states = _fetch_mounted_storage_states(reader, [machine])
-    advice = f"Run pct start {machine.vm_id} --debug on {machine.node} for details."
+    command = f"pct start {machine.vm_id} --debug on {machine.node} for details."
+    advice = f"Run {command}"
     if False in states.values():  # another start could hang on the dead mount
         advice = "Bring the storage back first."
+    elif None in states.values():
+        advice = f"Check the storage first. If it works, run {command}"
     return join_present(
         required and f"The container requires {required}.",
         _describe_mounted_storages(states),

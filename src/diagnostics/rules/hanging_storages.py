@@ -39,6 +39,7 @@ def check_hanging_storages(context: RuleContext) -> Iterator[Finding]:
             _explain_candidates(reader, group),
             WITHHELD if is_withheld else OLD_FIGURES,
             advice,
+            evidence is STALLED and "Restarting pvestatd does not help while a storage hangs.",
             separator=" ",
         )
         concerned = [s for status in group for s in status.shares or status.unanswered or ()]
@@ -47,7 +48,7 @@ def check_hanging_storages(context: RuleContext) -> Iterator[Finding]:
 
 def _probe_needs_finding(context: RuleContext, status: StorageStatus) -> bool:
     """Whether a node's list is unanswered, and no other finding says why."""
-    if status.unanswered is None or status.was_dropped:
+    if not status.suggests_hang:
         return False
     if status.is_slowed_by_inactive_storage and not context.is_storage_list:  # that waits longer
         return False

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from ...cluster.inventory.bind_mounts import fetch_mounted_storages
 from ...cluster.inventory.ceph_storages import CEPH_TYPES
 from ...cluster.inventory.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zfs_pools
 from ...cluster.inventory.guest_config import VolumeKind, fetch_configs, fetch_machines_with_configs
@@ -42,7 +43,11 @@ from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
 from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
-from ..explanations.storages import format_days_left, format_storage_names, format_usage_trend
+from ..explanations.storages import (
+    format_days_left,
+    format_storage_names,
+    format_usage_trend,
+)
 from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
 
 TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "esxi")  # they only pass on LUNs or guests
@@ -224,9 +229,17 @@ def _build_storage_finding(context: RuleContext, shortage: Shortage) -> Finding:
         _describe_usage(group),
         describe_effects(group, group[0].storage, has_guest_disks=not is_unused),
         *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group)),
-        advise_on_space(group),
+        _explain_next_step(context, group),
     ]
     return Finding(severity, " ".join(sentences), storages=storages)
+
+
+def _explain_next_step(context: RuleContext, group: list[Storage]) -> str:
+    """Do not advise du in a directory that may be on a dead mount."""
+    mounts = [s for status in context.fetch_storage_statuses() for s in status.mounts]
+    if set(list_node_storages(mounts)).isdisjoint(list_node_storages(group[:1])):
+        return advise_on_space(group)
+    return "Its status could not be read, so check that its server or disk works before using it."
 
 
 def _probe_unused_by_guests(context: RuleContext, group: list[Storage]) -> bool:
@@ -249,6 +262,8 @@ def _probe_unused_by_guests(context: RuleContext, group: list[Storage]) -> bool:
         return False
     configs = fetch_configs(reader, (m for m in machines if m.status != "unknown")).values()
     used = {v.storage for config in configs for v in config.volumes if v.kind is not VolumeKind.ISO}
+    for config in configs:
+        used |= fetch_mounted_storages(reader, first.nodes[0], config)
     return len(configs) == len(machines) and used.isdisjoint(s.storage for s in group)
 
 

@@ -32,7 +32,8 @@ OUTCOME_TEMPLATES = {  # the most harmful first
         "After the reboot, {machines} may not start because the root disk of {node} is full."
     ),
     RebootOutcome.MAY_LACK_STORAGE: (
-        "After the reboot, {machines} may not start because storage {storages} may be hanging."
+        "After the reboot, {machines} may not start because storage {storages} may be "
+        "unavailable: its status could not be read."
     ),
     RebootOutcome.HAS_EMPTY_MOUNT: (
         "After the reboot, {machines} may start with an empty bind mount if {node} cannot use "

@@ -257,19 +257,20 @@ def test_list_infrastructure_wakes_disks_at_most_once_in_six_hours(
 ) -> None:
     """This also holds if list_storage refreshes the shared disk cache in between."""
     waking_tools: list[str] = []
-    tool, get = "list_infrastructure", Api.get
+    tool, get = "list_infrastructure", Api._request
 
-    def record_disk_requests(self: Api, path: str) -> Any:
+    def record_disk_requests(self: Api, method: str, path: str) -> Any:
         waking_tools.extend([tool] if f"/{path}" == DISK_LIST_PATH else [])
-        return get(self, path)
+        return get(self, method, path)
 
-    monkeypatch.setattr(Api, "get", record_disk_requests)
+    monkeypatch.setattr(Api, "_request", record_disk_requests)
     _, replay = run_scenario(infrastructure_scenario("", *overrides), monkeypatch)
     for half_hours in range(1, 12):
         replay.clock.now = half_hours * HOUR / 2
         tool = "list_storage" if half_hours % 4 == 0 else "list_infrastructure"
         call_tool(tool)
-    assert waking_tools == ["list_infrastructure", "list_storage", "list_storage"]
+    refreshes = 1 if overrides else 2  # a query that has hung twice is not sent again
+    assert waking_tools == ["list_infrastructure"] + ["list_storage"] * refreshes
 
 
 def test_smart_attributes_are_read_only_after_a_new_disk_list(monkeypatch: Patch) -> None:

@@ -23,7 +23,7 @@ def test_the_directories_that_may_hang_are_named_with_their_paths(replay, positi
         'Likely candidates: directory storages "synology" at "/mnt/synology", "usb" at "/mnt/usb". '
         "Storage figures are old or missing until pvestatd reports again, because requesting them "
         "could block logins to Proxmox. Check the storage's server or disk. Run journalctl -k on "
-        "pve."
+        "pve. Restarting pvestatd does not help while a storage hangs."
     ) in problems
 
 
@@ -82,7 +82,7 @@ def test_machines_on_a_share_may_not_start_while_the_storage_list_times_out(repl
     assert advice == [
         (
             "After the reboot, VM 101 (db), VM 102 (files), CT 201 (jellyfin) may not start "
-            "because storage nas may be hanging."
+            "because storage nas may be unavailable: its status could not be read."
         ),
         (
             "Rebooting pve restarts VM 100 (web), CT 200 (dns), CT 202 (old-wiki): "
