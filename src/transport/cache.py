@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from ..text.times import DAY, HOUR, MINUTE
 from .endpoint import DETAIL_TIMEOUT, CacheKey, Cost, Endpoint
-from .errors import ConnectionLostError, WithheldError, is_timeout
+from .errors import WithheldError, is_dropped, is_timeout
 
 
 class Ttl:
@@ -96,10 +96,9 @@ class _Entry:
         if marker := self.endpoint.cached_error:
             return self.endpoint.cache_ttl if marker in str(response.exception()) else 0
         if error := response.exception():
-            has_hung = is_timeout(error) and not isinstance(
-                error, WithheldError | ConnectionLostError
-            )
-            return self.endpoint.cache_ttl if wakes_disks and has_hung else 0
+            if isinstance(error, WithheldError) or is_dropped(error):
+                return 0
+            return self.endpoint.cache_ttl if wakes_disks and is_timeout(error) else 0
         if self.problem_response is None:
             return self.endpoint.cache_ttl
         # A problem is checked again by the next call, unless the SMART query was slow.

@@ -144,6 +144,15 @@ def is_timeout(error: object) -> bool:
     return isinstance(error, ProxmoxError) and error.lost
 
 
+def is_dropped(error: object) -> bool:
+    """Whether a connection broke, to us or behind a proxy. That is no sign of a hang."""
+    if not isinstance(error, ProxmoxError):
+        return False
+    if error.status == 596:  # a hang gives "Connection timed out"
+        return bool(error.detail) and "timed out" not in error.detail
+    return isinstance(error, ConnectionLostError) or error.status in (502, 503)
+
+
 def error_from_exception(error: Exception, url: str, node: str, settings: Settings) -> ProxmoxError:
     """Build the ProxmoxError for a request that got no response.
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from ..models import ProxmoxError
 from .connection import GATED_PATH, READ_TIMEOUT, parse_node_from_path
-from .errors import ConnectionLostError, WithheldError
+from .errors import WithheldError, is_dropped
 from .pvestatd import MAX_ROUND_SECONDS, REPORT_LIFETIME, STORAGE_LIST_PATH, Pvestatd
 
 MAX_UNANSWERED_REQUESTS = 2  # per node; one dead disk can block several kinds of request
@@ -24,6 +24,7 @@ class _SentRequest(NamedTuple):
     sent: float  # on the monotonic clock
     response: Future[Any]
     is_retry: bool  # the previous request of its kind was lost
+    follows_hang: bool  # the previous request of its kind timed out
 
     @property
     def loss(self) -> ProxmoxError | None:
@@ -37,17 +38,13 @@ class _SentRequest(NamedTuple):
 
     @property
     def was_dropped(self) -> bool:
-        """Whether a connection broke, to us or behind a proxy. That is no sign of a hang."""
-        if not (loss := self.loss):
-            return False
-        if loss.status == 596:  # a hang gives "Connection timed out"
-            return bool(loss.detail) and "timed out" not in loss.detail
-        return isinstance(loss, ConnectionLostError) or loss.status in (502, 503)
+        return is_dropped(self.loss)
 
     @property
     def needs_reboot(self) -> bool:
         """Whether a disk query has hung again, on something that pvestatd does not touch."""
-        return self.is_retry and not self.was_dropped and not STORAGE_LIST_PATH.search(self.path)
+        has_hung = self.loss is not None and not self.was_dropped
+        return self.follows_hang and has_hung and not STORAGE_LIST_PATH.search(self.path)
 
 
 class Gate:
@@ -56,7 +53,7 @@ class Gate:
     def __init__(self, submit: Callable[[Callable[[], Any]], Future[Any]]) -> None:
         self._submit = submit
         self._requests: dict[str, list[_SentRequest]] = defaultdict(list)  # by node
-        self._retries: set[str] = set()  # the kinds whose next request is a retry
+        self._last_lost: dict[str, _SentRequest] = {}  # by kind, until its path gets a response
         self._lock = Lock()
 
     def apply_evidence(self, path: str, pvestatd: Pvestatd) -> None:
@@ -64,13 +61,12 @@ class Gate:
         if not GATED_PATH.match(path):
             return
         node = parse_node_from_path(path)
-        lost = [request for request in self._list_unanswered(node) if request.loss]
-        ended = [request for request in lost if _probe_has_ended(node, request, pvestatd)]
-        with self._lock:
-            for request in ended:
-                if request in self._requests[node]:  # another thread may have been faster
-                    self._requests[node] = [r for r in self._requests[node] if r is not request]
-                    self._retries.add(_parse_kind(request.path))
+        for request in self._list_unanswered(node):
+            if not request.loss:
+                continue
+            has_booted = pvestatd.probe_booted_since(node, request.sent)
+            if has_booted or _probe_has_ended(node, request, pvestatd):
+                self._release(node, request, has_booted)
         if pvestatd.probe_would_hang(node, path):
             raise WithheldError(node)
 
@@ -95,24 +91,42 @@ class Gate:
             if request.path == path:
                 break
             wait([blocker.response for blocker in pending], READ_TIMEOUT, FIRST_COMPLETED)
-        return request.response.result()
+        data = request.response.result()
+        self._record_response(path)
+        return data
 
     def list_blocking_paths(self, path: str) -> list[str]:
         """Return the paths of the unanswered requests that hold up a request for `path`."""
         return [request.path for request in self._find_blockers(path)]
 
-    def is_blocked_without_hang(self, path: str) -> bool:
-        """Whether only a dropped connection, or slow requests of other kinds, hold up `path`."""
+    def is_blocked_by_dropped_connection(self, path: str) -> bool:
         blockers = self._find_blockers(path)
-        return bool(blockers) and all(
-            request.was_dropped if request.loss else _parse_kind(request.path) != _parse_kind(path)
-            for request in blockers
-        )
+        return bool(blockers) and all(request.was_dropped for request in blockers)
+
+    def _release(self, node: str, request: _SentRequest, has_booted: bool) -> None:
+        """Allow the next request of a kind. It counts as a retry, unless the node has booted."""
+        kind = _parse_kind(request.path)
+        with self._lock:
+            if request not in self._requests[node]:  # another thread was faster
+                return
+            self._requests[node] = [other for other in self._requests[node] if other is not request]
+            if has_booted:
+                self._last_lost.pop(kind, None)
+            else:
+                self._last_lost[kind] = request
+
+    def _record_response(self, path: str) -> None:
+        kind = _parse_kind(path)
+        with self._lock:
+            lost = self._last_lost.get(kind)
+            # A list with another filter may not have touched the dead storage.
+            if lost and path in (lost.path, kind):
+                del self._last_lost[kind]
 
     def _start(self, node: str, path: str, send: Callable[[], Any]) -> _SentRequest:
-        kind = _parse_kind(path)
-        request = _SentRequest(path, time.monotonic(), self._submit(send), kind in self._retries)
-        self._retries.discard(kind)
+        lost = self._last_lost.get(_parse_kind(path))
+        follows_hang = lost is not None and not lost.was_dropped
+        request = _SentRequest(path, time.monotonic(), self._submit(send), bool(lost), follows_hang)
         self._requests[node] = [*self._list_unanswered(node), request]
         return request
 
@@ -121,6 +135,8 @@ class Gate:
 
     def _find_blockers(self, path: str) -> list[_SentRequest]:
         unanswered = self._list_unanswered(parse_node_from_path(path))
+        if STORAGE_LIST_PATH.search(path):
+            unanswered = [other for other in unanswered if not other.needs_reboot]
         same_kind = [other for other in unanswered if _parse_kind(other.path) == _parse_kind(path)]
         if same_kind or len(unanswered) < MAX_UNANSWERED_REQUESTS:
             return same_kind
@@ -135,12 +151,10 @@ def _probe_has_ended(node: str, request: _SentRequest, pvestatd: Pvestatd) -> bo
         if is_old and not request.is_retry and not pvestatd.probe_stalled(node):
             return True
         return pvestatd.probe_finished_round_since(node, request.sent)
-    if pvestatd.probe_booted_since(node, request.sent):
-        return True
     if request.needs_reboot:
         return False
     # A restart of pvestatd looks like a finished round until the storages' figures have expired.
-    since = request.sent + REPORT_LIFETIME if request.is_retry else request.sent
+    since = request.sent + REPORT_LIFETIME if request.follows_hang else request.sent
     # While pvedaemon itself hangs, a retry would be lost too.
     return pvestatd.probe_finished_round_since(node, since) and pvestatd.probe_daemon_responds(node)
 

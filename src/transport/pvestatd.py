@@ -64,7 +64,7 @@ class Pvestatd:
 
     def probe_daemon_responds(self, node: str) -> bool:
         """Whether pvedaemon has a free worker."""
-        return self._peek(VM_LIST, node) is not None
+        return self._peek(VM_LIST, node, PROBE_TIMEOUT) is not None
 
     def probe_late(self, node: str) -> bool:
         """Whether /cluster/resources still shows a report that is older than one round."""

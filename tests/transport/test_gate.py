@@ -234,7 +234,7 @@ def test_a_disk_query_that_hangs_without_pvestatd_is_tried_only_twice(start_host
         assert is_read_live(client)
         host.clock.sleep(700)
     assert len(host.hung) == 2
-    assert "a disk query hung twice" in " ".join(client.get_overview().not_seen)
+    assert "a disk query timed out twice" in " ".join(client.get_overview().not_seen)
 
 
 def test_restarting_pvestatd_again_and_again_leaves_a_worker(start_host):
@@ -242,20 +242,42 @@ def test_restarting_pvestatd_again_and_again_leaves_a_worker(start_host):
     client = new_client()
     host.fail()
     for _ in range(7):
+        client.get_all_machines()  # its list is answered, but does not touch the dead mount
         client.get_overview()
         host.clock.sleep(70)
         host.restart_pvestatd()
     assert len(host.hung) == 2
 
 
-def test_a_list_that_waits_for_slow_disk_queries_is_no_hang(start_host):
-    start_host(*(delay_response(f"/nodes/pve/disks/{kind}", 12) for kind in ("zfs", "lvmthin")))
-    api = new_client().api
-    gate = api.gate
-    for kind in ("zfs", "lvmthin"):
-        api.submit(api.get, f"nodes/pve/disks/{kind}")
-    assert gate.is_blocked_without_hang("nodes/pve/storage")
-    assert not gate.is_blocked_without_hang("nodes/pve/disks/zfs")
+def test_hanging_disk_queries_are_not_blamed_on_a_share(start_host):
+    host = start_host()
+    host.fail("/disks/")
+    (problem,) = (line for line in new_client().get_overview().attention if "hanging" in line)
+    assert problem.startswith("WARNING: Disk queries timed out on pve")
+    assert not host.requests_to(STORAGES)
+
+
+def test_disk_queries_that_are_given_up_do_not_hold_up_the_storage_list(start_host):
+    host = start_host(
+        *(delay_response(f"/nodes/pve/disks/{kind}", 35) for kind in ("zfs", "lvmthin"))
+    )
+    client = new_client()
+    for _ in range(2):
+        client.get_overview()
+        host.clock.sleep(100)
+    assert is_read_live(client)
+
+
+def test_a_dropped_disk_query_does_not_count_as_a_hang(start_host):
+    host = start_host()
+    client = new_client()
+    for response in ({"status": 596, "reason": "Broken pipe"}, TIMEOUT):
+        host.fail("/disks/list", response, stalls_pvestatd=False)
+        client.get_overview()
+        host.clock.sleep(700)
+    host.recover()
+    client.get_all_storage()
+    assert len(host.requests_to("/nodes/pve/disks/list")) == 3
 
 
 def test_no_command_is_advised_on_a_mount_that_may_be_dead(start_host):

@@ -28,7 +28,8 @@ class StorageStatus(NamedTuple):
     Attributes:
         unanswered: The storages of a list that timed out or was withheld. One may be hanging.
         is_withheld: No list was sent, because pvestatd or an earlier list hangs.
-        suggests_hang: The list is unanswered, and not for a reason such as a dropped connection.
+        suggests_hang: The list is unanswered, and not because of a dropped connection.
+        waits_for_disks: No list was sent, because disk queries are unanswered.
     """
 
     node: str
@@ -36,6 +37,7 @@ class StorageStatus(NamedTuple):
     unanswered: list[Storage] | None = None
     is_withheld: bool = False
     suggests_hang: bool = False
+    waits_for_disks: bool = False
 
     @property
     def inactive(self) -> list[Storage]:
@@ -128,7 +130,8 @@ def _fetch_unanswered_status(
     return status._replace(
         unanswered=[s for s in status.storages if not s.active and may_hang(s)],
         is_withheld=is_withheld,
-        suggests_hang=is_stalled or not gate.is_blocked_without_hang(own_path),
+        waits_for_disks=not is_stalled and any("/disks/" in path for path in paths),
+        suggests_hang=is_stalled or not gate.is_blocked_by_dropped_connection(own_path),
     )
 
 

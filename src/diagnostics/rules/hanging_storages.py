@@ -5,7 +5,13 @@ from collections.abc import Iterator
 from ...cluster.inventory.nodes import probe_unresponsive
 from ...cluster.inventory.storage_status import StorageStatus
 from ...cluster.inventory.storages import NODE_STORAGE, list_node_storages
-from ...text.formatting import group_by, inflect, join_present, join_truncated
+from ...text.formatting import (
+    format_command_advice,
+    group_by,
+    inflect,
+    join_present,
+    join_truncated,
+)
 from ...text.sanitize import quote, sanitize
 from ...transport.endpoints import NODE_STATUS
 from ...transport.errors import is_timeout
@@ -27,6 +33,9 @@ WITHHELD = (
 def check_hanging_storages(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     statuses = [s for s in context.fetch_storage_statuses() if _probe_needs_finding(context, s)]
+    if waiting := [status for status in statuses if status.waits_for_disks]:
+        yield _build_disk_finding(waiting)
+    statuses = [status for status in statuses if not status.waits_for_disks]
     for evidence, group in group_by(statuses, lambda s: _fetch_evidence(reader, s)).items():
         nodes = [status.node for status in group]
         is_withheld = group[0].is_withheld
@@ -44,6 +53,16 @@ def check_hanging_storages(context: RuleContext) -> Iterator[Finding]:
         )
         concerned = [s for status in group for s in status.shares or status.unanswered or ()]
         yield Finding(Severity.WARNING, text, storages=list_node_storages(concerned + mounts))
+
+
+def _build_disk_finding(statuses: list[StorageStatus]) -> Finding:
+    nodes = [status.node for status in statuses]
+    text = (
+        f"Disk queries timed out on {join_truncated(nodes)}, so a disk or pool may be hanging. "
+        f"{OLD_FIGURES} {format_command_advice(nodes, 'journalctl -k')}"
+    )
+    storages = list_node_storages(storage for status in statuses for storage in status.storages)
+    return Finding(Severity.WARNING, text, storages=storages)
 
 
 def _probe_needs_finding(context: RuleContext, status: StorageStatus) -> bool:
