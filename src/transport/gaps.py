@@ -12,7 +12,7 @@ TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check th
 NO_RESPONSE = "no response in time"
 WITHHELD = "not requested, because the request could hang; any figures shown are old"
 HUNG_TWICE = (
-    "not requested, because a disk query timed out twice; check the disks and pools, then "
+    "not requested, because a disk query was unanswered twice; check the disks and pools, then "
     "restart this MCP server"
 )
 STILL_BEING_READ = "still being read, try again in a minute"

@@ -24,7 +24,6 @@ class _SentRequest(NamedTuple):
     sent: float  # on the monotonic clock
     response: Future[Any]
     is_retry: bool  # the previous request of its kind was lost
-    follows_hang: bool  # the previous request of its kind timed out
 
     @property
     def loss(self) -> ProxmoxError | None:
@@ -44,7 +43,7 @@ class _SentRequest(NamedTuple):
     def needs_reboot(self) -> bool:
         """Whether a disk query has hung again, on something that pvestatd does not touch."""
         has_hung = self.loss is not None and not self.was_dropped
-        return self.follows_hang and has_hung and not STORAGE_LIST_PATH.search(self.path)
+        return self.is_retry and has_hung and not STORAGE_LIST_PATH.search(self.path)
 
 
 class Gate:
@@ -91,7 +90,12 @@ class Gate:
             if request.path == path:
                 break
             wait([blocker.response for blocker in pending], READ_TIMEOUT, FIRST_COMPLETED)
-        data = request.response.result()
+        try:
+            data = request.response.result()
+        except ProxmoxError as error:
+            if error.status == 500 and not error.lost:  # a response from the node's worker
+                self._record_response(path)
+            raise
         self._record_response(path)
         return data
 
@@ -124,9 +128,8 @@ class Gate:
                 del self._last_lost[kind]
 
     def _start(self, node: str, path: str, send: Callable[[], Any]) -> _SentRequest:
-        lost = self._last_lost.get(_parse_kind(path))
-        follows_hang = lost is not None and not lost.was_dropped
-        request = _SentRequest(path, time.monotonic(), self._submit(send), bool(lost), follows_hang)
+        is_retry = _parse_kind(path) in self._last_lost
+        request = _SentRequest(path, time.monotonic(), self._submit(send), is_retry)
         self._requests[node] = [*self._list_unanswered(node), request]
         return request
 
@@ -135,8 +138,6 @@ class Gate:
 
     def _find_blockers(self, path: str) -> list[_SentRequest]:
         unanswered = self._list_unanswered(parse_node_from_path(path))
-        if STORAGE_LIST_PATH.search(path):
-            unanswered = [other for other in unanswered if not other.needs_reboot]
         same_kind = [other for other in unanswered if _parse_kind(other.path) == _parse_kind(path)]
         if same_kind or len(unanswered) < MAX_UNANSWERED_REQUESTS:
             return same_kind
@@ -154,7 +155,7 @@ def _probe_has_ended(node: str, request: _SentRequest, pvestatd: Pvestatd) -> bo
     if request.needs_reboot:
         return False
     # A restart of pvestatd looks like a finished round until the storages' figures have expired.
-    since = request.sent + REPORT_LIFETIME if request.follows_hang else request.sent
+    since = request.sent + REPORT_LIFETIME if request.is_retry else request.sent
     # While pvedaemon itself hangs, a retry would be lost too.
     return pvestatd.probe_finished_round_since(node, since) and pvestatd.probe_daemon_responds(node)
 

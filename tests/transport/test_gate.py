@@ -13,7 +13,7 @@ from src.settings import Settings
 from tests.support.changing_cluster import new_client
 from tests.support.dead_mount import TIMEOUT, DeadMountHost
 from tests.support.faults import delay_response
-from tests.support.overrides import set_storage
+from tests.support.overrides import set_response, set_storage
 from tests.support.patience.lifted_timeouts import STOPPED_CLOCK
 from tests.support.replay import ENVIRON
 
@@ -234,7 +234,7 @@ def test_a_disk_query_that_hangs_without_pvestatd_is_tried_only_twice(start_host
         assert is_read_live(client)
         host.clock.sleep(700)
     assert len(host.hung) == 2
-    assert "a disk query timed out twice" in " ".join(client.get_overview().not_seen)
+    assert "a disk query was unanswered twice" in " ".join(client.get_overview().not_seen)
 
 
 def test_restarting_pvestatd_again_and_again_leaves_a_worker(start_host):
@@ -257,27 +257,28 @@ def test_hanging_disk_queries_are_not_blamed_on_a_share(start_host):
     assert not host.requests_to(STORAGES)
 
 
-def test_disk_queries_that_are_given_up_do_not_hold_up_the_storage_list(start_host):
+def test_a_disk_query_that_was_dropped_is_not_cached_as_a_hang(start_host):
+    host = start_host()
+    client = new_client()
+    host.fail("/disks/list", {"status": 596, "reason": "Broken pipe"}, stalls_pvestatd=False)
+    client.get_overview()
+    host.recover()
+    host.clock.sleep(60)
+    assert "disk health" not in " ".join(client.get_overview().not_seen)
+
+
+def test_an_error_response_between_two_hangs_keeps_them_apart(start_host):
     host = start_host(
-        *(delay_response(f"/nodes/pve/disks/{kind}", 35) for kind in ("zfs", "lvmthin"))
+        set_response("/nodes/pve/disks/zfs", None, 500, "zfsutils-linux not installed")
     )
     client = new_client()
     for _ in range(2):
-        client.get_overview()
+        host.fail("/disks/zfs", stalls_pvestatd=False)
+        client.get_all_storage()
+        host.recover()
         host.clock.sleep(100)
-    assert is_read_live(client)
-
-
-def test_a_dropped_disk_query_does_not_count_as_a_hang(start_host):
-    host = start_host()
-    client = new_client()
-    for response in ({"status": 596, "reason": "Broken pipe"}, TIMEOUT):
-        host.fail("/disks/list", response, stalls_pvestatd=False)
-        client.get_overview()
-        host.clock.sleep(700)
-    host.recover()
-    client.get_all_storage()
-    assert len(host.requests_to("/nodes/pve/disks/list")) == 3
+        client.get_all_storage()
+    assert len(host.requests_to("/nodes/pve/disks/zfs")) == 4
 
 
 def test_no_command_is_advised_on_a_mount_that_may_be_dead(start_host):
