@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection
 
-from ..diagnostics.explanations.task_remarks import explain_tasks, find_tasks_with_more_to_tell
+from ..diagnostics.explanations.task_remarks import explain_tasks, find_tasks_to_explain
 from ..diagnostics.timeline.build import fetch_destroyed_machine_ids, fetch_timeline
 from ..text.times import DAY
 from .period import fetch_period_timeline
@@ -26,7 +26,7 @@ def _explain_successful_tasks(selection: Selection) -> list[str]:
     machines_by_task = {
         task: machine
         for machine in selection.shown
-        for task in find_tasks_with_more_to_tell(selection.history, machine)
+        for task in find_tasks_to_explain(selection.history, machine)
         if not period or task.overlaps(period.start, period.end)
     }
     return list(explain_tasks(selection.reader, machines_by_task))

@@ -33,7 +33,7 @@ def test_the_history_quotes_the_warning_of_the_last_start(ask):
 def test_a_vm_that_was_killed_is_not_said_to_have_shut_down(monkeypatch):
     answer = replay_state(monkeypatch, REBOOTED)
     assert (
-        'VM 103 (legacy) ignored the shutdown at 08:11 and was killed: "VM still running - '
+        'VM 103 (legacy) was killed during its shutdown at 08:11: "VM still running - '
         'terminating now with SIGTERM".'
     ) in list_section(answer, "History")
     assert "shut down by" not in answer.text

@@ -23,6 +23,7 @@ class DeadMountHost(ChangingCluster):
     def __init__(self, *overrides):
         super().__init__(build_recorded_call("lost-nas/nas-late-up", -1, *overrides).recorded)
         self.hung = []
+        self.boot_time = -UPTIME
         self.service_state = "active"
         self.shows_uptime = True
         self.recover()
@@ -68,7 +69,7 @@ class DeadMountHost(ChangingCluster):
             return entry, age
         data = deepcopy(entry["data"])
         if isinstance(data, dict):
-            data["uptime"] = UPTIME + int(self.clock.now)
+            data["uptime"] = int(self.clock.now - self.boot_time)
         else:
             for row in data:
                 self._update_row(row)
@@ -78,7 +79,7 @@ class DeadMountHost(ChangingCluster):
         if row.get("service") == "pvestatd":
             row["active-state"] = self.service_state
         if row.get("type") == "node" and self.shows_uptime:
-            row["uptime"] = UPTIME + int(min(self.node_report, self._find_current_round()))
+            row["uptime"] = int(min(self.node_report, self._find_current_round()) - self.boot_time)
         elif row.get("type") == "node":
             del row["uptime"]
         report = self.storage_report if row.get("type") == "storage" else self.node_report

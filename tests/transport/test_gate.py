@@ -291,3 +291,47 @@ def test_no_command_is_advised_on_a_mount_that_may_be_dead(start_host):
     advice = " ".join(new_client().get_overview().attention)
     assert "Run du" not in advice
     assert "Run pct start" not in advice
+
+
+def test_an_inactive_share_does_not_explain_hanging_disk_queries(start_host):
+    start_host(NO_DIRECTORY, set_storage("smb", status="unknown")).fail("/disks/")
+    problems = " ".join(new_client().get_overview().attention)
+    assert "Disk queries timed out on pve" in problems
+    assert "pvesm status" not in problems
+
+
+def test_a_disk_query_that_was_given_up_is_sent_again_after_a_reboot(start_host):
+    host = start_host()
+    client = new_client()
+    host.fail("/disks/zfs", stalls_pvestatd=False)
+    for _ in range(2):
+        client.get_all_storage()
+        host.clock.sleep(100)
+    host.recover()
+    host.boot_time = host.clock.now
+    host.clock.sleep(100)
+    client.get_all_storage()
+    assert len(host.requests_to("/nodes/pve/disks/zfs")) == 3
+
+
+def test_nothing_is_retried_while_pvedaemon_has_no_free_worker(start_host):
+    host = start_host()
+    client = new_client()
+    host.hung = ["another client's request"] * 3
+    for _ in range(3):
+        client.get_all_storage()
+        host.clock.sleep(100)
+    assert len(host.requests_to("/nodes/pve/disks/zfs")) == 1
+    host.hung = []
+    assert is_read_live(client)
+
+
+def test_without_pvestatd_a_dropped_list_is_retried_only_once(start_host):
+    host = start_host()
+    client = new_client()
+    host.stop_pvestatd()
+    host.fail(response=DROPPED, stalls_pvestatd=False)
+    for _ in range(3):
+        client.get_all_storage()
+        host.clock.sleep(100)
+    assert len(host.hung) == 2

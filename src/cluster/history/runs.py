@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from ...models import Machine
 from ...text.times import DAY, MINUTE
+from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ..tasks.task import Task
 from ..tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory, once_per_call
 from ..tasks.task_types import Operation
@@ -131,10 +132,8 @@ def _probe_restart_without_task(
     """Whether a machine's uptime, which began at `time`, shows a restart that has no task."""
     if not (machine.uptime and run.start_task) or time < run.start + UPTIME_TOLERANCE:
         return False
-    reader = history.reader
-    node = machine.node
-    if not machine.live and (node not in reader.reporting or reader.pvestatd.probe_late(node)):
-        return False  # the uptime stands still while pvestatd hangs
+    if not (machine.live or _probe_reports_uptimes(history.reader, machine.node)):
+        return False
     lifetime = get_lifetime(history, machine)
     bounds = time - UPTIME_TOLERANCE, time + UPTIME_TOLERANCE
     return (
@@ -143,6 +142,13 @@ def _probe_restart_without_task(
         and not any(task.overlaps(*bounds) for task in lifetime.tasks)
         and not list_backups(history, lifetime, run.node, *bounds)  # stop mode has no start task
     )
+
+
+def _probe_reports_uptimes(reader: ClusterReader, node: str) -> bool:
+    """Whether a node's uptimes in /cluster/resources are current. They stop if pvestatd hangs."""
+    if node not in reader.reporting or reader.fetch_error(OPTIONAL_NODE_STATUS, node):
+        return False
+    return not reader.pvestatd.probe_late(node)
 
 
 @once_per_call

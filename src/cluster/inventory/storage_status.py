@@ -45,7 +45,8 @@ class StorageStatus(NamedTuple):
 
     @property
     def is_slowed_by_inactive_storage(self) -> bool:
-        return not self.is_withheld and any(s.active is False for s in self.unanswered or ())
+        was_sent = not (self.is_withheld or self.waits_for_disks)
+        return was_sent and any(s.active is False for s in self.unanswered or ())
 
     @property
     def shares(self) -> list[Storage]:
@@ -137,7 +138,9 @@ def _fetch_unanswered_status(
 
 def probe_may_have_dead_mount(reader: ClusterReader, status: StorageStatus) -> bool:
     """Whether a command that touches all of a node's storages, such as pvesm status, may hang."""
-    return bool(status.is_withheld or status.mounts or reader.pvestatd.fetch_suspects(status.node))
+    if status.is_withheld or status.waits_for_disks or status.mounts:
+        return True
+    return bool(reader.pvestatd.fetch_suspects(status.node))
 
 
 def probe_active(reader: ClusterReader, node: str, name: str) -> bool | None:

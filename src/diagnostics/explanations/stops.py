@@ -60,9 +60,9 @@ def format_stop_margin(stop: Stop) -> str:
 def _describe_cause(stop: Stop, was_killed: bool) -> str:
     task = stop.task
     if task and was_killed and stop.cause is StopCause.IN_BULK:
-        return f"killed after it ignored a bulk shutdown by {task.user}"
+        return f"killed during a bulk shutdown by {task.user}"
     if task and was_killed and stop.cause is StopCause.BY_TASK:
-        return f"killed after it ignored a shutdown by {format_user(task, stop.machine)}"
+        return f"killed during a shutdown by {format_user(task, stop.machine)}"
     if task and stop.cause is StopCause.IN_BULK:
         return f"{_describe_stop_task(task, task.user)} in a bulk shutdown"
     if task and stop.cause is StopCause.BY_TASK:

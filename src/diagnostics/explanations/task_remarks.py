@@ -19,7 +19,7 @@ KILL_LINES = (
 )
 
 
-def find_tasks_with_more_to_tell(history: TaskHistory, machine: Machine) -> Iterator[Task]:
+def find_tasks_to_explain(history: TaskHistory, machine: Machine) -> Iterator[Task]:
     """Yield a VM's last shutdown if it succeeded, and a machine's last start if it warned."""
     tasks = [
         task
@@ -37,7 +37,7 @@ def find_tasks_with_more_to_tell(history: TaskHistory, machine: Machine) -> Iter
 
 
 def explain_tasks(reader: ClusterReader, machines_by_task: dict[Task, Machine]) -> Iterator[str]:
-    """Quote what matters in the logs of the tasks from `find_tasks_with_more_to_tell`."""
+    """Quote what matters in the logs of the tasks from `find_tasks_to_explain`."""
     reader.prefetch(*map(_build_endpoint, machines_by_task))
     for task, machine in machines_by_task.items():
         when = reader.fetch_time_formatter().format_moment(task.start_time)
@@ -47,7 +47,7 @@ def explain_tasks(reader: ClusterReader, machines_by_task: dict[Task, Machine]) 
             )
             yield f"The start of {machine.short} {when} logged a warning: {quote(warning)}."
         elif line := fetch_kill_line(reader, task):
-            yield f"{machine.short} ignored the shutdown {when} and was killed: {quote(line)}."
+            yield f"{machine.short} was killed during its shutdown {when}: {quote(line)}."
 
 
 def fetch_kill_line(reader: ClusterReader, task: Task) -> str:

@@ -5,7 +5,7 @@ import pytest
 from tests.support.changing_cluster import new_client
 from tests.support.dead_mount import DeadMountHost
 from tests.support.faults import delay_response
-from tests.support.overrides import set_row, set_storage
+from tests.support.overrides import set_response, set_row, set_storage
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.transcripts import run_scenario
 
@@ -94,3 +94,32 @@ def test_a_reboot_that_hangs_names_the_lost_storage(monkeypatch, path, is_lost):
     assert len(replay.posts) == 1
     assert ('uses storage "nas", which pve reports as unavailable' in answer.text) is is_lost
     assert ("Proxmox kills and restarts it" in answer.text) is not is_lost
+
+
+@pytest.mark.parametrize("exit_status", ["OK", "got timeout"])
+def test_a_reboot_that_has_ended_names_the_lost_storage(monkeypatch, exit_status):
+    scenario = build_recorded_call(OUTAGE, -1, mount("/mnt/pve/nas"))
+    recorded = scenario.recorded
+    recorded["post"] = recorded["before"][REBOOT] | {"path": REBOOT, "body": {}}
+    task = f"/nodes/pve/tasks/{recorded['post']['data']}/status"
+    set_response(task, {"status": "stopped", "exitstatus": exit_status})(recorded)
+    if exit_status == "OK":
+        path = "/nodes/pve/lxc/201/status/current"
+        status = recorded["before"][path]["data"] | {"uptime": 1}
+        recorded["after"] = [{"t": 1, "path": path, "status": 200, "data": status}]
+    answer, _ = run_scenario(scenario, monkeypatch)
+    assert answer.data["finished"] if exit_status == "OK" else answer.is_error
+    assert 'uses storage "nas", which pve reports as unavailable' in answer.text
+
+
+def test_an_optional_mount_does_not_prevent_a_start(monkeypatch):
+    entry = ["lxc.mount.entry", "/mnt/pve/nas/films films none bind,optional 0 0"]
+    config = set_response("/nodes/pve/lxc/201/config?current=1", {"onboot": 1, "lxc": [entry]})
+    text = replay_state(monkeypatch, OUTAGE, 3, config).text
+    assert "CT 201 (jellyfin) may start with an empty bind mount" in text
+
+
+def test_a_storage_of_another_node_does_not_hold_a_bind_mount(monkeypatch):
+    other = set_row("/storage", "storage", "other", type="dir", path="/srv", nodes="pve2")
+    answer = replay_state(monkeypatch, OUTAGE, 3, mount("/srv/films"), other)
+    assert "restarts VM 100 (web), CT 200 (dns), CT 201" in answer.text

@@ -461,8 +461,9 @@ def test_containers_need_a_reboot_only_after_their_thin_pool_has_run_out(list_pr
         (set_vm_disks("qemu/100", "local-lvm", node="pve"), True),
         (set_vm_disks("qemu/100", "usb", node="pve"), False),
         (set_response("/nodes/pve/qemu/100/config?current=1", None, 500, "got timeout"), False),
+        (set_response("/nodes/pve/lxc/200/config?current=1", {"mp0": "/mnt/usb/a,mp=/a"}), False),
     ],
-    ids=["no disk", "a disk", "unknown"],
+    ids=["no disk", "a disk", "unknown", "a bind mount"],
 )
 def test_a_full_backup_disk_pauses_no_vm_unless_it_may_hold_one(list_problems, override, is_unused):
     full = set_storage("usb", content="backup,images,rootdir", used=GIB, total=GIB)

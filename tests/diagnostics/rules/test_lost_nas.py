@@ -44,6 +44,8 @@ def test_list_storage_names_a_share_that_is_off(replay, state, name):
 
 def test_uptimes_that_stand_still_show_no_restart(replay):
     assert "restarted without" not in replay("workers-stuck").text
+    lost_status = delay_response("/nodes/pve/status", 60)
+    assert "restarted without" not in replay("workers-stuck", 0, lost_status).text
 
 
 def test_a_machine_of_unknown_status_is_not_called_stopped(replay):
