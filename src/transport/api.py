@@ -86,7 +86,7 @@ class Api:
 
     def get(self, path: str) -> Any:
         """GET an API path, such as nodes/pve1/qemu, and return the data of the response."""
-        return self.gate.send(path, partial(self._request, "get", path))
+        return self.gate.send(path, partial(self._request, "get"))
 
     def post(self, path: str, **params: Any) -> Any:
         """Send a POST request. It is never retried."""

@@ -30,9 +30,11 @@ INITIAL_CONNECTIONS = 8
 REQUESTS_PER_NEW_CONNECTION = 8  # of those that find all connections busy
 MAX_WAIT_FOR_CONNECTION = 0.15  # seconds; the busy connections may all be waiting for a hung node
 PROXMOX_RESULT = re.compile(rb'\s*\{.*?"data"\s*:', re.DOTALL)  # other keys can come first
-# The requests that can hang on a dead mount, pool or disk; see gate.py. disks/smart is sent only
-# after disks/list has run smartctl on the same disk.
-GATED_PATH = re.compile(r"nodes/[^/]+/(storage|disks/(list|lvm|lvmthin|zfs|zfs/[^/?]+))(\?|$)")
+# The requests that can hang on a dead mount, pool or disk; see gate.py. Without `healthonly`,
+# disks/smart is sent only after disks/list has run smartctl on the same disk.
+GATED_PATH = re.compile(
+    r"nodes/[^/]+/(storage|disks/(list|lvm|lvmthin|zfs|zfs/[^/?]+|smart\?healthonly=1))([?&]|$)"
+)
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )

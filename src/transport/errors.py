@@ -3,7 +3,9 @@
 import re
 import socket
 import ssl
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from enum import Enum, auto
+from traceback import walk_tb
 from typing import Any
 
 import requests
@@ -124,21 +126,50 @@ class ConnectionLostError(ProxmoxError):
     """The connection broke before the response arrived, and before any timeout."""
 
 
-class WithheldError(ProxmoxError):
-    """A request was not sent, because it would probably hang. It counts as a timeout."""
+class Obstacle(Enum):
+    """Why a request that can hang has no response."""
 
-    def __init__(self, node: str, needs_reboot: bool = False) -> None:
-        self.needs_reboot = needs_reboot
+    STALLED_PVESTATD = auto()
+    PENDING_LIST = auto()  # a storage list has taken longer than the call waits
+    LOST_LIST = auto()  # an earlier storage list
+    DISK_QUERIES = auto()  # pending or lost
+    DROPPED_CONNECTION = auto()
+    PRECAUTION = auto()  # two requests were lost, but pvestatd has reported since
+    QUERY_LOST_TWICE = auto()  # and nothing shows that its command works again
+
+
+class WithheldError(ProxmoxError):
+    """A request was not sent, because it could hang.
+
+    Attributes:
+        blocking_paths: The paths of the pending or lost requests in its way.
+        may_be_connection: A failed connection would explain those requests too.
+        seconds_left: About how much longer an Obstacle.PRECAUTION lasts.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        obstacle: Obstacle,
+        blocking_paths: Sequence[str] = (),
+        may_be_connection: bool = False,
+        seconds_left: float = 0.0,
+    ) -> None:
+        self.obstacle = obstacle
+        self.blocking_paths = blocking_paths
+        self.may_be_connection = may_be_connection
+        self.seconds_left = seconds_left
         super().__init__(
-            f"The request was not sent: a storage or disk may be hanging on {node}, and more "
-            "requests could block logins to Proxmox",
-            f"Run journalctl -k on {node}, and check the storages' servers and disks.",
+            f"The request was not sent, as a precaution: {node} has been slow to respond, and "
+            "requests that hang on a storage or disk can block logins to Proxmox",
+            f"Try again in a few minutes. If the error persists, run journalctl -k on {node}, and "
+            "check the storages' servers and disks.",
             lost=True,
         )
 
 
 def is_timeout(error: object) -> bool:
-    """Whether Proxmox left a request unanswered. A proxy reports that with HTTP 504."""
+    """Whether a request got no response in time, or was withheld. A proxy reports HTTP 504."""
     if isinstance(error, NotProxmoxError):
         return error.status == 504
     return isinstance(error, ProxmoxError) and error.lost
@@ -159,7 +190,7 @@ def error_from_exception(error: Exception, url: str, node: str, settings: Settin
     The error's `lost` attribute is set if Proxmox may have received the request.
     """
     causes = list(_walk_exception_chain(error))
-    lost = not any(isinstance(cause, ERRORS_BEFORE_SENDING) for cause in causes)
+    lost = not any(_happened_before_sending(cause) for cause in causes)
     target = f"node {node} through {url}" if node and lost else url
     for cause in causes:
         if isinstance(cause, ssl.SSLCertVerificationError):
@@ -175,6 +206,13 @@ def error_from_exception(error: Exception, url: str, node: str, settings: Settin
     was_dropped = lost and not isinstance(error, requests.Timeout)
     error_type = ConnectionLostError if was_dropped else ProxmoxError
     return error_type(f"Cannot reach {target}: {reason}", advice, lost=lost)
+
+
+def _happened_before_sending(error: BaseException) -> bool:
+    # urllib3 reports a reset or a timeout in the TLS handshake like one after the request. Only the
+    # traceback shows that it came from HTTPSConnection.connect.
+    functions = {frame.f_code.co_name for frame, _ in walk_tb(error.__traceback__)}
+    return isinstance(error, ERRORS_BEFORE_SENDING) or "connect" in functions
 
 
 def _describe_certificate_error(
@@ -195,7 +233,8 @@ def _walk_exception_chain(error: Any) -> Iterator[BaseException]:
     """Yield an exception and all the exceptions that requests and urllib3 wrapped in it."""
     while isinstance(error, BaseException):
         yield error
-        error = error.__cause__ or next(iter(error.args), None)
+        wrapped = (argument for argument in error.args if isinstance(argument, BaseException))
+        error = error.__cause__ or next(wrapped, None)
 
 
 def build_not_proxmox_error(

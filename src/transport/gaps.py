@@ -6,12 +6,12 @@ from typing import NamedTuple
 from ..models import ProxmoxError
 from ..text.times import MINUTE
 from .cache import Ttl
-from .errors import NotProxmoxError, TokenRejectedByNodeError, WithheldError, is_timeout
+from .errors import NotProxmoxError, Obstacle, TokenRejectedByNodeError, WithheldError, is_timeout
 
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 NO_RESPONSE = "no response in time"
 WITHHELD = "not requested, because the request could hang; any figures shown are old"
-HUNG_TWICE = (
+LOST_TWICE = (
     "not requested, because a disk query was unanswered twice; check the disks and pools, then "
     "restart this MCP server"
 )
@@ -48,9 +48,8 @@ class GapLog:
         if isinstance(reason, str):
             gap = Gap(subject, reason, node)
         elif isinstance(reason, WithheldError):
-            gap = Gap(
-                subject, HUNG_TWICE if reason.needs_reboot else WITHHELD, node, timed_out=True
-            )
+            is_final = reason.obstacle is Obstacle.QUERY_LOST_TWICE
+            gap = Gap(subject, LOST_TWICE if is_final else WITHHELD, node, timed_out=True)
         elif is_timeout(reason):
             gap = Gap(subject, NO_RESPONSE, node, advice or TIMEOUT_ADVICE, timed_out=True)
         else:

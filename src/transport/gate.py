@@ -1,165 +1,219 @@
 """Keep requests that can hang on a dead mount, pool or disk from using up a node's workers.
 
 pvedaemon has three workers, which also serve logins. A timeout does not end a request on the node:
-its worker stays lost for as long as the storage is dead.
+its worker stays busy for as long as the storage is dead. So each node has three limits, which count
+the pending and lost requests of all calls and URLs of a client:
+
+1. One request per command. A lost one counts until pvestatd has reported again.
+2. Two requests in all. A lost one counts until pvestatd is known to have measured the storages.
+   That takes 5 minutes, because a restart of pvestatd looks like a recovery until then.
+   If only the connection seems to have failed, a report is enough.
+3. Two attempts at a command that seems to hang. A lost one counts until it is forgotten.
+
+A request waits for the pending requests in its way, and is *withheld* if only lost ones remain.
+
+A lost request is forgotten when the node reboots, or when all its commands are known to work: a
+later request has run them, or pvestatd has. Time alone is no evidence.
+
+Known limits:
+
+- Processes share nothing, so each one that asks before pvestatd's report is overdue costs a worker.
+  New settings reset the gate.
+- pvestatd never shows that zpool or smartctl works, or LVM on a node without an LVM storage. The
+  third limit then holds until the node reboots or this process restarts. A reboot can be missed if
+  this computer has slept, because the monotonic clock stops.
+- Other commands are still sent then, so a second, independent hang can take the third worker.
+- So can a hang that spares pvestatd and looks like a failed connection or an overload: each attempt
+  was dropped or lost along with an unrelated request.
+- So can a restart of pvestatd during a hang, if no lost request got pveproxy's own timeout (596).
+- While pvestatd is stopped, a timeout or a second dropped request counts until it runs again.
 """
 
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable
 from concurrent.futures import FIRST_COMPLETED, Future, wait
+from functools import partial
 from threading import Lock
-from typing import Any, NamedTuple
+from typing import Any
 
-from ..models import ProxmoxError
 from .connection import GATED_PATH, READ_TIMEOUT, parse_node_from_path
-from .errors import WithheldError, is_dropped
-from .pvestatd import MAX_ROUND_SECONDS, REPORT_LIFETIME, STORAGE_LIST_PATH, Pvestatd
+from .disk_probe import probe_smartctl_ends
+from .errors import Obstacle, WithheldError, is_dropped
+from .gated_requests import Command, Evidence, GatedRequest, is_disk_list, parse_commands
+from .pvestatd import MAX_ROUND_SECONDS, REPORT_INTERVAL, REPORT_LIFETIME, Pvestatd
 
-MAX_UNANSWERED_REQUESTS = 2  # per node; one dead disk can block several kinds of request
-
-
-class _SentRequest(NamedTuple):
-    path: str
-    sent: float  # on the monotonic clock
-    response: Future[Any]
-    is_retry: bool  # the previous request of its kind was lost
-
-    @property
-    def loss(self) -> ProxmoxError | None:
-        """The error, if the request has ended for us but may still be running on the node."""
-        error = self.response.exception() if self.response.done() else None
-        return error if isinstance(error, ProxmoxError) and error.lost else None
-
-    @property
-    def is_unanswered(self) -> bool:
-        return not self.response.done() or self.loss is not None
-
-    @property
-    def was_dropped(self) -> bool:
-        return is_dropped(self.loss)
-
-    @property
-    def needs_reboot(self) -> bool:
-        """Whether a disk query has hung again, on something that pvestatd does not touch."""
-        has_hung = self.loss is not None and not self.was_dropped
-        return self.is_retry and has_hung and not STORAGE_LIST_PATH.search(self.path)
+MAX_BUSY_WORKERS = 2
+PRECAUTION_SECONDS = REPORT_LIFETIME + MAX_ROUND_SECONDS + REPORT_INTERVAL
 
 
 class Gate:
-    """Allows a node one unanswered request of each kind, across all calls and URLs of a client."""
+    """Decides when a request that can hang is sent. It is thread-safe."""
 
     def __init__(self, submit: Callable[[Callable[[], Any]], Future[Any]]) -> None:
         self._submit = submit
-        self._requests: dict[str, list[_SentRequest]] = defaultdict(list)  # by node
-        self._last_lost: dict[str, _SentRequest] = {}  # by kind, until its path gets a response
+        self._requests: dict[str, list[GatedRequest]] = defaultdict(list)  # by node, oldest first
+        self._last_two: dict[str, deque[GatedRequest]] = defaultdict(lambda: deque(maxlen=2))
         self._lock = Lock()
 
     def apply_evidence(self, path: str, pvestatd: Pvestatd) -> None:
-        """Forget the lost requests that have ended. Raises WithheldError if `path` would hang."""
+        """Update what is known about lost requests. Raises WithheldError if `path` would hang."""
         if not GATED_PATH.match(path):
             return
         node = parse_node_from_path(path)
-        for request in self._list_unanswered(node):
-            if not request.loss:
-                continue
-            has_booted = pvestatd.probe_booted_since(node, request.sent)
-            if has_booted or _probe_has_ended(node, request, pvestatd):
-                self._release(node, request, has_booted)
+        lost = self._list_lost(node)
+        for request in lost:
+            is_repeated = sum(bool(other.commands & request.commands) for other in lost) > 1
+            evidence = _fetch_evidence(node, request, pvestatd, is_repeated)
+            ended = _fetch_ended_commands(node, request, pvestatd, evidence)
+            with self._lock:
+                request.evidence = max(request.evidence, evidence)
+                request.commands -= ended
         if pvestatd.probe_would_hang(node, path):
-            raise WithheldError(node)
+            raise WithheldError(node, Obstacle.STALLED_PVESTATD)
 
-    def send(self, path: str, send: Callable[[], Any]) -> Any:
-        """Send a request when its turn comes, or share the response to an identical one.
+    def send(self, path: str, get: Callable[[str], Any]) -> Any:
+        """Call `get` when the path's turn comes, or share the response to an identical request.
 
         Raises WithheldError if a lost request is in its way.
         """
         if not GATED_PATH.match(path):
-            return send()
+            return get(path)
         node = parse_node_from_path(path)
+        if is_disk_list(path):
+            self._rule_out_smartctl(path, get)
         while True:
             with self._lock:
-                blockers = self._find_blockers(path)
-                if not blockers:
-                    request = self._start(node, path, send)
-                    break
-            pending = [blocker for blocker in blockers if not blocker.loss]
+                blockers = _find_blockers(path, self._update(node))
+                pending = {blocker.path: blocker for blocker in blockers if not blocker.is_lost}
+                request = pending.get(path) if blockers else self._start(path, get)
+            if request:
+                return request.response.result()
             if not pending:
-                raise WithheldError(node, all(blocker.needs_reboot for blocker in blockers))
-            request = pending[0]
-            if request.path == path:
-                break
-            wait([blocker.response for blocker in pending], READ_TIMEOUT, FIRST_COMPLETED)
-        try:
-            data = request.response.result()
-        except ProxmoxError as error:
-            if error.status == 500 and not error.lost:  # a response from the node's worker
-                self._record_response(path)
-            raise
-        self._record_response(path)
-        return data
+                raise _build_error(path, blockers)
+            wait([blocker.response for blocker in pending.values()], READ_TIMEOUT, FIRST_COMPLETED)
 
-    def list_blocking_paths(self, path: str) -> list[str]:
-        """Return the paths of the unanswered requests that hold up a request for `path`."""
-        return [request.path for request in self._find_blockers(path)]
-
-    def is_blocked_by_dropped_connection(self, path: str) -> bool:
-        blockers = self._find_blockers(path)
-        return bool(blockers) and all(request.was_dropped for request in blockers)
-
-    def _release(self, node: str, request: _SentRequest, has_booted: bool) -> None:
-        """Allow the next request of a kind. It counts as a retry, unless the node has booted."""
-        kind = _parse_kind(request.path)
+    def find_reason_for_wait(self, path: str) -> WithheldError | None:
+        """Return why a request is still waiting for its turn, or None if it has been sent."""
         with self._lock:
-            if request not in self._requests[node]:  # another thread was faster
-                return
-            self._requests[node] = [other for other in self._requests[node] if other is not request]
-            if has_booted:
-                self._last_lost.pop(kind, None)
-            else:
-                self._last_lost[kind] = request
+            blockers = _find_blockers(path, self._update(parse_node_from_path(path)))
+        is_sent = any(b.path == path and b.evidence is Evidence.NONE for b in blockers)
+        return _build_error(path, blockers) if blockers and not is_sent else None
 
-    def _record_response(self, path: str) -> None:
-        kind = _parse_kind(path)
+    def find_last_finished(self, path: str) -> GatedRequest | None:
         with self._lock:
-            lost = self._last_lost.get(kind)
-            # A list with another filter may not have touched the dead storage.
-            if lost and path in (lost.path, kind):
-                del self._last_lost[kind]
+            return next((r for r in reversed(self._last_two[path]) if not r.is_pending), None)
 
-    def _start(self, node: str, path: str, send: Callable[[], Any]) -> _SentRequest:
-        is_retry = _parse_kind(path) in self._last_lost
-        request = _SentRequest(path, time.monotonic(), self._submit(send), is_retry)
-        self._requests[node] = [*self._list_unanswered(node), request]
+    def _rule_out_smartctl(self, path: str, get: Callable[[str], Any]) -> None:
+        """Before a lost disk list is repeated, forget it if every disk responds on its own."""
+        node = parse_node_from_path(path)
+        lost = [r for r in self._list_lost(node) if Command.SMARTCTL in r.commands]
+        if lost and (blockers := _find_blockers(path, lost)):
+            raise _build_error(path, blockers)
+        if lost and probe_smartctl_ends(node, partial(self.send, get=get)):
+            with self._lock:
+                for request in lost:
+                    request.commands.clear()
+
+    def _start(self, path: str, get: Callable[[str], Any]) -> GatedRequest:
+        sent = time.monotonic()
+        request = GatedRequest(path, sent, self._submit(partial(get, path)), parse_commands(path))
+        request.response.add_done_callback(lambda _: request.record_end(time.monotonic()))
+        self._requests[parse_node_from_path(path)].append(request)
+        self._last_two[path].append(request)
         return request
 
-    def _list_unanswered(self, node: str) -> list[_SentRequest]:
-        return [request for request in self._requests[node] if request.is_unanswered]
+    def _list_lost(self, node: str) -> list[GatedRequest]:
+        with self._lock:
+            return [request for request in self._update(node) if request.is_lost]
 
-    def _find_blockers(self, path: str) -> list[_SentRequest]:
-        unanswered = self._list_unanswered(parse_node_from_path(path))
-        same_kind = [other for other in unanswered if _parse_kind(other.path) == _parse_kind(path)]
-        if same_kind or len(unanswered) < MAX_UNANSWERED_REQUESTS:
-            return same_kind
-        return unanswered
+    def _update(self, node: str) -> list[GatedRequest]:
+        """Apply new responses, and return the pending and lost requests. Needs the lock."""
+        requests = self._requests[node]
+        finished = [request for request in requests if not request.is_pending]
+        lost = [request for request in finished if request.is_lost]
+        for request in lost:
+            for other in finished:
+                if other.is_answered:
+                    request.apply_response(other)
+                elif other.is_lost:
+                    request.apply_loss(other)
+        ended = [request for request in finished if not (request.is_lost and request.commands)]
+        self._requests[node] = [request for request in requests if request not in ended]
+        return self._requests[node]
 
 
-def _probe_has_ended(node: str, request: _SentRequest, pvestatd: Pvestatd) -> bool:
-    """Whether there is evidence that a lost request no longer occupies a worker."""
-    if request.was_dropped:
-        # A stopped pvestatd gives no evidence, and one that hangs would show it by this time.
-        is_old = time.monotonic() - request.sent > 2 * MAX_ROUND_SECONDS
-        if is_old and not request.is_retry and not pvestatd.probe_stalled(node):
-            return True
-        return pvestatd.probe_finished_round_since(node, request.sent)
-    if request.needs_reboot:
-        return False
-    # A restart of pvestatd looks like a finished round until the storages' figures have expired.
-    since = request.sent + REPORT_LIFETIME if request.is_retry else request.sent
+def _find_blockers(path: str, requests: list[GatedRequest]) -> list[GatedRequest]:
+    """Return those of a node's pending and lost requests that are in the way of a new one."""
+    commands = parse_commands(path)
+    related = [request for request in requests if request.commands & commands]
+    # A disk list spends most of its time in smartctl, so it says little about its other commands.
+    similar = [r for r in related if Command.SMARTCTL in commands or not is_disk_list(r.path)]
+    if recent := [request for request in similar if request.evidence is Evidence.NONE]:
+        return recent
+
+    counted = [request for request in requests if request.evidence < Evidence.MEASURED]
+    if all(request.suggests_failed_connection for request in counted if request.is_lost):
+        counted = [request for request in counted if request.evidence is Evidence.NONE]
+    if len(counted) >= MAX_BUSY_WORKERS:
+        return counted
+
+    if len(related) >= MAX_BUSY_WORKERS and any(request.suggests_hang for request in similar):
+        return related
+    return []
+
+
+def _build_error(path: str, blockers: list[GatedRequest]) -> WithheldError:
+    next_to_end = blockers[-MAX_BUSY_WORKERS:][0]
+    seconds_left = next_to_end.sent + PRECAUTION_SECONDS - time.monotonic()
+    return WithheldError(
+        parse_node_from_path(path),
+        _choose_obstacle(blockers, seconds_left),
+        blocking_paths=[blocker.path for blocker in blockers],
+        may_be_connection=not any(blocker.has_timed_out_on_node for blocker in blockers),
+        seconds_left=seconds_left,
+    )
+
+
+def _choose_obstacle(blockers: list[GatedRequest], seconds_left: float) -> Obstacle:
+    evidence = min(blocker.evidence for blocker in blockers)
+    if evidence is Evidence.MEASURED:
+        return Obstacle.QUERY_LOST_TWICE
+    if evidence is Evidence.REPORTED and seconds_left > 0:
+        return Obstacle.PRECAUTION
+    if all(is_dropped(blocker.error) for blocker in blockers):
+        return Obstacle.DROPPED_CONNECTION
+    lists = [blocker for blocker in blockers if Command.STORAGE_STATUS in blocker.commands]
+    if not lists:
+        return Obstacle.DISK_QUERIES
+    return Obstacle.LOST_LIST if lists[-1].is_lost else Obstacle.PENDING_LIST
+
+
+def _fetch_evidence(
+    node: str, request: GatedRequest, pvestatd: Pvestatd, is_repeated: bool
+) -> Evidence:
+    is_old = time.monotonic() - request.sent > 2 * MAX_ROUND_SECONDS
+    deserves_retry = is_dropped(request.error) and is_old and not is_repeated
+    if pvestatd.probe_reported_since(node, request.sent + REPORT_LIFETIME):
+        evidence = Evidence.MEASURED
+    elif pvestatd.probe_reported_since(node, request.sent):
+        evidence = Evidence.REPORTED
+    elif deserves_retry and pvestatd.probe_stopped_or_hidden(node):
+        evidence = Evidence.REPORTED  # no report will be seen, and one retry leaves a worker free
+    else:
+        return Evidence.NONE
     # While pvedaemon itself hangs, a retry would be lost too.
-    return pvestatd.probe_finished_round_since(node, since) and pvestatd.probe_daemon_responds(node)
+    return evidence if pvestatd.probe_daemon_responds(node) else Evidence.NONE
 
 
-def _parse_kind(path: str) -> str:
-    """Return a path without its query. All storage lists of a node are of one kind."""
-    return path.partition("?")[0]
+def _fetch_ended_commands(
+    node: str, request: GatedRequest, pvestatd: Pvestatd, evidence: Evidence
+) -> set[Command]:
+    """Return the commands that a lost request can no longer be running."""
+    if pvestatd.probe_booted_since(node, request.sent):
+        return set(Command)
+    if evidence < Evidence.MEASURED:
+        return set()
+    if pvestatd.probe_scans_lvm(node):
+        return {Command.STORAGE_STATUS, Command.LVM_SCAN}
+    return {Command.STORAGE_STATUS}

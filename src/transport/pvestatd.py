@@ -2,6 +2,17 @@
 
 Every 10 s, pvestatd reports the node's uptime, then its guests, and then measures its storages with
 the same code as a storage list. If a storage hangs, the reported uptime therefore stands still.
+
+The age of a report is the difference between the node's uptimes in /nodes and nodes/{node}/status,
+which need no pvedaemon worker. A report is *current*, *overdue* after 30 s, and *expired* after 5
+minutes. A pvestatd that runs without a current report is *stalled*.
+
+Known limits:
+
+- Without Sys.Audit, the uptimes are hidden. Noticing a hang or a recovery takes up to 6 minutes.
+- Proxmox does not say on what pvestatd hangs. If a node has a suspect directory, a new process
+  still sends the queries that scan LVM, so that a lost NAS does not hide a failing disk. A disk
+  that blocks LVM then costs it up to two workers.
 """
 
 import re
@@ -23,13 +34,16 @@ from .values import parse_int, parse_rows
 
 T = TypeVar("T")
 
+REPORT_INTERVAL = 10
 MAX_ROUND_SECONDS = 30  # a storage list that takes longer gets no response either
+MAX_BUSY_SECONDS = 90  # up to this age of a report, a busy node is as likely as a hang
 REPORT_LIFETIME = 5 * MINUTE  # after that, the node, its guests and its storages are "unknown"
 MAX_UPTIME_BEFORE_FIRST_REPORT = 3 * MINUTE
 # Proxmox accesses these without first checking that a server responds, as it does for nfs and cifs.
 UNCHECKED_MOUNT_TYPES = (*DIRECTORY_TYPES, "cephfs")
 STORAGE_LIST_PATH = re.compile(r"nodes/[^/]+/storage(\?|$)")
 PATHS_THAT_SCAN_LVM = ("/disks/list", "/disks/lvm", "/disks/lvmthin")
+LVM_TYPES = ("lvm", "lvmthin")
 
 
 def _parse_service_state(services: object) -> str:
@@ -66,22 +80,45 @@ class Pvestatd:
         """Whether pvedaemon has a free worker."""
         return self._peek(VM_LIST, node, PROBE_TIMEOUT) is not None
 
-    def probe_late(self, node: str) -> bool:
+    def probe_overdue(self, node: str) -> bool:
         """Whether /cluster/resources still shows a report that is older than one round."""
         return (self._fetch_report_age(node) or 0) > MAX_ROUND_SECONDS
 
-    def probe_stalled(self, node: str) -> bool:
-        """Whether pvestatd's report is overdue, although the service is not known to be stopped."""
-        is_overdue = self._probe_expired(node) or self.probe_late(node)
-        return is_overdue and self._peek(SERVICE_STATE, node) not in ("inactive", "failed")
+    def probe_current(self, node: str) -> bool:
+        """Whether the report is known to be current."""
+        return self._probe_younger_than(node, MAX_ROUND_SECONDS)
 
-    def probe_finished_round_since(self, node: str, moment: float) -> bool:
-        """Whether pvestatd has measured all storages since a time on the monotonic clock.
+    def probe_may_be_busy(self, node: str) -> bool:
+        """Whether one slow round would explain an overdue report."""
+        return self._probe_younger_than(node, MAX_BUSY_SECONDS)
+
+    def probe_stalled(self, node: str) -> bool:
+        """Whether the report is overdue or expired, and pvestatd is not known to be stopped."""
+        is_old = self._probe_expired(node) or self.probe_overdue(node)
+        return is_old and not self._probe_stopped(node)
+
+    def probe_stopped_or_hidden(self, node: str) -> bool:
+        """Whether pvestatd is known to be stopped, or the token cannot see its reports' age."""
+        row = self._fetch_node_row(node)
+        is_hidden = row.get("status") == "online" and "uptime" not in row
+        return is_hidden or self._probe_stopped(node)
+
+    def probe_scans_lvm(self, node: str) -> bool:
+        """Whether pvestatd has measured an LVM storage within REPORT_LIFETIME."""
+        return any(
+            row.get("plugintype") in LVM_TYPES and row.get("status") == "available"
+            for row in self._fetch_storage_rows(node)
+        )
+
+    def probe_reported_since(self, node: str, moment: float) -> bool:
+        """Whether there is a current report from a whole round after a monotonic time.
 
         The first report after that time proves nothing, because its round may hang afterwards.
         """
+        if self._peek(CLUSTER_STORAGE) is None:  # the storages' figures may have expired
+            return False
         is_online = self._fetch_node_row(node).get("status") == "online"
-        if not is_online or self._probe_expired(node) or self.probe_late(node):
+        if not is_online or self._probe_expired(node) or self.probe_overdue(node):
             return False
         age = self._fetch_report_age(node)
         report_time = self._call_start - (REPORT_LIFETIME if age is None else age)
@@ -94,14 +131,15 @@ class Pvestatd:
             return any(is_touched_by(path, content) for content in contents)
         if path.endswith(PATHS_THAT_SCAN_LVM) and self._probe_expired(node):
             types = {row.get("plugintype") for row in self.fetch_suspects(node)}
-            return not types.isdisjoint(("lvm", "lvmthin"))
+            return not types.isdisjoint(LVM_TYPES)
         return False  # zpool normally answers even for a suspended pool, and names the cause
 
     def fetch_suspects(self, node: str) -> list[ResourceRow]:
         """Return the storages on which pvestatd may be hanging, or [] if it does not hang.
 
-        These are the storages that can be on a dead mount. Without one, all storages are suspects,
-        but only once the report has expired: a round has taken 3 minutes on an overloaded node.
+        These are the storages that can be on a dead mount, unless all of them are on ZFS. Without
+        any, all storages are suspects, but only once the report has expired: a round has taken 3
+        minutes on an overloaded node.
         """
         storages = self._fetch_storage_rows(node)
         mounts = [row for row in storages if may_be_mount(row["storage"], row.get("plugintype"))]
@@ -117,6 +155,13 @@ class Pvestatd:
         configs = self._peek(STORAGE_CONFIGS) or []
         pools = {parse_pool(config) for config in configs if config.get("type") == "zfspool"}
         return {config["storage"] for config in configs if parse_pool(config) in pools}
+
+    def _probe_stopped(self, node: str) -> bool:
+        return self._peek(SERVICE_STATE, node) in ("inactive", "failed")
+
+    def _probe_younger_than(self, node: str, seconds: int) -> bool:
+        age = self._fetch_report_age(node)
+        return age is not None and age <= seconds and not self._probe_expired(node)
 
     def _probe_expired(self, node: str) -> bool:
         """Whether pvestatd has not finished a round for REPORT_LIFETIME."""

@@ -2,6 +2,7 @@
 
 import re
 from copy import deepcopy
+from operator import methodcaller
 
 from tests.support.changing_cluster import ChangingCluster
 from tests.support.periods import build_recorded_call
@@ -10,6 +11,14 @@ ROUND_SECONDS = 10
 REPORT_LIFETIME = 300
 UPTIME = 3000
 TIMEOUT = {"status": 596, "reason": "Connection timed out", "seconds": 30}
+CALLS = [
+    methodcaller("get_overview"),
+    methodcaller("get_all_storage"),
+    methodcaller("get_all_machines"),
+    methodcaller("get_all_machines", name="101"),
+    methodcaller("get_all_machines", node="pve"),
+]
+DROPPED = {"status": 0, "error": ""}
 PVEDAEMON_PATH = re.compile(r"/nodes/\w+/(storage|disks|services|qemu$|lxc$)")
 LISTS_WITH_BACKUPS = r"/storage(\?content=backup)?$"
 

@@ -2,7 +2,6 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
-from operator import methodcaller
 
 import pytest
 from aiohttp import web
@@ -11,21 +10,13 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.changing_cluster import new_client
-from tests.support.dead_mount import TIMEOUT, DeadMountHost
+from tests.support.dead_mount import CALLS, DROPPED, TIMEOUT, DeadMountHost
 from tests.support.faults import delay_response
 from tests.support.overrides import set_response, set_storage
 from tests.support.patience.lifted_timeouts import STOPPED_CLOCK
 from tests.support.replay import ENVIRON
 
 STORAGES = "/nodes/pve/storage"
-CALLS = [
-    methodcaller("get_overview"),
-    methodcaller("get_all_storage"),
-    methodcaller("get_all_machines"),
-    methodcaller("get_all_machines", name="101"),
-    methodcaller("get_all_machines", node="pve"),
-]
-DROPPED = {"status": 0, "error": ""}
 NO_DIRECTORY = set_storage("usb", type="lvm")
 
 

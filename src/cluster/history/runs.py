@@ -148,7 +148,7 @@ def _probe_reports_uptimes(reader: ClusterReader, node: str) -> bool:
     """Whether a node's uptimes in /cluster/resources are current. They stop if pvestatd hangs."""
     if node not in reader.reporting or reader.fetch_error(OPTIONAL_NODE_STATUS, node):
         return False
-    return not reader.pvestatd.probe_late(node)
+    return not reader.pvestatd.probe_overdue(node)
 
 
 @once_per_call

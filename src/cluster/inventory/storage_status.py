@@ -1,15 +1,22 @@
-"""Decide what is known about the nodes' storages: which are inactive, and which may be hanging."""
+"""Decide what is known about the nodes' storages: which are inactive, and which may be hanging.
 
-from collections.abc import Collection
+A list of machines asks a node only for the storages that can hold guest disks, so that a dead NAS
+or Backup Server delays it only if a pending request touches that storage. If a machine has an ISO
+or a bind mount on another network storage, a second request covers one of that storage's content
+types, unless /cluster/resources already shows it as unavailable. Other directories have only that
+status, which can be 5 minutes old. The list for one node asks for all storages.
+"""
+
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from ...models import Storage
 from ...text.formatting import group_by
-from ...transport.errors import WithheldError, is_timeout
+from ...transport.errors import Obstacle, WithheldError, is_dropped, is_timeout
 from ...transport.pvestatd import may_be_mount
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import is_touched_by
-from ...transport.values import parse_bool
+from ...transport.values import parse_bool, parse_rows
 from .parsing import parse_storage
 from .storages import (
     GUEST_DISK_STORAGE,
@@ -20,24 +27,25 @@ from .storages import (
 )
 
 RECOVERY_TIMEOUT = 1.0  # that a storage is active again is not worth a longer wait
+SLOW_LIST_SECONDS = NODE_STORAGE.timeout - 2  # a call also spends time before its list is sent
 
 
 class StorageStatus(NamedTuple):
     """What is known about the storages of one node.
 
     Attributes:
-        unanswered: The storages of a list that timed out or was withheld. One may be hanging.
-        is_withheld: No list was sent, because pvestatd or an earlier list hangs.
-        suggests_hang: The list is unanswered, and not because of a dropped connection.
-        waits_for_disks: No list was sent, because disk queries are unanswered.
+        unread: The storages of a list that timed out or was withheld.
+        obstacle: Why they are unread.
+        withheld: The gate's error, if the list was not sent.
+        is_slow_but_healthy: The list is pending, but took this long with healthy storages too.
     """
 
     node: str
     storages: list[Storage]
-    unanswered: list[Storage] | None = None
-    is_withheld: bool = False
-    suggests_hang: bool = False
-    waits_for_disks: bool = False
+    unread: Sequence[Storage] = ()
+    obstacle: Obstacle | None = None
+    withheld: WithheldError | None = None
+    is_slow_but_healthy: bool = False
 
     @property
     def inactive(self) -> list[Storage]:
@@ -45,18 +53,18 @@ class StorageStatus(NamedTuple):
 
     @property
     def is_slowed_by_inactive_storage(self) -> bool:
-        was_sent = not (self.is_withheld or self.waits_for_disks)
-        return was_sent and any(s.active is False for s in self.unanswered or ())
+        has_inactive = any(storage.active is False for storage in self.unread)
+        return has_inactive and self.obstacle is Obstacle.PENDING_LIST
 
     @property
     def shares(self) -> list[Storage]:
-        """The unanswered network storages: NFS, CIFS, iSCSI, Ceph and Backup Servers."""
-        return [storage for storage in self.unanswered or () if storage.shared]
+        """The unread network storages: NFS, CIFS, iSCSI, Ceph and Backup Servers."""
+        return [storage for storage in self.unread if storage.shared]
 
     @property
     def mounts(self) -> list[Storage]:
-        """The unanswered storages that can be on a dead mount."""
-        return [s for s in self.unanswered or () if may_be_mount(s.storage, s.type)]
+        """The unread storages that can be on a dead mount."""
+        return [s for s in self.unread if may_be_mount(s.storage, s.type)]
 
 
 def fetch_storage_statuses(
@@ -95,13 +103,13 @@ def _fetch_status(
     node = status.node
     for current in [endpoint, *(choose_endpoint(storage) for storage in omitted if storage.shared)]:
         if is_timeout(reader.fetch(current, node)):
-            return _fetch_unanswered_status(reader, status, current, omitted)
+            return _fetch_unread_status(reader, status, current, omitted)
         if current is not endpoint:
             status = status._replace(storages=_fetch_updated_storages(reader, status, current))
     suspects = {row["storage"] for row in reader.pvestatd.fetch_suspects(node)} if omitted else ()
     if any(storage.storage in suspects for storage in omitted):
-        unanswered = [storage for storage in status.storages if storage.storage in suspects]
-        return status._replace(unanswered=unanswered, is_withheld=True, suggests_hang=True)
+        unread = [storage for storage in status.storages if storage.storage in suspects]
+        return status._replace(unread=unread, obstacle=Obstacle.STALLED_PVESTATD)
     return status
 
 
@@ -113,32 +121,54 @@ def _fetch_updated_storages(
     return [live.get(storage.storage, storage) for storage in status.storages]
 
 
-def _fetch_unanswered_status(
+def _fetch_unread_status(
     reader: ClusterReader, status: StorageStatus, endpoint: StorageEndpoint, omitted: list[Storage]
 ) -> StorageStatus:
     node = status.node
-    gate = reader.api.gate
+    path = endpoint.for_node(node).path
+    error = reader.fetch(endpoint, node)
+    withheld = (
+        error if isinstance(error, WithheldError) else reader.api.gate.find_reason_for_wait(path)
+    )
+    paths = [path, *(withheld.blocking_paths if withheld else ())]
     is_stalled = bool(reader.pvestatd.fetch_suspects(node))
-    is_withheld = isinstance(reader.fetch(endpoint, node), WithheldError)
-    own_path = endpoint.for_node(node).path
-    paths = [own_path, *gate.list_blocking_paths(own_path)]
 
     def may_hang(storage: Storage) -> bool:
         if is_stalled or (storage in omitted and storage.shared):  # it may be on the same server
             return True
         return any(is_touched_by(path, storage.content) for path in paths)
 
+    if is_stalled:
+        obstacle = Obstacle.STALLED_PVESTATD
+    elif withheld:
+        obstacle = withheld.obstacle
+    else:
+        obstacle = Obstacle.DROPPED_CONNECTION if is_dropped(error) else Obstacle.PENDING_LIST
+    is_pending = obstacle is Obstacle.PENDING_LIST
     return status._replace(
-        unanswered=[s for s in status.storages if not s.active and may_hang(s)],
-        is_withheld=is_withheld,
-        waits_for_disks=not is_stalled and any("/disks/" in path for path in paths),
-        suggests_hang=is_stalled or not gate.is_blocked_by_dropped_connection(own_path),
+        unread=[storage for storage in status.storages if not storage.active and may_hang(storage)],
+        obstacle=obstacle,
+        withheld=withheld,
+        is_slow_but_healthy=is_pending and _probe_slow_but_healthy(reader, node, paths[-1]),
     )
+
+
+def _probe_slow_but_healthy(reader: ClusterReader, node: str, path: str) -> bool:
+    """Whether the last list was slow although all storages were active, and pvestatd is current."""
+    last = reader.api.gate.find_last_finished(path)
+    if not last or last.error or last.duration < SLOW_LIST_SECONDS:
+        return False
+    rows = [row for row in parse_rows(last.response.result()) if parse_bool(row.get("enabled", 1))]
+    are_active = all(parse_bool(row.get("active")) for row in rows)
+    return are_active and reader.pvestatd.probe_current(node)
 
 
 def probe_may_have_dead_mount(reader: ClusterReader, status: StorageStatus) -> bool:
     """Whether a command that touches all of a node's storages, such as pvesm status, may hang."""
-    if status.is_withheld or status.waits_for_disks or status.mounts:
+    if status.withheld or status.mounts:
+        return True
+    # For up to a minute before it hangs, a directory on a dead NFS mount is only inactive.
+    if any(may_be_mount(storage.storage, storage.type) for storage in status.inactive):
         return True
     return bool(reader.pvestatd.fetch_suspects(status.node))
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import TypedDict
 
 from ...cluster.inventory.ceph_storages import fetch_ceph_storages
+from ...cluster.inventory.disk_lists import prefetch_disk_lists
 from ...cluster.inventory.disks import (
     CACHED_DISK_LIST,
     HEALTHY_SMART_STATES,
@@ -104,6 +105,7 @@ def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
         shared = fetch_shared_storage_names(reader) - {s for _, s in fetch_ceph_storages(reader)}
         nodes = sorted({node for node, storage in used if storage not in shared})
         endpoint = AWAKE_DISK_LIST
+    prefetch_disk_lists(reader, endpoint, nodes)
     rows = list(reader.fetch_node_rows(endpoint, nodes))
     # A cached failure is meant for a disk that hangs, and must not outlast a node's outage.
     failed = {node for node in nodes if reader.fetch_error(endpoint, node)}

@@ -1,5 +1,7 @@
 """Report the nodes on which a storage may be hanging."""
 
+import math
+from collections import defaultdict
 from collections.abc import Iterator
 
 from ...cluster.inventory.nodes import probe_unresponsive
@@ -7,22 +9,44 @@ from ...cluster.inventory.storage_status import StorageStatus
 from ...cluster.inventory.storages import NODE_STORAGE, list_node_storages
 from ...text.formatting import (
     format_command_advice,
-    group_by,
     inflect,
     join_present,
     join_truncated,
+    pluralize,
 )
 from ...text.sanitize import quote, sanitize
+from ...text.times import MINUTE
 from ...transport.endpoints import NODE_STATUS
-from ...transport.errors import is_timeout
+from ...transport.errors import Obstacle, is_timeout
+from ...transport.pvestatd import may_be_mount
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import CLUSTER_STORAGE, DIRECTORY_TYPES, STORAGE_CONFIGS
+from ...transport.storage_config import (
+    CLUSTER_STORAGE,
+    DIRECTORY_TYPES,
+    STORAGE_CONFIGS,
+    is_configured_for,
+)
+from ...transport.values import parse_bool
 from ..explanations.storages import advise_on_dead_mount, format_storage_names
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 
-TIMED_OUT = "The storage list timed out on {nodes}, so a storage may be hanging."
-STILL_UNANSWERED = "An earlier request to {nodes} got no response, so a storage may be hanging."
-STALLED = "The status report of pvestatd is overdue on {nodes}, so a storage may be hanging."
+SYMPTOMS = {
+    Obstacle.PENDING_LIST: "The storage list timed out on {nodes}, so a storage may be hanging.",
+    Obstacle.LOST_LIST: (
+        "An earlier request to {nodes} got no response, so a storage may be hanging."
+    ),
+    Obstacle.STALLED_PVESTATD: (
+        "The status report of pvestatd is overdue on {nodes}, so a storage may be hanging."
+    ),
+    Obstacle.DISK_QUERIES: "Disk queries timed out on {nodes}, so a disk or pool may be hanging.",
+}
+MAY_BE_BUSY = "Or the node may only be busy: check again in a minute."
+MAY_BE_CONNECTION = "Or the connection to Proxmox may have failed: check again in a minute."
+# Disabling a storage does not free a pvestatd that already hangs on it.
+RECOVERY_STEPS = (
+    "If a storage is dead, first bring it back or disable it. Then run systemctl restart pvestatd "
+    "if the status stays old."
+)
 OLD_FIGURES = "Storage figures are old or missing."
 WITHHELD = (
     "Storage figures are old or missing until pvestatd reports again, because requesting them "
@@ -32,46 +56,61 @@ WITHHELD = (
 
 def check_hanging_storages(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
-    statuses = [s for s in context.fetch_storage_statuses() if _probe_needs_finding(context, s)]
-    if waiting := [status for status in statuses if status.waits_for_disks]:
-        yield _build_disk_finding(waiting)
-    statuses = [status for status in statuses if not status.waits_for_disks]
-    for evidence, group in group_by(statuses, lambda s: _fetch_evidence(reader, s)).items():
-        nodes = [status.node for status in group]
-        is_withheld = group[0].is_withheld
-        mounts = [storage for status in group for storage in status.mounts]
-        advice = advise_on_dead_mount(nodes)
-        if not (mounts or is_withheld or context.is_storage_list):
-            advice = "Call list_storage, which waits longer."
-        text = join_present(
-            evidence.format(nodes=join_truncated(nodes)),
-            _explain_candidates(reader, group),
-            WITHHELD if is_withheld else OLD_FIGURES,
-            advice,
-            evidence is STALLED and "Restarting pvestatd does not help while a storage hangs.",
-            separator=" ",
-        )
-        concerned = [s for status in group for s in status.shares or status.unanswered or ()]
-        yield Finding(Severity.WARNING, text, storages=list_node_storages(concerned + mounts))
+    groups: dict[tuple[Obstacle, str], list[StorageStatus]] = defaultdict(list)
+    for status in context.fetch_storage_statuses():
+        is_explained = status.is_slowed_by_inactive_storage or status.is_slow_but_healthy
+        if is_explained and not context.is_storage_list:
+            _record_unread_storages(reader, status)
+        elif status.obstacle is Obstacle.PRECAUTION and status.withheld:
+            yield _build_precaution_finding(status, status.withheld.seconds_left)
+        elif status.obstacle in SYMPTOMS and _probe_needs_finding(reader, status):
+            groups[_fetch_causes(reader, status, status.obstacle)].append(status)
+    for (obstacle, doubt), group in groups.items():
+        yield _build_finding(context, group, obstacle, doubt)
 
 
-def _build_disk_finding(statuses: list[StorageStatus]) -> Finding:
-    nodes = [status.node for status in statuses]
+def _record_unread_storages(reader: ClusterReader, status: StorageStatus) -> None:
+    """An explanation for a slow list does not show that the other storages work."""
+    unread = (s.storage for s in status.shares + status.mounts if s.active is None)
+    if names := format_storage_names(unread):
+        reader.gaps.add(names, "not read; call list_storage, which waits longer", status.node)
+
+
+def _build_precaution_finding(status: StorageStatus, seconds_left: float) -> Finding:
+    wait = pluralize(math.ceil(seconds_left / MINUTE), "minute")
     text = (
-        f"Disk queries timed out on {join_truncated(nodes)}, so a disk or pool may be hanging. "
-        f"{OLD_FIGURES} {format_command_advice(nodes, 'journalctl -k')}"
+        f"Earlier requests to {status.node} got no response, but pvestatd has reported since. As a "
+        f"precaution, its storages will be read again only in about {wait}. {OLD_FIGURES}"
     )
-    storages = list_node_storages(storage for status in statuses for storage in status.storages)
-    return Finding(Severity.WARNING, text, storages=storages)
+    return Finding(Severity.NOTICE, text, storages=_list_concerned_storages([status]))
 
 
-def _probe_needs_finding(context: RuleContext, status: StorageStatus) -> bool:
-    """Whether a node's list is unanswered, and no other finding says why."""
-    if not status.suggests_hang:
-        return False
-    if status.is_slowed_by_inactive_storage and not context.is_storage_list:  # that waits longer
-        return False
-    reader = context.reader
+def _build_finding(
+    context: RuleContext, statuses: list[StorageStatus], obstacle: Obstacle, doubt: str
+) -> Finding:
+    nodes = [status.node for status in statuses]
+    sentences = [SYMPTOMS[obstacle].format(nodes=join_truncated(nodes)), doubt]
+    if obstacle is Obstacle.DISK_QUERIES:
+        sentences += [OLD_FIGURES, format_command_advice(nodes, "journalctl -k")]
+        storages = list_node_storages(s for status in statuses for s in status.storages)
+    else:
+        sentences += [
+            _explain_candidates(context.reader, statuses, obstacle),
+            OLD_FIGURES if obstacle is Obstacle.PENDING_LIST else WITHHELD,
+            _explain_next_step(context, statuses, obstacle),
+        ]
+        storages = _list_concerned_storages(statuses)
+    return Finding(Severity.WARNING, join_present(*sentences, separator=" "), storages=storages)
+
+
+def _list_concerned_storages(statuses: list[StorageStatus]) -> list[tuple[str, str]]:
+    concerned = [storage for status in statuses for storage in status.shares or status.unread]
+    mounts = [storage for status in statuses for storage in status.mounts]
+    return list_node_storages(concerned + mounts)
+
+
+def _probe_needs_finding(reader: ClusterReader, status: StorageStatus) -> bool:
+    """Whether no finding about the whole node says why its storages are unread."""
     if reader.pvestatd.fetch_suspects(status.node):
         return True
     # If even the node's status is late, the whole node is slow.
@@ -79,13 +118,39 @@ def _probe_needs_finding(context: RuleContext, status: StorageStatus) -> bool:
     return not (is_slow or probe_unresponsive(reader, status.node))
 
 
-def _fetch_evidence(reader: ClusterReader, status: StorageStatus) -> str:
-    if not status.is_withheld:
-        return TIMED_OUT
-    return STALLED if reader.pvestatd.probe_stalled(status.node) else STILL_UNANSWERED
+def _fetch_causes(
+    reader: ClusterReader, status: StorageStatus, obstacle: Obstacle
+) -> tuple[Obstacle, str]:
+    """Return the most telling symptom, and a harmless explanation if there is one."""
+    if obstacle is Obstacle.PENDING_LIST:
+        return obstacle, ""
+    if obstacle is not Obstacle.DISK_QUERIES and reader.pvestatd.probe_stalled(status.node):
+        may_be_busy = reader.pvestatd.probe_may_be_busy(status.node)
+        return Obstacle.STALLED_PVESTATD, MAY_BE_BUSY if may_be_busy else ""
+    may_be_connection = status.withheld and status.withheld.may_be_connection
+    return obstacle, MAY_BE_CONNECTION if may_be_connection else ""
 
 
-def _explain_candidates(reader: ClusterReader, statuses: list[StorageStatus]) -> str:
+def _explain_next_step(
+    context: RuleContext, statuses: list[StorageStatus], obstacle: Obstacle
+) -> str:
+    can_wait = obstacle is Obstacle.PENDING_LIST and not context.is_storage_list
+    if can_wait and all(_probe_may_be_slow(context.reader, status) for status in statuses):
+        return "Call list_storage, which waits longer."
+    advice = advise_on_dead_mount([status.node for status in statuses])
+    return f"{advice} {RECOVERY_STEPS}" if obstacle is Obstacle.STALLED_PVESTATD else advice
+
+
+def _probe_may_be_slow(reader: ClusterReader, status: StorageStatus) -> bool:
+    """Whether a list is likely to be answered later. A share that is off only delays it."""
+    if not status.mounts:
+        return True
+    return bool(status.shares) and reader.pvestatd.probe_current(status.node)
+
+
+def _explain_candidates(
+    reader: ClusterReader, statuses: list[StorageStatus], obstacle: Obstacle
+) -> str:
     """Name the network storages, and the directories with their paths."""
     storages = [storage for status in statuses for storage in status.shares + status.mounts]
     directories = sorted({s.storage for s in storages if s.type in DIRECTORY_TYPES})
@@ -94,9 +159,21 @@ def _explain_candidates(reader: ClusterReader, statuses: list[StorageStatus]) ->
     candidates = join_present(
         labels and f"directory {inflect(directories, 'storage', 'storages')} {labels}",
         shares and f"network {shares}",
+        obstacle is Obstacle.STALLED_PVESTATD and _explain_disabled_mounts(reader, statuses),
         separator="; ",
     )
     return f"Likely candidates: {candidates}." if candidates else ""
+
+
+def _explain_disabled_mounts(reader: ClusterReader, statuses: list[StorageStatus]) -> str:
+    names = sorted(
+        config["storage"]
+        for config in reader.fetch_list(STORAGE_CONFIGS)
+        if parse_bool(config.get("disable")) and may_be_mount(config["storage"], config.get("type"))
+        if any(is_configured_for(config, status.node) for status in statuses)
+    )
+    labels = join_truncated(_explain_directory(reader, name) for name in names)
+    return labels and f"disabled {inflect(names, 'storage', 'storages')} {labels}"
 
 
 def _explain_directory(reader: ClusterReader, name: str) -> str:

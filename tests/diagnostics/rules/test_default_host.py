@@ -143,13 +143,12 @@ def test_a_shared_directory_is_mounted_if_its_nodes_agree(ask, shared, used_on_p
 @pytest.mark.parametrize("call", [{}, {"node": "pve"}, {"name": "101"}, {"name": "102"}], ids=str)
 def test_a_storage_list_that_times_out_names_the_network_storages(list_problems, call):
     (problem,) = list_problems("nas-off", **call)
-    directories, advice = 'directory storage "usb" at "/mnt/usb"; ', SAFE_ADVICE
-    if "name" in call:  # its list does not touch the directory
-        directories, advice = "", "Call list_storage, which waits longer."
+    # A machine's list does not touch the directory.
+    directories = "" if "name" in call else 'directory storage "usb" at "/mnt/usb"; '
     assert problem == (
         "WARNING: The storage list timed out on pve, so a storage may be hanging. Likely "
         f'candidates: {directories}network storage "nas". Storage figures are old or missing. '
-        f"{advice}"
+        "Call list_storage, which waits longer."
     )
 
 

@@ -269,8 +269,7 @@ def test_list_infrastructure_wakes_disks_at_most_once_in_six_hours(
         replay.clock.now = half_hours * HOUR / 2
         tool = "list_storage" if half_hours % 4 == 0 else "list_infrastructure"
         call_tool(tool)
-    refreshes = 1 if overrides else 2  # a query that has hung twice is not sent again
-    assert waking_tools == ["list_infrastructure"] + ["list_storage"] * refreshes
+    assert waking_tools == ["list_infrastructure", "list_storage", "list_storage"]
 
 
 def test_smart_attributes_are_read_only_after_a_new_disk_list(monkeypatch: Patch) -> None:

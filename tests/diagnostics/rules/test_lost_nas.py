@@ -18,12 +18,15 @@ def replay(monkeypatch):
 @pytest.mark.parametrize("position", [0, 1], ids=["overview", "list_storage"])
 def test_the_directories_that_may_hang_are_named_with_their_paths(replay, position):
     problems = list_section(replay("fstab-nfs-gone", position), "Problems")
+    doubt = "" if position else "Or the node may only be busy: check again in a minute. "
     assert (
         "WARNING: The status report of pvestatd is overdue on pve, so a storage may be hanging. "
+        f"{doubt}"
         'Likely candidates: directory storages "synology" at "/mnt/synology", "usb" at "/mnt/usb". '
         "Storage figures are old or missing until pvestatd reports again, because requesting them "
         "could block logins to Proxmox. Check the storage's server or disk. Run journalctl -k on "
-        "pve. Restarting pvestatd does not help while a storage hangs."
+        "pve. If a storage is dead, first bring it back or disable it. Then run systemctl restart "
+        "pvestatd if the status stays old."
     ) in problems
 
 

@@ -280,7 +280,12 @@ GUEST_PROBLEMS = [
     build_problem("WARNING", ["pve2"], ["chronyc"], *LATE_CLOCK, subject="clock"),
     build_problem("WARNING", ["usbdisk"], [], set_storage_status("usbdisk", used=99, total=100)),
     build_problem("WARNING", ["archive"], [], *GROWING_STORAGE, subject="forecast"),
-    build_problem("WARNING", ["filer"], ["pvesm status"], set_storage_status("filer", active=0)),
+    build_problem(
+        "WARNING",
+        ["filer"],
+        ["is inactive", "journalctl -k"],
+        set_storage_status("filer", active=0),
+    ),
     build_problem(
         "CRITICAL", [100, "filer"], [], set_vm_disks("qemu/100", "filer"), subject="configurations"
     ),

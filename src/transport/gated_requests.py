@@ -1,0 +1,131 @@
+"""The requests that can hang: what they run on a node, and what shows that they have ended.
+
+A request is *pending* until it is *answered* or *lost*. A lost request has ended for us, but may
+still be running on the node. A request that cannot have reached Proxmox is not lost.
+"""
+
+from concurrent.futures import Future
+from dataclasses import dataclass
+from enum import Enum, IntEnum, auto
+from typing import Any
+
+from ..models import ProxmoxError
+from .errors import is_dropped
+from .pvestatd import MAX_ROUND_SECONDS
+
+
+class Command(Enum):
+    """What a request runs on the node that can block its worker."""
+
+    STORAGE_STATUS = auto()
+    LVM_SCAN = auto()  # lvs, vgs or pvs, which read all disks
+    ZPOOL_LIST = auto()
+    ZPOOL_STATUS = auto()
+    SMARTCTL = auto()
+
+
+# The paths are those of connection.GATED_PATH, below nodes/{node}. The first match applies.
+COMMANDS_BY_PREFIX = {
+    "storage": {Command.STORAGE_STATUS},
+    "disks/lvm": {Command.LVM_SCAN},
+    "disks/zfs/": {Command.ZPOOL_LIST, Command.ZPOOL_STATUS},  # both commands open the pool
+    "disks/zfs": {Command.ZPOOL_LIST},
+    "disks/list?skipsmart": {Command.LVM_SCAN, Command.ZPOOL_LIST},
+    "disks/list": {Command.LVM_SCAN, Command.ZPOOL_LIST, Command.SMARTCTL},
+    "disks/smart": {Command.SMARTCTL},
+}
+
+
+class Evidence(IntEnum):
+    """What pvestatd has done since a request was lost."""
+
+    NONE = 0
+    REPORTED = 1  # it has reported the node, which it also does if it is restarted during a hang
+    MEASURED = 2  # it has measured the storages, or their figures would have expired by now
+
+
+@dataclass(eq=False)
+class GatedRequest:
+    """A request that has passed the gate.
+
+    Attributes:
+        sent: The time on the monotonic clock.
+        commands: Those of its commands that it may still be running.
+        is_one_of_several: An unrelated request was lost at about the same time.
+    """
+
+    path: str
+    sent: float
+    response: Future[Any]
+    commands: set[Command]
+    duration: float = 0.0
+    evidence: Evidence = Evidence.NONE
+    is_one_of_several: bool = False
+
+    def record_end(self, moment: float) -> None:
+        self.duration = moment - self.sent
+
+    @property
+    def error(self) -> BaseException | None:
+        return None if self.is_pending else self.response.exception()
+
+    @property
+    def is_pending(self) -> bool:
+        return not self.response.done()
+
+    @property
+    def is_answered(self) -> bool:
+        return not self.is_pending and (self.error is None or is_from_worker(self.error))
+
+    @property
+    def is_lost(self) -> bool:
+        return isinstance(self.error, ProxmoxError) and self.error.lost
+
+    @property
+    def has_timed_out_on_node(self) -> bool:
+        """Whether pveproxy or another proxy reported a timeout, so our own connection worked."""
+        error = self.error
+        if not isinstance(error, ProxmoxError):
+            return False
+        return error.status in (596, 504) and not is_dropped(error)
+
+    @property
+    def suggests_hang(self) -> bool:
+        """Whether neither a failed connection nor an overload explains the missing response."""
+        return not (is_dropped(self.error) or self.is_one_of_several)
+
+    @property
+    def suggests_failed_connection(self) -> bool:
+        return not (self.suggests_hang or self.has_timed_out_on_node)
+
+    def apply_loss(self, lost: "GatedRequest") -> None:
+        """Note if the node has also lost an unrelated request, at the same time or just before."""
+        is_unrelated = parse_commands(self.path).isdisjoint(parse_commands(lost.path))
+        is_recent = lost.evidence < Evidence.MEASURED and lost.sent < self.sent + MAX_ROUND_SECONDS
+        if is_unrelated and is_recent:
+            self.is_one_of_several = True
+
+    def apply_response(self, answered: "GatedRequest") -> None:
+        """Rule out the commands that a later request has shown to work."""
+        if answered.sent < self.sent + MAX_ROUND_SECONDS:  # the hang may have begun after it
+            return
+        # A request with another filter may not have touched the dead storage or disk.
+        if answered.path in (self.path, self.path.partition("?")[0]):
+            self.commands.clear()
+        elif answered.path.endswith(("/disks/lvm", "/disks/lvmthin", "/disks/zfs")):
+            self.commands -= answered.commands
+
+
+def parse_commands(path: str) -> set[Command]:
+    _, _, below_node = path.split("/", 2)
+    prefix = next(prefix for prefix in COMMANDS_BY_PREFIX if below_node.startswith(prefix))
+    return set(COMMANDS_BY_PREFIX[prefix])
+
+
+def is_disk_list(path: str) -> bool:
+    return path.endswith("/disks/list")
+
+
+def is_from_worker(error: BaseException) -> bool:
+    """Whether an error is the response of the node's worker, which is therefore free again."""
+    return isinstance(error, ProxmoxError) and error.status == 500 and not error.lost

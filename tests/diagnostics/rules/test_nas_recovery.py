@@ -1,0 +1,144 @@
+"""Test that the warning about a hang leads to the cure, and ends when the hang does."""
+
+from functools import partial
+
+import pytest
+
+from tests.support.dead_mount import LISTS_WITH_BACKUPS, TIMEOUT
+from tests.support.faults import delay_response
+from tests.support.faulty_host import SILENCE, start_faulty_host
+from tests.support.overrides import set_row, set_storage
+from tests.support.periods import list_section, replay_state
+
+STORAGES = "/nodes/pve/storage"
+
+
+@pytest.fixture
+def replay(monkeypatch):
+    return lambda state, *args: replay_state(monkeypatch, f"nas-recovery/{state}", *args)
+
+
+@pytest.fixture
+def start_host(monkeypatch):
+    return partial(start_faulty_host, monkeypatch)
+
+
+def fetch_problems(client):
+    return " ".join(client.get_overview().attention)
+
+
+def test_a_disabled_directory_is_a_candidate_and_the_restart_comes_second(replay):
+    (problem,) = list_section(replay("disabled", 1), "Problems")
+    assert 'disabled storage "synology" at "/mnt/synology"' in problem
+    assert problem.endswith(
+        "first bring it back or disable it. Then run systemctl restart pvestatd if the status "
+        "stays old."
+    )
+    elsewhere = set_row("/storage", "storage", "synology", nodes="pve2")
+    assert "/mnt/synology" not in replay("disabled", 0, elsewhere).text
+
+
+def test_no_command_touches_a_directory_that_has_just_become_inactive(replay):
+    (problem,) = list_section(replay("gone-early", 0), "Problems")
+    assert problem.endswith("Check the storage's server or disk. Run journalctl -k on pve.")
+    assert "Run pvesm status" in replay("shares-off", 1).text
+    assert "pvesm status" not in replay("shares-off", 1, set_storage("usb", active=0)).text
+
+
+@pytest.mark.parametrize("position", [0, 3])
+def test_an_inactive_backup_server_does_not_vouch_for_the_other_storages(replay, position):
+    answer = replay("four-off", position)
+    line = 'storages "nas", "smb", "usb": not read; call list_storage, which waits longer'
+    assert line in list_section(answer, "Not checked")
+    assert answer.text.count("WARNING") == 1
+
+
+def test_no_restart_is_promised_that_needs_an_unread_share(replay):
+    doubt, promise = list_section(replay("four-off", 3), "If pve")
+    assert "CT 201 (jellyfin) may not start because storage nas" in doubt
+    assert "restarts VM 100 (web), VM 101 (db), CT 200 (dns):" in promise
+
+
+def test_list_storage_is_advised_for_shares_while_pvestatd_is_current(replay):
+    advice = "Call list_storage, which waits longer."
+    assert advice in replay("shares-off", 0).text
+    assert advice not in replay("shares-off", 0, set_row("/nodes", "node", "pve", uptime=0)).text
+    assert advice not in replay("gone-early", 1).text  # it has only directories
+
+
+def test_the_wait_after_a_second_lost_list_is_a_precaution_with_an_end(start_host):
+    host, client = start_host()
+    host.lose(LISTS_WITH_BACKUPS)
+    for _ in range(2):
+        client.get_all_storage()
+        host.clock.sleep(30)
+    host.recover()
+    problems = fetch_problems(client)
+    assert "As a precaution, its storages will be read again only in about 4 minutes." in problems
+    assert "hanging" not in problems
+    assert len(host.requests_to(STORAGES)) == 2
+    host.clock.sleep(4 * 60)
+    assert all(storage.active for storage in client.get_all_storage().storages)
+
+
+@pytest.mark.parametrize(
+    ("age", "is_withheld", "may_be_busy"),
+    [(25, False, False), (40, True, True), (100, True, False)],
+)
+def test_a_report_that_is_overdue_once_may_mean_a_busy_node(
+    start_host, age, is_withheld, may_be_busy
+):
+    host, client = start_host()
+    host.node_report = -age
+    problems = fetch_problems(client)
+    assert ("may only be busy" in problems) is may_be_busy
+    assert ("may be hanging" in problems) is is_withheld
+    assert bool(host.requests_to(STORAGES)) is not is_withheld
+
+
+def test_a_directory_on_zfs_is_no_suspect(start_host):
+    host, client = start_host(
+        set_row("/storage", "storage", "usb", path="/tank/backup"),
+        set_row("/storage", "storage", "tank", type="zfspool", pool="tank"),
+    )
+    host.node_report = -100
+    assert "may be hanging" not in fetch_problems(client)
+
+
+def test_a_healthy_list_that_is_always_slow_alarms_only_once(start_host):
+    host, client = start_host(delay_response(STORAGES, 10))
+    assert "may be hanging" in fetch_problems(client)
+    host.clock.sleep(100)
+    assert "may be hanging" not in fetch_problems(client)
+    host.clock.sleep(100)
+    notes = " ".join(client.get_all_machines(node="pve").notes)
+    assert "may not start" not in notes
+    assert "not read; call list_storage" in notes
+    host.stop_pvestatd()
+    host.clock.sleep(100)
+    assert "may be hanging" in fetch_problems(client)
+
+
+@pytest.mark.parametrize(("seconds", "active"), [(1, 1), (10, 0)], ids=["fast", "share off"])
+def test_only_a_slow_and_healthy_list_explains_the_next_timeout(start_host, seconds, active):
+    host, client = start_host(delay_response(STORAGES, seconds), set_storage("nas", active=active))
+    client.get_all_storage()
+    host.clock.sleep(100)
+    host.before[STORAGES]["seconds"] = 10
+    assert "may be hanging" in fetch_problems(client)
+
+
+@pytest.mark.parametrize("response", [SILENCE, TIMEOUT], ids=["timeout", "596"])
+def test_the_connection_is_named_unless_proxmox_reported_the_timeout(start_host, response):
+    host, client = start_host()
+    host.lose("/disks/", response)
+    client.get_overview()
+    host.recover()
+    host.clock.now = 35
+    problems = fetch_problems(client)
+    assert "Disk queries timed out" in problems
+    assert ("connection to Proxmox may have failed" in problems) is (response is SILENCE)
+    host.clock.sleep(15)
+    problems = fetch_problems(client)
+    assert "hanging" not in problems
+    assert ("precaution" in problems) is (response is TIMEOUT)

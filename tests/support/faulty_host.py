@@ -1,0 +1,63 @@
+"""A host whose faults affect each request that runs a command, as pve-storage's handlers do."""
+
+import re
+
+from tests.support.changing_cluster import new_client
+from tests.support.dead_mount import LISTS_WITH_BACKUPS, TIMEOUT, DeadMountHost
+from tests.support.overrides import set_response, set_storage
+
+SILENCE = {"status": 200, "hangs": True}
+PATHS_BY_COMMAND = {
+    "mount": LISTS_WITH_BACKUPS,
+    "lvs": "/disks/(lvm|list)",
+    "zpool": "/disks/(zfs|list)",
+    "zpool status": "/disks/zfs/",
+    "smartctl": "/disks/(list$|smart.*sdb)",
+}
+SLEEPING_DISKS = "/disks/list$"  # each disk alone responds in time
+OVERLOAD = "/disks/|/storage($|[?])"
+DISKS = [{"devpath": f"/dev/sd{letter}", "health": "PASSED"} for letter in "ab"]
+POOLS = [{"name": name, "health": "ONLINE"} for name in ("rpool", "tank")]
+
+
+class FaultyHost(DeadMountHost):
+    """A host with two disks and two ZFS pools. It gets its workers back when it recovers."""
+
+    def __init__(self, *overrides, has_lvm=True):
+        super().__init__(
+            set_response("/nodes/pve/disks/list", DISKS),
+            set_response("/nodes/pve/disks/list?skipsmart=1", DISKS),
+            set_response("/nodes/pve/disks/zfs", POOLS),
+            set_storage("local-lvm", type="lvmthin" if has_lvm else "zfspool"),
+            *overrides,
+        )
+        self.has_lvm = has_lvm
+
+    def hang(self, command, response=TIMEOUT):
+        paths = PATHS_BY_COMMAND[command]
+        blocks_storages = command == "lvs" and self.has_lvm
+        if blocks_storages:
+            paths += "|/storage($|[?])"
+        self.fail(paths, response, stalls_pvestatd=blocks_storages or command == "mount")
+
+    def lose(self, paths, response=TIMEOUT):
+        """Lose the responses to these paths, which by itself costs no worker."""
+        self.lost_paths = paths
+        self.lost_response = response
+
+    def recover(self):
+        super().recover()
+        self.hung = []
+        self.lose(None)
+
+    def _look_up_get(self, path):
+        if self.lost_paths and re.search(self.lost_paths, path):
+            return self.lost_response, 0
+        return super()._look_up_get(path)
+
+
+def start_faulty_host(patch, *overrides, **options):
+    """Return a running host, and a client of it."""
+    host = FaultyHost(*overrides, **options)
+    host.start(patch)
+    return host, new_client()

@@ -1,0 +1,199 @@
+"""Test both sides of the gate: a healthy node is read again, and a hang leaves a worker free."""
+
+import os
+import socket
+import struct
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from random import Random
+
+import pytest
+
+from src.client import ProxmoxClient
+from src.models import ProxmoxError
+from src.settings import Settings
+from tests.support.changing_cluster import new_client
+from tests.support.dead_mount import CALLS, DROPPED, TIMEOUT
+from tests.support.faults import delay_response
+from tests.support.faulty_host import (
+    OVERLOAD,
+    PATHS_BY_COMMAND,
+    SILENCE,
+    SLEEPING_DISKS,
+    start_faulty_host,
+)
+from tests.support.overrides import set_response
+from tests.support.replay import ENVIRON
+from tests.support.tasks import DAY
+
+SEEDS = range(int(os.environ.get("GATE_SEEDS", "4")))
+HARMLESS_FAULTS = {
+    "sleeping disks": (SLEEPING_DISKS, TIMEOUT),
+    "slow disk queries": ("/disks/", TIMEOUT),
+    "overload": (OVERLOAD, TIMEOUT),
+    "dropped link": (OVERLOAD, DROPPED),
+    "silent link": (OVERLOAD, SILENCE),
+}
+with_and_without_lvm = pytest.mark.parametrize("has_lvm", [True, False], ids=["LVM", "only ZFS"])
+
+
+@pytest.fixture
+def start_host(monkeypatch):
+    return partial(start_faulty_host, monkeypatch)
+
+
+def call_daily(host, client, days):
+    for _ in range(days):
+        client.get_all_storage()
+        host.clock.sleep(DAY)
+
+
+def assert_like_new(client):
+    old, new = client.get_all_storage(), new_client().get_all_storage()
+    assert (old.notes, old.storages, old.disks) == (new.notes, new.storages, new.disks)
+    assert old.disks
+
+
+@with_and_without_lvm
+@pytest.mark.parametrize("fault", HARMLESS_FAULTS)
+def test_a_healthy_node_is_read_again_after_repeated_losses(start_host, fault, has_lvm):
+    host, client = start_host(has_lvm=has_lvm)
+    host.lose(*HARMLESS_FAULTS[fault])
+    call_daily(host, client, 3)
+    host.recover()
+    assert_like_new(client)
+
+
+def test_pvestatd_shows_that_lvm_works_again(start_host):
+    host, client = start_host()
+    host.lose(PATHS_BY_COMMAND["lvs"])
+    call_daily(host, client, 2)
+    host.recover()
+    assert_like_new(client)
+
+
+def test_a_response_between_two_timeouts_keeps_them_apart(start_host):
+    host, client = start_host()
+    for _ in range(2):
+        host.hang("zpool status")
+        call_daily(host, client, 1)
+        host.recover()
+        assert_like_new(client)
+        host.clock.sleep(DAY)
+
+
+@pytest.mark.parametrize("response", [TIMEOUT, SILENCE], ids=["596", "timeout"])
+@pytest.mark.parametrize("command", ["lvs", "zpool", "zpool status", "smartctl"])
+def test_a_command_that_hangs_without_pvestatd_costs_two_workers(start_host, command, response):
+    host, client = start_host(has_lvm=command != "lvs")
+    host.hang(command, response)
+    call_daily(host, client, 4)
+    report = client.get_all_storage()
+    assert len(host.hung) == 2
+    assert all(storage.active for storage in report.storages)
+    assert "may be hanging" not in " ".join(report.notes)
+    assert "a disk query was unanswered twice" in " ".join(report.notes)
+
+
+@pytest.mark.parametrize(
+    ("status", "reason", "lists"), [(500, "", 3), (403, "Permission check failed", 2)]
+)
+def test_only_a_worker_can_show_that_smartctl_ends(start_host, status, reason, lists):
+    path = "/nodes/pve/disks/smart?healthonly=1&disk=/dev/sda"
+    host, client = start_host(set_response(path, None, status, reason))
+    host.lose(SLEEPING_DISKS)
+    call_daily(host, client, 3)
+    assert sum(r.answered - r.sent > 29 for r in host.requests_to("/nodes/pve/disks/list")) == lists
+
+
+def test_restarting_pvestatd_while_lvm_hangs_leaves_a_worker(start_host):
+    host, client = start_host()
+    host.hang("lvs")
+    for _ in range(6):
+        client.get_all_storage()
+        host.clock.sleep(50)
+        host.restart_pvestatd()
+    assert len(host.hung) == 2
+
+
+@pytest.mark.parametrize("probe", ["/nodes/pve/status", "/cluster/resources"])
+def test_a_failed_probe_is_no_evidence(start_host, probe):
+    host, client = start_host()
+    host.hang("mount", DROPPED)
+    client.get_all_storage()
+    host.clock.sleep(100)
+    if probe == "/cluster/resources":
+        host.clock.sleep(600)
+        host.restart_pvestatd()
+    host.lose(probe, DROPPED)
+    with pytest.raises(ProxmoxError, match="The request was not sent"):
+        client.get_storage_status("pve")
+    assert len(host.hung) == 1
+
+
+@pytest.mark.parametrize("is_reset", [True, False], ids=["reset", "timeout"])
+def test_a_request_whose_tls_handshake_fails_is_not_lost(monkeypatch, is_reset):
+    def reset_connection():
+        with listener.accept()[0] as connection:
+            connection.recv(1)
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+    monkeypatch.setattr("src.client.CONNECT_TIMEOUT", 300 if is_reset else 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as threads:
+        url = f"https://127.0.0.1:{listener.getsockname()[1]}"
+        client = ProxmoxClient(Settings.parse(ENVIRON | {"PROXMOX_URL": url}))
+        for _ in range(2):
+            if is_reset:
+                threads.submit(reset_connection)
+            with pytest.raises(ProxmoxError, match="Cannot reach") as error:
+                client.api.get("nodes/pve/storage")
+            assert not error.value.lost
+
+
+@pytest.mark.parametrize("call", CALLS[:2], ids=["overview", "list_storage"])
+def test_pools_are_read_before_sleeping_disks_while_the_storage_list_is_slow(start_host, call):
+    delays = {"storage": 8, "disks/list": 20, "disks/zfs": 2}
+    host, client = start_host(*(delay_response(f"/nodes/pve/{p}", s) for p, s in delays.items()))
+    call(client)
+    (pool,) = host.requests_to("/nodes/pve/disks/zfs/tank")
+    (disks,) = host.requests_to("/nodes/pve/disks/list")
+    assert pool.answered <= disks.sent < 3
+
+
+def has_timed_out_alone(host):
+    """Whether lvs or zpool was the only request to time out, which looks exactly like a hang."""
+    slow = [request for request in host.exchanges if request.answered - request.sent > 29]
+    lone = [r.path for r in slow if sum(abs(other.sent - r.sent) < 29 for other in slow) == 1]
+    return any("/zfs" in path or ("/lvm" in path and not host.has_lvm) for path in lone)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_days_of_faults_leave_a_worker_free_and_no_lasting_trace(start_host, seed):
+    random = Random(seed)
+    host, client = start_host(has_lvm=bool(seed % 2))
+    for _ in range(5):
+        host.exchanges.clear()
+        command = random.choice([None] * 4 + list(PATHS_BY_COMMAND))
+        response = random.choice([TIMEOUT, SILENCE])
+        if command:
+            host.hang(command, response)
+        stalls_pvestatd = host.node_report != float("inf")
+        restarts_pvestatd = stalls_pvestatd and response is TIMEOUT
+        for _ in range(random.randint(2, 5)):
+            # A second fault can disguise a hang if pvestatd does not show it; see gate.py.
+            if not command or (stalls_pvestatd and not restarts_pvestatd):
+                host.lose(*random.choice([(None,), *HARMLESS_FAULTS.values()]))
+            random.choice(CALLS)(client)
+            assert len(host.hung) < 3
+            host.clock.sleep(random.choice([1, 15, 70, 400, DAY]))
+            if restarts_pvestatd:
+                host.restart_pvestatd()
+        leaves_no_evidence = len(host.hung) == 2 and not stalls_pvestatd
+        host.recover()
+        host.clock.sleep(700)  # longer than list_storage caches a disk list
+        if leaves_no_evidence or has_timed_out_alone(host):
+            assert all(storage.active for storage in client.get_all_storage().storages)
+            host.boot_time = host.clock.now
+            host.clock.sleep(700)
+        assert_like_new(client)
+        host.clock.sleep(random.choice([1, 100, DAY]))
