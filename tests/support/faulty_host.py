@@ -15,7 +15,7 @@ PATHS_BY_COMMAND = {
     "smartctl": "/disks/(list$|smart.*sdb)",
 }
 SLEEPING_DISKS = "/disks/list$"  # each disk alone responds in time
-OVERLOAD = "/disks/|/storage($|[?])"
+OVERLOAD = "/disks/|/pve/storage($|[?])"
 DISKS = [{"devpath": f"/dev/sd{letter}", "health": "PASSED"} for letter in "ab"]
 POOLS = [{"name": name, "health": "ONLINE"} for name in ("rpool", "tank")]
 
