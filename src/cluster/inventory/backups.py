@@ -16,7 +16,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import STORAGE_CONFIGS
+from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
 from ..history.lifetimes import get_lifetime, owns_backup, was_on_node_at
 from ..history.runs import list_backup_jobs
@@ -24,7 +24,7 @@ from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.task_types import Operation
-from ..tasks.vzdump_log import BackupLog, BackupResult
+from ..tasks.vzdump_log import BackupLog, BackupResult, parse_storage_name
 
 BackupJobRow = TypedDict(
     "BackupJobRow",
@@ -42,6 +42,7 @@ BackupJobRow = TypedDict(
         "all": Flag,
         "exclude": str,
         "prune-backups": dict[str, Number],
+        "maxfiles": Number,  # before Proxmox VE 9
         "remove": Flag,
     },
     total=False,
@@ -59,7 +60,9 @@ SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iteratio
 SCHEDULE_LOOKBACK_DAYS = (1, 95)
 MAX_SCHEDULER_DELAY = 10  # seconds after a full minute
 ANY_STORAGE = ""
+KEEP_ALL = {"all": 1}
 NO_PRUNING = "prunes nothing"
+NO_PRUNING_ON_BACKUP_SERVER = f"{NO_PRUNING} (the Backup Server may prune by itself)"
 NO_BACKUP = BackupResult(0, "")
 # Logs are fetched in growing batches, 30 per node: an hourly job for other machines leaves 24 logs
 # between two runs of a nightly job.
@@ -144,7 +147,7 @@ def probe_backup_covered(
 ) -> bool:
     """Whether a backup task that has no result for a machine was meant to back it up.
 
-    If the task did not log its command line, the configured jobs decide.
+    If the task did not log its command line, the jobs for its storage decide, or else all jobs.
     """
     if task.id:
         return task.vm_id == machine.vm_id
@@ -152,7 +155,10 @@ def probe_backup_covered(
         return False
     if log and log.command:
         return job_includes_machine(_parse_command(log.command), machine)
-    return _probe_in_any_job(history.reader, machine)
+    storage = parse_storage_name([task.status or ""]) or (log and log.storage)
+    jobs = history.reader.fetch_list(BACKUP_JOBS)
+    jobs = [job for job in jobs if job["storage"] == storage] or jobs
+    return any(job_includes_machine(job, machine) for job in jobs)
 
 
 def _probe_in_any_job(reader: ClusterReader, machine: Machine) -> bool:
@@ -173,33 +179,47 @@ def fetch_enabled_jobs(reader: ClusterReader) -> list[BackupJobRow]:
     return [row for row in reader.fetch_list(BACKUP_JOBS) if parse_bool(row["enabled"])]
 
 
-def describe_retention(job: BackupJobRow) -> str:
+def explain_own_retention(reader: ClusterReader, job: BackupJobRow) -> str:
     """Describe the job's own setting, or return "" if it has none."""
-    return _format_retention(job) if parse_bool(job["remove"]) else NO_PRUNING
+    types = {
+        row.get("storage"): row.get("plugintype") for row in reader.fetch_list(CLUSTER_STORAGE)
+    }
+    counts = _parse_retention(job) if parse_bool(job["remove"]) else KEEP_ALL
+    return _format_retention(counts, types.get(job["storage"]))
 
 
 def explain_retention(reader: ClusterReader, job: BackupJobRow) -> str:
     """Describe the job's setting or, if it has none, the storage's.
 
-    The API does not show vzdump.conf, which takes precedence over the storage, or the pruning that
+    The API does not show vzdump.conf, which applies if neither has a setting, or the pruning that
     a Backup Server does itself. The text therefore says only what is set where.
     """
-    if retention := describe_retention(job):
+    if retention := explain_own_retention(reader, job):
         return retention
     configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
     storage = configs.get(job["storage"], {})
-    if retention := _format_retention(storage):
+    if retention := _format_retention(_parse_retention(storage), storage.get("type")):
         name = quote(sanitize(storage["storage"], 80))
         return f"sets no retention, and the setting of storage {name} {retention}"
     return "sets no retention"
 
 
-def _format_retention(config: Mapping[str, object]) -> str:
-    """Format the option prune-backups, which is an object in a job and a string in a storage."""
+def _parse_retention(config: Mapping[str, object]) -> dict[str, int]:
+    """Parse the option prune-backups, which is an object in a job and a string in a storage.
+
+    Proxmox VE 8 falls back to the option maxfiles.
+    """
+    max_files = parse_int(config.get("maxfiles"))
+    if "prune-backups" not in config and max_files is not None:
+        return {"last": max_files} if max_files else KEEP_ALL
     counts = re.findall(r"keep-([a-z]+)\W+([1-9]\d*)", str(config.get("prune-backups")))
-    if ("all", "1") in counts:
-        return NO_PRUNING
-    text = ", ".join(f"{unit} {count}" for unit, count in sorted(counts))
+    return {unit: int(count) for unit, count in counts}
+
+
+def _format_retention(counts: dict[str, int], storage_type: str | None) -> str:
+    if "all" in counts:
+        return NO_PRUNING_ON_BACKUP_SERVER if storage_type == "pbs" else NO_PRUNING
+    text = ", ".join(f"{unit} {count}" for unit, count in sorted(counts.items()))
     return text and f"keeps {text}"
 
 

@@ -14,6 +14,9 @@ from .guest_config import fetch_machines_with_configs, parse_ip, parse_mac
 ADDRESS_TIMEOUT = 3.4  # Proxmox pings a guest agent for 3 s before it says that none is running
 ADDRESS_SEARCH_TIMEOUT = 8.0
 NO_AGENT_ERROR = "guest agent is not running"
+# Proxmox freezes and thaws a guest through the agent's only channel, and a command fails if it
+# receives the late response to another one (QMPClient.pm). The guest could then stay frozen.
+FREEZING_LOCKS = ("backup", "snapshot")
 REFUSED = 200  # the HTTP status with which Proxmox passes on a guest agent's refusal
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
 # Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
@@ -33,11 +36,24 @@ def fetch_addresses(
     timeout: float = ADDRESS_TIMEOUT,
     throttle: bool = False,
 ) -> AddressResponses:
-    """Fetch IP addresses from each VM's guest agent and from each container's node."""
-    containers_first = sorted(machines, key=lambda machine: machine.type)  # they respond at once
-    return reader.fetch_many(
-        {m.vm_id: build_addresses_endpoint(m, timeout, throttle) for m in containers_first}
-    )
+    """Fetch IP addresses from each VM's guest agent and from each container's node.
+
+    A VM that may be frozen is not asked, and gets an error that says so.
+    """
+    endpoints = {}
+    skipped: AddressResponses = {}
+    for machine in sorted(machines, key=lambda machine: machine.type):  # containers respond at once
+        if may_be_frozen(machine):
+            skipped[machine.vm_id] = ProxmoxError(
+                f"addresses and disk usage are not requested while a VM has a {machine.lock} lock"
+            )
+        else:
+            endpoints[machine.vm_id] = build_addresses_endpoint(machine, timeout, throttle)
+    return reader.fetch_many(endpoints) | skipped
+
+
+def may_be_frozen(machine: Machine) -> bool:
+    return machine.type == "qemu" and machine.lock in FREEZING_LOCKS
 
 
 def build_addresses_endpoint(

@@ -1,11 +1,13 @@
 """Parses the log of a backup (vzdump) task into a result for each machine."""
 
+import math
 import re
 from datetime import UTC, datetime
 from typing import NamedTuple
 
 from ...models import ProxmoxError
 from ...text.sanitize import sanitize
+from ...text.times import DAY, HOUR, MINUTE
 from ...transport.values import parse_text
 from .failure_reasons import parse_failure_reason
 from .task import MAX_STATUS_CHARS, Task, parse_log_lines
@@ -24,14 +26,16 @@ EXIT_STATUS_LINE = re.compile(r"TASK (?:ERROR: )?(.+)")
 LOCK_WAIT_LINE = "INFO: trying to get global lock - waiting..."
 LOCK_ACQUIRED_LINE = "INFO: got global lock"  # logged only after waiting for another backup
 NAME_LINE = re.compile(r"^INFO: (?:VM|CT) Name: (.*)")
-# Logged only when the percentage changes. Its duration counts from the start of the transfer.
-PROGRESS_LINE = re.compile(r"^INFO: +(\d+% \(.+ of .+\) in .+)")
+# A VM's line is logged when the percentage changes. A container has one only with a Backup Server.
+# The duration counts from the start of the transfer.
+PROGRESS_LINE = re.compile(r"^INFO: +(\d+% \(.+ of .+\) in .+|processed .+ in .+, uploaded .+)")
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
 COMPLETION_LINE = re.compile(
     r"INFO: (archive file size:|adding notes|marking backup|prune older)|ERROR: .* backup-end "
 )
+UTC_OFFSET_STEP = 15 * MINUTE  # the offset of every time zone is a multiple of this
 
 
 class BackupResult(NamedTuple):
@@ -59,7 +63,7 @@ class BackupLog(NamedTuple):
     current_id: int = 0  # the machine being backed up
     has_waited: bool = False  # for another backup; the length of the wait is not logged
     current_start: datetime | None = None  # of that machine's backup, in the node's local time
-    progress: str = ""  # that machine's last progress line; a container has none
+    progress: str = ""  # that machine's last progress line, if it has one
 
     @property
     def is_scheduled(self) -> bool:
@@ -189,15 +193,27 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
 def _infer_utc_offset(task: Task, lines: list[str]) -> int:
     """Return the seconds to add to the log's timestamps, which are in local time, to get UTC.
 
-    The first timestamp normally equals the task's start time. If the task waited for another backup
-    to finish, the last timestamp is compared with the task's end time instead.
+    The timestamps must lie within the task. A hook or another backup can delay the first one, and a
+    hook can run after the last one, so several offsets may fit. The likeliest has no delay at one
+    end of the task, and is a whole number of hours.
     """
     times = [_parse_local_time(match) for line in lines if (match := TIMESTAMP_LINE.match(line))]
     if not times:
         return 0
-    if LOCK_ACQUIRED_LINE in lines and task.end_time:
-        return task.end_time - times[-1]
-    return task.start_time - times[0]
+    lowest = task.start_time - times[0]
+    first_step = math.ceil(lowest / UTC_OFFSET_STEP) * UTC_OFFSET_STEP
+    if not task.end_time:
+        return first_step
+    highest = task.end_time - times[-1]
+    has_waited = LOCK_ACQUIRED_LINE in lines
+    ends = [highest] if has_waited else [lowest, highest]
+
+    def rank(offset: int) -> tuple[bool, bool, int]:
+        is_delayed = all(abs(offset - end) > MINUTE for end in ends)
+        return is_delayed, bool(offset % HOUR), abs(offset - ends[0])
+
+    offsets = range(max(first_step, -DAY), min(highest, DAY) + 1, UTC_OFFSET_STEP)
+    return min(offsets, key=rank, default=ends[0])  # none fits if the clock was changed
 
 
 def _parse_local_time(match: re.Match[str]) -> int:

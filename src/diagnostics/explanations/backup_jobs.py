@@ -2,7 +2,7 @@
 
 from ...cluster.inventory.backups import (
     BackupJobRow,
-    describe_retention,
+    explain_own_retention,
     explain_retention,
     fetch_enabled_jobs,
     get_job_name,
@@ -23,7 +23,7 @@ def explain_all_jobs(reader: ClusterReader) -> list[str]:
     jobs = fetch_enabled_jobs(reader)
     lines = []
     for job in jobs[:MAX_JOBS_IN_OVERVIEW]:
-        retention = describe_retention(job) or "sets no retention (its storage may)"
+        retention = explain_own_retention(reader, job) or "sets no retention (its storage may)"
         lines.append(_format_job(job, retention))
     if omitted := jobs[MAX_JOBS_IN_OVERVIEW:]:
         count = pluralize(len(omitted), "more backup job")

@@ -11,6 +11,7 @@ MAX_LISTED_SCANS = 4
 # In the node's time zone. Example: scrub repaired 0B in 00:00:01 with 0 errors on Sun Dec 27
 # 12:12:26 2026. For a scan in progress, its figures follow.
 SCAN_DATE = re.compile(r"\w{3} \w{3} \d+ \d\d:\d\d:\d\d \d{4}")
+SCAN_PROGRESS = re.compile(r"\d+(\.\d+)?% done")
 
 
 def describe_scans(pools: list[ZfsPool]) -> list[str]:
@@ -31,6 +32,8 @@ def describe_scans(pools: list[ZfsPool]) -> list[str]:
 def _describe_scan(pool: ZfsPool) -> str:
     scan = _parse_scan(pool)
     text = f"ZFS pool {quote(pool.name)} on {pool.node}: {quote(scan)}."
+    if progress := SCAN_PROGRESS.search(pool.details["scan"]):
+        text += f" It is {progress[0]}."
     if scan.startswith("resilver"):
         text += " A resilver is no scrub, and ZFS shows only the last scan."
     return text

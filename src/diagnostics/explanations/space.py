@@ -44,6 +44,7 @@ GUEST_EFFECTS_BY_TYPE = {
 ZFS_ADVICE = "Run zfs list -o space on {node} to see what uses the space."
 DIRECTORY_ADVICE = "Run du in the storage's directory on {node} to see what uses the space."
 SERVER_ADVICE = "Check on the storage's server what uses the space."
+TRIM_ADVICE = "Or run pct fstrim with a container's ID, to release the space of its deleted files."
 READ_ONLY_CONTAINER_ADVICE = "Afterwards, reboot its containers, which can stay read-only."
 ADVICE_BY_TYPE = {  # the first type that a group has decides
     "zfspool": ZFS_ADVICE,
@@ -88,10 +89,12 @@ def _join_clauses(clauses: list[str]) -> str:
     return separator.join([*others, f"and {last}"]) if others else last
 
 
-def advise_on_space(group: list[Storage]) -> str:
+def advise_on_space(group: list[Storage], can_be_trimmed: bool) -> str:
     """Return a step that finds or adds space. We do not know what could be deleted."""
     types = {storage.type for storage in group}
     advice = next((text for type_, text in ADVICE_BY_TYPE.items() if type_ in types), SERVER_ADVICE)
+    if can_be_trimmed:
+        advice += f" {TRIM_ADVICE}"
     if "lvmthin" in types and any(map(has_run_out, group)):
         advice += f" {READ_ONLY_CONTAINER_ADVICE}"
     return advice.format(node=group[0].nodes[0])

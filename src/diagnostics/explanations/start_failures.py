@@ -138,7 +138,7 @@ def _describe_mounted_storages(states: StorageStates) -> str:
     sentences = [f"Bind mounts use {format_storage_names(name for _, name in states)}."]
     for (node, name), is_active in states.items():
         if is_active is not None:
-            state = "now active" if is_active else "inactive"
+            state = "active" if is_active else "inactive"
             sentences.append(f"Storage {quote(name)} is {state} on {node}.")
     return " ".join(sentences)
 
@@ -214,7 +214,9 @@ def explain_full_storages(reader: ClusterReader, machine: Machine) -> list[str]:
     return shortages
 
 
-def compare_with_free_memory(machine: Machine, resources: list[ResourceRow]) -> tuple[bool, str]:
+def compare_with_free_memory(
+    machine: Machine, resources: list[ResourceRow], is_before_start: bool = False
+) -> tuple[bool, str]:
     """Compare a machine's maximum memory with its node's free memory.
 
     Returns (True if the node has too little free memory, a sentence that states both amounts). The
@@ -225,10 +227,11 @@ def compare_with_free_memory(machine: Machine, resources: list[ResourceRow]) -> 
     if not (node and node.memory_used and node.memory_total and machine.memory_total):
         return False, ""
     free = node.memory_total - node.memory_used
-    text = (
-        f"The machine can use up to {format_bytes(machine.memory_total)} of memory, and "
-        f"{node.node} now has {format_bytes(free)} free"
-    )
+    text = f"The machine can use up to {format_bytes(machine.memory_total)} of memory, and "
+    if is_before_start:
+        text += f"{node.node} had {format_bytes(free)} free before the start"
+    else:
+        text += f"{node.node} now has {format_bytes(free)} free"
     if any(row.get("plugintype") == "zfspool" for row in node_rows):
         text += ", not counting the ZFS cache, which can shrink"
     return free < machine.memory_total, f"{text}."

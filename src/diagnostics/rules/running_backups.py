@@ -43,7 +43,7 @@ def check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Iterat
         elif delay := _explain_slow_container(context, log, logs):
             severity = Severity.WARNING
             text += f" {delay} Check the task log."
-        else:
+        elif not is_waiting:
             text += _explain_progress(context, log)
         yield Finding(severity, text)
 

@@ -238,8 +238,22 @@ def _explain_next_step(context: RuleContext, group: list[Storage]) -> str:
     """Do not advise du in a directory that may be on a dead mount."""
     mounts = [s for status in context.fetch_storage_statuses() for s in status.mounts]
     if set(list_node_storages(mounts)).isdisjoint(list_node_storages(group[:1])):
-        return advise_on_space(group)
+        return advise_on_space(group, _probe_can_be_trimmed(context, group))
     return "Its status could not be read, so check that its server or disk works before using it."
+
+
+def _probe_can_be_trimmed(context: RuleContext, group: list[Storage]) -> bool:
+    """Whether a nearly full thin pool holds containers. A VM's trim needs the option discard."""
+    names = {s.storage for s in group if s.type == "lvmthin" and s.is_full}
+    if not names:
+        return False
+    containers = [
+        machine
+        for machine in context.fetch_all_machines()
+        if machine.type == "lxc" and machine.node in group[0].nodes and machine.status != "unknown"
+    ]
+    configs = fetch_configs(context.reader, containers).values()
+    return any(names.intersection(config.storages) for config in configs)
 
 
 def _probe_unused_by_guests(context: RuleContext, group: list[Storage]) -> bool:

@@ -307,7 +307,7 @@ FROM_STORAGE = 'sets no retention, and the setting of storage "nas"'
         (
             {},
             {"type": "pbs", "prune-backups": "keep-all=1"},
-            f"{FROM_STORAGE} prunes nothing",
+            f"{FROM_STORAGE} prunes nothing (the Backup Server may prune by itself)",
         ),
     ],
 )

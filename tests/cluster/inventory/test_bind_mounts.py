@@ -79,7 +79,7 @@ def test_a_directory_can_be_mounted_although_its_storage_is_disabled(monkeypatch
 
 
 def test_a_failed_start_says_whether_the_storage_is_back(list_container):
-    assert 'Storage "nas" is now active on pve.' in list_container("lost-nas/nas-late-up").text
+    assert 'Storage "nas" is active on pve.' in list_container("lost-nas/nas-late-up").text
     text = list_container("lost-nas/nas-late-up", set_storage("nas", active=0)).text
     assert 'Storage "nas" is inactive on pve. Bring the storage back first.' in text
     assert "pct start" not in text
