@@ -1,6 +1,10 @@
 """Keep concurrent calls in this process from sending two power actions to one machine.
 
 Proxmox's task list is not enough, because it shows an action only after the POST has arrived.
+
+Identical calls share one POST, and other calls are refused, except for a forced stop. That aborts a
+shutdown, but waits for the lock that a VM's reboot holds. Between processes, only Proxmox's task
+list guards against a second action.
 """
 
 from collections import defaultdict

@@ -1,4 +1,8 @@
-"""A cache for the API responses that are reused between tool calls, and their lifetimes."""
+"""A cache for the API responses that are reused between tool calls, and their lifetimes.
+
+A lifetime is fixed when an entry is stored. The only cached failures are a disk list that timed
+out, a failed SMART query (with its disk list) and a guest agent that is not running.
+"""
 
 import time
 from collections.abc import Callable

@@ -1,4 +1,8 @@
-"""Choose which URL in PROXMOX_URL a call uses: one of the same cluster, preferably with quorum."""
+"""Choose which URL in PROXMOX_URL a call uses: one of the same cluster, preferably with quorum.
+
+If a URL is silent for 1 s, the next is tried too. The first call decides which cluster is used,
+until this process restarts.
+"""
 
 from collections.abc import Collection, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, wait

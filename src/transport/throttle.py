@@ -1,4 +1,8 @@
-"""Limit the number of concurrent per-machine requests in one tool call."""
+"""Limit the number of concurrent per-machine requests in one tool call.
+
+A node has three pvedaemon workers. With a period or `details`, the RRD requests for all nodes and
+guests share one queue.
+"""
 
 import re
 from collections import defaultdict

@@ -1,4 +1,33 @@
 """What happened to nodes and machines: boots, lifetimes of IDs, runs and stops.
 
 Each of these facts is derived only here. Rules, rows, the timeline and usage read them.
+
+- `boots`, `outages`: when a node booted or was down, and whether it shut down or crashed.
+- `lifetimes`: which machine had an ID at a time, which tasks and backups are its own, and which
+  tasks are steps of a migration or carry out an HA request.
+- `runs`: from when to when a machine ran on which node, and which task started or ended each run.
+- `stops`, `stop_times`: why a run ended and, if no task says so, between which two times.
+- `stretches`: when RRD data shows a node or machine as running, stopped or not measured.
+- `ha`: which starts were HA's own restarts and recoveries.
+
+The other steps of an action, such as the starts in a bulk start, are grouped only for display, in
+`timeline/subtasks`.
+
+The reader stays lazy: a fact is derived on first use, and `once_per_call` keeps it in the call's
+`TaskHistory`. Runs are derived only back to the call's `horizon`.
+
+`TaskHistory.find_start_of_record` says from when no task can be missing. A run ends with
+`Ending.UNKNOWN` if one may be, and a time without a task is a `StopWindow`, not a moment.
+
+Known limits, and what the answers say instead:
+
+- RRD data has a gap for all nodes while the node that we connect to is off. The window of a stop or
+  a crash next to that gap includes the gap.
+- RRD rows get coarser with age. They can hide a short stop or run, and a stop's window is up to two
+  rows.
+- The row in which a machine was created or migrated is ignored, so its usage can be understated.
+- A node's shutdown and a bulk shutdown by root are the same task. Only later tasks, RRD data or a
+  boot soon afterwards can tell them apart. Otherwise the answer reports the bulk shutdown.
+- Where tasks are missing, the reuse of an ID is invisible, and the backup of a stopped VM looks
+  like a run. The timeline and the peaks then warn of reused IDs, and a stop time is "unconfirmed".
 """

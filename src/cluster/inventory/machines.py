@@ -2,6 +2,11 @@
 
 Nodes broadcast their status every 10 s, but the data in /cluster/resources can still be five
 minutes old. A node's guest lists therefore take precedence.
+
+The guest lists lack states such as `io-error`, so the overview can show an outdated one, even after
+a restart. The overview caches the lists, and asks a node again if its cached list contradicts
+/cluster/resources. `list_storage` requests them only from nodes that have an inactive storage that
+guests can use, or whose pvestatd is silent.
 """
 
 from collections.abc import Collection, Iterable

@@ -1,4 +1,13 @@
-"""Which storages share their space: on a file system, a ZFS pool, Ceph's OSDs or a datastore."""
+"""Which storages share their space: on a file system, a ZFS pool, Ceph's OSDs or a datastore.
+
+Proxmox does not say which ZFS pool a directory is on. For space, these are tried in turn:
+
+1. The pool whose name begins the path, such as `tank` for `/tank/backup`.
+2. `rpool`, for the root disk and `/var/lib/vz`, if the free space is similar.
+3. The pool of a ZFS storage that has the same free space. A full pool without a ZFS storage cannot
+   be matched this way, so it "may concern" the directories whose path begins with no pool's name,
+   unless they have more free space.
+"""
 
 from collections.abc import Iterable
 from dataclasses import replace

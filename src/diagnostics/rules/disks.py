@@ -1,4 +1,8 @@
-"""Report failing disks, and problems of ZFS pools and multipath LUNs."""
+"""Report failing disks, and problems of ZFS pools and multipath LUNs.
+
+A directory storage or a bind mount is traced to a ZFS pool by its path. If that fails for a
+storage, a damaged pool or disk of its node "may concern" it.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace

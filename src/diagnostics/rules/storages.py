@@ -1,4 +1,16 @@
-"""Report storages that are full or filling up, and full ZFS pools and root disks."""
+"""Report storages that are full or filling up, and full ZFS pools and root disks.
+
+- A storage gets a notice if it will be full within 30 days, and a warning within 7 days or at 90%
+  (except thick LVM). It is critical if it can hold guest disks and has no room left.
+- A root disk gets a warning at 90%. It is critical at 99.5%, or with no room left.
+- A ZFS pool gets a notice at 85% allocated, and a warning at 90%. For a pool without a storage, the
+  finding gives only the usage and the next step.
+
+From 85%, a ZFS pool's finding includes the findings and forecasts of its storages, and takes the
+highest severity. A storage can be fuller than its pool, because it also counts reservations and
+quotas. A forecast for a pool's root dataset also appears for the containers that bind-mount the
+pool.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator
