@@ -118,7 +118,7 @@ def test_a_running_scrub_says_how_far_it_is(ask):
         set_response("/nodes/pve1/disks/zfs/tank", {"scan": f"{start} {figures}, 00:00:24 to go"}),
         tool="list_storage",
     )
-    assert f'ZFS pool "tank" on pve1: "{start}". It is 4.00% done.' in answer.data["notes"]
+    assert f'ZFS pool "tank" on pve1: "{start}". The scan is 4.00% done.' in answer.data["notes"]
 
 
 def add_running_backup(*lines, **fields):
@@ -190,7 +190,7 @@ def test_a_job_that_cannot_activate_its_storage_concerns_only_its_machines(ask, 
 
 
 @pytest.mark.parametrize("zone_shift", [0, 4.5 * HOUR], ids=["Berlin", "Kolkata"])
-@pytest.mark.parametrize(("before", "after"), [(0, 0), (10, 0), (20, 0), (0, 40), (10, 5)])
+@pytest.mark.parametrize(("before", "after"), [(0, 0), (10, 0), (20, 0), (2, 60), (10, 5)])
 def test_the_minutes_that_hooks_take_do_not_shift_a_backup(before, after, zone_shift):
     lines = [
         "INFO: Starting Backup of VM 100 (qemu)",

@@ -157,7 +157,8 @@ def probe_backup_covered(
         return job_includes_machine(_parse_command(log.command), machine)
     storage = parse_storage_name([task.status or ""]) or (log and log.storage)
     jobs = history.reader.fetch_list(BACKUP_JOBS)
-    jobs = [job for job in jobs if job["storage"] == storage] or jobs
+    on_node = [job for job in jobs if job.get("node") in (None, "", task.node)]
+    jobs = [job for job in on_node if job["storage"] == storage] or jobs
     return any(job_includes_machine(job, machine) for job in jobs)
 
 

@@ -16,6 +16,7 @@ ADDRESS_SEARCH_TIMEOUT = 8.0
 NO_AGENT_ERROR = "guest agent is not running"
 # Proxmox freezes and thaws a guest through the agent's only channel, and a command fails if it
 # receives the late response to another one (QMPClient.pm). The guest could then stay frozen.
+# Replication and live clones freeze it too, and a backup can begin after the lock was read.
 FREEZING_LOCKS = ("backup", "snapshot")
 REFUSED = 200  # the HTTP status with which Proxmox passes on a guest agent's refusal
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
@@ -45,7 +46,8 @@ def fetch_addresses(
     for machine in sorted(machines, key=lambda machine: machine.type):  # containers respond at once
         if may_be_frozen(machine):
             skipped[machine.vm_id] = ProxmoxError(
-                f"addresses and disk usage are not requested while a VM has a {machine.lock} lock"
+                f"a {machine.lock} can freeze the guest, so its addresses and disk usage are not "
+                "requested until Proxmox releases the lock"
             )
         else:
             endpoints[machine.vm_id] = build_addresses_endpoint(machine, timeout, throttle)

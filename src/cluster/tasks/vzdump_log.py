@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from ...models import ProxmoxError
 from ...text.sanitize import sanitize
-from ...text.times import DAY, HOUR, MINUTE
+from ...text.times import MINUTE
 from ...transport.values import parse_text
 from .failure_reasons import parse_failure_reason
 from .task import MAX_STATUS_CHARS, Task, parse_log_lines
@@ -35,7 +35,9 @@ EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount p
 COMPLETION_LINE = re.compile(
     r"INFO: (archive file size:|adding notes|marking backup|prune older)|ERROR: .* backup-end "
 )
-UTC_OFFSET_STEP = 15 * MINUTE  # the offset of every time zone is a multiple of this
+UTC_OFFSET_STEPS = (30 * MINUTE, 15 * MINUTE)  # of nearly all time zones, and of the others
+MAX_RUNNING_HOOK_DELAY = 14 * MINUTE  # in a running task; it must be less than a step
+CLOCK_TOLERANCE = 5  # seconds
 
 
 class BackupResult(NamedTuple):
@@ -193,27 +195,22 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
 def _infer_utc_offset(task: Task, lines: list[str]) -> int:
     """Return the seconds to add to the log's timestamps, which are in local time, to get UTC.
 
-    The timestamps must lie within the task. A hook or another backup can delay the first one, and a
-    hook can run after the last one, so several offsets may fit. The likeliest has no delay at one
-    end of the task, and is a whole number of hours.
+    The first timestamp is normally the task's start time. If the task waited for another backup,
+    the last one is compared with the task's end time instead. Hooks can take minutes at either end,
+    so the difference is rounded to a time zone's offset. A hook of 30 minutes or more still shifts
+    the times.
     """
     times = [_parse_local_time(match) for line in lines if (match := TIMESTAMP_LINE.match(line))]
     if not times:
         return 0
     lowest = task.start_time - times[0]
-    first_step = math.ceil(lowest / UTC_OFFSET_STEP) * UTC_OFFSET_STEP
-    if not task.end_time:
-        return first_step
-    highest = task.end_time - times[-1]
-    has_waited = LOCK_ACQUIRED_LINE in lines
-    ends = [highest] if has_waited else [lowest, highest]
-
-    def rank(offset: int) -> tuple[bool, bool, int]:
-        is_delayed = all(abs(offset - end) > MINUTE for end in ends)
-        return is_delayed, bool(offset % HOUR), abs(offset - ends[0])
-
-    offsets = range(max(first_step, -DAY), min(highest, DAY) + 1, UTC_OFFSET_STEP)
-    return min(offsets, key=rank, default=ends[0])  # none fits if the clock was changed
+    highest = task.end_time - times[-1] if task.end_time else lowest + MAX_RUNNING_HOOK_DELAY
+    uses_end = LOCK_ACQUIRED_LINE in lines and task.end_time
+    for step in UTC_OFFSET_STEPS:
+        first = math.ceil((lowest - CLOCK_TOLERANCE) / step) * step
+        if offsets := range(first, highest + 1, step):
+            return offsets[-1] if uses_end else offsets[0]
+    return highest if uses_end else lowest  # the clock was changed
 
 
 def _parse_local_time(match: re.Match[str]) -> int:

@@ -32,8 +32,8 @@ def describe_scans(pools: list[ZfsPool]) -> list[str]:
 def _describe_scan(pool: ZfsPool) -> str:
     scan = _parse_scan(pool)
     text = f"ZFS pool {quote(pool.name)} on {pool.node}: {quote(scan)}."
-    if progress := SCAN_PROGRESS.search(pool.details["scan"]):
-        text += f" It is {progress[0]}."
+    if progress := SCAN_PROGRESS.search(str(pool.details["scan"])):
+        text += f" The scan is {progress[0]}."
     if scan.startswith("resilver"):
         text += " A resilver is no scrub, and ZFS shows only the last scan."
     return text

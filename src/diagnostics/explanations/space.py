@@ -44,7 +44,7 @@ GUEST_EFFECTS_BY_TYPE = {
 ZFS_ADVICE = "Run zfs list -o space on {node} to see what uses the space."
 DIRECTORY_ADVICE = "Run du in the storage's directory on {node} to see what uses the space."
 SERVER_ADVICE = "Check on the storage's server what uses the space."
-TRIM_ADVICE = "Or run pct fstrim with a container's ID, to release the space of its deleted files."
+TRIM_ADVICE = "Or run pct fstrim for each container on this storage, to release unused blocks."
 READ_ONLY_CONTAINER_ADVICE = "Afterwards, reboot its containers, which can stay read-only."
 ADVICE_BY_TYPE = {  # the first type that a group has decides
     "zfspool": ZFS_ADVICE,

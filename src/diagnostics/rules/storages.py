@@ -255,8 +255,11 @@ def _explain_next_step(context: RuleContext, group: list[Storage]) -> str:
 
 
 def _probe_can_be_trimmed(context: RuleContext, group: list[Storage]) -> bool:
-    """Whether a nearly full thin pool holds containers. A VM's trim needs the option discard."""
-    names = {s.storage for s in group if s.type == "lvmthin" and s.is_full}
+    """Whether a nearly full thin pool holds containers.
+
+    A VM's trim needs the option discard. Once the space has run out, containers can be read-only.
+    """
+    names = {s.storage for s in group if s.type == "lvmthin" and s.is_full and not has_run_out(s)}
     if not names:
         return False
     containers = [

@@ -451,6 +451,7 @@ def test_machines_may_not_start_after_a_reboot_with_a_full_root_disk(replay, use
 def test_containers_need_a_reboot_only_after_their_thin_pool_has_run_out(list_problems, percent):
     (problem,) = list_problems("healthy", set_storage("local-lvm", used=percent, total=100))
     assert ("Afterwards, reboot its containers" in problem) is (percent == 100)
+    assert ("pct fstrim" in problem) is (percent == 95)
 
 
 def test_fstrim_is_advised_only_for_the_containers_on_a_thin_pool(list_problems):
@@ -461,7 +462,7 @@ def test_fstrim_is_advised_only_for_the_containers_on_a_thin_pool(list_problems)
 
     nearly_full = set_storage("local-lvm", used=95, total=100)
     (problem,) = list_problems("healthy", nearly_full)
-    assert "Add space with lvextend on pve. Or run pct fstrim with a container's ID" in problem
+    assert "Add space with lvextend on pve. Or run pct fstrim for each container" in problem
     (problem,) = list_problems("healthy", nearly_full, move_containers)
     assert "fstrim" not in problem
 
