@@ -33,7 +33,7 @@ PROXMOX_RESULT = re.compile(rb'\s*\{.*?"data"\s*:', re.DOTALL)  # other keys can
 # The requests that can hang on a dead mount, pool or disk; see gate.py. Without `healthonly`,
 # disks/smart is sent only after disks/list has run smartctl on the same disk.
 GATED_PATH = re.compile(
-    r"nodes/[^/]+/(storage|disks/(list|lvm|lvmthin|zfs|zfs/[^/?]+|smart\?healthonly=1))([?&]|$)"
+    r"nodes/[^/]+/(storage|disks/(list|lvm|lvmthin|zfs|zfs/[^/?]+|smart\?healthonly=0))([?&]|$)"
 )
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"

@@ -20,10 +20,11 @@ def probe_smartctl_ends(node: str, get: Callable[[str], Any]) -> bool:
     """
     for disk in parse_rows(get(f"nodes/{node}/disks/list?skipsmart=1")):
         try:
-            get(f"nodes/{node}/disks/smart?healthonly=1&disk={disk['devpath']}")
+            # The list reads the attributes of SSDs too. The parameter also makes the path gated.
+            get(f"nodes/{node}/disks/smart?healthonly=0&disk={disk['devpath']}")
         except ProxmoxError as error:
             if error.status == 403:  # this path needs Sys.Audit on /, and the list does not
                 return False
-            if not is_from_worker(error):  # a disk without SMART gives such an error
+            if not is_from_worker(error):  # such as for a disk that has just been removed
                 raise
     return True

@@ -160,8 +160,8 @@ class WithheldError(ProxmoxError):
         self.may_be_connection = may_be_connection
         self.seconds_left = seconds_left
         super().__init__(
-            f"The request was not sent, as a precaution: {node} has been slow to respond, and "
-            "requests that hang on a storage or disk can block logins to Proxmox",
+            f"The request was not sent, as a precaution: a response or report from {node} is "
+            "missing, and requests that hang on a storage or disk can block logins to Proxmox",
             f"Try again in a few minutes. If the error persists, run journalctl -k on {node}, and "
             "check the storages' servers and disks.",
             lost=True,

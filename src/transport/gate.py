@@ -4,7 +4,8 @@ pvedaemon has three workers, which also serve logins. A timeout does not end a r
 its worker stays busy for as long as the storage is dead. So each node has three limits, which count
 the pending and lost requests of all calls and URLs of a client:
 
-1. One request per command. A lost one counts until pvestatd has reported again.
+1. One request per command, apart from a disk list that was sent first. A lost request counts until
+   pvestatd has reported again.
 2. Two requests in all. A lost one counts until pvestatd is known to have measured the storages.
    That takes 5 minutes, because a restart of pvestatd looks like a recovery until then.
    If only the connection seems to have failed, a report is enough.
@@ -22,11 +23,15 @@ Known limits:
 - pvestatd never shows that zpool or smartctl works, or LVM on a node without an LVM storage. The
   third limit then holds until the node reboots or this process restarts. A reboot can be missed if
   this computer has slept, because the monotonic clock stops.
-- Other commands are still sent then, so a second, independent hang can take the third worker.
-- So can a hang that spares pvestatd and looks like a failed connection or an overload: each attempt
-  was dropped or lost along with an unrelated request.
-- So can a restart of pvestatd during a hang, if no lost request got pveproxy's own timeout (596).
 - While pvestatd is stopped, a timeout or a second dropped request counts until it runs again.
+
+One process can still take the third worker if:
+
+- A command hangs without stalling pvestatd, and a second one hangs too, even on the same disk.
+- Such a hang looks like a failed connection both times, or like an overload because it blocks both
+  lvs and zpool list. The latter needs a node without an LVM storage.
+- pvestatd is restarted during a hang in which no request got pveproxy's own timeout (596).
+- A dead storage is disabled and enabled again. Its requests are forgotten, but still hang.
 """
 
 import time
@@ -146,26 +151,47 @@ class Gate:
 def _find_blockers(path: str, requests: list[GatedRequest]) -> list[GatedRequest]:
     """Return those of a node's pending and lost requests that are in the way of a new one."""
     commands = parse_commands(path)
-    related = [request for request in requests if request.commands & commands]
-    # A disk list spends most of its time in smartctl, so it says little about its other commands.
-    similar = [r for r in related if Command.SMARTCTL in commands or not is_disk_list(r.path)]
-    if recent := [request for request in similar if request.evidence is Evidence.NONE]:
-        return recent
+    attempts = [request for request in requests if request.commands & commands]
+    return (
+        _find_request_for_command(commands, attempts)
+        or _find_requests_that_fill_node(requests)
+        or _find_hanging_attempts(commands, attempts)
+    )
 
+
+def _find_request_for_command(
+    commands: set[Command], attempts: list[GatedRequest]
+) -> list[GatedRequest]:
+    return [r for r in _omit_disk_lists(commands, attempts) if r.evidence is Evidence.NONE]
+
+
+def _find_requests_that_fill_node(requests: list[GatedRequest]) -> list[GatedRequest]:
     counted = [request for request in requests if request.evidence < Evidence.MEASURED]
-    if all(request.suggests_failed_connection for request in counted if request.is_lost):
+    lost = [request for request in counted if request.is_lost]
+    lists = [r for r in lost if Command.STORAGE_STATUS in r.commands and not is_dropped(r.error)]
+    if len(lists) < MAX_BUSY_WORKERS and all(r.suggests_failed_connection for r in lost):
         counted = [request for request in counted if request.evidence is Evidence.NONE]
-    if len(counted) >= MAX_BUSY_WORKERS:
-        return counted
+    return counted if len(counted) >= MAX_BUSY_WORKERS else []
 
-    if len(related) >= MAX_BUSY_WORKERS and any(request.suggests_hang for request in similar):
-        return related
-    return []
+
+def _find_hanging_attempts(
+    commands: set[Command], attempts: list[GatedRequest]
+) -> list[GatedRequest]:
+    seems_to_hang = any(request.suggests_hang for request in _omit_disk_lists(commands, attempts))
+    return attempts if seems_to_hang and len(attempts) >= MAX_BUSY_WORKERS else []
+
+
+def _omit_disk_lists(commands: set[Command], attempts: list[GatedRequest]) -> list[GatedRequest]:
+    """A disk list spends most of its time in smartctl, so it says little about other commands."""
+    if Command.SMARTCTL in commands:
+        return attempts
+    return [request for request in attempts if not is_disk_list(request.path)]
 
 
 def _build_error(path: str, blockers: list[GatedRequest]) -> WithheldError:
-    next_to_end = blockers[-MAX_BUSY_WORKERS:][0]
-    seconds_left = next_to_end.sent + PRECAUTION_SECONDS - time.monotonic()
+    # A worker is known to be free once the older of the last two requests no longer counts.
+    sent = min(blocker.sent for blocker in blockers[-MAX_BUSY_WORKERS:])
+    seconds_left = sent + PRECAUTION_SECONDS - time.monotonic()
     return WithheldError(
         parse_node_from_path(path),
         _choose_obstacle(blockers, seconds_left),

@@ -34,6 +34,7 @@ COMMANDS_BY_PREFIX = {
     "disks/list": {Command.LVM_SCAN, Command.ZPOOL_LIST, Command.SMARTCTL},
     "disks/smart": {Command.SMARTCTL},
 }
+SINGLE_COMMAND_QUERIES = ("/disks/lvm", "/disks/lvmthin", "/disks/zfs")
 
 
 class Evidence(IntEnum):
@@ -51,7 +52,7 @@ class GatedRequest:
     Attributes:
         sent: The time on the monotonic clock.
         commands: Those of its commands that it may still be running.
-        is_one_of_several: An unrelated request was lost at about the same time.
+        has_common_cause: It seems to have been lost for the same reason as an unrelated request.
     """
 
     path: str
@@ -60,7 +61,7 @@ class GatedRequest:
     commands: set[Command]
     duration: float = 0.0
     evidence: Evidence = Evidence.NONE
-    is_one_of_several: bool = False
+    has_common_cause: bool = False
 
     def record_end(self, moment: float) -> None:
         self.duration = moment - self.sent
@@ -92,18 +93,27 @@ class GatedRequest:
     @property
     def suggests_hang(self) -> bool:
         """Whether neither a failed connection nor an overload explains the missing response."""
-        return not (is_dropped(self.error) or self.is_one_of_several)
+        return not (is_dropped(self.error) or self.has_common_cause)
 
     @property
     def suggests_failed_connection(self) -> bool:
         return not (self.suggests_hang or self.has_timed_out_on_node)
 
     def apply_loss(self, lost: "GatedRequest") -> None:
-        """Note if the node has also lost an unrelated request, at the same time or just before."""
+        """Note if the loss of an unrelated request explains this one.
+
+        If the node itself reported the timeout, that takes an overload that slows LVM and zpool.
+        """
+        is_overload = all(
+            request.has_timed_out_on_node and request.path.endswith(SINGLE_COMMAND_QUERIES)
+            for request in (self, lost)
+        )
+        if self.has_timed_out_on_node and not is_overload:
+            return
         is_unrelated = parse_commands(self.path).isdisjoint(parse_commands(lost.path))
         is_recent = lost.evidence < Evidence.MEASURED and lost.sent < self.sent + MAX_ROUND_SECONDS
         if is_unrelated and is_recent:
-            self.is_one_of_several = True
+            self.has_common_cause = True
 
     def apply_response(self, answered: "GatedRequest") -> None:
         """Rule out the commands that a later request has shown to work."""
@@ -112,7 +122,7 @@ class GatedRequest:
         # A request with another filter may not have touched the dead storage or disk.
         if answered.path in (self.path, self.path.partition("?")[0]):
             self.commands.clear()
-        elif answered.path.endswith(("/disks/lvm", "/disks/lvmthin", "/disks/zfs")):
+        elif answered.path.endswith(SINGLE_COMMAND_QUERIES):
             self.commands -= answered.commands
 
 

@@ -13,7 +13,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.changing_cluster import new_client
-from tests.support.dead_mount import CALLS, DROPPED, TIMEOUT
+from tests.support.dead_mount import CALLS, DROPPED, LISTS_WITH_BACKUPS, TIMEOUT
 from tests.support.faults import delay_response
 from tests.support.faulty_host import (
     OVERLOAD,
@@ -72,10 +72,11 @@ def test_pvestatd_shows_that_lvm_works_again(start_host):
     assert_like_new(client)
 
 
-def test_a_response_between_two_timeouts_keeps_them_apart(start_host):
+@pytest.mark.parametrize("command", PATHS_BY_COMMAND)
+def test_a_response_between_two_timeouts_keeps_them_apart(start_host, command):
     host, client = start_host()
     for _ in range(2):
-        host.hang("zpool status")
+        host.hang(command)
         call_daily(host, client, 1)
         host.recover()
         assert_like_new(client)
@@ -99,7 +100,7 @@ def test_a_command_that_hangs_without_pvestatd_costs_two_workers(start_host, com
     ("status", "reason", "lists"), [(500, "", 3), (403, "Permission check failed", 2)]
 )
 def test_only_a_worker_can_show_that_smartctl_ends(start_host, status, reason, lists):
-    path = "/nodes/pve/disks/smart?healthonly=1&disk=/dev/sda"
+    path = "/nodes/pve/disks/smart?healthonly=0&disk=/dev/sda"
     host, client = start_host(set_response(path, None, status, reason))
     host.lose(SLEEPING_DISKS)
     call_daily(host, client, 3)
@@ -160,10 +161,55 @@ def test_pools_are_read_before_sleeping_disks_while_the_storage_list_is_slow(sta
     assert pool.answered <= disks.sent < 3
 
 
+def test_each_pool_gets_its_own_time(start_host):
+    pools = (delay_response(f"/nodes/pve/disks/zfs/{name}", 3) for name in ("rpool", "tank"))
+    _, client = start_host(*pools)
+    assert "errors of ZFS pool" not in " ".join(client.get_overview().not_seen)
+
+
+@pytest.mark.parametrize(
+    ("command", "lost_paths"),
+    [
+        ("zpool", LISTS_WITH_BACKUPS),
+        ("smartctl", LISTS_WITH_BACKUPS),
+        ("zpool status", SLEEPING_DISKS),
+        ("zpool status", "/disks/lvm"),
+    ],
+)
+def test_another_timeout_does_not_disguise_a_hang(start_host, command, lost_paths):
+    host, client = start_host()
+    host.hang(command)
+    host.lose(lost_paths)
+    call_daily(host, client, 4)
+    assert 0 < len(host.hung) < 3
+
+
+@pytest.mark.parametrize("first", ["/disks/list", "/disks/zfs/"])
+def test_a_hang_of_zpool_that_begins_during_a_call_costs_two_workers(start_host, first):
+    host, client = start_host()
+    host.fail(first, stalls_pvestatd=False)
+    call_daily(host, client, 1)
+    host.hang("zpool")
+    call_daily(host, client, 3)
+    assert len(host.hung) == 2
+
+
+def test_a_silent_link_and_restarts_of_pvestatd_allow_no_third_list(start_host):
+    host, client = start_host()
+    host.hang("mount", SILENCE)
+    host.lose("/disks/lvm", SILENCE)
+    for _ in range(4):
+        client.get_all_storage()
+        host.clock.sleep(40)
+        host.restart_pvestatd()
+    assert len(host.hung) == 2
+
+
 def has_timed_out_alone(host):
-    """Whether lvs or zpool was the only request to time out, which looks exactly like a hang."""
-    slow = [request for request in host.exchanges if request.answered - request.sent > 29]
+    """Whether one of lvs and zpool list timed out without the other, which looks like a hang."""
+    slow = [r for r in host.exchanges if "/disks/" in r.path and r.answered - r.sent > 29]
     lone = [r.path for r in slow if sum(abs(other.sent - r.sent) < 29 for other in slow) == 1]
+    lone += [request.path for request in slow if "/zfs/" in request.path]
     return any("/zfs" in path or ("/lvm" in path and not host.has_lvm) for path in lone)
 
 

@@ -1,6 +1,7 @@
 """Physical disks, ZFS pools, and LVM volume groups."""
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterator
 from concurrent.futures import Future
 from dataclasses import replace
@@ -65,6 +66,7 @@ class ZfsPoolRow(TypedDict, total=False):
 WORN_OUT_RATIO = 0.85  # of an SSD's rated life
 ZFS_POOL = "ZFS pool"  # a kind of group that a disk can be in
 ZFS_POOL_NOTICE_RATIO = 0.85  # of a pool's raw size
+ZFS_POOL_DETAILS_TIMEOUT = 5.0
 ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
     "logs": "log device",
     "cache": "cache device",
@@ -170,11 +172,12 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
         (node, sanitize(row.get("name"))): row
         for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes)
     }
+    pool_counts = Counter(node for node, _ in rows)
     endpoints: dict[tuple[str, str], Endpoint[DeviceTree]] = {
         (node, name): Endpoint(
             f"nodes/{node}/disks/zfs/{name}",
             f"errors of ZFS pool {name}",
-            5.0,
+            ZFS_POOL_DETAILS_TIMEOUT * pool_counts[node],  # the gate sends them in turn
             Ttl.ZFS_POOL_DETAILS,
         )
         for node, name in rows

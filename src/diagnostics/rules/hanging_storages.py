@@ -45,7 +45,7 @@ MAY_BE_CONNECTION = "Or the connection to Proxmox may have failed: check again i
 # Disabling a storage does not free a pvestatd that already hangs on it.
 RECOVERY_STEPS = (
     "If a storage is dead, first bring it back or disable it. Then run systemctl restart pvestatd "
-    "if the status stays old."
+    "if its report stays overdue."
 )
 OLD_FIGURES = "Storage figures are old or missing."
 WITHHELD = (
@@ -80,7 +80,8 @@ def _build_precaution_finding(status: StorageStatus, seconds_left: float) -> Fin
     wait = pluralize(math.ceil(seconds_left / MINUTE), "minute")
     text = (
         f"Earlier requests to {status.node} got no response, but pvestatd has reported since. As a "
-        f"precaution, its storages will be read again only in about {wait}. {OLD_FIGURES}"
+        f"precaution, its storages will be read again only in about {wait}. {OLD_FIGURES} "
+        "If pvestatd was just restarted, check in a minute that it keeps reporting."
     )
     return Finding(Severity.NOTICE, text, storages=_list_concerned_storages([status]))
 

@@ -31,8 +31,8 @@ def test_a_disabled_directory_is_a_candidate_and_the_restart_comes_second(replay
     (problem,) = list_section(replay("disabled", 1), "Problems")
     assert 'disabled storage "synology" at "/mnt/synology"' in problem
     assert problem.endswith(
-        "first bring it back or disable it. Then run systemctl restart pvestatd if the status "
-        "stays old."
+        "first bring it back or disable it. Then run systemctl restart pvestatd if its report "
+        "stays overdue."
     )
     elsewhere = set_row("/storage", "storage", "synology", nodes="pve2")
     assert "/mnt/synology" not in replay("disabled", 0, elsewhere).text
