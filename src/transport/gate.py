@@ -8,7 +8,8 @@ the pending and lost requests of all calls and URLs of a client:
    pvestatd has reported again.
 2. Two requests in all. A lost one counts until pvestatd is known to have measured the storages.
    That takes 5 minutes, because a restart of pvestatd looks like a recovery until then.
-   If only the connection seems to have failed, a report is enough.
+   If only the connection seems to have failed, a report is enough, unless two storage lists
+   timed out.
 3. Two attempts at a command that seems to hang. A lost one counts until it is forgotten.
 
 A request waits for the pending requests in its way, and is *withheld* if only lost ones remain.
@@ -23,15 +24,16 @@ Known limits:
 - pvestatd never shows that zpool or smartctl works, or LVM on a node without an LVM storage. The
   third limit then holds until the node reboots or this process restarts. A reboot can be missed if
   this computer has slept, because the monotonic clock stops.
+- An overload can also reach that limit, if it begins while the thin pools are cached.
 - While pvestatd is stopped, a timeout or a second dropped request counts until it runs again.
 
 One process can still take the third worker if:
 
 - A command hangs without stalling pvestatd, and a second one hangs too, even on the same disk.
-- Such a hang looks like a failed connection both times, or like an overload because it blocks both
-  lvs and zpool list. The latter needs a node without an LVM storage.
+- Such a hang looks like a failed connection both times, or like an overload because lvs and zpool
+  list time out together, even if only one of them hangs.
 - pvestatd is restarted during a hang in which no request got pveproxy's own timeout (596).
-- A dead storage is disabled and enabled again. Its requests are forgotten, but still hang.
+- A dead storage is disabled, and then anything hangs. Its requests are forgotten, but still hang.
 """
 
 import time

@@ -102,13 +102,13 @@ class GatedRequest:
     def apply_loss(self, lost: "GatedRequest") -> None:
         """Note if the loss of an unrelated request explains this one.
 
-        If the node itself reported the timeout, that takes an overload that slows LVM and zpool.
+        If the node itself reported either timeout, that takes an overload of LVM and zpool.
         """
         is_overload = all(
             request.has_timed_out_on_node and request.path.endswith(SINGLE_COMMAND_QUERIES)
             for request in (self, lost)
         )
-        if self.has_timed_out_on_node and not is_overload:
+        if (self.has_timed_out_on_node or lost.has_timed_out_on_node) and not is_overload:
             return
         is_unrelated = parse_commands(self.path).isdisjoint(parse_commands(lost.path))
         is_recent = lost.evidence < Evidence.MEASURED and lost.sent < self.sent + MAX_ROUND_SECONDS

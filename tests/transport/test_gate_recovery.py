@@ -176,9 +176,10 @@ def test_each_pool_gets_its_own_time(start_host):
         ("zpool status", "/disks/lvm"),
     ],
 )
-def test_another_timeout_does_not_disguise_a_hang(start_host, command, lost_paths):
+@pytest.mark.parametrize("response", [TIMEOUT, SILENCE], ids=["596", "timeout"])
+def test_another_timeout_does_not_disguise_a_hang(start_host, command, lost_paths, response):
     host, client = start_host()
-    host.hang(command)
+    host.hang(command, response)
     host.lose(lost_paths)
     call_daily(host, client, 4)
     assert 0 < len(host.hung) < 3

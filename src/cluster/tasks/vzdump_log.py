@@ -198,7 +198,7 @@ def _infer_utc_offset(task: Task, lines: list[str]) -> int:
     The first timestamp is normally the task's start time. If the task waited for another backup,
     the last one is compared with the task's end time instead. Hooks can take minutes at either end,
     so the difference is rounded to a time zone's offset. A hook of 30 minutes or more still shifts
-    the times.
+    the times, as does one of 15 minutes in a running task or in a zone such as UTC+5:45.
     """
     times = [_parse_local_time(match) for line in lines if (match := TIMESTAMP_LINE.match(line))]
     if not times:
