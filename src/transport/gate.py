@@ -24,7 +24,8 @@ Known limits:
 - pvestatd never shows that zpool or smartctl works, or LVM on a node without an LVM storage. The
   third limit then holds until the node reboots or this process restarts. A reboot can be missed if
   this computer has slept, because the monotonic clock stops.
-- An overload can also reach that limit, if it begins while the thin pools are cached.
+- An overload can also reach that limit, if it begins while the thin pools are cached, or if only
+  one of lvs and zpool list gets a 596. A lost storage list is no excuse: it can disguise a hang.
 - While pvestatd is stopped, a timeout or a second dropped request counts until it runs again.
 
 One process can still take the third worker if:

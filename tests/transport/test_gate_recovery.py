@@ -238,8 +238,10 @@ def test_days_of_faults_leave_a_worker_free_and_no_lasting_trace(start_host, see
         leaves_no_evidence = len(host.hung) == 2 and not stalls_pvestatd
         host.recover()
         host.clock.sleep(700)  # longer than list_storage caches a disk list
-        if leaves_no_evidence or has_timed_out_alone(host):
-            assert all(storage.active for storage in client.get_all_storage().storages)
+        report = client.get_all_storage()
+        assert all(storage.active for storage in report.storages)
+        if "unanswered twice" in " ".join(report.notes):
+            assert leaves_no_evidence or has_timed_out_alone(host)
             host.boot_time = host.clock.now
             host.clock.sleep(700)
         assert_like_new(client)
