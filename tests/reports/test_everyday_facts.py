@@ -175,18 +175,26 @@ def test_maxfiles_is_a_retention(ask, options, expected):
     assert f'schedule "21:00", {expected}.' in ask(job).text
 
 
-@pytest.mark.parametrize(("name", "is_in_job"), [("100", True), ("200", False)])
-def test_a_job_that_cannot_activate_its_storage_concerns_only_its_machines(ask, name, is_in_job):
+@pytest.mark.parametrize(
+    ("name", "job_node", "is_concerned"),
+    [("100", "", True), ("200", "", False), ("200", "pve2", True)],
+)
+def test_a_job_that_cannot_activate_its_storage_concerns_only_its_machines(
+    ask, name, job_node, is_concerned
+):
+    """A job for another node cannot have started the task, so its machines are then unknown."""
     error = "could not activate storage 'smb': storage 'smb' is not online"
     task = {"upid": "UPID:pve1:1", "node": "pve1", "type": "vzdump", "id": "", "user": "root@pam"}
     task |= {"status": error, "starttime": NOW - HOUR, "endtime": NOW - HOUR + 5}
     answer = ask(
-        add_backup_job(NOW - HOUR, id="second", storage="smb", vmid="100,101", schedule="22:00"),
+        add_backup_job(
+            NOW - HOUR, id="second", storage="smb", vmid="100,101", schedule="22:00", node=job_node
+        ),
         add_task(task, [{"t": f"TASK ERROR: {error}"}]),
         tool="list_machines",
         name=name,
     )
-    assert (error in answer.text) is is_in_job
+    assert (error in answer.text) is is_concerned
 
 
 @pytest.mark.parametrize("zone_shift", [0, 4.5 * HOUR], ids=["Berlin", "Kolkata"])
@@ -199,4 +207,14 @@ def test_the_minutes_that_hooks_take_do_not_shift_a_backup(before, after, zone_s
     ]
     row = {"status": "OK", "starttime": NOW - 60 - 60 * before, "endtime": NOW + 60 * after}
     log = parse_backup_log(parse_task(row), [{"t": line} for line in lines])
+    assert log.results[100].end_time == NOW
+
+
+def test_a_hook_does_not_shift_the_finished_backups_of_a_running_task():
+    lines = [
+        "INFO: Starting Backup of VM 100 (qemu)",
+        f"INFO: Backup started at {format_log_time(NOW - 60)}",
+        f"INFO: Backup finished at {format_log_time(NOW)}",
+    ]
+    log = parse_backup_log(parse_task({"starttime": NOW - 660}), [{"t": line} for line in lines])
     assert log.results[100].end_time == NOW

@@ -22,7 +22,7 @@ from tests.support.faulty_host import (
     SLEEPING_DISKS,
     start_faulty_host,
 )
-from tests.support.overrides import set_response
+from tests.support.overrides import set_response, set_storage
 from tests.support.replay import ENVIRON
 from tests.support.tasks import DAY
 
@@ -204,6 +204,63 @@ def test_a_silent_link_and_restarts_of_pvestatd_allow_no_third_list(start_host):
         host.clock.sleep(40)
         host.restart_pvestatd()
     assert len(host.hung) == 2
+
+
+def test_a_response_from_before_a_hang_is_no_evidence(start_host):
+    host, client = start_host(delay_response("/nodes/pve/disks/zfs", 1))
+    host.fail("/disks/list", stalls_pvestatd=False)
+    host.clock.submit(client.api.get, "nodes/pve/disks/list")
+    client.api.get("nodes/pve/disks/zfs")
+    host.clock.sleep(DAY)
+    host.hang("zpool")
+    call_daily(host, client, 3)
+    assert len(host.hung) == 2
+
+
+def test_a_later_response_shows_that_a_lost_disk_list_does_not_hang_in_zpool(start_host):
+    host, client = start_host()
+    host.lose(SLEEPING_DISKS)
+    call_daily(host, client, 1)
+    client.api.get("nodes/pve/disks/zfs")
+    host.lose("/disks/zfs")
+    call_daily(host, client, 1)
+    host.recover()
+    assert_like_new(client)
+
+
+def test_a_loss_from_days_ago_does_not_explain_a_hang(start_host):
+    host, client = start_host(has_lvm=False)
+    host.lose("/disks/lvm")
+    call_daily(host, client, 2)
+    host.hang("zpool")
+    call_daily(host, client, 3)
+    assert len(host.hung) == 2
+
+
+def test_an_unavailable_lvm_storage_does_not_show_that_lvm_works(start_host):
+    host, client = start_host(set_storage("local-lvm", status="unknown"))
+    host.fail(PATHS_BY_COMMAND["lvs"], stalls_pvestatd=False)
+    call_daily(host, client, 3)
+    assert len(host.hung) == 2
+
+
+def test_without_uptimes_a_dropped_list_is_retried_after_a_minute(start_host):
+    host, client = start_host()
+    host.shows_uptime = False
+    host.lose(LISTS_WITH_BACKUPS, DROPPED)
+    client.get_all_storage()
+    host.recover()
+    host.clock.sleep(61)
+    assert_like_new(client)
+
+
+def test_the_disks_are_not_probed_again_once_smartctl_has_hung_twice(start_host):
+    host, client = start_host()
+    host.hang("smartctl")
+    call_daily(host, client, 2)
+    host.exchanges.clear()
+    client.get_all_storage()
+    assert not host.requests_to("/nodes/pve/disks/list")
 
 
 def has_timed_out_alone(host):

@@ -80,7 +80,7 @@ def _build_precaution_finding(status: StorageStatus, seconds_left: float) -> Fin
     wait = pluralize(math.ceil(seconds_left / MINUTE), "minute")
     text = (
         f"Earlier requests to {status.node} got no response, but pvestatd has reported since. As a "
-        f"precaution, its storages will be read again only in about {wait}. {OLD_FIGURES} "
+        f"precaution, the node's storages will not be read for about {wait}. {OLD_FIGURES} "
         "If pvestatd was just restarted, check in a minute that it keeps reporting."
     )
     return Finding(Severity.NOTICE, text, storages=_list_concerned_storages([status]))

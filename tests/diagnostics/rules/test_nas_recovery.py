@@ -74,11 +74,23 @@ def test_the_wait_after_a_second_lost_list_is_a_precaution_with_an_end(start_hos
         host.clock.sleep(30)
     host.recover()
     problems = fetch_problems(client)
-    assert "As a precaution, its storages will be read again only in about 4 minutes." in problems
+    assert "As a precaution, the node's storages will not be read for about 4 minutes." in problems
     assert "hanging" not in problems
     assert len(host.requests_to(STORAGES)) == 2
     host.clock.sleep(4 * 60)
     assert all(storage.active for storage in client.get_all_storage().storages)
+
+
+def test_a_precaution_is_not_announced_after_its_end(start_host):
+    host, client = start_host()
+    host.lose("/disks/")
+    client.get_all_storage()
+    host.recover()
+    host.clock.sleep(60)
+    assert "precaution" in fetch_problems(client)
+    host.stop_pvestatd()
+    host.clock.sleep(600)
+    assert "precaution" not in fetch_problems(client)
 
 
 @pytest.mark.parametrize(
@@ -128,7 +140,9 @@ def test_only_a_slow_and_healthy_list_explains_the_next_timeout(start_host, seco
     assert "may be hanging" in fetch_problems(client)
 
 
-@pytest.mark.parametrize("response", [SILENCE, TIMEOUT], ids=["timeout", "596"])
+@pytest.mark.parametrize(
+    "response", [SILENCE, TIMEOUT, {"status": 504, "seconds": 30}], ids=["timeout", "596", "504"]
+)
 def test_the_connection_is_named_unless_proxmox_reported_the_timeout(start_host, response):
     host, client = start_host()
     host.lose("/disks/", response)
@@ -141,4 +155,4 @@ def test_the_connection_is_named_unless_proxmox_reported_the_timeout(start_host,
     host.clock.sleep(15)
     problems = fetch_problems(client)
     assert "hanging" not in problems
-    assert ("precaution" in problems) is (response is TIMEOUT)
+    assert ("precaution" in problems) is (response is not SILENCE)
