@@ -143,7 +143,9 @@ def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
 def _choose_fetchers(selection: Selection) -> list[Fetcher]:
     fetchers: list[Fetcher] = [machine_details.fetch_load_explanations]
     if selection.filters.whole_node and not selection.period:
-        fetchers.append(fetch_reboot_impact_details)
+        fetchers.append(fetch_reboot_impact_details)  # it names the served storages too
+    elif selection.is_detailed:
+        fetchers.append(machine_details.fetch_served_storage_details)
     if selection.is_detailed:
         fetchers += DETAIL_FETCHERS
     elif selection.filters.selects_stopped_machines:

@@ -21,12 +21,14 @@ StorageConfig = TypedDict(
         "nodes": str,  # comma-separated; missing means all nodes
         "path": str,  # for a directory
         "vgname": str,  # for LVM
+        "base": str,  # for LVM on iSCSI: the LUN's volume ID
         "thinpool": str,  # for LVM-thin
         "pool": str,  # for ZFS, such as rpool/data, and for Ceph RBD
         "data-pool": str,  # for Ceph RBD with erasure coding
         "fs-name": str,  # for CephFS
         "monhost": str,  # for an external Ceph
-        "server": str,
+        "server": str,  # an address or a host name
+        "portal": str,  # the same for iSCSI, with an optional port
         "datastore": str,  # of a Backup Server
     },
     total=False,

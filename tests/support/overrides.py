@@ -59,7 +59,7 @@ def set_resource(name: str, **changes: Any) -> Override:
     return set_row("/cluster/resources", "id", name, **changes)
 
 
-def set_machine(name: str, **changes: Any) -> Override:
+def set_machine(name: str, /, **changes: Any) -> Override:
     """Update a machine in /cluster/resources and in its node's list. Example: "qemu/100".
 
     A new `node` moves the machine to that node's list.

@@ -9,9 +9,11 @@ from ...cluster.inventory.reboot_impact import (
     probe_ha_ignores_machines,
 )
 from ...cluster.inventory.replication import fetch_unreplicated_disks
+from ...diagnostics.explanations.served_storages import explain_served_storages
 from ...text.formatting import MAX_NAMES, group_by, join_truncated
 from ...text.names import format_names_or_ids
 from ...transport.values import parse_bool
+from ..sections import record_missing_privileges
 from ..selection import Details, Selection
 from .ceph import explain_ceph_safety
 from .migration import explain_migration
@@ -76,12 +78,17 @@ def fetch_reboot_impact_details(selection: Selection) -> Details:
     ceph = explain_ceph_safety(reboot)
     quorum = explain_quorum(reboot, has_ceph=bool(ceph.risks or ceph.facts))
     migration = explain_migration(reboot)
+    outcomes = _explain_outcomes(reboot)
+    # This comes after the storage list, because silent guest agents can occupy two more workers.
+    served_storages = explain_served_storages(reader, reboot.running, reboot.machines)
+    record_missing_privileges(reader, "/storage")
     lines = [
         *quorum.risks,
+        *served_storages,
         *_describe_running_tasks(selection),
         *migration.risks,
         *_explain_limits_of_ha(reboot),
-        *_explain_outcomes(reboot),
+        *outcomes,
         *_explain_ha_actions(reboot),
         *ceph.facts,
         *quorum.facts,
