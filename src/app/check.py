@@ -69,7 +69,13 @@ def _check_setup(settings: Settings) -> Iterator[str | ProxmoxError]:
             yield error
     if reachable:
         client = ProxmoxClient(settings)
-        for fetch_list in (client.get_overview, client.get_all_machines, client.get_all_storage):
+        overview = client.get_overview()
+        yield f"{overview.summary}."
+        for node in overview.nodes:
+            if node.status != "online":
+                state = "is offline" if node.status == "offline" else "does not report its status"
+                yield f"Node {node.node} {state}."
+        for fetch_list in (client.get_all_machines, client.get_all_storage):
             yield f"{fetch_list().summary}."
         api = choose_url(client.api)
         yield from explain_token_expiry(api)

@@ -148,3 +148,14 @@ def test_a_report_piped_to_more_on_windows_uses_the_console_code_page(
     command = [sys.executable, "-c", f"{console}; check.run_check()"]
     process = run(command, cwd=ROOT, capture_output=True, check=True)
     assert "/B\u00fcro-\\u0142.pem" in process.stdout.decode("cp850")
+
+
+@pytest.mark.parametrize("is_online", [False, True])
+def test_an_offline_node_is_named_and_the_check_passes(
+    sample_cluster, configured, capfd, is_online
+):
+    sample_cluster.pve.nodes["pve3"]["online"] = is_online
+    assert run_check()
+    report = capfd.readouterr().out
+    assert ("Node pve3 is offline." in report) is not is_online
+    assert "Node pve1" not in report

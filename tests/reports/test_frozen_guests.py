@@ -19,7 +19,7 @@ def test_a_vm_that_may_be_frozen_is_named_but_not_asked(monkeypatch, lock, call)
     assert is_asked is (lock == "migrate")
     note = (
         f"No IP address is known for VM 100 (web): a {lock} can freeze the guest, so its addresses "
-        "and disk usage are not requested until Proxmox releases the lock."
+        "and disk usage are not requested while it is locked."
     )
     assert (note in notes) is not is_asked
     assert "agent" not in " ".join(notes)

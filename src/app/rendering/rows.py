@@ -118,6 +118,7 @@ def _format_details(machine: Machine) -> dict[str, str]:
         "Network": ", ".join(machine.networks),
         "Disks on": machine.disks_on or "",
         "Volumes": ", ".join(machine.volumes),
+        "Devices": ", ".join(machine.devices),
         "Start at boot": YES_OR_NO[machine.starts_at_boot],
         "Snapshots": _format_snapshots(machine),
         "Last backup": _format_last_backup(machine),
@@ -222,8 +223,11 @@ def _format_last_backup(machine: Machine) -> str:
 
 def _format_snapshots(machine: Machine) -> str:
     """Example: 2 ("patched", "clean"), the oldest from 13:56 (3 min ago)."""
+    if machine.snapshots is None:
+        return ""
     if not machine.snapshots:
-        return "" if machine.snapshots is None else "none"
+        incomplete = machine.incomplete_snapshots
+        return f"{incomplete} incomplete" if incomplete else "none"
     text = str(machine.snapshots)
     if names := machine.snapshot_names:
         newest = "newest: " if len(names) < machine.snapshots else ""

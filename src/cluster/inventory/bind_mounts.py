@@ -29,7 +29,7 @@ def fetch_storage_mounts(
     """Trace the bind mounts. If one storage is inside another, a mount can be on both."""
     optional = {device.name for device in config.devices if device.is_optional}
     mounts = []
-    for source in config.bind_mounts:
+    for _, source in config.bind_mounts:
         path = PurePosixPath(source)
         for storage in reader.fetch_list(STORAGE_CONFIGS):
             if _provides_path(storage, node) and path.is_relative_to(storage["path"]):

@@ -47,7 +47,7 @@ def fetch_addresses(
         if may_be_frozen(machine):
             skipped[machine.vm_id] = ProxmoxError(
                 f"a {machine.lock} can freeze the guest, so its addresses and disk usage are not "
-                "requested until Proxmox releases the lock"
+                "requested while it is locked"
             )
         else:
             endpoints[machine.vm_id] = build_addresses_endpoint(machine, timeout, throttle)

@@ -68,6 +68,7 @@ NODE_INDEPENDENT_DEVICES = (
 )
 # The keys under which an option's main value may appear. Usually it has no key.
 MAIN_VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
+LXC_MOUNT_OPTION = "lxc.mount.entry"
 MAX_VALUE_CHARS = 80
 
 
@@ -98,6 +99,13 @@ class Device(NamedTuple):
         )
 
 
+class BindMount(NamedTuple):
+    """A directory of the node that a container mounts."""
+
+    option: str  # Example: mp0, lxc.mount.entry
+    path: str  # on the node
+
+
 class GuestConfig(NamedTuple):
     """The settings in a VM's or container's configuration that this server uses."""
 
@@ -108,7 +116,7 @@ class GuestConfig(NamedTuple):
     networks: tuple[str, ...]  # Example: vmbr0 VLAN 20
     has_snapshots: bool
     cpu_limit: float  # in cores, 0 if unlimited
-    bind_mounts: list[str]  # the paths on the node that a container mounts
+    bind_mounts: list[BindMount]
     device_options: dict[str, str]  # of a container, by path. Example: /dev/net/tun -> dev0
 
     @property
@@ -204,18 +212,25 @@ def parse_config(config: Row) -> GuestConfig:
         has_snapshots="parent" in config,
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
         bind_mounts=_parse_bind_mounts(config)
-        + [mount.name for mount in lxc_mounts if mount.kind is DeviceKind.DIRECTORY],
+        + [
+            BindMount(LXC_MOUNT_OPTION, m.name)
+            for m in lxc_mounts
+            if m.kind is DeviceKind.DIRECTORY
+        ],
         device_options=device_options,
     )
 
 
-def _parse_bind_mounts(config: Row) -> list[str]:
-    """Return the host paths of a container's mount points, even of those marked as shared."""
-    mount_points = (
-        _parse_properties(config[o]) for o in sorted(config) if re.fullmatch(r"mp\d+", o)
-    )
-    sources = (mount_point.get("") or mount_point.get("volume", "") for mount_point in mount_points)
-    return [s for s in sources if s.startswith("/") and not s.startswith("/dev/")]
+def _parse_bind_mounts(config: Row) -> list[BindMount]:
+    """Return a container's mount points with a host path, even those marked as shared."""
+    mounts = []
+    for option in sorted(config):
+        if re.fullmatch(r"mp\d+", option):
+            properties = _parse_properties(config[option])
+            source = properties.get("") or properties.get("volume", "")
+            if source.startswith("/") and not source.startswith("/dev/"):
+                mounts.append(BindMount(option, source))
+    return mounts
 
 
 def _parse_lxc_mounts(config: Row) -> list[Device]:
@@ -224,7 +239,7 @@ def _parse_lxc_mounts(config: Row) -> list[Device]:
     for key, value in config.get("lxc") or ():
         path = sanitize(str(value).partition(" ")[0])
         if (
-            key == "lxc.mount.entry"
+            key == LXC_MOUNT_OPTION
             and path.startswith("/")
             and path not in NODE_INDEPENDENT_DEVICES
         ):

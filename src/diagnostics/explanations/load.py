@@ -13,7 +13,7 @@ from ...cluster.inventory.load import (
 )
 from ...cluster.inventory.parsing import parse_node
 from ...cluster.inventory.storages import fetch_shared_storage_names, fetch_zfs_node_names
-from ...models import Machine, Node, share
+from ...models import FULL, Machine, Node, share
 from ...text.formatting import (
     format_bytes,
     format_percent,
@@ -127,7 +127,18 @@ def _explain_wait(reader: ClusterReader, machines: list[Machine], waiting: Machi
         config = fetch_config(reader, waiting)
         if config and config.cpu_limit:
             sentences.insert(0, f"The configured CPU limit is {config.cpu_limit:g} cores.")
+    # A VM's waits are those of its process on the node, so its own memory does not explain them.
+    if resource is NodeResource.MEMORY and waiting.type == "lxc":
+        sentences[:0] = _describe_used_up_memory(waiting)
     return " ".join([f"waited mainly for {resource} in the last 10 s.", *sentences])
+
+
+def _describe_used_up_memory(container: Machine) -> list[str]:
+    ratio = share(container.memory_used, container.memory_total)
+    if ratio < FULL:
+        return []
+    amount = format_bytes(container.memory_total or 0, container.memory_used)
+    return [f"{container.short} has used up {format_percent(ratio)} of its own memory ({amount})."]
 
 
 def _explain_node_load(

@@ -200,7 +200,7 @@ class RuleContext:
         mounted = set()
         for container in containers:
             if config := configs.get(container.vm_id):
-                pools = list(map(parse_pool_from_path, config.bind_mounts))
+                pools = [parse_pool_from_path(mount.path) for mount in config.bind_mounts]
             else:  # a failed request must not hide a problem
                 pools = [row["name"] for row in self.reader.fetch_list(ZFS_POOLS, container.node)]
             mounted |= {identify_pool(container.node, pool) for pool in pools}

@@ -105,7 +105,7 @@ def _fetch_groups(
     groups.sort(key=lambda group: _get_time_sort_key(group[0]))
     unlisted = [e for e in chain(*omitted, *more_omitted) if _is_confirmed(scope, e)]
     hidden = unlisted + _list_unconfirmed_steps(backups)
-    failed_jobs = [entry for entry in entries if entry.is_backup_job and entry.failed]
+    failed_jobs = [entry for entry in entries + unlisted if entry.is_backup_job and entry.failed]
     for group in groups:
         first = group[0]
         first.has_failed_runs = any(_may_be_later_run(failure, first) for failure in failed_jobs)
@@ -298,10 +298,14 @@ def _is_caused_by_backup(subtask: Entry, log: BackupLog) -> bool:
 
 
 def _may_be_later_run(later: Entry, run: Entry) -> bool:
-    """Whether an entry may be a later run of the same job. One that fails early has no name."""
+    """Whether an entry may be a later run of the same job.
+
+    A run has no job name if it failed early, or if its log was not read.
+    """
     if run.backup and later.backup and later.backup.storage not in ("", run.backup.storage):
         return False
-    return later.job in (run.job, "") and later.end_time >= run.time
+    may_be_same_job = later.job == run.job or not (later.job and run.job)
+    return may_be_same_job and later.end_time >= run.time
 
 
 def _get_time_sort_key(entry: Entry) -> tuple[int, bool, str]:

@@ -44,8 +44,8 @@ def test_a_bind_mount_on_a_lost_share_is_critical(list_container, state, path, n
 def test_a_bind_mount_elsewhere_is_shown_but_is_no_problem(list_container, path):
     answer = list_container(OUTAGE, mount(path))
     assert "storage" not in " ".join(list_section(answer, "Problems")).lower()
-    assert f'bind mount "{path}"' in answer.data["machines"][0]["volumes"]
-    assert f'bind mount "{path}"' in answer.text
+    assert f'mp0 bind mount "{path}"' in answer.data["machines"][0]["volumes"]
+    assert f'mp0 bind mount "{path}"' in answer.text
 
 
 def test_a_bind_mount_on_a_directory_that_hangs_is_reported_without_touching_it(monkeypatch):
