@@ -47,6 +47,8 @@ MIN_SECONDS_FOR_POST = 10.0  # with less time left, the response could be cut of
 # `fork_worker` in pve-common lets the task run, and only then adds it to the node's task list. No
 # other step after that point can fail the request. Its errors name the list or the list's lock.
 TASK_LIST_ERROR = re.compile(r"/var/log/pve/tasks/(active|\.active\.lock)")
+# Before Proxmox VE 8.3, an error's message is only in the reason phrase, which a proxy may replace.
+REPLACED_REASONS = ("", "Internal Server Error")
 
 
 def execute_power_action(
@@ -232,6 +234,8 @@ def _build_post_error(request: PowerRequest, error: ProxmoxError) -> ProxmoxErro
         event = f"The task for the {request} began but was not recorded"
         if "No space left" in error.detail:
             advice = f"The root disk of {machine.node} may be full. {advice}"
+    elif error.status == 500 and error.detail in REPLACED_REASONS:
+        event = f"The {request} got an error without a reason"
     else:
         cause = f"Proxmox did not carry out the {request}. {error.cause}"
         advice = error.advice or advise_checking_later(machine.vm_id)

@@ -112,6 +112,9 @@ PROXY_ADVICE_BY_STATUS = {
     ),
     429: "Try again in a minute, or raise the proxy's rate limit for /api2/json.",
 }
+# pveproxy answers 596 both for a timeout and for a broken connection, and only the reason phrase
+# tells them apart. A proxy may replace it (Caddy: "status code 596"), so any other is a timeout.
+BROKEN_CONNECTION_REASONS = ("Broken pipe", "Connection reset by peer", "Unexpected end-of-file")
 
 
 class NotProxmoxError(ProxmoxError):
@@ -179,8 +182,8 @@ def is_dropped(error: object) -> bool:
     """Whether a connection broke, to us or behind a proxy. That is no sign of a hang."""
     if not isinstance(error, ProxmoxError):
         return False
-    if error.status == 596:  # a hang gives "Connection timed out"
-        return bool(error.detail) and "timed out" not in error.detail
+    if error.status == 596:
+        return error.detail in BROKEN_CONNECTION_REASONS
     return isinstance(error, ConnectionLostError) or error.status in (502, 503)
 
 

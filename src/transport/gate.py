@@ -20,7 +20,11 @@ later request has run them, or pvestatd has. Time alone is no evidence.
 Known limits:
 
 - Processes share nothing, so each one that asks before pvestatd's report is overdue costs a worker.
-  New settings reset the gate.
+  For a dead NFS mount, that has taken 50 to 85 s. If a disk blocks LVM, or pvestatd is stopped or
+  restarted, a later process can cost one too; see pvestatd.py. New settings reset the gate.
+- No request shows that pvedaemon was reloaded, so lost requests still count after a reload.
+- Behind a proxy that replaces reason phrases, a broken connection between pveproxy and its target
+  counts as a timeout.
 - pvestatd never shows that zpool or smartctl works, or LVM on a node without an LVM storage. The
   third limit then holds until the node reboots or this process restarts. A reboot can be missed if
   this computer has slept, because the monotonic clock stops.
@@ -34,7 +38,8 @@ One process can still take the third worker if:
 - Such a hang looks like a failed connection both times, or like an overload because lvs and zpool
   list time out together, even if only one of them hangs.
 - pvestatd is restarted during a hang in which no request got pveproxy's own timeout (596).
-- A dead storage is disabled, and then anything hangs. Its requests are forgotten, but still hang.
+- A dead storage is disabled, and anything hangs before pvedaemon is reloaded. The storage's
+  requests are forgotten, but still hang.
 """
 
 import time

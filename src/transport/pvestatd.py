@@ -10,9 +10,10 @@ minutes. A pvestatd that runs without a current report is *stalled*.
 Known limits:
 
 - Without Sys.Audit, the uptimes are hidden. Noticing a hang or a recovery takes up to 6 minutes.
-- Proxmox does not say on what pvestatd hangs. If a node has a suspect directory, a new process
-  still sends the queries that scan LVM, so that a lost NAS does not hide a failing disk. A disk
-  that blocks LVM then costs it up to two workers.
+- Proxmox does not say on what pvestatd hangs. On a node with an LVM storage, the disk queries that
+  scan LVM are withheld after 90 s, so a lost NAS also hides new figures of disks and thin pools.
+- A storage list that touches no suspect is still sent, so that the guests' local storages are read
+  while a NAS is lost. If a disk blocks LVM instead, that list costs each new process a worker.
 """
 
 import re
@@ -129,9 +130,10 @@ class Pvestatd:
         if STORAGE_LIST_PATH.search(path):
             contents = (row.get("content", "").split(",") for row in self.fetch_suspects(node))
             return any(is_touched_by(path, content) for content in contents)
-        if path.endswith(PATHS_THAT_SCAN_LVM) and self._probe_expired(node):
-            types = {row.get("plugintype") for row in self.fetch_suspects(node)}
-            return not types.isdisjoint(LVM_TYPES)
+        if path.endswith(PATHS_THAT_SCAN_LVM):
+            rows = self._fetch_storage_rows(node)
+            has_lvm = any(row.get("plugintype") in LVM_TYPES for row in rows)
+            return has_lvm and self.probe_stalled(node) and not self.probe_may_be_busy(node)
         return False  # zpool normally answers even for a suspended pool, and names the cause
 
     def fetch_suspects(self, node: str) -> list[ResourceRow]:

@@ -30,6 +30,12 @@ def test_a_start_on_a_full_root_disk_has_an_unknown_outcome(monkeypatch, caplog)
     assert "the outcome is unknown" in audit_lines[-1]
 
 
+@pytest.mark.parametrize("reason", ["Internal Server Error", ""])
+def test_an_error_whose_reason_a_proxy_replaced_has_an_unknown_outcome(monkeypatch, reason):
+    text = start_vm(monkeypatch, reason=reason, body_of_answer={"data": None})
+    assert "got an error without a reason, so the outcome is unknown" in text
+
+
 @pytest.mark.parametrize(
     ("reason", "has_begun"),
     [  # from the sources of pve-common

@@ -1,5 +1,6 @@
 """A replayed host with three pvedaemon workers, and a directory storage on a mount that can die."""
 
+import http.client
 import re
 from copy import deepcopy
 from operator import methodcaller
@@ -26,7 +27,8 @@ LISTS_WITH_BACKUPS = r"/storage(\?content=backup)?$"
 class DeadMountHost(ChangingCluster):
     """The host of lost-nas/nas-late-up. It never gets a hung worker back.
 
-    `hung` has the path of each request that took a worker.
+    `hung` has the path of each request that took a worker. With `is_behind_caddy`, a proxy replaces
+    the reason phrases.
     """
 
     def __init__(self, *overrides):
@@ -35,6 +37,7 @@ class DeadMountHost(ChangingCluster):
         self.boot_time = -UPTIME
         self.service_state = "active"
         self.shows_uptime = True
+        self.is_behind_caddy = False
         self.recover()
 
     def fail(self, paths=LISTS_WITH_BACKUPS, response=TIMEOUT, stalls_pvestatd=True):
@@ -68,7 +71,11 @@ class DeadMountHost(ChangingCluster):
             elif self.hanging_paths and re.search(self.hanging_paths, path):
                 self.hung.append(path)
                 self._failure = self.response
-        return super().send(request, timeout=timeout)
+        response = super().send(request, timeout=timeout)
+        if self.is_behind_caddy:
+            status = response.status_code
+            response.reason = http.client.responses.get(status, f"status code {status}")
+        return response
 
     def _look_up_get(self, path):
         if self._failure:

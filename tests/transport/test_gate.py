@@ -155,7 +155,15 @@ def test_stopping_pvestatd_does_not_allow_a_second_list(start_host):
 
 
 @pytest.mark.parametrize("is_pvestatd_stopped", [False, True])
-@pytest.mark.parametrize("response", [DROPPED, {"status": 596, "reason": "Broken pipe"}])
+@pytest.mark.parametrize(
+    "response",
+    [
+        DROPPED,
+        {"status": 596, "reason": "Broken pipe"},
+        {"status": 596, "reason": "Connection reset by peer"},
+        {"status": 596, "reason": "Unexpected end-of-file"},  # from the sources of AnyEvent::HTTP
+    ],
+)
 def test_a_dropped_connection_does_not_silence_a_healthy_node(
     start_host, response, is_pvestatd_stopped
 ):
@@ -237,6 +245,19 @@ def test_restarting_pvestatd_again_and_again_leaves_a_worker(start_host):
         client.get_overview()
         host.clock.sleep(70)
         host.restart_pvestatd()
+    assert len(host.hung) == 2
+
+
+def test_a_hang_is_noticed_behind_a_proxy_that_replaces_reason_phrases(start_host):
+    host = start_host()
+    host.is_behind_caddy = True
+    client = new_client()
+    host.fail()
+    assert "may be hanging" in " ".join(client.get_all_storage().notes)
+    for _ in range(4):
+        host.clock.sleep(70)
+        host.restart_pvestatd()
+        client.get_all_storage()
     assert len(host.hung) == 2
 
 

@@ -271,10 +271,12 @@ def has_timed_out_alone(host):
     return any("/zfs" in path or ("/lvm" in path and not host.has_lvm) for path in lone)
 
 
+@pytest.mark.parametrize("is_behind_caddy", [False, True], ids=["direct", "Caddy"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_days_of_faults_leave_a_worker_free_and_no_lasting_trace(start_host, seed):
+def test_days_of_faults_leave_a_worker_free_and_no_lasting_trace(start_host, seed, is_behind_caddy):
     random = Random(seed)
     host, client = start_host(has_lvm=bool(seed % 2))
+    host.is_behind_caddy = is_behind_caddy
     for _ in range(5):
         host.exchanges.clear()
         command = random.choice([None] * 4 + list(PATHS_BY_COMMAND))

@@ -6,11 +6,14 @@ from ...models import Node
 from ...text.sanitize import sanitize
 from ...transport.endpoint import LIST_TIMEOUT, NO_GAP, PROBE_TIMEOUT, Endpoint
 from ...transport.endpoints import CLUSTER_STATUS, NODE_STATUS, RESOURCES, ClusterStatusRow
-from ...transport.errors import is_timeout
+from ...transport.errors import WithheldError, is_timeout
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
 from .disks import ZFS_POOLS
 from .parsing import parse_node
+
+CONTAINER_LIST: Endpoint[object] = Endpoint("nodes/{node}/lxc", NO_GAP, PROBE_TIMEOUT)
+SEND_TIMEOUT = 1.0  # seconds for a request to pass the gate; the rest is needed for another probe
 
 
 def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
@@ -58,9 +61,19 @@ def probe_unreachable(reader: ClusterReader, node: str) -> bool:
 def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
     """Return True if either pveproxy or pvedaemon does not respond on a node."""
     # ZFS pools and containers are listed by pvedaemon. `probe_unreachable` tests pveproxy.
-    if is_timeout(reader.fetch(ZFS_POOLS, node)) and probe_hung(reader, node, "nodes/{node}/lxc"):
+    endpoint = CONTAINER_LIST if _probe_pool_list_unsent(reader, node) else ZFS_POOLS
+    if is_timeout(reader.fetch(endpoint, node)) and probe_hung(reader, node, CONTAINER_LIST.path):
         return True
     return probe_unreachable(reader, node)
+
+
+def _probe_pool_list_unsent(reader: ClusterReader, node: str) -> bool:
+    """Whether the gate withholds the list of ZFS pools, or keeps it waiting for its turn."""
+    if reader.peek(ZFS_POOLS, node, SEND_TIMEOUT) is not None:
+        return False
+    if reader.api.gate.find_reason_for_wait(ZFS_POOLS.for_node(node).path):
+        return True
+    return isinstance(reader.fetch(ZFS_POOLS, node), WithheldError)
 
 
 def probe_hung(reader: ClusterReader, node: str, path: str) -> bool:

@@ -139,11 +139,14 @@ def _fetch_storage_trouble(
     is_usable = {storage.storage: storage.active is not False for storage in status.storages}
     # A storage that a complete list lacks has been removed. An empty list is a failed request.
     may_be_hidden = not is_usable or reader.probe_lacks_privilege("/storage", "Datastore.Audit")
-    candidates = status.shares + status.mounts or status.unread
+    # An earlier healthy list explains a delay, but a share may have gone since.
+    candidates = status.shares + status.mounts
+    if not (candidates or status.is_slow_but_healthy):
+        candidates = list(status.unread)
     return _StorageTrouble(
         missing={name for name in needed if not is_usable.get(name, may_be_hidden)},
         on_broken_pool=_fetch_names_on_broken_thin_pools(reader, node, status.storages),
-        hanging=set() if status.is_slow_but_healthy else {s.storage for s in candidates},
+        hanging={storage.storage for storage in candidates},
         is_root_disk_full=has_run_out(build_root_disk(reader.nodes[node], status.storages)),
     )
 

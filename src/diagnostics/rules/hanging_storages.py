@@ -18,7 +18,7 @@ from ...text.sanitize import quote, sanitize
 from ...text.times import MINUTE
 from ...transport.endpoints import NODE_STATUS
 from ...transport.errors import Obstacle, is_timeout
-from ...transport.pvestatd import may_be_mount
+from ...transport.pvestatd import LVM_TYPES, may_be_mount
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import (
     CLUSTER_STORAGE,
@@ -42,10 +42,11 @@ SYMPTOMS = {
 }
 MAY_BE_BUSY = "Or the node may only be busy: check again in a minute."
 MAY_BE_CONNECTION = "Or the connection to Proxmox may have failed: check again in a minute."
-# Disabling a storage does not free a pvestatd that already hangs on it.
+# Disabling a storage frees neither a pvestatd nor a pvedaemon worker that already hangs on it.
 RECOVERY_STEPS = (
     "If a storage is dead, first bring it back or disable it. Then run systemctl restart pvestatd "
-    "if its report stays overdue."
+    "if its report stays overdue. Finally, replace stuck API workers with systemctl reload "
+    "pvedaemon."
 )
 OLD_FIGURES = "Storage figures are old or missing."
 WITHHELD = (
@@ -152,15 +153,17 @@ def _probe_may_be_slow(reader: ClusterReader, status: StorageStatus) -> bool:
 def _explain_candidates(
     reader: ClusterReader, statuses: list[StorageStatus], obstacle: Obstacle
 ) -> str:
-    """Name the network storages, and the directories with their paths."""
+    """Name the network storages, the directories with their paths, and LVM."""
     storages = [storage for status in statuses for storage in status.shares + status.mounts]
     directories = sorted({s.storage for s in storages if s.type in DIRECTORY_TYPES})
     shares = format_storage_names(s.storage for s in storages if s.storage not in directories)
     labels = join_truncated(_explain_directory(reader, name) for name in directories)
+    has_lvm = any(storage.type in LVM_TYPES for status in statuses for storage in status.unread)
     candidates = join_present(
         labels and f"directory {inflect(directories, 'storage', 'storages')} {labels}",
         shares and f"network {shares}",
         obstacle is Obstacle.STALLED_PVESTATD and _explain_disabled_mounts(reader, statuses),
+        has_lvm and "a disk that blocks LVM",
         separator="; ",
     )
     return f"Likely candidates: {candidates}." if candidates else ""

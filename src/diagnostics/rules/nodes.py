@@ -22,7 +22,14 @@ from ...cluster.inventory.nodes import (
 )
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS, TaskHistory
 from ...models import FULL, Node, share
-from ...text.formatting import format_command_advice, group_by, inflect, join_truncated, pluralize
+from ...text.formatting import (
+    format_command_advice,
+    group_by,
+    inflect,
+    join_present,
+    join_truncated,
+    pluralize,
+)
 from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, MINUTE
@@ -38,6 +45,8 @@ from .base import Finding, Rule, RuleContext, Severity, Topic, Trait, format_occ
 MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
 MEMORY_REMARK_RATIO = 0.8  # from this usage on, the list for a node says what uses its memory
+# Unlike a restart, a reload does not abort running backups.
+RELOAD_ADVICE = "If both are running, replace stuck API workers with systemctl reload pvedaemon."
 
 ServiceRow = TypedDict(
     "ServiceRow", {"service": str, "unit-state": str, "active-state": str}, total=False
@@ -61,7 +70,7 @@ class NodeOutage(NamedTuple):
     severity: Severity
     problem: str  # follows "pve1 is" or "pve1, pve2 are"
     advice: str = ""
-    command: str = ""  # to run on each node, instead of other advice
+    command: str = ""  # to run on each node; it comes before the advice
     is_member: bool = False  # corosync reports the node online, but the API does not respond
 
 
@@ -89,8 +98,8 @@ def _check_outages(context: RuleContext, names: Collection[str]) -> Iterator[Fin
             text += f" Affected machines: {format_names_or_count(machines)}."
         if outage.is_member:
             text += _explain_forwarding_addresses(reader, nodes)
-        advice = format_command_advice(nodes, outage.command) if outage.command else outage.advice
-        yield Finding(outage.severity, f"{text} {advice}")
+        command = outage.command and format_command_advice(nodes, outage.command)
+        yield Finding(outage.severity, join_present(text, command, outage.advice, separator=" "))
 
 
 def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
@@ -117,10 +126,10 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
         command = "systemctl status pveproxy pvedaemon"
         if node.online_in_cluster:
             problem = "online in the cluster, but not responding to API requests"
-            return NodeOutage(Severity.CRITICAL, problem, command=command, is_member=True)
-        return NodeOutage(
-            Severity.CRITICAL, "not responding to some or all requests", command=command
-        )
+            return NodeOutage(Severity.CRITICAL, problem, RELOAD_ADVICE, command, is_member=True)
+        problem = "not responding to some or all requests"
+        advice = RELOAD_ADVICE if node.status == "online" else ""
+        return NodeOutage(Severity.CRITICAL, problem, advice, command)
     is_silent = reader.nodes[node.node].get("status") == "unknown"
     if is_silent and not reader.pvestatd.probe_starting(node.node):
         problem = "not reporting machine and storage status"

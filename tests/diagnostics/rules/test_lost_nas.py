@@ -22,11 +22,13 @@ def test_the_directories_that_may_hang_are_named_with_their_paths(replay, positi
     assert (
         "WARNING: The status report of pvestatd is overdue on pve, so a storage may be hanging. "
         f"{doubt}"
-        'Likely candidates: directory storages "synology" at "/mnt/synology", "usb" at "/mnt/usb". '
+        'Likely candidates: directory storages "synology" at "/mnt/synology", "usb" at "/mnt/usb"; '
+        "a disk that blocks LVM. "
         "Storage figures are old or missing until pvestatd reports again, because requesting them "
         "could block logins to Proxmox. Check the storage's server or disk. Run journalctl -k on "
         "pve. If a storage is dead, first bring it back or disable it. Then run systemctl restart "
-        "pvestatd if its report stays overdue."
+        "pvestatd if its report stays overdue. Finally, replace stuck API workers with systemctl "
+        "reload pvedaemon."
     ) in problems
 
 

@@ -9,6 +9,7 @@ from tests.support.faults import delay_response
 from tests.support.faulty_host import SILENCE, start_faulty_host
 from tests.support.overrides import set_row, set_storage
 from tests.support.periods import list_section, replay_state
+from tests.support.tasks import DAY
 
 STORAGES = "/nodes/pve/storage"
 
@@ -32,7 +33,7 @@ def test_a_disabled_directory_is_a_candidate_and_the_restart_comes_second(replay
     assert 'disabled storage "synology" at "/mnt/synology"' in problem
     assert problem.endswith(
         "first bring it back or disable it. Then run systemctl restart pvestatd if its report "
-        "stays overdue."
+        "stays overdue. Finally, replace stuck API workers with systemctl reload pvedaemon."
     )
     elsewhere = set_row("/storage", "storage", "synology", nodes="pve2")
     assert "/mnt/synology" not in replay("disabled", 0, elsewhere).text
@@ -124,11 +125,25 @@ def test_a_healthy_list_that_is_always_slow_alarms_only_once(start_host):
     assert "may be hanging" not in fetch_problems(client)
     host.clock.sleep(100)
     notes = " ".join(client.get_all_machines(node="pve").notes)
-    assert "may not start" not in notes
+    assert "may be hanging" not in notes
     assert "not read; call list_storage" in notes
     host.stop_pvestatd()
     host.clock.sleep(100)
     assert "may be hanging" in fetch_problems(client)
+
+
+@pytest.mark.parametrize("has_shares", [True, False])
+def test_a_slow_list_of_yesterday_does_not_vouch_for_a_share(start_host, has_shares):
+    local = [set_storage(name, type="lvm", shared=0) for name in ("nas", "smb", "usb")]
+    host, client = start_host(delay_response(STORAGES, 8), *([] if has_shares else local))
+    client.get_all_storage()
+    host.clock.sleep(DAY)
+    host.before[STORAGES]["seconds"] = 14
+    notes = client.get_all_machines(node="pve").notes
+    promise = " ".join(note for note in notes if "Start at boot is on" in note)
+    assert "VM 100 (web)" in promise
+    assert ("VM 102 (files)" in promise) is not has_shares
+    assert any("may not start because storage nas" in note for note in notes) is has_shares
 
 
 @pytest.mark.parametrize(("seconds", "active"), [(1, 1), (10, 0)], ids=["fast", "share off"])

@@ -1,0 +1,117 @@
+"""Test what is sent and said if a disk blocks LVM, or pvedaemon's workers are stuck."""
+
+from functools import partial
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.dead_mount import CALLS
+from tests.support.faults import delay_response
+from tests.support.faulty_host import start_faulty_host
+from tests.support.overrides import set_response
+from tests.support.periods import build_recorded_call, list_section, replay_state
+
+LVM_QUERIES = ("/disks/list", "/disks/lvm", "/disks/lvmthin")
+RELOAD = "If both are running, replace stuck API workers with systemctl reload pvedaemon."
+
+
+@pytest.fixture
+def start_host(monkeypatch):
+    return partial(start_faulty_host, monkeypatch)
+
+
+def has_scanned_lvm(host):
+    return any(request.path.endswith(LVM_QUERIES) for request in host.exchanges)
+
+
+@pytest.mark.parametrize("call", CALLS)
+def test_a_healthy_directory_does_not_let_a_new_server_scan_lvm(monkeypatch, call):
+    host = ChangingCluster(build_recorded_call("dead-disk/grey").recorded)
+    host.start(monkeypatch)
+    call(new_client())
+    assert not has_scanned_lvm(host)
+
+
+@pytest.mark.parametrize(
+    ("age", "has_lvm", "state", "is_withheld"),
+    [
+        (80, True, "active", False),
+        (100, True, "active", True),
+        (400, True, "active", True),
+        (400, True, "inactive", False),
+        (400, False, "active", False),
+    ],
+)
+def test_lvm_is_not_scanned_while_pvestatd_is_stalled(start_host, age, has_lvm, state, is_withheld):
+    host, client = start_host(has_lvm=has_lvm)
+    host.node_report = host.storage_report = -age
+    host.service_state = state
+    gaps = [line for line in client.get_overview().not_seen if "disk health" in line]
+    assert has_scanned_lvm(host) is not is_withheld
+    assert any("not requested" in line for line in gaps) is is_withheld
+
+
+def test_the_storages_of_guests_are_read_during_a_nas_outage(start_host):
+    host, client = start_host()
+    host.hang("mount")
+    host.clock.sleep(200)
+    notes = " ".join(client.get_all_machines(name="100").notes)
+    assert host.requests_to("/nodes/pve/storage")
+    assert "may be hanging" not in notes
+    assert host.hung == []
+
+
+@pytest.mark.parametrize("state", ["early", "grey"])
+@pytest.mark.parametrize("storage_type", ["lvmthin", "zfspool"])
+def test_a_disk_is_a_candidate_on_a_node_with_lvm(monkeypatch, state, storage_type):
+    def change_types(recorded):
+        for path, response in recorded["before"].items():
+            if path.startswith("/cluster/resources"):
+                for row in response["data"]:
+                    if row.get("plugintype") == "lvmthin":
+                        row["plugintype"] = storage_type
+
+    text = replay_state(monkeypatch, f"dead-disk/{state}", 0, change_types).text
+    assert 'network storage "nas"' in text
+    assert ('"nas"; a disk that blocks LVM.' in text) is (storage_type == "lvmthin")
+
+
+def test_lvm_is_no_candidate_if_its_storage_has_just_been_read(start_host):
+    config = set_response("/nodes/pve/lxc/201/config", {"mp0": "/mnt/usb/films,mp=/a"})
+    host, client = start_host(config)
+    host.hang("mount")
+    host.clock.sleep(60)
+    notes = " ".join(client.get_all_machines(name="201").notes)
+    assert "may be hanging" in notes
+    assert "blocks LVM" not in notes
+
+
+def test_the_reload_is_advised_if_all_workers_are_stuck(start_host):
+    host, client = start_host()
+    host.hung = ["another client's request"] * 3
+    for _ in range(2):  # the second call withholds the list of ZFS pools
+        problem = client.get_overview().attention[0]
+        assert problem.startswith("CRITICAL: Node pve is not responding")
+        assert problem.endswith(RELOAD)
+        host.clock.sleep(100)
+    assert len(host.requests_to("/nodes/pve/disks/zfs")) == 1
+
+
+def test_the_reload_is_not_advised_for_a_node_that_may_be_off(ask):
+    unreachable = set_response("/nodes/pve3/status", None, 595, "No route to host")
+    members = set_response("/cluster/status", [{"type": "node", "name": "pve3", "online": 0}])
+    problem = list_section(ask(unreachable, members), "Problems")[0]
+    assert problem.endswith("Run systemctl status pveproxy pvedaemon on pve3.")
+
+
+@pytest.mark.parametrize("pause", [100, 1], ids=["withheld", "waiting"])
+def test_a_request_that_was_not_sent_is_no_timeout_of_the_node(start_host, pause):
+    host, client = start_host(delay_response("/nodes/pve/lxc", 2.5))
+    host.hang("lvs")
+    for path in ("disks/lvmthin", "storage"):
+        host.clock.submit(client.api.get, f"nodes/pve/{path}")
+    host.clock.sleep(pause)
+    problems = " ".join(client.get_overview().attention)
+    assert not host.requests_to("/nodes/pve/disks/zfs")
+    assert "not responding" not in problems
+    assert "may be hanging" in problems
