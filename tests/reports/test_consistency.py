@@ -129,18 +129,6 @@ def test_good_runs_with_unread_logs_do_not_cover_the_failed_ones(list_events, ha
     assert ("on pve1, pve2" in line) is not has_failed
 
 
-@pytest.mark.parametrize("error", ["got timeout", None])
-def test_good_runs_of_a_few_machines_do_not_cover_the_failed_one(list_events, error):
-    events = list_events(
-        add_backup_task(LAST_NIGHT - DAY, 100),
-        add_backup_task(LAST_NIGHT - DAY, 300, node="pve2"),
-        add_backup_task(LAST_NIGHT, 100),
-        add_backup_task(LAST_NIGHT, 300, node="pve2", **{"_300": error} if error else {}),
-    )
-    (line,) = (line for line in events if "backed up VM 100 (db), CT 300 (dns)" in line)
-    assert line.endswith("in these runs: Thu 20:00 (on pve1), Wed 20:00.") is bool(error)
-
-
 def test_the_machines_that_a_failed_job_backed_up_are_those_of_one_node(list_events):
     failure = add_backup_task(LAST_NIGHT, 100, 202, _202="got timeout")
     (line,) = (line for line in list_events(failure, PVE2_BACKUP) if "failed" in line)

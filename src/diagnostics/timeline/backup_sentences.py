@@ -72,21 +72,14 @@ def _describe_results(
     is_large = len({result.vm_id for result in results}) > MAX_NAMES_IN_ROUTINE_EVENT
     if is_large and group[0].is_backup_job and all(e.task and e.task.succeeded for e in group):
         return _describe_clean_runs(formatter, group)
-    text = f"{actor} backed up {_format_backups(formatter, group, successes)}"
-    has_several_nodes = len({entry.node for entry in group}) > 1
-    if has_several_nodes and group[0].is_backup_job and _may_span_failed_runs(group):
-        text += f" in these runs: {_format_runs(formatter, group)}"
-    return f"{text}; this is the latest backup" if group[0].is_latest_backup else text
-
-
-def _may_span_failed_runs(group: EntryGroup) -> bool:
-    return group[0].has_failed_runs and bool(_format_run_count(group))
+    latest = "; this is the latest backup" if group[0].is_latest_backup else ""
+    return f"{actor} backed up {_format_backups(formatter, group, successes)}{latest}"
 
 
 def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
     title = _format_backup_title(formatter, group)
     text = f"{title}{_format_storage(group)} ran without errors"
-    if _may_span_failed_runs(group):
+    if _format_run_count(group) and group[0].has_failed_runs:
         return f"{text} in these runs: {_format_runs(formatter, group)}"
     text += _format_nodes(formatter, group)
     if _format_run_count(group):
