@@ -22,7 +22,7 @@ from . import details as machine_details
 from .activity import fetch_activity
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
-from .reboot.advice import fetch_reboot_impact_details
+from .reboot.advice import fetch_reboot_impact_details, fetch_reboot_outcome_details
 from .sections import record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
 from .usage import fetch_machine_usage
@@ -80,6 +80,11 @@ def fetch_details(selection: Selection) -> Details:
         details.notes += _list_remarks(details.findings, Trait.DESCRIBES_BACKUPS)
     for worker in workers:
         details.merge(worker.result())
+    # The search for served storages comes last, or its requests could crowd out those of the rules.
+    if selection.has_reboot_advice:
+        details.merge(run_fetcher(fetch_reboot_outcome_details, selection))
+    elif selection.is_detailed:
+        details.merge(run_fetcher(machine_details.fetch_served_storage_details, selection))
     _record_silent_gaps(selection)
     details.notes += _describe_omissions(selection, context.topic)
     return details
@@ -142,10 +147,8 @@ def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
 
 def _choose_fetchers(selection: Selection) -> list[Fetcher]:
     fetchers: list[Fetcher] = [machine_details.fetch_load_explanations]
-    if selection.filters.whole_node and not selection.period:
-        fetchers.append(fetch_reboot_impact_details)  # it names the served storages too
-    elif selection.is_detailed:
-        fetchers.append(machine_details.fetch_served_storage_details)
+    if selection.has_reboot_advice:
+        fetchers.append(fetch_reboot_impact_details)
     if selection.is_detailed:
         fetchers += DETAIL_FETCHERS
     elif selection.filters.selects_stopped_machines:

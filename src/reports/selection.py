@@ -21,7 +21,10 @@ class Details:
 
     fields: dict[int, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
     findings: list[Finding] = field(default_factory=list)
-    reboot: list[str] = field(default_factory=list)
+    # The three parts of the advice on a reboot
+    reboot_risks: list[str] = field(default_factory=list)
+    reboot_outcomes: list[str] = field(default_factory=list)
+    reboot_facts: list[str] = field(default_factory=list)
     load: list[str] = field(default_factory=list)
     timeline: list[Event] = field(default_factory=list)
     activity: list[str] = field(default_factory=list)  # notes on the timeline
@@ -99,6 +102,11 @@ class Selection:
     def is_plain(self) -> bool:
         """Whether the caller asked for neither particular machines nor details."""
         return self.filters.is_empty and not self.wants_details
+
+    @property
+    def has_reboot_advice(self) -> bool:
+        node = self.filters.whole_node
+        return bool(node) and node not in self.reader.offline and not self.period
 
     def with_details(self, details: Details) -> "Selection":
         """Return a copy of the selection whose machines have the field values from `details`."""

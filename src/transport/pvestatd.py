@@ -12,6 +12,7 @@ Known limits:
 - Without Sys.Audit, the uptimes are hidden. Noticing a hang or a recovery takes up to 6 minutes.
 - Proxmox does not say on what pvestatd hangs. On a node with an LVM storage, the disk queries that
   scan LVM are withheld after 90 s, so a lost NAS also hides new figures of disks and thin pools.
+  If the node's status takes over 3 s, they are withheld only once the report has expired.
 - A storage list that touches no suspect is still sent, so that the guests' local storages are read
   while a NAS is lost. If a disk blocks LVM instead, that list costs each new process a worker.
 """
@@ -131,10 +132,16 @@ class Pvestatd:
             contents = (row.get("content", "").split(",") for row in self.fetch_suspects(node))
             return any(is_touched_by(path, content) for content in contents)
         if path.endswith(PATHS_THAT_SCAN_LVM):
-            rows = self._fetch_storage_rows(node)
-            has_lvm = any(row.get("plugintype") in LVM_TYPES for row in rows)
-            return has_lvm and self.probe_stalled(node) and not self.probe_may_be_busy(node)
+            return self._probe_may_hang_on_lvm(node)
         return False  # zpool normally answers even for a suspended pool, and names the cause
+
+    def _probe_may_hang_on_lvm(self, node: str) -> bool:
+        if not any(row.get("plugintype") in LVM_TYPES for row in self._fetch_storage_rows(node)):
+            return False
+        # Waiting longer for the report's age would use up the time for the query of thin pools.
+        if not self._probe_expired(node) and self._peek(NODE_STATUS, node) is None:
+            return False
+        return self.probe_stalled(node) and not self.probe_may_be_busy(node)
 
     def fetch_suspects(self, node: str) -> list[ResourceRow]:
         """Return the storages on which pvestatd may be hanging, or [] if it does not hang.

@@ -60,6 +60,7 @@ def list_events(monkeypatch):
             [],
             ["PCI device 0000:01:00.0", "USB device 1a86:7523"],
         ),
+        ("lxc/200", {"mp0": "/dev/sdb1,mp=/data"}, ["disk /dev/sdb1"], []),
         ("qemu/100", {"scsi1": "/dev/sdb,backup=0"}, ["disk /dev/sdb"], []),
     ],
 )

@@ -18,6 +18,7 @@ from tests.support.scenarios import healthy_recording
 
 ADDRESS = "192.0.2.10"
 AGENT = "/nodes/pve1/qemu/100/agent/network-get-interfaces"
+AGENT_TIMEOUT = "VM 100 qmp command 'guest-network-get-interfaces' failed - got timeout"
 CT_CONFIG = "/nodes/pve3/lxc/402/config?current=1"
 MEDIA = {"storage": "media", "type": "nfs", "server": ADDRESS, "path": "/mnt/pve/media"}
 HOME_LAB = (
@@ -166,6 +167,40 @@ def test_a_storage_on_top_of_the_served_one_has_users_too(list_machines, storage
     assert ("can hang: VM 112 (agentok) on pve1; VM 300" in text) is is_user
 
 
+@pytest.mark.parametrize(
+    ("source", "outcome"),
+    [
+        ("/mnt/pve/media/photos", "may not start unless the guest that serves storage media is up"),
+        ("/mnt/pve/media", "may start with an empty bind mount"),
+        ("/srv", None),
+    ],
+)
+def test_no_restart_is_promised_that_needs_a_guest_of_the_same_node(list_machines, source, outcome):
+    config = set_response("/nodes/pve1/lxc/200/config?current=1", {"onboot": 1, "mp0": source})
+    active = set_row("/nodes/pve1/storage", "storage", "media", type="nfs", active=1)
+    advice = list_section(list_machines(config, active, node="pve1"), "If pve1")
+    (promise,) = (line for line in advice if line.startswith("Rebooting pve1 restarts"))
+    assert ("CT 200" in promise) is not bool(outcome)
+    assert (f"After the reboot, CT 200 (ct) {outcome}" in " ".join(advice)) is bool(outcome)
+
+
+def test_agents_are_asked_after_the_requests_of_the_rules(monkeypatch):
+    """They share the node's queue with the task logs, which a rule needs for a failed backup."""
+    cluster = ChangingCluster(healthy_recording(*HOME_LAB, delay_response("/cluster/backup", 2)))
+    cluster.start(monkeypatch)
+    new_client().get_all_machines(node="pve1")
+    (agent,) = cluster.requests_to(AGENT)
+    assert agent.sent >= max(r.answered for r in cluster.exchanges if r.path.endswith("/log"))
+    assert agent.sent > 2
+
+
+def test_no_agent_is_asked_while_a_storage_list_hangs(list_machines, list_requests):
+    hanging = delay_response("/nodes/pve1/storage", 60)
+    assert AGENT not in list_requests(hanging, node="pve1")
+    assert "whether a storage is served by a guest" in list_machines(hanging, node="pve1").text
+    assert FACT in list_machines(hanging, node="pve1", status="running").text
+
+
 def test_a_backup_server_has_no_users(list_machines, list_requests):
     text = list_machines(set_media(type="pbs"), node="pve1").text
     assert f"{SERVES}. While VM 100 (web) is down, backups to this storage fail." in text
@@ -179,8 +214,11 @@ def test_a_storage_without_users_is_named_too(list_machines):
 
 
 @in_details_and_advice
-def test_a_late_address_is_not_checked(list_machines, arguments):
-    answer = list_machines(delay_response(AGENT, 20), **arguments)
+@pytest.mark.parametrize(
+    "late", [delay_response(AGENT, 20), set_response(AGENT, None, 500, AGENT_TIMEOUT)]
+)
+def test_a_late_address_is_not_checked(list_machines, late, arguments):
+    answer = list_machines(late, **arguments)
     line = "whether a storage is served by VM 100 (web): no response in time"
     assert line in list_section(answer, "Not checked")
 

@@ -195,9 +195,8 @@ def parse_config(config: Row) -> GuestConfig:
             replicate = properties.get("replicate") not in ("0", "no", "off", "false")
             volumes.append(Volume(option, name, storage, kind, size, replicate))
         elif not parse_bool(properties.get("shared")):  # a shared path exists on all nodes
-            devices.append(
-                Device(DeviceKind.DIRECTORY if prefix == "mp" else DeviceKind.DISK, name)
-            )
+            is_directory = prefix == "mp" and not name.startswith("/dev/")
+            devices.append(Device(DeviceKind.DIRECTORY if is_directory else DeviceKind.DISK, name))
     interfaces = [
         _parse_properties(config[option])
         for option in sorted(config)

@@ -13,6 +13,7 @@ from .bind_mounts import fetch_needed_storages, fetch_storage_mounts
 from .ceph import CEPH_STATUS
 from .guest_config import GuestConfig
 from .ha_rules import HA_RULES
+from .served_storages import ServedStorage, fetch_dependent_storages
 from .shared_space import build_root_disk
 from .storage_status import fetch_storage_statuses
 from .storages import has_run_out, list_node_storages
@@ -51,6 +52,7 @@ class RebootOutcome(Enum):
     HAS_BROKEN_POOL = auto()  # it has a disk on a thin pool that is full or has failed
     HAS_FULL_ROOT_DISK = auto()  # its node cannot write tasks
     MAY_LACK_STORAGE = auto()  # a storage that it needs may be hanging
+    NEEDS_SERVING_GUEST = auto()  # a guest of the same node serves a storage that it needs
     HAS_EMPTY_MOUNT = auto()  # the storage of a bind mount is unavailable, but it may start
     LOSES_POWER = auto()  # it is paused or frozen, so it cannot shut down
     RESTARTS = auto()
@@ -82,14 +84,22 @@ class _StorageTrouble(NamedTuple):
     missing: set[str]
     on_broken_pool: set[str]
     hanging: set[str]
+    served_by_guest: set[str]
     is_root_disk_full: bool
 
 
 def fetch_reboot_predictions(
-    reader: ClusterReader, node: str, machines: list[Machine], configs: GuestConfigs
+    reader: ClusterReader,
+    node: str,
+    machines: list[Machine],
+    configs: GuestConfigs,
+    served: list[ServedStorage],
 ) -> Iterator[Prediction]:
-    """Predict what would happen to each machine if its node were rebooted."""
-    trouble = _fetch_storage_trouble(reader, node, configs)
+    """Predict what would happen to each machine if its node were rebooted.
+
+    `served` has the storages whose serving guest goes down with the node.
+    """
+    trouble = _fetch_storage_trouble(reader, node, configs, served)
     for machine in machines:
         config = configs.get(machine.vm_id)
         onboot = config.starts_at_boot if config else None
@@ -126,13 +136,15 @@ def _fetch_obstacle(
         return Prediction(RebootOutcome.HAS_FULL_ROOT_DISK, machine)
     if names := required & trouble.hanging:
         return Prediction(RebootOutcome.MAY_LACK_STORAGE, machine, names)
-    if names := mounted & (missing | trouble.hanging):
+    if names := required & trouble.served_by_guest:
+        return Prediction(RebootOutcome.NEEDS_SERVING_GUEST, machine, names)
+    if names := mounted & (missing | trouble.hanging | trouble.served_by_guest):
         return Prediction(RebootOutcome.HAS_EMPTY_MOUNT, machine, names)
     return None
 
 
 def _fetch_storage_trouble(
-    reader: ClusterReader, node: str, configs: GuestConfigs
+    reader: ClusterReader, node: str, configs: GuestConfigs, served: list[ServedStorage]
 ) -> _StorageTrouble:
     (status,) = fetch_storage_statuses(reader, [node])
     needed = {name for c in configs.values() for name in fetch_needed_storages(reader, node, c)}
@@ -147,6 +159,9 @@ def _fetch_storage_trouble(
         missing={name for name in needed if not is_usable.get(name, may_be_hidden)},
         on_broken_pool=_fetch_names_on_broken_thin_pools(reader, node, status.storages),
         hanging={storage.storage for storage in candidates},
+        served_by_guest={
+            name for s in served for name in fetch_dependent_storages(reader, s.storage)
+        },
         is_root_disk_full=has_run_out(build_root_disk(reader.nodes[node], status.storages)),
     )
 

@@ -6,11 +6,10 @@ another address than the nodes do.
 """
 
 import re
-from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from ...models import Machine
+from ...models import Machine, ProxmoxError
 from ...text.names import format_names_or_ids
 from ...text.sanitize import quote
 from ...transport.endpoints import CLUSTER_STATUS
@@ -35,8 +34,14 @@ class ServedStorage(NamedTuple):
     host_name: str = ""  # of the server, if the match is by name instead of by address
 
 
-def fetch_served_storages(reader: ClusterReader, machines: list[Machine]) -> list[ServedStorage]:
-    """Return the enabled storages that the running machines among `machines` serve."""
+def fetch_served_storages(
+    reader: ClusterReader, machines: list[Machine], may_ask_guests: bool = True
+) -> list[ServedStorage]:
+    """Return the enabled storages that the running machines among `machines` serve.
+
+    A silent guest agent occupies a pvedaemon worker and the node's request queue for 3 s. Call this
+    after the call's other requests, and without `may_ask_guests` if the node may lack workers.
+    """
     guests = [machine for machine in machines if machine.runs]
     if not guests:
         return []
@@ -46,7 +51,7 @@ def fetch_served_storages(reader: ClusterReader, machines: list[Machine]) -> lis
         if not host or parse_bool(storage.get("disable")):
             continue
         if address := parse_ip(host):
-            owners = _fetch_owners(reader, guests, address)
+            owners = _fetch_owners(reader, guests, address, may_ask_guests)
             served += [ServedStorage(guest, storage) for guest in owners]
         else:
             served += [ServedStorage(g, storage, host) for g in guests if _has_name(g, host)]
@@ -67,9 +72,15 @@ def _has_name(guest: Machine, host: str) -> bool:
     return name in (host, host.partition(".")[0]) or name.partition(".")[0] == host
 
 
-def _fetch_owners(reader: ClusterReader, guests: list[Machine], address: str) -> list[Machine]:
+def _fetch_owners(
+    reader: ClusterReader, guests: list[Machine], address: str, may_ask_guests: bool
+) -> list[Machine]:
     # A Backup Server is often installed on a node itself.
     if any(parse_ip(row.get("ip")) == address for row in reader.peek(CLUSTER_STATUS) or []):
+        return []
+    if not may_ask_guests:
+        reason = "guests are not asked for their addresses while a storage may be hanging"
+        reader.gaps.add("whether a storage is served by a guest", reason)
         return []
     owners, responses = fetch_machines_with_address(reader, guests, address)
     if not owners:
@@ -82,7 +93,7 @@ def _record_unknown_addresses(
 ) -> None:
     """List the guests that responded late or were not asked. A missing agent is no such gap."""
     guests_by_reason = {
-        NO_RESPONSE: [guest for guest in guests if is_timeout(responses.get(guest.vm_id))],
+        NO_RESPONSE: [guest for guest in guests if _is_late(responses.get(guest.vm_id))],
         "a locked VM is not asked for its addresses": list(filter(may_be_frozen, guests)),
     }
     for reason, unknown in guests_by_reason.items():
@@ -90,6 +101,13 @@ def _record_unknown_addresses(
             reader.gaps.add(
                 f"whether a storage is served by {format_names_or_ids(unknown)}", reason
             )
+
+
+def _is_late(response: object) -> bool:
+    """Whether the request timed out, or Proxmox's own wait for the guest agent did."""
+    if isinstance(response, ProxmoxError) and "got timeout" in response.detail:
+        return True
+    return is_timeout(response)
 
 
 def fetch_running_users(
@@ -106,7 +124,7 @@ def fetch_running_users(
         if machine.node in reader.online and is_configured_for(served.storage, machine.node)
     ]
     configs = fetch_configs(reader, [machine for machine in candidates if machine.runs])
-    names = {served.storage["storage"], *_fetch_storages_on_top(reader, served.storage)}
+    names = fetch_dependent_storages(reader, served.storage)
     users = []
     for machine in candidates:
         config = configs.get(machine.vm_id)
@@ -119,11 +137,13 @@ def fetch_running_users(
     return users
 
 
-def _fetch_storages_on_top(reader: ClusterReader, storage: StorageConfig) -> Iterator[str]:
-    """Name the LVM storages on the LUNs of an iSCSI storage, and the directories on a share."""
+def fetch_dependent_storages(reader: ClusterReader, storage: StorageConfig) -> set[str]:
+    """Name a storage, the LVM storages on its iSCSI LUNs, and the directory storages inside it."""
+    names = {storage["storage"]}
     mount_point = storage.get("path")
     for other in reader.fetch_list(STORAGE_CONFIGS):
         is_on_lun = other.get("base", "").partition(":")[0] == storage["storage"]
         is_inside = mount_point and PurePosixPath(other.get("path", "")).is_relative_to(mount_point)
         if is_on_lun or is_inside:
-            yield other["storage"]
+            names.add(other["storage"])
+    return names

@@ -1,10 +1,6 @@
 """Say which storages a guest serves, and what else stops working while the guest is down."""
 
-from ...cluster.inventory.served_storages import (
-    ServedStorage,
-    fetch_running_users,
-    fetch_served_storages,
-)
+from ...cluster.inventory.served_storages import ServedStorage, fetch_running_users
 from ...models import Machine
 from ...text.formatting import group_by
 from ...text.names import format_names_or_ids
@@ -13,12 +9,12 @@ from ...transport.reader import ClusterReader
 
 
 def explain_served_storages(
-    reader: ClusterReader, guests: list[Machine], all_machines: list[Machine]
+    reader: ClusterReader, storages: list[ServedStorage], all_machines: list[Machine]
 ) -> list[str]:
-    """Return one line for each storage that one of the `guests` serves."""
+    """Return one line for each storage, with its guest and its running users."""
     return [
         f"{_describe_match(served)} {_explain_outage(reader, served, all_machines)}"
-        for served in fetch_served_storages(reader, guests)
+        for served in storages
     ]
 
 

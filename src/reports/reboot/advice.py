@@ -9,9 +9,12 @@ from ...cluster.inventory.reboot_impact import (
     probe_ha_ignores_machines,
 )
 from ...cluster.inventory.replication import fetch_unreplicated_disks
+from ...cluster.inventory.served_storages import ServedStorage, fetch_served_storages
+from ...cluster.inventory.storages import NODE_STORAGE
 from ...diagnostics.explanations.served_storages import explain_served_storages
 from ...text.formatting import MAX_NAMES, group_by, join_truncated
 from ...text.names import format_names_or_ids
+from ...transport.errors import is_timeout
 from ...transport.values import parse_bool
 from ..sections import record_missing_privileges
 from ..selection import Details, Selection
@@ -36,6 +39,10 @@ OUTCOME_TEMPLATES = {  # the most harmful first
     RebootOutcome.MAY_LACK_STORAGE: (
         "After the reboot, {machines} may not start because storage {storages} may be "
         "unavailable: its status could not be read."
+    ),
+    RebootOutcome.NEEDS_SERVING_GUEST: (
+        "After the reboot, {machines} may not start unless the guest that serves storage "
+        "{storages} is up first."
     ),
     RebootOutcome.HAS_EMPTY_MOUNT: (
         "After the reboot, {machines} may start with an empty bind mount if {node} cannot use "
@@ -69,34 +76,41 @@ DEFAULT_HA_TEMPLATE = "HA stops {machines} until {node} has rebooted ({reason}).
 
 
 def fetch_reboot_impact_details(selection: Selection) -> Details:
-    """Explain what rebooting the selected node would do. What makes it unwise comes first."""
-    reader = selection.reader
-    node = selection.filters.node
-    if not node or node in reader.offline:
-        return Details()
-    reboot = fetch_reboot(selection.history, node, selection.all_machines)
+    """Explain what rebooting the selected node would do to the cluster, its tasks and HA."""
+    reboot = _fetch_selected_reboot(selection)
     ceph = explain_ceph_safety(reboot)
     quorum = explain_quorum(reboot, has_ceph=bool(ceph.risks or ceph.facts))
     migration = explain_migration(reboot)
-    outcomes = _explain_outcomes(reboot)
-    # This comes after the storage list, because silent guest agents can occupy two more workers.
-    served_storages = explain_served_storages(reader, reboot.running, reboot.machines)
-    record_missing_privileges(reader, "/storage")
-    lines = [
+    risks = [
         *quorum.risks,
-        *served_storages,
         *_describe_running_tasks(selection),
         *migration.risks,
         *_explain_limits_of_ha(reboot),
-        *outcomes,
-        *_explain_ha_actions(reboot),
-        *ceph.facts,
-        *quorum.facts,
-        *migration.facts,
     ]
-    if reader.probe_lacks_privilege("/vms", "VM.Audit"):
-        lines.insert(0, f"{node} may run other machines, which are hidden from this token.")
-    return Details(reboot=[*ceph.risks, *lines])
+    if reboot.reader.probe_lacks_privilege("/vms", "VM.Audit"):
+        risks.insert(0, f"{reboot.node} may run other machines, which are hidden from this token.")
+    facts = [*_explain_ha_actions(reboot), *ceph.facts, *quorum.facts, *migration.facts]
+    return Details(reboot_risks=[*ceph.risks, *risks], reboot_facts=facts)
+
+
+def fetch_reboot_outcome_details(selection: Selection) -> Details:
+    """Name the storages that go down with the node's guests, and say which machines start again."""
+    reader = selection.reader
+    reboot = _fetch_selected_reboot(selection)
+    record_missing_privileges(reader, "/storage")
+    # A list with details has already asked the guests.
+    may_ask_guests = selection.is_detailed or not is_timeout(
+        reader.fetch(NODE_STORAGE, reboot.node)
+    )
+    served = fetch_served_storages(reader, reboot.running, may_ask_guests)
+    return Details(
+        reboot_risks=explain_served_storages(reader, served, reboot.machines),
+        reboot_outcomes=_explain_outcomes(reboot, served),
+    )
+
+
+def _fetch_selected_reboot(selection: Selection) -> Reboot:
+    return fetch_reboot(selection.history, str(selection.filters.node), selection.all_machines)
 
 
 def _describe_running_tasks(selection: Selection) -> list[str]:
@@ -110,11 +124,14 @@ def _describe_running_tasks(selection: Selection) -> list[str]:
     return [f"Wait for running tasks to finish before rebooting {node}: {tasks}."] if tasks else []
 
 
-def _explain_outcomes(reboot: Reboot) -> list[str]:
+def _explain_outcomes(reboot: Reboot, served: list[ServedStorage]) -> list[str]:
     """Say which machines stay off, and which start at boot."""
     node = reboot.node
     machines = [machine for machine in reboot.machines if machine.node == node]
-    predictions = fetch_reboot_predictions(reboot.reader, node, machines, reboot.configs)
+    interrupted = [storage for storage in served if storage.guest not in reboot.evacuated]
+    predictions = fetch_reboot_predictions(
+        reboot.reader, node, machines, reboot.configs, interrupted
+    )
     groups = group_by(predictions, lambda prediction: prediction.outcome)
     lines = []
     for outcome, template in OUTCOME_TEMPLATES.items():

@@ -51,6 +51,12 @@ def test_lvm_is_not_scanned_while_pvestatd_is_stalled(start_host, age, has_lvm, 
     assert any("not requested" in line for line in gaps) is is_withheld
 
 
+def test_a_slow_node_status_does_not_keep_the_thin_pools_unread(monkeypatch):
+    slow = delay_response("/nodes/pve/status", 6)
+    answer = replay_state(monkeypatch, "lost-nas/nas-late-up", -1, slow, tool="list_infrastructure")
+    assert "thin pools" not in " ".join(answer.data["not_seen"])
+
+
 def test_the_storages_of_guests_are_read_during_a_nas_outage(start_host):
     host, client = start_host()
     host.hang("mount")
