@@ -184,6 +184,27 @@ def test_no_restart_is_promised_that_needs_a_guest_of_the_same_node(list_machine
     assert (f"After the reboot, CT 200 (ct) {outcome}" in " ".join(advice)) is bool(outcome)
 
 
+@pytest.mark.parametrize(
+    ("options", "stays_up"),
+    [
+        (set_response("/cluster/options", {"ha": {"shutdown_policy": "migrate"}}), True),
+        (set_response("/cluster/options", {}), False),
+        (set_response("/cluster/options", None, 500), False),
+    ],
+    ids=["migrate", "conditional", "unknown"],
+)
+def test_only_a_serving_guest_that_ha_migrates_stays_up(list_machines, options, stays_up):
+    config = {"onboot": 1, "scsi0": "media:112/vm-112-disk-0.qcow2"}
+    answer = list_machines(
+        options,
+        set_machine("qemu/100", hastate="started"),
+        set_response("/nodes/pve1/qemu/112/config?current=1", config),
+        set_row("/nodes/pve1/storage", "storage", "media", type="nfs", active=1),
+        node="pve1",
+    )
+    assert ("VM 112 (agentok) may not start unless" in answer.text) is not stays_up
+
+
 def test_agents_are_asked_after_the_requests_of_the_rules(monkeypatch):
     """They share the node's queue with the task logs, which a rule needs for a failed backup."""
     cluster = ChangingCluster(healthy_recording(*HOME_LAB, delay_response("/cluster/backup", 2)))

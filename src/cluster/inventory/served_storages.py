@@ -105,7 +105,7 @@ def _record_unknown_addresses(
 
 def _is_late(response: object) -> bool:
     """Whether the request timed out, or Proxmox's own wait for the guest agent did."""
-    if isinstance(response, ProxmoxError) and "got timeout" in response.detail:
+    if isinstance(response, ProxmoxError) and "timeout" in response.detail:
         return True
     return is_timeout(response)
 

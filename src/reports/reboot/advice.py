@@ -128,7 +128,9 @@ def _explain_outcomes(reboot: Reboot, served: list[ServedStorage]) -> list[str]:
     """Say which machines stay off, and which start at boot."""
     node = reboot.node
     machines = [machine for machine in reboot.machines if machine.node == node]
-    interrupted = [storage for storage in served if storage.guest not in reboot.evacuated]
+    policy, _ = fetch_shutdown_policy(reboot.reader, node)
+    migrating = reboot.evacuated if policy == "migrate" else []
+    interrupted = [storage for storage in served if storage.guest not in migrating]
     predictions = fetch_reboot_predictions(
         reboot.reader, node, machines, reboot.configs, interrupted
     )
