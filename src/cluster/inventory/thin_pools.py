@@ -50,7 +50,7 @@ class ThinPool(NamedTuple):
 THIN_POOLS: Endpoint[list[ThinPoolRow]] = Endpoint(
     "nodes/{node}/disks/lvmthin",
     "thin pools",
-    timeout=8.0,  # the gate may first wait 3 s for the node's status
+    timeout=5.0,
     cache_ttl=Ttl.THIN_POOLS,
     shows_problem=lambda rows: any(_parse_pool("", row).has_problem for row in parse_rows(rows)),
 )

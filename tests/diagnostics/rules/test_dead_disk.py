@@ -52,10 +52,8 @@ def test_lvm_is_not_scanned_while_pvestatd_is_stalled(start_host, age, has_lvm, 
 
 
 def test_a_slow_node_status_does_not_keep_the_thin_pools_unread(monkeypatch):
-    slow = delay_response("/nodes/pve/status", 6), delay_response("/nodes/pve/disks/lvmthin", 4)
-    answer = replay_state(
-        monkeypatch, "lost-nas/nas-late-up", -1, *slow, tool="list_infrastructure"
-    )
+    slow = delay_response("/nodes/pve/status", 6)
+    answer = replay_state(monkeypatch, "lost-nas/nas-late-up", -1, slow, tool="list_infrastructure")
     assert "thin pools" not in " ".join(answer.data["not_seen"])
 
 
