@@ -74,6 +74,10 @@ def fetch_details(selection: Selection) -> Details:
         details = run_fetcher(machine_details.fetch_live_states, selection)
         selection = selection.with_details(details)  # everything else depends on the status
     workers = [reader.api.submit(run_fetcher, f, selection) for f in _choose_fetchers(selection)]
+    if selection.has_reboot_advice:
+        workers.append(
+            reader.api.submit(_run_advice_fetcher, fetch_reboot_impact_details, selection)
+        )
     details.findings += run_rules(rules, selection.build_rule_context())
     details.load += _list_remarks(details.findings, Trait.DESCRIBES_LOAD)
     if not selection.has_many_machines:
@@ -82,7 +86,7 @@ def fetch_details(selection: Selection) -> Details:
         details.merge(worker.result())
     # The search for served storages comes last, or its requests could crowd out those of the rules.
     if selection.has_reboot_advice:
-        details.merge(run_fetcher(fetch_reboot_outcome_details, selection))
+        details.merge(_run_advice_fetcher(fetch_reboot_outcome_details, selection))
     elif selection.is_detailed:
         details.merge(run_fetcher(machine_details.fetch_served_storage_details, selection))
     _record_silent_gaps(selection)
@@ -138,17 +142,22 @@ def _describe_omissions(selection: Selection, topic: Topic) -> list[str]:
     return notes
 
 
-def run_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
+def run_fetcher(
+    fetcher: Fetcher, selection: Selection, gap_label: str = DEFAULT_GAP_LABEL
+) -> Details:
     """Run a function that fetches machine details. Record an exception as an unchecked item."""
-    with record_errors_as_unchecked(selection.reader, DEFAULT_GAP_LABEL):
+    with record_errors_as_unchecked(selection.reader, gap_label):
         return fetcher(selection)
     return Details()
 
 
+def _run_advice_fetcher(fetcher: Fetcher, selection: Selection) -> Details:
+    """If one part of the advice on a reboot fails, the other must not look complete."""
+    return run_fetcher(fetcher, selection, "part of the advice on the reboot")
+
+
 def _choose_fetchers(selection: Selection) -> list[Fetcher]:
     fetchers: list[Fetcher] = [machine_details.fetch_load_explanations]
-    if selection.has_reboot_advice:
-        fetchers.append(fetch_reboot_impact_details)
     if selection.is_detailed:
         fetchers += DETAIL_FETCHERS
     elif selection.filters.selects_stopped_machines:

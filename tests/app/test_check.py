@@ -8,6 +8,7 @@ from subprocess import PIPE, Popen, run
 from unittest.mock import Mock
 
 import pytest
+from aiohttp import web
 
 from src import server
 from src.app.check import run_check
@@ -159,3 +160,12 @@ def test_an_offline_node_is_named_and_the_check_passes(
     report = capfd.readouterr().out
     assert ("Node pve3 is offline." in report) is not is_online
     assert "Node pve1" not in report
+
+
+def test_a_node_that_does_not_respond_is_not_called_offline(sample_cluster, configured, capfd):
+    async def refuse(request):
+        return web.Response(status=595, reason="Connection refused")
+
+    sample_cluster.raw["/nodes/pve2/status"] = refuse
+    assert run_check()
+    assert "Node pve2 does not report its status." in capfd.readouterr().out

@@ -36,6 +36,11 @@ def test_an_error_whose_reason_a_proxy_replaced_has_an_unknown_outcome(monkeypat
     assert "got an error without a reason, so the outcome is unknown" in text
 
 
+def test_a_request_that_never_reached_the_node_needs_no_reason(monkeypatch):
+    text = start_vm(monkeypatch, status=595, reason="")
+    assert text.startswith("Proxmox did not carry out the start")
+
+
 @pytest.mark.parametrize(
     ("reason", "has_begun"),
     [  # from the sources of pve-common

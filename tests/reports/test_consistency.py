@@ -94,7 +94,7 @@ def test_an_incomplete_snapshot_is_not_none(ask, is_incomplete):
     ("machine", "used", "pressure", "is_named"),
     [
         ("lxc/200", 4, "pressurememorysome", True),
-        ("lxc/200", 1, "pressurememorysome", False),
+        ("lxc/200", 3, "pressurememorysome", False),
         ("lxc/200", 4, "pressurecpusome", False),
         ("qemu/100", 4, "pressurememorysome", False),
     ],

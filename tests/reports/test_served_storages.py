@@ -1,5 +1,7 @@
 """Test what is said about a guest that serves one of the cluster's storages."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
@@ -19,6 +21,7 @@ from tests.support.scenarios import healthy_recording
 ADDRESS = "192.0.2.10"
 AGENT = "/nodes/pve1/qemu/100/agent/network-get-interfaces"
 AGENT_TIMEOUT = "VM 100 qmp command 'guest-network-get-interfaces' failed - got timeout"
+SOCKET_TIMEOUT = "unable to connect to VM 100 qga socket - timeout after 51 retries"
 CT_CONFIG = "/nodes/pve3/lxc/402/config?current=1"
 MEDIA = {"storage": "media", "type": "nfs", "server": ADDRESS, "path": "/mnt/pve/media"}
 HOME_LAB = (
@@ -131,6 +134,21 @@ def test_a_static_address_stands_in_for_a_missing_agent(list_machines):
     assert FACT in list_machines(silence_guest_agent(100), config, node="pve1").text
 
 
+def test_a_paused_guest_is_still_the_server(list_machines):
+    paused = set_machine("qemu/100", status="paused")
+    assert SERVES in list_machines(set_media(server="web"), paused, node="pve1").text
+
+
+def test_a_period_has_the_storage_as_a_note_and_no_advice(list_machines):
+    answer = list_machines(node="pve1", status="running", since="1h")
+    assert FACT in list_section(answer, "Notes")
+    assert not list_section(answer, "If pve1")
+
+
+def test_an_offline_node_gets_no_advice(list_machines):
+    assert not list_section(list_machines(PVE3_OFFLINE, node="pve3"), "If pve3")
+
+
 @in_details_and_advice
 def test_a_stopped_guest_serves_nothing(list_machines, arguments):
     stopped = set_machine("qemu/100", status="stopped")
@@ -236,12 +254,18 @@ def test_a_storage_without_users_is_named_too(list_machines):
 
 @in_details_and_advice
 @pytest.mark.parametrize(
-    "late", [delay_response(AGENT, 20), set_response(AGENT, None, 500, AGENT_TIMEOUT)]
+    "late",
+    [
+        delay_response(AGENT, 20),
+        set_response(AGENT, None, 500, AGENT_TIMEOUT),
+        set_response(AGENT, None, 500, SOCKET_TIMEOUT),
+    ],
 )
 def test_a_late_address_is_not_checked(list_machines, late, arguments):
     answer = list_machines(late, **arguments)
     line = "whether a storage is served by VM 100 (web): no response in time"
     assert line in list_section(answer, "Not checked")
+    assert "Try again in a minute" in answer.text
 
 
 def test_other_agents_matter_only_while_the_server_is_unknown(list_machines):
@@ -261,6 +285,15 @@ def test_a_list_of_users_that_may_lack_one_says_so(list_machines, override):
     assert 'other users of storage "media" on pve3' in " ".join(list_section(answer, "Not checked"))
 
 
+@pytest.mark.parametrize("function", ["explain_quorum", "fetch_served_storages"])
+def test_advice_that_lacks_a_part_says_so(list_machines, monkeypatch, function):
+    monkeypatch.setattr(f"src.reports.reboot.advice.{function}", Mock(side_effect=KeyError))
+    answer = list_machines(node="pve1")
+    assert list_section(answer, "If pve1")
+    (line,) = list_section(answer, "Not checked")
+    assert line.startswith("part of the advice on the reboot: unexpected response")
+
+
 def test_the_advice_says_if_storages_are_hidden(list_machines):
     def hide_storages(recorded):
         for privileges in ensure_response(recorded, "/access/permissions")["data"].values():
@@ -273,9 +306,11 @@ def test_the_advice_says_if_storages_are_hidden(list_machines):
 def test_a_vm_that_may_be_frozen_is_not_asked(list_machines, list_requests):
     locked = set_machine("qemu/100", lock="backup")
     assert AGENT not in list_requests(locked, node="pve1")
-    assert list_section(list_machines(locked, node="pve1"), "Not checked") == [
-        "whether a storage is served by VM 100 (web): a locked VM is not asked for its addresses"
-    ]
+    (line,) = list_section(list_machines(locked, node="pve1"), "Not checked")
+    assert line == (
+        "whether a storage is served by VM 100 (web): addresses are not requested while a VM has a "
+        "backup or snapshot lock"
+    )
 
 
 @pytest.mark.parametrize(

@@ -12,9 +12,9 @@ from typing import NamedTuple
 from ...models import Machine, ProxmoxError
 from ...text.names import format_names_or_ids
 from ...text.sanitize import quote
+from ...transport.api import build_timeout_error
 from ...transport.endpoints import CLUSTER_STATUS
 from ...transport.errors import is_timeout
-from ...transport.gaps import NO_RESPONSE
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig, is_configured_for
 from ...transport.values import parse_bool
@@ -24,6 +24,7 @@ from .guest_config import fetch_configs, parse_ip
 
 # An iSCSI portal may have a port, as in nas:3260 and [2001:db8::10]:3260.
 HOST_AND_PORT = re.compile(r"(\[.+\]|[^:]+):\d+")
+GAP_LABEL = "whether a storage is served by"
 
 
 class ServedStorage(NamedTuple):
@@ -80,7 +81,7 @@ def _fetch_owners(
         return []
     if not may_ask_guests:
         reason = "guests are not asked for their addresses while a storage may be hanging"
-        reader.gaps.add("whether a storage is served by a guest", reason)
+        reader.gaps.add(f"{GAP_LABEL} a guest", reason)
         return []
     owners, responses = fetch_machines_with_address(reader, guests, address)
     if not owners:
@@ -92,15 +93,12 @@ def _record_unknown_addresses(
     reader: ClusterReader, guests: list[Machine], responses: AddressResponses
 ) -> None:
     """List the guests that responded late or were not asked. A missing agent is no such gap."""
-    guests_by_reason = {
-        NO_RESPONSE: [guest for guest in guests if _is_late(responses.get(guest.vm_id))],
-        "a locked VM is not asked for its addresses": list(filter(may_be_frozen, guests)),
-    }
-    for reason, unknown in guests_by_reason.items():
-        if unknown:
-            reader.gaps.add(
-                f"whether a storage is served by {format_names_or_ids(unknown)}", reason
-            )
+    late = [guest for guest in guests if _is_late(responses.get(guest.vm_id))]
+    if late:
+        reader.gaps.add(f"{GAP_LABEL} {format_names_or_ids(late)}", build_timeout_error())
+    if frozen := [guest for guest in guests if may_be_frozen(guest)]:
+        reason = "addresses are not requested while a VM has a backup or snapshot lock"
+        reader.gaps.add(f"{GAP_LABEL} {format_names_or_ids(frozen)}", reason)
 
 
 def _is_late(response: object) -> bool:

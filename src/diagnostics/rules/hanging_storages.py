@@ -45,7 +45,7 @@ MAY_BE_CONNECTION = "Or the connection to Proxmox may have failed: check again i
 # Disabling a storage frees neither a pvestatd nor a pvedaemon worker that already hangs on it.
 RECOVERY_STEPS = (
     "If a storage is dead, first bring it back or disable it. Then run systemctl restart pvestatd "
-    "if its report stays overdue. Finally, replace stuck API workers with systemctl reload "
+    "if its report stays overdue. Finally, to replace any stuck API workers, run systemctl reload "
     "pvedaemon."
 )
 OLD_FIGURES = "Storage figures are old or missing."

@@ -46,7 +46,7 @@ MAX_LOAD_PER_CORE = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
 MEMORY_REMARK_RATIO = 0.8  # from this usage on, the list for a node says what uses its memory
 # Unlike a restart, a reload does not abort running backups.
-RELOAD_ADVICE = "If both are running, replace stuck API workers with systemctl reload pvedaemon."
+RELOAD_ADVICE = "If both are running, API workers may be stuck: run systemctl reload pvedaemon."
 
 ServiceRow = TypedDict(
     "ServiceRow", {"service": str, "unit-state": str, "active-state": str}, total=False

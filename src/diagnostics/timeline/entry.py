@@ -55,7 +55,7 @@ class Entry:
         is_countable: False if the timeline itself has left out repetitions of the action.
         is_latest_backup: The timeline lacks older backups of the machines, but no later one.
         has_own_times: The times are those of the backups of a few selected machines.
-        has_failed_runs: The same backup job may have failed since this run.
+        has_failed_runs: Another line shows a failure of the same backup job since this run.
         outlasts_period: The node was still down at the end of the timeline's period.
         former_machine: The machine that was acted on, if it has been destroyed since.
         window: The bounds of `time`, if that is an estimate.

@@ -12,7 +12,7 @@ from tests.support.overrides import set_response
 from tests.support.periods import build_recorded_call, list_section, replay_state
 
 LVM_QUERIES = ("/disks/list", "/disks/lvm", "/disks/lvmthin")
-RELOAD = "If both are running, replace stuck API workers with systemctl reload pvedaemon."
+RELOAD = "If both are running, API workers may be stuck: run systemctl reload pvedaemon."
 
 
 @pytest.fixture
@@ -55,6 +55,14 @@ def test_a_slow_node_status_does_not_keep_the_thin_pools_unread(monkeypatch):
     slow = delay_response("/nodes/pve/status", 6)
     answer = replay_state(monkeypatch, "lost-nas/nas-late-up", -1, slow, tool="list_infrastructure")
     assert "thin pools" not in " ".join(answer.data["not_seen"])
+
+
+def test_an_expired_report_withholds_lvm_queries_without_the_node_status(start_host):
+    host, client = start_host()
+    host.node_report = host.storage_report = -400
+    host.lose("/nodes/pve/status", {"status": 500, "reason": ""})
+    client.get_all_storage()
+    assert not has_scanned_lvm(host)
 
 
 def test_the_storages_of_guests_are_read_during_a_nas_outage(start_host):
@@ -121,3 +129,12 @@ def test_a_request_that_was_not_sent_is_no_timeout_of_the_node(start_host, pause
     assert not host.requests_to("/nodes/pve/disks/zfs")
     assert "not responding" not in problems
     assert "may be hanging" in problems
+
+
+def test_a_lost_list_of_pools_is_no_timeout_of_the_node_in_later_calls(start_host):
+    host, client = start_host(delay_response("/nodes/pve/lxc", 2.5))
+    host.fail("/disks/zfs")
+    client.get_all_storage()
+    host.clock.sleep(100)
+    assert "not responding" not in " ".join(client.get_overview().attention)
+    assert len(host.requests_to("/nodes/pve/disks/zfs")) == 1

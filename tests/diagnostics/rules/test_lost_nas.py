@@ -27,8 +27,8 @@ def test_the_directories_that_may_hang_are_named_with_their_paths(replay, positi
         "Storage figures are old or missing until pvestatd reports again, because requesting them "
         "could block logins to Proxmox. Check the storage's server or disk. Run journalctl -k on "
         "pve. If a storage is dead, first bring it back or disable it. Then run systemctl restart "
-        "pvestatd if its report stays overdue. Finally, replace stuck API workers with systemctl "
-        "reload pvedaemon."
+        "pvestatd if its report stays overdue. Finally, to replace any stuck API workers, run "
+        "systemctl reload pvedaemon."
     ) in problems
 
 

@@ -33,7 +33,7 @@ def test_a_disabled_directory_is_a_candidate_and_the_restart_comes_second(replay
     assert 'disabled storage "synology" at "/mnt/synology"' in problem
     assert problem.endswith(
         "first bring it back or disable it. Then run systemctl restart pvestatd if its report "
-        "stays overdue. Finally, replace stuck API workers with systemctl reload pvedaemon."
+        "stays overdue. Finally, to replace any stuck API workers, run systemctl reload pvedaemon."
     )
     elsewhere = set_row("/storage", "storage", "synology", nodes="pve2")
     assert "/mnt/synology" not in replay("disabled", 0, elsewhere).text
@@ -144,6 +144,13 @@ def test_a_slow_list_of_yesterday_does_not_vouch_for_a_share(start_host, has_sha
     assert "VM 100 (web)" in promise
     assert ("VM 102 (files)" in promise) is not has_shares
     assert any("may not start because storage nas" in note for note in notes) is has_shares
+
+
+def test_an_unexplained_timeout_casts_doubt_on_local_storages_too(start_host):
+    local = [set_storage(name, type="lvm", shared=0) for name in ("nas", "smb", "usb")]
+    _, client = start_host(delay_response(STORAGES, 14), *local)
+    notes = " ".join(client.get_all_machines(node="pve").notes)
+    assert "may not start because storage local-lvm" in notes
 
 
 @pytest.mark.parametrize(("seconds", "active"), [(1, 1), (10, 0)], ids=["fast", "share off"])
