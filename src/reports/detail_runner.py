@@ -49,7 +49,7 @@ MACHINES_ONLY_HINT = (
     "rest, such as disks and services."
 )
 NO_DETAILS_HINT = (
-    "Addresses, disks, snapshots and backups are shown for lists of up to "
+    "Addresses, OS types, disks, snapshots and backups are shown for lists of up to "
     f"{MAX_MACHINES_WITH_DEFAULT_DETAILS} machines. "
     f"Pass details=true to get them for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS}."
 )

@@ -14,6 +14,7 @@ from ..cluster.inventory.backups import (
     find_last_good_backup,
     find_start_of_backup_record,
     get_backup_results,
+    probe_no_enabled_job,
 )
 from ..cluster.tasks.failure_reasons import fetch_failure_reason
 from ..cluster.tasks.task_lists import TaskHistory, find_last_failed_start
@@ -111,6 +112,8 @@ def fetch_backup_details(selection: Selection) -> Details:
     machines = selection.shown
     logs = fetch_backup_logs(history, machines)
     times = selection.reader.fetch_time_formatter()
+    # `check_backup_jobs` then has one notice for all machines.
+    lacks_jobs = bool(selection.without_templates) and probe_no_enabled_job(selection.reader)
     names_by_note: dict[str, list[str]] = defaultdict(list)
     for machine in machines:
         results = get_backup_results(logs, machine.vm_id)
@@ -135,7 +138,7 @@ def fetch_backup_details(selection: Selection) -> Details:
                 note = f"A backup {owner} {{}} ended {when}. Later ones could not be checked"
             reason = _describe_missing_backups(history, machine)
             names_by_note[f"{note}: {reason}."].append(machine.short)
-        elif not results:
+        elif not (results or lacks_jobs):
             limit = f", but the backup logs were read only back to {times.format(known_since)}"
             note = f"No backup of {{}} is on record{limit if known_since else ''}."
             names_by_note[note].append(machine.short)

@@ -173,7 +173,7 @@ def test_a_short_list_shows_the_networks_and_the_load_of_the_node(monkeypatch):
     result = run_scenario(scenario, monkeypatch)[0]
     assert "Network: vmbr0 VLAN 20, vmbr1;" in result.text
     assert result.data["machines"][0]["networks"] == ["vmbr0 VLAN 20", "vmbr1"]
-    load = "Node pve2: CPU 94% of 2 cores, load 0.3, free memory 19.0 GiB."
+    load = "Node pve2: CPU 94% of 2 CPUs, load 0.3, free memory 19.0 GiB."
     assert load in result.text
     assert load in result.data["notes"]
     assert "Node pve1" not in result.text

@@ -19,7 +19,9 @@ from tests.support.mcp_client import Answer
 
 SENTENCE_BREAK = re.compile(r"(?<=\w\.) (?=[A-Z])")
 QUOTE_PREFIX = quote_proxmox("").removesuffix('""')
-METRIC = re.compile(r"([\d.]+ of )?[\d.]+ ?(%|[KMGT]iB|days|h\b|min|s\b) ?|load .*")
+METRIC = re.compile(
+    r"([\d.]+ of )?[\d.]+ ?(%|[KMGT]iB|days|h\b|min|s\b) ?|load .*| \(\d+ cores in .*"
+)
 NODE_LOAD = re.compile(r"- Node \S+: CPU")  # compared like a row
 # Example: "IP: ". The exceptions are basic columns and remarks, which are always kept.
 DETAIL = re.compile(r"(?!CPU|Remarks|Stopped|Start failed|Pending until)([A-Z][\w ]+): ")

@@ -44,7 +44,7 @@ def format_node(node: Node) -> str:
         f"- {node.node}: {node.status}",
         node.online_in_cluster and "not responding although the cluster reports it online",
         node.maintenance and "in HA maintenance",
-        format_node_cpu(node),
+        format_node_cpu(node, with_cores=True),
         memory,
         node.swap_total and f"swap {_format_used_of_total(node.swap_total, node.swap_used)}",
         node.disk_total and f"root disk {_format_used_of_total(node.disk_total, node.disk_used)}",
@@ -114,6 +114,7 @@ def _format_details(machine: Machine) -> dict[str, str]:
     """Return a machine's details by label. An unknown detail is ""."""
     more_addresses = f" and {machine.more_addresses} more" if machine.more_addresses else ""
     return {
+        "OS type": machine.os_type or "",
         "IP": ", ".join(machine.addresses) + more_addresses,
         "Network": ", ".join(machine.networks),
         "Disks on": machine.disks_on or "",
@@ -243,7 +244,8 @@ def format_storage(storage: Storage) -> str:
     used = "size unknown" if storage.active else None
     if storage.total:
         percent = "?" if storage.used is None else format_percent(storage.fullness)
-        used = f"{percent} of {format_bytes(storage.total)} used"
+        verb = "allocated" if storage.type == "lvm" else "used"  # thick LVM reserves whole disks
+        used = f"{percent} of {format_bytes(storage.total)} {verb}"
     free = storage.available is not None and f"{format_bytes(storage.available)} free"
     if free and storage.shares_free_space_with:
         place = SHARED_SPACE_BY_TYPE.get(storage.type, "ZFS pool")
@@ -257,7 +259,8 @@ def format_storage(storage: Storage) -> str:
         storage.full_in_days is not None and format_days_left(storage.full_in_days),
         format_usage_trend(storage),
     )
-    content = f"; for {', '.join(storage.content)}" if storage.content else ""
+    content_types = ", ".join(name for name in storage.content if name != "none")
+    content = f"; for {content_types}" if content_types else ""
     where = f"{scope} {', '.join(storage.nodes)}"
     return f"- {storage.storage} ({storage.type}) {where}: {state}{content}"
 

@@ -180,6 +180,11 @@ def fetch_enabled_jobs(reader: ClusterReader) -> list[BackupJobRow]:
     return [row for row in reader.fetch_list(BACKUP_JOBS) if parse_bool(row["enabled"])]
 
 
+def probe_no_enabled_job(reader: ClusterReader) -> bool:
+    """Whether the cluster is known to have no enabled backup job."""
+    return not (reader.fetch_error(BACKUP_JOBS) or fetch_enabled_jobs(reader))
+
+
 def explain_own_retention(reader: ClusterReader, job: BackupJobRow) -> str:
     """Describe the job's own setting, or return "" if it has none."""
     types = {

@@ -118,6 +118,7 @@ class GuestConfig(NamedTuple):
     cpu_limit: float  # in cores, 0 if unlimited
     bind_mounts: list[BindMount]
     device_options: dict[str, str]  # of a container, by path. Example: /dev/net/tun -> dev0
+    ostype: str  # "" if not set. Examples: win11, l26, debian
 
     @property
     def disks(self) -> list[Volume]:
@@ -217,6 +218,7 @@ def parse_config(config: Row) -> GuestConfig:
             if m.kind is DeviceKind.DIRECTORY
         ],
         device_options=device_options,
+        ostype=sanitize(config.get("ostype") or "", MAX_VALUE_CHARS),
     )
 
 

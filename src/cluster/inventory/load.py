@@ -1,11 +1,11 @@
-"""The current CPU, memory and disk usage of machines, and the size of the ZFS ARC."""
+"""The current CPU, memory and disk usage of machines, and the nodes' free memory and ZFS ARC."""
 
 import re
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace
 from enum import StrEnum
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
 from ...models import KINDS, Machine
 from ...transport.cache import Ttl
@@ -18,8 +18,8 @@ from ..tasks.task import Task, parse_log_lines
 from ..tasks.task_lists import fetch_history
 from ..tasks.task_types import Operation
 from .guest_config import fetch_configs
-from .parsing import RrdRow, parse_memory_on_node
-from .storages import fetch_shared_storage_names
+from .parsing import RrdRow, parse_memory_on_node, parse_node
+from .storages import fetch_shared_storage_names, fetch_zfs_node_names
 
 
 class MetricSample(TypedDict):
@@ -154,6 +154,26 @@ def _fetch_restore_storages(reader: ClusterReader, restore: Task) -> list[str]:
     """
     log = build_log_endpoint(restore, parse_log_lines)
     return RESTORED_VOLUME_LINE.findall("\n".join(reader.fetch_list(log)))
+
+
+class NodeMemory(NamedTuple):
+    """A node's memory in bytes."""
+
+    total: int
+    free: int  # without the ZFS cache
+    zfs_cache: int | None  # None if the node has a cache of unknown size
+
+
+def fetch_node_memory(reader: ClusterReader, nodes: set[str]) -> dict[str, NodeMemory]:
+    """Return the memory of each node that reports it, sorted by name."""
+    arc_sizes = fetch_arc_sizes(reader, nodes & fetch_zfs_node_names(reader))
+    memory = {}
+    for name in sorted(nodes):
+        node = parse_node(reader.nodes[name])
+        if node.memory_total and node.memory_used:  # unknown without Sys.Audit
+            free = node.memory_total - node.memory_used
+            memory[name] = NodeMemory(node.memory_total, free, arc_sizes.get(name, 0))
+    return memory
 
 
 def fetch_arc_sizes(reader: ClusterReader, nodes: Iterable[str]) -> dict[str, int | None]:

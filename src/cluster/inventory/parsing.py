@@ -94,6 +94,9 @@ def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
     memory = live.get("memory") or {}
     swap = live.get("swap") or {}
     disk = live.get("rootfs") or {}
+    cpu_info = live.get("cpuinfo") or {}
+    cores = parse_int(cpu_info.get("cores")) or 0
+    are_cores_known = cores > 1  # Proxmox reports one core and socket if it cannot tell, as on Arm
     load = [parse_number(value) for value in live.get("loadavg") or ()]
     version = re.search(r"/([^/]+)", str(live.get("pveversion")))  # pve-manager/9.1.2/hash
     return Node(
@@ -101,7 +104,9 @@ def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
         status=str(row.get("status") or "unknown"),
         # `live` has 0 for `cpu` and `wait` until the node has measured them.
         cpu=parse_fraction(row.get("cpu", live.get("cpu") or None)),
-        cpus=parse_int(row.get("maxcpu") or (live.get("cpuinfo") or {}).get("cpus")),
+        cpus=parse_int(row.get("maxcpu") or cpu_info.get("cpus")),
+        cores=cores if are_cores_known else None,
+        sockets=parse_int(cpu_info.get("sockets")) if are_cores_known else None,
         memory_used=parse_int(memory.get("used", row.get("mem"))),
         memory_total=parse_int(memory.get("total", row.get("maxmem"))),
         swap_used=parse_int(swap.get("used")),

@@ -32,7 +32,7 @@ TYPES_LEAVING_MACHINE_STOPPED = (
 # the user who started the task, as with uploads.
 REPORTED_FAILURE_TYPES = re.compile(
     r"(qm|vz)start|vzdump|.*(migrate|restore|clone|snapshot|rollback)|startall|bulk.*|prune.*"
-    r"|qmmove|move_volume|resize|(qm|vz)(create|destroy|template)|acme.*|ceph.*"
+    r"|qmmove|move_volume|resize|(qm|vz)(create|destroy|template)|acme.*|ceph.*|auth-realm-sync"
 )
 # A node rotates its task index at this size and keeps one old file, so a smaller list has lost no
 # tasks. A line of the index has the UPID, the end time in eight digits, and the exit status.

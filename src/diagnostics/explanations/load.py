@@ -5,11 +5,11 @@ from collections.abc import Collection, Iterable, Mapping
 from ...cluster.inventory.guest_config import fetch_config
 from ...cluster.inventory.load import (
     NodeResource,
-    fetch_arc_sizes,
     fetch_current_usage,
     fetch_disk_rates,
     fetch_machines_sharing_storage,
     fetch_measured_memory,
+    fetch_node_memory,
 )
 from ...cluster.inventory.parsing import parse_node
 from ...cluster.inventory.storages import fetch_shared_storage_names, fetch_zfs_node_names
@@ -42,12 +42,15 @@ TOP_CONSUMER_LABELS = {
 }
 
 
-def format_node_cpu(node: Node) -> str:
-    """Example: CPU 12% of 8 cores, IO wait 31%, load 2.5. The load is the 15-minute average."""
+def format_node_cpu(node: Node, with_cores: bool = False) -> str:
+    """Example: CPU 12% of 8 CPUs, IO wait 31%, load 2.5. The load is the 15-minute average."""
     usage = "?" if node.cpu is None else format_percent(node.cpu)
     io_wait = node.io_wait or 0
+    cores = ""
+    if with_cores and node.cores and node.sockets:
+        cores = f" ({pluralize(node.cores, 'core')} in {pluralize(node.sockets, 'socket')})"
     return join_present(
-        node.cpus and f"CPU {usage} of {pluralize(node.cpus, 'core')}",
+        node.cpus and f"CPU {usage} of {pluralize(node.cpus, 'CPU')}{cores}",
         io_wait >= SIGNIFICANT_IO_WAIT and f"IO wait {format_percent(io_wait)}",
         node.load and f"load {node.load[-1]:.1f}",
     )
@@ -98,9 +101,9 @@ def explain_total_usage(
     return total
 
 
-def _format_usage(resource: NodeResource, amount: float) -> str:
+def _format_usage(resource: NodeResource, amount: float, cpu_unit: str = "cores") -> str:
     if resource is NodeResource.CPU:
-        return f"{amount:.1f} cores" if amount >= 0.1 else "less than 0.1 cores"
+        return f"{amount:.1f} {cpu_unit}" if amount >= 0.1 else f"less than 0.1 {cpu_unit}"
     return format_rate(amount) if resource is NodeResource.DISK else format_bytes(amount)
 
 
@@ -154,7 +157,8 @@ def _explain_node_load(
     sentences = []
     if node_usage:  # unknown without Sys.Audit
         percent = format_percent(share(node_usage, capacity))
-        sentences.append(f"Node {node} is using {_format_usage(resource, node_usage)} ({percent}).")
+        amount = _format_usage(resource, node_usage, cpu_unit="CPUs")
+        sentences.append(f"Node {node} is using {amount} ({percent}).")
     return sentences + _explain_machine_usage(reader, machines, metrics, resource)
 
 
@@ -222,14 +226,11 @@ def explain_free_memory(reader: ClusterReader, nodes: set[str]) -> dict[str, str
 
     Proxmox counts the ZFS cache as used. Example: 2.0 GiB (plus 30.0 GiB of ZFS cache).
     """
-    arc_sizes = fetch_arc_sizes(reader, nodes & fetch_zfs_node_names(reader))
     texts = {}
-    for name in sorted(nodes):
-        node = parse_node(reader.nodes[name])
-        if node.memory_total and node.memory_used:  # unknown without Sys.Audit
-            texts[name] = format_bytes(node.memory_total - node.memory_used)
-            if (arc_size := arc_sizes.get(name, 0)) is None:
-                texts[name] += " (plus a ZFS cache of unknown size)"
-            elif arc_size >= MIN_REPORTED_ZFS_CACHE * node.memory_total:
-                texts[name] += f" (plus {format_bytes(arc_size)} of ZFS cache)"
+    for name, memory in fetch_node_memory(reader, nodes).items():
+        texts[name] = format_bytes(memory.free)
+        if memory.zfs_cache is None:
+            texts[name] += " (plus a ZFS cache of unknown size)"
+        elif memory.zfs_cache >= MIN_REPORTED_ZFS_CACHE * memory.total:
+            texts[name] += f" (plus {format_bytes(memory.zfs_cache)} of ZFS cache)"
     return texts

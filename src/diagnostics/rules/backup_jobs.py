@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import TypedDict
 
-from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob
+from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob, probe_no_enabled_job
 from ...cluster.inventory.storages import fetch_disabled_storage_names
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import inflect, join_truncated, pluralize
@@ -16,6 +16,8 @@ from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
 from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity
+
+NO_JOB = "Proxmox has no enabled backup job. Backups by other software cannot be seen here."
 
 
 class VolumeTree(TypedDict, total=False):
@@ -44,7 +46,9 @@ def check_backup_jobs(
         verb = inflect(disabled, "is", "are")
         text = f"Backup {noun} {join_truncated(disabled)} {verb} disabled."
         yield Finding(Severity.NOTICE, text)
-    if not context.reader.fetch_error(BACKUP_JOBS):
+    if machines and probe_no_enabled_job(context.reader):
+        yield Finding(Severity.NOTICE, NO_JOB)
+    elif not context.reader.fetch_error(BACKUP_JOBS):
         yield from _check_machines_without_job(enabled_jobs, machines)
     yield from _check_job_contents(context, enabled_jobs)
 

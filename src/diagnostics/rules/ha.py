@@ -1,8 +1,8 @@
 """Report the health of HA: its arming, its daemons, nodes in maintenance, and their clocks."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
-from ...cluster.history.boots import probe_booting
+from ...cluster.history.boots import probe_booting, probe_shutting_down
 from ...cluster.inventory.nodes import fetch_nodes_in_maintenance, probe_unreachable
 from ...models import HA_STATES
 from ...text.formatting import (
@@ -34,6 +34,8 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
         return  # without quorum, no daemon can write its timestamp
     services = [row for row in rows if row.get("type") == "service"]
     if not any(context.covers(_parse_vm_id(row)) for row in services):
+        if services and context.topic is Topic.NODE:  # maintenance moves a node's machines away
+            yield from _check_maintenance(context, context.online)
         return  # HA manages none of the machines
     is_disarmed = any(row.get("armed-state") in ("disarmed", "disarming") for row in rows)
     if is_disarmed:
@@ -42,7 +44,10 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
             "over, arm it in Datacenter > HA."
         )
         yield Finding(Severity.CRITICAL, text)
-    problems = [*_check_starting_machines(context, services), *_check_maintenance(reader)]
+    problems = [
+        *_check_starting_machines(context, services),
+        *_check_maintenance(context, reader.online),
+    ]
     yield from problems
     # HA keeps the rows of nodes that were removed from the cluster.
     suspect_rows = [
@@ -69,14 +74,20 @@ def _check_starting_machines(
         yield Finding(Severity.WARNING, f"{text} (HA state starting). See Datacenter > HA.")
 
 
-def _check_maintenance(reader: ClusterReader) -> Iterator[Finding]:
-    """Report several nodes in maintenance mode. One at a time is normal during planned work."""
-    nodes = sorted(fetch_nodes_in_maintenance(reader) - reader.offline)  # a shutdown sets it too
-    if len(nodes) > 1:
+def _check_maintenance(context: RuleContext, online: Iterable[str]) -> Iterator[Finding]:
+    """Report the nodes in maintenance mode, which lasts even through a reboot."""
+    nodes = [
+        node
+        for node in sorted(fetch_nodes_in_maintenance(context.reader).intersection(online))
+        if not probe_shutting_down(context.fetch_history(), node)  # a shutdown sets the mode too
+    ]
+    if nodes:
+        subject = inflect(nodes, f"Node {nodes[0]} is", f"Nodes {join_truncated(nodes)} are")
         text = (
-            f"Nodes {join_truncated(nodes)} are in HA maintenance, so HA moves no machine to them. "
-            "When the work on a node is done, run ha-manager crm-command node-maintenance disable "
-            "NODE."
+            f"{subject} in HA maintenance, so HA moves no machine to "
+            f"{inflect(nodes, 'it', 'them')}. When the work on {inflect(nodes, 'the', 'a')} node "
+            "is done, run ha-manager crm-command node-maintenance disable "
+            f"{inflect(nodes, nodes[0], 'NODE')}."
         )
         yield Finding(Severity.NOTICE, text)
 

@@ -42,7 +42,7 @@ from ...transport.values import parse_bool, parse_rows
 from ..explanations.load import explain_busiest_machines, explain_node_memory
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait, format_occasions
 
-MAX_LOAD_PER_CORE = 2
+MAX_LOAD_PER_CPU = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
 MEMORY_REMARK_RATIO = 0.8  # from this usage on, the list for a node says what uses its memory
 # Unlike a restart, a reload does not abort running backups.
@@ -154,11 +154,11 @@ def _explain_forwarding_addresses(reader: ClusterReader, nodes: list[str]) -> st
 
 
 def check_node_load(context: RuleContext) -> Iterator[Finding]:
-    """Report the nodes with a high load average per core, and name their busiest machines."""
+    """Report the nodes with a high load average per CPU, and name their busiest machines."""
     loads = {
-        node.node: f"{node.node} ({node.load[-1]:.0f} on {pluralize(node.cpus, 'core')})"
+        node.node: f"{node.node} ({node.load[-1]:.0f} on {pluralize(node.cpus, 'CPU')})"
         for node in context.fetch_nodes()
-        if node.cpus and node.load and node.load[-1] > MAX_LOAD_PER_CORE * node.cpus
+        if node.cpus and node.load and node.load[-1] > MAX_LOAD_PER_CPU * node.cpus
         if node.load[0] > node.cpus  # otherwise the overload has already ended
     }
     if loads:

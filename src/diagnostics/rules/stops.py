@@ -8,7 +8,7 @@ from ...cluster.history.boots import probe_booting
 from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
 from ...cluster.history.runs import Ending, fetch_runs
-from ...cluster.history.stops import Stop, StopCause, fetch_last_stops
+from ...cluster.history.stops import Stop, StopCause, fetch_last_stops, probe_left_off_by_node
 from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.replication import fetch_replica_nodes
 from ...cluster.tasks.task import Task
@@ -49,7 +49,7 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
     unexpected = []
     requested = []
     for stop in fetch_last_stops(history, machines, ["day"], since):
-        if stop.time > since and not stop.was_intended:
+        if _probe_needs_attention(history, stop):
             unexpected.append(stop)
         elif _was_requested_in_last_week(stop, reader.now):
             requested.append(stop)
@@ -57,8 +57,16 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
     yield from _check_requested_stops(reader, requested)
 
 
+def _probe_needs_attention(history: TaskHistory, stop: Stop) -> bool:
+    """An unintended stop counts for a day, or for a week if the node left the machine off."""
+    now = history.reader.now
+    if stop.time > now - DAY:
+        return not stop.was_intended
+    return stop.node_boot_time > now - 7 * DAY and probe_left_off_by_node(history, stop)
+
+
 def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator[Finding]:
-    """Report the machines that stopped unexpectedly in the last 24 hours.
+    """Report the machines that stopped unexpectedly.
 
     The finding is a warning if the machine is set to start at boot, and otherwise a notice.
     """
@@ -90,6 +98,8 @@ def _fetch_onboot_ids(reader: ClusterReader, stops: list[Stop]) -> set[int]:
 
 
 def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
+    if not stop.time:  # only the last day's RRD data is read
+        return f"{times.format_when(stop.node_boot_time)} or earlier"
     return times.format_when(stop.time, is_estimate=bool(stop.window)) + format_stop_margin(stop)
 
 

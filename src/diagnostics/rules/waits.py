@@ -1,4 +1,4 @@
-"""Report the machines that spend much of their time waiting for CPU, disk or memory."""
+"""Report the machines that use nearly all their CPUs, or often wait for CPU, disk or memory."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -6,12 +6,13 @@ from collections.abc import Iterator
 from ...cluster.inventory.machines import CACHED_GUEST_LISTS
 from ...cluster.inventory.parsing import parse_waits
 from ...models import Machine
-from ...text.formatting import format_percent
+from ...text.formatting import format_percent, join_truncated
 from ...text.names import join_machine_labels
 from ...transport.endpoints import NODE_STATUS
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 WAITS_CHECK_LABEL = "wait times of machines"
+BUSY_CPU_RATIO = 0.9
 
 
 def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
@@ -45,7 +46,17 @@ def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.INFO, text)
 
 
+def check_cpu_usage(context: RuleContext) -> Iterator[Finding]:
+    """A machine that is limited by its own cores does not wait for the node's CPUs."""
+    busy = [machine for machine in context.fetch_machines() if (machine.cpu or 0) >= BUSY_CPU_RATIO]
+    busy.sort(key=lambda machine: -(machine.cpu or 0))
+    if names := join_truncated(f"{m.label} at {format_percent(m.cpu or 0)}" for m in busy):
+        limit = format_percent(BUSY_CPU_RATIO)
+        yield Finding(Severity.INFO, f"Machines using {limit} or more of their CPUs now: {names}.")
+
+
 RULES = (
+    Rule("CPU usage of machines", Topic.CLUSTER, check_cpu_usage),
     Rule(
         WAITS_CHECK_LABEL,
         Topic.CLUSTER,

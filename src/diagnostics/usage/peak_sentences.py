@@ -28,7 +28,7 @@ MACHINE_METRIC_BY_NODE_METRIC = {
 }
 MIN_REPORTED_LOAD_BY_METRIC = {Metric.CORES: 0.25, Metric.DISK: 1 << 20, Metric.MEMORY: 1 << 30}
 MIN_SHARE_OF_BUSIEST = 0.1
-MIN_UNEXPLAINED_SHARE = 1 / 3  # of a node's busy cores; the node's own services need some
+MIN_UNEXPLAINED_SHARE = 1 / 3  # of a node's busy CPUs; the node's own services need some
 LOAD_SUFFIXES = {
     Metric.CORES: "",
     Metric.DISK: " of disk IO",
@@ -55,7 +55,10 @@ def describe_no_peaks(nodes: Records) -> list[str]:
     steps = [record.summary.step for record in nodes.values()]
     duration = format_duration(max([MIN_PEAK_DURATION, *steps]))
     where = join_truncated(names)
-    line = f"The data of {where} shows no peak above {limits} that lasted {duration} or more."
+    line = (
+        f"The node-wide data of {where} shows no peak above {limits} that lasted {duration} or "
+        "more."
+    )
     return [line] if names else []
 
 
@@ -131,7 +134,7 @@ def _describe_unexplained_load(peak: Peak, loads: Loads) -> str:
     rest = peak.busy_cores - explained
     if rest <= MIN_UNEXPLAINED_SHARE * peak.busy_cores:
         return ""
-    return f"Unexplained by the machines' data: {rest:.1f} of {peak.busy_cores:.1f} busy cores."
+    return f"Unexplained by the machines' data: {rest:.1f} of {peak.busy_cores:.1f} busy CPUs."
 
 
 def _describe_unlocated_machines(group: PeakMachines, records: Records) -> str:

@@ -2,7 +2,12 @@
 
 from functools import partial
 
-from ...cluster.inventory.load import NodeResource, fetch_current_usage
+from ...cluster.inventory.load import (
+    NodeResource,
+    fetch_current_usage,
+    fetch_measured_memory,
+    fetch_node_memory,
+)
 from ...cluster.inventory.migration import fetch_migration_obstacles
 from ...cluster.inventory.nodes import fetch_nodes_in_maintenance
 from ...diagnostics.explanations.load import explain_free_memory, explain_total_usage
@@ -13,7 +18,7 @@ from .situation import Advice, Reboot
 
 
 def explain_migration(reboot: Reboot) -> Advice:
-    """Name the obstacles to migrating. Those that hold up the shutdown are risks."""
+    """Name the obstacles to migrating. A delayed shutdown and a lack of memory are risks."""
     reader = reboot.reader
     holdup = f"can hold up the shutdown of {reboot.node} with no time limit"
     holdups = []
@@ -43,7 +48,37 @@ def explain_migration(reboot: Reboot) -> Advice:
             holdups.append(f"{names} {holdup}. Obstacles to migration: {obstacles}.")
         else:
             facts.append(f"Obstacles to migrating {names}: {obstacles}.")
-    return Advice(risks=holdups, facts=[*facts, _explain_memory(reboot, tied)])
+    moving = [machine for machine in reboot.evacuated if machine not in tied]
+    return Advice(
+        risks=[*_explain_lack_of_memory(reboot, moving), *holdups],
+        facts=[*facts, _explain_memory(reboot, tied)],
+    )
+
+
+def _explain_lack_of_memory(reboot: Reboot, moving: list[Machine]) -> list[str]:
+    """Warn if the `moving` machines are known to use more memory than all targets can provide.
+
+    HA ranks the nodes, but rejects none for lack of memory (`select_service_node` in
+    pve-ha-manager). Placement is not modelled, so the machines may not fit even without a warning.
+    """
+    reader = reboot.reader
+    usage = fetch_measured_memory(reader)
+    if any(machine.vm_id not in usage for machine in moving):
+        return []
+    targets = fetch_node_memory(reader, reboot.targets & reader.reporting).values()
+    if len(targets) < len(reboot.targets) or any(target.zfs_cache is None for target in targets):
+        return []
+    needed = sum(usage[machine.vm_id] for machine in moving)
+    free = sum(target.free for target in targets)
+    if needed <= free + sum(target.zfs_cache or 0 for target in targets):
+        return []
+    names = join_truncated(sorted(reboot.targets))
+    text = (
+        f"{names} can run out of memory: the machines that HA would migrate use "
+        f"{format_bytes(needed)}, but {inflect(targets, 'that node has', 'those nodes have')} only "
+        f"{format_bytes(free)} free in total. HA migrates machines even if memory is short."
+    )
+    return [text]
 
 
 def _explain_memory(reboot: Reboot, tied: list[Machine]) -> str:

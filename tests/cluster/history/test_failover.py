@@ -19,9 +19,10 @@ def replay_call(monkeypatch):
     return call
 
 
-def test_a_node_in_maintenance_is_no_problem(replay_call):
+def test_a_node_in_maintenance_gets_only_a_notice(replay_call):
     overview = replay_call("node-in-maintenance", 0)
-    assert overview.data["attention"] == []
+    (notice,) = overview.data["attention"]
+    assert notice.startswith("NOTICE: Node pve2 is in HA maintenance")
     assert "06:04 HA migrated VM 100 (dc01), CT 201 (proxy) from pve2 to pve1." in overview.text
     assert "HA migrated CT 201 (proxy)" in replay_call("node-in-maintenance", 1).text
 

@@ -172,11 +172,11 @@ def test_the_warning_about_a_dead_ha_daemon_mentions_clock_skew_if_a_clock_is_un
     assert "chronyc tracking" in finding
 
 
-def test_several_nodes_in_maintenance_get_one_notice_but_a_single_one_gets_none(ask):
+def test_several_nodes_in_maintenance_get_one_notice(ask):
     pve1, pve2 = (set_resource(f"node/{n}", hastate="maintenance") for n in ("pve1", "pve2"))
     (notice,) = ask(pve1, pve2).data["attention"]
     assert notice.startswith("NOTICE: Nodes pve1, pve2 are in HA maintenance")
     assert "ha-manager crm-command node-maintenance disable" in notice
-    assert ask(pve1).data["attention"] == []
     offline = set_row("/nodes", "node", "pve2", status="offline")
-    assert "maintenance" not in " ".join(ask(pve1, pve2, offline).data["attention"])
+    assert "Node pve1 is in HA maintenance" in " ".join(ask(pve1, pve2, offline).data["attention"])
+    assert "maintenance" not in " ".join(ask(pve2, offline).data["attention"])

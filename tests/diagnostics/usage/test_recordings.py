@@ -25,7 +25,7 @@ def test_a_machine_does_not_inherit_the_usage_of_an_earlier_one_with_its_id(repl
 
 def test_a_peak_says_how_much_load_is_unexplained_and_who_was_destroyed(replay_call):
     (peak,) = replay_call("busy-guest-destroyed", 0).data["peaks"]
-    assert "3.1 of 4.0 busy cores. Also running then, and destroyed since: CT 121." in peak
+    assert "3.1 of 4.0 busy CPUs. Also running then, and destroyed since: CT 121." in peak
     assert "Busiest" not in peak
 
 

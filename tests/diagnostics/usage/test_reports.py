@@ -247,7 +247,7 @@ def test_rrd_rows_without_gaps_give_the_running_time(call_and_track):
     )
     assert get_machine_usage(result, 100)["running_share"] == pytest.approx(13 / 60, abs=0.01)
     assert "ran about 22% of the period" in result.text
-    assert "The data of pve1 shows no peak above 80% CPU or 15% IO wait" in result.text
+    assert "The node-wide data of pve1 shows no peak above 80% CPU or 15% IO wait" in result.text
 
 
 def test_the_usage_of_a_recorded_vm_matches_its_rrd_data(call_and_track):

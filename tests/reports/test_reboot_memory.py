@@ -1,0 +1,69 @@
+"""Test the warning that HA would migrate more than the other nodes have memory for."""
+
+import pytest
+
+from tests.support.overrides import set_machine, set_resource, set_response, set_row
+from tests.support.periods import list_section
+
+GIB = 1 << 30
+PVE3_IS_TARGET = set_resource("node/pve3", hastate="online")
+
+
+def set_free_memory(node, gib):
+    return set_row("/nodes", "node", node, maxmem=256 * GIB, mem=(256 - gib) * GIB)
+
+
+def add_zfs_cache(size):
+    return (
+        set_resource("storage/pve2/local", plugintype="zfspool"),
+        set_response("/nodes/pve2/rrddata?timeframe=hour", [{"arcsize": size}]),
+    )
+
+
+@pytest.fixture
+def advise(ask):
+    cluster = (
+        set_response("/cluster/options", {"ha": {"shutdown_policy": "migrate"}}),
+        set_resource("node/pve3", hastate="maintenance"),
+        set_machine("qemu/100", hastate="started", memhost=60 * GIB, maxmem=64 * GIB),
+        set_machine("qemu/112", hastate="started", memhost=48 * GIB, maxmem=64 * GIB),
+        set_free_memory("pve2", 55),
+    )
+    return lambda *overrides: list_section(
+        ask(*cluster, *overrides, tool="list_machines", node="pve1"), "If pve1"
+    )
+
+
+@pytest.mark.parametrize("overrides", [(), add_zfs_cache(52 * GIB)], ids=["no ZFS", "small cache"])
+def test_a_lack_of_memory_is_the_first_risk(advise, overrides):
+    assert advise(*overrides)[0].startswith(
+        "pve2 can run out of memory: the machines that HA would migrate use 108.0 GiB, but that "
+        "node has only 55.0 GiB free"
+    )
+
+
+def test_the_free_memory_of_all_targets_is_added_up(advise):
+    risk = advise(PVE3_IS_TARGET, set_free_memory("pve3", 5))[0]
+    assert risk.startswith("pve2, pve3 can run out of memory")
+    assert "only 60.0 GiB free in total" in risk
+
+
+NO_KNOWN_LACK = {
+    "enough is free": [set_free_memory("pve2", 108)],
+    "HA does not migrate": [set_response("/cluster/options", {})],
+    "one is not under HA": [set_machine("qemu/100", hastate=None)],
+    "one cannot move": [
+        set_response("/nodes/pve1/qemu/100/config?current=1", {"hostpci0": "0000:01:00.0"})
+    ],
+    "the cache can shrink": add_zfs_cache(53 * GIB),
+    "the cache is unknown": add_zfs_cache(None),
+    "the usage is unknown": [set_machine("qemu/100", memhost=None)],
+    "a target is unknown": [PVE3_IS_TARGET, set_row("/nodes", "node", "pve3", mem=None)],
+}
+
+
+@pytest.mark.parametrize("case", NO_KNOWN_LACK)
+def test_without_a_known_lack_there_are_only_the_figures(advise, case):
+    advice = advise(*NO_KNOWN_LACK[case])
+    assert "run out of memory" not in " ".join(advice)
+    assert "Free elsewhere: pve2" in advice[-1]

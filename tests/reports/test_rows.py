@@ -1,0 +1,60 @@
+"""Test single facts in the rows of machines, nodes and storages."""
+
+import pytest
+
+from tests.support.faults import PVE1_STATUS
+from tests.support.overrides import set_response, set_row
+from tests.support.periods import list_section
+
+
+@pytest.mark.parametrize(
+    ("machine", "ostype", "expected"),
+    [
+        ("qemu/100", "win11", "Windows"),
+        ("qemu/100", "w2k8", "Windows"),
+        ("qemu/100", "l26", "Linux"),
+        ("qemu/100", "solaris", "other"),
+        ("qemu/100", None, "other"),
+        ("lxc/200", "debian", "debian"),
+    ],
+)
+def test_the_details_have_the_os_type(ask, machine, ostype, expected):
+    config = set_response(f"/nodes/pve1/{machine}/config?current=1", {"ostype": ostype})
+    answer = ask(config, tool="list_machines", name=machine.partition("/")[2])
+    assert f"OS type: {expected};" in answer.text
+    assert answer.data["machines"][0]["os_type"] == expected
+
+
+def test_the_os_type_is_unknown_without_the_configuration(ask):
+    config = set_response("/nodes/pve1/qemu/100/config?current=1", None, 500)
+    assert "OS type" not in ask(config, tool="list_machines", name="100").text
+
+
+@pytest.mark.parametrize(
+    ("cores", "sockets", "text", "fields"),
+    [(24, 2, "48 CPUs (24 cores in 2 sockets),", (24, 2)), (1, 1, "48 CPUs,", (None, None))],
+)
+def test_a_node_has_cpus_and_its_cores_if_they_are_known(ask, cores, sockets, text, fields):
+    status = set_response(
+        PVE1_STATUS, {"cpuinfo": {"cpus": 48, "cores": cores, "sockets": sockets}}
+    )
+    answer = ask(status, set_row("/nodes", "node", "pve1", maxcpu=48))
+    assert text in list_section(answer, "Nodes")[0]
+    assert "of 52 CPUs" in answer.data["summary"]
+    node = answer.data["nodes"][0]
+    assert (node["cores"], node["sockets"]) == fields
+
+
+@pytest.mark.parametrize(
+    ("fields", "ending"),
+    [
+        ({"type": "lvm", "content": "images"}, "99% of 100.0 GiB allocated; for images"),
+        ({"type": "lvmthin", "content": "images"}, "99% of 100.0 GiB used; for images"),
+        ({"type": "iscsi", "content": "none", "total": 0}, "active, size unknown"),
+    ],
+)
+def test_the_row_of_a_storage_suits_its_type(ask, fields, ending):
+    fields = {"active": 1, "used": 99 << 30, "total": 100 << 30} | fields
+    answer = ask(set_row("/nodes/pve1/storage", "storage", "san", **fields), tool="list_storage")
+    (row,) = (line for line in list_section(answer, "Storages") if line.startswith("san"))
+    assert row.endswith(ending)
