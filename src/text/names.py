@@ -1,9 +1,10 @@
-"""Formatting of lists of machines."""
+"""Formatting of lists of machines and storages."""
 
 from collections.abc import Collection, Iterable, Sequence
 
 from ..models import Machine
-from .formatting import MAX_NAMES, group_by, join_truncated
+from .formatting import MAX_NAMES, group_by, inflect, join_truncated
+from .sanitize import quote
 
 
 def format_names_or_ids(machines: Collection[Machine]) -> str:
@@ -49,3 +50,9 @@ def describe_shared_problem(
         for machine, detail in zip(machines, details, strict=True)
     )
     return f"{len(machines)} machines{location} {problem}: {items}."
+
+
+def format_storage_names(names: Iterable[str]) -> str:
+    """Name storages, or return "" if there are none. Example: storages "fast", "tank"."""
+    quoted = sorted(set(map(quote, names)))
+    return f"{inflect(quoted, 'storage', 'storages')} {join_truncated(quoted)}" if quoted else ""

@@ -86,7 +86,9 @@ class _Entry:
         if not is_answered(self.request.response):
             return self.request.known_problem
         response = self.request.response.result()
-        return response if self.endpoint.shows_problem(response) else None
+        if self.endpoint.shows_problem(response) or self.endpoint.shows_lasting_problem(response):
+            return response
+        return None
 
     @property
     def max_reuse_age(self) -> float:
@@ -103,7 +105,7 @@ class _Entry:
             if isinstance(error, WithheldError) or is_dropped(error):
                 return 0
             return self.endpoint.cache_ttl if wakes_disks and is_timeout(error) else 0
-        if self.problem_response is None:
+        if not self.endpoint.shows_problem(response.result()):
             return self.endpoint.cache_ttl
         # A problem is checked again by the next call, unless the SMART query was slow.
         return Ttl.RECENT_DISK_LIST if wakes_disks and self.duration > DETAIL_TIMEOUT else 0

@@ -44,6 +44,8 @@ class Endpoint(Generic[T_co]):
         retry_on_500: Send the request once more after an HTTP 500.
         parse: Converts the JSON data. It runs in the worker thread, before caching.
         shows_problem: Tests whether a response shows a problem. Such a response is not reused.
+        shows_lasting_problem: The same for a problem that need not be checked at every call. Such
+            a response is reused. Both kinds stand in for a later one that is lost or withheld.
         follow_up: Called with the Api, the node and each new response, before it is parsed. It can
             start requests that may be sent only together with this one.
     """
@@ -59,6 +61,7 @@ class Endpoint(Generic[T_co]):
     retry_on_500: bool = False
     parse: Callable[[Any], T_co] = lambda data: data
     shows_problem: Callable[[Any], bool] = lambda response: False
+    shows_lasting_problem: Callable[[Any], bool] = lambda response: False
     follow_up: Callable[[Any, str, Any], None] | None = None
 
     def for_node(self, node: str) -> "Endpoint[T_co]":

@@ -46,7 +46,7 @@ class GapLog:
     ) -> None:
         """Record that `subject` could not be checked. `advice` replaces the usual advice."""
         if isinstance(reason, str):
-            gap = Gap(subject, reason, node)
+            gap = Gap(subject, reason, node, advice)
         elif isinstance(reason, WithheldError):
             is_final = reason.obstacle is Obstacle.QUERY_LOST_TWICE
             gap = Gap(subject, LOST_TWICE if is_final else WITHHELD, node, timed_out=True)

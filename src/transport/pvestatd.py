@@ -13,8 +13,9 @@ Known limits:
 - Proxmox does not say on what pvestatd hangs. On a node with an LVM storage, the disk queries that
   scan LVM are withheld after 90 s, so a lost NAS also hides new figures of disks and thin pools.
   If the node's status takes over 3 s, they are withheld only once the report has expired.
-- A storage list that touches no suspect is still sent, so that the guests' local storages are read
-  while a NAS is lost. If a disk blocks LVM instead, that list costs each new process a worker.
+- Until the report has expired, a storage list that touches no suspect is still sent, so that local
+  storages are read while a NAS is lost or the node is overloaded. If a disk blocks LVM instead,
+  that list costs each new process a worker. After that, a node with LVM gets no storage list.
 """
 
 import re
@@ -129,6 +130,8 @@ class Pvestatd:
     def probe_would_hang(self, node: str, path: str) -> bool:
         """Whether a request would touch a storage on which pvestatd may be hanging."""
         if STORAGE_LIST_PATH.search(path):
+            if self._probe_expired(node) and self._probe_may_hang_on_lvm(node):
+                return True
             contents = (row.get("content", "").split(",") for row in self.fetch_suspects(node))
             return any(is_touched_by(path, content) for content in contents)
         if path.endswith(PATHS_THAT_SCAN_LVM):

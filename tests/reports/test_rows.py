@@ -58,3 +58,19 @@ def test_the_row_of_a_storage_suits_its_type(ask, fields, ending):
     answer = ask(set_row("/nodes/pve1/storage", "storage", "san", **fields), tool="list_storage")
     (row,) = (line for line in list_section(answer, "Storages") if line.startswith("san"))
     assert row.endswith(ending)
+
+
+@pytest.mark.parametrize(
+    ("onboot", "text", "fields"),
+    [
+        (1, "yes (order 0, delay 180 s before the next machine);", (0, 180)),
+        (0, "no;", (None, None)),
+    ],
+)
+def test_start_at_boot_has_the_order_and_the_delay(ask, onboot, text, fields):
+    options = {"onboot": onboot, "startup": "order=0,up=180,down=60"}
+    config = set_response("/nodes/pve1/qemu/100/config?current=1", options)
+    answer = ask(config, tool="list_machines", name="100")
+    assert f"Start at boot: {text}" in answer.text
+    (machine,) = answer.data["machines"]
+    assert (machine.get("startup_order"), machine.get("startup_delay")) == fields

@@ -1,4 +1,4 @@
-"""Test what is said about a guest that serves one of the cluster's storages."""
+"""Test what is said about a guest or node that serves one of the cluster's storages."""
 
 from unittest.mock import Mock
 
@@ -11,11 +11,12 @@ from tests.support.overrides import (
     ensure_response,
     set_guest_agent_data,
     set_machine,
+    set_resource,
     set_response,
     set_row,
     set_vm_disks,
 )
-from tests.support.periods import list_section
+from tests.support.periods import list_section, replay_state
 from tests.support.scenarios import healthy_recording
 
 ADDRESS = "192.0.2.10"
@@ -24,6 +25,7 @@ AGENT_TIMEOUT = "VM 100 qmp command 'guest-network-get-interfaces' failed - got 
 SOCKET_TIMEOUT = "unable to connect to VM 100 qga socket - timeout after 51 retries"
 CT_CONFIG = "/nodes/pve3/lxc/402/config?current=1"
 MEDIA = {"storage": "media", "type": "nfs", "server": ADDRESS, "path": "/mnt/pve/media"}
+DISK = "media:112/vm-112-disk-0.qcow2"
 HOME_LAB = (
     set_response("/storage", [MEDIA]),
     set_guest_agent_data(100, [build_interface("ens18", ADDRESS, "2001:db8::10")]),
@@ -40,6 +42,15 @@ in_details_and_advice = pytest.mark.parametrize(
 
 def set_media(**changes):
     return set_row("/storage", "storage", "media", **changes)
+
+
+def set_media_status(**changes):
+    fields = {"type": "nfs", "content": "images"} | changes
+    return set_row("/nodes/pve1/storage", "storage", "media", **fields)
+
+
+def set_config(vm_id, **options):
+    return set_response(f"/nodes/pve1/qemu/{vm_id}/config?current=1", {"onboot": 1} | options)
 
 
 @pytest.fixture
@@ -150,7 +161,7 @@ def test_an_offline_node_gets_no_advice(list_machines):
 
 
 @in_details_and_advice
-def test_a_stopped_guest_serves_nothing(list_machines, arguments):
+def test_a_stopped_guest_is_no_match_unless_the_storage_is_inactive(list_machines, arguments):
     stopped = set_machine("qemu/100", status="stopped")
     assert "serves" not in list_machines(set_media(server="web"), stopped, **arguments).text
 
@@ -188,7 +199,7 @@ def test_a_storage_on_top_of_the_served_one_has_users_too(list_machines, storage
 @pytest.mark.parametrize(
     ("source", "outcome"),
     [
-        ("/mnt/pve/media/photos", "may not start unless the guest that serves storage media is up"),
+        ("/mnt/pve/media/photos", "may not start unless VM 100 (web) is already serving"),
         ("/mnt/pve/media", "may start with an empty bind mount"),
         ("/srv", None),
     ],
@@ -263,7 +274,7 @@ def test_a_storage_without_users_is_named_too(list_machines):
 )
 def test_a_late_address_is_not_checked(list_machines, late, arguments):
     answer = list_machines(late, **arguments)
-    line = "whether a storage is served by VM 100 (web): no response in time"
+    line = 'whether storage "media" is served by VM 100 (web): no response in time'
     assert line in list_section(answer, "Not checked")
     assert "Try again in a minute" in answer.text
 
@@ -271,7 +282,7 @@ def test_a_late_address_is_not_checked(list_machines, late, arguments):
 def test_other_agents_matter_only_while_the_server_is_unknown(list_machines):
     late = delay_response(AGENT.replace("100", "112"), 20)
     assert not list_section(list_machines(late, node="pve1"), "Not checked")
-    assert not list_section(list_machines(silence_guest_agent(100), node="pve1"), "Not checked")
+    assert not list_section(list_machines(silence_guest_agent(112), node="pve1"), "Not checked")
 
 
 @pytest.mark.parametrize(
@@ -308,8 +319,8 @@ def test_a_vm_that_may_be_frozen_is_not_asked(list_machines, list_requests):
     assert AGENT not in list_requests(locked, node="pve1")
     (line,) = list_section(list_machines(locked, node="pve1"), "Not checked")
     assert line == (
-        "whether a storage is served by VM 100 (web): addresses are not requested while a VM has a "
-        "backup or snapshot lock"
+        'whether storage "media" is served by VM 100 (web): addresses are not requested while a VM '
+        "has a backup or snapshot lock"
     )
 
 
@@ -334,3 +345,177 @@ def test_the_advice_sends_only_what_it_needs(list_requests, changes, asks_guests
 @pytest.mark.parametrize("method", ["get_overview", "get_all_storage", "get_all_machines"])
 def test_the_other_lists_do_not_look_for_the_server(list_requests, method):
     assert list_requests(method=method) == list_requests(set_media(server=None), method=method)
+
+
+def test_a_real_host_gets_one_line_on_the_start_of_each_server(monkeypatch):
+    text = replay_state(monkeypatch, "served-storages/served", 0).text
+    assert "CT 201 (jellyfin) may not start unless CT 200 (fileserver) is already serving" in text
+    assert "VM 120 (truenas) is not set to start before VM 111 (nextcloud)." in text
+
+
+def test_the_stopped_agent_of_a_real_server_is_a_gap_and_changes_no_prediction(monkeypatch):
+    answer = replay_state(monkeypatch, "served-storages/server-agent-stopped", 0)
+    (gap,) = list_section(answer, "Not checked")
+    assert gap.startswith('whether storages "nas", "vmstore" are served by machines 100, ')
+    assert gap.endswith("120: guest IP addresses are unknown")
+    assert "111, 120: Start at boot is on." in answer.text
+
+
+@pytest.mark.parametrize(
+    "agent",
+    [
+        silence_guest_agent(100),
+        set_response(AGENT, None, 403, "Permission check failed (/vms/100, VM.Monitor)"),
+        set_response(AGENT, {"result": {"error": {"class": "CommandNotFound"}}}),
+        set_guest_agent_data(100, []),
+    ],
+    ids=["silent", "403", "refusal", "no address"],
+)
+def test_an_unknown_address_is_a_gap_in_a_list_of_a_few_machines(list_machines, agent):
+    assert list_section(list_machines(agent, name="100"), "Not checked") == [
+        'whether storage "media" is served by VM 100 (web): guest IP addresses are unknown'
+    ]
+
+
+def test_a_missing_agent_is_no_gap_in_a_longer_list(list_machines):
+    assert "served by" not in list_machines(silence_guest_agent(100), status="running").text
+
+
+@pytest.mark.parametrize(("second", "is_gap"), [("ip=192.0.2.8/24", False), ("ip=dhcp", True)])
+def test_static_addresses_are_known_without_an_agent(list_machines, second, is_gap):
+    config = set_config(100, net0="bridge=vmbr0", ipconfig0="ip=192.0.2.7/24", ipconfig1=second)
+    text = list_machines(silence_guest_agent(100), config, name="100").text
+    assert ("served by" in text) is is_gap
+
+
+def test_a_guest_gets_one_line_for_all_its_storages(list_machines):
+    others = [
+        set_row("/storage", "storage", name, type=kind, server=ADDRESS)
+        for name, kind in (("isos", "cifs"), ("pbs", "pbs"))
+    ]
+    notes = list_section(list_machines(*others, name="100"), "Notes")
+    (line,) = (note for note in notes if "serves" in note)
+    assert line == (
+        'VM 100 (web) on pve1 serves storages "isos", "media", "pbs". While VM 100 (web) is down, '
+        'backups to storage "pbs" fail, and the running machines that use storages "isos", '
+        f'"media" {USERS}'
+    )
+
+
+@pytest.mark.parametrize("server", ["10.99.0.1", "pve1.example.com"])
+def test_a_node_that_exports_a_share_names_the_users_on_other_nodes(list_machines, server):
+    overrides = set_media(server=server), set_vm_disks("qemu/112", "media")
+    risk = list_section(list_machines(*overrides, node="pve1"), "If pve1")[0]
+    assert risk.startswith('Node pve1 serves storage "media"')
+    assert risk.endswith(USERS)
+    assert "serves" not in list_machines(*overrides, node="pve2").text
+
+
+def test_a_machine_that_ha_migrates_still_needs_the_share_of_its_node(list_machines):
+    answer = list_machines(
+        set_media(server="pve1"),
+        set_response("/cluster/options", {"ha": {"shutdown_policy": "migrate"}}),
+        set_machine("qemu/112", hastate="started"),
+        set_vm_disks("qemu/112", "media"),
+        node="pve1",
+    )
+    assert "can hang: VM 112 (agentok) on pve1; VM 300" in answer.text
+
+
+def test_a_standalone_host_needs_no_line_on_its_own_share(monkeypatch):
+    own = set_row("/storage", "storage", "nas", server="pve")
+    assert '"nas"' not in replay_state(monkeypatch, "served-storages/served", 0, own).text
+
+
+STOPPED_NAS = (
+    set_machine("qemu/100", status="stopped"),
+    set_response("/nodes/pve1/qemu/100/config", {"ipconfig0": f"ip={ADDRESS}/24"}),
+    set_media_status(active=0),
+)
+
+
+@pytest.mark.parametrize(("server", "evidence"), [(ADDRESS, "address"), ("web.lan", "name")])
+def test_a_stopped_guest_explains_its_inactive_storage(ask, list_machines, server, evidence):
+    overrides = *STOPPED_NAS, set_media(server=server)
+    assert 'When running, it serves storage "media"' in list_machines(*overrides, name="100").text
+    cause = f"inactive on pve1. VM 100 (web) on pve1 is stopped, and has the {evidence} of"
+    for tool in ("list_infrastructure", "list_storage"):
+        assert cause in ask(*HOME_LAB, *overrides, tool=tool).text
+
+
+OLD_COPIES = {
+    "active": [set_media_status(active=1)],
+    "active on another node": [
+        set_resource(f"storage/{node}/media", type="storage", storage="media", node=node, **fields)
+        for node, fields in (
+            ("pve1", {"status": "unknown"}),
+            ("pve2", {"status": "available", "maxdisk": 1}),
+        )
+    ],
+    "a running guest has the address": [set_config(112, ipconfig0=f"ip={ADDRESS}/24")],
+    "a running guest has the name": [set_media(server="web"), set_machine("qemu/300", name="web")],
+    "a template": [set_machine("qemu/100", template=1)],
+}
+
+
+@pytest.mark.parametrize("case", OLD_COPIES)
+def test_a_stopped_guest_may_be_an_old_copy(ask, list_machines, case):
+    overrides = *STOPPED_NAS, *OLD_COPIES[case]
+    assert "serves" not in list_machines(*overrides, name="100").text
+    assert "is stopped, and has" not in ask(*HOME_LAB, *overrides, tool="list_storage").text
+
+
+def test_the_search_for_a_stopped_server_is_bounded_and_asks_no_agent(ask, list_requests):
+    stopped = [
+        set_resource(f"qemu/{vm_id}", vmid=vm_id, type="qemu", node="pve3", status="stopped")
+        for vm_id in range(500, 540)
+    ]
+    overrides = *stopped, set_media_status(active=0, type="pbs", content="backup")
+    paths = list_requests(*overrides, method="get_all_storage")
+    assert sum(path.endswith("/config") for path in paths) == 30
+    assert not any("/agent/" in path for path in paths)
+    text = ask(*HOME_LAB, *overrides, tool="list_storage").text
+    assert "served by a stopped guest: only 30 of" in text
+
+
+@pytest.mark.parametrize(
+    ("server", "user", "expected"),
+    [
+        ({"startup": "order=1,up=180"}, "", "is set to start before {}, with a delay of 180 s."),
+        ({"startup": "0"}, "order=1", "is set to start before {}, with no delay set."),
+        ({"startup": "order=10,up=180"}, "order=2", "is not set to start before {}."),
+        ({}, "order=2", "is not set to start before {}."),
+        ({}, "", "comes before {} only by its lower ID, with no delay set."),
+        ({"startup": "order=1", "onboot": 0}, "", "is not set to start at boot."),
+    ],
+)
+def test_the_advice_has_the_start_order_and_promises_nothing(list_machines, server, user, expected):
+    configs = set_config(100, **server), set_config(112, scsi0=DISK, startup=user)
+    assert (
+        "After the reboot, VM 112 (agentok) may not start unless VM 100 (web) is already serving "
+        f'storage "media". VM 100 (web) {expected.format("VM 112 (agentok)")}'
+    ) in list_machines(set_media_status(active=1), *configs, node="pve1").data["notes"]
+
+
+@pytest.mark.parametrize(
+    ("override", "expected"),
+    [
+        (set_machine("qemu/100", hastate="started"), "does not apply to VM 100 (web), which HA"),
+        (set_machine("qemu/112", hastate="started"), "does not apply to VM 112 (agentok), which"),
+        (set_response("/nodes/pve1/qemu/100/config?current=1", None, 500), "order of VM 100 (web)"),
+        (set_config(100, scsi1=DISK), 'uses storage "media", which it serves itself.'),
+    ],
+)
+def test_the_start_order_does_not_always_decide(list_machines, override, expected):
+    configs = set_config(100, startup="order=1"), set_config(112, scsi0=DISK)
+    text = list_machines(set_media_status(active=1), *configs, override, node="pve1").text
+    assert expected in text
+    assert "is set to start before" not in text
+
+
+@pytest.mark.parametrize("onboot", [1, 0])
+def test_a_stopped_user_keeps_the_warning_that_the_node_starts_it(list_machines, onboot):
+    config = set_response("/nodes/pve1/qemu/105/config", {"onboot": onboot, "scsi0": DISK})
+    advice = list_section(list_machines(set_media_status(active=1), config, node="pve1"), "If pve1")
+    (warning,) = (line for line in advice if line.startswith("At boot, pve1 tries to start"))
+    assert ("VM 105" in warning) is bool(onboot)

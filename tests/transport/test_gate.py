@@ -105,7 +105,8 @@ def test_a_new_server_does_not_touch_the_storage_on_which_pvestatd_hangs(start_h
         with pytest.raises(ProxmoxError, match="The request was not sent"):
             new_client().get_storage_status(node)
     assert host.hung == []
-    assert host.requests_to(STORAGES)  # the storages for guest disks are still read
+    # The storages for guest disks are still read until the report has expired.
+    assert bool(host.requests_to(STORAGES)) is (seconds < 300)
     assert warns_of_hang(new_client())
 
 

@@ -120,11 +120,21 @@ def _format_details(machine: Machine) -> dict[str, str]:
         "Disks on": machine.disks_on or "",
         "Volumes": ", ".join(machine.volumes),
         "Devices": ", ".join(machine.devices),
-        "Start at boot": YES_OR_NO[machine.starts_at_boot],
+        "Start at boot": _format_start_at_boot(machine),
         "Snapshots": _format_snapshots(machine),
         "Last backup": _format_last_backup(machine),
         "Replication": machine.replication or "",
     }
+
+
+def _format_start_at_boot(machine: Machine) -> str:
+    """Example: yes (order 1, delay 180 s before the next machine)."""
+    text = YES_OR_NO[machine.starts_at_boot]
+    options = join_present(
+        machine.startup_order is not None and f"order {machine.startup_order}",
+        machine.startup_delay and f"delay {machine.startup_delay} s before the next machine",
+    )
+    return f"{text} ({options})" if options else text
 
 
 def _format_size(machine: Machine) -> str:

@@ -93,6 +93,9 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     max_age=Ttl.RECENT_DISK_LIST,
     cost=Cost.WAKES_DISKS,
     shows_problem=lambda rows: any(is_failing(parse_disk("", row)) for row in parse_rows(rows)),
+    shows_lasting_problem=lambda rows: any(
+        parse_disk("", row).smart_problems for row in parse_rows(rows)
+    ),
     follow_up=start_smart_queries,
 )
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)

@@ -12,7 +12,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
-from ...transport.values import Row, parse_bool, parse_number, parse_rows
+from ...transport.values import Row, parse_bool, parse_int, parse_number, parse_rows
 from ..tasks.log_details import PRIVATE_OPTIONS
 
 Properties = dict[str, str]  # the parts of a configuration option's value
@@ -119,6 +119,9 @@ class GuestConfig(NamedTuple):
     bind_mounts: list[BindMount]
     device_options: dict[str, str]  # of a container, by path. Example: /dev/net/tun -> dev0
     ostype: str  # "" if not set. Examples: win11, l26, debian
+    has_only_static_addresses: bool  # each network device has a configured IP address
+    startup_order: int | None
+    startup_delay: int | None  # seconds until the node starts the next machine
 
     @property
     def disks(self) -> list[Volume]:
@@ -203,6 +206,7 @@ def parse_config(config: Row) -> GuestConfig:
         for option in sorted(config)
         if re.fullmatch(r"(net|ipconfig)\d+", option)  # ipconfig is for cloud-init
     ]
+    startup = _parse_properties(config.get("startup") or "")
     return GuestConfig(
         volumes,
         devices + lxc_mounts,
@@ -219,6 +223,9 @@ def parse_config(config: Row) -> GuestConfig:
         ],
         device_options=device_options,
         ostype=sanitize(config.get("ostype") or "", MAX_VALUE_CHARS),
+        has_only_static_addresses=_has_only_static_addresses(config),
+        startup_order=parse_int(startup.get("order", startup.get(""))),  # the key is optional
+        startup_delay=parse_int(startup.get("up")),
     )
 
 
@@ -254,6 +261,16 @@ def _parse_lxc_mounts(config: Row) -> list[Device]:
 def _parse_configured_addresses(interfaces: list[Properties]) -> list[str]:
     values = [text for row in interfaces for key, text in row.items() if key not in ("gw", "gw6")]
     return list(filter(None, [*map(parse_mac, values), *map(parse_ip, values)]))
+
+
+def _has_only_static_addresses(config: Row) -> bool:
+    """A container's address is in netN. A VM's is in ipconfigN, if it uses cloud-init."""
+    interfaces = [
+        _parse_properties(config.get(f"ipconfig{match[2]}", value))
+        for option, value in config.items()
+        if (match := re.fullmatch(r"(net|ipconfig)(\d+)", option))
+    ]
+    return bool(interfaces) and all(parse_ip(row.get("ip", row.get("ip6"))) for row in interfaces)
 
 
 def _format_network(interface: Properties) -> str:

@@ -17,7 +17,12 @@ from .served_storages import ServedStorage, fetch_dependent_storages
 from .shared_space import build_root_disk
 from .storage_status import fetch_storage_statuses
 from .storages import has_run_out, list_node_storages
-from .thin_pools import fetch_storages_on_thin_pool, fetch_thin_pools, fetch_untraced_thin_storages
+from .thin_pools import (
+    THIN_POOLS,
+    fetch_storages_on_thin_pool,
+    fetch_thin_pools,
+    fetch_untraced_thin_storages,
+)
 from .votes import COROSYNC_NODES, QDEVICE
 
 
@@ -54,6 +59,8 @@ class RebootOutcome(Enum):
     MAY_LACK_STORAGE = auto()  # a storage that it needs may be hanging
     NEEDS_SERVING_GUEST = auto()  # a guest of the same node serves a storage that it needs
     HAS_EMPTY_MOUNT = auto()  # the storage of a bind mount is unavailable, but it may start
+    MOUNTS_SERVED_STORAGE = auto()  # a guest of the same node serves such a bind mount
+    HAS_UNREAD_POOL = auto()  # it has a disk on a thin pool whose state is unknown
     LOSES_POWER = auto()  # it is paused or frozen, so it cannot shut down
     RESTARTS = auto()
     GOES_DOWN = auto()  # whether it starts again is unknown
@@ -62,6 +69,7 @@ class RebootOutcome(Enum):
     STARTS_FROM_UNKNOWN = auto()  # its status is unknown, and it has `onboot`
 
 
+SERVED_STORAGE_OUTCOMES = (RebootOutcome.NEEDS_SERVING_GUEST, RebootOutcome.MOUNTS_SERVED_STORAGE)
 OUTCOME_BY_RUNNING_AND_ONBOOT = {  # None means that `onboot` is unknown
     (True, True): RebootOutcome.RESTARTS,
     (True, None): RebootOutcome.GOES_DOWN,
@@ -83,6 +91,7 @@ class _StorageTrouble(NamedTuple):
 
     missing: set[str]
     on_broken_pool: set[str]
+    on_unread_pool: set[str]
     hanging: set[str]
     served_by_guest: set[str]
     is_root_disk_full: bool
@@ -114,6 +123,9 @@ def fetch_reboot_predictions(
                 yield obstacle
         elif onboot and obstacle:
             yield obstacle
+            # The storage is healthy, so a machine that was stopped on purpose may well come up.
+            if machine.status == "stopped" and obstacle.outcome in SERVED_STORAGE_OUTCOMES:
+                yield Prediction(RebootOutcome.STARTS, machine)
         elif onboot and machine.status == "unknown":
             yield Prediction(RebootOutcome.STARTS_FROM_UNKNOWN, machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
@@ -138,8 +150,12 @@ def _fetch_obstacle(
         return Prediction(RebootOutcome.MAY_LACK_STORAGE, machine, names)
     if names := required & trouble.served_by_guest:
         return Prediction(RebootOutcome.NEEDS_SERVING_GUEST, machine, names)
-    if names := mounted & (missing | trouble.hanging | trouble.served_by_guest):
+    if names := mounted & (missing | trouble.hanging):
         return Prediction(RebootOutcome.HAS_EMPTY_MOUNT, machine, names)
+    if names := mounted & trouble.served_by_guest:
+        return Prediction(RebootOutcome.MOUNTS_SERVED_STORAGE, machine, names)
+    if machine.runs and (names := trouble.on_unread_pool.intersection(config.storages)):
+        return Prediction(RebootOutcome.HAS_UNREAD_POOL, machine, names)
     return None
 
 
@@ -158,6 +174,7 @@ def _fetch_storage_trouble(
     return _StorageTrouble(
         missing={name for name in needed if not is_usable.get(name, may_be_hidden)},
         on_broken_pool=_fetch_names_on_broken_thin_pools(reader, node, status.storages),
+        on_unread_pool=_fetch_names_on_unread_thin_pools(reader, node, status.storages),
         hanging={storage.storage for storage in candidates},
         served_by_guest={
             name for s in served for name in fetch_dependent_storages(reader, s.storage)
@@ -176,6 +193,14 @@ def _fetch_names_on_broken_thin_pools(
             broken += fetch_storages_on_thin_pool(reader, pool)
             broken += fetch_untraced_thin_storages(reader, node)
     return {name for _, name in broken}
+
+
+def _fetch_names_on_unread_thin_pools(
+    reader: ClusterReader, node: str, storages: list[Storage]
+) -> set[str]:
+    if reader.peek(THIN_POOLS, node, THIN_POOLS.timeout) is not None:
+        return set()
+    return {storage.storage for storage in storages if storage.type == "lvmthin"}
 
 
 def probe_ha_ignores_machines(reader: ClusterReader) -> bool:

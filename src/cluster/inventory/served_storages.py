@@ -1,8 +1,12 @@
-"""Find the guests that serve a storage, such as a NAS in a VM, and the machines that depend on it.
+"""Find the running guest or the node that serves a storage, and the machines that depend on it.
 
 Proxmox does not record this. A storage has only the address or host name of its server, which is
-compared with the guests' addresses or names. Host names are not resolved: this computer may get
-another address than the nodes do.
+compared with the addresses or names of guests and nodes.
+
+Known limits:
+
+- Host names are not resolved: this computer may get another address than the nodes do.
+- Only a node's address in /cluster/status is known, not one in a separate storage network.
 """
 
 import re
@@ -10,21 +14,23 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from ...models import Machine, ProxmoxError
-from ...text.names import format_names_or_ids
+from ...text.formatting import inflect
+from ...text.names import format_names_or_ids, format_storage_names
 from ...text.sanitize import quote
-from ...transport.api import build_timeout_error
 from ...transport.endpoints import CLUSTER_STATUS
 from ...transport.errors import is_timeout
+from ...transport.gaps import NO_RESPONSE, TIMEOUT_ADVICE
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig, is_configured_for
 from ...transport.values import parse_bool
 from .bind_mounts import fetch_needed_storages
 from .guest_agent import AddressResponses, fetch_machines_with_address, may_be_frozen
-from .guest_config import fetch_configs, parse_ip
+from .guest_config import fetch_config, fetch_configs, parse_ip
 
 # An iSCSI portal may have a port, as in nas:3260 and [2001:db8::10]:3260.
 HOST_AND_PORT = re.compile(r"(\[.+\]|[^:]+):\d+")
-GAP_LABEL = "whether a storage is served by"
+NO_ADDRESS = "guest IP addresses are unknown"
+MAY_BE_FROZEN = "addresses are not requested while a VM has a backup or snapshot lock"
 
 
 class ServedStorage(NamedTuple):
@@ -32,73 +38,128 @@ class ServedStorage(NamedTuple):
 
     guest: Machine
     storage: StorageConfig
-    host_name: str = ""  # of the server, if the match is by name instead of by address
+
+
+def fetch_storages_with_server(reader: ClusterReader) -> list[StorageConfig]:
+    """Return the enabled storages that have a server, sorted by name."""
+    storages = sorted(reader.fetch_list(STORAGE_CONFIGS), key=lambda row: row["storage"])
+    return [row for row in storages if parse_server(row) and not parse_bool(row.get("disable"))]
 
 
 def fetch_served_storages(
-    reader: ClusterReader, machines: list[Machine], may_ask_guests: bool = True
+    reader: ClusterReader,
+    machines: list[Machine],
+    may_ask_guests: bool = True,
+    reports_missing_agents: bool = True,
 ) -> list[ServedStorage]:
     """Return the enabled storages that the running machines among `machines` serve.
 
     A silent guest agent occupies a pvedaemon worker and the node's request queue for 3 s. Call this
     after the call's other requests, and without `may_ask_guests` if the node may lack workers.
+
+    If a storage has no match, the guests with an unknown address are a gap. Without
+    `reports_missing_agents`, only those count that responded late or may be frozen.
     """
     guests = [machine for machine in machines if machine.runs]
     if not guests:
         return []
     served = []
-    for storage in sorted(reader.fetch_list(STORAGE_CONFIGS), key=lambda row: row["storage"]):
-        host = _parse_server(storage)
-        if not host or parse_bool(storage.get("disable")):
+    unmatched = []
+    responses: AddressResponses = {}
+    for storage in fetch_storages_with_server(reader):
+        address = parse_ip(parse_server(storage))
+        if not address:
+            served += match_by_name(storage, guests)
+        elif fetch_exporting_node(reader, storage):
             continue
-        if address := parse_ip(host):
-            owners = _fetch_owners(reader, guests, address, may_ask_guests)
-            served += [ServedStorage(guest, storage) for guest in owners]
+        elif not may_ask_guests:
+            reason = "guests are not asked for their addresses while a storage may be hanging"
+            reader.gaps.add("whether a storage is served by a guest", reason)
         else:
-            served += [ServedStorage(g, storage, host) for g in guests if _has_name(g, host)]
+            owners, responses = fetch_machines_with_address(reader, guests, address)
+            served += [ServedStorage(guest, storage) for guest in owners]
+            if not owners:
+                unmatched.append(storage["storage"])
+    if unmatched:
+        _record_unknown_addresses(reader, unmatched, guests, responses, reports_missing_agents)
     return served
 
 
-def _parse_server(storage: StorageConfig) -> str:
+def fetch_exported_storages(reader: ClusterReader, node: str) -> list[StorageConfig]:
+    """Return the storages that a node itself serves to other nodes."""
+    return [
+        storage
+        for storage in fetch_storages_with_server(reader)
+        if any(is_configured_for(storage, other) for other in reader.nodes.keys() - {node})
+        if fetch_exporting_node(reader, storage) == node
+    ]
+
+
+def fetch_exporting_node(reader: ClusterReader, storage: StorageConfig) -> str:
+    """Return the node that is a storage's server, as it often is for a Backup Server, or ""."""
+    host = parse_server(storage)
+    if address := parse_ip(host):
+        rows = reader.peek(CLUSTER_STATUS) or []
+        return next((row["name"] for row in rows if parse_ip(row.get("ip")) == address), "")
+    return next((node for node in reader.nodes if _is_same_name(node, host)), "")
+
+
+def parse_server(storage: StorageConfig) -> str:
     """Return the address or host name of a storage's server, or "" if it has none."""
     server = str(storage.get("server") or storage.get("portal") or "")
     match = HOST_AND_PORT.fullmatch(server)
     return (match[1] if match else server).strip("[]")
 
 
-def _has_name(guest: Machine, host: str) -> bool:
-    """Compare a guest's name with a host name. Either may have a domain that the other lacks."""
-    name = (guest.name or "").lower()
+def parse_host_name(storage: StorageConfig) -> str:
+    """Return the host name of a storage's server, or "" if the storage has its address."""
+    host = parse_server(storage)
+    return "" if parse_ip(host) else host
+
+
+def match_by_name(storage: StorageConfig, guests: list[Machine]) -> list[ServedStorage]:
+    host = parse_server(storage)
+    return [ServedStorage(g, storage) for g in guests if _is_same_name(g.name or "", host)]
+
+
+def _is_same_name(name: str, host: str) -> bool:
+    """Compare a name with a host name. Either may have a domain that the other lacks."""
+    name = name.lower()
     host = host.lower()
     return name in (host, host.partition(".")[0]) or name.partition(".")[0] == host
 
 
-def _fetch_owners(
-    reader: ClusterReader, guests: list[Machine], address: str, may_ask_guests: bool
-) -> list[Machine]:
-    # A Backup Server is often installed on a node itself.
-    if any(parse_ip(row.get("ip")) == address for row in reader.peek(CLUSTER_STATUS) or []):
-        return []
-    if not may_ask_guests:
-        reason = "guests are not asked for their addresses while a storage may be hanging"
-        reader.gaps.add(f"{GAP_LABEL} a guest", reason)
-        return []
-    owners, responses = fetch_machines_with_address(reader, guests, address)
-    if not owners:
-        _record_unknown_addresses(reader, guests, responses)
-    return owners
-
-
 def _record_unknown_addresses(
-    reader: ClusterReader, guests: list[Machine], responses: AddressResponses
+    reader: ClusterReader,
+    storages: list[str],
+    guests: list[Machine],
+    responses: AddressResponses,
+    reports_missing_agents: bool,
 ) -> None:
-    """List the guests that responded late or were not asked. A missing agent is no such gap."""
-    late = [guest for guest in guests if _is_late(responses.get(guest.vm_id))]
-    if late:
-        reader.gaps.add(f"{GAP_LABEL} {format_names_or_ids(late)}", build_timeout_error())
-    if frozen := [guest for guest in guests if may_be_frozen(guest)]:
-        reason = "addresses are not requested while a VM has a backup or snapshot lock"
-        reader.gaps.add(f"{GAP_LABEL} {format_names_or_ids(frozen)}", reason)
+    """Record one gap with the `storages` and the guests that could be serving them."""
+    reasons = {}
+    for guest in guests:
+        response = responses.get(guest.vm_id)
+        if _is_late(response):
+            reasons[guest.vm_id] = NO_RESPONSE
+        elif may_be_frozen(guest):
+            reasons[guest.vm_id] = MAY_BE_FROZEN
+        elif reports_missing_agents and not _probe_addresses_known(reader, guest, response):
+            reasons[guest.vm_id] = NO_ADDRESS
+    if names := format_names_or_ids([guest for guest in guests if guest.vm_id in reasons]):
+        verb = inflect(storages, "is", "are")
+        reader.gaps.add(
+            f"whether {format_storage_names(storages)} {verb} served by {names}",
+            ", or ".join(sorted(set(reasons.values()))),
+            advice=TIMEOUT_ADVICE if NO_RESPONSE in reasons.values() else "",
+        )
+
+
+def _probe_addresses_known(reader: ClusterReader, guest: Machine, response: object) -> bool:
+    if isinstance(response, tuple):  # a node reads its containers' addresses itself
+        return bool(response) or guest.type == "lxc"
+    config = fetch_config(reader, guest) if guest.live else None
+    return bool(config and config.has_only_static_addresses)
 
 
 def _is_late(response: object) -> bool:
@@ -109,25 +170,25 @@ def _is_late(response: object) -> bool:
 
 
 def fetch_running_users(
-    reader: ClusterReader, served: ServedStorage, machines: list[Machine]
+    reader: ClusterReader, storage: StorageConfig, machines: list[Machine]
 ) -> list[Machine]:
-    """Return the other running machines that have a disk, an ISO or a bind mount on a storage.
+    """Return the running machines that have a disk, an ISO or a bind mount on a storage.
 
     A machine need not be `live`: the list for one node has the others from /cluster/resources.
     """
     candidates = [
         machine
         for machine in machines
-        if machine.vm_id != served.guest.vm_id and machine.status != "stopped"
-        if machine.node in reader.online and is_configured_for(served.storage, machine.node)
+        if machine.status != "stopped"
+        if machine.node in reader.online and is_configured_for(storage, machine.node)
     ]
     configs = fetch_configs(reader, [machine for machine in candidates if machine.runs])
-    names = fetch_dependent_storages(reader, served.storage)
+    names = fetch_dependent_storages(reader, storage)
     users = []
     for machine in candidates:
         config = configs.get(machine.vm_id)
         if not config:
-            subject = f"other users of storage {quote(served.storage['storage'])}"
+            subject = f"other users of storage {quote(storage['storage'])}"
             reason = "a machine's status or configuration could not be read"
             reader.gaps.add(subject, reason, machine.node)
         elif names & fetch_needed_storages(reader, machine.node, config):

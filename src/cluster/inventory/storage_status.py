@@ -38,6 +38,7 @@ class StorageStatus(NamedTuple):
         obstacle: Why they are unread.
         withheld: The gate's error, if the list was not sent.
         is_slow_but_healthy: The list is pending, but took this long with healthy storages too.
+        is_withheld_for_lvm: The list touches no suspect, but a disk may be blocking LVM.
     """
 
     node: str
@@ -46,6 +47,7 @@ class StorageStatus(NamedTuple):
     obstacle: Obstacle | None = None
     withheld: WithheldError | None = None
     is_slow_but_healthy: bool = False
+    is_withheld_for_lvm: bool = False
 
     @property
     def inactive(self) -> list[Storage]:
@@ -131,7 +133,10 @@ def _fetch_unread_status(
         error if isinstance(error, WithheldError) else reader.api.gate.find_reason_for_wait(path)
     )
     paths = [path, *(withheld.blocking_paths if withheld else ())]
-    is_stalled = bool(reader.pvestatd.fetch_suspects(node))
+    suspects = {row["storage"] for row in reader.pvestatd.fetch_suspects(node)}
+    is_stalled = bool(suspects)
+    touched = {s.storage for s in status.storages if is_touched_by(path, s.content)}
+    would_hang = withheld is not None and withheld.obstacle is Obstacle.STALLED_PVESTATD
 
     def may_hang(storage: Storage) -> bool:
         if is_stalled or (storage in omitted and storage.shared):  # it may be on the same server
@@ -150,6 +155,7 @@ def _fetch_unread_status(
         obstacle=obstacle,
         withheld=withheld,
         is_slow_but_healthy=is_pending and _probe_slow_but_healthy(reader, node, paths[-1]),
+        is_withheld_for_lvm=would_hang and touched.isdisjoint(suspects),
     )
 
 

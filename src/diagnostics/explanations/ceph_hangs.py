@@ -13,10 +13,10 @@ from ...cluster.inventory.ceph import (
 )
 from ...cluster.inventory.ceph_storages import fetch_ceph_pools_by_storage
 from ...text.formatting import join_present
+from ...text.names import format_storage_names
 from ...text.times import MINUTE
 from ...transport.reader import ClusterReader
 from ...transport.values import Row
-from .storages import format_storage_names
 
 # Placement groups pass through these states for seconds whenever an OSD or a manager restarts, or
 # the autoscaler shrinks a pool.

@@ -1,39 +1,88 @@
-"""Say which storages a guest serves, and what else stops working while the guest is down."""
+"""Say which storages a guest or a node serves, and what else stops working while it is down."""
 
-from ...cluster.inventory.served_storages import ServedStorage, fetch_running_users
+from ...cluster.inventory.served_storages import (
+    ServedStorage,
+    fetch_exported_storages,
+    fetch_running_users,
+    parse_host_name,
+)
 from ...models import Machine
-from ...text.formatting import group_by
-from ...text.names import format_names_or_ids
+from ...text.formatting import group_by, inflect, join_truncated
+from ...text.names import format_names_or_ids, format_storage_names, join_machine_labels
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import StorageConfig
 
 
 def explain_served_storages(
-    reader: ClusterReader, storages: list[ServedStorage], all_machines: list[Machine]
+    reader: ClusterReader, served: list[ServedStorage], all_machines: list[Machine]
 ) -> list[str]:
-    """Return one line for each storage, with its guest and its running users."""
-    return [
-        f"{_describe_match(served)} {_explain_outage(reader, served, all_machines)}"
-        for served in storages
-    ]
+    """Return one line for each guest, with its storages and their running users."""
+    lines = []
+    for group in group_by(served, lambda match: match.guest.vm_id).values():
+        guest = group[0].guest
+        storages = [match.storage for match in group]
+        others = [machine for machine in all_machines if machine.vm_id != guest.vm_id]
+        subject = guest.label if guest.runs else f"{guest.label} is stopped. When running, it"
+        lines.append(
+            f"{subject} serves {_describe_storages(storages)}. "
+            f"While {guest.short} is down, {_explain_outage(reader, storages, others)}."
+        )
+    return lines
 
 
-def _describe_match(served: ServedStorage) -> str:
-    text = f"{served.guest.label} serves storage {quote(served.storage['storage'])}"
-    if served.host_name:
-        text += f" (matched by name with the storage's server {quote(sanitize(served.host_name))})"
-    return f"{text}."
+def explain_exported_storages(
+    reader: ClusterReader, node: str, machines: list[Machine]
+) -> list[str]:
+    """Name the storages that a node serves to other nodes, and their users among `machines`."""
+    storages = fetch_exported_storages(reader, node)
+    if not storages:
+        return []
+    outage = _explain_outage(reader, storages, machines)
+    return [f"Node {node} serves {_describe_storages(storages)}. While {node} is down, {outage}."]
 
 
-def _explain_outage(reader: ClusterReader, served: ServedStorage, machines: list[Machine]) -> str:
-    condition = f"While {served.guest.short} is down"
-    if served.storage.get("type") == "pbs":
-        return f"{condition}, backups to this storage fail."
-    users = fetch_running_users(reader, served, machines)
-    if not users:
-        return f"{condition}, this storage is unavailable."
-    users_by_node = group_by(users, lambda machine: machine.node)
-    names = "; ".join(
-        f"{format_names_or_ids(group)} on {node}" for node, group in sorted(users_by_node.items())
+def describe_stopped_servers(matches: list[ServedStorage]) -> str:
+    """Name the stopped guests that match one inactive storage, or return "" if none does."""
+    if not matches:
+        return ""
+    guests = join_machine_labels([match.guest for match in matches])
+    evidence = "name" if parse_host_name(matches[0].storage) else "address"
+    step = inflect(matches, "Start it if it is", "Start only the one that is")
+    return (
+        f"{guests} {inflect(matches, 'is stopped, and has', 'are stopped, and have')} the "
+        f"{evidence} of the storage's server. {step} the current server."
     )
-    return f"{condition}, the running machines that use this storage can hang: {names}."
+
+
+def _describe_storages(storages: list[StorageConfig]) -> str:
+    text = format_storage_names(storage["storage"] for storage in storages)
+    host_names = sorted(set(filter(None, map(parse_host_name, storages))))
+    if hosts := join_truncated(quote(sanitize(name)) for name in host_names):
+        owner = inflect(storages, "storage's", "storages'")
+        text += f" (matched by name with the {owner} server {hosts})"
+    return text
+
+
+def _explain_outage(
+    reader: ClusterReader, storages: list[StorageConfig], machines: list[Machine]
+) -> str:
+    def refer_to(part: list[StorageConfig]) -> str:
+        if part == storages:
+            return inflect(part, "this storage", "these storages")
+        return format_storage_names(storage["storage"] for storage in part)
+
+    datastores = [storage for storage in storages if storage.get("type") == "pbs"]
+    shares = [storage for storage in storages if storage not in datastores]
+    effects = [f"backups to {refer_to(datastores)} fail"] if datastores else []
+    users = {m.vm_id for share in shares for m in fetch_running_users(reader, share, machines)}
+    if names := _format_by_node([machine for machine in machines if machine.vm_id in users]):
+        effects.append(f"the running machines that use {refer_to(shares)} can hang: {names}")
+    elif shares:
+        effects.append(f"{refer_to(shares)} {inflect(shares, 'is', 'are')} unavailable")
+    return ", and ".join(effects)
+
+
+def _format_by_node(machines: list[Machine]) -> str:
+    groups = sorted(group_by(machines, lambda machine: machine.node).items())
+    return "; ".join(f"{format_names_or_ids(group)} on {node}" for node, group in groups)

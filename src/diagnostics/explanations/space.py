@@ -9,7 +9,7 @@ from ...cluster.inventory.ceph_storages import CEPH_TYPES
 from ...cluster.inventory.storages import has_run_out, holds_guest_disks
 from ...models import Storage
 from ...text.formatting import inflect
-from .storages import format_storage_names
+from ...text.names import format_storage_names
 
 
 class Effect(NamedTuple):

@@ -12,10 +12,10 @@ from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import fetch_machine_tasks, find_last_failed_start
 from ...models import KINDS, Machine
 from ...text.formatting import format_bytes, format_percent, join_present, join_truncated
+from ...text.names import format_storage_names
 from ...text.sanitize import quote
 from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
-from .storages import format_storage_names
 
 StorageStates = dict[tuple[str, str], bool | None]  # whether each is active, by node and name
 

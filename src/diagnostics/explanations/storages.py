@@ -1,6 +1,6 @@
 """Descriptions of problems with the storages that machines use."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 from ...cluster.inventory.bind_mounts import fetch_needed_storages
 from ...cluster.inventory.guest_config import GuestConfig, fetch_config
@@ -14,11 +14,9 @@ from ...models import Machine, Storage
 from ...text.formatting import (
     format_command_advice,
     format_percent,
-    inflect,
-    join_truncated,
     pluralize,
 )
-from ...text.sanitize import quote
+from ...text.names import format_storage_names
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
 
@@ -28,12 +26,6 @@ USAGE_TREND_TEXTS = {
     "irregular": "usage grew too irregularly for a forecast",
     "unknown": "usage trend is unknown",
 }
-
-
-def format_storage_names(names: Iterable[str]) -> str:
-    """Name storages, or return "" if there are none. Example: storages "fast", "tank"."""
-    quoted = sorted(set(map(quote, names)))
-    return f"{inflect(quoted, 'storage', 'storages')} {join_truncated(quoted)}" if quoted else ""
 
 
 def advise_on_dead_mount(nodes: Sequence[str]) -> str:

@@ -27,12 +27,12 @@ from ...cluster.inventory.storages import (
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine, Node, ProxmoxError
 from ...text.formatting import format_repeat_count
+from ...text.names import format_storage_names
 from ...text.times import TimeFormatter
 from ...transport.endpoint import Endpoint
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import parse_pool_from_path
-from ..explanations.storages import format_storage_names
 
 MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
 NodeStorages = Collection[tuple[str, str]]  # the names of a node and of a storage on that node

@@ -43,7 +43,7 @@ from ...text.formatting import (
     join_truncated,
     pluralize,
 )
-from ...text.names import format_names_or_count
+from ...text.names import format_names_or_count, format_storage_names
 from ...text.sanitize import quote, sanitize
 from ...transport.api import wait_for_all, wait_for_result
 from ...transport.cache import Ttl
@@ -51,7 +51,6 @@ from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_number, parse_rows
-from ..explanations.storages import format_storage_names
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait, identify_pool
 
 # A question about a machine does not wait for sleeping disks.

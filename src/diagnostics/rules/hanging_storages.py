@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from ...cluster.inventory.nodes import probe_unresponsive
 from ...cluster.inventory.storage_status import StorageStatus
 from ...cluster.inventory.storages import NODE_STORAGE, list_node_storages
+from ...cluster.inventory.thin_pools import THIN_POOLS
+from ...models import Storage
 from ...text.formatting import (
     format_command_advice,
     inflect,
@@ -14,6 +16,7 @@ from ...text.formatting import (
     join_truncated,
     pluralize,
 )
+from ...text.names import format_storage_names
 from ...text.sanitize import quote, sanitize
 from ...text.times import MINUTE
 from ...transport.endpoints import NODE_STATUS
@@ -27,7 +30,7 @@ from ...transport.storage_config import (
     is_configured_for,
 )
 from ...transport.values import parse_bool
-from ..explanations.storages import advise_on_dead_mount, format_storage_names
+from ..explanations.storages import advise_on_dead_mount
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 
 SYMPTOMS = {
@@ -42,11 +45,13 @@ SYMPTOMS = {
 }
 MAY_BE_BUSY = "Or the node may only be busy: check again in a minute."
 MAY_BE_CONNECTION = "Or the connection to Proxmox may have failed: check again in a minute."
+# Disabling the storage of a dead disk does not help: pvestatd hangs in vgs again.
+RESTORE_STEP = "If a storage is dead, first bring it back."
+DISABLE_STEP = "If it is a network mount, you can disable its storage instead."
 # Disabling a storage frees neither a pvestatd nor a pvedaemon worker that already hangs on it.
-RECOVERY_STEPS = (
-    "If a storage is dead, first bring it back or disable it. Then run systemctl restart pvestatd "
-    "if its report stays overdue. Finally, to replace any stuck API workers, run systemctl reload "
-    "pvedaemon."
+RESTART_STEPS = (
+    "Then run systemctl restart pvestatd if its report stays overdue. Finally, to replace any "
+    "stuck API workers, run systemctl reload pvedaemon."
 )
 OLD_FIGURES = "Storage figures are old or missing."
 WITHHELD = (
@@ -106,9 +111,13 @@ def _build_finding(
 
 
 def _list_concerned_storages(statuses: list[StorageStatus]) -> list[tuple[str, str]]:
-    concerned = [storage for status in statuses for storage in status.shares or status.unread]
-    mounts = [storage for status in statuses for storage in status.mounts]
-    return list_node_storages(concerned + mounts)
+    concerned: list[Storage] = []
+    for status in statuses:
+        if status.shares or status.is_withheld_for_lvm:
+            concerned += status.shares + status.mounts
+        else:
+            concerned += status.unread
+    return list_node_storages(concerned)
 
 
 def _probe_needs_finding(reader: ClusterReader, status: StorageStatus) -> bool:
@@ -140,7 +149,12 @@ def _explain_next_step(
     if can_wait and all(_probe_may_be_slow(context.reader, status) for status in statuses):
         return "Call list_storage, which waits longer."
     advice = advise_on_dead_mount([status.node for status in statuses])
-    return f"{advice} {RECOVERY_STEPS}" if obstacle is Obstacle.STALLED_PVESTATD else advice
+    if obstacle is not Obstacle.STALLED_PVESTATD:
+        return advice
+    has_mount = any(status.shares or status.mounts for status in statuses)
+    return join_present(
+        advice, RESTORE_STEP, has_mount and DISABLE_STEP, RESTART_STEPS, separator=" "
+    )
 
 
 def _probe_may_be_slow(reader: ClusterReader, status: StorageStatus) -> bool:
@@ -158,15 +172,23 @@ def _explain_candidates(
     directories = sorted({s.storage for s in storages if s.type in DIRECTORY_TYPES})
     shares = format_storage_names(s.storage for s in storages if s.storage not in directories)
     labels = join_truncated(_explain_directory(reader, name) for name in directories)
-    has_lvm = any(storage.type in LVM_TYPES for status in statuses for storage in status.unread)
+    may_be_lvm = any(_probe_lvm_may_hang(reader, status) for status in statuses)
     candidates = join_present(
         labels and f"directory {inflect(directories, 'storage', 'storages')} {labels}",
         shares and f"network {shares}",
         obstacle is Obstacle.STALLED_PVESTATD and _explain_disabled_mounts(reader, statuses),
-        has_lvm and "a disk that blocks LVM",
+        may_be_lvm and "a disk that blocks LVM",
         separator="; ",
     )
     return f"Likely candidates: {candidates}." if candidates else ""
+
+
+def _probe_lvm_may_hang(reader: ClusterReader, status: StorageStatus) -> bool:
+    """Whether an LVM storage is unread, and no scan of LVM has been answered during this call."""
+    if not any(storage.type in LVM_TYPES for storage in status.unread):
+        return False
+    is_cached = reader.get_cache_age(THIN_POOLS, status.node) is not None
+    return is_cached or reader.peek(THIN_POOLS, status.node, THIN_POOLS.timeout) is None
 
 
 def _explain_disabled_mounts(reader: ClusterReader, statuses: list[StorageStatus]) -> str:

@@ -6,6 +6,7 @@ from ...cluster.history.lifetimes import START_TYPES
 from ...cluster.inventory.bind_mounts import TYPES_WITH_PATH, fetch_mounted_storages
 from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
 from ...cluster.inventory.machines import fetch_machines
+from ...cluster.inventory.stopped_servers import fetch_stopped_servers
 from ...cluster.inventory.storage_status import probe_may_have_dead_mount
 from ...cluster.inventory.storages import (
     NODE_STORAGE,
@@ -24,11 +25,12 @@ from ...text.formatting import (
     join_present,
     join_truncated,
 )
-from ...text.names import format_names_or_count
+from ...text.names import format_names_or_count, format_storage_names
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
-from ..explanations.storages import advise_on_dead_mount, format_storage_names
+from ..explanations.served_storages import describe_stopped_servers
+from ..explanations.storages import advise_on_dead_mount
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 
 FINGERPRINT_ADVICE = (
@@ -41,13 +43,29 @@ THIN_POOL_ADVICE = "If the thin pool has failed its check, repair it as lvmthin(
 def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     statuses = context.fetch_storage_statuses()
     inactive = [storage for status in statuses for storage in status.inactive]
+    if not inactive:
+        return
+    machines = _fetch_current_machines(context, inactive)
+    # The search for the servers comes second, so that its requests do not delay this check.
+    yield from _check_machines_on_inactive_storages(context, inactive, machines)
+    servers = fetch_stopped_servers(context.reader, statuses, machines, machines)
     for name, group in sorted(group_by(inactive, lambda storage: storage.storage).items()):
         nodes = sorted(storage.nodes[0] for storage in group)
-        reason = _explain_inactive_storage(context, group[0], nodes)
-        text = f"Storage {quote(name)} ({group[0].type}) is inactive on {join_truncated(nodes)}."
-        yield Finding(Severity.WARNING, f"{text} {reason}", storages=list_node_storages(group))
-    if inactive:
-        yield from _check_machines_on_inactive_storages(context, inactive)
+        text = join_present(
+            f"Storage {quote(name)} ({group[0].type}) is inactive on {join_truncated(nodes)}.",
+            describe_stopped_servers([s for s in servers if s.storage["storage"] == name]),
+            _explain_inactive_storage(context, group[0], nodes),
+            separator=" ",
+        )
+        yield Finding(Severity.WARNING, text, storages=list_node_storages(group))
+
+
+def _fetch_current_machines(context: RuleContext, inactive: list[Storage]) -> list[Machine]:
+    """Return all machines. list_storage has no live status, and a lost storage delays pvestatd."""
+    if not context.is_storage_list:
+        return context.fetch_all_machines()
+    nodes = {s.nodes[0] for s in inactive if holds_guest_disks(s) or s.type in TYPES_WITH_PATH}
+    return fetch_machines(context.reader, nodes)
 
 
 def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
@@ -155,12 +173,14 @@ def _probe_used_by_start(context: RuleContext, storage: str, tasks: list[Task]) 
 
 
 def _check_machines_on_inactive_storages(
-    context: RuleContext, inactive: list[Storage]
+    context: RuleContext, inactive: list[Storage], all_machines: list[Machine]
 ) -> Iterator[Finding]:
     """Report the running machines with a disk or a bind mount on an inactive storage."""
     reader = context.reader
     lost = set(list_node_storages(inactive))
-    running = _fetch_machines_at_risk(context, inactive)
+    running = _select_machines_at_risk(
+        [m for m in all_machines if context.covers(m.vm_id)], inactive
+    )
     disks = []
     mounts = []
     for machine, config in fetch_machines_with_configs(reader, running):
@@ -178,13 +198,10 @@ def _check_machines_on_inactive_storages(
             yield Finding(Severity.CRITICAL, text, storages=lost)
 
 
-def _fetch_machines_at_risk(context: RuleContext, inactive: list[Storage]) -> list[Machine]:
+def _select_machines_at_risk(machines: list[Machine], inactive: list[Storage]) -> list[Machine]:
     """Return the running machines that could use an inactive storage of their node."""
     with_disks = {storage.nodes[0] for storage in inactive if holds_guest_disks(storage)}
     with_paths = {storage.nodes[0] for storage in inactive if storage.type in TYPES_WITH_PATH}
-    machines = context.fetch_machines()
-    if context.is_storage_list:  # it has no live status, and a lost storage holds up pvestatd
-        machines = fetch_machines(context.reader, with_disks | with_paths)
     return [
         machine
         for machine in machines

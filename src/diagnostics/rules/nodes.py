@@ -124,11 +124,13 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
         return NodeOutage(Severity.WARNING, problem, error.advice)
     if is_down:
         command = "systemctl status pveproxy pvedaemon"
+        # Stuck workers cause a timeout. 595 means that no connection was made.
+        reload = "" if error and error.status == 595 else RELOAD_ADVICE
         if node.online_in_cluster:
             problem = "online in the cluster, but not responding to API requests"
-            return NodeOutage(Severity.CRITICAL, problem, RELOAD_ADVICE, command, is_member=True)
+            return NodeOutage(Severity.CRITICAL, problem, reload, command, is_member=True)
         problem = "not responding to some or all requests"
-        advice = RELOAD_ADVICE if node.status == "online" else ""
+        advice = reload if node.status == "online" else ""
         return NodeOutage(Severity.CRITICAL, problem, advice, command)
     is_silent = reader.nodes[node.node].get("status") == "unknown"
     if is_silent and not reader.pvestatd.probe_starting(node.node):

@@ -50,16 +50,13 @@ from ...text.formatting import (
     format_percent,
     join_truncated,
 )
+from ...text.names import format_storage_names
 from ...text.sanitize import quote
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
 from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
-from ..explanations.storages import (
-    format_days_left,
-    format_storage_names,
-    format_usage_trend,
-)
+from ..explanations.storages import format_days_left, format_usage_trend
 from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
 
 TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "esxi")  # they only pass on LUNs or guests

@@ -10,9 +10,9 @@ from ...cluster.inventory.thin_pools import (
     fetch_untraced_thin_storages,
 )
 from ...text.formatting import format_percent
+from ...text.names import format_storage_names
 from ...text.sanitize import quote
 from ..explanations.space import READ_ONLY_CONTAINER_ADVICE
-from ..explanations.storages import format_storage_names
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 

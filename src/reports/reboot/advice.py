@@ -11,7 +11,10 @@ from ...cluster.inventory.reboot_impact import (
 from ...cluster.inventory.replication import fetch_unreplicated_disks
 from ...cluster.inventory.served_storages import ServedStorage, fetch_served_storages
 from ...cluster.inventory.storages import NODE_STORAGE
-from ...diagnostics.explanations.served_storages import explain_served_storages
+from ...diagnostics.explanations.served_storages import (
+    explain_exported_storages,
+    explain_served_storages,
+)
 from ...text.formatting import MAX_NAMES, group_by, join_truncated
 from ...text.names import format_names_or_ids
 from ...transport.errors import is_timeout
@@ -22,8 +25,9 @@ from .ceph import explain_ceph_safety
 from .migration import explain_migration
 from .quorum import explain_quorum
 from .situation import INACTIVE_HA_STATES, Reboot, fetch_reboot, fetch_shutdown_policy
+from .start_order import explain_start_order
 
-OUTCOME_TEMPLATES = {  # the most harmful first
+OUTCOME_TEMPLATES = {  # the most harmful first; `start_order` has those about served storages
     RebootOutcome.LOSES_POWER: (
         "Rebooting {node} forces off these paused or frozen VMs: {machines}."
     ),
@@ -40,13 +44,13 @@ OUTCOME_TEMPLATES = {  # the most harmful first
         "After the reboot, {machines} may not start because storage {storages} may be "
         "unavailable: its status could not be read."
     ),
-    RebootOutcome.NEEDS_SERVING_GUEST: (
-        "After the reboot, {machines} may not start unless the guest that serves storage "
-        "{storages} is up first."
-    ),
     RebootOutcome.HAS_EMPTY_MOUNT: (
         "After the reboot, {machines} may start with an empty bind mount if {node} cannot use "
         "storage {storages}."
+    ),
+    RebootOutcome.HAS_UNREAD_POOL: (
+        "Whether {node} can restart {machines} depends on thin pools that were not read (storage "
+        "{storages})."
     ),
     RebootOutcome.IS_LOCKED: "After the reboot, {machines} will stay stopped because of a lock.",
     RebootOutcome.STAYS_OFF: (
@@ -94,17 +98,19 @@ def fetch_reboot_impact_details(selection: Selection) -> Details:
 
 
 def fetch_reboot_outcome_details(selection: Selection) -> Details:
-    """Name the storages that go down with the node's guests, and say which machines start again."""
+    """Name the storages that go down with the node or its guests, and the machines that restart."""
     reader = selection.reader
     reboot = _fetch_selected_reboot(selection)
     record_missing_privileges(reader, "/storage")
+    still_running = [m for m in reboot.machines if m.node != reboot.node] + reboot.evacuated
+    exported = explain_exported_storages(reader, reboot.node, still_running)
     # A list with details has already asked the guests.
     may_ask_guests = selection.is_detailed or not is_timeout(
         reader.fetch(NODE_STORAGE, reboot.node)
     )
     served = fetch_served_storages(reader, reboot.running, may_ask_guests)
     return Details(
-        reboot_risks=explain_served_storages(reader, served, reboot.machines),
+        reboot_risks=exported + explain_served_storages(reader, served, reboot.machines),
         reboot_outcomes=_explain_outcomes(reboot, served),
     )
 
@@ -131,11 +137,11 @@ def _explain_outcomes(reboot: Reboot, served: list[ServedStorage]) -> list[str]:
     policy, _ = fetch_shutdown_policy(reboot.reader, node)
     migrating = reboot.evacuated if policy == "migrate" else []
     interrupted = [storage for storage in served if storage.guest not in migrating]
-    predictions = fetch_reboot_predictions(
-        reboot.reader, node, machines, reboot.configs, interrupted
+    predictions = list(
+        fetch_reboot_predictions(reboot.reader, node, machines, reboot.configs, interrupted)
     )
     groups = group_by(predictions, lambda prediction: prediction.outcome)
-    lines = []
+    lines = explain_start_order(reboot, interrupted, predictions)
     for outcome, template in OUTCOME_TEMPLATES.items():
         if group := groups.get(outcome):
             affected = format_names_or_ids([prediction.machine for prediction in group])

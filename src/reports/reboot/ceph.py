@@ -34,9 +34,9 @@ from ...cluster.inventory.ceph_storages import (
     probe_abandoned,
 )
 from ...cluster.inventory.crush import PLACEMENT_ENDPOINTS, fetch_pools_with_other_rules
-from ...diagnostics.explanations.storages import format_storage_names
 from ...models import ProxmoxError
 from ...text.formatting import inflect, join_present, join_truncated
+from ...text.names import format_storage_names
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from .situation import UNKNOWN_TASKS, Advice, Reboot

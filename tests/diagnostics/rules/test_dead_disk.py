@@ -8,10 +8,11 @@ from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.dead_mount import CALLS
 from tests.support.faults import delay_response
 from tests.support.faulty_host import start_faulty_host
-from tests.support.overrides import set_response
+from tests.support.overrides import set_response, set_storage
 from tests.support.periods import build_recorded_call, list_section, replay_state
 
 LVM_QUERIES = ("/disks/list", "/disks/lvm", "/disks/lvmthin")
+THIN_POOLS = "/nodes/pve/disks/lvmthin"
 RELOAD = "If both are running, API workers may be stuck: run systemctl reload pvedaemon."
 
 
@@ -85,7 +86,8 @@ def test_a_disk_is_a_candidate_on_a_node_with_lvm(monkeypatch, state, storage_ty
                     if row.get("plugintype") == "lvmthin":
                         row["plugintype"] = storage_type
 
-    text = replay_state(monkeypatch, f"dead-disk/{state}", 0, change_types).text
+    hanging = delay_response(THIN_POOLS, 60)  # the recorded response is from before the fault
+    text = replay_state(monkeypatch, f"dead-disk/{state}", 0, change_types, hanging).text
     assert 'network storage "nas"' in text
     assert ('"nas"; a disk that blocks LVM.' in text) is (storage_type == "lvmthin")
 
@@ -138,3 +140,92 @@ def test_a_lost_list_of_pools_is_no_timeout_of_the_node_in_later_calls(start_hos
     host.clock.sleep(100)
     assert "not responding" not in " ".join(client.get_overview().attention)
     assert len(host.requests_to("/nodes/pve/disks/zfs")) == 1
+
+
+@pytest.mark.parametrize("reason", ["No route to host", "status code 595"])
+def test_the_reload_is_not_advised_if_no_connection_was_made(ask, reason):
+    problem = ask(set_response("/nodes/pve3/status", None, 595, reason)).data["attention"][0]
+    assert "online in the cluster" in problem
+    assert RELOAD not in problem
+
+
+@pytest.mark.parametrize("is_cached", [True, False])
+def test_only_a_new_scan_clears_lvm(start_host, is_cached):
+    host, client = start_host()
+    if is_cached:
+        client.get_overview()
+        host.clock.sleep(20)
+    host.hang("mount")
+    problems = " ".join(client.get_overview().attention)
+    assert "may be hanging" in problems
+    assert ("blocks LVM" in problems) is is_cached
+
+
+def test_a_question_about_one_machine_on_a_grey_node_sends_no_storage_list(monkeypatch):
+    host = ChangingCluster(build_recorded_call("dead-disk/grey-one-machine").recorded)
+    host.start(monkeypatch)
+    new_client().get_all_machines(name="web")
+    assert not host.requests_to("/nodes/pve/storage")
+
+
+@pytest.mark.parametrize(
+    ("has_lvm", "state", "shared", "is_withheld"),
+    [
+        (True, "active", 1, True),
+        (True, "active", 0, True),
+        (True, "inactive", 1, False),
+        (False, "active", 1, False),
+    ],
+)
+def test_a_local_storage_on_a_grey_node_is_at_most_a_gap(
+    start_host, has_lvm, state, shared, is_withheld
+):
+    shares = (set_storage(name, shared=shared) for name in ("nas", "smb"))
+    host, client = start_host(*shares, has_lvm=has_lvm)
+    host.node_report = host.storage_report = -400
+    host.service_state = state
+    notes = " ".join(client.get_all_machines(name="100").notes)
+    assert bool(host.requests_to("/nodes/pve/storage")) is not is_withheld
+    assert ("storage status, thin pools: not requested" in notes) is is_withheld
+    assert "may be hanging" not in notes
+
+
+def test_a_machine_on_a_share_of_a_grey_node_gets_the_warning(start_host):
+    host, client = start_host()
+    host.node_report = host.storage_report = -400
+    assert "may be hanging" in " ".join(client.get_all_machines(name="102").notes)
+
+
+@pytest.mark.parametrize("has_mounts", [True, False])
+def test_disabling_is_offered_only_for_a_mount(start_host, has_mounts):
+    local = [set_storage(name, type="lvm", shared=0) for name in ("nas", "smb", "usb")]
+    host, client = start_host(*([] if has_mounts else local))
+    host.node_report = host.storage_report = -400
+    (problem,) = (line for line in client.get_overview().attention if "may be hanging" in line)
+    assert "first bring it back." in problem
+    assert ("If it is a network mount, you can disable" in problem) is has_mounts
+
+
+@pytest.mark.parametrize("age", [0, 100], ids=["read", "withheld"])
+def test_no_restart_is_promised_on_a_thin_pool_that_was_not_read(start_host, age):
+    host, client = start_host()
+    host.node_report = host.storage_report = -age
+    notes = " ".join(client.get_all_machines(node="pve").notes)
+    assert notes.count("depends on thin pools that were not read") == bool(age)
+    assert ("Rebooting pve restarts VM 100" in notes) is not bool(age)
+
+
+def test_pending_sectors_stay_known_while_the_disk_list_is_withheld(start_host):
+    smart = "/nodes/pve/disks/smart?disk=/dev/sda"
+    attributes = [{"name": "Current_Pending_Sector", "raw": "48"}]
+    host, client = start_host(set_response(smart, {"attributes": attributes}))
+    client.get_overview()
+    client.get_overview()
+    host.hang("mount")
+    host.clock.sleep(700)
+    assert "48 pending sectors" in " ".join(client.get_all_storage().notes)
+    assert "48 pending sectors" in " ".join(client.get_overview().attention)
+    assert len(host.requests_to("/nodes/pve/disks/list")) == 1
+    host.recover()
+    host.before[smart]["data"]["attributes"] = []
+    assert "pending sectors" not in " ".join(client.get_overview().attention)

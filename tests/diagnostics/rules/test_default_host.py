@@ -147,7 +147,7 @@ def test_a_storage_list_that_times_out_names_the_network_storages(list_problems,
     directories = "" if "name" in call else 'directory storage "usb" at "/mnt/usb"; '
     assert problem == (
         "WARNING: The storage list timed out on pve, so a storage may be hanging. Likely "
-        f'candidates: {directories}network storage "nas"; a disk that blocks LVM. '
+        f'candidates: {directories}network storage "nas". '
         "Storage figures are old or missing. Call list_storage, which waits longer."
     )
 

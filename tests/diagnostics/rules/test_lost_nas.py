@@ -19,14 +19,16 @@ def replay(monkeypatch):
 def test_the_directories_that_may_hang_are_named_with_their_paths(replay, position):
     problems = list_section(replay("fstab-nfs-gone", position), "Problems")
     doubt = "" if position else "Or the node may only be busy: check again in a minute. "
+    lvm = "; a disk that blocks LVM" if position else ""  # the first call has read the thin pools
     assert (
         "WARNING: The status report of pvestatd is overdue on pve, so a storage may be hanging. "
         f"{doubt}"
-        'Likely candidates: directory storages "synology" at "/mnt/synology", "usb" at "/mnt/usb"; '
-        "a disk that blocks LVM. "
+        'Likely candidates: directory storages "synology" at "/mnt/synology", "usb" at "/mnt/usb"'
+        f"{lvm}. "
         "Storage figures are old or missing until pvestatd reports again, because requesting them "
         "could block logins to Proxmox. Check the storage's server or disk. Run journalctl -k on "
-        "pve. If a storage is dead, first bring it back or disable it. Then run systemctl restart "
+        "pve. If a storage is dead, first bring it back. If it is a network mount, you can "
+        "disable its storage instead. Then run systemctl restart "
         "pvestatd if its report stays overdue. Finally, to replace any stuck API workers, run "
         "systemctl reload pvedaemon."
     ) in problems

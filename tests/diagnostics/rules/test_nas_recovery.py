@@ -32,7 +32,7 @@ def test_a_disabled_directory_is_a_candidate_and_the_restart_comes_second(replay
     (problem,) = list_section(replay("disabled", 1), "Problems")
     assert 'disabled storage "synology" at "/mnt/synology"' in problem
     assert problem.endswith(
-        "first bring it back or disable it. Then run systemctl restart pvestatd if its report "
+        "you can disable its storage instead. Then run systemctl restart pvestatd if its report "
         "stays overdue. Finally, to replace any stuck API workers, run systemctl reload pvedaemon."
     )
     elsewhere = set_row("/storage", "storage", "synology", nodes="pve2")

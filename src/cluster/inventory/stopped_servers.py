@@ -1,0 +1,70 @@
+"""Find the stopped guests that serve an inactive storage, by name or configured address.
+
+No guest agent is asked. A stopped guest may be an old copy of the server, so it is no match if the
+storage is active on any node, or if a running guest or a node matches too.
+"""
+
+from ...models import Machine
+from ...text.sanitize import quote
+from ...transport.reader import ClusterReader
+from ...transport.storage_config import StorageConfig
+from .guest_config import fetch_machines_with_configs, parse_ip
+from .served_storages import (
+    ServedStorage,
+    fetch_exporting_node,
+    fetch_storages_with_server,
+    match_by_name,
+    parse_server,
+)
+from .storage_status import StorageStatus
+from .storages import fetch_node_storages
+
+MAX_CONFIG_LOOKUPS = 30  # for the stopped guests, and after a match also for the running ones
+
+
+def fetch_stopped_servers(
+    reader: ClusterReader,
+    statuses: list[StorageStatus],
+    candidates: list[Machine],
+    all_machines: list[Machine],
+) -> list[ServedStorage]:
+    """Return the inactive storages whose server is a stopped machine among `candidates`."""
+    stopped = [m for m in candidates if m.status == "stopped" and not m.template]
+    inactive = _fetch_inactive_names(reader, statuses) if stopped else set()
+    if not inactive:
+        return []
+    running = [machine for machine in all_machines if machine.runs]
+    served = []
+    for storage in fetch_storages_with_server(reader):
+        if storage["storage"] not in inactive or fetch_exporting_node(reader, storage):
+            continue
+        matches = _fetch_matches(reader, storage, stopped, "stopped")
+        if matches and not _fetch_matches(reader, storage, running, "running"):
+            served += matches
+    return served
+
+
+def _fetch_inactive_names(reader: ClusterReader, statuses: list[StorageStatus]) -> set[str]:
+    """Name the storages that are inactive on a node, and not known to be active on another."""
+    inactive = {storage.storage for status in statuses for storage in status.inactive}
+    active = {s.storage for status in statuses for s in status.storages if s.active}
+    # /cluster/resources keeps a lost storage's figures for five minutes. They show that it works on
+    # one node only once they have expired for another.
+    reported = fetch_node_storages(reader, [])
+    expired = {storage.storage for storage in reported if storage.active is False}
+    active |= expired.intersection(storage.storage for storage in reported if storage.total)
+    return inactive - active
+
+
+def _fetch_matches(
+    reader: ClusterReader, storage: StorageConfig, guests: list[Machine], status: str
+) -> list[ServedStorage]:
+    address = parse_ip(parse_server(storage))
+    if not address:
+        return match_by_name(storage, guests)
+    configs = fetch_machines_with_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
+    owners = [guest for guest, config in configs if address in config.addresses]
+    if not owners and len(guests) > MAX_CONFIG_LOOKUPS:
+        subject = f"whether storage {quote(storage['storage'])} is served by a {status} guest"
+        reader.gaps.add(subject, f"only {MAX_CONFIG_LOOKUPS} of {len(guests)} are checked")
+    return [ServedStorage(guest, storage) for guest in owners]
