@@ -15,7 +15,8 @@ Known limits:
   If the node's status takes over 3 s, they are withheld only once the report has expired.
 - Until the report has expired, a storage list that touches no suspect is still sent, so that local
   storages are read while a NAS is lost or the node is overloaded. If a disk blocks LVM instead,
-  that list costs each new process a worker. After that, a node with LVM gets no storage list.
+  that list costs each new process a worker. After that, a node with LVM gets no storage list, so a
+  lost NAS also hides that a local storage is full or inactive.
 """
 
 import re

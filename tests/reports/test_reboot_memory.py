@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.events import add_task_at
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
 
@@ -48,7 +49,13 @@ def test_the_free_memory_of_all_targets_is_added_up(advise):
     assert "only 60.0 GiB free in total" in risk
 
 
+def test_a_machine_that_is_being_backed_up_moves_afterwards(advise):
+    backup = set_machine("qemu/100", lock="backup"), add_task_at(0, "vzdump", 100, status=None)
+    assert "would migrate use 108.0 GiB" in " ".join(advise(*backup))
+
+
 NO_KNOWN_LACK = {
+    "one has a stale lock": [set_machine("qemu/100", lock="backup")],
     "enough is free": [set_free_memory("pve2", 108)],
     "HA does not migrate": [set_response("/cluster/options", {})],
     "one is not under HA": [set_machine("qemu/100", hastate=None)],

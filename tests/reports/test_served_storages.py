@@ -437,7 +437,7 @@ STOPPED_NAS = (
 @pytest.mark.parametrize(("server", "evidence"), [(ADDRESS, "address"), ("web.lan", "name")])
 def test_a_stopped_guest_explains_its_inactive_storage(ask, list_machines, server, evidence):
     overrides = *STOPPED_NAS, set_media(server=server)
-    assert 'When running, it serves storage "media"' in list_machines(*overrides, name="100").text
+    assert 'replaced it, it serves storage "media"' in list_machines(*overrides, name="100").text
     cause = f"inactive on pve1. VM 100 (web) on pve1 is stopped, and has the {evidence} of"
     for tool in ("list_infrastructure", "list_storage"):
         assert cause in ask(*HOME_LAB, *overrides, tool=tool).text
@@ -519,3 +519,28 @@ def test_a_stopped_user_keeps_the_warning_that_the_node_starts_it(list_machines,
     advice = list_section(list_machines(set_media_status(active=1), config, node="pve1"), "If pve1")
     (warning,) = (line for line in advice if line.startswith("At boot, pve1 tries to start"))
     assert ("VM 105" in warning) is bool(onboot)
+
+
+def test_a_stopped_guest_may_serve_only_other_nodes(list_machines):
+    row = {"type": "storage", "storage": "media", "node": "pve2", "status": "unknown"}
+    stopped = set_machine("qemu/100", status="stopped")
+    storage = set_media(server="web", nodes="pve2"), set_resource("storage/pve2/media", **row)
+    assert 'it serves storage "media"' in list_machines(stopped, *storage, name="100").text
+
+
+def test_guests_with_different_reasons_share_one_gap(list_machines):
+    answer = list_machines(delay_response(AGENT, 20), silence_guest_agent(112), node="pve1")
+    gap, advice = list_section(answer, "Not checked")
+    assert gap.endswith("VM 100 (web), VM 112 (agentok): guest IP addresses are unknown")
+    assert advice.startswith("Try again")
+
+
+def test_a_line_with_both_kinds_of_match_says_which_is_by_name(list_machines):
+    isos = set_row("/storage", "storage", "isos", type="nfs", server="web")
+    assert '"isos", "media" ("isos" matched by name' in list_machines(isos, name="100").text
+
+
+def test_a_forced_stop_is_named_before_the_start_order(list_machines):
+    user = set_media_status(active=1), set_config(112, scsi0=DISK)
+    text = list_machines(*user, set_machine("qemu/103", status="paused"), node="pve1").text
+    assert text.index("forces off") < text.index("may not start unless")

@@ -115,6 +115,7 @@ def probe_left_off_by_node(history: TaskHistory, stop: Stop) -> bool:
 
     A crash leaves no stop task, and neither does a guest that shut itself down before the crash.
     So a crash does not count for a machine whose previous run also ended without a task.
+    Any other guest that shut itself down before the crash does count: only RRD data would clear it.
     """
     if stop.was_intended:
         return False

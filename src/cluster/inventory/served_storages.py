@@ -5,7 +5,8 @@ compared with the addresses or names of guests and nodes.
 
 Known limits:
 
-- Host names are not resolved: this computer may get another address than the nodes do.
+- Host names are not resolved: this computer may get another address than the nodes do. A host name
+  without a match is no gap, because no guest's address would settle it.
 - Only a node's address in /cluster/status is known, not one in a separate storage network.
 """
 
@@ -147,10 +148,11 @@ def _record_unknown_addresses(
         elif reports_missing_agents and not _probe_addresses_known(reader, guest, response):
             reasons[guest.vm_id] = NO_ADDRESS
     if names := format_names_or_ids([guest for guest in guests if guest.vm_id in reasons]):
+        reason, *other_reasons = set(reasons.values())
         verb = inflect(storages, "is", "are")
         reader.gaps.add(
             f"whether {format_storage_names(storages)} {verb} served by {names}",
-            ", or ".join(sorted(set(reasons.values()))),
+            NO_ADDRESS if other_reasons else reason,
             advice=TIMEOUT_ADVICE if NO_RESPONSE in reasons.values() else "",
         )
 

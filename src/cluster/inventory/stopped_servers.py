@@ -53,7 +53,7 @@ def _fetch_inactive_names(reader: ClusterReader, statuses: list[StorageStatus]) 
     reported = fetch_node_storages(reader, [])
     expired = {storage.storage for storage in reported if storage.active is False}
     active |= expired.intersection(storage.storage for storage in reported if storage.total)
-    return inactive - active
+    return (inactive | expired) - active
 
 
 def _fetch_matches(

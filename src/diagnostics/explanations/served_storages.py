@@ -23,7 +23,9 @@ def explain_served_storages(
         guest = group[0].guest
         storages = [match.storage for match in group]
         others = [machine for machine in all_machines if machine.vm_id != guest.vm_id]
-        subject = guest.label if guest.runs else f"{guest.label} is stopped. When running, it"
+        subject = guest.label
+        if not guest.runs:  # a replacement's address may be known only to its guest agent
+            subject += " is stopped. Unless another machine has replaced it, it"
         lines.append(
             f"{subject} serves {_describe_storages(storages)}. "
             f"While {guest.short} is down, {_explain_outage(reader, storages, others)}."
@@ -48,19 +50,23 @@ def describe_stopped_servers(matches: list[ServedStorage]) -> str:
         return ""
     guests = join_machine_labels([match.guest for match in matches])
     evidence = "name" if parse_host_name(matches[0].storage) else "address"
-    step = inflect(matches, "Start it if it is", "Start only the one that is")
+    step = inflect(matches, "Start it", "Start one of them")
     return (
         f"{guests} {inflect(matches, 'is stopped, and has', 'are stopped, and have')} the "
-        f"{evidence} of the storage's server. {step} the current server."
+        f"{evidence} of the storage's server. {step} only if no other machine has taken over "
+        f"that {evidence}."
     )
 
 
 def _describe_storages(storages: list[StorageConfig]) -> str:
     text = format_storage_names(storage["storage"] for storage in storages)
-    host_names = sorted(set(filter(None, map(parse_host_name, storages))))
-    if hosts := join_truncated(quote(sanitize(name)) for name in host_names):
-        owner = inflect(storages, "storage's", "storages'")
-        text += f" (matched by name with the {owner} server {hosts})"
+    by_name = [storage for storage in storages if parse_host_name(storage)]
+    if by_name:
+        hosts = join_truncated(sorted({quote(sanitize(parse_host_name(s))) for s in by_name}))
+        names = join_truncated(quote(storage["storage"]) for storage in by_name)
+        subject = "" if by_name == storages else f"{names} "
+        owner = inflect(by_name, "storage's", "storages'")
+        text += f" ({subject}matched by name with the {owner} server {hosts})"
     return text
 
 

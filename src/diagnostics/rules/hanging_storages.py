@@ -4,6 +4,7 @@ import math
 from collections import defaultdict
 from collections.abc import Iterator
 
+from ...cluster.inventory.bind_mounts import TYPES_WITH_PATH
 from ...cluster.inventory.nodes import probe_unresponsive
 from ...cluster.inventory.storage_status import StorageStatus
 from ...cluster.inventory.storages import NODE_STORAGE, list_node_storages
@@ -151,7 +152,9 @@ def _explain_next_step(
     advice = advise_on_dead_mount([status.node for status in statuses])
     if obstacle is not Obstacle.STALLED_PVESTATD:
         return advice
-    has_mount = any(status.shares or status.mounts for status in statuses)
+    has_mount = any(
+        storage.type in TYPES_WITH_PATH for s in statuses for storage in s.shares + s.mounts
+    )
     return join_present(
         advice, RESTORE_STEP, has_mount and DISABLE_STEP, RESTART_STEPS, separator=" "
     )

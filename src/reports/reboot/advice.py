@@ -4,6 +4,7 @@ import re
 
 from ...cluster.inventory.ha_rules import HaRule, fetch_ha_rules, parse_node_priorities
 from ...cluster.inventory.reboot_impact import (
+    Prediction,
     RebootOutcome,
     fetch_reboot_predictions,
     probe_ha_ignores_machines,
@@ -27,7 +28,8 @@ from .quorum import explain_quorum
 from .situation import INACTIVE_HA_STATES, Reboot, fetch_reboot, fetch_shutdown_policy
 from .start_order import explain_start_order
 
-OUTCOME_TEMPLATES = {  # the most harmful first; `start_order` has those about served storages
+# The most harmful outcomes come first. Those in `start_order` go between these two tables.
+FAILURE_TEMPLATES = {
     RebootOutcome.LOSES_POWER: (
         "Rebooting {node} forces off these paused or frozen VMs: {machines}."
     ),
@@ -44,6 +46,8 @@ OUTCOME_TEMPLATES = {  # the most harmful first; `start_order` has those about s
         "After the reboot, {machines} may not start because storage {storages} may be "
         "unavailable: its status could not be read."
     ),
+}
+OUTCOME_TEMPLATES = {
     RebootOutcome.HAS_EMPTY_MOUNT: (
         "After the reboot, {machines} may start with an empty bind mount if {node} cannot use "
         "storage {storages}."
@@ -140,9 +144,19 @@ def _explain_outcomes(reboot: Reboot, served: list[ServedStorage]) -> list[str]:
     predictions = list(
         fetch_reboot_predictions(reboot.reader, node, machines, reboot.configs, interrupted)
     )
+    return [
+        *_describe_predictions(node, predictions, FAILURE_TEMPLATES),
+        *explain_start_order(reboot, interrupted, predictions),
+        *_describe_predictions(node, predictions, OUTCOME_TEMPLATES),
+    ]
+
+
+def _describe_predictions(
+    node: str, predictions: list[Prediction], templates: dict[RebootOutcome, str]
+) -> list[str]:
     groups = group_by(predictions, lambda prediction: prediction.outcome)
-    lines = explain_start_order(reboot, interrupted, predictions)
-    for outcome, template in OUTCOME_TEMPLATES.items():
+    lines = []
+    for outcome, template in templates.items():
         if group := groups.get(outcome):
             affected = format_names_or_ids([prediction.machine for prediction in group])
             storages = sorted({name for prediction in group for name in prediction.storages})

@@ -1,5 +1,6 @@
 """Explain whether the machines of a node that would be rebooted can move to other nodes."""
 
+from dataclasses import replace
 from functools import partial
 
 from ...cluster.inventory.load import (
@@ -32,11 +33,7 @@ def explain_migration(reboot: Reboot) -> Advice:
         return Advice(facts=facts)
 
     def fetch_obstacles(machine: Machine) -> tuple[str, bool]:
-        config = reboot.configs.get(machine.vm_id)
-        obstacles = fetch_migration_obstacles(
-            reader, machine, config, reboot.targets, reboot.machines
-        )
-        return ", ".join(obstacles), machine in reboot.evacuated
+        return ", ".join(_fetch_obstacles(reboot, machine)), machine in reboot.evacuated
 
     tied = []
     for (obstacles, is_evacuated), group in group_by(reboot.running, fetch_obstacles).items():
@@ -48,11 +45,23 @@ def explain_migration(reboot: Reboot) -> Advice:
             holdups.append(f"{names} {holdup}. Obstacles to migration: {obstacles}.")
         else:
             facts.append(f"Obstacles to migrating {names}: {obstacles}.")
-    moving = [machine for machine in reboot.evacuated if machine not in tied]
+    moving = [machine for machine in reboot.evacuated if _probe_can_move(reboot, machine)]
     return Advice(
         risks=[*_explain_lack_of_memory(reboot, moving), *holdups],
         facts=[*facts, _explain_memory(reboot, tied)],
     )
+
+
+def _fetch_obstacles(reboot: Reboot, machine: Machine) -> list[str]:
+    config = reboot.configs.get(machine.vm_id)
+    return fetch_migration_obstacles(
+        reboot.reader, machine, config, reboot.targets, reboot.machines
+    )
+
+
+def _probe_can_move(reboot: Reboot, machine: Machine) -> bool:
+    """The lock of a running task, such as a backup, only delays the migration."""
+    return not _fetch_obstacles(reboot, replace(machine, lock=None) if machine.task else machine)
 
 
 def _explain_lack_of_memory(reboot: Reboot, moving: list[Machine]) -> list[str]:
@@ -60,6 +69,7 @@ def _explain_lack_of_memory(reboot: Reboot, moving: list[Machine]) -> list[str]:
 
     HA ranks the nodes, but rejects none for lack of memory (`select_service_node` in
     pve-ha-manager). Placement is not modelled, so the machines may not fit even without a warning.
+    Proxmox VE 8 does not report what a VM occupies on its node, so VMs get no warning there.
     """
     reader = reboot.reader
     usage = fetch_measured_memory(reader)

@@ -198,8 +198,8 @@ def test_a_machine_on_a_share_of_a_grey_node_gets_the_warning(start_host):
 
 @pytest.mark.parametrize("has_mounts", [True, False])
 def test_disabling_is_offered_only_for_a_mount(start_host, has_mounts):
-    local = [set_storage(name, type="lvm", shared=0) for name in ("nas", "smb", "usb")]
-    host, client = start_host(*([] if has_mounts else local))
+    san = [set_storage(name, type="lvm", shared=1) for name in ("nas", "smb", "usb")]
+    host, client = start_host(*([] if has_mounts else san))
     host.node_report = host.storage_report = -400
     (problem,) = (line for line in client.get_overview().attention if "may be hanging" in line)
     assert "first bring it back." in problem
