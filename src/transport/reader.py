@@ -82,6 +82,11 @@ class ClusterReader:
             return self._now
 
     @property
+    def elapsed(self) -> float:
+        """Seconds since the reader was created."""
+        return time.monotonic() - self._start
+
+    @property
     def is_out_of_time(self) -> bool:
         """Whether waiting for a new request could exceed the call's deadline."""
         return time.monotonic() + GRACE_TIMEOUT > self._deadline

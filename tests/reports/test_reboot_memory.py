@@ -55,6 +55,10 @@ def test_a_machine_that_is_being_backed_up_moves_afterwards(advise):
 
 
 NO_KNOWN_LACK = {
+    "one is already migrating": [
+        set_machine("qemu/100", lock="migrate"),
+        add_task_at(0, "qmigrate", 100, status=None),
+    ],
     "one has a stale lock": [set_machine("qemu/100", lock="backup")],
     "enough is free": [set_free_memory("pve2", 108)],
     "HA does not migrate": [set_response("/cluster/options", {})],

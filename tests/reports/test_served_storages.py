@@ -544,3 +544,29 @@ def test_a_forced_stop_is_named_before_the_start_order(list_machines):
     user = set_media_status(active=1), set_config(112, scsi0=DISK)
     text = list_machines(*user, set_machine("qemu/103", status="paused"), node="pve1").text
     assert text.index("forces off") < text.index("may not start unless")
+
+
+def test_a_slow_node_ends_the_search_for_a_stopped_server(ask):
+    slow = delay_response("/nodes/pve1/qemu/101/config", 2.5)
+    text = ask(*HOME_LAB, set_media_status(active=0), slow, tool="list_storage").text
+    assert 'Storage "media" (nfs) is inactive' in text
+    assert "served by a stopped guest: only 1 of" in text
+
+
+@pytest.mark.parametrize("storage", ["media", "local"])
+def test_only_a_user_of_the_inactive_storage_causes_a_search(list_requests, storage):
+    paths = list_requests(*STOPPED_NAS, set_vm_disks("qemu/112", storage), name="112")
+    assert ("/nodes/pve1/qemu/100/config" in paths) is (storage == "media")
+
+
+def test_of_two_stopped_copies_only_the_current_server_is_to_be_started(ask):
+    copy = set_media(server="web"), set_machine("qemu/101", name="web")
+    text = ask(*HOME_LAB, *STOPPED_NAS, *copy, tool="list_storage").text
+    assert "Start only the current server, and only if no other machine has taken over" in text
+
+
+def test_the_users_of_an_export_do_not_use_up_the_time_for_the_agents(list_machines):
+    export = set_row("/storage", "storage", "isos", type="nfs", server="pve1")
+    delays = {"/nodes/pve1/storage": 6, CT_CONFIG: 20, AGENT: 1.5}
+    slow = (delay_response(path, seconds) for path, seconds in delays.items())
+    assert SERVES in list_machines(export, *slow, node="pve1").text

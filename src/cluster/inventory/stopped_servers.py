@@ -1,14 +1,15 @@
 """Find the stopped guests that serve an inactive storage, by name or configured address.
 
 No guest agent is asked. A stopped guest may be an old copy of the server, so it is no match if the
-storage is active on any node, or if a running guest or a node matches too.
+storage is known to be active on any node, or if a running guest or a node matches too. A running
+guest whose address only its agent knows is missed, so a match is never certain.
 """
 
 from ...models import Machine
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import StorageConfig
-from .guest_config import fetch_machines_with_configs, parse_ip
+from .guest_config import GuestConfig, build_config_endpoint, fetch_config, parse_ip
 from .served_storages import (
     ServedStorage,
     fetch_exporting_node,
@@ -20,6 +21,7 @@ from .storage_status import StorageStatus
 from .storages import fetch_node_storages
 
 MAX_CONFIG_LOOKUPS = 30  # for the stopped guests, and after a match also for the running ones
+SEARCH_SECONDS = 2.0  # after that, no further configuration is requested
 
 
 def fetch_stopped_servers(
@@ -34,12 +36,13 @@ def fetch_stopped_servers(
     if not inactive:
         return []
     running = [machine for machine in all_machines if machine.runs]
+    until = reader.elapsed + SEARCH_SECONDS
     served = []
     for storage in fetch_storages_with_server(reader):
         if storage["storage"] not in inactive or fetch_exporting_node(reader, storage):
             continue
-        matches = _fetch_matches(reader, storage, stopped, "stopped")
-        if matches and not _fetch_matches(reader, storage, running, "running"):
+        matches = _fetch_matches(reader, storage, stopped, until)
+        if matches and not _fetch_matches(reader, storage, running, until):
             served += matches
     return served
 
@@ -57,14 +60,27 @@ def _fetch_inactive_names(reader: ClusterReader, statuses: list[StorageStatus]) 
 
 
 def _fetch_matches(
-    reader: ClusterReader, storage: StorageConfig, guests: list[Machine], status: str
+    reader: ClusterReader, storage: StorageConfig, guests: list[Machine], until: float
 ) -> list[ServedStorage]:
     address = parse_ip(parse_server(storage))
     if not address:
         return match_by_name(storage, guests)
-    configs = fetch_machines_with_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
+    configs = _fetch_configs_in_turn(reader, guests[:MAX_CONFIG_LOOKUPS], until)
     owners = [guest for guest, config in configs if address in config.addresses]
-    if not owners and len(guests) > MAX_CONFIG_LOOKUPS:
+    if not owners and len(configs) < len(guests):
+        status = "running" if guests[0].runs else "stopped"
         subject = f"whether storage {quote(storage['storage'])} is served by a {status} guest"
-        reader.gaps.add(subject, f"only {MAX_CONFIG_LOOKUPS} of {len(guests)} are checked")
+        reader.gaps.add(subject, f"only {len(configs)} of {len(guests)} were checked")
     return [ServedStorage(guest, storage) for guest in owners]
+
+
+def _fetch_configs_in_turn(
+    reader: ClusterReader, guests: list[Machine], until: float
+) -> list[tuple[Machine, GuestConfig]]:
+    """Send one request at a time, to keep the node's queue free for other rules' task logs."""
+    configs = []
+    for guest in guests:
+        may_fetch = reader.elapsed < until or reader.has_requested(build_config_endpoint(guest))
+        if may_fetch and (config := fetch_config(reader, guest)):
+            configs.append((guest, config))
+    return configs

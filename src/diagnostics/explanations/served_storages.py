@@ -24,11 +24,13 @@ def explain_served_storages(
         storages = [match.storage for match in group]
         others = [machine for machine in all_machines if machine.vm_id != guest.vm_id]
         subject = guest.label
+        condition = f"While {guest.short} is down"
         if not guest.runs:  # a replacement's address may be known only to its guest agent
             subject += " is stopped. Unless another machine has replaced it, it"
+            condition = "While the server is down"
         lines.append(
             f"{subject} serves {_describe_storages(storages)}. "
-            f"While {guest.short} is down, {_explain_outage(reader, storages, others)}."
+            f"{condition}, {_explain_outage(reader, storages, others)}."
         )
     return lines
 
@@ -50,7 +52,7 @@ def describe_stopped_servers(matches: list[ServedStorage]) -> str:
         return ""
     guests = join_machine_labels([match.guest for match in matches])
     evidence = "name" if parse_host_name(matches[0].storage) else "address"
-    step = inflect(matches, "Start it", "Start one of them")
+    step = inflect(matches, "Start it", "Start only the current server, and")
     return (
         f"{guests} {inflect(matches, 'is stopped, and has', 'are stopped, and have')} the "
         f"{evidence} of the storage's server. {step} only if no other machine has taken over "

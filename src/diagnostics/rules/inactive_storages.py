@@ -45,6 +45,9 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     inactive = [storage for status in statuses for storage in status.inactive]
     if not inactive:
         return
+    used = context.fetch_used_storages(with_isos=True)
+    if used is not None and set(used).isdisjoint(list_node_storages(inactive)):
+        return  # the list would drop the findings, so the search for the servers is not needed
     machines = _fetch_current_machines(context, inactive)
     # The search for the servers comes second, so that its requests do not delay this check.
     yield from _check_machines_on_inactive_storages(context, inactive, machines)

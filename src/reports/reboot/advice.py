@@ -106,13 +106,13 @@ def fetch_reboot_outcome_details(selection: Selection) -> Details:
     reader = selection.reader
     reboot = _fetch_selected_reboot(selection)
     record_missing_privileges(reader, "/storage")
-    still_running = [m for m in reboot.machines if m.node != reboot.node] + reboot.evacuated
-    exported = explain_exported_storages(reader, reboot.node, still_running)
     # A list with details has already asked the guests.
     may_ask_guests = selection.is_detailed or not is_timeout(
         reader.fetch(NODE_STORAGE, reboot.node)
     )
     served = fetch_served_storages(reader, reboot.running, may_ask_guests)
+    still_running = [m for m in reboot.machines if m.node != reboot.node] + reboot.evacuated
+    exported = explain_exported_storages(reader, reboot.node, still_running)
     return Details(
         reboot_risks=exported + explain_served_storages(reader, served, reboot.machines),
         reboot_outcomes=_explain_outcomes(reboot, served),

@@ -61,7 +61,9 @@ def _fetch_obstacles(reboot: Reboot, machine: Machine) -> list[str]:
 
 def _probe_can_move(reboot: Reboot, machine: Machine) -> bool:
     """The lock of a running task, such as a backup, only delays the migration."""
-    return not _fetch_obstacles(reboot, replace(machine, lock=None) if machine.task else machine)
+    if machine.task and machine.lock != "migrate":  # its target is already using memory for it
+        machine = replace(machine, lock=None)
+    return not _fetch_obstacles(reboot, machine)
 
 
 def _explain_lack_of_memory(reboot: Reboot, moving: list[Machine]) -> list[str]:
