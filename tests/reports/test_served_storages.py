@@ -454,6 +454,10 @@ OLD_COPIES = {
     ],
     "a running guest has the address": [set_config(112, ipconfig0=f"ip={ADDRESS}/24")],
     "a running guest has the name": [set_media(server="web"), set_machine("qemu/300", name="web")],
+    "a running guest has the address, and the search is slow": [
+        set_response("/nodes/pve2/qemu/300/config?current=1", {"ipconfig0": f"ip={ADDRESS}/24"}),
+        delay_response("/nodes/pve1/qemu/100/config", 2.2),
+    ],
     "a template": [set_machine("qemu/100", template=1)],
 }
 

@@ -9,7 +9,13 @@ from ...models import Machine
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import StorageConfig
-from .guest_config import GuestConfig, build_config_endpoint, fetch_config, parse_ip
+from .guest_config import (
+    GuestConfig,
+    build_config_endpoint,
+    fetch_config,
+    fetch_machines_with_configs,
+    parse_ip,
+)
 from .served_storages import (
     ServedStorage,
     fetch_exporting_node,
@@ -21,7 +27,7 @@ from .storage_status import StorageStatus
 from .storages import fetch_node_storages
 
 MAX_CONFIG_LOOKUPS = 30  # for the stopped guests, and after a match also for the running ones
-SEARCH_SECONDS = 2.0  # after that, no further configuration is requested
+SEARCH_SECONDS = 2.0  # after that, no further configuration of a stopped guest is requested
 
 
 def fetch_stopped_servers(
@@ -65,10 +71,14 @@ def _fetch_matches(
     address = parse_ip(parse_server(storage))
     if not address:
         return match_by_name(storage, guests)
-    configs = _fetch_configs_in_turn(reader, guests[:MAX_CONFIG_LOOKUPS], until)
+    are_running = any(guest.runs for guest in guests)
+    if are_running:  # this search is rare, and cutting it short could let an old copy win
+        configs = fetch_machines_with_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
+    else:
+        configs = _fetch_configs_in_turn(reader, guests[:MAX_CONFIG_LOOKUPS], until)
     owners = [guest for guest, config in configs if address in config.addresses]
     if not owners and len(configs) < len(guests):
-        status = "running" if guests[0].runs else "stopped"
+        status = "running" if are_running else "stopped"
         subject = f"whether storage {quote(storage['storage'])} is served by a {status} guest"
         reader.gaps.add(subject, f"only {len(configs)} of {len(guests)} were checked")
     return [ServedStorage(guest, storage) for guest in owners]

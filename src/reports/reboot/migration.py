@@ -61,7 +61,7 @@ def _fetch_obstacles(reboot: Reboot, machine: Machine) -> list[str]:
 
 def _probe_can_move(reboot: Reboot, machine: Machine) -> bool:
     """The lock of a running task, such as a backup, only delays the migration."""
-    if machine.task and machine.lock != "migrate":  # its target is already using memory for it
+    if machine.task and machine.lock != "migrate":  # its target may hold part of its memory
         machine = replace(machine, lock=None)
     return not _fetch_obstacles(reboot, machine)
 
