@@ -123,7 +123,14 @@ def probe_left_off_by_node(history: TaskHistory, stop: Stop) -> bool:
         return True
     boots = fetch_boots(history, stop.run.node)
     is_crash = any(boot.is_crash and boot.time == stop.node_boot_time for boot in boots)
-    return is_crash and not _probe_stopped_itself_before(history, stop)
+    if not is_crash:
+        return False
+    # If the node was still up within the last day, that day's RRD data would have shown the run.
+    since = history.reader.now - DAY
+    jobs = history.list_jobs(stop.run.node)
+    if not stop.time and any(since < job.start_time < stop.node_boot_time for job in jobs):
+        return False
+    return not _probe_stopped_itself_before(history, stop)
 
 
 def _probe_stopped_itself_before(history: TaskHistory, stop: Stop) -> bool:

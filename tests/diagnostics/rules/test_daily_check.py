@@ -60,8 +60,9 @@ def test_a_node_that_is_shutting_down_gets_no_notice_about_maintenance(ask):
             (add_task_at(-12 * DAY, "qmstart", 100), *add_crashes(-11 * DAY, WEEKEND)),
             "or earlier: no stop task",
         ),
+        (add_crashes(-HOUR), "or earlier: no stop task"),
     ],
-    ids=["reboot", "crash", "crash after an earlier run", "second crash"],
+    ids=["reboot", "crash", "crash after an earlier run", "second crash", "down for days"],
 )
 def test_a_machine_that_its_node_left_off_stays_a_finding(ask, events, cause, onboot, severity):
     config = set_response("/nodes/pve1/qemu/100/config", {"onboot": onboot})
@@ -73,6 +74,10 @@ def test_a_machine_that_its_node_left_off_stays_a_finding(ask, events, cause, on
 SHUTDOWN = add_task_at(WEEKEND - HOUR, "qmshutdown", 100, seconds=9)
 NIGHTLY_STARTS = [add_task_at(-days * DAY, "qmstart", 100) for days in (5, 4, 3)]
 HARMLESS_STOPS = {
+    "no run in the RRD data before today's crash": (
+        add_task_at(-5 * HOUR, "aptupdate", user=ROOT),
+        *add_crashes(-HOUR),
+    ),
     "the reboot is over a week old": add_reboot(-8 * DAY),
     "the crash is over a week old": add_crashes(-8 * DAY),
     "shut down before the reboot": (SHUTDOWN, *add_reboot(WEEKEND, stops_vm=False)),
