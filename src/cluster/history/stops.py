@@ -11,7 +11,7 @@ from ...models import Machine
 from ...text.times import DAY, HOUR
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
-from ..tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory
+from ..tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory, once_per_call
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
@@ -121,16 +121,22 @@ def probe_left_off_by_node(history: TaskHistory, stop: Stop) -> bool:
         return False
     if stop.cause is StopCause.IN_BULK:
         return True
-    boots = fetch_boots(history, stop.run.node)
+    node = stop.run.node
+    boots = fetch_boots(history, node)
     is_crash = any(boot.is_crash and boot.time == stop.node_boot_time for boot in boots)
     if not is_crash:
         return False
     # If the node was still up within the last day, that day's RRD data would have shown the run.
-    since = history.reader.now - DAY
-    jobs = history.list_jobs(stop.run.node)
-    if not stop.time and any(since < job.start_time < stop.node_boot_time for job in jobs):
+    if not stop.time and _find_first_job_time_in_last_day(history, node) < stop.node_boot_time:
         return False
     return not _probe_stopped_itself_before(history, stop)
+
+
+@once_per_call
+def _find_first_job_time_in_last_day(history: TaskHistory, node: str) -> float:
+    since = history.reader.now - DAY
+    times = [job.start_time for job in history.list_jobs(node) if job.start_time > since]
+    return min(times, default=math.inf)
 
 
 def _probe_stopped_itself_before(history: TaskHistory, stop: Stop) -> bool:
