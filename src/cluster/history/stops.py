@@ -126,8 +126,10 @@ def probe_left_off_by_node(history: TaskHistory, stop: Stop) -> bool:
     is_crash = any(boot.is_crash and boot.time == stop.node_boot_time for boot in boots)
     if not is_crash:
         return False
-    # If the node was still up within the last day, that day's RRD data would have shown the run.
-    if not stop.time and _find_first_job_time_in_last_day(history, node) < stop.node_boot_time:
+    # If the node was still up within the last day, that day's RRD data should show the run.
+    # It does not if pvestatd was stalled throughout, and the finding then comes up to a day late.
+    shows_no_run = stop.window and not (stop.window.time or stop.window.is_unread)
+    if shows_no_run and _find_first_job_time_in_last_day(history, node) < stop.node_boot_time:
         return False
     return not _probe_stopped_itself_before(history, stop)
 

@@ -72,7 +72,7 @@ def _fetch_matches(
     if not address:
         return match_by_name(storage, guests)
     are_running = any(guest.runs for guest in guests)
-    if are_running:  # this search is rare, and cutting it short could let an old copy win
+    if are_running:  # rare, so it gets a full timeout even if the stopped guests took long
         configs = fetch_machines_with_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
     else:
         configs = _fetch_configs_in_turn(reader, guests[:MAX_CONFIG_LOOKUPS], until)

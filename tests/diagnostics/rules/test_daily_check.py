@@ -13,6 +13,7 @@ from tests.support.tasks import DAY, HOUR
 MAINTENANCE = set_resource("node/pve1", hastate="maintenance")
 WEEKEND = -3 * DAY + 5 * HOUR
 STOPPED_VM = (set_machine("qemu/100", status="stopped"), add_task_at(-10 * DAY, "qmstart", 100))
+CRASH_TODAY = (add_task_at(-5 * HOUR, "aptupdate", user=ROOT), *add_crashes(-HOUR))
 NO_JOB = "NOTICE: Proxmox has no enabled backup job. Backups by other software cannot be seen here."
 NO_BACKUPS = (
     set_response("/nodes/pve1/tasks?source=all", []),
@@ -74,10 +75,7 @@ def test_a_machine_that_its_node_left_off_stays_a_finding(ask, events, cause, on
 SHUTDOWN = add_task_at(WEEKEND - HOUR, "qmshutdown", 100, seconds=9)
 NIGHTLY_STARTS = [add_task_at(-days * DAY, "qmstart", 100) for days in (5, 4, 3)]
 HARMLESS_STOPS = {
-    "no run in the RRD data before today's crash": (
-        add_task_at(-5 * HOUR, "aptupdate", user=ROOT),
-        *add_crashes(-HOUR),
-    ),
+    "no run in the RRD data before today's crash": CRASH_TODAY,
     "the reboot is over a week old": add_reboot(-8 * DAY),
     "the crash is over a week old": add_crashes(-8 * DAY),
     "shut down before the reboot": (SHUTDOWN, *add_reboot(WEEKEND, stops_vm=False)),
@@ -92,6 +90,12 @@ HARMLESS_STOPS = {
 @pytest.mark.parametrize("case", HARMLESS_STOPS)
 def test_other_old_stops_are_no_finding(ask, case):
     assert not list_problems_of_vm(ask(*STOPPED_VM, *HARMLESS_STOPS[case]))
+
+
+def test_a_failed_rrd_request_does_not_hide_a_machine_that_a_crash_left_off(ask):
+    failure = set_response("/nodes/pve1/qemu/100/rrddata?timeframe=day", None, 500)
+    (problem,) = list_problems_of_vm(ask(*STOPPED_VM, *CRASH_TODAY, failure))
+    assert "or earlier" in problem
 
 
 def test_an_old_crash_costs_no_request_for_rrd_data(monkeypatch):
