@@ -127,7 +127,7 @@ def probe_left_off_by_node(history: TaskHistory, stop: Stop) -> bool:
     if not is_crash:
         return False
     # If the node was still up within the last day, that day's RRD data should show the run.
-    # It does not if pvestatd was stalled throughout, and the finding then comes up to a day late.
+    # A pvestatd that was stalled all day hides the run, which delays the finding by up to a day.
     shows_no_run = stop.window and not (stop.window.time or stop.window.is_unread)
     if shows_no_run and _find_first_job_time_in_last_day(history, node) < stop.node_boot_time:
         return False

@@ -72,7 +72,7 @@ def _fetch_matches(
     if not address:
         return match_by_name(storage, guests)
     are_running = any(guest.runs for guest in guests)
-    if are_running:  # rare, so it gets a full timeout even if the stopped guests took long
+    if are_running:  # SEARCH_SECONDS does not apply, since a missed match lets an old copy win
         configs = fetch_machines_with_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
     else:
         configs = _fetch_configs_in_turn(reader, guests[:MAX_CONFIG_LOOKUPS], until)
