@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import ROOT, add_crashes, add_task_at, set_boot_time
+from tests.support.events import NOW, ROOT, add_crashes, add_task_at, set_boot_time
 from tests.support.faults import add_finished_task
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
@@ -96,6 +96,23 @@ def test_a_failed_rrd_request_does_not_hide_a_machine_that_a_crash_left_off(ask)
     failure = set_response("/nodes/pve1/qemu/100/rrddata?timeframe=day", None, 500)
     (problem,) = list_problems_of_vm(ask(*STOPPED_VM, *CRASH_TODAY, failure))
     assert "or earlier" in problem
+
+
+def test_a_crash_counts_if_the_metrics_of_a_running_machine_ended_over_a_day_ago(ask):
+    rows = [
+        {"time": time, "maxcpu": 1, "cpu": 0.1} if time < NOW - 26 * HOUR else {"time": time}
+        for time in range(NOW - 35 * HOUR, NOW, HOUR // 2)  # a day's rows in Proxmox VE 8
+    ]
+    metrics = set_response("/nodes/pve1/qemu/100/rrddata?timeframe=day", rows)
+    (problem,) = list_problems_of_vm(ask(*STOPPED_VM, *CRASH_TODAY, metrics))
+    assert "pve1 booted" in problem
+    assert "or earlier" not in problem
+
+
+def test_an_old_crash_counts_on_a_node_that_ran_no_job_today(ask):
+    no_tasks = set_response("/nodes/pve1/tasks?source=all", []), set_response("/cluster/tasks", [])
+    answer = ask(*no_tasks, *STOPPED_VM, *add_crashes(WEEKEND))
+    assert any("or earlier" in problem for problem in list_problems_of_vm(answer))
 
 
 def test_an_old_crash_costs_no_request_for_rrd_data(monkeypatch):
