@@ -3,8 +3,11 @@
 from collections import defaultdict
 
 from ..cluster.history.boots import probe_booting
-from ..cluster.history.lifetimes import get_lifetime, may_be_former_machine
-from ..cluster.history.stop_times import RRD_TOLERANCE
+from ..cluster.history.left_off import (
+    fetch_lasting_stops,
+    find_failed_start_after,
+    probe_unexpected,
+)
 from ..cluster.history.stops import Stop, StopCause, fetch_last_stops
 from ..cluster.history.stretches import REACH_BY_TIMEFRAME
 from ..cluster.inventory.backups import (
@@ -17,7 +20,8 @@ from ..cluster.inventory.backups import (
     probe_no_enabled_job,
 )
 from ..cluster.tasks.failure_reasons import fetch_failure_reason
-from ..cluster.tasks.task_lists import TaskHistory, find_last_failed_start
+from ..cluster.tasks.task import Task
+from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.explanations.backup_jobs import explain_jobs_of_machines
 from ..diagnostics.explanations.start_failures import explain_start_error
 from ..diagnostics.explanations.stops import explain_stop, format_stop_margin
@@ -77,19 +81,24 @@ def _add_failed_start(details: Details, history: TaskHistory, stop: Stop) -> Non
     """Add the error of a start that failed after a stop, and whether its cause still exists."""
     reader = history.reader
     machine = stop.machine
-    start = find_last_failed_start(get_lifetime(history, machine).current_tasks)
-    if not start or may_be_former_machine(history, machine, start.node, start.end_time):
+    start = find_failed_start_after(history, stop)
+    if not start:
         return
-    if stop.time >= start.end_time + RRD_TOLERANCE:
-        return  # the start worked although its task failed
     error = fetch_failure_reason(reader, start.path, start.status)
     error_time = reader.fetch_time_formatter().format_with_age(start.end_time)
     details.update(machine, start_error=error, start_error_time=error_time)
-    if start.end_time <= reader.now - DAY:  # `check_failed_tasks` reports the later ones
+    if not _probe_reported_by_rule(history, machine, start):
         explanation = explain_start_error(reader, machine, start.node, error)
         if explanation or start.node != machine.node:
             text = f"{machine.short} failed to start on {start.node}. {explanation}"
             details.findings.append(Finding(Severity.NOTICE, text))
+
+
+def _probe_reported_by_rule(history: TaskHistory, machine: Machine, start: Task) -> bool:
+    """Whether `check_failed_tasks` or `check_stopped_machines` reports a failed start."""
+    if start.end_time > history.reader.now - DAY:
+        return True
+    return any(probe_unexpected(history, stop) for stop in fetch_lasting_stops(history, [machine]))
 
 
 def fetch_retention_details(selection: Selection) -> Details:
@@ -101,7 +110,7 @@ def fetch_retention_details(selection: Selection) -> Details:
             retentions = tuple(fetch_retentions(selection.reader, machine))
             details.update(machine, backup_retention=retentions)
     if selection.has_few_machines or selection.wants_details:
-        details.notes += explain_jobs_of_machines(selection.reader, machines)
+        details.notes += explain_jobs_of_machines(selection.history, machines)
     return details
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400  # seconds
+WEEK = 7 * DAY
 WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")  # %a would depend on the locale
 MIN_AGE_DIFFERENCE = 0.1  # two times whose ages differ by a smaller fraction get one age
 

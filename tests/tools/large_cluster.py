@@ -17,6 +17,7 @@ from fakepve import FakePve
 from tests.support import healthy
 from tests.support.cluster import Cluster, populate_large_cluster, serve_cluster
 from tests.support.rrd import (
+    DAY,
     HOUR,
     UsageEpisode,
     build_guest_metrics,
@@ -28,6 +29,7 @@ KEEP_ALIVE_TIMEOUT = 5  # seconds after which pveproxy closes an idle connection
 TASKS_PER_NODE = 1_200
 RECENT_TASKS_PER_NODE = 25  # also listed by cluster/tasks
 TASK_INTERVAL = 900  # seconds
+NODE_UPTIME = 100 * DAY  # a boot among the tasks would look like a crash: none of them is a stopall
 TASK_TYPES = (
     "vzdump",
     "qmstart",
@@ -102,6 +104,10 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
     cluster = Cluster(pve)
     fakepve_respond = cluster.original
     populate_large_cluster(pve, nodes, machines)
+    default_stats = pve._node_stats
+    pve._node_stats = lambda online: (
+        default_stats(online) | {"uptime": NODE_UPTIME} if online else {}
+    )
     if with_rrd:
         for guest in (*pve.vms, *pve.cts):
             guest.status = guest.qmpstatus = "running"

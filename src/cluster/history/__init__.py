@@ -7,6 +7,8 @@ Each of these facts is derived only here. Rules, rows, the timeline and usage re
   tasks are steps of a migration or carry out an HA request.
 - `runs`: from when to when a machine ran on which node, and which task started or ended each run.
 - `stops`, `stop_times`: why a run ended and, if no task says so, between which two times.
+- `left_off`: which stops nobody wanted, and the failed starts that followed them.
+- `pauses`: when a VM may have been paused or frozen.
 - `stretches`: when RRD data shows a node or machine as running, stopped or not measured.
 - `ha`: which starts were HA's own restarts and recoveries.
 

@@ -11,7 +11,7 @@ from ...models import Machine
 from ...text.times import DAY, HOUR
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
-from ..tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory, once_per_call
+from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
@@ -108,55 +108,6 @@ def fetch_last_stops(
             stops.append(stop)
     by_vm_id = {stop.machine.vm_id: _discard_if_outdated(history, stop) for stop in stops}
     return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
-
-
-def probe_left_off_by_node(history: TaskHistory, stop: Stop) -> bool:
-    """Whether the tasks show a machine as running until its node rebooted or crashed.
-
-    A crash leaves no stop task, and neither does a guest that shut itself down before the crash.
-    So a crash does not count for a machine whose previous run also ended without a task.
-    Any other guest that shut itself down before the crash does count: only RRD data would clear it.
-    """
-    if stop.was_intended:
-        return False
-    if stop.cause is StopCause.IN_BULK:
-        return True
-    node = stop.run.node
-    boots = fetch_boots(history, node)
-    is_crash = any(boot.is_crash and boot.time == stop.node_boot_time for boot in boots)
-    if not is_crash:
-        return False
-    # If the node was still up within the last day, that day's RRD data should show the run.
-    # A pvestatd that was stalled all day hides the run, which delays the finding by up to a day.
-    shows_no_run = stop.window and not (stop.window.time or stop.window.is_unread)
-    if shows_no_run and _find_first_job_time_in_last_day(history, node) < stop.node_boot_time:
-        return False
-    return not _probe_stopped_itself_before(history, stop)
-
-
-@once_per_call
-def _find_first_job_time_in_last_day(history: TaskHistory, node: str) -> float:
-    since = history.reader.now - DAY
-    times = [job.start_time for job in history.list_jobs(node) if job.start_time > since]
-    return min(times, default=math.inf)
-
-
-def _probe_stopped_itself_before(history: TaskHistory, stop: Stop) -> bool:
-    """Whether neither a stop task nor a boot lies between a run's start and the start before it."""
-    start = stop.run.start_task
-    if not start or start.type not in START_TYPES:
-        return False
-    # The runs are derived only back to the call's horizon, so the previous one may be missing.
-    earlier = [
-        task
-        for task in get_lifetime(history, stop.machine).tasks
-        if task.type in START_TYPES or task.type in TYPES_LEAVING_MACHINE_STOPPED
-        if task.start_time < start.start_time and task.succeeded
-    ]
-    if not earlier or earlier[-1].type not in START_TYPES:
-        return False
-    boot = fetch_next_boot(history, earlier[-1].node, earlier[-1].start_time)
-    return not boot or boot.time > start.start_time
 
 
 def _discard_if_outdated(history: TaskHistory, stop: Stop) -> Stop:

@@ -59,6 +59,7 @@ SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iteratio
 # 15 minutes, or three months of a nightly job, so both periods are requested.
 SCHEDULE_LOOKBACK_DAYS = (1, 95)
 MAX_SCHEDULER_DELAY = 10  # seconds after a full minute
+JOB_START_TOLERANCE = 2 * MINUTE  # from a job's due time until its task starts
 ANY_STORAGE = ""
 KEEP_ALL = {"all": 1}
 NO_PRUNING = "prunes nothing"
@@ -87,7 +88,7 @@ class BackupJob:
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
     """Return all backup jobs. `BackupJob.machines` contains only machines from `machines`."""
     rows = reader.fetch_list(BACKUP_JOBS)
-    reader.prefetch(*(endpoint for row in rows for endpoint in _build_schedule_endpoints(row)))
+    reader.prefetch(*(endpoint for row in rows for endpoint in build_schedule_endpoints(row)))
     return [_fetch_job(reader, row, machines) for row in rows]
 
 
@@ -233,7 +234,7 @@ def get_job_name(row: BackupJobRow) -> str:
     return sanitize(row.get("comment") or row.get("id"), 60)
 
 
-def _build_schedule_endpoints(row: BackupJobRow) -> list[Endpoint[list[int]]]:
+def build_schedule_endpoints(row: BackupJobRow) -> list[Endpoint[list[int]]]:
     """Return the endpoints that list a backup job's past run times, or [] for a disabled job."""
     next_run = parse_int(row.get("next-run"))
     if not next_run or not parse_bool(row["enabled"]):
@@ -259,7 +260,7 @@ def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]
     job_id = sanitize(row.get("id"), 60)
     comment = sanitize(row.get("comment") or "", 60)
     next_run = parse_int(row.get("next-run")) or 0
-    times = chain.from_iterable(map(reader.fetch_list, _build_schedule_endpoints(row)))
+    times = chain.from_iterable(map(reader.fetch_list, build_schedule_endpoints(row)))
     last_due = max((time for time in times if time < next_run), default=0)
     interval = next_run - last_due
     return BackupJob(

@@ -1,5 +1,6 @@
-"""One line for each enabled backup job, with its storage, schedule and retention."""
+"""One line for each enabled backup job, with its storage, schedule, retention and failed runs."""
 
+from ...cluster.inventory.backup_runs import fetch_failed_runs
 from ...cluster.inventory.backups import (
     BackupJobRow,
     explain_own_retention,
@@ -8,36 +9,57 @@ from ...cluster.inventory.backups import (
     get_job_name,
     job_includes_machine,
 )
+from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
 from ...text.formatting import MAX_NAMES, join_present, pluralize
 from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
-from ...transport.reader import ClusterReader
 
 MAX_JOBS_IN_OVERVIEW = 5
 MAX_OPTION_CHARS = 80
 
 
-def explain_all_jobs(reader: ClusterReader) -> list[str]:
+def explain_all_jobs(history: TaskHistory) -> list[str]:
     """Describe the jobs for the overview, which does not request the storages' own retention."""
+    reader = history.reader
     jobs = fetch_enabled_jobs(reader)
+    failed_runs = _explain_failed_runs(history)
     lines = []
     for job in jobs[:MAX_JOBS_IN_OVERVIEW]:
         retention = explain_own_retention(reader, job) or "sets no retention (its storage may)"
-        lines.append(_format_job(job, retention))
+        lines.append(_format_job(job, retention) + failed_runs.get(job["id"], ""))
     if omitted := jobs[MAX_JOBS_IN_OVERVIEW:]:
         count = pluralize(len(omitted), "more backup job")
         lines.append(f"Not listed: {count}. list_machines with a name shows a machine's jobs.")
     return lines
 
 
-def explain_jobs_of_machines(reader: ClusterReader, machines: list[Machine]) -> list[str]:
+def explain_jobs_of_machines(history: TaskHistory, machines: list[Machine]) -> list[str]:
+    reader = history.reader
+    failed_runs = _explain_failed_runs(history)
     lines = []
     for job in fetch_enabled_jobs(reader):
         if any(job_includes_machine(job, machine) for machine in machines):
             scope = _format_scope(job, machines)
-            lines.append(_format_job(job, explain_retention(reader, job), scope))
+            line = _format_job(job, explain_retention(reader, job), scope)
+            lines.append(line + failed_runs.get(job["id"], ""))
     return lines
+
+
+def _explain_failed_runs(history: TaskHistory) -> dict[str, str]:
+    """Return the sentence to append to a job's line, by job ID."""
+    times = history.reader.fetch_time_formatter()
+    sentences = {}
+    for job_id, runs in fetch_failed_runs(history).items():
+        if runs.total:
+            count = f"{runs.failed} of {pluralize(runs.total, 'scheduled run')}"
+        else:
+            count = f"at least {pluralize(runs.failed, 'scheduled run')}"
+        when = times.format_when(runs.last_time)
+        if runs.failed > 1:
+            when = f"the last of them {when}"
+        sentences[job_id] = f" In the last 7 days, {count} had errors, {when}."
+    return sentences
 
 
 def _format_scope(job: BackupJobRow, machines: list[Machine]) -> str:

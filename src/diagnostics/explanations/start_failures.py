@@ -11,7 +11,7 @@ from ...cluster.tasks.failure_reasons import LXC_ERROR, fetch_failure_reason
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import fetch_machine_tasks, find_last_failed_start
 from ...models import KINDS, Machine
-from ...text.formatting import format_bytes, format_percent, join_present, join_truncated
+from ...text.formatting import format_bytes, format_percent, inflect, join_present, join_truncated
 from ...text.names import format_storage_names
 from ...text.sanitize import quote
 from ...transport.endpoints import RESOURCES, ResourceRow
@@ -54,16 +54,23 @@ class StartFailure(NamedTuple):
 def fetch_last_start_failure(reader: ClusterReader, machine: Machine) -> StartFailure | None:
     """Return a machine's last start if it is known to have failed."""
     task = find_last_failed_start(fetch_machine_tasks(reader, machine) or [])
-    if not task:
-        return None
+    return fetch_start_failure(reader, task) if task else None
+
+
+def fetch_start_failure(reader: ClusterReader, task: Task) -> StartFailure:
     return StartFailure(task, fetch_failure_reason(reader, task.path, task.status))
 
 
-def explain_start_failure(reader: ClusterReader, machine: Machine, failure: StartFailure) -> str:
-    """Explain when and why a machine's last start failed."""
-    when = reader.fetch_time_formatter().format_when(failure.task.end_time)
-    explanation = explain_start_error(reader, machine, failure.task.node, failure.reason)
-    return f"The last start failed {when}: {quote(failure.reason)}. {explanation}".strip()
+def explain_start_failures(
+    reader: ClusterReader, machines: list[Machine], failures: list[StartFailure]
+) -> str:
+    """Explain when and why the last start of each machine failed. All had the same reason."""
+    when = reader.fetch_time_formatter().format_when(*(f.task.end_time for f in failures))
+    task, reason = failures[-1]
+    subject = inflect(machines, "The last start", "The last start of each")
+    where = "" if task.node == machines[-1].node else f" on {task.node}"
+    explanation = explain_shared_start_error(reader, machines, task.node, reason)
+    return f"{subject} failed{where} {when}: {quote(reason)}. {explanation}".strip()
 
 
 def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reason: str) -> str:
@@ -95,7 +102,9 @@ def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reas
 def explain_shared_start_error(
     reader: ClusterReader, machines: list[Machine], node: str, reason: str
 ) -> str:
-    """Like `explain_start_error`, but for several machines that failed for the same reason."""
+    """Like `explain_start_error`, but for all machines that failed for the same reason."""
+    if len(machines) == 1:
+        return explain_start_error(reader, machines[0], node, reason)
     if MISSING_BRIDGE_PATTERN.search(reason):
         return MISSING_BRIDGE_ADVICE
     containers = [m for m in machines if m.type == "lxc" and LXC_FAILURE_PATTERN.search(reason)]

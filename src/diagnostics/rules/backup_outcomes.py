@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from ...cluster.history.lifetimes import get_lifetime, was_on_node_at
 from ...cluster.inventory.backups import (
+    JOB_START_TOLERANCE,
     NO_BACKUP,
     BackupJob,
     find_last_good_backup,
@@ -18,10 +19,8 @@ from ...cluster.inventory.backups import (
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ...models import Machine
-from ...text.times import MINUTE
 
 DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
-JOB_START_TOLERANCE = 2 * MINUTE
 
 
 class BackupOutcome(NamedTuple):

@@ -60,7 +60,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
         yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
     yield from check_backup_jobs(context, jobs, machines, outcomes)
     if context.is_cluster_wide:
-        yield from (Finding(Severity.OK, line) for line in explain_all_jobs(context.reader))
+        yield from (Finding(Severity.OK, line) for line in explain_all_jobs(history))
 
 
 def _check_last_backups(

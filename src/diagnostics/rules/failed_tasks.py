@@ -32,7 +32,6 @@ from ...transport.reader import ClusterReader
 from ..explanations.start_failures import (
     UNCONFIRMED_BOOT,
     explain_shared_start_error,
-    explain_start_error,
 )
 from .base import Finding, MachinesById, Rule, RuleContext, Severity, Topic
 
@@ -100,11 +99,8 @@ def _explain_failure(
         restored = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
         sentences.append(_explain_machines_left_without_disks(reader, restored))
     elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.vm_id in machines:
-        if len(tasks) == 1:
-            sentences.append(explain_start_error(reader, machines[last.vm_id], last.node, reason))
-        else:
-            failed = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
-            sentences.append(explain_shared_start_error(reader, failed, last.node, reason))
+        failed = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
+        sentences.append(explain_shared_start_error(reader, failed, last.node, reason))
     return " ".join(filter(None, sentences))
 
 

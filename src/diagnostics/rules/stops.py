@@ -4,13 +4,18 @@ from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
 
-from ...cluster.history.boots import probe_booting
 from ...cluster.history.ha import HaStart, fetch_ha_starts
+from ...cluster.history.left_off import (
+    fetch_lasting_stops,
+    find_failed_start_after,
+    probe_unexpected,
+)
 from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
 from ...cluster.history.runs import Ending, fetch_runs
-from ...cluster.history.stops import Stop, StopCause, fetch_last_stops, probe_left_off_by_node
+from ...cluster.history.stops import Stop, StopCause
 from ...cluster.inventory.guest_config import fetch_configs
 from ...cluster.inventory.replication import fetch_replica_nodes
+from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
 from ...cluster.tasks.task_types import Operation
@@ -24,8 +29,9 @@ from ...text.names import (
     join_or_count,
 )
 from ...text.sanitize import sanitize
-from ...text.times import DAY, MINUTE, TimeFormatter
+from ...text.times import DAY, MINUTE, WEEK, TimeFormatter
 from ...transport.reader import ClusterReader
+from ..explanations.start_failures import StartFailure, explain_start_failures, fetch_start_failure
 from ..explanations.stops import explain_stop, format_stop_margin
 from .base import Finding, Rule, RuleContext, Severity, Topic, format_occasions
 
@@ -38,31 +44,15 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
     """Report on the stopped machines, except those that Proxmox may be about to start."""
     reader = context.reader
     history = context.fetch_history()
-    since = context.reader.now - DAY
-    machines = [
-        machine
-        for machine in context.fetch_machines()
-        if machine.status == "stopped"
-        and not (machine.template or machine.managed or machine.task)
-        and not probe_booting(history, machine.node)
-    ]
     unexpected = []
     requested = []
-    for stop in fetch_last_stops(history, machines, ["day"], since):
-        if _probe_needs_attention(history, stop):
+    for stop in fetch_lasting_stops(history, context.fetch_machines()):
+        if probe_unexpected(history, stop):
             unexpected.append(stop)
         elif _was_requested_in_last_week(stop, reader.now):
             requested.append(stop)
     yield from _check_unexpected_stops(context, unexpected)
     yield from _check_requested_stops(reader, requested)
-
-
-def _probe_needs_attention(history: TaskHistory, stop: Stop) -> bool:
-    """An unintended stop counts for a day, or for a week if the node left the machine off."""
-    now = history.reader.now
-    if stop.time > now - DAY:
-        return not stop.was_intended
-    return stop.node_boot_time > now - 7 * DAY and probe_left_off_by_node(history, stop)
 
 
 def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator[Finding]:
@@ -73,10 +63,14 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
     reader = context.reader
     reads_log = context.has_few_machines
     onboot_ids = _fetch_onboot_ids(reader, stops)
-    groups = group_by(
-        stops, lambda s: (s.machine.vm_id in onboot_ids, explain_stop(reader, s, reads_log))
-    )
-    for (starts_at_boot, cause), group in groups.items():
+    failures = _fetch_old_start_failures(context.fetch_history(), stops)
+
+    def fetch_group_key(stop: Stop) -> tuple[bool, str, str | None]:
+        vm_id = stop.machine.vm_id
+        error = normalize_error(failures[vm_id].reason, vm_id) if vm_id in failures else None
+        return vm_id in onboot_ids, explain_stop(reader, stop, reads_log), error
+
+    for (starts_at_boot, cause, error), group in group_by(stops, fetch_group_key).items():
         machines = [stop.machine for stop in group]
         stop_times = [_format_stop_time(stop, reader.fetch_time_formatter()) for stop in group]
         if len(set(stop_times)) == 1:
@@ -85,10 +79,24 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
             text = f"{describe_shared_problem(machines, 'stopped', stop_times)} Cause: {cause}."
         if starts_at_boot:
             text += f" {inflect(machines, 'It is', 'They are')} set to start at boot."
-            yield Finding(Severity.WARNING, text)
         else:
             text += f" Ask the user whether {inflect(machines, 'it', 'they')} should be running."
-            yield Finding(Severity.NOTICE, text)
+        starts = [] if error is None else [failures[machine.vm_id] for machine in machines]
+        if starts:
+            text += f" {explain_start_failures(reader, machines, starts)}"
+        severity = Severity.WARNING if starts_at_boot else Severity.NOTICE
+        yield Finding(severity, text, [start.task.end_time for start in starts])
+
+
+def _fetch_old_start_failures(history: TaskHistory, stops: list[Stop]) -> dict[int, StartFailure]:
+    """Return the failed starts by vm_id, except the last day's: `check_failed_tasks` has those."""
+    reader = history.reader
+    workers = {
+        stop.machine.vm_id: reader.api.submit(fetch_start_failure, reader, task)
+        for stop in stops
+        if (task := find_failed_start_after(history, stop)) and task.end_time <= reader.now - DAY
+    }
+    return {vm_id: worker.result() for vm_id, worker in workers.items()}
 
 
 def _fetch_onboot_ids(reader: ClusterReader, stops: list[Stop]) -> set[int]:
@@ -98,7 +106,7 @@ def _fetch_onboot_ids(reader: ClusterReader, stops: list[Stop]) -> set[int]:
 
 
 def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
-    if not stop.time:  # only the last day's RRD data is read
+    if not stop.time:  # the RRD data is unavailable, or does not reach back to the crash
         return f"{times.format_when(stop.node_boot_time)} or earlier"
     return times.format_when(stop.time, is_estimate=bool(stop.window)) + format_stop_margin(stop)
 
@@ -126,7 +134,7 @@ def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
         stop.cause in (StopCause.BY_TASK, StopCause.IN_BULK)
         and stop.task is not None
         and stop.task.operation in (Operation.SHUTDOWN, Operation.STOP)
-        and stop.time > now - 7 * DAY
+        and stop.time > now - WEEK
     )
 
 

@@ -6,6 +6,7 @@ without a task, and nodes discard old tasks.
 """
 
 from ...cluster.history.lifetimes import get_lifetime
+from ...cluster.history.pauses import list_possible_pauses
 from ...cluster.history.runs import Ending, fetch_runs, list_backups
 from ...cluster.history.stops import fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
@@ -49,8 +50,12 @@ def fetch_running_share(
     the tasks. Any other share must be accurate to MAX_SHARE_ERROR, and fit the runs on record.
     """
     span = summary.span
+    lifetime = get_lifetime(history, machine)
     # The process of a paused or frozen VM runs, but nothing records since when its guest has not.
-    if not summary.measured_seconds or (machine.trouble and summary.running_seconds):
+    may_have_paused = machine.trouble or any(
+        span.overlap(*pause) for pause in list_possible_pauses(lifetime)
+    )
+    if not summary.measured_seconds or (may_have_paused and summary.running_seconds):
         return None
     share = summary.running_seconds / summary.measured_seconds
     if share == 1 and history.reader.now - (machine.uptime or 0) <= span.start:
@@ -59,7 +64,6 @@ def fetch_running_share(
     if missing > MAX_MISSING_ROWS * summary.step:
         return None
 
-    lifetime = get_lifetime(history, machine)
     power_tasks = sum(
         task.type in POWER_TASK_TYPES and task not in lifetime.migration_by_step
         for task in lifetime.tasks

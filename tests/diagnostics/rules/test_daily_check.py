@@ -1,12 +1,15 @@
 """Test that the overview has the troubles that a weekend or a quiet node could hide."""
 
+import re
+
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import NOW, ROOT, add_crashes, add_task_at, set_boot_time
+from tests.support.events import NOW, ROOT, START, add_crashes, add_task_at, set_boot_time
 from tests.support.faults import add_finished_task
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
+from tests.support.rrd import build_guest_metrics, build_rrd_rows, stopped_episode
 from tests.support.scenarios import healthy_recording
 from tests.support.tasks import DAY, HOUR
 
@@ -14,6 +17,7 @@ MAINTENANCE = set_resource("node/pve1", hastate="maintenance")
 WEEKEND = -3 * DAY + 5 * HOUR
 STOPPED_VM = (set_machine("qemu/100", status="stopped"), add_task_at(-10 * DAY, "qmstart", 100))
 CRASH_TODAY = (add_task_at(-5 * HOUR, "aptupdate", user=ROOT), *add_crashes(-HOUR))
+TIMEOUT = "VM quit/powerdown failed - got timeout"
 NO_JOB = "NOTICE: Proxmox has no enabled backup job. Backups by other software cannot be seen here."
 NO_BACKUPS = (
     set_response("/nodes/pve1/tasks?source=all", []),
@@ -33,6 +37,19 @@ def add_reboot(at, stops_vm=True):
 
 def add_run(at):
     return add_task_at(at, "qmstart", 100), add_task_at(at + HOUR, "qmshutdown", 100, seconds=9)
+
+
+def set_metrics_until(stop, version=9):
+    """Give VM 100 RRD data that shows it as running until `stop`, and as stopped since."""
+    usage = {"cpu": 0.1, "maxcpu": 1, "mem": 1, "maxmem": 2}
+    metrics = build_guest_metrics(usage, [stopped_episode(START + stop)])
+    return [
+        set_response(
+            f"/nodes/pve1/qemu/100/rrddata?timeframe={timeframe}",
+            build_rrd_rows(metrics, {"timeframe": timeframe}, NOW, version),
+        )
+        for timeframe in ("day", "week")
+    ]
 
 
 def list_problems_of_vm(answer):
@@ -75,7 +92,7 @@ def test_a_machine_that_its_node_left_off_stays_a_finding(ask, events, cause, on
 SHUTDOWN = add_task_at(WEEKEND - HOUR, "qmshutdown", 100, seconds=9)
 NIGHTLY_STARTS = [add_task_at(-days * DAY, "qmstart", 100) for days in (5, 4, 3)]
 HARMLESS_STOPS = {
-    "no run in the RRD data before today's crash": CRASH_TODAY,
+    "shut itself down long before today's crash": (*CRASH_TODAY, *set_metrics_until(-8 * DAY)),
     "the reboot is over a week old": add_reboot(-8 * DAY),
     "the crash is over a week old": add_crashes(-8 * DAY),
     "shut down before the reboot": (SHUTDOWN, *add_reboot(WEEKEND, stops_vm=False)),
@@ -83,7 +100,11 @@ HARMLESS_STOPS = {
     "shut itself down before the reboot": add_reboot(WEEKEND, stops_vm=False),
     "started and stopped since": (*add_reboot(WEEKEND), *add_run(-2 * DAY)),
     "a nightly worker": (*add_run(-4 * DAY), *add_run(-3 * DAY), *add_crashes(WEEKEND)),
-    "a nightly worker that shuts itself down": (*NIGHTLY_STARTS, *add_crashes(WEEKEND)),
+    "a nightly worker that shuts itself down": (
+        *NIGHTLY_STARTS,
+        *add_crashes(WEEKEND),
+        *set_metrics_until(-3 * DAY + HOUR),
+    ),
 }
 
 
@@ -115,11 +136,86 @@ def test_an_old_crash_counts_on_a_node_that_ran_no_job_today(ask):
     assert any("or earlier" in problem for problem in list_problems_of_vm(answer))
 
 
-def test_an_old_crash_costs_no_request_for_rrd_data(monkeypatch):
-    cluster = ChangingCluster(healthy_recording(*STOPPED_VM, *add_crashes(WEEKEND)))
+@pytest.mark.parametrize("version", [8, 9])
+@pytest.mark.parametrize(
+    "earlier",
+    [
+        add_task_at(-12 * DAY, "qmstart", 100),
+        add_task_at(-6 * DAY, "qmshutdown", 100, status=TIMEOUT),
+    ],
+    ids=["its previous run ended from inside", "it once ignored a shutdown"],
+)
+def test_the_rrd_data_decides_whether_a_machine_ran_until_a_crash(ask, earlier, version):
+    state = (*STOPPED_VM, earlier, *add_crashes(WEEKEND))
+    (problem,) = list_problems_of_vm(ask(*state, *set_metrics_until(WEEKEND, version)))
+    assert "at about" in problem
+    assert not list_problems_of_vm(ask(*state, *set_metrics_until(WEEKEND - 5 * HOUR, version)))
+
+
+def test_a_crash_counts_for_a_machine_whose_start_task_has_expired(ask):
+    state = set_machine("qemu/100", status="stopped"), *add_crashes(WEEKEND)
+    assert list_problems_of_vm(ask(*state, *set_metrics_until(WEEKEND)))
+    assert not list_problems_of_vm(ask(*state, *set_metrics_until(-8 * DAY)))
+
+
+@pytest.mark.parametrize(
+    ("events", "count"),
+    [
+        (add_crashes(WEEKEND), 1),
+        (add_crashes(-8 * DAY), 0),
+        (add_reboot(WEEKEND), 0),
+        ((SHUTDOWN, *add_crashes(WEEKEND)), 0),
+    ],
+    ids=["recent crash", "old crash", "reboot", "shut down before the crash"],
+)
+def test_only_a_stop_without_a_date_after_a_recent_crash_costs_a_request(
+    monkeypatch, events, count
+):
+    cluster = ChangingCluster(healthy_recording(*STOPPED_VM, *events))
     cluster.start(monkeypatch)
-    assert "VM 100" in " ".join(new_client().get_overview().attention)
-    assert not cluster.requests_to("/nodes/pve1/qemu/100/rrddata")
+    new_client().get_overview()
+    assert len([e for e in cluster.exchanges if re.search(r"/\d+/rrddata", e.path)]) == count
+
+
+def fail_start(vm_id, at, error="storage 'nas' is not online"):
+    return add_task_at(at, "qmstart", vm_id, ROOT, status=error)
+
+
+def test_failed_starts_after_a_crash_are_quoted_once_for_each_error(ask):
+    overrides = [
+        *add_crashes(WEEKEND),
+        fail_start(100, WEEKEND + 30),
+        fail_start(112, WEEKEND + 90),
+    ]
+    for vm_id in (100, 103, 112):
+        overrides.append(set_machine(f"qemu/{vm_id}", status="stopped"))
+        overrides.append(add_task_at(-10 * DAY, "qmstart", vm_id))
+    failed, untried = ask(*overrides).data["attention"]
+    assert re.findall(r"VM (\d+)", failed) == ["100", "112"]
+    assert "The last start of each failed between Mon 23:00 and 23:01" in failed
+    assert failed.count("is not online") == 1
+    assert "VM 103" in untried
+    assert "failed" not in untried
+
+
+def test_a_failed_start_of_the_last_day_keeps_its_own_finding(ask):
+    problems = list_problems_of_vm(ask(*STOPPED_VM, *add_reboot(WEEKEND), fail_start(100, -HOUR)))
+    assert ["is not online" in problem for problem in problems] == [False, True]
+
+
+def test_a_failed_request_for_the_week_does_not_hide_a_failed_start(ask):
+    failure = set_response("/nodes/pve1/qemu/100/rrddata?timeframe=week", None, 500)
+    answer = ask(*STOPPED_VM, *add_crashes(WEEKEND), fail_start(100, WEEKEND + 30), failure)
+    (problem,) = list_problems_of_vm(answer)
+    assert "or earlier" in problem
+    assert "is not online" in problem
+
+
+def test_a_short_list_reports_an_old_failed_start_that_no_finding_has(ask):
+    failure = fail_start(100, WEEKEND, "bridge 'vmbr1' does not exist")
+    answer = ask(*STOPPED_VM, SHUTDOWN, failure, tool="list_machines", name="100")
+    (problem,) = list_problems_of_vm(answer)
+    assert problem.startswith("NOTICE: VM 100 (web) failed to start on pve1. Check the bridge")
 
 
 def test_a_failed_realm_sync_is_a_problem_until_a_real_sync_succeeds(ask):

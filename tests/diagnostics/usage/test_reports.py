@@ -7,8 +7,15 @@ from urllib.parse import parse_qsl
 
 import pytest
 
+from tests.support.faults import add_finished_task
 from tests.support.golden import assert_golden_text
-from tests.support.overrides import ensure_response, set_resource, set_response, set_row
+from tests.support.overrides import (
+    ensure_response,
+    set_machine,
+    set_resource,
+    set_response,
+    set_row,
+)
 from tests.support.replay import Replay, load_recording, normalize_path
 from tests.support.rrd import (
     MIB,
@@ -532,6 +539,42 @@ def test_the_running_time_of_a_frozen_vm_is_unknown(call_and_track):
     )
     result = call_and_track("list_machines", *overrides, name="pausable", since="1h")
     assert "running_share" not in get_machine_usage(result, 103)
+
+
+@pytest.mark.parametrize(
+    ("tasks", "share"),
+    [
+        ({"qmreset": -9, "qmresume": -8}, None),
+        ({"qmresume": -40}, None),
+        ({"qmpause": -90, "qmresume": -8}, None),
+        ({"qmresume": -70}, 1),
+        ({"qmpause": -9, "qmresume": -8}, 1),
+        ({"qmsuspend": -9, "qmresume": -8}, 1),
+        ({"qmstart": -9, "qmresume": -8}, 1),
+    ],
+    ids=str,
+)
+def test_a_period_that_may_include_a_pause_has_no_running_time(call_and_track, tasks, share):
+    overrides = [set_machine("qemu/100", uptime=20 * DAY), set_guest_rrd_data("pve1/qemu/100")]
+    for task_type, minutes in tasks.items():
+        start = NOW + minutes * MINUTE
+        overrides.append(add_successful_task(task_type, 100, "pve1", start, start + 1))
+    result = call_and_track("list_machines", *overrides, name="100", since="50m", until="20m")
+    assert get_machine_usage(result, 100).get("running_share") == share
+
+
+def test_a_needless_start_does_not_hide_an_earlier_pause(call_and_track):
+    result = call_and_track(
+        "list_machines",
+        set_machine("qemu/100", uptime=20 * DAY),
+        set_guest_rrd_data("pve1/qemu/100"),
+        add_finished_task("qmstart", 100, 9, "VM 100 already running"),
+        add_finished_task("qmresume", 100, 8),
+        name="100",
+        since="50m",
+        until="20m",
+    )
+    assert "running time unknown" in result.text
 
 
 @pytest.mark.parametrize("has_shutdowns", [True, False])

@@ -144,6 +144,26 @@ def check_machine_tallies(case: Case) -> Iterator[Fault]:
                 yield Fault(f"the last backup of {counts[0]} machines failed", text, span)
 
 
+def check_failed_runs(case: Case) -> Iterator[Fault]:
+    """Check "3 of 7 scheduled runs had errors". A run has a task on each node that was up."""
+    for text in case.sentences:
+        if not (stated := phrases.FAILED_RUNS.search(text)):
+            continue
+        week = Span(case.history.now - 7 * DAY, case.history.now)
+        tasks = [task for task in case.history.job.tasks if task.status]
+        tasks = [task for task in tasks if week.has(task.span.start)]
+        runs = {task.span.start for task in tasks}
+        failed = {task.span.start for task in tasks if task.status != "OK"}
+        last = case.parse_span(stated["last"])
+        if stated["total"]:
+            is_true = (int(stated["failed"]), int(stated["total"])) == (len(failed), len(runs))
+            is_true = is_true and last.has(max(failed))
+        else:
+            is_true = int(stated["failed"]) <= len(failed) and any(map(last.has, failed))
+        if not is_true:
+            yield Fault(f"{len(failed)} of {len(runs)} runs had errors", text, week)
+
+
 def check_failed_backups_are_reported(case: Case) -> Iterator[Fault]:
     """Check that the overview names each machine whose last backup failed, wherever it is now."""
     if case.is_impaired or "attention" not in case.answer.data:

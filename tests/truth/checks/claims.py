@@ -141,10 +141,15 @@ def _split_list(case: Case, clause: str, claim: Claim) -> list[Claim]:
         replace(
             _parse_count(item, claim),
             subjects=(pattern.findall(item) if is_about_nodes else parse_subjects(item)),
-            span=case.parse_span(item).widen(case.parse_margin(item, claim.span.start)),
+            span=_parse_item_span(case, item, claim),
         )
         for item in items
     ]
+
+
+def _parse_item_span(case: Case, item: str, claim: Claim) -> Span:
+    span = case.parse_span(item).widen(case.parse_margin(item, claim.span.start))
+    return Span(case.history.start, span.end) if phrases.OR_EARLIER.search(item) else span
 
 
 def find_contradictions(case: Case, claim: Claim, others: Sequence[Claim] = ()) -> Iterator[str]:

@@ -139,6 +139,10 @@ NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup.* is known")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 ENDED_BACKUP = re.compile(r"A backup (?:under the ID )?of .* ended [^.]*")
 MISSED_BACKUP = re.compile(r"missed the backup[^.]*")
+FAILED_RUNS = re.compile(
+    r"In the last 7 days, (?:at least )?(?P<failed>\d+)(?: of (?P<total>\d+))? scheduled runs? had "
+    r"errors, (?P<last>[^(]*)\([^)]*\)"
+)
 
 RUNNING_SHARE = re.compile(
     r"(?P<always>ran the whole)|(?P<never>stopped the whole)|"
@@ -163,6 +167,7 @@ READ_ELSEWHERE = (
     *(STOP_MODE_TALLY, MACHINE_TALLY, FAILED_MACHINES, NO_BACKUP_ON_RECORD, NO_KNOWN_BACKUP),
     *(LAST_GOOD_BACKUP, ENDED_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
+    FAILED_RUNS,
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,

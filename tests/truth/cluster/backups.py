@@ -35,6 +35,7 @@ def run_job(sim: Simulation, fails_early: bool = False) -> None:
         if node.is_up and history.is_quorate and node.name not in sim.backup_queues:
             guests = [g for g in history.list_guests(node.name) if g.vm_id not in job.excluded]
             task = _begin_task(sim, node.name, guests, ROOT)
+            job.tasks.append(task)
             if fails_early or not node.has_backup_storage:
                 _fail_before_first_guest(sim, task, JOB_ERROR if fails_early else STORAGE_ERROR)
             else:

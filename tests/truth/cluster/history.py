@@ -218,12 +218,14 @@ class Task:
         return f"UPID:{self.node}:{numbers}:{self.type}:{self.id}:{self.user}:"
 
 
-class BackupJob(NamedTuple):
+@dataclass
+class BackupJob:
     """A daily backup of all guests, except the excluded IDs."""
 
     hour: int
     mode: str  # snapshot or stop
     excluded: tuple[int, ...]
+    tasks: list[Task] = field(default_factory=list)
 
 
 @dataclass

@@ -1,0 +1,68 @@
+"""The machines that are off although nobody wanted that, as after a power cut or a reboot."""
+
+from collections.abc import Iterable
+
+from ...models import Machine
+from ...text.times import DAY, WEEK
+from ..tasks.task import Task
+from ..tasks.task_lists import TaskHistory, find_last_failed_start
+from .boots import fetch_boots, probe_booting
+from .lifetimes import get_lifetime, may_be_former_machine
+from .stop_times import RRD_TOLERANCE
+from .stops import Stop, StopCause, fetch_last_stops
+
+
+def fetch_lasting_stops(history: TaskHistory, machines: Iterable[Machine]) -> list[Stop]:
+    """Return the stops of the stopped machines, except those that Proxmox may be about to start.
+
+    A crash leaves no stop task, and neither does a guest that shut itself down before it. Only RRD
+    data tells them apart, so the week's data is read if a stop has no date after a recent crash.
+    """
+    now = history.reader.now
+    stopped = [
+        machine
+        for machine in machines
+        if machine.status == "stopped"
+        and not (machine.template or machine.managed or machine.task)
+        and not probe_booting(history, machine.node)
+    ]
+    stops = {s.machine.vm_id: s for s in fetch_last_stops(history, stopped, ["day"], now - DAY)}
+    undated = [
+        stop.machine
+        for stop in stops.values()
+        if not stop.time and _fetch_recent_boots_after_crash(history, stop.run.node)
+    ]
+    for stop in fetch_last_stops(history, undated, ["day", "week"], now - WEEK):
+        if not (stop.window and stop.window.is_unread):
+            stops[stop.machine.vm_id] = stop
+    return list(stops.values())
+
+
+def probe_unexpected(history: TaskHistory, stop: Stop) -> bool:
+    """Whether a stop was unintended, and recent: a day old, or a week if the node caused it.
+
+    If the RRD data does not reach back to a crash, every machine that may have run then counts.
+    """
+    now = history.reader.now
+    if stop.was_intended:
+        return False
+    if stop.time > now - DAY:
+        return True
+    if stop.cause is StopCause.IN_BULK:
+        return stop.node_boot_time > now - WEEK
+    return stop.node_boot_time in _fetch_recent_boots_after_crash(history, stop.run.node)
+
+
+def _fetch_recent_boots_after_crash(history: TaskHistory, node: str) -> list[float]:
+    """Return the times within the last week at which a node booted without a prior shutdown."""
+    since = history.reader.now - WEEK
+    return [boot.time for boot in fetch_boots(history, node) if boot.is_crash and boot.time > since]
+
+
+def find_failed_start_after(history: TaskHistory, stop: Stop) -> Task | None:
+    """Return a stopped machine's last start if it failed, and the machine has not run since."""
+    start = find_last_failed_start(get_lifetime(history, stop.machine).current_tasks)
+    if not start or may_be_former_machine(history, stop.machine, start.node, start.end_time):
+        return None
+    has_worked = stop.time >= start.end_time + RRD_TOLERANCE  # although its task failed
+    return None if has_worked else start

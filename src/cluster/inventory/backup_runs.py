@@ -1,0 +1,119 @@
+"""The last week's runs of each backup job, from the task lists alone.
+
+A task does not name its job. It counts as a job's run if root started it when the job was due,
+unless the job is limited to another node, or the task's error names another storage.
+
+Known limits:
+
+- Manual runs, runs that caught up after downtime, and runs on an earlier schedule are not counted.
+- Proxmox does not say how old a job is, so a job inherits the runs of one that it has replaced.
+"""
+
+from collections import Counter
+from typing import NamedTuple
+
+from ...text.times import DAY, MINUTE, WEEK, TimeFormatter
+from ...transport.reader import ClusterReader
+from ..tasks.task import Task
+from ..tasks.task_lists import TaskHistory
+from ..tasks.vzdump_log import parse_storage_name
+from .backups import (
+    JOB_START_TOLERANCE,
+    BackupJobRow,
+    build_schedule_endpoints,
+    fetch_enabled_jobs,
+)
+
+Slot = tuple[int, int, int]  # a weekday, an hour and a minute in local time
+DueTimes = dict[Task, int]  # when the run that each task belongs to was due
+
+
+class FailedRuns(NamedTuple):
+    """The runs of a job that had errors. A run has one task on each of the job's nodes.
+
+    Attributes:
+        failed: The number of runs with a failed task.
+        total: The number of all finished runs, or None if tasks of the week are missing.
+        last_time: When the last failed run began, in seconds since 1970.
+    """
+
+    failed: int
+    total: int | None
+    last_time: int
+
+
+def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
+    """Return the failed runs of the last week by job ID.
+
+    A job is omitted if it had none, or if one of its failed tasks may be another job's.
+    """
+    reader = history.reader
+    jobs = fetch_enabled_jobs(reader)
+    since = reader.now - WEEK
+    backups = history.list_tasks_active_since(since, ["vzdump"]) if jobs else []
+    tasks = [t for t in backups if t.is_by_root and t.start_time > since and not t.is_running]
+    if not any(task.failed for task in tasks):
+        return {}
+    due_times_by_job = {job["id"]: _fetch_due_times(reader, job, tasks) for job in jobs}
+    job_counts = Counter(task for due_times in due_times_by_job.values() for task in due_times)
+    runs_by_job = {}
+    for job in jobs:
+        due_times = due_times_by_job[job["id"]]
+        # A second task at the same time on one node comes from a script or from a former job.
+        task_counts = Counter((task.node, due) for task, due in due_times.items())
+        failed = {task: due for task, due in due_times.items() if task.failed}
+        is_ambiguous = any(
+            job_counts[task] > 1 or task_counts[task.node, due] > 1 for task, due in failed.items()
+        )
+        if failed and not is_ambiguous:
+            nodes = [job["node"]] if job.get("node") else reader.nodes
+            is_complete = history.find_start_of_record(nodes) <= since
+            total = len(set(due_times.values())) if is_complete else None
+            runs_by_job[job["id"]] = FailedRuns(
+                len(set(failed.values())), total, max(failed.values())
+            )
+    return runs_by_job
+
+
+def _fetch_due_times(reader: ClusterReader, job: BackupJobRow, tasks: list[Task]) -> DueTimes:
+    """Return the tasks that may belong to a job.
+
+    A task's ID is no evidence: if a node has only one of a job's guests, the task has its ID.
+    """
+    times = reader.fetch_time_formatter()
+    slots = _fetch_slots(reader, job)
+    return {
+        task: due
+        for task in tasks
+        if job.get("node") in (None, "", task.node)
+        if parse_storage_name([str(task.status)]) in ("", job["storage"])
+        if (due := _find_due_time(task, slots, times))
+    }
+
+
+def _fetch_slots(reader: ClusterReader, job: BackupJobRow) -> set[Slot]:
+    """Return the times of the week at which a job is due.
+
+    Proxmox lists only 100 runs of a schedule. For a job that runs several times a day, those omit
+    most of the last week, but the same times recur in other weeks. If they span less than a week,
+    the job is taken to run at those times on every day.
+    """
+    times = reader.fetch_time_formatter()
+    slots: set[Slot] = set()
+    for runs in map(reader.fetch_list, build_schedule_endpoints(job)):
+        spans_week = bool(runs) and runs[-1] - runs[0] >= WEEK
+        day_shifts = range(1 if spans_week else WEEK // DAY)
+        for weekday, hour, minute in {_get_slot(run, times) for run in runs}:
+            slots.update(((weekday + days) % 7, hour, minute) for days in day_shifts)
+    return slots
+
+
+def _find_due_time(task: Task, slots: set[Slot], times: TimeFormatter) -> int | None:
+    minute = task.start_time // MINUTE * MINUTE
+    candidates = range(minute, minute - JOB_START_TOLERANCE, -MINUTE)
+    return next((time for time in candidates if _get_slot(time, times) in slots), None)
+
+
+def _get_slot(time: int, times: TimeFormatter) -> Slot:
+    local = times.to_local(time)
+    return local.weekday(), local.hour, local.minute
