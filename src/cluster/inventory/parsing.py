@@ -71,6 +71,7 @@ class RrdRow(TypedDict, total=False):
     arcsize: float  # since Proxmox VE 9
     # Storages
     used: float
+    total: float
 
 
 def parse_waits(row: GuestStatus) -> dict[str, float]:

@@ -5,9 +5,8 @@ from dataclasses import replace
 
 from ...models import Storage
 from ...text.formatting import group_by
-from ...text.times import DAY
 from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, Cost, Endpoint
+from ...transport.endpoint import Cost, Endpoint
 from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.pvestatd import lacks_storage_report
 from ...transport.reader import ClusterReader
@@ -17,9 +16,16 @@ from ...transport.storage_config import (
     is_configured_for,
     parse_pool,
 )
-from ...transport.values import parse_bool, parse_number, parse_rows
+from ...transport.values import parse_bool
 from .disks import ZFS_POOLS
-from .parsing import RrdRow, StorageRow, parse_storage, parse_storage_resource
+from .parsing import StorageRow, parse_storage, parse_storage_resource
+from .storage_history import (
+    build_history_endpoint,
+    classify_usage_trend,
+    fetch_storage_history,
+    find_surge,
+    forecast_days_left,
+)
 
 StorageEndpoint = Endpoint[list[StorageRow]]
 
@@ -34,12 +40,9 @@ NODE_STORAGE: StorageEndpoint = Endpoint(
 )
 # With `content`, the node does not touch other storages. It also omits those that are disabled.
 GUEST_DISK_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=images,rootdir")
-TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
-FORECAST_HORIZON_DAYS = 365
 # Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
 FORECAST_MAX_USAGE_RATIO = 0.98
 TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
-STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 # A file system refuses writes slightly before its usage reaches its size: ext4 keeps 16 MiB.
 EXHAUSTED_RATIO = 0.99
 EXHAUSTED_FREE_BYTES = 32 << 20
@@ -177,78 +180,21 @@ def fetch_merged_storages(
 
 def fetch_storages_with_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
     """Return the storages with `full_in_days` and `usage_trend` set from a week of RRD data."""
-    endpoints: dict[int, Endpoint[list[RrdRow]]] = {
-        index: Endpoint(
-            f"nodes/{storage.nodes[0]}/storage/{storage.storage}/rrddata?timeframe=week",
-            "storage forecasts",
-            timeout=DETAIL_TIMEOUT,
-            cache_ttl=Ttl.STORAGE_GROWTH,
-        )
-        for index, storage in enumerate(storages)
-        if storage.active and storage.used and storage.fullness < FORECAST_MAX_USAGE_RATIO
-    }
-    result = list(storages)
-    for index, response in reader.fetch_many(endpoints).items():
-        storage = storages[index]
-        free = (storage.total or 0) - (storage.used or 0)
-        history = parse_rows(response)
-        days_left = forecast_days_left(history, free)
-        trend = None
-        if days_left is not None:
-            trend = "growing"
-        elif storage.fullness >= TREND_MIN_USAGE_RATIO:
-            trend = _classify_usage_trend(history, storage.total or 0)
-        result[index] = replace(storage, full_in_days=days_left, usage_trend=trend)
-    return result
+    reader.prefetch(*map(build_history_endpoint, filter(_needs_forecast, storages)))
+    return [_fetch_forecast(reader, s) if _needs_forecast(s) else s for s in storages]
 
 
-def _classify_usage_trend(history: list[RrdRow], total: int) -> str:
-    """Classify a storage's usage history as "steady", "falling", "irregular" or "unknown"."""
-    samples = _parse_usage_samples(history)
-    if not samples or samples[-1][0] - samples[0][0] < DAY:
-        return "unknown"
-    change = samples[-1][1] - samples[0][1]
-    if abs(change) <= STEADY_CHANGE_RATIO * total:
-        return "steady"
-    # Only a storage without a forecast is classified, so any growth counts as irregular.
-    return "falling" if change < 0 else "irregular"
+def _needs_forecast(storage: Storage) -> bool:
+    return bool(storage.active and storage.used) and storage.fullness < FORECAST_MAX_USAGE_RATIO
 
 
-def _parse_usage_samples(history: list[RrdRow]) -> list[tuple[float, float]]:
-    """Return (time, bytes used) for each RRD row, skipping rows that lack either value."""
-    samples = []
-    for row in history:
-        time = parse_number(row.get("time"))
-        used = parse_number(row.get("used"))
-        if time and used is not None:
-            samples.append((time, used))
-    return samples
-
-
-def forecast_days_left(history: list[RrdRow], free: float) -> int | None:
-    """Estimate in how many days a storage will have used up its `free` bytes.
-
-    The growth rate is measured over the last day and the last six days, and the higher rate is
-    used. Returns None if the growth was not steady, or if the space will last for more than a year.
-    """
-    samples = _parse_usage_samples(history)
-    rate = max(_calculate_steady_growth_rate(samples, days) for days in TREND_DAYS)
-    return int(free / rate) if rate * FORECAST_HORIZON_DAYS > free else None
-
-
-def _calculate_steady_growth_rate(samples: list[tuple[float, float]], days: int) -> float:
-    """Return a storage's growth in bytes per day over the last `days` days.
-
-    Returns 0 if the growth was not steady.
-    """
-    end = samples[-1][0] if samples else 0
-    times = (end - days * DAY, end - days * DAY / 2, end)
-    first, midpoint, last = (
-        next((used for time, used in reversed(samples) if time <= wanted), None) for wanted in times
-    )
-    if first is None or midpoint is None or last is None:
-        return 0
-    growth = last - first
-    # Growth is steady if 20% to 80% of it happened in the first half of the period. This excludes
-    # one-off jumps, such as the creation of a disk.
-    return growth / days if growth / 5 < midpoint - first < growth * 4 / 5 else 0
+def _fetch_forecast(reader: ClusterReader, storage: Storage) -> Storage:
+    history = fetch_storage_history(reader, storage).rows
+    free = (storage.total or 0) - (storage.used or 0)
+    days_left = 0 if find_surge(history, storage) else forecast_days_left(history, free)
+    trend = None
+    if days_left is not None:
+        trend = "growing"
+    elif storage.fullness >= TREND_MIN_USAGE_RATIO:
+        trend = classify_usage_trend(history, storage.total or 0)
+    return replace(storage, full_in_days=days_left, usage_trend=trend)

@@ -2,6 +2,7 @@
 
 - A storage gets a notice if it will be full within 30 days, and a warning within 7 days or at 90%
   (except thick LVM). It is critical if it can hold guest disks and has no room left.
+- A storage that grew on each of the last two days by more than is free counts as full within a day.
 - A root disk gets a warning at 90%. It is critical at 99.5%, or with no room left.
 - A ZFS pool gets a notice at 85% allocated, and a warning at 90%. For a pool without a storage, the
   finding gives only the usage and the next step.
@@ -12,6 +13,7 @@ quotas. A forecast for a pool's root dataset also appears for the containers tha
 pool.
 """
 
+import math
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -27,8 +29,10 @@ from ...cluster.inventory.shared_space import (
     fetch_sharers,
     fetch_zfs_pool_name,
     group_by_file_system,
+    is_on_root_disk,
     probe_fits_in_pool,
 )
+from ...cluster.inventory.storage_history import fetch_storage_history, find_surge
 from ...cluster.inventory.storages import (
     NODE_STORAGE,
     TREND_MIN_USAGE_RATIO,
@@ -127,7 +131,18 @@ def _fetch_shortages(context: RuleContext, all_storages: list[Storage]) -> Itera
     storages = fetch_storages_with_forecasts(reader, storages)
     for group in _fetch_groups_sharing_space(reader, storages, all_storages):
         if (severity := _choose_severity(group)) is not None:
-            yield Shortage(severity, group)
+            yield Shortage(severity, [*group, *_find_endangered_root_disk(reader, group, storages)])
+
+
+def _find_endangered_root_disk(
+    reader: ClusterReader, group: list[Storage], storages: list[Storage]
+) -> Iterator[Storage]:
+    """Yield the root disk if a group will fill it within a day, and does not include it yet."""
+    first = group[0]
+    if first.full_in_days == 0 and not any(storage.storage == ROOT_DISK for storage in group):
+        node = reader.nodes[first.nodes[0]]
+        if is_on_root_disk(first, node, storages):
+            yield build_root_disk(node, storages)
 
 
 def _fetch_groups_sharing_space(
@@ -139,6 +154,8 @@ def _fetch_groups_sharing_space(
     one file system. Of several such groups, the fullest stands for the others.
     """
     reported: set[tuple[str, str]] = set()
+    # A storage that is new, or has moved to this file system, lacks the history for a forecast.
+    storages = sorted(storages, key=_rank_by_forecast)
     for group in sorted(group_by_file_system(storages), key=lambda group: _rank_by_usage(group[0])):
         first = group[0]
         if not first.is_full:
@@ -167,6 +184,10 @@ def _choose_severity(group: list[Storage]) -> Severity | None:
 
 def _rank_by_usage(storage: Storage) -> tuple[float, int, str]:
     return -round(storage.fullness, 2), -(storage.used or 0), storage.storage
+
+
+def _rank_by_forecast(storage: Storage) -> float:
+    return math.inf if storage.full_in_days is None else storage.full_in_days
 
 
 def _find_full_root_disks(context: RuleContext, storages: list[Storage]) -> Iterator[Storage]:
@@ -209,7 +230,7 @@ def _build_pool_finding(
         sentences.append(describe_effects(with_room))
     for shortage in shortages:
         group = _omit_mere_sharers(shortage.storages)
-        sentences.append(_describe_usage(group))
+        sentences += [_describe_usage(group), *_explain_surge(context.reader, group[0])]
         if any(map(has_run_out, group)):
             sentences.append(describe_effects(group, group[0].storage))
         sentences += _explain_contents(context, group)
@@ -236,6 +257,7 @@ def _build_storage_finding(context: RuleContext, shortage: Shortage) -> Finding:
     is_unused = _probe_unused_by_guests(context, group)
     sentences = [
         _describe_usage(group),
+        *_explain_surge(context.reader, group[0]),
         describe_effects(group, group[0].storage, has_guest_disks=not is_unused),
         *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group)),
         _explain_next_step(context, group),
@@ -252,16 +274,18 @@ def _explain_next_step(context: RuleContext, group: list[Storage]) -> str:
 
 
 def _probe_can_be_trimmed(context: RuleContext, group: list[Storage]) -> bool:
-    """Whether a nearly full thin pool holds containers.
+    """Whether a thin pool is known to hold containers.
 
     A VM's trim needs the option discard. Once the space has run out, containers can be read-only.
     """
-    names = {s.storage for s in group if s.type == "lvmthin" and s.is_full and not has_run_out(s)}
+    names = {s.storage for s in group if s.type == "lvmthin" and not has_run_out(s)}
     if not names:
         return False
+    # The finding about a nearly full pool reads all configurations anyway, for the largest disks.
+    machines = context.fetch_all_machines() if group[0].is_full else context.fetch_machines()
     containers = [
         machine
-        for machine in context.fetch_all_machines()
+        for machine in machines
         if machine.type == "lxc" and machine.node in group[0].nodes and machine.status != "unknown"
     ]
     configs = fetch_configs(context.reader, containers).values()
@@ -346,6 +370,18 @@ def _describe_usage(group: list[Storage]) -> str:
     )
     space = "free space" if first.type in CEPH_TYPES or _find_zfs_storage(group) else "file system"
     return f"{text}. It shares its {space} with {other_names}." if others else f"{text}."
+
+
+def _explain_surge(reader: ClusterReader, storage: Storage) -> Iterator[str]:
+    """Give the figures of a space that will not last another day like the last two."""
+    if storage.full_in_days != 0:
+        return
+    if surge := find_surge(fetch_storage_history(reader, storage).rows, storage):
+        yield (
+            f"It grew by {format_bytes(surge.last_day)} in the last 24 hours and by "
+            f"{format_bytes(surge.day_before)} in the 24 hours before, and has only "
+            f"{format_bytes(surge.free)} free."
+        )
 
 
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:

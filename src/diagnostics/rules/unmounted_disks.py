@@ -1,6 +1,7 @@
 """Report directory storages that are on the root disk, although their path suggests another disk.
 
-Without the option is_mountpoint, a storage stays active while its disk is not mounted.
+Without the option is_mountpoint, a storage stays active while its disk is not mounted. It gets
+a warning if its RRD data shows another disk within the last week, and otherwise a notice.
 """
 
 import re
@@ -10,9 +11,12 @@ from ...cluster.inventory.shared_space import (
     is_on_root_disk,
     is_shared_with_other_node,
 )
+from ...cluster.inventory.storage_history import build_history_endpoint, fetch_storage_history
 from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages, list_node_storages
-from ...text.formatting import group_by, join_truncated
+from ...models import Storage
+from ...text.formatting import format_bytes, group_by, join_present, join_truncated
 from ...text.sanitize import quote, sanitize
+from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
@@ -35,15 +39,40 @@ def check_unmounted_disks(context: RuleContext) -> Iterator[Finding]:
     paths = {row["storage"]: row.get("path", "") for row in reader.fetch_list(STORAGE_CONFIGS)}
     for name, group in sorted(group_by(on_root_disk, lambda storage: storage.storage).items()):
         if MOUNT_PATH_PATTERN.match(paths.get(name, "")):
-            nodes = join_truncated(sorted(storage.nodes[0] for storage in group))
-            text = (
-                f"Storage {quote(name)} is on the root disk of {nodes}, so whatever is stored "
-                f"there fills that disk. If {quote(sanitize(paths[name]))} belongs on another "
-                "disk, first move its files aside while nothing uses them, because a mount would "
-                "hide them. Then mount that disk, move the files onto it, and set the storage's "
-                "is_mountpoint option to its mount point."
-            )
-            yield Finding(Severity.NOTICE, text, storages=list_node_storages(group))
+            yield from _check_storage(reader, group, paths[name])
+
+
+def _check_storage(reader: ClusterReader, group: list[Storage], path: str) -> Iterator[Finding]:
+    """Warn for each node on which the storage had another disk. The others share one notice."""
+    reader.prefetch(*map(build_history_endpoint, group))
+    unchanged = []
+    for storage in group:
+        if change := fetch_storage_history(reader, storage).disk_change:
+            until = reader.fetch_time_formatter().format_with_age(change.time)
+            size = format_bytes(change.former_size)
+            history = f"It was on a disk of {size} until about {until}."
+            yield _build_finding(Severity.WARNING, [storage], path, history)
+        else:
+            unchanged.append(storage)
+    if unchanged:
+        yield _build_finding(Severity.NOTICE, unchanged, path)
+
+
+def _build_finding(
+    severity: Severity, group: list[Storage], path: str, history: str = ""
+) -> Finding:
+    nodes = join_truncated(sorted(storage.nodes[0] for storage in group))
+    problem = (
+        f"Storage {quote(group[0].storage)} is on the root disk of {nodes}, so whatever is stored "
+        "there fills that disk."
+    )
+    advice = (
+        f"If {quote(sanitize(path))} belongs on another disk, first move its files aside while "
+        "nothing uses them, because a mount would hide them. Then mount that disk, move the files "
+        "onto it, and set the storage's is_mountpoint option to its mount point."
+    )
+    text = join_present(problem, history, advice, separator=" ")
+    return Finding(severity, text, storages=list_node_storages(group))
 
 
 RULES = (

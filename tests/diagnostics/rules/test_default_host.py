@@ -95,9 +95,10 @@ def test_a_machine_on_another_storage_gets_no_warning(list_problems, state, name
 
 
 @pytest.mark.parametrize("call", HOST_CALLS, ids=str)
-def test_a_storage_whose_disk_is_not_mounted_gets_a_notice(list_problems, call):
+def test_a_storage_whose_disk_is_no_longer_mounted_gets_a_warning(list_problems, call):
     (problem,) = list_problems("usb-not-mounted", **call)
-    assert problem.startswith('NOTICE: Storage "usb" is on the root disk of pve, so')
+    assert problem.startswith('WARNING: Storage "usb" is on the root disk of pve, so')
+    assert "It was on a disk of 195.8 GiB until about 21:30 (14 min ago)." in problem
     assert 'If "/mnt/usb" belongs on another disk, first move its files aside' in problem
     assert "is_mountpoint" in problem
 

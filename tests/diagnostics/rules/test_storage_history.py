@@ -1,0 +1,214 @@
+"""Test what a storage's RRD data adds: a change of disk, nightly growth, and a thin pool's advice.
+
+The states change the figures of the real host in tests/recordings/default-host.
+"""
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.overrides import set_response, set_row, set_storage
+from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.tasks import DAY, HOUR
+
+GIB = 1 << 30
+STATE = "default-host/healthy"
+NOW = build_recorded_call(STATE).recorded["now"]
+ROOT_SIZE, ROOT_RESERVE, USB_SIZE = 94, 4.6, 1843  # GiB
+READINGS_PER_ROW = 6
+STEPS = [HOUR // 2, 3 * HOUR]  # of the week's rows in Proxmox VE 9 and 8
+
+
+@pytest.fixture
+def replay(monkeypatch):
+    def replay(*overrides, tool="list_infrastructure", **arguments):
+        tool = "list_machines" if arguments else tool
+        return replay_state(monkeypatch, STATE, -1, *overrides, tool=tool, **arguments)
+
+    return replay
+
+
+def list_space_problems(answer):
+    return [line for line in list_section(answer, "Problems") if ': Storage "' in line]
+
+
+def find_storage(answer, name):
+    return next(row for row in answer.data["storages"] if row["storage"] == name)
+
+
+def set_history(name, figures_at, step=STEPS[0], reserve=0):
+    """Set a storage's rows and current figures. `figures_at` maps an age to GiB: (total, used)."""
+    rows = []
+    for end in range(NOW // step * step - 7 * DAY + step, NOW + 1, step):
+        moments = range(end, end - step, -step // READINGS_PER_ROW)
+        totals, usages = zip(*(figures_at(NOW - moment) for moment in moments), strict=True)
+        total, used = (sum(values) * GIB / READINGS_PER_ROW for values in (totals, usages))
+        rows.append({"time": end, "total": total, "used": used})
+    total, used = (int(figure * GIB) for figure in figures_at(0))
+    free = max(total - used - int(reserve * GIB), 0)
+    return [
+        set_response(f"/nodes/pve/storage/{name}/rrddata?timeframe=week", rows),
+        set_storage(name, total=total, used=used, avail=free),
+    ]
+
+
+def set_root_disk(used_at, step=STEPS[0]):
+    used = int(used_at(0) * GIB)
+    return [
+        set_row("/nodes", "node", "pve", disk=used, maxdisk=ROOT_SIZE * GIB),
+        *set_history("local", lambda age: (ROOT_SIZE, used_at(age)), step, ROOT_RESERVE),
+    ]
+
+
+def unmount_usb(used_at, since, step=STEPS[0], former=(USB_SIZE, 900)):
+    def figures_at(age):
+        return former if age > since else (ROOT_SIZE, used_at(age))
+
+    return [*set_root_disk(used_at, step), *set_history("usb", figures_at, step, ROOT_RESERVE)]
+
+
+def grow_at(*ages, by=33, to=82.7):
+    return lambda age: to - by * sum(age > growth_age for growth_age in ages)
+
+
+TWO_NIGHTS = grow_at(8 * HOUR, 32 * HOUR)
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("minutes", [0, 10, 20])
+@pytest.mark.parametrize(("former", "size"), [((USB_SIZE, 900), "1.8 TiB"), ((29, 3), "29.0 GiB")])
+def test_a_storage_that_lost_its_disk_has_its_former_size(replay, former, size, minutes, step):
+    overrides = unmount_usb(lambda _: 20, 2 * DAY + 60 * minutes, step, former)
+    (problem,) = list_space_problems(replay(*overrides))
+    assert problem.startswith('WARNING: Storage "usb" is on the root disk of pve')
+    assert f"It was on a disk of {size} until about Fri " in problem
+
+
+@pytest.mark.parametrize(
+    "override",
+    [
+        unmount_usb(lambda _: 20, 8 * DAY)[-2],
+        unmount_usb(lambda _: 20, DAY, former=(40, 20))[-2],
+        set_response("/nodes/pve/storage/usb/rrddata?timeframe=week", None, 500, "got timeout"),
+    ],
+    ids=["always there", "the root disk was enlarged", "no RRD data"],
+)
+def test_without_a_change_of_disk_a_storage_on_the_root_disk_gets_a_notice(replay, override):
+    (problem,) = list_space_problems(replay(*unmount_usb(lambda _: 20, 8 * DAY), override))
+    assert problem.startswith('NOTICE: Storage "usb" is on the root disk of pve')
+    assert "It was on" not in problem
+
+
+@pytest.mark.parametrize(
+    ("since", "trend"), [(10 * HOUR, "unknown"), (3 * DAY, "growing")], ids=["today", "days ago"]
+)
+def test_the_trend_begins_after_a_change_of_disk(replay, since, trend):
+    answer = replay(*unmount_usb(lambda age: 60 - 2 * age / DAY, since), tool="list_storage")
+    assert find_storage(answer, "usb")["usage_trend"] == trend
+
+
+def test_a_new_disk_that_was_fuller_is_no_growth(replay):
+    history = set_history("usb", lambda age: (500, 100) if age > DAY else (USB_SIZE, 1000))
+    assert find_storage(replay(*history, tool="list_storage"), "usb")["usage_trend"] != "irregular"
+
+
+@pytest.mark.parametrize(
+    ("storage_type", "figures_at"),
+    [
+        ("dir", lambda age: (100 + 20 * age / DAY, 60 - 2 * age / DAY)),
+        ("lvmthin", lambda age: (70 if age > 5 * HOUR else 100, 60 - 2 * age / DAY)),
+        (
+            "zfspool",
+            lambda age: (200, 40) if 2 * HOUR < age < 5 * HOUR else (100, 60 - 2 * age / DAY),
+        ),
+    ],
+    ids=["a directory on ZFS", "an enlarged pool", "a ZFS pool"],
+)
+def test_a_changing_size_alone_keeps_the_forecast(replay, storage_type, figures_at):
+    overrides = *set_history("usb", figures_at), set_storage("usb", type=storage_type)
+    assert find_storage(replay(*overrides, tool="list_storage"), "usb")["full_in_days"] in (19, 20)
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_storage"}, {"node": "pve"}], ids=str)
+def test_two_nights_that_each_exceed_the_free_space_are_a_warning(replay, call):
+    (problem,) = list_space_problems(replay(*set_root_disk(TWO_NIGHTS), **call))
+    assert problem.startswith(
+        'WARNING: Storage "local" on pve is 88% full and will be full within a day at its recent '
+        "rate. It shares its file system with the root disk. It grew by 33.0 GiB in the last 24 "
+        "hours and by 33.0 GiB in the 24 hours before, and has only 6.7 GiB free."
+    )
+    assert "the node will be unable to write its configuration" in problem
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("hours", [4, 12, 23])
+def test_nightly_growth_is_found_at_any_time_of_day(replay, hours, step):
+    growth = grow_at(hours * HOUR, hours * HOUR + DAY)
+    answer = replay(*set_root_disk(growth, step), tool="list_storage")
+    assert find_storage(answer, "local")["full_in_days"] == 0
+
+
+def test_a_file_system_gets_one_warning_from_the_storage_that_has_its_history(replay):
+    def rename_usb(recorded):  # it then comes before "local"
+        before = recorded["before"]
+        before["/nodes/pve/storage/backup/rrddata?timeframe=week"] = before[
+            "/nodes/pve/storage/usb/rrddata?timeframe=week"
+        ]
+
+    state = *unmount_usb(TWO_NIGHTS, 40 * HOUR), set_storage("usb", storage="backup"), rename_usb
+    (problem,) = list_space_problems(replay(*state))
+    assert 'It shares its file system with storage "backup", the root disk. It grew by' in problem
+
+
+HARMLESS_GROWTH = {
+    "a single jump": grow_at(8 * HOUR, by=66),
+    "a single jump a day ago": grow_at(DAY - HOUR, DAY + HOUR),
+    "only the night before last": grow_at(32 * HOUR),
+    "less than is free": grow_at(8 * HOUR, 32 * HOUR, by=6),
+    "pruned after each backup": lambda age: 82.7 if age % DAY < 2 * HOUR else 49.7,
+    "pruned every other night": lambda age: 82.7 if (age + 16 * HOUR) // DAY % 2 == 0 else 49.7,
+}
+
+
+@pytest.mark.parametrize("case", HARMLESS_GROWTH)
+def test_other_growth_is_no_problem(replay, case):
+    assert not list_space_problems(replay(*set_root_disk(HARMLESS_GROWTH[case])))
+
+
+def test_a_trickle_into_the_reserve_of_ext4_is_no_surge(replay):
+    (problem,) = list_space_problems(replay(*set_root_disk(grow_at(HOUR, 25 * HOUR, by=1, to=90))))
+    assert "96% full" in problem
+    assert "within a day" not in problem
+
+
+def test_new_disks_on_thick_lvm_are_no_surge(replay):
+    history = set_history("local-lvm", lambda age: (ROOT_SIZE, TWO_NIGHTS(age)))
+    assert not list_space_problems(replay(*history, set_storage("local-lvm", type="lvm")))
+
+
+FILLING_THIN_POOL = set_history("local-lvm", lambda age: (100, 88 - 0.51 * age / DAY))
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_storage"}, {"name": "200"}], ids=str)
+def test_the_forecast_for_a_thin_pool_offers_fstrim(replay, call):
+    (problem,) = list_space_problems(replay(*FILLING_THIN_POOL, **call))
+    assert "will be full in about 23 days" in problem
+    assert "Add space with lvextend on pve. Or run pct fstrim" in problem
+
+
+def test_the_forecast_offers_no_fstrim_without_containers_on_the_pool(replay):
+    elsewhere = [
+        set_response(f"/nodes/pve/lxc/{vm_id}/config{query}", {"rootfs": "local:root,size=8G"})
+        for vm_id in (200, 201)
+        for query in ("", "?current=1")
+    ]
+    (problem,) = list_space_problems(replay(*FILLING_THIN_POOL, *elsewhere))
+    assert "fstrim" not in problem
+
+
+@pytest.mark.parametrize("vm_id", ["100", "200"])
+def test_the_forecast_reads_no_other_configuration_for_one_machine(monkeypatch, vm_id):
+    cluster = ChangingCluster(build_recorded_call(STATE, -1, *FILLING_THIN_POOL).recorded)
+    cluster.start(monkeypatch)
+    assert "23 days" in " ".join(new_client().get_all_machines(name=vm_id).notes)
+    (path,) = (e.path for e in cluster.exchanges if e.path.endswith("/config"))
+    assert path.endswith(f"/{vm_id}/config")
