@@ -54,6 +54,7 @@ UNIQUE_ID = (
     r"(?<![a-z\d])(0x|[\da-f]{4}/)?[\da-f]{8,}(-[\da-f]+)*(?![a-z\d])"  # hash, chunk path or UUID
     r"|\d{4}[-_]\d\d[-_]\d\d[-T ][\d_:.]+"  # a time, as in the name of a backup
     r"|(tmp|pid |/dev/(rbd|loop|dm-))\d+"
+    r"|\[IP: [^]]+\]"  # apt names the mirror that it reached
 )
 
 

@@ -4,10 +4,12 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
+from itertools import takewhile
 from typing import TypedDict
 
 from ...cluster.tasks.failure_reasons import fetch_failure_reason
 from ...cluster.tasks.task import Task
+from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Node
 from ...text.formatting import group_by, inflect, join_truncated
 from ...text.sanitize import quote, sanitize
@@ -63,7 +65,7 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     yield from _check_running_kernels(reader, packages_by_node)
     history = context.fetch_history()
     refreshes = {task.node: task for task in history.list_tasks(None) if task.type == "aptupdate"}
-    yield from _check_apt_update_failures(reader, refreshes)
+    yield from _check_apt_update_failures(history, refreshes)
     without_repository = [
         node for node, packages in packages_by_node.items() if _lacks_repository(packages.values())
     ]
@@ -192,20 +194,34 @@ def _parse_version(version: str) -> list[int]:
 
 
 def _check_apt_update_failures(
-    reader: ClusterReader, refreshes: dict[str, Task]
+    history: TaskHistory, refreshes: dict[str, Task]
 ) -> Iterator[Finding]:
     """Report the nodes whose package lists are stale because the last apt-get update failed."""
+    reader = history.reader
     reasons = {
         node: fetch_failure_reason(reader, task.path, task.status)
         for node, task in sorted(refreshes.items())
         if task.failed
     }
     for reason, nodes in group_by(reasons, reasons.__getitem__).items():
+        durations = join_truncated(
+            inflect(nodes, "", f"on {node} ") + _explain_start_of_failures(history, node)
+            for node in nodes
+        )
         text = (
             f"The check for updates failed on {join_truncated(nodes)}: {quote(reason)}. "
-            "See the node's Updates > Repositories page."
+            f"The check has been failing {durations}. See the node's Updates > Repositories page."
         )
         yield Finding(Severity.NOTICE, text)
+
+
+def _explain_start_of_failures(history: TaskHistory, node: str) -> str:
+    """Say since when every apt-get update on a node has failed, whatever the reason."""
+    tasks = [t for t in history.list_tasks(None) if t.type == "aptupdate" and t.node == node]
+    failures = list(takewhile(lambda task: task.failed, reversed(tasks)))
+    since = history.reader.fetch_time_formatter().format_with_age(failures[-1].start_time)
+    may_be_older = len(failures) == len(tasks) and history.find_start_of_record([node]) > 0
+    return f"since {since} or earlier" if may_be_older else f"since {since}"
 
 
 RULES = (Rule("updates", Topic.CLUSTER, check_updates, (PACKAGES, NODE_STATUS)),)

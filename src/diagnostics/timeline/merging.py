@@ -25,6 +25,8 @@ SERIES_INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
 MAX_UNMERGED_REPETITIONS = 100  # an action with more entries always takes one line
 MAX_IMPORTANT_LINE_SHARE = 2 / 3  # disruptions and losses are merged above this share
 MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # disruptions and losses may exceed the limit by this factor
+# A node runs these at a random hour each night, so their failures have no fixed interval.
+DAILY_TASK_TYPES = ("aptupdate", "acmerenew")
 TYPES_THAT_NAME_THEIR_NODE = (
     InferredEvent.HA_RECOVERY,
     InferredEvent.STOP_WITH_NODE,
@@ -194,6 +196,9 @@ def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list
 def _find_regular_series(entries: EntryGroup) -> Iterator[EntryGroup]:
     """Yield each run of entries that repeats at a fixed interval for one machine or resource."""
     for repeats in group_by(entries, attrgetter("subject")).values():
+        if len(repeats) > 1 and repeats[0].failed and repeats[0].type in DAILY_TASK_TYPES:
+            yield repeats
+            continue
         first = 0
         while first + MIN_SERIES_LENGTH <= len(repeats):
             interval = repeats[first + 1].time - repeats[first].time

@@ -5,12 +5,13 @@ from datetime import datetime
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.events import ROOT, add_task_at
 from tests.support.faults import PVE1_STATUS, add_finished_task
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import set_response, set_row, use_health_recording
 from tests.support.replay import Row, load_recording
 from tests.support.scenarios import NOW, healthy_recording, infrastructure_scenario
-from tests.support.tasks import DAY, add_task
+from tests.support.tasks import DAY, HOUR, add_task
 from tests.support.transcripts import assert_golden, run_scenario
 
 
@@ -188,3 +189,52 @@ def test_a_fresh_install_without_a_subscription_gets_one_notice(ask):
     assert "No Proxmox VE repository is known on pve1" in notice
     (notice,) = ask(no_lists, add_failed_apt_update).data["attention"]
     assert "The check for updates failed on pve1" in notice
+
+
+APT_STATUS = "command 'apt-get update' failed: exit code 100"
+
+
+def add_failed_checks(nights, node="pve1", error="401  Unauthorized"):
+    """Let the check fail in these nights, at changing hours and on changing mirrors."""
+    return [
+        add_task_at(
+            -night * DAY + (8 + night * night % 5) * HOUR,
+            "aptupdate",
+            user=ROOT,
+            node=node,
+            status=APT_STATUS,
+            log=[f"E: Failed to fetch http://mirror/InRelease  {error} [IP: 192.0.2.{night} 443]"],
+        )
+        for night in nights
+    ]
+
+
+def test_the_notice_says_since_when_the_check_has_failed(ask):
+    success = add_task_at(-24 * DAY, "aptupdate", user=ROOT)
+    (notice,) = ask(*add_failed_checks([*range(1, 24), 30]), success).data["attention"]
+    assert "The check has been failing since 2026-11-25 06:00 (22 days ago). See" in notice
+
+
+def test_each_node_has_its_own_start_of_the_failures(ask):
+    (notice,) = ask(*add_failed_checks([1, 2]), *add_failed_checks([1], "pve2")).data["attention"]
+    assert "failing on pve1 since Wed 06:00 (37 h ago), on pve2 since 03:00 (16 h ago)." in notice
+
+
+def test_the_failures_may_be_older_than_the_tasks_on_record(ask):
+    lost = set_response("/nodes/pve1/tasks?source=all", None, 500)
+    (notice,) = ask(*add_failed_checks([1]), lost).data["attention"]
+    assert "(16 h ago) or earlier." in notice
+
+
+@pytest.mark.parametrize("nights", [5, 23])
+def test_the_same_failed_check_takes_one_line_for_each_node(ask, nights):
+    checks = [*add_failed_checks(range(1, nights + 1)), *add_failed_checks([2, 3], "pve2")]
+    lines = [line for line in ask(*checks, since="30d").data["done"] if "package lists" in line]
+    assert len(lines) == 2
+    assert f"on pve1 {nights} times" in lines[0]
+
+
+def test_checks_that_fail_for_different_reasons_have_their_own_lines(ask):
+    checks = [*add_failed_checks([1, 2]), *add_failed_checks([3, 4], error="404  Not Found")]
+    lines = [line for line in ask(*checks, since="30d").data["done"] if "package lists" in line]
+    assert ["404" in line for line in lines] == [True, False]
