@@ -69,6 +69,8 @@ NODE_INDEPENDENT_DEVICES = (
 # The keys under which an option's main value may appear. Usually it has no key.
 MAIN_VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
 LXC_MOUNT_OPTION = "lxc.mount.entry"
+INTERFACE_OPTION = re.compile(r"(net|ipconfig)(\d+)")
+MAC_ADDRESS = re.compile(r"([0-9a-f]{2}:){5}[0-9a-f]{2}", re.IGNORECASE)  # as Proxmox stores it
 MAX_VALUE_CHARS = 80
 
 
@@ -106,22 +108,80 @@ class BindMount(NamedTuple):
     path: str  # on the node
 
 
+class Interface(NamedTuple):
+    """A guest's network device."""
+
+    network: str  # the bridge and the VLAN, or "" without a bridge. Example: vmbr0 VLAN 20
+    trunks: str  # the tagged VLANs. Example: 30;40
+    is_link_down: bool
+    mac_address: str
+    ip_addresses: tuple[str, ...]  # only static ones
+    has_static_address: bool  # for IPv4, or for IPv6 if it has no IPv4
+
+    @property
+    def is_connected(self) -> bool:
+        return bool(self.network) and not self.is_link_down
+
+    @property
+    def label(self) -> str:
+        """Example: vmbr0 VLAN 20 with tagged VLANs 30/40 (disconnected)"""
+        return join_present(
+            self.network,
+            self.trunks and f"with tagged VLANs {self.trunks.replace(';', '/')}",
+            self.is_link_down and "(disconnected)",
+            separator=" ",
+        )
+
+
+class _Resource(NamedTuple):
+    """A configuration option that gives a guest a volume or a device."""
+
+    option: str  # Example: scsi0
+    prefix: str  # the option without its number
+    properties: Properties
+    key: str  # of the main value
+    name: str  # the main value: a volume, a path or a device
+
+    @property
+    def is_volume(self) -> bool:
+        is_device = self.name.startswith("/") or self.name in ("cdrom", *NODE_INDEPENDENT_DEVICES)
+        return self.prefix in VOLUME_KINDS and not is_device
+
+
 class GuestConfig(NamedTuple):
     """The settings in a VM's or container's configuration that this server uses."""
 
     volumes: list[Volume]
     devices: list[Device]
     starts_at_boot: bool  # `onboot`, which has no effect on machines that HA manages
-    addresses: list[str]  # MAC addresses, and static IP addresses
-    networks: tuple[str, ...]  # Example: vmbr0 VLAN 20
+    interfaces: list[Interface]
     has_snapshots: bool
     cpu_limit: float  # in cores, 0 if unlimited
     bind_mounts: list[BindMount]
     device_options: dict[str, str]  # of a container, by path. Example: /dev/net/tun -> dev0
     ostype: str  # "" if not set. Examples: win11, l26, debian
-    has_only_static_addresses: bool  # each network device has a configured IP address
+    is_unprivileged: bool  # only containers have this option
     startup_order: int | None
     startup_delay: int | None  # seconds until the node starts the next machine
+
+    @property
+    def networks(self) -> tuple[str, ...]:
+        return tuple(interface.label for interface in self.interfaces if interface.network)
+
+    @property
+    def ip_addresses(self) -> tuple[str, ...]:
+        """The static IP addresses, without duplicates."""
+        return tuple(dict.fromkeys(ip for i in self.interfaces for ip in i.ip_addresses))
+
+    @property
+    def addresses(self) -> list[str]:
+        """The MAC addresses and the static IP addresses, normalised for a search."""
+        mac_addresses = (parse_mac(interface.mac_address) for interface in self.interfaces)
+        return [*filter(None, mac_addresses), *self.ip_addresses]
+
+    @property
+    def has_only_static_addresses(self) -> bool:
+        return bool(self.interfaces) and all(i.has_static_address for i in self.interfaces)
 
     @property
     def disks(self) -> list[Volume]:
@@ -172,65 +232,66 @@ def build_config_endpoint(machine: Machine) -> Endpoint[Row]:
 
 def parse_config(config: Row) -> GuestConfig:
     """Parse the configuration of a VM or a container."""
-    volumes = []
-    devices = []
-    device_options = {}
+    resources = _parse_resources(config)
     lxc_mounts = _parse_lxc_mounts(config)
-    for option, value in sorted(config.items()):
-        prefix = option.rstrip("0123456789")
-        if prefix not in VOLUME_KINDS and prefix not in DEVICE_KINDS:
-            continue
-        properties = _parse_properties(value)
-        key = next((key for key in MAIN_VALUE_KEYS if key in properties), "")
-        name = sanitize(properties.get(key, ""))
-        if prefix == "dev":
-            device_options[name] = option
-        if name in NODE_INDEPENDENT_DEVICES:
-            continue
-        if prefix in DEVICE_KINDS:
-            is_mapped = prefix == "virtiofs" or key == "mapping"
-            devices.append(Device(DEVICE_KINDS[prefix], name, is_mapped))
-        elif name == "cdrom":
-            devices.append(Device(DeviceKind.CD_DRIVE))
-        elif not name.startswith("/"):
-            kind = _parse_volume_kind(prefix, properties, name)
-            storage = name.partition(":")[0]
-            size = _parse_volume_size(properties)
-            replicate = properties.get("replicate") not in ("0", "no", "off", "false")
-            volumes.append(Volume(option, name, storage, kind, size, replicate))
-        elif not parse_bool(properties.get("shared")):  # a shared path exists on all nodes
-            is_directory = prefix == "mp" and not name.startswith("/dev/")
-            devices.append(Device(DeviceKind.DIRECTORY if is_directory else DeviceKind.DISK, name))
-    interfaces = [
-        _parse_properties(config[option])
-        for option in sorted(config)
-        if re.fullmatch(r"(net|ipconfig)\d+", option)  # ipconfig is for cloud-init
-    ]
     startup = _parse_properties(config.get("startup") or "")
     return GuestConfig(
-        volumes,
-        devices + lxc_mounts,
+        volumes=[_parse_volume(resource) for resource in resources if resource.is_volume],
+        devices=[*filter(None, map(_parse_device, resources)), *lxc_mounts],
         starts_at_boot=parse_bool(config.get("onboot")),
-        addresses=_parse_configured_addresses(interfaces),
-        networks=tuple(_format_network(row) for row in interfaces if "bridge" in row),
+        interfaces=_parse_interfaces(config),
         has_snapshots="parent" in config,
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
-        bind_mounts=_parse_bind_mounts(config)
-        + [
-            BindMount(LXC_MOUNT_OPTION, m.name)
-            for m in lxc_mounts
-            if m.kind is DeviceKind.DIRECTORY
-        ],
-        device_options=device_options,
+        bind_mounts=_parse_bind_mounts(config, lxc_mounts),
+        device_options={r.name: r.option for r in resources if r.prefix == "dev"},
         ostype=sanitize(config.get("ostype") or "", MAX_VALUE_CHARS),
-        has_only_static_addresses=_has_only_static_addresses(config),
+        is_unprivileged=parse_bool(config.get("unprivileged")),
         startup_order=parse_int(startup.get("order", startup.get(""))),  # the key is optional
         startup_delay=parse_int(startup.get("up")),
     )
 
 
-def _parse_bind_mounts(config: Row) -> list[BindMount]:
-    """Return a container's mount points with a host path, even those marked as shared."""
+def _parse_resources(config: Row) -> list[_Resource]:
+    resources = []
+    for option, value in sorted(config.items()):
+        prefix = option.rstrip("0123456789")
+        if prefix in VOLUME_KINDS or prefix in DEVICE_KINDS:
+            properties = _parse_properties(value)
+            key = next((key for key in MAIN_VALUE_KEYS if key in properties), "")
+            name = sanitize(properties.get(key, ""))
+            resources.append(_Resource(option, prefix, properties, key, name))
+    return resources
+
+
+def _parse_volume(resource: _Resource) -> Volume:
+    return Volume(
+        resource.option,
+        resource.name,
+        storage=resource.name.partition(":")[0],
+        kind=_parse_volume_kind(resource),
+        size=_parse_volume_size(resource.properties),
+        replicate=resource.properties.get("replicate") not in ("0", "no", "off", "false"),
+    )
+
+
+def _parse_device(resource: _Resource) -> Device | None:
+    """Return the device, disk or directory of the node that an option passes through, if any."""
+    name = resource.name
+    if resource.is_volume or name in NODE_INDEPENDENT_DEVICES:
+        return None
+    if resource.prefix in DEVICE_KINDS:
+        is_mapped = resource.prefix == "virtiofs" or resource.key == "mapping"
+        return Device(DEVICE_KINDS[resource.prefix], name, is_mapped)
+    if name == "cdrom":
+        return Device(DeviceKind.CD_DRIVE)
+    if parse_bool(resource.properties.get("shared")):  # a shared path exists on all nodes
+        return None
+    is_directory = resource.prefix == "mp" and not name.startswith("/dev/")
+    return Device(DeviceKind.DIRECTORY if is_directory else DeviceKind.DISK, name)
+
+
+def _parse_bind_mounts(config: Row, lxc_mounts: list[Device]) -> list[BindMount]:
+    """Return a container's mounts of a host path, even those marked as shared."""
     mounts = []
     for option in sorted(config):
         if re.fullmatch(r"mp\d+", option):
@@ -238,7 +299,8 @@ def _parse_bind_mounts(config: Row) -> list[BindMount]:
             source = properties.get("") or properties.get("volume", "")
             if source.startswith("/") and not source.startswith("/dev/"):
                 mounts.append(BindMount(option, source))
-    return mounts
+    directories = (mount for mount in lxc_mounts if mount.kind is DeviceKind.DIRECTORY)
+    return mounts + [BindMount(LXC_MOUNT_OPTION, directory.name) for directory in directories]
 
 
 def _parse_lxc_mounts(config: Row) -> list[Device]:
@@ -258,28 +320,31 @@ def _parse_lxc_mounts(config: Row) -> list[Device]:
     return devices
 
 
-def _parse_configured_addresses(interfaces: list[Properties]) -> list[str]:
-    values = [text for row in interfaces for key, text in row.items() if key not in ("gw", "gw6")]
-    return list(filter(None, [*map(parse_mac, values), *map(parse_ip, values)]))
-
-
-def _has_only_static_addresses(config: Row) -> bool:
-    """A container's address is in netN. A VM's is in ipconfigN, if it uses cloud-init."""
-    interfaces = [
-        _parse_properties(config.get(f"ipconfig{match[2]}", value))
-        for option, value in config.items()
-        if (match := re.fullmatch(r"(net|ipconfig)(\d+)", option))
+def _parse_interfaces(config: Row) -> list[Interface]:
+    """A container's IP addresses are in netN. A VM's are in ipconfigN, if it uses cloud-init."""
+    numbers = {match[2] for option in config if (match := INTERFACE_OPTION.fullmatch(option))}
+    return [
+        _parse_interface(
+            _parse_properties(config.get(f"net{number}", ""))
+            | _parse_properties(config.get(f"ipconfig{number}", ""))
+        )
+        for number in sorted(numbers)
     ]
-    return bool(interfaces) and all(parse_ip(row.get("ip", row.get("ip6"))) for row in interfaces)
 
 
-def _format_network(interface: Properties) -> str:
-    """Format a network device. Example: vmbr0 VLAN 20 with tagged VLANs 30/40 (disconnected)"""
-    text = join_present(interface["bridge"], interface.get("tag"), separator=" VLAN ")
-    if trunks := interface.get("trunks"):
-        text += f" with tagged VLANs {trunks.replace(';', '/')}"
-    state = " (disconnected)" if parse_bool(interface.get("link_down")) else ""
-    return sanitize(text, MAX_VALUE_CHARS) + state
+def _parse_interface(properties: Properties) -> Interface:
+    network = join_present(properties.get("bridge"), properties.get("tag"), separator=" VLAN ")
+    ip_addresses = (parse_ip(properties.get(key)) for key in ("ip", "ip6"))
+    # The key of a VM's MAC address is the model of its network device.
+    mac_address = next((text for text in properties.values() if MAC_ADDRESS.fullmatch(text)), "")
+    return Interface(
+        network=sanitize(network, MAX_VALUE_CHARS) if "bridge" in properties else "",
+        trunks=sanitize(properties.get("trunks", ""), MAX_VALUE_CHARS),
+        is_link_down=parse_bool(properties.get("link_down")),
+        mac_address=mac_address.upper(),
+        ip_addresses=tuple(filter(None, ip_addresses)),
+        has_static_address=bool(parse_ip(properties.get("ip", properties.get("ip6")))),
+    )
 
 
 def parse_mac(value: object) -> str | None:
@@ -311,10 +376,10 @@ def _parse_properties(value: object) -> Properties:
     return dict((key, text) if equals else ("", key) for key, equals, text in parts)
 
 
-def _parse_volume_kind(prefix: str, properties: Properties, name: str) -> VolumeKind:
-    if properties.get("media") != "cdrom":
-        return VOLUME_KINDS[prefix]
-    return VolumeKind.ISO if ":iso/" in name else VolumeKind.CLOUD_INIT
+def _parse_volume_kind(resource: _Resource) -> VolumeKind:
+    if resource.properties.get("media") != "cdrom":
+        return VOLUME_KINDS[resource.prefix]
+    return VolumeKind.ISO if ":iso/" in resource.name else VolumeKind.CLOUD_INIT
 
 
 def _parse_volume_size(properties: Properties) -> int | None:

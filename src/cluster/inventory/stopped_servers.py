@@ -9,13 +9,8 @@ from ...models import Machine
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import StorageConfig
-from .guest_config import (
-    GuestConfig,
-    build_config_endpoint,
-    fetch_config,
-    fetch_machines_with_configs,
-    parse_ip,
-)
+from .config_search import fetch_first_configs, fetch_first_configs_in_turn, record_unchecked_guests
+from .guest_config import parse_ip
 from .served_storages import (
     ServedStorage,
     fetch_exporting_node,
@@ -26,7 +21,6 @@ from .served_storages import (
 from .storage_status import StorageStatus
 from .storages import fetch_node_storages
 
-MAX_CONFIG_LOOKUPS = 30  # for the stopped guests, and after a match also for the running ones
 SEARCH_SECONDS = 2.0  # after that, no further configuration of a stopped guest is requested
 
 
@@ -73,24 +67,12 @@ def _fetch_matches(
         return match_by_name(storage, guests)
     are_running = any(guest.runs for guest in guests)
     if are_running:  # SEARCH_SECONDS does not apply, since a missed match lets an old copy win
-        configs = fetch_machines_with_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
+        configs = fetch_first_configs(reader, guests)
     else:
-        configs = _fetch_configs_in_turn(reader, guests[:MAX_CONFIG_LOOKUPS], until)
+        configs = fetch_first_configs_in_turn(reader, guests, until)
     owners = [guest for guest, config in configs if address in config.addresses]
-    if not owners and len(configs) < len(guests):
+    if not owners:
         status = "running" if are_running else "stopped"
         subject = f"whether storage {quote(storage['storage'])} is served by a {status} guest"
-        reader.gaps.add(subject, f"only {len(configs)} of {len(guests)} were checked")
+        record_unchecked_guests(reader, subject, guests, configs)
     return [ServedStorage(guest, storage) for guest in owners]
-
-
-def _fetch_configs_in_turn(
-    reader: ClusterReader, guests: list[Machine], until: float
-) -> list[tuple[Machine, GuestConfig]]:
-    """Send one request at a time, to keep the node's queue free for other rules' task logs."""
-    configs = []
-    for guest in guests:
-        may_fetch = reader.elapsed < until or reader.has_requested(build_config_endpoint(guest))
-        if may_fetch and (config := fetch_config(reader, guest)):
-            configs.append((guest, config))
-    return configs
