@@ -10,7 +10,8 @@ from .errors import NotProxmoxError, Obstacle, TokenRejectedByNodeError, Withhel
 
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 NO_RESPONSE = "no response in time"
-WITHHELD = "not requested, because the request could hang; any figures shown are old"
+OLD_FIGURES = "; any figures shown are old"
+WITHHELD = f"not requested, because the request could hang{OLD_FIGURES}"
 LOST_TWICE = (
     "not requested, because a disk query was unanswered twice; check the disks and pools, then "
     "restart this MCP server"
@@ -40,6 +41,7 @@ class GapLog:
 
     def __init__(self) -> None:
         self._gaps: set[Gap] = set()  # needs no lock: adding to a set and copying it are atomic
+        self._outdated: set[tuple[str, str]] = set()  # subjects and nodes
 
     def add(
         self, subject: str, reason: ProxmoxError | str, node: str = "", advice: str = ""
@@ -60,12 +62,19 @@ class GapLog:
             gap = Gap(subject, _describe_error(reason), node, advice)
         self._gaps.add(gap)
 
+    def mark_outdated(self, subject: str, node: str) -> None:
+        """Record that the answer has an earlier response in place of the missing one."""
+        self._outdated.add((subject, node))
+
     def __iter__(self) -> Iterator[Gap]:
         gaps = sorted(self._gaps)
         silent_nodes = {gap.node for gap in gaps if gap.timed_out}
         for gap in gaps:
             is_stuck = gap.reason == STILL_BEING_READ and gap.node in silent_nodes
-            yield gap._replace(reason=NO_RESPONSE) if is_stuck else gap
+            reason = NO_RESPONSE if is_stuck else gap.reason
+            if (gap.subject, gap.node) in self._outdated and reason != WITHHELD:
+                reason += OLD_FIGURES
+            yield gap._replace(reason=reason)
 
 
 def _describe_error(error: ProxmoxError) -> str:

@@ -155,6 +155,8 @@ class ClusterReader:
             self._record_gap(endpoint, result, node)
             self.timeouts.setdefault(node, result)
         # A timeout must not hide a problem that the previous cached response reported.
+        if request.known_problem and endpoint.gap_label is not NO_GAP:
+            self.gaps.mark_outdated(endpoint.gap_label, node)
         return request.known_problem or result
 
     def peek(

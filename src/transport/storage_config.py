@@ -28,6 +28,7 @@ StorageConfig = TypedDict(
         "fs-name": str,  # for CephFS
         "monhost": str,  # for an external Ceph
         "server": str,  # an address or a host name
+        "server2": str,  # a fallback, for GlusterFS in Proxmox VE 8
         "portal": str,  # the same for iSCSI, with an optional port
         "datastore": str,  # of a Backup Server
     },

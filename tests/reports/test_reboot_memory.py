@@ -43,6 +43,12 @@ def test_a_lack_of_memory_is_the_first_risk(advise, overrides):
     )
 
 
+@pytest.mark.parametrize("memhost", [None, GIB], ids=["version 8", "doubtful"])
+def test_the_memory_inside_a_guest_is_a_minimum(advise, memhost):
+    risk = advise(set_machine("qemu/100", memhost=memhost, mem=47 * GIB))[0]
+    assert "would migrate use at least 95.0 GiB, but that node has only 55.0 GiB free" in risk
+
+
 def test_the_free_memory_of_all_targets_is_added_up(advise):
     risk = advise(PVE3_IS_TARGET, set_free_memory("pve3", 5))[0]
     assert risk.startswith("pve2, pve3 can run out of memory")
@@ -68,7 +74,7 @@ NO_KNOWN_LACK = {
     ],
     "the cache can shrink": add_zfs_cache(53 * GIB),
     "the cache is unknown": add_zfs_cache(None),
-    "the usage is unknown": [set_machine("qemu/100", memhost=None)],
+    "the known minimum fits": [set_machine("qemu/100", memhost=None, mem=7 * GIB)],
     "a target is unknown": [PVE3_IS_TARGET, set_row("/nodes", "node", "pve3", mem=None)],
 }
 

@@ -377,6 +377,36 @@ def test_an_unknown_address_is_a_gap_in_a_list_of_a_few_machines(list_machines, 
     ]
 
 
+@pytest.mark.parametrize(
+    ("disks", "is_gap"),
+    [
+        ({"scsi0": DISK}, False),
+        ({"scsi0": DISK, "scsi1": "local:100/vm-100-disk-0.raw"}, True),
+        ({"scsi0": DISK, "scsi1": "/dev/disk/by-id/ata-EXAMPLE"}, True),
+    ],
+)
+@in_details_and_advice
+def test_a_guest_cannot_serve_the_storage_of_all_its_disks(list_machines, disks, is_gap, arguments):
+    text = list_machines(silence_guest_agent(100), set_config(100, **disks), **arguments).text
+    assert ('"media" is served by VM 100' in text) is is_gap
+
+
+def test_a_guest_on_one_storage_may_still_serve_another(list_machines):
+    other = set_row("/storage", "storage", "isos", type="nfs", server="192.0.2.200")
+    answer = list_machines(silence_guest_agent(100), set_config(100, scsi0=DISK), other, name="100")
+    (gap,) = list_section(answer, "Not checked")
+    assert gap.startswith('whether storage "isos" is served by VM 100 (web)')
+
+
+@pytest.mark.parametrize("server", ["pve1", ADDRESS])
+@pytest.mark.parametrize("server2", [None, "10.99.0.2"])
+def test_a_glusterfs_storage_with_a_fallback_has_no_single_server(list_machines, server, server2):
+    storage = set_media(type="glusterfs", server=server, server2=server2)
+    assert ('serves storage "media"' in list_machines(storage, node="pve1").text) is not bool(
+        server2
+    )
+
+
 def test_a_missing_agent_is_no_gap_in_a_longer_list(list_machines):
     assert "served by" not in list_machines(silence_guest_agent(100), status="running").text
 

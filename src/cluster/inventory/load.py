@@ -81,6 +81,12 @@ def fetch_measured_memory(reader: ClusterReader) -> dict[int, int]:
     return {int(row["vmid"]): size for row in rows if (size := parse_memory_on_node(row))}
 
 
+def fetch_guest_memory(reader: ClusterReader) -> dict[int, int]:
+    """Return the bytes that guests use, by vm_id. On its node, a VM can occupy much more."""
+    rows = (row for row in reader.fetch_list(RESOURCES) if row["type"] in KINDS)
+    return {int(row["vmid"]): parse_int(row.get("mem")) or 0 for row in rows}
+
+
 def fetch_disk_rates(reader: ClusterReader, node: str | None) -> dict[int, float]:
     """Return each machine's current disk I/O rate in bytes per second, by vm_id.
 

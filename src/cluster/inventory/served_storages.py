@@ -26,7 +26,7 @@ from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig, is_confi
 from ...transport.values import parse_bool
 from .bind_mounts import fetch_needed_storages
 from .guest_agent import AddressResponses, fetch_machines_with_address, may_be_frozen
-from .guest_config import fetch_config, fetch_configs, parse_ip
+from .guest_config import DeviceKind, fetch_config, fetch_configs, parse_ip
 
 # An iSCSI portal may have a port, as in nas:3260 and [2001:db8::10]:3260.
 HOST_AND_PORT = re.compile(r"(\[.+\]|[^:]+):\d+")
@@ -80,7 +80,7 @@ def fetch_served_storages(
             owners, responses = fetch_machines_with_address(reader, guests, address)
             served += [ServedStorage(guest, storage) for guest in owners]
             if not owners:
-                unmatched.append(storage["storage"])
+                unmatched.append(storage)
     if unmatched:
         _record_unknown_addresses(reader, unmatched, guests, responses, reports_missing_agents)
     return served
@@ -106,7 +106,9 @@ def fetch_exporting_node(reader: ClusterReader, storage: StorageConfig) -> str:
 
 
 def parse_server(storage: StorageConfig) -> str:
-    """Return the address or host name of a storage's server, or "" if it has none."""
+    """Return the address or host name of a storage's server, or "" if it depends on none."""
+    if storage.get("server2"):  # Proxmox falls back to this server of a GlusterFS storage
+        return ""
     server = str(storage.get("server") or storage.get("portal") or "")
     match = HOST_AND_PORT.fullmatch(server)
     return (match[1] if match else server).strip("[]")
@@ -132,12 +134,12 @@ def _is_same_name(name: str, host: str) -> bool:
 
 def _record_unknown_addresses(
     reader: ClusterReader,
-    storages: list[str],
+    unmatched: list[StorageConfig],
     guests: list[Machine],
     responses: AddressResponses,
     reports_missing_agents: bool,
 ) -> None:
-    """Record one gap with the `storages` and the guests that could be serving them."""
+    """Record one gap with the storages and the guests that could be serving them."""
     reasons = {}
     for guest in guests:
         response = responses.get(guest.vm_id)
@@ -147,14 +149,30 @@ def _record_unknown_addresses(
             reasons[guest.vm_id] = MAY_BE_FROZEN
         elif reports_missing_agents and not _probe_addresses_known(reader, guest, response):
             reasons[guest.vm_id] = NO_ADDRESS
-    if names := format_names_or_ids([guest for guest in guests if guest.vm_id in reasons]):
-        reason, *other_reasons = set(reasons.values())
+    unknown = [guest for guest in guests if guest.vm_id in reasons]
+    storages = [s for s in unmatched if any(_probe_may_serve(reader, g, s) for g in unknown)]
+    unknown = [g for g in unknown if any(_probe_may_serve(reader, g, s) for s in storages)]
+    if unknown:
+        causes = {reasons[guest.vm_id] for guest in unknown}
+        reason, *other_reasons = causes
+        subject = format_storage_names(storage["storage"] for storage in storages)
         verb = inflect(storages, "is", "are")
         reader.gaps.add(
-            f"whether {format_storage_names(storages)} {verb} served by {names}",
+            f"whether {subject} {verb} served by {format_names_or_ids(unknown)}",
             NO_ADDRESS if other_reasons else reason,
-            advice=TIMEOUT_ADVICE if NO_RESPONSE in reasons.values() else "",
+            advice=TIMEOUT_ADVICE if NO_RESPONSE in causes else "",
         )
+
+
+def _probe_may_serve(reader: ClusterReader, guest: Machine, storage: StorageConfig) -> bool:
+    """False if the storage holds all of the guest's disks, so that the guest needs it to start."""
+    config = fetch_config(reader, guest) if guest.live else None
+    if not (config and config.storages):
+        return True
+    has_node_disk = any(device.kind is DeviceKind.DISK for device in config.devices)
+    return has_node_disk or not fetch_dependent_storages(reader, storage).issuperset(
+        config.storages
+    )
 
 
 def _probe_addresses_known(reader: ClusterReader, guest: Machine, response: object) -> bool:

@@ -6,6 +6,7 @@ from functools import partial
 from ...cluster.inventory.load import (
     NodeResource,
     fetch_current_usage,
+    fetch_guest_memory,
     fetch_measured_memory,
     fetch_node_memory,
 )
@@ -71,23 +72,24 @@ def _explain_lack_of_memory(reboot: Reboot, moving: list[Machine]) -> list[str]:
 
     HA ranks the nodes, but rejects none for lack of memory (`select_service_node` in
     pve-ha-manager). Placement is not modelled, so the machines may not fit even without a warning.
-    Proxmox VE 8 does not report what a VM occupies on its node, so VMs get no warning there.
+    If a VM's memory on its node is unknown, as on Proxmox VE 8, the guest's figure is a minimum.
     """
     reader = reboot.reader
-    usage = fetch_measured_memory(reader)
-    if any(machine.vm_id not in usage for machine in moving):
-        return []
+    measured = fetch_measured_memory(reader)
+    usage = fetch_guest_memory(reader) | measured
     targets = fetch_node_memory(reader, reboot.targets & reader.reporting).values()
     if len(targets) < len(reboot.targets) or any(target.zfs_cache is None for target in targets):
         return []
-    needed = sum(usage[machine.vm_id] for machine in moving)
+    needed = sum(usage.get(machine.vm_id, 0) for machine in moving)
     free = sum(target.free for target in targets)
     if needed <= free + sum(target.zfs_cache or 0 for target in targets):
         return []
     names = join_truncated(sorted(reboot.targets))
+    is_exact = all(machine.vm_id in measured for machine in moving)
+    amount = format_bytes(needed) if is_exact else f"at least {format_bytes(needed)}"
     text = (
         f"{names} can run out of memory: the machines that HA would migrate use "
-        f"{format_bytes(needed)}, but {inflect(targets, 'that node has', 'those nodes have')} only "
+        f"{amount}, but {inflect(targets, 'that node has', 'those nodes have')} only "
         f"{format_bytes(free)} free in total. HA migrates machines even if memory is short."
     )
     return [text]

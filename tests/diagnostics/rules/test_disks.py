@@ -272,6 +272,21 @@ def test_list_infrastructure_wakes_disks_at_most_once_in_six_hours(
     assert waking_tools == ["list_infrastructure", "list_storage", "list_storage"]
 
 
+@pytest.mark.parametrize("sectors", ["8", "0"])
+def test_the_gap_says_if_an_old_disk_list_is_shown(monkeypatch: Patch, sectors: str) -> None:
+    disks = ONE_DISK, set_smart_attributes(Current_Pending_Sector=sectors)
+    cluster = ChangingCluster(healthy_recording(*disks))
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert "are old" not in " ".join(client.get_all_storage().notes)
+    cluster.change_to(healthy_recording(*disks, delay_response(DISK_LIST_PATH, 20)))
+    for days in (1, 30):
+        cluster.clock.now = days * 24 * HOUR
+        result = client.get_all_storage()
+        (gap,) = (note for note in result.notes if note.startswith("Not checked: disk health"))
+        assert ("any figures shown are old" in gap) is bool(result.disks) is (sectors == "8")
+
+
 def test_smart_attributes_are_read_only_after_a_new_disk_list(monkeypatch: Patch) -> None:
     """A result that is too late for one call serves the next, without waking the disk again."""
     slow = delay_response(f"{SMART_PATH}?disk=/dev/sda", 5)
