@@ -53,7 +53,10 @@ Until = Annotated[
     OptionalText, Field(description="End of the period; a day counts in full. Default: now")
 ]
 DetailsFlag = Annotated[
-    bool, Field(description="Add addresses, disks, snapshots and backups for up to 100 machines")
+    bool,
+    Field(
+        description="Add addresses, disks, devices, snapshots and backups for up to 100 machines"
+    ),
 ]
 
 # These tools ignore unknown arguments, because a filter that they lack can do no harm.

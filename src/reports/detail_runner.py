@@ -20,6 +20,7 @@ from ..transport.endpoint import DEFAULT_GAP_LABEL
 from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
+from .address_conflicts import fetch_address_conflicts
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
 from .reboot.advice import fetch_reboot_impact_details, fetch_reboot_outcome_details
@@ -49,7 +50,7 @@ MACHINES_ONLY_HINT = (
     "rest, such as disks and services."
 )
 NO_DETAILS_HINT = (
-    "Addresses, OS types, disks, snapshots and backups are shown for lists of up to "
+    "Addresses, OS types, disks, devices, snapshots and backups are shown for lists of up to "
     f"{MAX_MACHINES_WITH_DEFAULT_DETAILS} machines. "
     f"Pass details=true to get them for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS}."
 )
@@ -84,7 +85,9 @@ def fetch_details(selection: Selection) -> Details:
         details.notes += _list_remarks(details.findings, Trait.DESCRIBES_BACKUPS)
     for worker in workers:
         details.merge(worker.result())
-    # The search for served storages comes last, or its requests could crowd out those of the rules.
+    # The searches come last, or their requests could crowd out those of the rules.
+    if selection.has_few_machines:
+        details.merge(run_fetcher(fetch_address_conflicts, selection, "address conflicts"))
     if selection.has_reboot_advice:
         details.merge(_run_advice_fetcher(fetch_reboot_outcome_details, selection))
     elif selection.is_detailed:

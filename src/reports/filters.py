@@ -13,6 +13,7 @@ from ..text.sanitize import quote, sanitize
 MAX_MACHINES_WITH_DEFAULT_DETAILS = 10  # details need several requests per machine
 MAX_MACHINES_WITH_REQUESTED_DETAILS = 100  # the limit for `details`, and for usage in a period
 MAX_SUGGESTIONS = 5
+MAX_LISTED_NAMES = 50  # only the reader can tell that "Home Assistant" means haos12.4
 # The slash is kept, because it separates nested pools.
 REMOVE_PUNCTUATION_TABLE = str.maketrans("", "", " " + punctuation.replace("/", ""))
 TYPE_AND_ID = re.compile(r"(vm|ct)\W?(\d+)", re.IGNORECASE)
@@ -166,7 +167,7 @@ def suggest_alternatives(filters: Filters, machines: list[Machine]) -> list[str]
     """Return hints for a search that found no machines.
 
     Each filter is tried on its own, and the hint names the matching machines. If there are none,
-    the hint suggests similar values.
+    the hint lists all names of a small cluster, and otherwise suggests similar values.
     """
     values_by_filter: dict[str, list[str | None]] = {
         "name": [machine.name for machine in machines],
@@ -183,6 +184,9 @@ def suggest_alternatives(filters: Filters, machines: list[Machine]) -> list[str]
         quoted = quote(sanitize(wanted))
         if matches:
             notes.append(f"On its own, the {key} {quoted} matches {join_truncated(matches)}.")
+        elif key == "name" and 0 < len(machines) <= MAX_LISTED_NAMES:
+            names = ", ".join(machine.short for machine in machines)
+            notes.append(f"No name matches {quoted}. Known machines: {names}.")
         elif similar := _find_similar_names(wanted, values):
             notes.append(f"Similar {key}s: {', '.join(similar)}.")
         else:

@@ -74,11 +74,6 @@ def test_each_bind_mount_and_device_is_shown_once(
     assert (f"Devices: {', '.join(devices)}" in answer.text) is bool(devices)
 
 
-def test_a_list_without_volumes_has_no_devices(ask):
-    device = set_response("/nodes/pve1/lxc/200/config?current=1", {"dev0": "/dev/ttyUSB0"})
-    assert "Devices" not in ask(device, tool="list_machines", status="running").text
-
-
 @pytest.mark.parametrize("is_incomplete", [True, False])
 def test_an_incomplete_snapshot_is_not_none(ask, is_incomplete):
     rows = [{"name": "current"}, *[{"name": "old", "snapstate": "delete"}] * is_incomplete]

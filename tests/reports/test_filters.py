@@ -47,6 +47,11 @@ SUGGESTIONS_BY_UNKNOWN_NAME = {
 }
 
 
+def add_workers(total: int) -> list[Machine]:
+    ids = range(500, 500 + total - len(MACHINES))
+    return MACHINES + [replace(MACHINES[0], vm_id=vm_id, name=f"k8s-{vm_id}") for vm_id in ids]
+
+
 @pytest.mark.parametrize("name", VM_IDS_BY_NAME_FILTER)
 def test_the_name_filter_accepts_common_spellings(name: str) -> None:
     assert [
@@ -55,8 +60,16 @@ def test_the_name_filter_accepts_common_spellings(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", SUGGESTIONS_BY_UNKNOWN_NAME)
-def test_an_unknown_name_suggests_the_nearest_names(name: str) -> None:
-    assert suggest_alternatives(Filters(name=name), MACHINES) == [SUGGESTIONS_BY_UNKNOWN_NAME[name]]
+def test_an_unknown_name_suggests_the_nearest_of_many_names(name: str) -> None:
+    notes = suggest_alternatives(Filters(name=name), add_workers(total=51))
+    assert notes == [SUGGESTIONS_BY_UNKNOWN_NAME[name]]
+
+
+def test_an_unknown_name_lists_the_names_of_up_to_50_machines() -> None:
+    machines = add_workers(total=50)
+    (note,) = suggest_alternatives(Filters(name="Pi-hole"), machines)
+    assert note.startswith('No name matches "Pi-hole". Known machines: VM 100 (home-assistant), ')
+    assert all(machine.short in note for machine in machines)
 
 
 def test_tag_and_pool_filters_ignore_case_and_separators() -> None:

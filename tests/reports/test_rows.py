@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.faults import PVE1_STATUS
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import set_machine, set_response, set_row
 from tests.support.periods import list_section
 
 
@@ -74,3 +74,35 @@ def test_start_at_boot_has_the_order_and_the_delay(ask, onboot, text, fields):
     assert f"Start at boot: {text}" in answer.text
     (machine,) = answer.data["machines"]
     assert (machine.get("startup_order"), machine.get("startup_delay")) == fields
+
+
+LISTS_WITH_DETAILS = [{"name": "200"}, {"status": "running"}, {"details": True}]
+
+
+def find_row(answer, vm_id):
+    return next(row for row in answer.data["machines"] if row["vm_id"] == vm_id)
+
+
+@pytest.mark.parametrize("arguments", LISTS_WITH_DETAILS, ids=str)
+def test_every_list_with_details_has_the_devices(ask, arguments):
+    config = set_response("/nodes/pve1/lxc/200/config?current=1", {"dev0": "/dev/dri/renderD128"})
+    answer = ask(config, tool="list_machines", **arguments)
+    assert answer.text.count("device /dev/dri/renderD128") == 1
+    assert find_row(answer, 200)["devices"] == ["device /dev/dri/renderD128"]
+    assert "Devices" not in ask(tool="list_machines", **arguments).text
+
+
+@pytest.mark.parametrize("arguments", LISTS_WITH_DETAILS, ids=str)
+@pytest.mark.parametrize("option", [{}, {"unprivileged": 0}, {"unprivileged": 1}], ids=str)
+def test_only_a_privileged_container_says_so(ask, option, arguments):
+    config = set_response("/nodes/pve1/lxc/200/config?current=1", {"onboot": 1} | option)
+    answer = ask(config, tool="list_machines", **arguments)
+    expected = [] if option.get("unprivileged") else [200]
+    assert [row["vm_id"] for row in answer.data["machines"] if "privileged" in row] == expected
+    assert ("Privileged" in answer.text) is bool(expected)
+
+
+def test_a_container_that_is_being_created_is_not_called_privileged(ask):
+    config = set_response("/nodes/pve1/lxc/204/config", {"lock": "create"})
+    answer = ask(config, set_machine("lxc/204", lock="create"), tool="list_machines", name="204")
+    assert "Privileged" not in answer.text

@@ -69,7 +69,7 @@ REPLAY_ONLY_RESPONSES: dict[str, Any] = {
     "/nodes/*/*/*/agent/network-get-interfaces": {
         "result": [{"name": "eth0", "inet": GUEST_ADDRESS}]
     },
-    "/nodes/*/lxc/*/config": {"onboot": 1, "rootfs": "local:root,size=8G"},
+    "/nodes/*/lxc/*/config": {"onboot": 1, "rootfs": "local:root,size=8G", "unprivileged": 1},
     "/nodes/*/qemu/*/config": {"onboot": 1, "scsi0": "local:disk,size=8G"},
     "/nodes/*/*/*/interfaces": [{"name": "eth0", "inet": GUEST_ADDRESS}],
     "/nodes/*/*/*/pending": [],

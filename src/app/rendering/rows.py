@@ -115,7 +115,9 @@ def _format_details(machine: Machine) -> dict[str, str]:
     more_addresses = f" and {machine.more_addresses} more" if machine.more_addresses else ""
     return {
         "OS type": machine.os_type or "",
+        "Privileged": "yes" if machine.privileged else "",
         "IP": ", ".join(machine.addresses) + more_addresses,
+        "Configured IP": ", ".join(machine.configured_addresses),
         "Network": ", ".join(machine.networks),
         "Disks on": machine.disks_on or "",
         "Volumes": ", ".join(machine.volumes),

@@ -1,0 +1,139 @@
+"""Test that a lookup shows which addresses a machine would share with a running guest."""
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.overrides import set_machine, set_resource, set_response
+from tests.support.periods import list_section
+from tests.support.scenarios import healthy_recording
+
+MAC = "BC:24:11:00:00:53"
+NETWORK = "name=eth0,bridge=vmbr0,type=veth"
+STATIC = f"{NETWORK},ip=10.0.0.53/24,gw=10.0.0.1"
+NOTICE = (
+    "NOTICE: Starting CT 204 (dns2) would cause an address conflict: CT 200 (dns) on pve1 is "
+    "running, and is also configured with {}. Ask the user before starting CT 204 (dns2)."
+)
+
+
+def set_container(vm_id, name, status, *networks):
+    config = {f"net{number}": network for number, network in enumerate(networks)}
+    query = "" if status == "stopped" else "?current=1"
+    return (
+        set_machine(f"lxc/{vm_id}", name=name, status=status),
+        set_response(f"/nodes/pve1/lxc/{vm_id}/config{query}", config),
+    )
+
+
+def set_original(*networks, status="running"):
+    return set_container(200, "dns", status, *networks)
+
+
+def set_copy(*networks, status="stopped"):
+    return set_container(204, "dns2", status, *networks)
+
+
+@pytest.fixture
+def look_up(ask):
+    return lambda *overrides, name="dns2": ask(*overrides, tool="list_machines", name=name)
+
+
+def list_conflicts(answer):
+    return [line for line in list_section(answer, "Problems") if "conflict" in line]
+
+
+def test_only_a_stopped_machine_has_its_configured_addresses(look_up):
+    answer = look_up(*set_original(STATIC), *set_copy(f"{STATIC},ip6=fd00::53/64"), name="dns")
+    original, copy = answer.data["machines"]
+    assert "configured_addresses" not in original
+    assert copy["configured_addresses"] == ["10.0.0.53", "fd00::53"]
+    assert "addresses" not in copy
+    assert "Configured IP: 10.0.0.53, fd00::53;" in answer.text
+
+
+@pytest.mark.parametrize("name", ["dns2", "dns"])
+def test_a_stopped_copy_names_the_running_guest_that_has_its_address(look_up, name):
+    answer = look_up(*set_original(STATIC), *set_copy(STATIC), name=name)
+    notice = NOTICE.format("IP address 10.0.0.53 on vmbr0")
+    assert list_conflicts(answer) == [notice]
+    assert notice in answer.data["notes"]
+
+
+def test_a_vm_on_another_node_has_its_address_from_cloud_init(look_up):
+    config = {"net1": f"virtio={MAC},bridge=vmbr0,tag=20", "ipconfig1": "ip=10.0.0.53/16"}
+    vm = set_response("/nodes/pve2/qemu/300/config?current=1", config)
+    (notice,) = list_conflicts(look_up(vm, *set_copy(f"{STATIC},tag=20,hwaddr={MAC.lower()}")))
+    assert "VM 300 (db) on pve2 is running" in notice
+    assert f"IP address 10.0.0.53 and MAC address {MAC} on vmbr0 VLAN 20." in notice
+
+
+def test_the_mac_addresses_of_the_listed_machines_are_compared(look_up):
+    network = f"{NETWORK},hwaddr={MAC},ip=dhcp"
+    answer = look_up(*set_original(network), *set_copy(network), name="dns")
+    assert list_conflicts(answer) == [NOTICE.format(f"MAC address {MAC} on vmbr0")]
+
+
+@pytest.mark.parametrize("network", [STATIC, f"{NETWORK},hwaddr={MAC}"])
+def test_two_running_machines_with_one_address_get_a_warning(look_up, network):
+    answer = look_up(*set_original(network), *set_copy(network, status="running"), name="dns")
+    (warning,) = list_conflicts(answer)
+    assert warning.startswith("WARNING: CT 200 (dns) on pve1 and CT 204 (dns2) on pve1 have an")
+
+
+NO_CONFLICT = {
+    "another address": (*set_original(STATIC.replace(".53", ".5")), *set_copy(STATIC)),
+    "another VLAN": (*set_original(f"{STATIC},tag=20"), *set_copy(STATIC)),
+    "another bridge": (*set_original(STATIC.replace("vmbr0", "vmbr1")), *set_copy(STATIC)),
+    "the bridge of another interface": (
+        *set_original(NETWORK, STATIC.replace("vmbr0", "vmbr1")),
+        *set_copy(STATIC),
+    ),
+    "DHCP": (*set_original(f"{NETWORK},ip=dhcp"), *set_copy(f"{NETWORK},ip=dhcp")),
+    "two stopped copies": (*set_original(STATIC, status="stopped"), *set_copy(STATIC)),
+    "its own two interfaces": (*set_original(STATIC, STATIC), *set_copy(NETWORK)),
+    "the copy's own two interfaces": (*set_original(NETWORK), *set_copy(STATIC, STATIC)),
+    "a disconnected copy": (*set_original(STATIC), *set_copy(f"{STATIC},link_down=1")),
+    "a template": (*set_original(STATIC), *set_copy(STATIC), set_machine("lxc/204", template=1)),
+}
+
+
+@pytest.mark.parametrize("case", NO_CONFLICT)
+def test_without_a_conflict_the_answer_says_nothing_about_one(look_up, case):
+    assert "conflict" not in look_up(*NO_CONFLICT[case], name="dns").text
+
+
+@pytest.fixture
+def list_requests(monkeypatch):
+    def list_requests(*overrides, **arguments):
+        cluster = ChangingCluster(healthy_recording(*overrides))
+        cluster.start(monkeypatch)
+        new_client().get_all_machines(**arguments)
+        return [exchange.path for exchange in cluster.exchanges]
+
+    return list_requests
+
+
+@pytest.mark.parametrize(
+    ("copy", "arguments", "count"),
+    [
+        (set_copy(f"{NETWORK},hwaddr={MAC},ip=dhcp"), {"name": "dns2"}, 1),
+        (set_copy(STATIC, status="running"), {"name": "dns2"}, 1),
+        (set_copy(STATIC), {}, 0),
+    ],
+    ids=["DHCP", "running", "a long list"],
+)
+def test_only_a_stopped_static_address_causes_a_search(list_requests, copy, arguments, count):
+    assert sum(path.endswith("/config") for path in list_requests(*copy, **arguments)) == count
+
+
+def test_the_search_is_bounded_asks_no_agent_and_says_if_it_was_cut(look_up, list_requests):
+    guests = [
+        set_resource(f"qemu/{vm_id}", vmid=vm_id, type="qemu", node="pve3", status="running")
+        for vm_id in range(120, 160)
+    ]
+    paths = list_requests(*guests, *set_copy(STATIC), name="dns2")
+    assert sum(path.endswith("/config") for path in paths) == 1 + 30
+    assert not any("/agent/" in path or path.endswith("/interfaces") for path in paths)
+    (gap,) = list_section(look_up(*guests, *set_copy(STATIC)), "Not checked")
+    assert gap.startswith("whether other running guests have the IP address of CT 204 (dns2): only")
+    assert list_conflicts(look_up(*guests, *set_copy(STATIC), *set_original(STATIC)))
