@@ -13,10 +13,12 @@ from ..cluster.inventory.config_search import (
     record_unchecked_guests,
 )
 from ..cluster.inventory.guest_config import GuestConfig, fetch_machines_with_configs
+from ..cluster.inventory.machines import fetch_machines
 from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import group_by, inflect, join_truncated
 from ..text.names import join_machine_labels
+from ..transport.reader import ClusterReader
 from .selection import Details, Selection
 
 
@@ -28,7 +30,7 @@ def fetch_address_conflicts(selection: Selection) -> Details:
     findings = list(_check_running_machines(running))
     for machine, config in listed:
         if machine.status == "stopped":
-            findings += _check_stopped_machine(selection, machine, config, running)
+            findings += _check_stopped_machine(selection.reader, machine, config, running)
     return Details(findings=findings)
 
 
@@ -36,19 +38,19 @@ def _check_running_machines(running: GuestConfigs) -> Iterator[Finding]:
     for (first, first_config), (second, second_config) in combinations(running, 2):
         if addresses := _describe_shared_addresses(first_config, second_config):
             text = (
-                f"{first.label} and {second.label} have an address conflict: both are running, and "
-                f"both are configured with {addresses}. Ask the user which of them should run."
+                f"{first.label} and {second.label} are both running, and both are configured with "
+                f"{addresses}. If they are on the same network, this is an address conflict. Check "
+                "the network settings of both."
             )
             yield Finding(Severity.WARNING, text)
 
 
 def _check_stopped_machine(
-    selection: Selection, machine: Machine, config: GuestConfig, listed: GuestConfigs
+    reader: ClusterReader, machine: Machine, config: GuestConfig, listed: GuestConfigs
 ) -> Iterator[Finding]:
     """Compare with the `listed` running machines. Only a static IP address justifies a search."""
-    reader = selection.reader
     has_static_address = any(i.ip_addresses for i in config.interfaces if i.is_connected)
-    unlisted = _list_unlisted_guests(selection, machine, listed) if has_static_address else []
+    unlisted = _fetch_unlisted_guests(reader, machine, listed) if has_static_address else []
     searched = fetch_first_configs(reader, unlisted)
     holders = group_by(listed + searched, lambda pair: _describe_shared_addresses(config, pair[1]))
     holders.pop("", None)
@@ -66,15 +68,16 @@ def _check_stopped_machine(
         yield Finding(Severity.NOTICE, text)
 
 
-def _list_unlisted_guests(
-    selection: Selection, machine: Machine, listed: GuestConfigs
+def _fetch_unlisted_guests(
+    reader: ClusterReader, machine: Machine, listed: GuestConfigs
 ) -> list[Machine]:
     """Return the other running guests. Those that may be the machine's original come first."""
-    listed_ids = {guest.vm_id for guest, _ in listed}
+    known_ids = {machine.vm_id, *(guest.vm_id for guest, _ in listed)}
+    # With a node filter, the selection has the other nodes' guests only as last reported.
     guests = [
         guest
-        for guest in selection.all_machines
-        if guest.status == "running" and guest.vm_id not in listed_ids
+        for guest in fetch_machines(reader, reader.online)
+        if guest.status == "running" and guest.vm_id not in known_ids
     ]
     return sorted(
         guests,

@@ -67,6 +67,19 @@ def test_a_vm_on_another_node_has_its_address_from_cloud_init(look_up):
     assert f"IP address 10.0.0.53 and MAC address {MAC} on vmbr0 VLAN 20." in notice
 
 
+@pytest.mark.parametrize(
+    ("reported", "live"), [("unknown", "running"), ("stopped", "running"), ("running", "stopped")]
+)
+def test_a_node_filter_still_uses_the_live_status_of_other_nodes(ask, reported, live):
+    original = (
+        set_machine("lxc/402", status=live),
+        set_resource("lxc/402", status=reported),
+        set_response("/nodes/pve3/lxc/402/config?current=1", {"net0": STATIC}),
+    )
+    answer = ask(*original, *set_copy(STATIC), tool="list_machines", name="dns2", node="pve1")
+    assert bool(list_conflicts(answer)) is (live == "running")
+
+
 def test_the_mac_addresses_of_the_listed_machines_are_compared(look_up):
     network = f"{NETWORK},hwaddr={MAC},ip=dhcp"
     answer = look_up(*set_original(network), *set_copy(network), name="dns")
@@ -77,7 +90,7 @@ def test_the_mac_addresses_of_the_listed_machines_are_compared(look_up):
 def test_two_running_machines_with_one_address_get_a_warning(look_up, network):
     answer = look_up(*set_original(network), *set_copy(network, status="running"), name="dns")
     (warning,) = list_conflicts(answer)
-    assert warning.startswith("WARNING: CT 200 (dns) on pve1 and CT 204 (dns2) on pve1 have an")
+    assert warning.startswith("WARNING: CT 200 (dns) on pve1 and CT 204 (dns2) on pve1 are both")
 
 
 NO_CONFLICT = {

@@ -102,7 +102,14 @@ def test_only_a_privileged_container_says_so(ask, option, arguments):
     assert ("Privileged" in answer.text) is bool(expected)
 
 
-def test_a_container_that_is_being_created_is_not_called_privileged(ask):
-    config = set_response("/nodes/pve1/lxc/204/config", {"lock": "create"})
-    answer = ask(config, set_machine("lxc/204", lock="create"), tool="list_machines", name="204")
+@pytest.mark.parametrize(
+    "config",
+    [{"lock": "create"}, {"lock": "destroyed"}, {"lxc": [["lxc.idmap", "u 0 100000 65536"]]}],
+    ids=str,
+)
+def test_a_missing_option_does_not_always_mean_privileged(ask, config):
+    lock = set_machine("lxc/204", lock=config.get("lock"))
+    answer = ask(
+        set_response("/nodes/pve1/lxc/204/config", config), lock, tool="list_machines", name="204"
+    )
     assert "Privileged" not in answer.text

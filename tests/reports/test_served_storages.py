@@ -391,6 +391,12 @@ def test_a_guest_cannot_serve_the_storage_of_all_its_disks(list_machines, disks,
     assert ('"media" is served by VM 100' in text) is is_gap
 
 
+def test_a_guest_cannot_serve_another_export_of_the_server_of_its_disks(list_machines):
+    other = set_row("/storage", "storage", "isos", type="nfs", server=ADDRESS)
+    answer = list_machines(silence_guest_agent(100), set_config(100, scsi0=DISK), other, name="100")
+    assert not list_section(answer, "Not checked")
+
+
 def test_a_guest_on_one_storage_may_still_serve_another(list_machines):
     other = set_row("/storage", "storage", "isos", type="nfs", server="192.0.2.200")
     answer = list_machines(silence_guest_agent(100), set_config(100, scsi0=DISK), other, name="100")

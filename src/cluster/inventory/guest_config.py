@@ -160,7 +160,7 @@ class GuestConfig(NamedTuple):
     bind_mounts: list[BindMount]
     device_options: dict[str, str]  # of a container, by path. Example: /dev/net/tun -> dev0
     ostype: str  # "" if not set. Examples: win11, l26, debian
-    is_unprivileged: bool  # only containers have this option
+    is_unprivileged: bool  # only a container can be
     startup_order: int | None
     startup_delay: int | None  # seconds until the node starts the next machine
 
@@ -245,7 +245,7 @@ def parse_config(config: Row) -> GuestConfig:
         bind_mounts=_parse_bind_mounts(config, lxc_mounts),
         device_options={r.name: r.option for r in resources if r.prefix == "dev"},
         ostype=sanitize(config.get("ostype") or "", MAX_VALUE_CHARS),
-        is_unprivileged=parse_bool(config.get("unprivileged")),
+        is_unprivileged=_is_unprivileged(config),
         startup_order=parse_int(startup.get("order", startup.get(""))),  # the key is optional
         startup_delay=parse_int(startup.get("up")),
     )
@@ -318,6 +318,12 @@ def _parse_lxc_mounts(config: Row) -> list[Device]:
             is_optional = "optional" in re.split(r"[\s,]+", str(value))[3:]
             devices.append(Device(kind, path, is_optional=is_optional))
     return devices
+
+
+def _is_unprivileged(config: Row) -> bool:
+    """Proxmox also runs a container unprivileged if it has its own ID mapping (PVE/LXC.pm)."""
+    has_id_map = any(key == "lxc.idmap" for key, _ in config.get("lxc") or ())
+    return has_id_map or parse_bool(config.get("unprivileged"))
 
 
 def _parse_interfaces(config: Row) -> list[Interface]:

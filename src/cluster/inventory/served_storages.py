@@ -165,14 +165,18 @@ def _record_unknown_addresses(
 
 
 def _probe_may_serve(reader: ClusterReader, guest: Machine, storage: StorageConfig) -> bool:
-    """False if the storage holds all of the guest's disks, so that the guest needs it to start."""
+    """False if the storage's server holds all of the guest's disks."""
     config = fetch_config(reader, guest) if guest.live else None
     if not (config and config.storages):
         return True
+    on_server = {
+        name
+        for other in fetch_storages_with_server(reader)
+        if parse_server(other) == parse_server(storage)
+        for name in fetch_dependent_storages(reader, other)
+    }
     has_node_disk = any(device.kind is DeviceKind.DISK for device in config.devices)
-    return has_node_disk or not fetch_dependent_storages(reader, storage).issuperset(
-        config.storages
-    )
+    return has_node_disk or not on_server.issuperset(config.storages)
 
 
 def _probe_addresses_known(reader: ClusterReader, guest: Machine, response: object) -> bool:
