@@ -17,7 +17,7 @@ from tests.truth.situations import SITUATIONS, find_situations
 # These seeds have each of the SITUATIONS, and most of them have revealed a fault. A change to the
 # generator can give each seed another history, so choose them again after such a change.
 DEFAULT_SEEDS = (
-    "1,3,6,8,13,23,27,29,42,44,60,82,91,111,117,132,156,186,191,237,254,288,337,362,628,"
+    "1,3,6,8,13,23,27,29,42,44,60,82,91,111,117,132,156,186,191,237,254,288,337,362,381,628,"
     "10001,10095,10120,10167,10202,10213,10317,10500,11107,11171,20003,20128,20246,30054,"
     "10854,11002,11515,40209,50054,50220,60064,60070,60477,60991,61552,61819,61851,"
     "63116,63178,64325,64403,64616,64943,64989,65275,66544,66906,67338,68160,69947,70365,"

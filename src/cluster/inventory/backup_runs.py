@@ -6,7 +6,8 @@ unless the job is limited to another node, or the task's error names another sto
 Known limits:
 
 - Manual runs, runs that caught up after downtime, and runs on an earlier schedule are not counted.
-- Proxmox does not say how old a job is, so a job inherits the runs of one that it has replaced.
+- Proxmox does not say how old a job is, so a job inherits the runs of a deleted job that had the
+  same schedule.
 """
 
 from collections import Counter
@@ -18,6 +19,7 @@ from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import parse_storage_name
 from .backups import (
+    BACKUP_JOBS,
     JOB_START_TOLERANCE,
     BackupJobRow,
     build_schedule_endpoints,
@@ -54,7 +56,14 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
     tasks = [t for t in backups if t.is_by_root and t.start_time > since and not t.is_running]
     if not any(task.failed for task in tasks):
         return {}
-    due_times_by_job = {job["id"]: _fetch_due_times(reader, job, tasks) for job in jobs}
+    # Proxmox lists no runs of a disabled job, which may have run at the same times until recently.
+    slots_by_schedule = {job.get("schedule"): _fetch_slots(reader, job) for job in jobs}
+    times = reader.fetch_time_formatter()
+    due_times_by_job = {
+        job["id"]: _find_due_times(job, slots_by_schedule[job.get("schedule")], tasks, times)
+        for job in reader.fetch_list(BACKUP_JOBS)
+        if job.get("schedule") in slots_by_schedule
+    }
     job_counts = Counter(task for due_times in due_times_by_job.values() for task in due_times)
     runs_by_job = {}
     for job in jobs:
@@ -75,13 +84,13 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
     return runs_by_job
 
 
-def _fetch_due_times(reader: ClusterReader, job: BackupJobRow, tasks: list[Task]) -> DueTimes:
+def _find_due_times(
+    job: BackupJobRow, slots: set[Slot], tasks: list[Task], times: TimeFormatter
+) -> DueTimes:
     """Return the tasks that may belong to a job.
 
     A task's ID is no evidence: if a node has only one of a job's guests, the task has its ID.
     """
-    times = reader.fetch_time_formatter()
-    slots = _fetch_slots(reader, job)
     return {
         task: due
         for task in tasks
@@ -92,15 +101,18 @@ def _fetch_due_times(reader: ClusterReader, job: BackupJobRow, tasks: list[Task]
 
 
 def _fetch_slots(reader: ClusterReader, job: BackupJobRow) -> set[Slot]:
-    """Return the times of the week at which a job is due.
+    """Return the times of the week at which a job was due in the last 7 days.
 
     Proxmox lists only 100 runs of a schedule. For a job that runs several times a day, those omit
     most of the last week, but the same times recur in other weeks. If they span less than a week,
     the job is taken to run at those times on every day.
     """
     times = reader.fetch_time_formatter()
+    since = reader.now - WEEK
     slots: set[Slot] = set()
     for runs in map(reader.fetch_list, build_schedule_endpoints(job)):
+        if runs and runs[0] <= since and runs[-1] >= reader.now:
+            return {_get_slot(run, times) for run in runs if since - MINUTE < run <= reader.now}
         spans_week = bool(runs) and runs[-1] - runs[0] >= WEEK
         day_shifts = range(1 if spans_week else WEEK // DAY)
         for weekday, hour, minute in {_get_slot(run, times) for run in runs}:

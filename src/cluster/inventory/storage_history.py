@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from ...models import Storage
-from ...text.times import DAY
+from ...text.times import DAY, HOUR
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
@@ -14,6 +14,7 @@ TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
 FORECAST_HORIZON_DAYS = 365
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 DISK_CHANGE_RATIO = 0.1  # of both the size and the usage, from one row to the next
+MAX_ROW_AGE = 8 * HOUR  # on Proxmox VE 8, the last row with figures can be two steps of 3 h old
 POOL_TYPES = ("zfspool", "zfs", "rbd", "cephfs")  # their size depends on what else fills the pool
 
 Samples = list[tuple[float, float]]  # times and bytes used, oldest first
@@ -85,13 +86,9 @@ def _parse_measurements(rows: list[RrdRow]) -> list[Measurement]:
 
 
 def _find_disk_change(measurements: list[Measurement]) -> DiskChange | None:
-    """Find the last jump of both the size and the usage.
-
-    The size alone also changes if the disk is enlarged, or if a directory or a share is on ZFS.
-    """
     for position in range(len(measurements) - 1, 0, -1):
         before, after = measurements[position - 1], measurements[position]
-        if _is_jump(before.total, after.total) and _is_jump(before.used, after.used):
+        if _are_different_disks(before, after):
             # The last row before the jump may be an average of both disks too.
             sizes = [earlier.total for earlier in measurements[:position][-2:]]
             former_size = max(sizes) if before.total > after.total else min(sizes)
@@ -99,20 +96,33 @@ def _find_disk_change(measurements: list[Measurement]) -> DiskChange | None:
     return None
 
 
+def _are_different_disks(before: Measurement, after: Measurement) -> bool:
+    """Whether both the size and the usage jumped, or the size fell by more than half.
+
+    The size alone also changes if a disk is enlarged, or if a directory or a share is on ZFS.
+    """
+    has_jumped = _is_jump(before.total, after.total) and _is_jump(before.used, after.used)
+    return has_jumped or after.total < before.total / 2
+
+
 def _is_jump(before: float, after: float) -> bool:
     return abs(after - before) > DISK_CHANGE_RATIO * min(before, after)
 
 
-def find_surge(history: list[RrdRow], storage: Storage) -> Surge | None:
+def find_surge(history: list[RrdRow], storage: Storage, now: float) -> Surge | None:
     """Return a storage's growth if it exceeded the free space on each of the last two days.
 
     Nightly backups grow in steps, which `forecast_days_left` does not take for steady growth.
     """
-    usages = _find_past_usages(_parse_usage_samples(history), (2, 1.5, 1, 0.5, 0))
-    if not usages or storage.type == "lvm":  # thick LVM may be wholly allocated
+    if storage.type == "lvm":  # thick LVM may be wholly allocated
+        return None
+    samples = _parse_usage_samples(history)
+    usages = _find_past_usages(samples, (2, 1.25, 1, 0.75, 0))
+    if not usages or samples[-1][0] < now - MAX_ROW_AGE:
         return None
     first, before_midpoint, midpoint, after_midpoint, last = usages
-    # A single jump at the midpoint would count for both days, but not for the two outer half days.
+    last = min(last, storage.used or 0)  # space may have been freed since the last row
+    # A single jump at the midpoint would count for both days, but not for the time around it.
     outer_growth = (before_midpoint - first) + (last - after_midpoint)
     unused = (storage.total or 0) - (storage.used or 0)
     free = unused if storage.available is None else storage.available

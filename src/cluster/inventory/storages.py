@@ -191,7 +191,8 @@ def _needs_forecast(storage: Storage) -> bool:
 def _fetch_forecast(reader: ClusterReader, storage: Storage) -> Storage:
     history = fetch_storage_history(reader, storage).rows
     free = (storage.total or 0) - (storage.used or 0)
-    days_left = 0 if find_surge(history, storage) else forecast_days_left(history, free)
+    has_surge = find_surge(history, storage, reader.now)
+    days_left = 0 if has_surge else forecast_days_left(history, free)
     trend = None
     if days_left is not None:
         trend = "growing"

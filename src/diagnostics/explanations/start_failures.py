@@ -35,6 +35,7 @@ MISSING_BRIDGE_ADVICE = (
 )
 NO_MEMORY_ERROR = "Cannot allocate memory"
 VAGUE_QEMU_ERROR = re.compile(r"(QEMU exited with code -?\d+|failed: got timeout)$")
+JOURNAL_ADVICE = "Run journalctl -e on {node} for details."
 UNCONFIRMED_BOOT = (
     "A process exists, so its status is running, but the guest may never have booted. Check its "
     "console and its storage."
@@ -91,7 +92,7 @@ def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reas
     if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
         return _explain_lxc_failure(reader, machine)
     if machine.type == "qemu" and VAGUE_QEMU_ERROR.search(reason):
-        return f"Run journalctl -e on {node} for details."
+        return JOURNAL_ADVICE.format(node=node)
     return join_present(
         _explain_affected_volumes(reader, machine, reason),
         _explain_recovered_storage(reader, machine.node, reason),
@@ -107,6 +108,8 @@ def explain_shared_start_error(
         return explain_start_error(reader, machines[0], node, reason)
     if MISSING_BRIDGE_PATTERN.search(reason):
         return MISSING_BRIDGE_ADVICE
+    if all(machine.type == "qemu" for machine in machines) and VAGUE_QEMU_ERROR.search(reason):
+        return JOURNAL_ADVICE.format(node=node)
     containers = [m for m in machines if m.type == "lxc" and LXC_FAILURE_PATTERN.search(reason)]
     states = _fetch_mounted_storage_states(reader, containers)
     return _describe_mounted_storages(states) or _explain_recovered_storage(reader, node, reason)

@@ -11,7 +11,11 @@ from ...cluster.inventory.shared_space import (
     is_on_root_disk,
     is_shared_with_other_node,
 )
-from ...cluster.inventory.storage_history import build_history_endpoint, fetch_storage_history
+from ...cluster.inventory.storage_history import (
+    DiskChange,
+    build_history_endpoint,
+    fetch_storage_history,
+)
 from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages, list_node_storages
 from ...models import Storage
 from ...text.formatting import format_bytes, group_by, join_present, join_truncated
@@ -39,15 +43,17 @@ def check_unmounted_disks(context: RuleContext) -> Iterator[Finding]:
     paths = {row["storage"]: row.get("path", "") for row in reader.fetch_list(STORAGE_CONFIGS)}
     for name, group in sorted(group_by(on_root_disk, lambda storage: storage.storage).items()):
         if MOUNT_PATH_PATTERN.match(paths.get(name, "")):
-            yield from _check_storage(reader, group, paths[name])
+            yield from _check_storage(reader, group, paths[name], storages)
 
 
-def _check_storage(reader: ClusterReader, group: list[Storage], path: str) -> Iterator[Finding]:
+def _check_storage(
+    reader: ClusterReader, group: list[Storage], path: str, all_storages: list[Storage]
+) -> Iterator[Finding]:
     """Warn for each node on which the storage had another disk. The others share one notice."""
     reader.prefetch(*map(build_history_endpoint, group))
     unchanged = []
     for storage in group:
-        if change := fetch_storage_history(reader, storage).disk_change:
+        if change := _fetch_move_to_root_disk(reader, storage, all_storages):
             until = reader.fetch_time_formatter().format_with_age(change.time)
             size = format_bytes(change.former_size)
             history = f"It was on a disk of {size} until about {until}."
@@ -56,6 +62,18 @@ def _check_storage(reader: ClusterReader, group: list[Storage], path: str) -> It
             unchanged.append(storage)
     if unchanged:
         yield _build_finding(Severity.NOTICE, unchanged, path)
+
+
+def _fetch_move_to_root_disk(
+    reader: ClusterReader, storage: Storage, all_storages: list[Storage]
+) -> DiskChange | None:
+    """Return a storage's change of disk, unless the root disk itself changed, as by a resize."""
+    change = fetch_storage_history(reader, storage).disk_change
+    local = [s for s in all_storages if s.storage == DEFAULT_STORAGE and s.nodes == storage.nodes]
+    if not (change and local and local[0].total):
+        return change
+    root_change = fetch_storage_history(reader, local[0]).disk_change
+    return None if root_change and root_change.time >= change.time else change
 
 
 def _build_finding(

@@ -33,6 +33,8 @@ class InferredEvent(Enum):
 
 
 LONG_ACTION_SECONDS = 15 * MINUTE
+# A node runs these at a random hour each night, so their failures have no fixed interval.
+DAILY_TASK_TYPES = ("aptupdate", "acmerenew")
 NO_DETAILS = LogDetails()
 NODE_EVENT_TYPES = (InferredEvent.NODE_BOOT, InferredEvent.NODE_SHUTDOWN, InferredEvent.NODE_LOSS)
 NODE_OUTAGE_TYPES = (*NODE_EVENT_TYPES, InferredEvent.HA_RECOVERY)
@@ -53,6 +55,7 @@ class Entry:
         min_rank: The rank of the failure or stop that this action ended.
         may_have_more: Tasks of that time may be missing, and with them repetitions of the action.
         is_countable: False if the timeline itself has left out repetitions of the action.
+        is_sample: The log of this entry was read in place of those of a long series of failures.
         is_latest_backup: The timeline lacks older backups of the machines, but no later one.
         has_own_times: The times are those of the backups of a few selected machines.
         has_failed_runs: Another line shows a failure of the same backup job since this run.
@@ -83,6 +86,7 @@ class Entry:
     min_rank: Importance = Importance.ROUTINE
     may_have_more: bool = False
     is_countable: bool = True
+    is_sample: bool = False
     is_latest_backup: bool = False
     has_own_times: bool = False
     has_failed_runs: bool = False
@@ -103,6 +107,10 @@ class Entry:
     @property
     def failed(self) -> bool:
         return bool(self.error)
+
+    @property
+    def is_daily_failure(self) -> bool:
+        return self.failed and self.type in DAILY_TASK_TYPES
 
     @property
     def is_running(self) -> bool:

@@ -97,11 +97,16 @@ class LogReader:
             wanted = {entry.task: entry for entry in members if entry.task}
             counted = [task for task in wanted if not self._is_latest_backup_job(task)]
             # Fetch all of a group's logs or none. Entries with different details would no longer
-            # share one line of the timeline.
+            # share one line of the timeline. A long series of daily failures gets its last error.
             if not counted or self.reserve_requests(
                 counted, spare=LOG_REQUESTS_FOR_DESTROYED_MACHINES
             ):
                 entries |= wanted
+            elif group[-1].is_daily_failure and self.reserve_requests(
+                counted[-1:], spare=LOG_REQUESTS_FOR_DESTROYED_MACHINES
+            ):
+                entries[counted[-1]] = wanted[counted[-1]]
+                wanted[counted[-1]].is_sample = True
         backups = [task for task in entries if task.type == "vzdump"]
         others = [task for task in entries if task.type != "vzdump"]
         self._reader.prefetch(

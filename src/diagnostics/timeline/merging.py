@@ -25,8 +25,6 @@ SERIES_INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
 MAX_UNMERGED_REPETITIONS = 100  # an action with more entries always takes one line
 MAX_IMPORTANT_LINE_SHARE = 2 / 3  # disruptions and losses are merged above this share
 MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # disruptions and losses may exceed the limit by this factor
-# A node runs these at a random hour each night, so their failures have no fixed interval.
-DAILY_TASK_TYPES = ("aptupdate", "acmerenew")
 TYPES_THAT_NAME_THEIR_NODE = (
     InferredEvent.HA_RECOVERY,
     InferredEvent.STOP_WITH_NODE,
@@ -138,6 +136,7 @@ def _build_action_key(entry: Entry) -> Hashable:
         is_exact = not entry.window or entry.window.is_exact
         return entry.type, boot, next_boot, entry.lost_node, node, entry.is_running, is_exact
     type_info = task.type_info
+    error = task.status if entry.is_sample else entry.error  # as for the rest of its series
     return (
         type_info.label,
         type_info.phrase,
@@ -150,7 +149,7 @@ def _build_action_key(entry: Entry) -> Hashable:
         task.type in CREATION_TASK_TYPES and bool(entry.subtasks),
         task.type in HA_REQUEST_TYPES,
         bool(entry.request),
-        entry.error and normalize_error(entry.error, entry.vm_id or entry.failed_vm_id),
+        error and normalize_error(error, entry.vm_id or entry.failed_vm_id),
         parent and (parent.type, parent.user, parent.node),
         # Names such as "sdb" only mean something together with their node. HA chooses a node.
         entry.node if type_info.subject not in ("", MACHINE_SUBJECT) or entry.is_ha_start else None,
@@ -196,7 +195,7 @@ def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list
 def _find_regular_series(entries: EntryGroup) -> Iterator[EntryGroup]:
     """Yield each run of entries that repeats at a fixed interval for one machine or resource."""
     for repeats in group_by(entries, attrgetter("subject")).values():
-        if len(repeats) > 1 and repeats[0].failed and repeats[0].type in DAILY_TASK_TYPES:
+        if len(repeats) > 1 and repeats[0].is_daily_failure:
             yield repeats
             continue
         first = 0

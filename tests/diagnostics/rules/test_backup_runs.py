@@ -111,15 +111,26 @@ def test_a_job_without_errors_of_its_own_gains_no_words(list_job_lines, case):
         (add_backup_job(LAST_NIGHT, id="second", all=1), False),
         (add_backup_job(LAST_NIGHT + HOUR, id="second", schedule="22:00", all=1), True),
         (add_backup_job(LAST_NIGHT, 7 * DAY, id="second", schedule="thu 21:00", all=1), True),
+        (
+            add_backup_job(LAST_NIGHT - 17 * DAY, 30 * DAY, id="second", schedule="monthly", all=1),
+            True,
+        ),
         (add_backup_job(LAST_NIGHT, id="second", node="pve2", all=1), True),
     ],
-    ids=["same time", "another time", "same time on another day", "another node"],
+    ids=["same time", "another time", "same time on another day", "monthly", "another node"],
 )
 def test_a_failure_counts_only_if_it_fits_one_job(list_job_lines, second_job, is_assigned):
     failure = add_failed_backup(LAST_NIGHT - 3 * DAY, "job errors")
     first, second = list_job_lines(NIGHTLY_JOB, second_job, *add_nights(nights=3), failure)
     assert ("1 of 4 scheduled runs had errors, on Mon at 20:00" in first) is is_assigned
     assert "errors" not in second
+
+
+@pytest.mark.parametrize(("schedule", "is_assigned"), [("21:00", False), ("22:00", True)])
+def test_a_disabled_job_may_have_had_the_failures(list_job_lines, schedule, is_assigned):
+    disabled = add_backup_job(LAST_NIGHT, id="old", schedule=schedule, all=1, enabled=0)
+    (line,) = list_job_lines(NIGHTLY_JOB, disabled, *add_nights(3))
+    assert ("had errors" in line) is is_assigned
 
 
 def test_runs_count_although_proxmox_lists_only_later_ones(list_job_lines):

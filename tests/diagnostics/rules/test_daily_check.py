@@ -198,6 +198,16 @@ def test_failed_starts_after_a_crash_are_quoted_once_for_each_error(ask):
     assert "failed" not in untried
 
 
+def test_a_vague_error_that_two_vms_share_keeps_its_advice(ask):
+    overrides = [*add_crashes(WEEKEND)]
+    for vm_id in (100, 112):
+        overrides.append(set_machine(f"qemu/{vm_id}", status="stopped"))
+        overrides.append(add_task_at(-10 * DAY, "qmstart", vm_id))
+        overrides.append(fail_start(vm_id, WEEKEND + 30, "start failed: QEMU exited with code 1"))
+    (problem,) = ask(*overrides).data["attention"]
+    assert problem.endswith("Run journalctl -e on pve1 for details.")
+
+
 def test_a_failed_start_of_the_last_day_keeps_its_own_finding(ask):
     problems = list_problems_of_vm(ask(*STOPPED_VM, *add_reboot(WEEKEND), fail_start(100, -HOUR)))
     assert ["is not online" in problem for problem in problems] == [False, True]

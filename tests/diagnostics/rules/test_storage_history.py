@@ -75,7 +75,10 @@ TWO_NIGHTS = grow_at(8 * HOUR, 32 * HOUR)
 
 @pytest.mark.parametrize("step", STEPS)
 @pytest.mark.parametrize("minutes", [0, 10, 20])
-@pytest.mark.parametrize(("former", "size"), [((USB_SIZE, 900), "1.8 TiB"), ((29, 3), "29.0 GiB")])
+@pytest.mark.parametrize(
+    ("former", "size"),
+    [((USB_SIZE, 900), "1.8 TiB"), ((USB_SIZE, 21), "1.8 TiB"), ((29, 3), "29.0 GiB")],
+)
 def test_a_storage_that_lost_its_disk_has_its_former_size(replay, former, size, minutes, step):
     overrides = unmount_usb(lambda _: 20, 2 * DAY + 60 * minutes, step, former)
     (problem,) = list_space_problems(replay(*overrides))
@@ -96,6 +99,15 @@ def test_without_a_change_of_disk_a_storage_on_the_root_disk_gets_a_notice(repla
     (problem,) = list_space_problems(replay(*unmount_usb(lambda _: 20, 8 * DAY), override))
     assert problem.startswith('NOTICE: Storage "usb" is on the root disk of pve')
     assert "It was on" not in problem
+
+
+def test_a_root_disk_that_was_enlarged_and_cleaned_up_is_no_other_disk(replay):
+    def figures_at(age):
+        return (40, 36) if age > DAY else (ROOT_SIZE, 20)
+
+    histories = *set_history("local", figures_at), *set_history("usb", figures_at)
+    (problem,) = list_space_problems(replay(*set_root_disk(lambda _: 20), *histories))
+    assert problem.startswith("NOTICE")
 
 
 @pytest.mark.parametrize(
@@ -172,6 +184,23 @@ HARMLESS_GROWTH = {
 @pytest.mark.parametrize("case", HARMLESS_GROWTH)
 def test_other_growth_is_no_problem(replay, case):
     assert not list_space_problems(replay(*set_root_disk(HARMLESS_GROWTH[case])))
+
+
+def test_old_rows_do_not_show_the_growth_of_the_last_two_days(replay):
+    def end_three_days_ago(recorded):
+        for row in recorded["before"]["/nodes/pve/storage/local/rrddata?timeframe=week"]["data"]:
+            row["time"] -= 3 * DAY
+
+    assert not list_space_problems(replay(*set_root_disk(TWO_NIGHTS), end_three_days_ago))
+
+
+def test_a_clean_up_since_the_last_row_ends_the_warning(replay):
+    cleaned = set_storage("local", used=62 * GIB, avail=27 * GIB)
+    assert not list_space_problems(replay(*set_root_disk(TWO_NIGHTS), cleaned))
+
+
+def test_two_nights_count_although_they_are_less_than_a_day_apart(replay):
+    assert list_space_problems(replay(*set_root_disk(grow_at(13 * HOUR, 35 * HOUR))))
 
 
 def test_a_trickle_into_the_reserve_of_ext4_is_no_surge(replay):

@@ -231,7 +231,8 @@ def test_the_same_failed_check_takes_one_line_for_each_node(ask, nights):
     checks = [*add_failed_checks(range(1, nights + 1)), *add_failed_checks([2, 3], "pve2")]
     lines = [line for line in ask(*checks, since="30d").data["done"] if "package lists" in line]
     assert len(lines) == 2
-    assert f"on pve1 {nights} times" in lines[0]
+    assert f"on pve1 {nights} times; last error: " in lines[0]
+    assert "401 Unauthorized [IP: 192.0.2.1 443]" in lines[0]
 
 
 def test_checks_that_fail_for_different_reasons_have_their_own_lines(ask):

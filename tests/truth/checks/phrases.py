@@ -60,7 +60,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     r"no stop task|stopped without a (?:Proxmox |stop )?task": _WITHOUT_TASK,
     rf"\bcreated|{_TO}create|creation of": {Verb.CREATE},
     rf"destroyed (?=VM|CT|\d+ machines)|{_TO}destroy": {Verb.DESTROY},
-    rf"\bstarted|{_TO}start|[Ss]tart of": {Verb.START},
+    rf"\bstarted|{_TO}start|[Ss]tart of|last start(?= failed)": {Verb.START},
     rf"force-stopped|forced off|{_TO}force-stop": {Verb.FORCE_STOP},
     r"stopped through HA|asked HA to stop": {Verb.SHUTDOWN, Verb.FORCE_STOP},
     rf"{_TO}?shut down|Shutdown of": {Verb.SHUTDOWN, Verb.NEEDLESS_SHUTDOWN, Verb.STOP_FOR_BACKUP},
