@@ -1,5 +1,6 @@
 """What a week of a storage's RRD data shows: its growth, and whether its disk has changed."""
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 from ...models import Storage
@@ -14,6 +15,7 @@ TREND_DAYS = (1, 6)  # the RRD timeframe "week" is half an hour short of 7 days
 FORECAST_HORIZON_DAYS = 365
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 DISK_CHANGE_RATIO = 0.1  # of both the size and the usage, from one row to the next
+SAME_FREE_SPACE_RATIO = 0.01  # of the smaller size; a node measures its storages in turn
 MAX_ROW_AGE = 8 * HOUR  # on Proxmox VE 8, the last row with figures can be two steps of 3 h old
 POOL_TYPES = ("zfspool", "zfs", "rbd", "cephfs")  # their size depends on what else fills the pool
 
@@ -41,13 +43,6 @@ class DiskChange(NamedTuple):
     settled_time: float
 
 
-class StorageHistory(NamedTuple):
-    """A storage's RRD rows since its last change of disk, if it had one in the week."""
-
-    rows: list[RrdRow]
-    disk_change: DiskChange | None
-
-
 class Surge(NamedTuple):
     """The bytes by which a storage grew on each of two days, and the bytes that are free now."""
 
@@ -65,44 +60,72 @@ def build_history_endpoint(storage: Storage) -> Endpoint[list[RrdRow]]:
     )
 
 
-def fetch_storage_history(reader: ClusterReader, storage: Storage) -> StorageHistory:
-    """Return a storage's history, which is empty if the request fails."""
-    rows: list[RrdRow] = parse_rows(reader.fetch(build_history_endpoint(storage)))
-    # The rows can be over an hour old, so only the current figures show a recent change.
-    current = Measurement(reader.now, storage.total or 0, storage.used or 0)
-    change = _find_disk_change([*_parse_measurements(rows), current])
+def fetch_storage_history(reader: ClusterReader, storage: Storage) -> list[RrdRow]:
+    """Return a storage's RRD rows since its last change of disk, or [] if the request fails."""
+    rows = _fetch_rows(reader, storage)
+    change = _find_disk_change(_fetch_measurements(reader, storage), _have_both_jumped)
     if not change or storage.type in POOL_TYPES:
-        return StorageHistory(rows, None)
-    return StorageHistory([row for row in rows if row["time"] > change.settled_time], change)
+        return rows
+    return [row for row in rows if row["time"] > change.settled_time]
 
 
-def _parse_measurements(rows: list[RrdRow]) -> list[Measurement]:
-    """Omit the rows without figures. Proxmox has none while a node or a storage is down."""
-    return [
+def fetch_move_to_root_disk(
+    reader: ClusterReader, storage: Storage, local: Storage | None
+) -> DiskChange | None:
+    """Return when a storage that is on the root disk now left another disk, if it did in the week.
+
+    The root disk's own figures jump too, if it is resized or its ZFS pool fills up. The storage
+    then had the same free space as `local`, the node's default storage.
+    """
+
+    def is_move(before: Measurement, after: Measurement) -> bool:
+        has_shrunk = after.total < before.total / 2  # the usage of two disks can be similar
+        if not (has_shrunk or _have_both_jumped(before, after)):
+            return False
+        root_history = _fetch_measurements(reader, local) if local else []
+        return not any(_share_free_space(before, root) for root in root_history)
+
+    return _find_disk_change(_fetch_measurements(reader, storage), is_move)
+
+
+def _fetch_rows(reader: ClusterReader, storage: Storage) -> list[RrdRow]:
+    return parse_rows(reader.fetch(build_history_endpoint(storage)))
+
+
+def _fetch_measurements(reader: ClusterReader, storage: Storage) -> list[Measurement]:
+    """Return the rows that have figures, and then the current figures, which can be hours newer."""
+    measurements = [
         Measurement(row["time"], total, parse_number(row.get("used")) or 0)
-        for row in rows
+        for row in _fetch_rows(reader, storage)
         if (total := parse_number(row.get("total")))
     ]
+    return [*measurements, Measurement(reader.now, storage.total or 0, storage.used or 0)]
 
 
-def _find_disk_change(measurements: list[Measurement]) -> DiskChange | None:
+def _find_disk_change(
+    measurements: list[Measurement], is_change: Callable[[Measurement, Measurement], bool]
+) -> DiskChange | None:
+    """Find the last two consecutive measurements for which `is_change` is true."""
     for position in range(len(measurements) - 1, 0, -1):
         before, after = measurements[position - 1], measurements[position]
-        if _are_different_disks(before, after):
-            # The last row before the jump may be an average of both disks too.
+        if is_change(before, after):
+            # The last row before the change may be an average of both disks too.
             sizes = [earlier.total for earlier in measurements[:position][-2:]]
             former_size = max(sizes) if before.total > after.total else min(sizes)
             return DiskChange(former_size, before.time, after.time)
     return None
 
 
-def _are_different_disks(before: Measurement, after: Measurement) -> bool:
-    """Whether both the size and the usage jumped, or the size fell by more than half.
+def _share_free_space(first: Measurement, second: Measurement) -> bool:
+    if first.time != second.time:
+        return False
+    difference = abs((first.total - first.used) - (second.total - second.used))
+    return difference <= SAME_FREE_SPACE_RATIO * min(first.total, second.total)
 
-    The size alone also changes if a disk is enlarged, or if a directory or a share is on ZFS.
-    """
-    has_jumped = _is_jump(before.total, after.total) and _is_jump(before.used, after.used)
-    return has_jumped or after.total < before.total / 2
+
+def _have_both_jumped(before: Measurement, after: Measurement) -> bool:
+    """The size alone also jumps if a disk is enlarged, or if a directory or a share is on ZFS."""
+    return _is_jump(before.total, after.total) and _is_jump(before.used, after.used)
 
 
 def _is_jump(before: float, after: float) -> bool:
@@ -117,12 +140,12 @@ def find_surge(history: list[RrdRow], storage: Storage, now: float) -> Surge | N
     if storage.type == "lvm":  # thick LVM may be wholly allocated
         return None
     samples = _parse_usage_samples(history)
-    usages = _find_past_usages(samples, (2, 1.25, 1, 0.75, 0))
+    usages = _find_past_usages(samples, (2, 1.5, 1, 0.5, 0))
     if not usages or samples[-1][0] < now - MAX_ROW_AGE:
         return None
     first, before_midpoint, midpoint, after_midpoint, last = usages
     last = min(last, storage.used or 0)  # space may have been freed since the last row
-    # A single jump at the midpoint would count for both days, but not for the time around it.
+    # A single jump at the midpoint would count for both days, but not for the two outer half days.
     outer_growth = (before_midpoint - first) + (last - after_midpoint)
     unused = (storage.total or 0) - (storage.used or 0)
     free = unused if storage.available is None else storage.available

@@ -189,7 +189,7 @@ def _needs_forecast(storage: Storage) -> bool:
 
 
 def _fetch_forecast(reader: ClusterReader, storage: Storage) -> Storage:
-    history = fetch_storage_history(reader, storage).rows
+    history = fetch_storage_history(reader, storage)
     free = (storage.total or 0) - (storage.used or 0)
     has_surge = find_surge(history, storage, reader.now)
     days_left = 0 if has_surge else forecast_days_left(history, free)

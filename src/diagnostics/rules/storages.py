@@ -376,7 +376,7 @@ def _explain_surge(reader: ClusterReader, storage: Storage) -> Iterator[str]:
     """Give the figures of a space that will not last another day like the last two."""
     if storage.full_in_days != 0:
         return
-    if surge := find_surge(fetch_storage_history(reader, storage).rows, storage, reader.now):
+    if surge := find_surge(fetch_storage_history(reader, storage), storage, reader.now):
         yield (
             f"It grew by {format_bytes(surge.last_day)} in the last 24 hours and by "
             f"{format_bytes(surge.day_before)} in the 24 hours before, and has only "

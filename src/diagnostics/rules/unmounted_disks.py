@@ -11,11 +11,7 @@ from ...cluster.inventory.shared_space import (
     is_on_root_disk,
     is_shared_with_other_node,
 )
-from ...cluster.inventory.storage_history import (
-    DiskChange,
-    build_history_endpoint,
-    fetch_storage_history,
-)
+from ...cluster.inventory.storage_history import build_history_endpoint, fetch_move_to_root_disk
 from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages, list_node_storages
 from ...models import Storage
 from ...text.formatting import format_bytes, group_by, join_present, join_truncated
@@ -51,9 +47,10 @@ def _check_storage(
 ) -> Iterator[Finding]:
     """Warn for each node on which the storage had another disk. The others share one notice."""
     reader.prefetch(*map(build_history_endpoint, group))
+    local_by_node = {s.nodes[0]: s for s in all_storages if s.storage == DEFAULT_STORAGE}
     unchanged = []
     for storage in group:
-        if change := _fetch_move_to_root_disk(reader, storage, all_storages):
+        if change := fetch_move_to_root_disk(reader, storage, local_by_node.get(storage.nodes[0])):
             until = reader.fetch_time_formatter().format_with_age(change.time)
             size = format_bytes(change.former_size)
             history = f"It was on a disk of {size} until about {until}."
@@ -62,18 +59,6 @@ def _check_storage(
             unchanged.append(storage)
     if unchanged:
         yield _build_finding(Severity.NOTICE, unchanged, path)
-
-
-def _fetch_move_to_root_disk(
-    reader: ClusterReader, storage: Storage, all_storages: list[Storage]
-) -> DiskChange | None:
-    """Return a storage's change of disk, unless the root disk itself changed, as by a resize."""
-    change = fetch_storage_history(reader, storage).disk_change
-    local = [s for s in all_storages if s.storage == DEFAULT_STORAGE and s.nodes == storage.nodes]
-    if not (change and local and local[0].total):
-        return change
-    root_change = fetch_storage_history(reader, local[0]).disk_change
-    return None if root_change and root_change.time >= change.time else change
 
 
 def _build_finding(

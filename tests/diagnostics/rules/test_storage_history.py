@@ -110,6 +110,21 @@ def test_a_root_disk_that_was_enlarged_and_cleaned_up_is_no_other_disk(replay):
     assert problem.startswith("NOTICE")
 
 
+@pytest.mark.parametrize(("since", "severity"), [(3 * DAY, "WARNING"), (8 * DAY, "NOTICE")])
+def test_a_root_pool_that_fills_up_neither_shows_nor_hides_a_lost_disk(replay, since, severity):
+    def figures_at(age, used):
+        return used + (200 if age > DAY else 50), used
+
+    overrides = (
+        set_row("/nodes", "node", "pve", disk=3 * GIB, maxdisk=53 * GIB),
+        *set_history("local", lambda age: figures_at(age, 120)),
+        *set_history("usb", lambda age: (USB_SIZE, 900) if age > since else figures_at(age, 3)),
+    )
+    (problem,) = list_space_problems(replay(*overrides))
+    assert problem.startswith(severity)
+    assert ("1.8 TiB" in problem) is (severity == "WARNING")
+
+
 @pytest.mark.parametrize(
     ("since", "trend"), [(10 * HOUR, "unknown"), (3 * DAY, "growing")], ids=["today", "days ago"]
 )
@@ -127,13 +142,19 @@ def test_a_new_disk_that_was_fuller_is_no_growth(replay):
     ("storage_type", "figures_at"),
     [
         ("dir", lambda age: (100 + 20 * age / DAY, 60 - 2 * age / DAY)),
+        ("nfs", lambda age: (400 if age > 5 * HOUR else 100, 60 - 2 * age / DAY)),
         ("lvmthin", lambda age: (70 if age > 5 * HOUR else 100, 60 - 2 * age / DAY)),
         (
             "zfspool",
             lambda age: (200, 40) if 2 * HOUR < age < 5 * HOUR else (100, 60 - 2 * age / DAY),
         ),
     ],
-    ids=["a directory on ZFS", "an enlarged pool", "a ZFS pool"],
+    ids=[
+        "a directory on ZFS",
+        "a share on a pool that filled up",
+        "an enlarged pool",
+        "a ZFS pool",
+    ],
 )
 def test_a_changing_size_alone_keeps_the_forecast(replay, storage_type, figures_at):
     overrides = *set_history("usb", figures_at), set_storage("usb", type=storage_type)
@@ -174,6 +195,7 @@ def test_a_file_system_gets_one_warning_from_the_storage_that_has_its_history(re
 HARMLESS_GROWTH = {
     "a single jump": grow_at(8 * HOUR, by=66),
     "a single jump a day ago": grow_at(DAY - HOUR, DAY + HOUR),
+    "one copy that took 16 hours": lambda age: 82.7 - 66 * min(max(age / HOUR - 14, 0) / 16, 1),
     "only the night before last": grow_at(32 * HOUR),
     "less than is free": grow_at(8 * HOUR, 32 * HOUR, by=6),
     "pruned after each backup": lambda age: 82.7 if age % DAY < 2 * HOUR else 49.7,
@@ -197,10 +219,6 @@ def test_old_rows_do_not_show_the_growth_of_the_last_two_days(replay):
 def test_a_clean_up_since_the_last_row_ends_the_warning(replay):
     cleaned = set_storage("local", used=62 * GIB, avail=27 * GIB)
     assert not list_space_problems(replay(*set_root_disk(TWO_NIGHTS), cleaned))
-
-
-def test_two_nights_count_although_they_are_less_than_a_day_apart(replay):
-    assert list_space_problems(replay(*set_root_disk(grow_at(13 * HOUR, 35 * HOUR))))
 
 
 def test_a_trickle_into_the_reserve_of_ext4_is_no_surge(replay):
