@@ -1,5 +1,6 @@
 """What a week of a storage's RRD data shows: its growth, and whether its disk has changed."""
 
+import math
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -61,9 +62,19 @@ def build_history_endpoint(storage: Storage) -> Endpoint[list[RrdRow]]:
 
 
 def fetch_storage_history(reader: ClusterReader, storage: Storage) -> list[RrdRow]:
-    """Return a storage's RRD rows since its last change of disk, or [] if the request fails."""
+    """Return a storage's RRD rows since its last change of disk, or [] if the request fails.
+
+    A directory or a share on ZFS seems to change its disk if its usage jumps at the same time as
+    that of another dataset. Its forecast then starts again.
+    """
+    root_size = parse_number(reader.nodes.get(storage.nodes[0], {}).get("maxdisk")) or 0
+
+    def is_change(before: Measurement, after: Measurement) -> bool:
+        is_on_root_disk = math.isclose(after.total, root_size)
+        return _have_both_jumped(before, after) or (is_on_root_disk and _has_shrunk(before, after))
+
     rows = _fetch_rows(reader, storage)
-    change = _find_disk_change(_fetch_measurements(reader, storage), _have_both_jumped)
+    change = _find_disk_change(_fetch_measurements(reader, storage), is_change)
     if not change or storage.type in POOL_TYPES:
         return rows
     return [row for row in rows if row["time"] > change.settled_time]
@@ -79,8 +90,7 @@ def fetch_move_to_root_disk(
     """
 
     def is_move(before: Measurement, after: Measurement) -> bool:
-        has_shrunk = after.total < before.total / 2  # the usage of two disks can be similar
-        if not (has_shrunk or _have_both_jumped(before, after)):
+        if not (_has_shrunk(before, after) or _have_both_jumped(before, after)):
             return False
         root_history = _fetch_measurements(reader, local) if local else []
         return not any(_share_free_space(before, root) for root in root_history)
@@ -121,6 +131,11 @@ def _share_free_space(first: Measurement, second: Measurement) -> bool:
         return False
     difference = abs((first.total - first.used) - (second.total - second.used))
     return difference <= SAME_FREE_SPACE_RATIO * min(first.total, second.total)
+
+
+def _has_shrunk(before: Measurement, after: Measurement) -> bool:
+    """Whether the size fell by more than half. The usage of two disks can be similar."""
+    return after.total < before.total / 2
 
 
 def _have_both_jumped(before: Measurement, after: Measurement) -> bool:

@@ -133,6 +133,11 @@ def test_the_trend_begins_after_a_change_of_disk(replay, since, trend):
     assert find_storage(answer, "usb")["usage_trend"] == trend
 
 
+def test_the_trend_ignores_a_former_disk_with_a_similar_usage(replay):
+    answer = replay(*unmount_usb(lambda _: 60, 2 * DAY, former=(USB_SIZE, 65)), tool="list_storage")
+    assert find_storage(answer, "usb")["usage_trend"] == "steady"
+
+
 def test_a_new_disk_that_was_fuller_is_no_growth(replay):
     history = set_history("usb", lambda age: (500, 100) if age > DAY else (USB_SIZE, 1000))
     assert find_storage(replay(*history, tool="list_storage"), "usb")["usage_trend"] != "irregular"
