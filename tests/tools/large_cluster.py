@@ -15,7 +15,7 @@ from aiohttp import web
 from fakepve import FakePve
 
 from tests.support import healthy
-from tests.support.cluster import Cluster, populate_large_cluster, serve_cluster
+from tests.support.cluster import Cluster, build_node_status, populate_large_cluster, serve_cluster
 from tests.support.rrd import (
     DAY,
     HOUR,
@@ -131,6 +131,8 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
             node, limit = rest[0], int(request.query.get("limit", 50))
             type_filter = request.query.get("typefilter")
             data = build_task_list_json(node, type_filter, limit, vm_ids_by_node[node])
+        elif top == "nodes" and rest[1:] == ["status"]:
+            data = json.dumps(build_node_status(cluster.node_usage(rest[0])))
         elif top == "nodes" and rest[-1:] == ["log"]:
             data = build_backup_log_json(rest[2], vm_ids_by_node[rest[0]])
         elif with_rrd and rest[-1:] == ["rrddata"] and "storage" not in rest:
