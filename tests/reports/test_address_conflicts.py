@@ -106,6 +106,14 @@ NO_CONFLICT = {
     "its own two interfaces": (*set_original(STATIC, STATIC), *set_copy(NETWORK)),
     "the copy's own two interfaces": (*set_original(NETWORK), *set_copy(STATIC, STATIC)),
     "a disconnected copy": (*set_original(STATIC), *set_copy(f"{STATIC},link_down=1")),
+    "a stopped VM that is being backed up": (
+        *set_original(STATIC),
+        set_machine("qemu/100", name="dns-vm", status="prelaunch"),
+        set_response(
+            "/nodes/pve1/qemu/100/config?current=1",
+            {"net0": "bridge=vmbr0", "ipconfig0": "ip=10.0.0.53/24"},
+        ),
+    ),
     "a template": (*set_original(STATIC), *set_copy(STATIC), set_machine("lxc/204", template=1)),
 }
 
@@ -149,4 +157,6 @@ def test_the_search_is_bounded_asks_no_agent_and_says_if_it_was_cut(look_up, lis
     assert not any("/agent/" in path or path.endswith("/interfaces") for path in paths)
     (gap,) = list_section(look_up(*guests, *set_copy(STATIC)), "Not checked")
     assert gap.startswith("whether other running guests have the IP address of CT 204 (dns2): only")
-    assert list_conflicts(look_up(*guests, *set_copy(STATIC), *set_original(STATIC)))
+    answer = look_up(*guests, *set_copy(STATIC), *set_original(STATIC))
+    assert list_conflicts(answer)
+    assert not list_section(answer, "Not checked")

@@ -5,6 +5,8 @@ import pytest
 from src.models import ProxmoxError
 from src.text.times import MINUTE
 from src.transport.endpoint import NO_GAP, Endpoint
+from src.transport.errors import Obstacle, WithheldError
+from src.transport.gaps import GapLog
 from tests.support.cluster import build_stub_reader
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch, call_tool
@@ -86,3 +88,12 @@ def test_a_failed_request_is_a_gap_unless_its_endpoint_is_optional():
 def test_the_list_for_a_node_names_the_details_that_it_could_not_read(ask, path, subject):
     answer = ask(set_response(path, None, 500, "got timeout"), tool="list_machines", node="pve3")
     assert list_section(answer, "Not checked")[0].startswith(subject)
+
+
+@pytest.mark.parametrize("obstacle", [Obstacle.DISK_QUERIES, Obstacle.QUERY_LOST_TWICE])
+def test_a_withheld_request_says_once_that_the_figures_are_old(obstacle):
+    gaps = GapLog()
+    gaps.add("disk health", WithheldError("pve1", obstacle), "pve1")
+    gaps.mark_outdated("disk health", "pve1")
+    (gap,) = gaps
+    assert gap.reason.count("any figures shown are old") == 1

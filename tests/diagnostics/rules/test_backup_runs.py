@@ -9,6 +9,7 @@ from tests.support.backup_nights import (
     STORAGE_DOWN_ERROR,
     THIS_MORNING,
     add_failed_backup,
+    add_running_backup,
     build_backup_recording,
 )
 from tests.support.changing_cluster import ChangingCluster, new_client
@@ -131,6 +132,23 @@ def test_a_disabled_job_may_have_had_the_failures(list_job_lines, schedule, is_a
     disabled = add_backup_job(LAST_NIGHT, id="old", schedule=schedule, all=1, enabled=0)
     (line,) = list_job_lines(NIGHTLY_JOB, disabled, *add_nights(3))
     assert ("had errors" in line) is is_assigned
+
+
+def test_a_late_run_counts_and_an_unfinished_one_does_not(list_job_lines):
+    late = add_failed_backup(LAST_NIGHT - DAY + 70, "job errors")
+    (line,) = list_job_lines(NIGHTLY_JOB, late, add_running_backup(LAST_NIGHT, 100))
+    assert "1 of 1 scheduled run had errors" in line
+
+
+def test_a_weekly_job_keeps_its_weekday_if_proxmox_lists_only_later_runs(list_job_lines):
+    later = [{"timestamp": LAST_NIGHT + weeks * 7 * DAY} for weeks in range(1, 5)]
+    (line,) = list_job_lines(
+        add_backup_job(LAST_NIGHT, 7 * DAY, schedule="thu 21:00", all=1),
+        set_response(SCHEDULE_PATH.format("thu 21:00"), later),
+        add_failed_backup(LAST_NIGHT, "job errors"),
+        add_failed_backup(LAST_NIGHT - DAY, "job errors"),
+    )
+    assert "1 of 1 scheduled run had errors" in line
 
 
 def test_runs_count_although_proxmox_lists_only_later_ones(list_job_lines):

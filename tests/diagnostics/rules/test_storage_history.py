@@ -138,6 +138,12 @@ def test_the_trend_ignores_a_former_disk_with_a_similar_usage(replay):
     assert find_storage(answer, "usb")["usage_trend"] == "steady"
 
 
+@pytest.mark.parametrize("minutes", range(0, 30, 5))
+def test_the_trend_ignores_a_row_that_averages_both_disks(replay, minutes):
+    overrides = unmount_usb(lambda _: 60, 2 * DAY + 60 * minutes, former=(130, 80))
+    assert find_storage(replay(*overrides, tool="list_storage"), "usb")["usage_trend"] == "steady"
+
+
 def test_a_new_disk_that_was_fuller_is_no_growth(replay):
     history = set_history("usb", lambda age: (500, 100) if age > DAY else (USB_SIZE, 1000))
     assert find_storage(replay(*history, tool="list_storage"), "usb")["usage_trend"] != "irregular"
@@ -224,6 +230,11 @@ def test_old_rows_do_not_show_the_growth_of_the_last_two_days(replay):
 def test_a_clean_up_since_the_last_row_ends_the_warning(replay):
     cleaned = set_storage("local", used=62 * GIB, avail=27 * GIB)
     assert not list_space_problems(replay(*set_root_disk(TWO_NIGHTS), cleaned))
+
+
+def test_the_reserve_of_ext4_does_not_count_as_free(replay):
+    (problem,) = list_space_problems(replay(*set_root_disk(grow_at(8 * HOUR, 32 * HOUR, by=8))))
+    assert "by 8.0 GiB in the 24 hours before, and has only 6.7 GiB free" in problem
 
 
 def test_a_trickle_into_the_reserve_of_ext4_is_no_surge(replay):

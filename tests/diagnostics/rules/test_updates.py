@@ -224,6 +224,9 @@ def test_the_failures_may_be_older_than_the_tasks_on_record(ask):
     lost = set_response("/nodes/pve1/tasks?source=all", None, 500)
     (notice,) = ask(*add_failed_checks([1]), lost).data["attention"]
     assert "(16 h ago) or earlier." in notice
+    success = add_task_at(-2 * DAY, "aptupdate", user=ROOT)
+    (notice,) = ask(success, *add_failed_checks([1]), lost).data["attention"]
+    assert "or earlier" not in notice
 
 
 @pytest.mark.parametrize("nights", [5, 23])

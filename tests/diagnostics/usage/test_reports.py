@@ -563,6 +563,20 @@ def test_a_period_that_may_include_a_pause_has_no_running_time(call_and_track, t
     assert get_machine_usage(result, 100).get("running_share") == share
 
 
+def test_a_migration_does_not_hide_an_earlier_pause(call_and_track):
+    result = call_and_track(
+        "list_machines",
+        set_machine("qemu/100", uptime=20 * DAY),
+        set_guest_rrd_data("pve1/qemu/100"),
+        add_migration(100, "pve2", "pve1", NOW - 9 * MINUTE),
+        add_finished_task("qmresume", 100, 8),
+        name="100",
+        since="50m",
+        until="20m",
+    )
+    assert "running time unknown" in result.text
+
+
 def test_a_needless_start_does_not_hide_an_earlier_pause(call_and_track):
     result = call_and_track(
         "list_machines",
