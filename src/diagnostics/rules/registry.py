@@ -10,6 +10,7 @@ from . import (
     hanging_storages,
     inactive_storages,
     machines,
+    multipath,
     networks,
     nodes,
     quorum,
@@ -20,6 +21,7 @@ from . import (
     unmounted_disks,
     updates,
     waits,
+    zfs_pools,
 )
 from .base import Rule, Topic
 
@@ -32,6 +34,8 @@ ALL_RULES = (
     *waits.RULES,
     *ha.RULES,
     *ceph.RULES,
+    *zfs_pools.RULES,
+    *multipath.RULES,
     *disks.RULES,
     *thin_pools.RULES,
     *storages.RULES,

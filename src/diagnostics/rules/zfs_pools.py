@@ -1,0 +1,110 @@
+"""Report ZFS pools with failed disks or damaged files.
+
+A directory storage or a bind mount is traced to a ZFS pool by its path. If that fails for a
+storage, a damaged pool of its node "may concern" it.
+"""
+
+from collections.abc import Iterator
+
+from ...cluster.inventory.disks import (
+    ZFS_POOLS,
+    DeviceTree,
+    ZfsPool,
+    fetch_nearly_full_zfs_pools,
+    fetch_zfs_pools,
+    iter_zfs_devices,
+)
+from ...cluster.inventory.storages import (
+    fetch_node_storages,
+    fetch_storages_in_pool,
+    fetch_untraced_storages,
+)
+from ...text.formatting import (
+    inflect,
+    join_present,
+    join_truncated,
+    pluralize,
+)
+from ...text.sanitize import quote, sanitize
+from ...transport.values import parse_number
+from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
+
+ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
+NO_ZFS_ERRORS_MESSAGE = "No known data errors"
+HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
+FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
+
+
+def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
+    """Report ZFS pools with failed disks or damaged files, or confirm that all are healthy."""
+    reader = context.reader
+    pools = fetch_zfs_pools(reader, context.online)
+    is_healthy = all(pool.details for pool in pools)
+    for pool in pools:
+        if text := _describe_pool_problem(pool):
+            has_failed = pool.health in FAILED_ZFS_POOL_STATES
+            severity = Severity.CRITICAL if has_failed else Severity.WARNING
+            is_healthy = False
+            storages = fetch_storages_in_pool(reader, pool.node, pool.name)
+            storages.append(identify_pool(pool.node, pool.name))
+            suspects = fetch_untraced_storages(reader, pool.node)
+            yield Finding(severity, text, storages=storages, suspects=suspects)
+    if pools and is_healthy and _probe_all_pools_usable(context):
+        nodes = sorted({pool.node for pool in pools})
+        subject = inflect(pools, f"ZFS pool {quote(pools[0].name)}", f"All {len(pools)} ZFS pools")
+        verb = inflect(pools, "is", "are")
+        text = f"{subject} on {join_truncated(nodes)} {verb} ONLINE without errors."
+        yield Finding(Severity.OK, text)
+
+
+def _probe_all_pools_usable(context: RuleContext) -> bool:
+    """Whether no pool is missing or nearly full. Other rules report those that are."""
+    reader = context.reader
+    nodes = context.online
+    if any(reader.fetch_error(ZFS_POOLS, node) for node in nodes):
+        return False
+    # A pool that is not imported is not listed. Only its inactive storage shows it.
+    storages = fetch_node_storages(reader, nodes, context.storage_endpoint)
+    if any(storage.type == "zfspool" and storage.active is False for storage in storages):
+        return False
+    return not any(fetch_nearly_full_zfs_pools(reader, nodes))
+
+
+def _describe_pool_problem(pool: ZfsPool) -> str:
+    """Describe what is wrong with a pool and quote ZFS's advice. Returns "" for a healthy pool."""
+    errors = sanitize(pool.details.get("errors") or NO_ZFS_ERRORS_MESSAGE)
+    problems = [quote(errors)] if errors != NO_ZFS_ERRORS_MESSAGE else []
+    for role, device in iter_zfs_devices(pool.details):
+        if problem := _describe_device_problem(device):
+            problems.append(join_present(role, problem, separator=" "))
+    if pool.health == "ONLINE" and not problems:
+        return ""
+    text = f"ZFS pool {quote(pool.name)} on {pool.node} is {pool.health}"
+    if problems:
+        text += " but has problems" if pool.health == "ONLINE" else ""
+        text += f": {join_truncated(problems, '; ')}"
+    advice = join_present(pool.details.get("status"), pool.details.get("action"), separator=" ")
+    return f"{text}. ZFS says: {quote(sanitize(advice, 500))}" if advice else f"{text}."
+
+
+def _describe_device_problem(device: DeviceTree) -> str:
+    name = sanitize(device.get("name"))
+    if str(device.get("msg")).startswith("was "):  # ZFS shows a missing disk as a number
+        name += f" ({sanitize(device['msg'])})"
+    state = sanitize(device.get("state"))
+    # Proxmox truncates "1.19K" errors to 1.19 and "12K" to 12, so a count is only a lower limit.
+    errors = " and ".join(
+        pluralize(round(count * 1000 if count % 1 else count), f"{kind} error")
+        for counter, kind in ZFS_ERROR_KINDS.items()
+        if (count := parse_number(device.get(counter)))
+    )
+    if errors:
+        return f"{name} is {state} with at least {errors}"
+    if state not in HEALTHY_ZFS_DEVICE_STATES:
+        return f"{name} is {state}"
+    if "resilver" in str(device.get("msg")):  # it lacks data until the resilver ends
+        return f"{name} is resilvering"
+    return f"{name} is in use" if state == "INUSE" else ""
+
+
+RULES = (Rule("ZFS pools", Topic.STORAGE, check_zfs_pools, (ZFS_POOLS,)),)
