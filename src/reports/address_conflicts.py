@@ -5,7 +5,9 @@ configurations are compared, and no guest agent is asked, so no result rules a c
 """
 
 from collections.abc import Iterator
-from itertools import combinations
+from functools import partial
+from itertools import chain, combinations, takewhile
+from typing import NamedTuple
 
 from ..cluster.inventory.config_search import (
     GuestConfigs,
@@ -17,20 +19,40 @@ from ..cluster.inventory.machines import fetch_machines
 from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import group_by, inflect, join_truncated
-from ..text.names import join_machine_labels
+from ..text.names import join_machine_labels, join_machine_names
 from ..transport.reader import ClusterReader
 from .selection import Details, Selection
 
 
+class StartConflict(NamedTuple):
+    """A stopped machine, and the running guests that are configured with some of its addresses."""
+
+    machine: Machine
+    holders: list[Machine]
+    addresses: str
+
+    def describe_holders(self) -> str:
+        verb = inflect(self.holders, "is", "are")
+        return (
+            f"{join_machine_labels(self.holders)} {verb} running, and {verb} also configured with "
+            f"{self.addresses}"
+        )
+
+
 def fetch_address_conflicts(selection: Selection) -> Details:
-    """Compare the listed machines with each other, and stopped ones with other running guests."""
-    machines = [machine for machine in selection.live if not machine.template]
-    listed = fetch_machines_with_configs(selection.reader, machines)
-    running = [(machine, config) for machine, config in listed if machine.status == "running"]
-    findings = list(_check_running_machines(running))
-    for machine, config in listed:
-        if machine.status == "stopped":
-            findings += _check_stopped_machine(selection.reader, machine, config, running)
+    """Warn before the start of a listed machine. A few running ones are compared too."""
+    findings: list[Finding] = []
+    if selection.has_few_machines:
+        running = [machine for machine in selection.live if machine.status == "running"]
+        findings += _check_running_machines(fetch_machines_with_configs(selection.reader, running))
+    for conflict in fetch_start_conflicts(selection):
+        if conflict.machine.vm_id in selection.shown_ids:
+            name = conflict.machine.short
+            text = (
+                f"Starting {name} would cause an address conflict: {conflict.describe_holders()}. "
+                f"Ask the user before starting {name}."
+            )
+            findings.append(Finding(Severity.NOTICE, text))
     return Details(findings=findings)
 
 
@@ -45,44 +67,93 @@ def _check_running_machines(running: GuestConfigs) -> Iterator[Finding]:
             yield Finding(Severity.WARNING, text)
 
 
-def _check_stopped_machine(
-    reader: ClusterReader, machine: Machine, config: GuestConfig, listed: GuestConfigs
-) -> Iterator[Finding]:
-    """Compare with the `listed` running machines. Only a static IP address justifies a search."""
-    has_static_address = any(i.ip_addresses for i in config.interfaces if i.is_connected)
-    unlisted = _fetch_unlisted_guests(reader, machine, listed) if has_static_address else []
-    searched = fetch_first_configs(reader, unlisted)
-    holders = group_by(listed + searched, lambda pair: _describe_shared_addresses(config, pair[1]))
-    holders.pop("", None)
-    if not holders:
-        subject = f"whether other running guests have the IP address of {machine.short}"
-        record_unchecked_guests(reader, subject, unlisted, searched)
-    for addresses, group in holders.items():
-        guests = [guest for guest, _ in group]
-        verb = inflect(guests, "is", "are")
-        text = (
-            f"Starting {machine.short} would cause an address conflict: "
-            f"{join_machine_labels(guests)} {verb} running, and {verb} also configured with "
-            f"{addresses}. Ask the user before starting {machine.short}."
-        )
-        yield Finding(Severity.NOTICE, text)
+def fetch_start_conflicts(selection: Selection) -> list[StartConflict]:
+    """Compare the stopped machines with the running guests, in one bounded search.
+
+    The problems and the advice on a reboot both call this, and share its requests.
+    """
+    reader = selection.reader
+    known = fetch_machines_with_configs(reader, _list_described_machines(selection))
+    stopped = [
+        (machine, config) for machine, config in known if _may_start(selection, machine, config)
+    ]
+    if not stopped:
+        return []
+    others = _fetch_other_running_guests(reader, [machine for machine, _ in known])
+    reachable = [guest for guest in others if guest.live]
+    searched = fetch_first_configs(reader, _sort_by_resemblance(reachable, stopped))
+    running = [(machine, config) for machine, config in known if machine.status == "running"]
+    conflicts = []
+    unsettled = []
+    for machine, config in stopped:
+        if machine_conflicts := _find_conflicts(machine, config, running + searched):
+            conflicts += machine_conflicts
+        elif any(i.ip_addresses for i in config.interfaces if i.is_connected):
+            unsettled.append(machine)
+    # A MAC address alone is no gap, or every stopped machine of a large cluster would have one.
+    if unsettled:
+        noun = inflect(unsettled, "IP address", "IP addresses")
+        subject = f"whether other running guests have the {noun} of {join_machine_names(unsettled)}"
+        record_unchecked_guests(reader, subject, others, searched)
+    return conflicts
 
 
-def _fetch_unlisted_guests(
-    reader: ClusterReader, machine: Machine, listed: GuestConfigs
-) -> list[Machine]:
-    """Return the other running guests. Those that may be the machine's original come first."""
-    known_ids = {machine.vm_id, *(guest.vm_id for guest, _ in listed)}
+def _list_described_machines(selection: Selection) -> list[Machine]:
+    """Return the machines whose configuration the answer reads in any case."""
+    machines = selection.shown
+    if selection.has_reboot_advice:
+        machines = selection.filters.select_on_node(selection.all_machines)
+    return [machine for machine in machines if machine.live and not machine.template]
+
+
+def _may_start(selection: Selection, machine: Machine, config: GuestConfig) -> bool:
+    """Whether a machine with an address is stopped, and is in a short list or starts at boot."""
+    if machine.status != "stopped" or not any(_list_addresses(config)):
+        return False
+    is_in_short_list = machine.vm_id in selection.shown_ids and not selection.has_many_machines
+    return is_in_short_list or config.starts_at_boot
+
+
+def _fetch_other_running_guests(reader: ClusterReader, known: list[Machine]) -> list[Machine]:
+    known_ids = {machine.vm_id for machine in known}
     # With a node filter, the selection has the other nodes' guests only as last reported.
-    guests = [
+    return [
         guest
         for guest in fetch_machines(reader, reader.online)
         if guest.status == "running" and guest.vm_id not in known_ids
     ]
-    return sorted(
-        guests,
-        key=lambda g: (g.name != machine.name, g.type != machine.type, g.node != machine.node),
+
+
+def _sort_by_resemblance(guests: list[Machine], stopped: GuestConfigs) -> list[Machine]:
+    """Put the likeliest original of each stopped machine first, then the second likeliest."""
+    rankings = [sorted(guests, key=partial(_rank_as_original, machine)) for machine, _ in stopped]
+    in_turn = chain.from_iterable(zip(*rankings, strict=True))
+    return list({guest.vm_id: guest for guest in in_turn}.values())
+
+
+def _rank_as_original(copy: Machine, guest: Machine) -> tuple[int, ...]:
+    """A lower rank is a closer match. A copy usually keeps its size and part of its name."""
+    shorter, longer = sorted([(copy.name or "").lower(), (guest.name or "").lower()], key=len)
+    common_prefix = takewhile(lambda pair: pair[0] == pair[1], zip(shorter, longer, strict=False))
+    return (
+        shorter != longer,
+        guest.type != copy.type,
+        shorter not in longer,
+        (guest.cpus, guest.memory_total) != (copy.cpus, copy.memory_total),
+        -len(list(common_prefix)),
+        guest.node != copy.node,
     )
+
+
+def _find_conflicts(
+    machine: Machine, config: GuestConfig, running: GuestConfigs
+) -> list[StartConflict]:
+    groups = group_by(running, lambda pair: _describe_shared_addresses(config, pair[1]))
+    return [
+        StartConflict(machine, [guest for guest, _ in group], addresses)
+        for addresses, group in groups.items()
+        if addresses
+    ]
 
 
 def _describe_shared_addresses(first: GuestConfig, second: GuestConfig) -> str:

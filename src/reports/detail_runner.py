@@ -86,7 +86,7 @@ def fetch_details(selection: Selection) -> Details:
     for worker in workers:
         details.merge(worker.result())
     # The searches come last, or their requests could crowd out those of the rules.
-    if selection.has_few_machines:
+    if not selection.has_many_machines:
         details.merge(run_fetcher(fetch_address_conflicts, selection, "address conflicts"))
     if selection.has_reboot_advice:
         details.merge(_run_advice_fetcher(fetch_reboot_outcome_details, selection))

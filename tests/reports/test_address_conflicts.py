@@ -3,13 +3,14 @@
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.overrides import set_machine, set_resource, set_response
+from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
 from tests.support.scenarios import healthy_recording
 
 MAC = "BC:24:11:00:00:53"
 NETWORK = "name=eth0,bridge=vmbr0,type=veth"
 STATIC = f"{NETWORK},ip=10.0.0.53/24,gw=10.0.0.1"
+DHCP = f"{NETWORK},hwaddr={MAC},ip=dhcp"
 NOTICE = (
     "NOTICE: Starting CT 204 (dns2) would cause an address conflict: CT 200 (dns) on pve1 is "
     "running, and is also configured with {}. Ask the user before starting CT 204 (dns2)."
@@ -137,21 +138,18 @@ def list_requests(monkeypatch):
 @pytest.mark.parametrize(
     ("copy", "arguments", "count"),
     [
-        (set_copy(f"{NETWORK},hwaddr={MAC},ip=dhcp"), {"name": "dns2"}, 1),
+        (set_copy(f"{DHCP},link_down=1"), {"name": "dns2"}, 1),
         (set_copy(STATIC, status="running"), {"name": "dns2"}, 1),
         (set_copy(STATIC), {}, 0),
     ],
-    ids=["DHCP", "running", "a long list"],
+    ids=["disconnected", "running", "a long list"],
 )
-def test_only_a_stopped_static_address_causes_a_search(list_requests, copy, arguments, count):
+def test_only_a_stopped_address_causes_a_search(list_requests, copy, arguments, count):
     assert sum(path.endswith("/config") for path in list_requests(*copy, **arguments)) == count
 
 
 def test_the_search_is_bounded_asks_no_agent_and_says_if_it_was_cut(look_up, list_requests):
-    guests = [
-        set_resource(f"qemu/{vm_id}", vmid=vm_id, type="qemu", node="pve3", status="running")
-        for vm_id in range(120, 160)
-    ]
+    guests = add_running_vms("pve3")
     paths = list_requests(*guests, *set_copy(STATIC), name="dns2")
     assert sum(path.endswith("/config") for path in paths) == 1 + 30
     assert not any("/agent/" in path or path.endswith("/interfaces") for path in paths)
@@ -159,4 +157,79 @@ def test_the_search_is_bounded_asks_no_agent_and_says_if_it_was_cut(look_up, lis
     assert gap.startswith("whether other running guests have the IP address of CT 204 (dns2): only")
     answer = look_up(*guests, *set_copy(STATIC), *set_original(STATIC))
     assert list_conflicts(answer)
+    assert not list_section(answer, "Not checked")
+
+
+def set_vm(vm_id, name, status, node="pve1", mac=MAC, **options):
+    query = "" if status == "stopped" else "?current=1"
+    config = {"net0": f"virtio={mac},bridge=vmbr0"} | options
+    return (
+        set_machine(f"qemu/{vm_id}", name=name, status=status),
+        set_response(f"/nodes/{node}/qemu/{vm_id}/config{query}", config),
+    )
+
+
+def add_running_vms(node, name="app"):
+    """Add more running VMs than one search reads, with lower IDs than the originals."""
+    overrides = []
+    for vm_id in range(120, 160):
+        fields = {"name": f"{name}-{vm_id}", "status": "running", "node": node}
+        overrides += [
+            set_row("/cluster/resources", "id", f"qemu/{vm_id}", vmid=vm_id, type="qemu", **fields),
+            set_row(f"/nodes/{node}/qemu", "vmid", vm_id, **fields),
+        ]
+    return overrides
+
+
+ERP = set_vm(300, "erp", "running", "pve2")
+ERP_COPY = set_vm(401, "erp-test", "stopped", "pve3", onboot=1)
+ERP_HOLDER = f"VM 300 (erp) on pve2 is running, and is also configured with MAC address {MAC}"
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [{"name": "401"}, {"name": "erp-test"}, {"node": "pve3", "status": "stopped"}, {"tag": "lab"}],
+    ids=str,
+)
+def test_a_restored_vm_with_only_a_mac_address_gets_the_notice(ask, arguments):
+    tags = [set_machine(f"qemu/{vm_id}", tags="lab") for vm_id in (100, 101, 102, 105, 401)]
+    answer = ask(*ERP, *ERP_COPY, *tags, tool="list_machines", **arguments)
+    (notice,) = list_conflicts(answer)
+    assert f"Starting VM 401 (erp-test) would cause an address conflict: {ERP_HOLDER}" in notice
+
+
+def test_a_restored_container_with_dhcp_gets_the_notice(look_up):
+    answer = look_up(*set_original(DHCP), *set_copy(DHCP))
+    assert list_conflicts(answer) == [NOTICE.format(f"MAC address {MAC} on vmbr0")]
+
+
+def test_a_copy_that_was_restored_as_unique_gets_no_notice(look_up):
+    copy = set_vm(401, "erp-test", "stopped", "pve3", mac="BC:24:11:00:00:54")
+    assert "conflict" not in look_up(*ERP, *copy, name="401").text
+
+
+@pytest.mark.parametrize("has_many_machines", [False, True])
+@pytest.mark.parametrize("status", [{}, {"status": "running"}], ids=str)
+@pytest.mark.parametrize("onboot", [0, 1])
+def test_the_reboot_advice_names_the_conflict_of_a_start_at_boot(
+    ask, onboot, status, has_many_machines
+):
+    copy = set_vm(401, "erp-test", "stopped", "pve3", onboot=onboot)
+    others = add_running_vms("pve3") if has_many_machines else []
+    answer = ask(*ERP, *copy, *others, tool="list_machines", node="pve3", **status)
+    advice = " ".join(list_section(answer, "If pve3 is rebooted"))
+    conflict = f"Starting VM 401 (erp-test) at boot can cause an address conflict: {ERP_HOLDER}"
+    assert (conflict in advice) is bool(onboot)
+
+
+def test_one_search_finds_the_original_of_each_stopped_machine(ask, list_requests):
+    copies = [set_machine(name, tags="lab") for name in ("qemu/101", "qemu/401")]
+    state = *add_running_vms("pve1"), *set_vm(101, "app", "stopped"), *ERP, *ERP_COPY, *copies
+    assert len(list_conflicts(ask(*state, tool="list_machines", tag="lab"))) == 2
+    assert sum(path.endswith("/config") for path in list_requests(*state, tag="lab")) == 2 + 30
+
+
+def test_a_cut_search_for_a_mac_address_is_no_gap(look_up):
+    answer = look_up(*add_running_vms("pve1"), *ERP_COPY, name="401")
+    assert "conflict" not in answer.text
     assert not list_section(answer, "Not checked")

@@ -20,6 +20,7 @@ from ...text.formatting import MAX_NAMES, group_by, join_truncated
 from ...text.names import format_names_or_ids
 from ...transport.errors import is_timeout
 from ...transport.values import parse_bool
+from ..address_conflicts import fetch_start_conflicts
 from ..sections import record_missing_privileges
 from ..selection import Details, Selection
 from .ceph import explain_ceph_safety
@@ -115,7 +116,7 @@ def fetch_reboot_outcome_details(selection: Selection) -> Details:
     exported = explain_exported_storages(reader, reboot.node, still_running)
     return Details(
         reboot_risks=exported + explain_served_storages(reader, served, reboot.machines),
-        reboot_outcomes=_explain_outcomes(reboot, served),
+        reboot_outcomes=_explain_outcomes(selection, reboot, served),
     )
 
 
@@ -134,7 +135,9 @@ def _describe_running_tasks(selection: Selection) -> list[str]:
     return [f"Wait for running tasks to finish before rebooting {node}: {tasks}."] if tasks else []
 
 
-def _explain_outcomes(reboot: Reboot, served: list[ServedStorage]) -> list[str]:
+def _explain_outcomes(
+    selection: Selection, reboot: Reboot, served: list[ServedStorage]
+) -> list[str]:
     """Say which machines stay off, and which start at boot."""
     node = reboot.node
     machines = [machine for machine in reboot.machines if machine.node == node]
@@ -148,6 +151,26 @@ def _explain_outcomes(reboot: Reboot, served: list[ServedStorage]) -> list[str]:
         *_describe_predictions(node, predictions, FAILURE_TEMPLATES),
         *explain_start_order(reboot, interrupted, predictions),
         *_describe_predictions(node, predictions, OUTCOME_TEMPLATES),
+        *_explain_address_conflicts(selection, predictions),
+    ]
+
+
+def _explain_address_conflicts(selection: Selection, predictions: list[Prediction]) -> list[str]:
+    """Name the conflicts of the stopped machines that the node would try to start at boot."""
+    starting_ids = {
+        prediction.machine.vm_id
+        for prediction in predictions
+        if prediction.machine.status == "stopped"
+        if prediction.outcome is not RebootOutcome.IS_LOCKED
+    }
+    if not starting_ids:
+        return []
+    return [
+        f"Starting {conflict.machine.short} at boot can cause an address conflict: "
+        f"{conflict.describe_holders()}. Before the reboot, ask the user whether to turn off Start "
+        f"at boot for {conflict.machine.short}."
+        for conflict in fetch_start_conflicts(selection)
+        if conflict.machine.vm_id in starting_ids
     ]
 
 
