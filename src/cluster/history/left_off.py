@@ -33,7 +33,8 @@ def fetch_lasting_stops(history: TaskHistory, machines: Iterable[Machine]) -> li
         if not stop.time and _fetch_recent_boots_after_crash(history, stop.run.node)
     ]
     for stop in fetch_last_stops(history, undated, ["day", "week"], now - WEEK):
-        if not (stop.window and stop.window.is_unread):
+        window = (stop.outdated or stop).window
+        if not (window and window.is_unread):
             stops[stop.machine.vm_id] = stop
     return list(stops.values())
 
@@ -44,6 +45,10 @@ def probe_unexpected(history: TaskHistory, stop: Stop) -> bool:
     If the RRD data does not reach back to a crash, every machine that may have run then counts.
     """
     now = history.reader.now
+    if stop.outdated:  # for the first day, the failed task is reported instead
+        start = find_failed_start_after(history, stop)
+        is_old = start is not None and start.end_time <= now - DAY
+        return is_old and probe_unexpected(history, stop.outdated)
     if stop.was_intended:
         return False
     if stop.time > now - DAY:

@@ -54,6 +54,7 @@ class Stop(NamedTuple):
         task: The task that stopped the machine, or that tried to.
         node_boot_time: The node's next boot, if that may be related. Infinite if it is offline.
         window: The bounds of `time`, if that is an estimate.
+        outdated: The last known stop, if a failed start may have run the container since.
     """
 
     machine: Machine
@@ -63,6 +64,7 @@ class Stop(NamedTuple):
     task: Task | None = None
     node_boot_time: float = 0
     window: StopWindow | None = None
+    outdated: "Stop | None" = None
 
     @property
     def was_intended(self) -> bool:
@@ -114,7 +116,7 @@ def _discard_if_outdated(history: TaskHistory, stop: Stop) -> Stop:
     """Return an unknown stop if a container may have run since, too briefly for its RRD data."""
     for task in get_lifetime(history, stop.machine).tasks:
         if task.start_time > (stop.time or stop.run.start) and NO_PID_STATUS in str(task.status):
-            return Stop(stop.machine, stop.run, StopCause.UNKNOWN)
+            return Stop(stop.machine, stop.run, StopCause.UNKNOWN, outdated=stop)
     return stop
 
 

@@ -3,6 +3,7 @@
 import re
 from typing import NamedTuple
 
+from ...cluster.history.stops import NO_PID_STATUS
 from ...cluster.inventory.bind_mounts import fetch_mounted_storages
 from ...cluster.inventory.guest_config import VolumeKind, fetch_config, fetch_machines_with_configs
 from ...cluster.inventory.parsing import parse_machine, parse_node, parse_storage_resource
@@ -22,7 +23,9 @@ StorageStates = dict[tuple[str, str], bool | None]  # whether each is active, by
 DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
 # Failures of LXC itself, of which only its debug log has all details.
-LXC_FAILURE_PATTERN = re.compile(f"lxc|startup for container|another process|^{LXC_ERROR.pattern}")
+LXC_FAILURE_PATTERN = re.compile(
+    f"lxc|startup for container|another process|{NO_PID_STATUS}|^{LXC_ERROR.pattern}"
+)
 # pve-container checks each passed-through device before LXC runs (get_device_mode_and_rdev).
 DEVICE_PATH = r"(/dev/[\w/.:@+-]+)"
 REJECTED_DEVICE_PATTERN = re.compile(
@@ -75,52 +78,51 @@ def explain_start_failures(
 
 
 def explain_start_error(reader: ClusterReader, machine: Machine, node: str, reason: str) -> str:
-    """Explain the error message `reason` of a start that failed on `node`.
-
-    The message may mention memory, another machine, a bridge, a device, LXC, QEMU, a volume or a
-    storage. The result describes the state of that item or gives advice. It is "" for others.
-    """
-    if holder := DEVICE_HOLDER_PATTERN.search(reason):
-        return _describe_vm_using_device(int(holder[1]), reader.fetch_list(RESOURCES))
-    if NO_MEMORY_ERROR in reason:
-        is_short, text = compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
-        return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
-    if MISSING_BRIDGE_PATTERN.search(reason):
-        return MISSING_BRIDGE_ADVICE
-    if machine.type == "lxc" and (device := REJECTED_DEVICE_PATTERN.search(reason)):
-        return _explain_rejected_device(reader, machine, node, join_present(*device.groups()))
-    if machine.type == "lxc" and LXC_FAILURE_PATTERN.search(reason):
-        return _explain_lxc_failure(reader, machine)
-    if machine.type == "qemu" and VAGUE_QEMU_ERROR.search(reason):
-        return JOURNAL_ADVICE.format(node=node)
-    return join_present(
-        _explain_affected_volumes(reader, machine, reason),
-        _explain_recovered_storage(reader, machine.node, reason),
-        separator=" ",
-    )
+    return explain_shared_start_error(reader, [machine], node, reason)
 
 
 def explain_shared_start_error(
     reader: ClusterReader, machines: list[Machine], node: str, reason: str
 ) -> str:
-    """Like `explain_start_error`, but for all machines that failed for the same reason."""
-    if len(machines) == 1:
-        return explain_start_error(reader, machines[0], node, reason)
+    """Explain the error message `reason`, with which the start of each machine failed on `node`.
+
+    The message may mention memory, another machine, a bridge, a device, LXC, QEMU, a volume or a
+    storage. The result describes the state of that item or gives advice. It is "" for others.
+    Several machines get the same advice as one, without the facts about a single machine.
+    """
+    single = machines[0] if len(machines) == 1 else None
+    containers = [machine for machine in machines if machine.type == "lxc"]
+    if holder := DEVICE_HOLDER_PATTERN.search(reason):
+        return _describe_vm_using_device(int(holder[1]), reader.fetch_list(RESOURCES))
+    if NO_MEMORY_ERROR in reason:
+        return _explain_lack_of_memory(reader, single) if single else ""
     if MISSING_BRIDGE_PATTERN.search(reason):
         return MISSING_BRIDGE_ADVICE
-    if all(machine.type == "qemu" for machine in machines) and VAGUE_QEMU_ERROR.search(reason):
+    if containers and (device := REJECTED_DEVICE_PATTERN.search(reason)):
+        return _explain_rejected_device(reader, single, node, join_present(*device.groups()))
+    if containers and LXC_FAILURE_PATTERN.search(reason):
+        return _explain_lxc_failure(reader, containers)
+    if not containers and VAGUE_QEMU_ERROR.search(reason):
         return JOURNAL_ADVICE.format(node=node)
-    containers = [m for m in machines if m.type == "lxc" and LXC_FAILURE_PATTERN.search(reason)]
-    states = _fetch_mounted_storage_states(reader, containers)
-    return _describe_mounted_storages(states) or _explain_recovered_storage(reader, node, reason)
+    return join_present(
+        _explain_affected_volumes(reader, single, reason),
+        _explain_recovered_storage(reader, single.node if single else node, reason),
+        separator=" ",
+    )
 
 
-def _explain_lxc_failure(reader: ClusterReader, machine: Machine) -> str:
-    config = fetch_config(reader, machine)
+def _explain_lack_of_memory(reader: ClusterReader, machine: Machine) -> str:
+    is_short, text = compare_with_free_memory(machine, reader.fetch_list(RESOURCES))
+    return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
+
+
+def _explain_lxc_failure(reader: ClusterReader, containers: list[Machine]) -> str:
+    first = containers[0]
+    config = fetch_config(reader, first) if len(containers) == 1 else None
     devices = config.devices if config else []
     required = join_truncated(device.label for device in devices if not device.is_optional)
-    states = _fetch_mounted_storage_states(reader, [machine])
-    command = f"pct start {machine.vm_id} --debug on {machine.node} for details."
+    states = _fetch_mounted_storage_states(reader, containers)
+    command = f"pct start {first.vm_id} --debug on {first.node} for details."
     advice = f"Run {command}"
     if False in states.values():  # another start could hang on the dead mount
         advice = "Bring the storage back first."
@@ -155,20 +157,23 @@ def _describe_mounted_storages(states: StorageStates) -> str:
     return " ".join(sentences)
 
 
-def _explain_rejected_device(reader: ClusterReader, machine: Machine, node: str, path: str) -> str:
-    config = fetch_config(reader, machine)
+def _explain_rejected_device(
+    reader: ClusterReader, machine: Machine | None, node: str, path: str
+) -> str:
+    config = fetch_config(reader, machine) if machine else None
+    owner = "the" if machine else "each"
     option = config.device_options.get(path) if config else None
     return join_present(
         option and f"The container's option {option} requires this device.",
-        f"Run ls -ld {path} on {node}, and check the path on the container's Resources page.",
+        f"Run ls -ld {path} on {node}, and check the path on {owner} container's Resources page.",
         separator=" ",
     )
 
 
-def _explain_affected_volumes(reader: ClusterReader, machine: Machine, reason: str) -> str:
+def _explain_affected_volumes(reader: ClusterReader, machine: Machine | None, reason: str) -> str:
     """Name the disks and ISOs that an error about a volume or a storage concerns."""
     names = re.findall(r"(?:volume|storage) '([^']+)'", reason)
-    config = fetch_config(reader, machine) if names else None
+    config = fetch_config(reader, machine) if machine and names else None
     volumes = [
         volume
         for volume in (config.volumes if config else ())

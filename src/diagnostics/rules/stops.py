@@ -72,11 +72,7 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
 
     for (starts_at_boot, cause, error), group in group_by(stops, fetch_group_key).items():
         machines = [stop.machine for stop in group]
-        stop_times = [_format_stop_time(stop, reader.fetch_time_formatter()) for stop in group]
-        if len(set(stop_times)) == 1:
-            text = f"{join_machine_labels(machines)} stopped {stop_times[0]}: {cause}."
-        else:
-            text = f"{describe_shared_problem(machines, 'stopped', stop_times)} Cause: {cause}."
+        text = _describe_stops(group, cause, reader.fetch_time_formatter())
         if starts_at_boot:
             text += f" {inflect(machines, 'It is', 'They are')} set to start at boot."
         else:
@@ -86,6 +82,16 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
             text += f" {explain_start_failures(reader, machines, starts)}"
         severity = Severity.WARNING if starts_at_boot else Severity.NOTICE
         yield Finding(severity, text, [start.task.end_time for start in starts])
+
+
+def _describe_stops(stops: list[Stop], cause: str, times: TimeFormatter) -> str:
+    machines = [stop.machine for stop in stops]
+    if stops[0].outdated:  # the time and the cause of the last stop are unknown
+        return f"{join_machine_labels(machines)} {inflect(machines, 'is', 'are')} stopped."
+    stop_times = [_format_stop_time(stop, times) for stop in stops]
+    if len(set(stop_times)) == 1:
+        return f"{join_machine_labels(machines)} stopped {stop_times[0]}: {cause}."
+    return f"{describe_shared_problem(machines, 'stopped', stop_times)} Cause: {cause}."
 
 
 def _fetch_old_start_failures(history: TaskHistory, stops: list[Stop]) -> dict[int, StartFailure]:

@@ -7,11 +7,13 @@ import re
 
 import pytest
 
-from tests.support.overrides import set_response
+from tests.support.overrides import set_machine, set_response
 from tests.support.periods import list_section, replay_state
 
 POWER_CUT = "power-cut/30-hours-later"
 FAILED_START = "power-cut/start-failed-at-boot"
+BOOT_TIME = 1798546763  # in FAILED_START
+NO_PID = "unable to get PID for CT 201 (not running?)"
 
 
 def list_ids(text):
@@ -48,3 +50,65 @@ def test_one_finding_says_that_the_start_at_boot_failed(monkeypatch, call):
     assert "It is set to start at boot. The last start failed on Tue at 13:19" in problem
     assert problem.count("startup for container '201' failed") == 1
     assert "The container requires directory /mnt/pve/media/films." in problem
+
+
+def fail_at_boot(error, *vm_ids):
+    """Let these containers fail at boot as CT 201 did, but with another error."""
+
+    def override(recorded):
+        for path in ("/nodes/pve/tasks?source=all&limit=2000", "/cluster/tasks"):
+            for task in recorded["before"][path]["data"]:
+                is_at_boot = task["type"] == "vzstart" and task["starttime"] > BOOT_TIME
+                if is_at_boot and int(task["id"]) in vm_ids:
+                    task["status"] = error
+
+    overrides = [override]
+    for vm_id in vm_ids:
+        overrides += [
+            set_machine(f"lxc/{vm_id}", status="stopped", uptime=0),
+            set_response(f"/nodes/pve/lxc/{vm_id}/config", {"onboot": 1}),
+        ]
+    return overrides
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "name": "201"}], ids=str)
+def test_a_container_that_exited_during_its_start_at_boot_gets_the_warning(monkeypatch, call):
+    answer = replay_state(monkeypatch, FAILED_START, -1, *fail_at_boot(NO_PID, 201), **call)
+    (problem,) = (line for line in list_section(answer, "Problems") if "CT 201" in line)
+    assert problem.startswith("WARNING: CT 201")
+    assert "is stopped. It is set to start at boot. The last start failed on Tue at 13" in problem
+    assert problem.endswith(f'"{NO_PID}". Run pct start 201 --debug on pve for details.')
+
+
+def test_such_a_start_after_a_deliberate_shutdown_is_no_problem(monkeypatch):
+    def remove_reboot(recorded):
+        for path in ("/nodes/pve/tasks?source=all&limit=2000", "/cluster/tasks"):
+            response = recorded["before"][path]
+            response["data"] = [task for task in response["data"] if task["type"] != "stopall"]
+
+    answer = replay_state(monkeypatch, FAILED_START, -1, *fail_at_boot(NO_PID, 201), remove_reboot)
+    assert "CT 201" not in " ".join(answer.data["attention"])
+
+
+@pytest.mark.parametrize(
+    ("error", "advice"),
+    [
+        (
+            "Device /dev/dri/card0 does not exist",
+            "Run ls -ld /dev/dri/card0 on pve, and check the path on each container's Resources",
+        ),
+        (NO_PID, "Run pct start 200 --debug on pve for details."),
+        ("CT is locked (backup)", ""),
+    ],
+)
+def test_containers_that_failed_together_keep_the_advice_for_their_error(
+    monkeypatch, error, advice
+):
+    def use_own_ids(recorded):
+        for task in recorded["before"]["/nodes/pve/tasks?source=all&limit=2000"]["data"]:
+            task["status"] = task["status"].replace("CT 201", f"CT {task['id']}")
+
+    state = *fail_at_boot(error, 200, 201), use_own_ids
+    problems = replay_state(monkeypatch, FAILED_START, -1, *state).data["attention"]
+    (problem,) = (problem for problem in problems if "The last start of each failed" in problem)
+    assert advice in problem if advice else problem.endswith(f'"{error}".')
