@@ -51,37 +51,60 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
     """
     reader = history.reader
     jobs = fetch_enabled_jobs(reader)
-    since = reader.now - WEEK
-    backups = history.list_tasks_active_since(since, ["vzdump"]) if jobs else []
-    tasks = [t for t in backups if t.is_by_root and t.start_time > since and not t.is_running]
+    tasks = _list_finished_tasks(history) if jobs else []
     if not any(task.failed for task in tasks):
         return {}
-    # Proxmox lists no runs of a disabled job, which may have run at the same times until recently.
-    slots_by_schedule = {job.get("schedule"): _fetch_slots(reader, job) for job in jobs}
-    times = reader.fetch_time_formatter()
-    due_times_by_job = {
-        job["id"]: _find_due_times(job, slots_by_schedule[job.get("schedule")], tasks, times)
-        for job in reader.fetch_list(BACKUP_JOBS)
-        if job.get("schedule") in slots_by_schedule
-    }
+    due_times_by_job = _fetch_due_times_by_job(reader, jobs, tasks)
     job_counts = Counter(task for due_times in due_times_by_job.values() for task in due_times)
     runs_by_job = {}
     for job in jobs:
         due_times = due_times_by_job[job["id"]]
-        # A second task at the same time on one node comes from a script or from a former job.
-        task_counts = Counter((task.node, due) for task, due in due_times.items())
-        failed = {task: due for task, due in due_times.items() if task.failed}
-        is_ambiguous = any(
-            job_counts[task] > 1 or task_counts[task.node, due] > 1 for task, due in failed.items()
-        )
-        if failed and not is_ambiguous:
-            nodes = [job["node"]] if job.get("node") else reader.nodes
-            is_complete = history.find_start_of_record(nodes) <= since
-            total = len(set(due_times.values())) if is_complete else None
-            runs_by_job[job["id"]] = FailedRuns(
-                len(set(failed.values())), total, max(failed.values())
-            )
+        if any(task.failed for task in due_times) and not _is_ambiguous(due_times, job_counts):
+            runs_by_job[job["id"]] = _count_runs(history, job, due_times)
     return runs_by_job
+
+
+def _list_finished_tasks(history: TaskHistory) -> list[Task]:
+    """Return the finished backup tasks that root started in the last week."""
+    since = history.reader.now - WEEK
+    return [
+        task
+        for task in history.list_tasks_active_since(since, ["vzdump"])
+        if task.is_by_root and task.start_time > since and not task.is_running
+    ]
+
+
+def _fetch_due_times_by_job(
+    reader: ClusterReader, enabled_jobs: list[BackupJobRow], tasks: list[Task]
+) -> dict[str, DueTimes]:
+    # Proxmox lists no runs of a disabled job, which may have run at the same times until recently.
+    slots_by_schedule = {job.get("schedule"): _fetch_slots(reader, job) for job in enabled_jobs}
+    times = reader.fetch_time_formatter()
+    return {
+        job["id"]: _find_due_times(job, slots_by_schedule[job.get("schedule")], tasks, times)
+        for job in reader.fetch_list(BACKUP_JOBS)
+        if job.get("schedule") in slots_by_schedule
+    }
+
+
+def _is_ambiguous(due_times: DueTimes, job_counts: Counter[Task]) -> bool:
+    """Whether a failed task may be another job's. `job_counts` has each task's number of jobs."""
+    # A second task at the same time on one node comes from a script or from a former job.
+    task_counts = Counter((task.node, due) for task, due in due_times.items())
+    return any(
+        job_counts[task] > 1 or task_counts[task.node, due] > 1
+        for task, due in due_times.items()
+        if task.failed
+    )
+
+
+def _count_runs(history: TaskHistory, job: BackupJobRow, due_times: DueTimes) -> FailedRuns:
+    reader = history.reader
+    nodes = [job["node"]] if job.get("node") else reader.nodes
+    is_complete = history.find_start_of_record(nodes) <= reader.now - WEEK
+    total = len(set(due_times.values())) if is_complete else None
+    failed_times = {due for task, due in due_times.items() if task.failed}
+    return FailedRuns(len(failed_times), total, max(failed_times))
 
 
 def _find_due_times(

@@ -49,35 +49,46 @@ def fetch_running_share(
     The share comes from the RRD data. A share of 1 needs the uptime to confirm it, and a share of 0
     the tasks. Any other share must be accurate to MAX_SHARE_ERROR, and fit the runs on record.
     """
-    span = summary.span
-    lifetime = get_lifetime(history, machine)
-    # The process of a paused or frozen VM runs, but nothing records since when its guest has not.
-    may_have_paused = machine.trouble or any(
-        span.overlap(*pause) for pause in list_possible_pauses(lifetime)
-    )
-    if not summary.measured_seconds or (may_have_paused and summary.running_seconds):
+    if not summary.measured_seconds or _may_have_paused(history, machine, summary):
         return None
+    span = summary.span
     share = summary.running_seconds / summary.measured_seconds
     if share == 1 and history.reader.now - (machine.uptime or 0) <= span.start:
         return 1
-    missing = span.duration - summary.measured_seconds
-    if missing > MAX_MISSING_ROWS * summary.step:
+    if span.duration - summary.measured_seconds > MAX_MISSING_ROWS * summary.step:
         return None
-
-    power_tasks = sum(
-        task.type in POWER_TASK_TYPES and task not in lifetime.migration_by_step
-        for task in lifetime.tasks
-        if task.overlaps(*span)
-    )
+    power_tasks = _count_power_tasks(history, machine, summary)
     if not share:
         is_uneventful = not power_tasks and history.complete_since <= span.start
         was_stopped = has_stopped_before or _probe_no_run(history, machine, summary)
         return 0 if is_uneventful and was_stopped else None
-    error = missing + summary.step * max(summary.state_changes / 2, power_tasks, 1)
-    is_accurate = error <= MAX_SHARE_ERROR * span.duration
+    is_accurate = _estimate_error(summary, power_tasks) <= MAX_SHARE_ERROR * span.duration
     if is_accurate and _probe_runs_explain_share(history, machine, summary, share):
         return min(max(round(share, 4), MIN_SHARE), 1 - MIN_SHARE)
     return None
+
+
+def _may_have_paused(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:
+    """A paused or frozen VM has a running process, and nothing records when its guest stopped."""
+    if not summary.running_seconds:
+        return False
+    pauses = list_possible_pauses(history, get_lifetime(history, machine))
+    return bool(machine.trouble) or any(summary.span.overlap(*pause) for pause in pauses)
+
+
+def _count_power_tasks(history: TaskHistory, machine: Machine, summary: UsageSummary) -> int:
+    lifetime = get_lifetime(history, machine)
+    return sum(
+        task.type in POWER_TASK_TYPES and task not in lifetime.migration_by_step
+        for task in lifetime.tasks
+        if task.overlaps(*summary.span)
+    )
+
+
+def _estimate_error(summary: UsageSummary, power_tasks: int) -> float:
+    """Return the seconds by which missing rows, starts and stops can distort the running time."""
+    missing = summary.span.duration - summary.measured_seconds
+    return missing + summary.step * max(summary.state_changes / 2, power_tasks, 1)
 
 
 def _probe_no_run(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:

@@ -563,6 +563,26 @@ def test_a_period_that_may_include_a_pause_has_no_running_time(call_and_track, t
     assert get_machine_usage(result, 100).get("running_share") == share
 
 
+@pytest.mark.parametrize(
+    ("user", "backup_minutes", "share"),
+    [("root@pam", 10, 1), ("ops@pve", 10, None), ("root@pam", 2, None)],
+    ids=["suspend mode", "paused by a user", "resumed after the backup"],
+)
+def test_the_pause_of_a_backup_does_not_count(call_and_track, user, backup_minutes, share):
+    start = NOW - 40 * MINUTE
+    overrides = [
+        set_machine("qemu/100", uptime=20 * DAY),
+        set_guest_rrd_data("pve1/qemu/100"),
+        add_backup_task(start, 100, endtime=start + backup_minutes * MINUTE),
+    ]
+    for task_type, time in (("qmpause", start + 1), ("qmresume", start + 9 * MINUTE)):
+        row = {"upid": f"UPID:pve1:{time}:{task_type}:100:", "node": "pve1", "type": task_type}
+        row |= {"id": "100", "user": user, "status": "OK", "starttime": time, "endtime": time}
+        overrides.append(add_task(row, []))
+    result = call_and_track("list_machines", *overrides, name="100", since="50m", until="20m")
+    assert get_machine_usage(result, 100).get("running_share") == share
+
+
 def test_a_migration_does_not_hide_an_earlier_pause(call_and_track):
     result = call_and_track(
         "list_machines",
