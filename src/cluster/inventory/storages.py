@@ -1,4 +1,4 @@
-"""Storages: their state on each node, the pools that they are in, and when they will be full."""
+"""Storages: their state on each node, and the pools that they are in."""
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
@@ -19,13 +19,6 @@ from ...transport.storage_config import (
 from ...transport.values import parse_bool
 from .disks import ZFS_POOLS
 from .parsing import StorageRow, parse_storage, parse_storage_resource
-from .storage_history import (
-    build_history_endpoint,
-    classify_usage_trend,
-    fetch_storage_history,
-    find_surge,
-    forecast_days_left,
-)
 
 StorageEndpoint = Endpoint[list[StorageRow]]
 
@@ -40,9 +33,6 @@ NODE_STORAGE: StorageEndpoint = Endpoint(
 )
 # With `content`, the node does not touch other storages. It also omits those that are disabled.
 GUEST_DISK_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=images,rootdir")
-# Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
-FORECAST_MAX_USAGE_RATIO = 0.98
-TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
 # A file system refuses writes slightly before its usage reaches its size: ext4 keeps 16 MiB.
 EXHAUSTED_RATIO = 0.99
 EXHAUSTED_FREE_BYTES = 32 << 20
@@ -176,26 +166,3 @@ def fetch_merged_storages(
         all_nodes = [storage.nodes[0] for storage in group]
         merged.append(replace(group[0], nodes=all_nodes, inactive_on=inactive_on))
     return merged
-
-
-def fetch_storages_with_forecasts(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
-    """Return the storages with `full_in_days` and `usage_trend` set from a week of RRD data."""
-    reader.prefetch(*map(build_history_endpoint, filter(_needs_forecast, storages)))
-    return [_fetch_forecast(reader, s) if _needs_forecast(s) else s for s in storages]
-
-
-def _needs_forecast(storage: Storage) -> bool:
-    return bool(storage.active and storage.used) and storage.fullness < FORECAST_MAX_USAGE_RATIO
-
-
-def _fetch_forecast(reader: ClusterReader, storage: Storage) -> Storage:
-    history = fetch_storage_history(reader, storage)
-    free = (storage.total or 0) - (storage.used or 0)
-    has_surge = find_surge(history, storage, reader.now)
-    days_left = 0 if has_surge else forecast_days_left(history, free)
-    trend = None
-    if days_left is not None:
-        trend = "growing"
-    elif storage.fullness >= TREND_MIN_USAGE_RATIO:
-        trend = classify_usage_trend(history, storage.total or 0)
-    return replace(storage, full_in_days=days_left, usage_trend=trend)

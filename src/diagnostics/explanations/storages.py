@@ -1,5 +1,6 @@
 """Descriptions of problems with the storages that machines use."""
 
+import math
 from collections.abc import Collection, Sequence
 
 from ...cluster.inventory.bind_mounts import fetch_needed_storages
@@ -10,8 +11,9 @@ from ...cluster.inventory.storages import (
     fetch_node_storages,
     list_node_storages,
 )
-from ...models import Machine, Storage
+from ...models import Machine, PastUsage, Storage, share
 from ...text.formatting import (
+    format_bytes,
     format_command_advice,
     format_percent,
     pluralize,
@@ -20,10 +22,10 @@ from ...text.names import format_storage_names
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
 
+NOTABLE_DIFFERENCE_RATIO = 0.01  # of a storage's size
 USAGE_TREND_TEXTS = {
     "steady": "usage is steady",
     "falling": "usage is falling",
-    "irregular": "usage grew too irregularly for a forecast",
     "unknown": "usage trend is unknown",
 }
 
@@ -38,7 +40,23 @@ def format_usage_trend(storage: Storage) -> str:
 
     Returns "" if the trend is not set, or is "growing", which comes with a forecast.
     """
+    if storage.past_usage:
+        return _format_past_usage(storage.past_usage, storage)
     return USAGE_TREND_TEXTS.get(storage.usage_trend or "", "")
+
+
+def _format_past_usage(past: PastUsage, storage: Storage) -> str:
+    """Example: usage was 76% a week ago and has ranged from 74% to 81% since."""
+    fullness = share(past.used, past.total)
+    text = f"usage was {format_percent(fullness)}"
+    if not math.isclose(past.total, storage.total or 0, rel_tol=NOTABLE_DIFFERENCE_RATIO):
+        text += f" ({format_bytes(past.total - past.used)} free)"
+    text += " a week ago" if past.days_ago == 7 else f" {pluralize(past.days_ago, 'day')} ago"
+    lower, higher = sorted([fullness, storage.fullness])
+    if max(lower - past.lowest, past.highest - higher) > NOTABLE_DIFFERENCE_RATIO:
+        lowest = format_percent(past.lowest)
+        text += f" and has ranged from {lowest} to {format_percent(past.highest)} since"
+    return text
 
 
 def format_days_left(days: int) -> str:

@@ -32,12 +32,11 @@ from ...cluster.inventory.shared_space import (
     is_on_root_disk,
     probe_fits_in_pool,
 )
-from ...cluster.inventory.storage_history import fetch_storage_history, find_surge
+from ...cluster.inventory.storage_forecasts import TREND_MIN_USAGE_RATIO, fetch_forecasts
+from ...cluster.inventory.storage_growth import FORECAST_NOTICE_DAYS, Surge
 from ...cluster.inventory.storages import (
     NODE_STORAGE,
-    TREND_MIN_USAGE_RATIO,
     fetch_merged_storages,
-    fetch_storages_with_forecasts,
     fetch_untraced_storages,
     has_run_out,
     holds_guest_disks,
@@ -66,7 +65,6 @@ from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
 TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "esxi")  # they only pass on LUNs or guests
 CRITICAL_ROOT_DISK_RATIO = 0.995
 FORECAST_WARNING_DAYS = 7
-FORECAST_NOTICE_DAYS = 30
 MAX_MACHINES_LISTED = 3
 NO_GUEST_DISKS = "It holds no guest disks."
 
@@ -76,6 +74,7 @@ class Shortage(NamedTuple):
 
     severity: Severity
     storages: list[Storage]
+    surge: Surge | None  # of the first storage
 
     def concerns(self, storages: list[Storage]) -> bool:
         return not set(list_node_storages(storages)).isdisjoint(list_node_storages(self.storages))
@@ -128,10 +127,13 @@ def _fetch_shortages(context: RuleContext, all_storages: list[Storage]) -> Itera
         for storage in all_storages
         if storage.fullness >= TREND_MIN_USAGE_RATIO and not online.isdisjoint(storage.nodes)
     ]
-    storages = fetch_storages_with_forecasts(reader, storages)
+    forecasts = fetch_forecasts(reader, storages, shows_every_date=False)
+    storages = [forecast.storage for forecast in forecasts]
     for group in _fetch_groups_sharing_space(reader, storages, all_storages):
         if (severity := _choose_severity(group)) is not None:
-            yield Shortage(severity, [*group, *_find_endangered_root_disk(reader, group, storages)])
+            surge = next(forecast.surge for forecast in forecasts if forecast.storage is group[0])
+            root_disk = _find_endangered_root_disk(reader, group, storages)
+            yield Shortage(severity, [*group, *root_disk], surge)
 
 
 def _find_endangered_root_disk(
@@ -230,7 +232,7 @@ def _build_pool_finding(
         sentences.append(describe_effects(with_room))
     for shortage in shortages:
         group = _omit_mere_sharers(shortage.storages)
-        sentences += [_describe_usage(group), *_explain_surge(context.reader, group[0])]
+        sentences += [_describe_usage(group), *_describe_surge(shortage.surge)]
         if any(map(has_run_out, group)):
             sentences.append(describe_effects(group, group[0].storage))
         sentences += _explain_contents(context, group)
@@ -252,12 +254,12 @@ def _add_root_disk(pool: ZfsPoolUsage, members: list[Storage]) -> list[Storage]:
 
 
 def _build_storage_finding(context: RuleContext, shortage: Shortage) -> Finding:
-    severity, group = shortage
+    severity, group, surge = shortage
     storages = [*list_node_storages(group), *_fetch_reserved_pools(context.reader, group)]
     is_unused = _probe_unused_by_guests(context, group)
     sentences = [
         _describe_usage(group),
-        *_explain_surge(context.reader, group[0]),
+        *_describe_surge(surge),
         describe_effects(group, group[0].storage, has_guest_disks=not is_unused),
         *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group)),
         _explain_next_step(context, group),
@@ -372,11 +374,9 @@ def _describe_usage(group: list[Storage]) -> str:
     return f"{text}. It shares its {space} with {other_names}." if others else f"{text}."
 
 
-def _explain_surge(reader: ClusterReader, storage: Storage) -> Iterator[str]:
+def _describe_surge(surge: Surge | None) -> Iterator[str]:
     """Give the figures of a space that will not last another day like the last two."""
-    if storage.full_in_days != 0:
-        return
-    if surge := find_surge(fetch_storage_history(reader, storage), storage, reader.now):
+    if surge:
         yield (
             f"It grew by {format_bytes(surge.last_day)} in the last 24 hours and by "
             f"{format_bytes(surge.day_before)} in the 24 hours before, and has only "

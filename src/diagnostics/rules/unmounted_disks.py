@@ -1,7 +1,8 @@
 """Report directory storages that are on the root disk, although their path suggests another disk.
 
 Without the option is_mountpoint, a storage stays active while its disk is not mounted. It gets
-a warning if its RRD data shows another disk within the last week, and otherwise a notice.
+a warning if its RRD data shows another disk within the last week, and otherwise a notice. A disk
+that a script keeps mounting for a few hours is not lost, so its storage gets the notice.
 """
 
 import re
@@ -11,7 +12,7 @@ from ...cluster.inventory.shared_space import (
     is_on_root_disk,
     is_shared_with_other_node,
 )
-from ...cluster.inventory.storage_history import build_history_endpoint, fetch_move_to_root_disk
+from ...cluster.inventory.storage_history import build_history_endpoint, fetch_lost_disk
 from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages, list_node_storages
 from ...models import Storage
 from ...text.formatting import format_bytes, group_by, join_present, join_truncated
@@ -39,21 +40,18 @@ def check_unmounted_disks(context: RuleContext) -> Iterator[Finding]:
     paths = {row["storage"]: row.get("path", "") for row in reader.fetch_list(STORAGE_CONFIGS)}
     for name, group in sorted(group_by(on_root_disk, lambda storage: storage.storage).items()):
         if MOUNT_PATH_PATTERN.match(paths.get(name, "")):
-            yield from _check_storage(reader, group, paths[name], storages)
+            yield from _check_storage(reader, group, paths[name])
 
 
-def _check_storage(
-    reader: ClusterReader, group: list[Storage], path: str, all_storages: list[Storage]
-) -> Iterator[Finding]:
+def _check_storage(reader: ClusterReader, group: list[Storage], path: str) -> Iterator[Finding]:
     """Warn for each node on which the storage had another disk. The others share one notice."""
     reader.prefetch(*map(build_history_endpoint, group))
-    local_by_node = {s.nodes[0]: s for s in all_storages if s.storage == DEFAULT_STORAGE}
     unchanged = []
     for storage in group:
-        if change := fetch_move_to_root_disk(reader, storage, local_by_node.get(storage.nodes[0])):
-            until = reader.fetch_time_formatter().format_with_age(change.time)
-            size = format_bytes(change.former_size)
-            history = f"It was on a disk of {size} until about {until}."
+        if lost := fetch_lost_disk(reader, storage):
+            until = reader.fetch_time_formatter().format_with_age(lost.time)
+            disk = f"a disk of {format_bytes(lost.size)}" if lost.size else "another disk"
+            history = f"It was on {disk} until about {until}."
             yield _build_finding(Severity.WARNING, [storage], path, history)
         else:
             unchanged.append(storage)

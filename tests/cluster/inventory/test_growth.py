@@ -4,7 +4,8 @@ from itertools import pairwise
 
 import pytest
 
-from src.cluster.inventory.storages import forecast_days_left
+from src.cluster.inventory.storage_growth import forecast_days_left
+from src.cluster.inventory.storage_history import parse_history
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     Override,
@@ -152,7 +153,7 @@ def build_usage_history(*days: float, rows: int = 48) -> list[Row]:
 def test_only_steady_growth_is_a_trend(rows: int) -> None:
     def days_left(*days: float) -> int | None:
         return forecast_days_left(
-            build_usage_history(*days, rows=rows), free=(100 - days[-1]) * GIB
+            parse_history(build_usage_history(*days, rows=rows)), free=(100 - days[-1]) * GIB
         )
 
     assert days_left(10, 15, 20, 25, 30, 35, 40, 45) in (10, 11)
@@ -172,7 +173,7 @@ def test_a_sudden_rise_is_not_a_trend() -> None:
     jumped = build_usage_history(10, 10, 10, 10, 10, 10, 10, 10)
     for point in jumped[-2:]:
         point["used"] = 80 * GIB
-    assert forecast_days_left(jumped, 20 * GIB) is None
+    assert forecast_days_left(parse_history(jumped), 20 * GIB) is None
 
 
 def test_missing_rrd_rows_do_not_change_the_forecast() -> None:
@@ -180,8 +181,12 @@ def test_missing_rrd_rows_do_not_change_the_forecast() -> None:
     with_gap = [
         {"time": point["time"]} if 100 < n < 130 else point for n, point in enumerate(steady)
     ]
-    assert forecast_days_left(with_gap, GIB) == forecast_days_left(steady, GIB) == 0
-    assert forecast_days_left([{"time": point["time"]} for point in steady], GIB) is None
+    assert (
+        forecast_days_left(parse_history(with_gap), GIB)
+        == forecast_days_left(parse_history(steady), GIB)
+        == 0
+    )
+    assert forecast_days_left(parse_history([{"time": row["time"]} for row in steady]), GIB) is None
 
 
 def fill_root_disk(recorded: Row) -> None:

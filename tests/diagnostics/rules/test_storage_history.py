@@ -3,52 +3,30 @@
 The states change the figures of the real host in tests/recordings/default-host.
 """
 
+from functools import partial
+
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.overrides import set_response, set_row, set_storage
-from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.periods import build_recorded_call
+from tests.support.storage_series import (
+    GIB,
+    STATE,
+    STEPS,
+    find_storage,
+    list_space_problems,
+    replay_host,
+    set_history,
+)
 from tests.support.tasks import DAY, HOUR
 
-GIB = 1 << 30
-STATE = "default-host/healthy"
-NOW = build_recorded_call(STATE).recorded["now"]
 ROOT_SIZE, ROOT_RESERVE, USB_SIZE = 94, 4.6, 1843  # GiB
-READINGS_PER_ROW = 6
-STEPS = [HOUR // 2, 3 * HOUR]  # of the week's rows in Proxmox VE 9 and 8
 
 
 @pytest.fixture
 def replay(monkeypatch):
-    def replay(*overrides, tool="list_infrastructure", **arguments):
-        tool = "list_machines" if arguments else tool
-        return replay_state(monkeypatch, STATE, -1, *overrides, tool=tool, **arguments)
-
-    return replay
-
-
-def list_space_problems(answer):
-    return [line for line in list_section(answer, "Problems") if ': Storage "' in line]
-
-
-def find_storage(answer, name):
-    return next(row for row in answer.data["storages"] if row["storage"] == name)
-
-
-def set_history(name, figures_at, step=STEPS[0], reserve=0):
-    """Set a storage's rows and current figures. `figures_at` maps an age to GiB: (total, used)."""
-    rows = []
-    for end in range(NOW // step * step - 7 * DAY + step, NOW + 1, step):
-        moments = range(end, end - step, -step // READINGS_PER_ROW)
-        totals, usages = zip(*(figures_at(NOW - moment) for moment in moments), strict=True)
-        total, used = (sum(values) * GIB / READINGS_PER_ROW for values in (totals, usages))
-        rows.append({"time": end, "total": total, "used": used})
-    total, used = (int(figure * GIB) for figure in figures_at(0))
-    free = max(total - used - int(reserve * GIB), 0)
-    return [
-        set_response(f"/nodes/pve/storage/{name}/rrddata?timeframe=week", rows),
-        set_storage(name, total=total, used=used, avail=free),
-    ]
+    return partial(replay_host, monkeypatch)
 
 
 def set_root_disk(used_at, step=STEPS[0]):
@@ -170,6 +148,83 @@ def test_a_new_disk_that_was_fuller_is_no_growth(replay):
 def test_a_changing_size_alone_keeps_the_forecast(replay, storage_type, figures_at):
     overrides = *set_history("usb", figures_at), set_storage("usb", type=storage_type)
     assert find_storage(replay(*overrides, tool="list_storage"), "usb")["full_in_days"] in (19, 20)
+
+
+def count_nights(age):
+    """Count the nightly backups since that time. The last one was 8 hours ago."""
+    return (age + 16 * HOUR) // DAY
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("minutes", [0, 50, 100, 150])
+def test_a_disk_that_was_unmounted_for_two_hours_keeps_its_history(replay, minutes, step):
+    def figures_at(age):
+        if 0 <= age - 2 * DAY - 60 * minutes < 2 * HOUR:
+            return ROOT_SIZE, 20
+        return USB_SIZE, USB_SIZE * (0.86 - 0.04 * count_nights(age))
+
+    overrides = *set_root_disk(lambda _: 20, step), *set_history("usb", figures_at, step)
+    (problem,) = list_space_problems(replay(*overrides))
+    assert problem.startswith('WARNING: Storage "usb" on pve is 86% full and will be full in')
+    assert "in about 3 days" in problem
+
+
+def enlarge_and_fill(age):
+    used = 1120 - 40 * count_nights(age)
+    return (1000, used - 150) if age > 2 * DAY else (1300, used)
+
+
+def share_a_filling_pool(age):
+    used = 400 - 45 * count_nights(age)
+    return used + 100 + 145 * count_nights(age), used
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("figures_at", [enlarge_and_fill, share_a_filling_pool])
+def test_a_jump_in_size_with_more_data_keeps_the_warning(replay, figures_at, step):
+    (problem,) = list_space_problems(replay(*set_history("usb", figures_at, step)))
+    assert problem.startswith('WARNING: Storage "usb"')
+    assert "will be full in about" in problem
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("new", [(1300, 700), (3000, 2000)], ids=["emptier", "much larger"])
+def test_a_replaced_disk_starts_anew(replay, new, step):
+    def figures_at(age):
+        return (1000, 990 - 40 * count_nights(age)) if age > 2 * DAY else new
+
+    answer = replay(*set_history("usb", figures_at, step), tool="list_storage")
+    assert find_storage(answer, "usb")["usage_trend"] == "steady"
+
+
+def mount_usb(is_mounted_at, step):
+    def figures_at(age):
+        return (USB_SIZE, 900) if is_mounted_at(age) else (ROOT_SIZE, 20)
+
+    return *set_root_disk(lambda _: 20, step), *set_history("usb", figures_at, step)
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("hours", [1, 12, 23])
+def test_a_disk_that_a_hook_script_mounts_each_night_is_not_lost(replay, hours, step):
+    overrides = mount_usb(lambda age: (age - hours * HOUR) % DAY < HOUR / 3, step)
+    (problem,) = list_space_problems(replay(*overrides))
+    assert problem.startswith('NOTICE: Storage "usb" is on the root disk')
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_nightly_mounts_that_have_stopped_get_a_warning_without_a_size(replay, step):
+    overrides = mount_usb(lambda age: age > 2 * DAY and age % DAY < HOUR / 3, step)
+    (problem,) = list_space_problems(replay(*overrides))
+    assert problem.startswith("WARNING")
+    assert "It was on another disk until about Fri " in problem
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_a_disk_that_is_lost_for_the_second_time_gets_the_warning(replay, step):
+    overrides = mount_usb(lambda age: age > 5 * DAY or 8 * HOUR < age < 22 * HOUR, step)
+    (problem,) = list_space_problems(replay(*overrides))
+    assert "It was on a disk of 1.8 TiB until" in problem
 
 
 @pytest.mark.parametrize("call", [{}, {"tool": "list_storage"}, {"node": "pve"}], ids=str)

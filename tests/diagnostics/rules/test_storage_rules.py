@@ -143,7 +143,7 @@ def test_separate_zfs_pools_with_equal_free_space_are_not_shown_as_sharing_it(
     [
         ([92] * 7, "steady", "usage is steady"),
         ([99] * 3 + [92] * 4, "falling", "usage is falling"),
-        ([50] * 2 + [92] * 5, "irregular", "usage grew too irregularly"),
+        ([50] * 2 + [92] * 5, "irregular", "usage was 50% 6 days ago"),
         ([92], "unknown", "usage trend is unknown"),
         ([], "unknown", "usage trend is unknown"),
     ],

@@ -1,0 +1,150 @@
+"""Test that a weekly cycle gets no forecast, and what a storage without a forecast says instead."""
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.overrides import set_response
+from tests.support.periods import build_recorded_call, list_section
+from tests.support.storage_series import (
+    GIB,
+    STATE,
+    STEPS,
+    find_storage,
+    list_space_problems,
+    replay_host,
+    set_history,
+    set_month,
+)
+from tests.support.tasks import DAY, HOUR
+
+WEEK = 7 * DAY
+MONTH_PATH = "/nodes/pve/storage/local-lvm/rrddata?timeframe=month"
+
+
+@pytest.fixture(params=STEPS, ids=["version 9", "version 8"])
+def list_storage(request, monkeypatch):
+    """List a thin pool of 100 GiB. `used_at` maps an age to its usage, `size_at` to its size."""
+
+    def list_storage(used_at, *overrides, size_at=lambda _: 100, days=30):
+        def figures_at(age):
+            return size_at(age), used_at(age)
+
+        week = set_history("local-lvm", figures_at, request.param)
+        month = set_month("local-lvm", figures_at, request.param, days)
+        return replay_host(monkeypatch, *week, month, *overrides, tool="list_storage")
+
+    return list_storage
+
+
+def find_row(answer):
+    return next(line for line in list_section(answer, "Storages") if line.startswith("local-lvm"))
+
+
+def cycle(low, high, days_since_fall):
+    return lambda age: low + (high - low) * ((days_since_fall * DAY - age) % WEEK) / WEEK
+
+
+@pytest.mark.parametrize("days_since_fall", [1.5, 4, 6.9])
+@pytest.mark.parametrize(("low", "high"), [(74, 81), (58, 86), (55, 60)])
+def test_a_weekly_cycle_has_no_finding_and_no_date(list_storage, low, high, days_since_fall):
+    answer = list_storage(cycle(low, high, days_since_fall))
+    assert not list_space_problems(answer)
+    assert find_storage(answer, "local-lvm")["full_in_days"] is None
+    assert "full in" not in find_row(answer)
+
+
+def test_guests_that_trim_on_different_days_are_a_cycle_too(list_storage):
+    first, second = cycle(30, 44, 2), cycle(30, 44, 5.5)
+    assert not list_space_problems(list_storage(lambda age: first(age) + second(age)))
+
+
+def test_a_trim_that_is_an_hour_late_is_no_growth(list_storage):
+    usual = cycle(58, 86, 1 / 24)
+    assert not list_space_problems(list_storage(lambda age: usual(max(age, HOUR + 1))))
+
+
+def clean_once(age):
+    return 80 - 4 * age / DAY if age < 5 * DAY else 95 - age / DAY
+
+
+REAL_GROWTH = {
+    "full before its next fall": lambda age: cycle(65, 93, 5)(age) + (2 if age > WEEK else 9),
+    "rising peaks": lambda age: cycle(58, 86, 4)(age) - 4.5 * age / WEEK,
+    "faster for two days": lambda age: cycle(74, 81, 4)(age) + 3 * max(2 - age / DAY, 0),
+    "the last fall is missing": lambda age: cycle(58, 86, 1)(age) + (28 if age < DAY else 0),
+    "cleaned once": clean_once,
+    "cleaned once, pruned each night": lambda age: clean_once(age) + 2 * (age % DAY > 18 * HOUR),
+}
+
+
+@pytest.mark.parametrize("case", REAL_GROWTH)
+def test_real_growth_keeps_its_finding(list_storage, case):
+    (problem,) = list_space_problems(list_storage(REAL_GROWTH[case]))
+    assert "will be full" in problem
+
+
+def test_the_forecast_stands_if_the_month_is_too_short(list_storage):
+    assert list_space_problems(list_storage(cycle(58, 86, 4), days=14))
+
+
+def test_the_forecast_stands_if_the_request_for_the_month_fails(list_storage):
+    answer = list_storage(cycle(58, 86, 4), set_response(MONTH_PATH, None, 500, "got timeout"))
+    assert list_space_problems(answer)
+    assert not list_section(answer, "Not checked")
+
+
+@pytest.mark.parametrize(("daily_growth", "requests"), [(0, 1), (0.5, 1), (2, 2)])
+def test_the_overview_reads_the_month_only_for_a_finding(monkeypatch, daily_growth, requests):
+    history = set_history("local-lvm", lambda age: (100, 70 - daily_growth * age / DAY))
+    cluster = ChangingCluster(build_recorded_call(STATE, -1, *history).recorded)
+    cluster.start(monkeypatch)
+    new_client().get_overview()
+    assert len(cluster.requests_to("/nodes/pve/storage/local-lvm/rrddata")) == requests
+
+
+def test_a_single_jump_has_the_usage_of_a_week_ago(list_storage):
+    answer = list_storage(lambda age: 76 if age > 2 * DAY else 87)
+    assert "free, usage was 76% a week ago; for" in find_row(answer)
+    assert find_storage(answer, "local-lvm")["past_usage"] == {
+        "days_ago": 7,
+        "used": 76 * GIB,
+        "total": 100 * GIB,
+        "lowest": 0.76,
+        "highest": 0.87,
+    }
+
+
+@pytest.mark.parametrize(("last_week", "now"), [(80, 84), (84, 84)])
+def test_a_moving_usage_has_its_range(list_storage, last_week, now):
+    usages = [now, now, 80, 87, 80, 87, last_week, last_week]
+    row = find_row(list_storage(lambda age: usages[min(age // DAY, 7)]))
+    assert f"usage was {last_week}% a week ago and has ranged from 80% to 87% since" in row
+
+
+def test_a_backup_before_the_pruning_is_steady(list_storage):
+    answer = list_storage(lambda age: 73 if 8 * HOUR < age % DAY < 9 * HOUR else 70)
+    assert "usage is steady" in find_row(answer)
+    assert find_storage(answer, "local-lvm")["past_usage"] is None
+
+
+def test_a_share_whose_size_shrinks_is_not_steady(list_storage):
+    answer = list_storage(lambda _: 700, size_at=lambda age: 790 + 60 * ((age + 8 * HOUR) // DAY))
+    assert "90.0 GiB free, usage was 58% (510.0 GiB free) a week ago" in find_row(answer)
+    assert find_storage(answer, "local-lvm")["usage_trend"] == "irregular"
+
+
+def test_an_enlarged_storage_is_still_steady(list_storage):
+    answer = list_storage(lambda _: 70, size_at=lambda age: 80 if age > DAY else 100)
+    assert "usage is steady" in find_row(answer)
+
+
+@pytest.mark.parametrize(
+    ("nightly_growth", "text"),
+    [(8, "usage was 95% a week ago and has ranged from 30% to 95% since"), (0, "usage is falling")],
+)
+def test_usage_is_falling_only_if_it_has_not_grown_since(list_storage, nightly_growth, text):
+    def used_at(age):
+        later_nights = (age + 16 * HOUR) // DAY
+        return 95 if age > 5 * DAY else 70 - nightly_growth * later_nights
+
+    assert text in find_row(list_storage(used_at))
