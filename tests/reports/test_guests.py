@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from src.cluster.inventory.guest_agent import parse_addresses, parse_file_systems
 from src.cluster.inventory.guest_config import parse_ip
+from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import Cluster, populate_large_cluster
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Call, Patch
@@ -25,11 +26,12 @@ from tests.support.overrides import (
     set_row,
     set_vm_disks,
 )
+from tests.support.periods import replay_everyday
 from tests.support.process import wait_for
 from tests.support.random_values import HYPOTHESIS_SETTINGS, UNUSUAL_TEXT
 from tests.support.replay import Row
-from tests.support.scenarios import NOW, Scenario, healthy_scenario
-from tests.support.tasks import add_task
+from tests.support.scenarios import NOW, Scenario, healthy_recording, healthy_scenario
+from tests.support.tasks import HOUR, add_task
 from tests.support.transcripts import assert_golden, run_scenario
 
 GIB = 1 << 30
@@ -237,3 +239,45 @@ def test_an_ip_address_is_normalized_from_any_spelling(address: IPv4Address | IP
         assert parse_ip(spelling) == str(address)
     if isinstance(address, IPv4Address):
         assert parse_ip(f"::ffff:{address}") == str(address)
+
+
+AGENT = "/nodes/pve1/qemu/100/agent/network-get-interfaces"
+NO_AGENT = (
+    set_response(AGENT, None, 500, "QEMU guest agent is not running"),
+    delay_response(AGENT, 3),
+)
+
+
+def test_the_refusal_of_a_guest_agent_is_quoted_and_leaves_the_address_unknown(monkeypatch):
+    refusal = (
+        'VM 101 (erp): the guest agent refused the request: "Command guest-network-get-interfaces '
+        "has been disabled"
+    )
+    for name in ("erp", "10.77.0.101"):
+        answer = replay_everyday(
+            monkeypatch, "rolled-back-and-renamed", tool="list_machines", name=name
+        )
+        assert refusal in answer.text
+
+
+@pytest.mark.parametrize(
+    ("uptime", "filters", "pause", "requests"),
+    [
+        pytest.param(HOUR, {"status": "running"}, 60, 1, id="remembered"),
+        pytest.param(HOUR, {"status": "running"}, 200, 2, id="for three minutes"),
+        pytest.param(30, {"status": "running"}, 10, 2, id="just started"),
+        pytest.param(HOUR, {"name": "web"}, 10, 2, id="the only one"),
+    ],
+)
+def test_a_missing_guest_agent_is_remembered(monkeypatch, uptime, filters, pause, requests):
+    started = set_row("/nodes/pve1/qemu", "vmid", 100, uptime=uptime)
+    cluster = ChangingCluster(healthy_recording(started, *NO_AGENT))
+    cluster.start(monkeypatch)
+    client = new_client()
+    for _ in range(2):
+        assert "guest agent is not running" in str(client.get_all_machines(**filters).notes)
+        cluster.clock.sleep(pause)
+    assert len(cluster.requests_to(AGENT)) == requests
+    assert len(cluster.requests_to(AGENT.replace("100", "103"))) == (
+        2 if "status" in filters else 0
+    )

@@ -9,6 +9,7 @@ from aiohttp import web
 
 from src.app import calls
 from src.transport.endpoint import Endpoint
+from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import Override, set_resource, set_response, set_row, set_vm_disks
@@ -175,3 +176,19 @@ def test_a_node_gets_at_most_two_concurrent_machine_requests(cluster: Cluster) -
         cluster.raw[f"/nodes/pve1/qemu/{vm_id}/config"] = config
     calls.get_current_client().get_all_machines(node="pve1")
     assert peak == 2  # a node has three API workers
+
+
+class QueueingCluster(ChangingCluster):
+    """A cluster in which all requests to pve1 wait behind its disks, except those sent later."""
+
+    def _look_up_get(self, path):
+        entry, age = super()._look_up_get(path)
+        is_queued = path.startswith("/nodes/pve1/") and self.clock.now < 1
+        return entry | {"seconds": 16 if is_queued else 0}, age
+
+
+def test_a_node_whose_requests_queued_behind_sleeping_disks_is_not_called_unresponsive(monkeypatch):
+    QueueingCluster(healthy_recording()).start(monkeypatch)
+    overview = new_client().get_overview()
+    assert overview.attention == []
+    assert overview.nodes[0].status == "online"

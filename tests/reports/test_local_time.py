@@ -1,11 +1,13 @@
 """Test that answers show times in the cluster's time zone, and say which zone that is."""
 
-from datetime import datetime
+from datetime import UTC, datetime
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import pytest
 
+from src.text.formatting import format_duration
 from src.text.times import DAY, HOUR, TimeFormatter
+from tests.support.backup_nights import THIS_MORNING
 from tests.support.overrides import NODES, set_response
 from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.transcripts import run_scenario
@@ -161,3 +163,12 @@ def test_the_times_of_a_period_can_be_passed_back(monkeypatch):
     period = call("yesterday 02:00", "today 04:00")
     assert call(period["since_time"], period["until_time"]) == period
     assert call(period["since"], period["until"]) == period
+
+
+@pytest.mark.parametrize("hours", [10.7, 47.6, 71, 92])
+def test_an_age_is_rounded_like_an_uptime(hours):
+    seconds = int(hours * HOUR)
+    times = TimeFormatter(THIS_MORNING, UTC)
+    assert times.format_with_age(THIS_MORNING - seconds).endswith(
+        f"({format_duration(seconds)} ago)"
+    )

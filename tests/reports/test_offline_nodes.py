@@ -1,10 +1,10 @@
-"""Test that a list of machines reports an offline node as a problem."""
+"""Test what a list of machines says about an offline node."""
 
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import PVE3_OFFLINE
-from tests.support.overrides import set_row
+from tests.support.overrides import set_response, set_row
 from tests.support.periods import list_section
 from tests.support.scenarios import healthy_recording
 
@@ -36,3 +36,9 @@ def test_a_list_of_other_machines_does_not_report_it(ask, arguments):
 
 def test_the_problem_needs_no_further_request(monkeypatch):
     assert list_requested_paths(monkeypatch, PVE3_OFFLINE) < list_requested_paths(monkeypatch)
+
+
+def test_the_tasks_of_an_offline_node_are_not_mentioned_for_an_unrelated_machine(ask):
+    without_job = set_response("/cluster/backup", [])
+    text = ask(PVE3_OFFLINE, without_job, tool="list_machines", name="web").text
+    assert "task" not in text

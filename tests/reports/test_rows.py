@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.faults import PVE1_STATUS
-from tests.support.overrides import set_machine, set_response, set_row
+from tests.support.overrides import ensure_response, set_machine, set_response, set_row
 from tests.support.periods import list_section
 
 
@@ -113,3 +113,38 @@ def test_a_missing_option_does_not_always_mean_privileged(ask, config):
         set_response("/nodes/pve1/lxc/204/config", config), lock, tool="list_machines", name="204"
     )
     assert "Privileged" not in answer.text
+
+
+GIB = 1 << 30
+
+
+def test_up_to_three_machines_have_each_volume(ask):
+    config = {
+        "scsi0": "local:100/vm-100-disk-0.qcow2,size=32G",
+        "scsi1": "nas:100/vm-100-disk-1.qcow2,size=2T",
+        "scsi2": "/dev/sdb",
+        "ide2": "local:iso/debian.iso,media=cdrom",
+    }
+    disks = set_response("/nodes/pve1/qemu/100/config?current=1", config)
+    answer = ask(disks, tool="list_machines", name="100")
+    volumes = answer.data["machines"][0]["volumes"]
+    assert sorted(volumes) == [
+        "disk /dev/sdb",
+        'ide2 ISO "local:iso/debian.iso"',
+        "scsi0 32.0 GiB on local",
+        "scsi1 2.0 TiB on nas",
+    ]
+    assert f"Volumes: {', '.join(volumes)};" in answer.text
+    assert "Volumes" not in ask(disks, tool="list_machines", details=True).text
+
+
+@pytest.mark.parametrize("total", [0, 8 * GIB])
+def test_a_node_shows_its_swap_whenever_it_has_any(ask, total):
+    def set_swap(recorded):
+        ensure_response(recorded, "/nodes/pve1/status")["data"]["swap"] = {
+            "used": 0,
+            "total": total,
+        }
+
+    line = list_section(ask(set_swap), "Nodes")[0]
+    assert ("swap" in line) is bool(total)

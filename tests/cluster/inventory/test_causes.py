@@ -15,6 +15,7 @@ from tests.support.overrides import (
     set_row,
     set_vm_disks,
 )
+from tests.support.periods import replay_state
 from tests.support.replay import Row, load_recording
 from tests.support.scenarios import NOW, Scenario, healthy_scenario, infrastructure_scenario
 from tests.support.tasks import add_task
@@ -568,3 +569,8 @@ def test_unknown_machine_usage_is_not_reported_as_zero(monkeypatch: Patch) -> No
     assert "VM 100 (web) waited mainly for CPU" in result.text
     assert "Machines on pve1 use" not in result.text
     assert "Run top" not in result.text
+
+
+def test_memory_that_is_counted_on_the_node_says_so(monkeypatch):
+    answer = replay_state(monkeypatch, "ceph/pool-with-two-copies", 1)
+    assert "The running machines use 87.1 MiB of memory, as measured on the node" in answer.text

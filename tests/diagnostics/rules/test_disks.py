@@ -14,7 +14,7 @@ from tests.support.disks import (
     set_smart_attributes,
     set_smart_data,
 )
-from tests.support.faults import delay_response
+from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import (
     Override,
@@ -302,3 +302,22 @@ def test_smart_attributes_are_read_only_after_a_new_disk_list(monkeypatch: Patch
         assert "8 pending sectors" in client.get_overview().attention[0]
         assert len(cluster.requests_to(SMART_PATH)) == queries
         assert len(cluster.requests_to(DISK_LIST_PATH)) == queries
+
+
+@pytest.mark.parametrize("is_listed_offline", [False, True])
+def test_the_failure_of_a_dying_node_does_not_hide_its_disk_health(monkeypatch, is_listed_offline):
+    dying = [
+        set_response(f"/nodes/pve3/{path}", None, 596, "Connection timed out")
+        for path in ("disks/list", "disks/zfs", "status")
+    ]
+    cluster = ChangingCluster(healthy_recording())
+    cluster.start(monkeypatch)
+    client = new_client()
+    client.get_all_machines()
+    cluster.clock.sleep(7 * HOUR)
+    cluster.change_to(healthy_recording(*dying, *[PVE3_OFFLINE] * is_listed_offline))
+    client.get_overview()
+    cluster.clock.sleep(60)
+    disk = {"devpath": "/dev/sda", "health": "FAILED!"}
+    cluster.change_to(healthy_recording(set_response("/nodes/pve3/disks/list", [disk])))
+    assert "Disk /dev/sda on pve3" in client.get_overview().attention[0]

@@ -64,3 +64,16 @@ def test_task_problems_are_reported(monkeypatch: Patch) -> None:
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
 def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert_no_findings(scenario, monkeypatch)
+
+
+def test_a_failed_realm_sync_is_a_problem_until_a_real_sync_succeeds(ask):
+    failed = add_finished_task("auth-realm-sync", "ad", 30, "Connection refused")
+    (problem,) = ask(failed, add_finished_task("auth-realm-sync-test", "ad", 9)).data["attention"]
+    assert problem.startswith('WARNING: Realm sync of "ad" failed on pve1')
+    retry = add_finished_task("auth-realm-sync", "ad", 9, node="pve2")
+    assert not ask(failed, retry).data["attention"]
+
+
+def test_a_failed_preview_of_a_realm_sync_is_no_problem(ask):
+    preview = add_finished_task("auth-realm-sync-test", "ad", 30, "Connection refused")
+    assert not ask(preview).data["attention"]

@@ -2,8 +2,14 @@
 
 import pytest
 
-from tests.support.faults import PVE3_OFFLINE
-from tests.support.overrides import set_resource, set_response, set_row, use_health_recording
+from tests.support.faults import DEFAULT_CERT, PVE3_OFFLINE, set_node_certificate
+from tests.support.overrides import (
+    apply_to_all_nodes,
+    set_resource,
+    set_response,
+    set_row,
+    use_health_recording,
+)
 from tests.support.scenarios import NOW, infrastructure_scenario
 from tests.support.tasks import DAY
 from tests.support.transcripts import run_scenario
@@ -83,3 +89,14 @@ CASES_WITHOUT_GOOD_NEWS = {
 def test_an_unused_unchecked_or_failing_feature_is_not_reported_as_healthy(monkeypatch, case):
     feature = case.split()[0]
     assert not fetch_good_news_lines(monkeypatch, feature, *CASES_WITHOUT_GOOD_NEWS[case])
+
+
+def test_the_first_expiry_of_a_certificate_is_healthy_news_if_all_are_known(ask):
+    def set_certificates(recorded):
+        set_node_certificate("pve-root-ca.pem", 3000)(recorded)
+        set_node_certificate(DEFAULT_CERT, 300)(recorded)
+
+    everywhere = apply_to_all_nodes("certificates/info", set_certificates)
+    line = "The first TLS certificate expires on 2027-10-13 at 19:03."
+    assert line in ask(everywhere).data["good_news"]
+    assert "certificate" not in ask(set_certificates).text

@@ -14,6 +14,7 @@ from tests.support.overrides import (
     set_row,
     use_health_recording,
 )
+from tests.support.periods import list_section, replay_everyday
 from tests.support.replay import Row
 from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
 from tests.support.tasks import DAY
@@ -180,3 +181,30 @@ def test_several_nodes_in_maintenance_get_one_notice(ask):
     offline = set_row("/nodes", "node", "pve2", status="offline")
     assert "Node pve1 is in HA maintenance" in " ".join(ask(pve1, pve2, offline).data["attention"])
     assert "maintenance" not in " ".join(ask(pve2, offline).data["attention"])
+
+
+def test_a_machine_that_ha_cannot_start_yet_is_a_problem(monkeypatch):
+    text = replay_everyday(monkeypatch, "failed-back", 0).text
+    assert "WARNING: HA wants CT 200 (pihole) on pve1 running, but it is stopped" in text
+    assert "HA is active" not in text
+    assert "HA recovered VM 100 (dc01), CT 200 (pihole) at 07:26" in text
+
+
+MAINTENANCE = set_resource("node/pve1", hastate="maintenance")
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "node": "pve1"}], ids=str)
+def test_one_node_in_maintenance_gets_a_notice_with_its_command(ask, call):
+    (notice,) = list_section(ask(MAINTENANCE, **call), "Problems")
+    assert notice.startswith("NOTICE: Node pve1 is in HA maintenance")
+    assert notice.endswith("run ha-manager crm-command node-maintenance disable pve1.")
+
+
+def test_a_node_that_is_shutting_down_gets_no_notice_about_maintenance(ask):
+    assert "node-maintenance" not in ask(MAINTENANCE, add_finished_task("stopall", "", 1)).text
+
+
+def test_the_steps_for_the_ha_error_state_end_with_a_start(ask):
+    step = "After that, set the state to started"
+    assert step in ask(set_machine("qemu/400", hastate="error")).text
+    assert step not in ask(set_machine("qemu/400", hastate="fence")).text

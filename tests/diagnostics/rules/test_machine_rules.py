@@ -68,3 +68,9 @@ def test_machine_problems_are_reported(monkeypatch: Patch, name: str) -> None:
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS, ids=lambda scenario: scenario.title)
 def test_harmless_conditions_are_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert_no_findings(scenario, monkeypatch)
+
+
+@pytest.mark.parametrize("state", ["internal-error", "guest-panicked"])
+def test_a_crashed_vm_has_a_next_step(ask, state):
+    (problem,) = ask(set_resource("qemu/100", status=state)).data["attention"]
+    assert problem.endswith("Force it off, then start it.")

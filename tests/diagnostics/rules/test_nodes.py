@@ -12,6 +12,7 @@ from tests.support.overrides import (
     set_row,
     use_health_recording,
 )
+from tests.support.periods import replay_everyday
 from tests.support.replay import Row
 from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
 from tests.support.tasks import add_backup_storage
@@ -210,3 +211,21 @@ def test_a_node_that_corosync_reports_as_offline_is_not_counted_as_online(
     data = run_scenario(infrastructure_scenario("", timeout, lost), monkeypatch)[0].data
     assert "2 of 3 nodes online," in data["summary"]
     assert "10.99.0.2" not in data["attention"][0]
+
+
+@pytest.mark.parametrize(("used", "severity"), [(100, "CRITICAL"), (97, "WARNING")])
+def test_a_full_root_disk_is_critical(ask, used, severity):
+    root_disk = set_row("/nodes", "node", "pve1", disk=used << 30, maxdisk=100 << 30)
+    (problem,) = ask(root_disk).data["attention"]
+    assert problem.startswith(f"{severity}: The root disk on pve1 is {used}% full.")
+
+
+def test_a_stopped_pvestatd_is_one_warning_and_hides_no_names(monkeypatch):
+    text = replay_everyday(monkeypatch, "pvestatd-stopped-for-long", 0).text
+    assert text.count("systemctl status pvestatd") == 1
+    assert "name unknown" not in text
+    assert "HA recovered VM 100 (dc01), CT 200 (pihole)" in text
+
+
+def test_the_services_of_a_node_that_is_shutting_down_are_no_warning(monkeypatch):
+    assert "Service" not in replay_everyday(monkeypatch, "reboot-waits-for-a-guest", 0).text

@@ -2,7 +2,7 @@
 
 from tests.support.faults import PVE1_STATUS
 from tests.support.mcp_client import call_tool
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import set_machine, set_response, set_row
 from tests.support.replay import Replay
 from tests.support.scenarios import NOW, infrastructure_scenario
 from tests.support.tasks import DAY, add_shutdown_task
@@ -85,3 +85,15 @@ def test_pressure_stalls_are_listed_as_not_checked_on_proxmox_ve_8(monkeypatch):
     )
     gap = "wait times of machines on pve1: not available before Proxmox VE 9"
     assert any(gap in line for line in data["not_seen"])
+
+
+def test_one_remark_names_the_machines_that_use_nearly_all_their_cpus(ask):
+    answer = ask(
+        set_machine("qemu/100", cpu=0.9),
+        set_machine("qemu/300", cpu=0.99),
+        set_machine("lxc/200", cpu=0.89),
+        set_machine("qemu/108", cpu=1),  # stopped
+    )
+    (remark,) = (line for line in answer.data["observations"] if "CPUs" in line)
+    assert remark.endswith("now: VM 300 (db) on pve2 at 99%, VM 100 (web) on pve1 at 90%.")
+    assert not answer.data["attention"]

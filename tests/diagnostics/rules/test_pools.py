@@ -141,3 +141,10 @@ def test_pool_problems_are_reported(monkeypatch: Patch) -> None:
 @pytest.mark.parametrize("scenario", HEALTHY_SCENARIOS)
 def test_a_healthy_pool_is_not_reported(monkeypatch: Patch, scenario: Scenario) -> None:
     assert not run_scenario(scenario, monkeypatch)[0].data["attention"]
+
+
+def test_a_missing_zfs_device_has_its_former_path(ask):
+    device = {"name": "1589", "leaf": 1, "state": "UNAVAIL", "msg": "was /dev/sdd1/old"}
+    pools = set_response("/nodes/pve1/disks/zfs", [{"name": "tank", "health": "DEGRADED"}])
+    details = set_response("/nodes/pve1/disks/zfs/tank", {"children": [device]})
+    assert "1589 (was /dev/sdd1/old) is UNAVAIL" in ask(pools, details).text

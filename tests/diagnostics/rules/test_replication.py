@@ -93,3 +93,13 @@ def test_a_disk_is_called_unreplicated_only_if_the_jobs_are_known(monkeypatch, s
         monkeypatch, "failed-back", -1, jobs, tool="list_machines", node="pve2"
     )
     assert ("not replicated" in answer.text) is is_warned
+
+
+def test_a_recovery_from_a_replica_has_the_lost_writes_and_the_outage(monkeypatch):
+    loss = (
+        "The disks of CT 200 (pihole) are replicated, so the writes after the last sync are lost."
+    )
+    assert loss in replay_everyday(monkeypatch, "failed-over-to-a-replica", 0).text
+    text = replay_everyday(monkeypatch, "failed-over-to-a-replica", 1).text
+    assert loss in text
+    assert "About 07:24 pve1 went offline without a shutdown; CT 200 (pihole) stopped" in text

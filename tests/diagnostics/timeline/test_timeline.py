@@ -1,4 +1,4 @@
-"""Test the timeline of events, using task sequences that no recording of a real cluster contains.
+"""Test the timeline of events, mostly with task sequences that no recording contains.
 
 Task times are given in seconds after START (18:00 UTC). The tools are called about an hour later.
 """
@@ -11,8 +11,9 @@ from src.cluster.tasks.task_types import TASK_TYPES
 from src.diagnostics.timeline.subtasks import BULK_TYPES
 from tests.support.events import ALICE, ROOT, START, STARTED_BY_HA_LINE, add_task_at, set_boot_time
 from tests.support.overrides import set_machine, set_response
+from tests.support.periods import replay_everyday, replay_state
 from tests.support.replay import Replay
-from tests.support.scenarios import healthy_scenario
+from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.tasks import DAY, HOUR, add_backup_task
 from tests.support.transcripts import run_scenario
 
@@ -415,3 +416,38 @@ def test_a_failed_subtask_of_an_ha_migration_names_the_requesting_user(fetch_tim
         )[-1]
         == '18:00 The start of VM 400 (app) failed during a migration by alice@pve: "no space".'
     )
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_with_equal_times_an_outage_comes_before_the_boot(monkeypatch, position):
+    text = replay_state(monkeypatch, "ceph/pool-with-two-copies", position).text
+    assert text.index("- About 19:34 pve2 went down") < text.index("- 19:34 pve2 booted")
+
+
+def test_a_running_stop_is_not_said_to_start_the_machine_again(monkeypatch):
+    text = replay_state(monkeypatch, "ceph/forced-stop-running").text
+    assert "the forced stop by alice@pve!cli is still running" in text
+    assert "may start" not in text
+
+
+def test_an_estimate_names_its_day_first(ask):
+    start = add_task_at(-20 * HOUR, "qmstart", 102)
+    rows = [{"time": NOW // 60 * 60 - 60 * n, "maxcpu": 1} for n in range(1400, 0, -1)]
+    for row in rows[:-60]:
+        row["cpu"] = 0
+    rrd = set_response("/nodes/pve1/qemu/102/rrddata?timeframe=day", rows)
+    assert "- Today at about 18:02 VM 102 (broken) stopped" in ask(start, rrd).text
+
+
+@pytest.mark.parametrize(("other_events", "lines"), [(14, 2), (19, 1)])
+def test_actions_on_different_machines_are_merged_only_for_lack_of_space(ask, other_events, lines):
+    stops = [
+        add_task_at(-n * 1200, "qmstop", vm_id, seconds=3) for n, vm_id in enumerate((101, 102))
+    ]
+    others = [add_task_at(n, "qmreset", 100, f"user{n}@pve") for n in range(other_events)]
+    assert sum("force-stopped" in line for line in ask(*stops, *others).data["done"]) == lines
+
+
+def test_a_machine_whose_power_a_reboot_cut_is_not_said_to_have_shut_down(monkeypatch):
+    text = replay_everyday(monkeypatch, "after-reboot-of-pve2", 0).text
+    assert "VM 103 (legacy-win), CT 201 (nextcloud) were stopped and started again." in text

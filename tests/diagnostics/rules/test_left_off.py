@@ -1,29 +1,21 @@
-"""Test that the overview has the troubles that a weekend or a quiet node could hide."""
+"""Test the finding about machines that have been off since their node rebooted or crashed."""
 
 import re
 
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import NOW, ROOT, START, add_crashes, add_task_at, set_boot_time
-from tests.support.faults import add_finished_task
-from tests.support.overrides import set_machine, set_resource, set_response, set_row
+from tests.support.events import ROOT, START, add_crashes, add_task_at, set_boot_time
+from tests.support.overrides import set_machine, set_response
 from tests.support.periods import list_section
 from tests.support.rrd import build_guest_metrics, build_rrd_rows, stopped_episode
-from tests.support.scenarios import healthy_recording
+from tests.support.scenarios import NOW, healthy_recording
 from tests.support.tasks import DAY, HOUR
 
-MAINTENANCE = set_resource("node/pve1", hastate="maintenance")
 WEEKEND = -3 * DAY + 5 * HOUR
 STOPPED_VM = (set_machine("qemu/100", status="stopped"), add_task_at(-10 * DAY, "qmstart", 100))
 CRASH_TODAY = (add_task_at(-5 * HOUR, "aptupdate", user=ROOT), *add_crashes(-HOUR))
 TIMEOUT = "VM quit/powerdown failed - got timeout"
-NO_JOB = "NOTICE: Proxmox has no enabled backup job. Backups by other software cannot be seen here."
-NO_BACKUPS = (
-    set_response("/nodes/pve1/tasks?source=all", []),
-    set_response("/cluster/tasks", []),
-    add_task_at(-DAY, "qmstart", 100),
-)
 
 
 def add_reboot(at, stops_vm=True):
@@ -54,17 +46,6 @@ def set_metrics_until(stop, version=9):
 
 def list_problems_of_vm(answer):
     return [line for line in list_section(answer, "Problems") if "VM 100" in line]
-
-
-@pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "node": "pve1"}], ids=str)
-def test_one_node_in_maintenance_gets_a_notice_with_its_command(ask, call):
-    (notice,) = list_section(ask(MAINTENANCE, **call), "Problems")
-    assert notice.startswith("NOTICE: Node pve1 is in HA maintenance")
-    assert notice.endswith("run ha-manager crm-command node-maintenance disable pve1.")
-
-
-def test_a_node_that_is_shutting_down_gets_no_notice_about_maintenance(ask):
-    assert "node-maintenance" not in ask(MAINTENANCE, add_finished_task("stopall", "", 1)).text
 
 
 @pytest.mark.parametrize(("onboot", "severity"), [(0, "NOTICE"), (1, "WARNING")])
@@ -226,61 +207,3 @@ def test_a_short_list_reports_an_old_failed_start_that_no_finding_has(ask):
     answer = ask(*STOPPED_VM, SHUTDOWN, failure, tool="list_machines", name="100")
     (problem,) = list_problems_of_vm(answer)
     assert problem.startswith("NOTICE: VM 100 (web) failed to start on pve1. Check the bridge")
-
-
-def test_a_failed_realm_sync_is_a_problem_until_a_real_sync_succeeds(ask):
-    failed = add_finished_task("auth-realm-sync", "ad", 30, "Connection refused")
-    (problem,) = ask(failed, add_finished_task("auth-realm-sync-test", "ad", 9)).data["attention"]
-    assert problem.startswith('WARNING: Realm sync of "ad" failed on pve1')
-    retry = add_finished_task("auth-realm-sync", "ad", 9, node="pve2")
-    assert not ask(failed, retry).data["attention"]
-
-
-def test_a_failed_preview_of_a_realm_sync_is_no_problem(ask):
-    preview = add_finished_task("auth-realm-sync-test", "ad", 30, "Connection refused")
-    assert not ask(preview).data["attention"]
-
-
-def test_one_remark_names_the_machines_that_use_nearly_all_their_cpus(ask):
-    answer = ask(
-        set_machine("qemu/100", cpu=0.9),
-        set_machine("qemu/300", cpu=0.99),
-        set_machine("lxc/200", cpu=0.89),
-        set_machine("qemu/108", cpu=1),  # stopped
-    )
-    (remark,) = (line for line in answer.data["observations"] if "CPUs" in line)
-    assert remark.endswith("now: VM 300 (db) on pve2 at 99%, VM 100 (web) on pve1 at 90%.")
-    assert not answer.data["attention"]
-
-
-@pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "name": "100"}], ids=str)
-@pytest.mark.parametrize(
-    "jobs",
-    [set_response("/cluster/backup", []), set_row("/cluster/backup", "enabled", 1, enabled=0)],
-    ids=["none", "disabled"],
-)
-def test_without_an_enabled_job_one_notice_replaces_the_names(ask, jobs, call):
-    answer = ask(*NO_BACKUPS, jobs, **call)
-    assert list_section(answer, "Problems").count(NO_JOB) == 1
-    assert "not in any" not in answer.text
-    assert "No backup of" not in answer.text
-
-
-@pytest.mark.parametrize(
-    "jobs",
-    [
-        set_row("/cluster/backup", "enabled", 1, exclude="100"),
-        set_response("/cluster/backup", None, 500),
-    ],
-    ids=["for other machines", "unknown"],
-)
-def test_a_machine_without_a_backup_is_named_if_there_may_be_a_job(ask, jobs):
-    text = ask(*NO_BACKUPS, jobs, tool="list_machines", name="100").text
-    assert NO_JOB not in text
-    assert "No backup of VM 100 (web) is on record" in text
-
-
-def test_the_steps_for_the_ha_error_state_end_with_a_start(ask):
-    step = "After that, set the state to started"
-    assert step in ask(set_machine("qemu/400", hastate="error")).text
-    assert step not in ask(set_machine("qemu/400", hastate="fence")).text

@@ -1,0 +1,43 @@
+"""Test how a failed backup is reported, and for which machines."""
+
+import pytest
+
+from tests.support.periods import replay_everyday
+from tests.support.scenarios import NOW
+from tests.support.tasks import HOUR, add_backup_job, add_backup_task, add_task
+
+
+def test_one_failure_on_all_nodes_is_one_warning(monkeypatch):
+    warning, *others = replay_everyday(monkeypatch, "first-backup-job-fails", 0).data["attention"]
+    assert [line.partition(":")[0] for line in others] == ["NOTICE", "NOTICE"]
+    assert warning.startswith("WARNING: A backup task failed on pve1, pve2, pve3 at 06:46")
+
+
+def test_a_failure_of_more_than_ten_machines_gives_their_number(ask):
+    vm_ids = (*range(100, 109), 112, 200, 201)
+    failure = add_backup_task(NOW - HOUR, *vm_ids, **{f"_{vm_id}": "no space" for vm_id in vm_ids})
+    text = ask(failure).text
+    assert 'WARNING: Backup of 12 machines to storage "nas" failed' in text
+    assert 'Backup job "backup-nightly" failed to back up 12 machines.' in text
+
+
+@pytest.mark.parametrize(
+    ("name", "job_node", "is_concerned"),
+    [("100", "", True), ("200", "", False), ("200", "pve2", True)],
+)
+def test_a_job_that_cannot_activate_its_storage_concerns_only_its_machines(
+    ask, name, job_node, is_concerned
+):
+    """A job for another node cannot have started the task, so its machines are then unknown."""
+    error = "could not activate storage 'smb': storage 'smb' is not online"
+    task = {"upid": "UPID:pve1:1", "node": "pve1", "type": "vzdump", "id": "", "user": "root@pam"}
+    task |= {"status": error, "starttime": NOW - HOUR, "endtime": NOW - HOUR + 5}
+    answer = ask(
+        add_backup_job(
+            NOW - HOUR, id="second", storage="smb", vmid="100,101", schedule="22:00", node=job_node
+        ),
+        add_task(task, [{"t": f"TASK ERROR: {error}"}]),
+        tool="list_machines",
+        name=name,
+    )
+    assert (error in answer.text) is is_concerned

@@ -1,0 +1,45 @@
+"""Test the finding about a failed start, and its next step."""
+
+import pytest
+
+from tests.support.events import add_task_at
+from tests.support.overrides import set_machine, set_response
+from tests.support.periods import replay_state
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_qemus_options_do_not_bury_the_reason(monkeypatch, position):
+    answer = replay_state(monkeypatch, "ceph/after-failed-start", position)
+    assert "\"start failed: command '/usr/bin/kvm ...' failed: got timeout\"" in answer.text
+
+
+def test_a_vague_start_error_points_to_the_node_where_it_happened(ask):
+    error = "start failed: QEMU exited with code 1"
+    failure = add_task_at(0, "qmstart", 100, node="pve2", status=error)
+    text = ask(failure, set_machine("qemu/100", status="stopped", uptime=0)).text
+    assert "Run journalctl -e on pve2 for details." in text
+
+
+VOLUMES = {"scsi0": "old:102/a.qcow2,size=8G", "ide2": "isos:iso/b.iso,media=cdrom"}
+
+
+@pytest.mark.parametrize(
+    ("error", "advice"),
+    [
+        ("storage 'old' is not online", "This concerns its disk scsi0."),
+        ("volume 'old:102/a.qcow2' does not exist", "This concerns its disk scsi0."),
+        (
+            "storage 'isos' is not online",
+            "This concerns its ISO ide2. Eject the ISO if it is not needed.",
+        ),
+        ("start failed: QEMU exited with code 1", "Run journalctl -e on pve1 for details."),
+        (
+            "start failed: command '/usr/bin/kvm -id 102' failed: got timeout",
+            "Run journalctl -e on pve1 for details.",
+        ),
+    ],
+)
+def test_a_failed_start_says_what_it_concerns_or_where_to_look(ask, error, advice):
+    config = set_response("/nodes/pve1/qemu/102/config", VOLUMES)
+    (warning,) = ask(config, add_task_at(0, "qmstart", 102, status=error)).data["attention"]
+    assert warning.endswith(f'". {advice}')

@@ -1,0 +1,70 @@
+"""Test how the runs of backup jobs appear in the timeline."""
+
+import re
+
+import pytest
+
+from tests.support.backup_nights import (
+    LAST_NIGHT,
+    PREVIOUS_BACKUPS,
+    PVE1_MACHINES,
+    PVE2_BACKUP,
+    STORAGE_DOWN_ERROR,
+    add_failed_backup,
+)
+from tests.support.overrides import NODES
+from tests.support.periods import replay_everyday
+from tests.support.scenarios import NOW
+from tests.support.tasks import DAY, HOUR, add_backup_task
+
+
+@pytest.mark.parametrize(("storage", "is_marked"), [("nas", True), ("usb", False)])
+def test_good_runs_are_listed_if_the_same_job_failed(ask_in_the_morning, storage, is_marked):
+    failure = add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR.replace("nas", storage))
+    text = ask_in_the_morning(
+        *PREVIOUS_BACKUPS, PVE2_BACKUP, failure, tool="list_infrastructure", since="2d"
+    ).text
+    (line,) = [line for line in text.splitlines() if "ran without errors" in line]
+    assert bool(re.search(r"in these runs: \w+ 20:00 \(on pve2\), \w+ 20:00\.$", line)) is is_marked
+
+
+def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):
+    runs = add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP
+    (event,) = ask_in_the_morning(*runs, name="lab").data["timeline"]
+    assert (event["time"], event["end_time"]) == (LAST_NIGHT + 120, LAST_NIGHT + 180)
+
+
+QUALIFIER = re.compile(
+    r"at least|counting|of \d+ backups|per node|vzdump.conf|Not every|job errors"
+)
+
+
+@pytest.mark.parametrize(
+    "state", ["moved-then-backup-storage-full", "after-reboot-of-pve2", "failed-back"]
+)
+@pytest.mark.parametrize("position", range(4))
+def test_complete_records_need_no_qualifier(monkeypatch, state, position):
+    assert not QUALIFIER.findall(replay_everyday(monkeypatch, state, position).text)
+
+
+def test_a_week_of_the_same_failure_on_all_nodes_is_one_line(ask):
+    failures = [
+        add_backup_task(NOW - HOUR - day * DAY, node=node, status="no sendmail")
+        for day in range(7)
+        for node in NODES
+    ]
+    (line,) = (line for line in ask(*failures, since="7d").data["done"] if "sendmail" in line)
+    assert line.endswith('on pve1, pve2, pve3 failed 7 times: "no sendmail".')
+
+
+def test_a_weeks_view_names_the_machines_whose_backups_failed(ask):
+    failures = [
+        add_backup_task(
+            NOW - HOUR - day * DAY, vm_id, node=node, **{f"_{vm_id}": f"VM {vm_id} hung"}
+        )
+        for day in range(7)
+        for node, vm_id in zip(NODES, (100, 300, 400), strict=True)
+    ]
+    text = ask(*failures, since="7d").text
+    assert "failed to back up VM 100 (web), VM 300 (db), VM 400 (app) repeatedly" in text
+    assert "job errors" not in text

@@ -1,0 +1,63 @@
+"""Test what the lists say about a backup job's storage, schedule, machines and retention."""
+
+import pytest
+
+from tests.support.overrides import set_row
+from tests.support.periods import replay_state
+from tests.support.scenarios import NOW
+from tests.support.tasks import HOUR, add_backup_job
+
+
+@pytest.mark.parametrize(("position", "field"), [(0, "good_news"), (3, "notes")])
+def test_a_job_has_its_storage_schedule_and_retention(monkeypatch, position, field):
+    line = 'Backup job "backup-daily": storage "usb", schedule "21:03", keeps last 7.'
+    answer = replay_state(monkeypatch, "default-host/healthy", position)
+    assert line in answer.text
+    assert line in answer.data[field]
+
+
+def test_the_overview_cuts_off_many_jobs_and_omits_disabled_ones(ask):
+    jobs = (add_backup_job(NOW - 2 * HOUR, id=f"job{n}", enabled=int(n > 0)) for n in range(8))
+    text = ask(*jobs).text
+    assert text.count(", schedule ") == 5
+    assert "Not listed: 3 more backup jobs." in text
+
+
+@pytest.mark.parametrize(
+    ("selection", "scope"),
+    [
+        ({"all": 1}, ""),
+        ({"all": 1, "exclude": "100,200"}, " for all listed machines except 100, 200"),
+        ({"vmid": "100,200"}, " for 100, 200"),
+    ],
+)
+def test_a_long_list_names_the_machines_of_a_job_or_the_exceptions(ask, selection, scope):
+    job = add_backup_job(NOW - 2 * HOUR, id="second", **selection)
+    assert f'Backup job "second"{scope}: ' in ask(job, tool="list_machines", details=True).text
+
+
+@pytest.mark.parametrize("storage_type", ["pbs", "nfs"])
+@pytest.mark.parametrize("job", [{}, {"remove": 0}], ids=["on the storage", "on the job"])
+def test_only_a_backup_server_may_prune_by_itself(ask, storage_type, job):
+    text = ask(
+        set_row("/cluster/backup", "id", "backup-nightly", **job),
+        set_row("/cluster/resources", "storage", "nas", plugintype=storage_type),
+        set_row("/storage", "storage", "nas", type=storage_type, **{"prune-backups": "keep-all=1"}),
+        tool="list_machines",
+        name="100",
+    ).text
+    assert "prunes nothing" in text
+    assert ("(the Backup Server may prune by itself)" in text) is (storage_type == "pbs")
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"maxfiles": 3}, "keeps last 3"),
+        ({"maxfiles": 0}, "prunes nothing"),
+        ({"maxfiles": 3, "prune-backups": {"keep-daily": "7"}}, "keeps daily 7"),
+    ],
+)
+def test_maxfiles_is_a_retention(ask, options, expected):
+    job = set_row("/cluster/backup", "id", "backup-nightly", **options)
+    assert f'schedule "21:00", {expected}.' in ask(job).text
