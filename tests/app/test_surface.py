@@ -4,9 +4,7 @@ Everything in that file has been released, so changing or removing a line is a b
 tests/answers/schemas.txt covers the tools and the fields of the results.
 """
 
-import inspect
 import os
-import re
 import signal
 import sys
 
@@ -22,7 +20,10 @@ from src.tls import CA_BUNDLE_VARIABLES
 from tests.support.cluster import Cluster
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Patch
+from tests.support.process import ROOT
+from tests.support.public_names import list_public_definitions
 
+PUBLIC_MODULES = ("server", "client", "settings", "models")
 COMMAND_LINE_ARGUMENTS = (
     "",
     "--watch-only",
@@ -38,13 +39,6 @@ COMMAND_LINE_ARGUMENTS = (
     "--read-only=yes",
     "--verbose",
 )
-
-
-def list_client_signatures() -> list[str]:
-    """Return the signatures of the client's public methods."""
-    methods = inspect.getmembers(ProxmoxClient, inspect.isfunction)
-    lines = [f"{name}{inspect.signature(method)}" for name, method in methods if name[0] != "_"]
-    return [re.sub(r"src\.\w+\.|collections\.abc\.|self, |self", "", line) for line in lines]
 
 
 def test_the_public_interface_of_released_versions_is_unchanged(
@@ -72,7 +66,9 @@ def test_the_public_interface_of_released_versions_is_unchanged(
     assert "mcp-proxmox 1.0.0" in capfd.readouterr().out
 
     lines += ["", "# Variables", *VARIABLES, *CA_BUNDLE_VARIABLES]
-    lines += ["", "# ProxmoxClient", *list_client_signatures()]
+    for module in PUBLIC_MODULES:
+        source = (ROOT / "src" / f"{module}.py").read_text()
+        lines += ["", f"# Module {module}", *list_public_definitions(source)]
     assert_golden_text("surface", "\n".join([*lines, ""]))
 
 
