@@ -3,11 +3,11 @@
 from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any
+from typing import TypedDict, Unpack
 
 from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.rules.base import Finding, RuleContext, Topic
-from ..models import Event, Machine
+from ..models import Event, FileSystem, Machine, Usage
 from ..text.period import Span
 from ..transport.reader import ClusterReader
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS, Filters
@@ -15,11 +15,55 @@ from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUES
 MAX_MACHINES_WITH_FULL_HISTORY = 3  # the timeline of more machines covers only the last 24 hours
 
 
+class MachineFields(TypedDict, total=False):
+    """The fields of Machine that details can set. A test compares them with Machine."""
+
+    status: str
+    memory_total: int | None
+    disk_used: int | None
+    disk_total: int | None
+    fullest_disk: FileSystem | None
+    addresses: tuple[str, ...]
+    more_addresses: int
+    networks: tuple[str, ...]
+    off_since: int | None
+    off_since_time: str | None
+    stopped_by: str | None
+    start_error: str | None
+    start_error_time: str | None
+    node_memory_free: int | None
+    storages: tuple[str, ...]
+    disks_on: str | None
+    starts_at_boot: bool | None
+    pending_changes: tuple[str, ...]
+    snapshots: int | None
+    snapshot_names: tuple[str, ...]
+    oldest_snapshot: int | None
+    oldest_snapshot_time: str | None
+    last_backup: int | None
+    last_backup_time: str | None
+    last_backup_storage: str | None
+    backup_retention: tuple[str, ...]
+    backup_error: str | None
+    backup_error_time: str | None
+    backup_leaves_out: tuple[str, ...]
+    usage: Usage | None
+    replication: str | None
+    volumes: tuple[str, ...]
+    devices: tuple[str, ...]
+    incomplete_snapshots: int
+    os_type: str | None
+    startup_order: int | None
+    startup_delay: int | None
+    configured_addresses: tuple[str, ...]
+    privileged: bool | None
+
+
 @dataclass(kw_only=True)
 class Details:
     """Extra data for list_machines: new values for Machine fields, and lines for the report."""
 
-    fields: dict[int, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
+    fields: dict[int, MachineFields] = field(default_factory=lambda: defaultdict(MachineFields))
     findings: list[Finding] = field(default_factory=list)
     # The three parts of the advice on a reboot
     reboot_risks: list[str] = field(default_factory=list)
@@ -33,7 +77,7 @@ class Details:
     peaks: list[str] = field(default_factory=list)
     resolution: int | None = None  # of the RRD data behind `usage` and `peaks`
 
-    def update(self, machine: Machine, **values: object) -> None:
+    def update(self, machine: Machine, **values: Unpack[MachineFields]) -> None:
         """Record new values for fields of a machine, without modifying the machine."""
         self.fields[machine.vm_id].update(values)
 

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections import Counter
+from typing import get_type_hints
 
 import anyio
 import pytest
@@ -14,6 +15,7 @@ from src.app.rendering.response import MAX_RESPONSE_CHARS, render
 from src.models import FileSystem, Machine, Machines, Period, Usage
 from src.reports.details import describe_missing_addresses
 from src.reports.machines import summarize_machine_details
+from src.reports.selection import MachineFields
 from tests.support.overrides import (
     ETHERNET,
     ensure_response,
@@ -164,6 +166,10 @@ def test_up_to_100_machines_with_usage_fit_within_the_size_limit(count, peak_fie
     assert data["not_shown"] == 0
     assert sum("_peak" in key for key in data["machines"][0]["usage"]) == peak_fields
     assert text.count("| 3.0 GiB, peak 6.0 GiB at Thu 02:10 |") == count
+
+
+def test_the_fields_that_details_can_set_have_the_names_and_types_of_machine():
+    assert get_type_hints(MachineFields).items() <= get_type_hints(Machine).items()
 
 
 def test_only_redundant_fields_are_omitted_from_an_answer_with_100_machines():
