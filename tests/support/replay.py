@@ -7,6 +7,7 @@ always gives exactly the same answer.
 import json
 import re
 from concurrent.futures import ALL_COMPLETED, Future
+from enum import Enum
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
@@ -31,6 +32,14 @@ Row = dict[str, Any]
 
 # The tests replay so many requests that small costs of each add up.
 _join_url = cache(ProxmoxResource().url_join)
+
+
+class Source(Enum):
+    """Where a replayed response comes from."""
+
+    RECORDING = "recorded, or set by the test"
+    DERIVED = "derived from other responses"
+    DEFAULT = "defaults from tests/support/healthy.py"
 
 
 class Body(bytes):
@@ -119,13 +128,15 @@ class Replay:
     before and after that event. By default, the client's POST triggers the event. If `at` is given,
     the event happened `at` seconds before the client's first request.
 
-    `posts` lists the POSTs that the client sent.
+    `posts` lists the POSTs that the client sent. `source_by_path` says for each GET whether the
+    response was in the recording, was derived from other responses, or was a default.
     """
 
     def __init__(self, recorded: Row, at: float | None = None) -> None:
         self.at = at
         self.zero: float | None = None  # the clock's time at second 0 of the recording
         self.posts: list[tuple[str, Row]] = []
+        self.source_by_path: dict[str, Source] = {}
         self.unknown: set[str] = set()  # requested paths for which there is no response
         self.before = {normalize_path(path): entry for path, entry in recorded["before"].items()}
         self.after: dict[str, list[Row]] = {}
@@ -171,7 +182,9 @@ class Replay:
         if request.method == "POST":
             entry, age = self._look_up_post(path, request.body), 0.0
         else:
-            entry, age = self._look_up_get(normalize_path(f"{path}?{url.query}"))
+            full_path = normalize_path(f"{path}?{url.query}")
+            entry, age = self._look_up_get(full_path)
+            self.source_by_path[full_path] = entry.get("source", Source.RECORDING)
         if entry["status"] == 0:  # a connection error, which has no HTTP status
             self.clock.sleep(min(entry.get("seconds", 0), connect_timeout))
             raise requests.ConnectTimeout if "113" in entry["error"] else requests.ConnectionError
@@ -217,19 +230,25 @@ class Replay:
             # A node's pveproxy serves its status and tasks, and its pvedaemon serves the rest.
             similar_path = node[0] + ("status" if "/tasks" in path else "lxc")
             if similar_path in self.before and self._look_up_get(similar_path)[0]["status"] > 500:
-                return self._look_up_get(similar_path)[0]  # that daemon is not responding
+                # That daemon is not responding.
+                return self._look_up_get(similar_path)[0] | {"source": Source.DERIVED}
         if path.endswith("/tasks") and (tasks := self._filter_tasks(path, dict(parse_qsl(query)))):
-            return tasks
+            return tasks | {"source": Source.DERIVED}
         data = healthy.find_response(path, healthy.RESPONSES, healthy.REPLAY_ONLY_RESPONSES)
+        source = Source.DEFAULT
         if re.fullmatch("/nodes/[^/]+/(qemu|lxc)/[^/]+/status/current", path):
-            data = self._derive_machine_status(path)
+            data, source = self._derive_machine_status(path), Source.DERIVED
         if path == "/cluster/ha/status/current":  # it agrees with a recorded loss of quorum
             rows = self._look_up_get("/cluster/status")[0].get("data") or []
             data[0]["quorate"] = int(all(row.get("quorate", 1) for row in rows))
         if data is None:
             self.unknown.add(path)
-            return {"status": 501, "reason": f"Method 'GET {path}' not implemented"}
-        return {"status": 200, "data": data}
+            return {
+                "status": 501,
+                "reason": f"Method 'GET {path}' not implemented",
+                "source": source,
+            }
+        return {"status": 200, "data": data, "source": source}
 
     def _derive_machine_status(self, path: str) -> Row | None:
         """Build a status/current response from the node's guest list and /cluster/resources."""

@@ -43,7 +43,7 @@ def run_scenario(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
 
 def diff_from_baseline(scenario: Scenario, patch: Patch) -> list[str]:
     """Run a scenario, and return the lines that differ from the healthy cluster's answers."""
-    return BaselineDiffer(_get_healthy_answers(), None).diff(run_scenario(scenario, patch)[0])
+    return BaselineDiffer(get_healthy_answers(), None).diff(run_scenario(scenario, patch)[0])
 
 
 def assert_no_findings(scenario: Scenario, patch: Patch) -> None:
@@ -64,7 +64,7 @@ def assert_golden(
     If `about` is given, the transcript includes only the answer lines that contain that text.
     `details` has the labels of the machine details that matter here, such as "Last backup".
     """
-    differ = BaselineDiffer(_get_healthy_answers(), details)
+    differ = BaselineDiffer(get_healthy_answers(), details)
     texts = []
     for scenario in scenarios:
         answer, replay = run_scenario(scenario, patch)
@@ -93,6 +93,7 @@ def format_transcript_header(scenario: Scenario, answer: Answer, replay: Replay)
 
 
 @cache
-def _get_healthy_answers() -> list[Answer]:
+def get_healthy_answers() -> list[Answer]:
+    """Return the answers of the healthy cluster, with which other answers are compared."""
     with pytest.MonkeyPatch.context() as patch:
         return [run_scenario(scenario, patch)[0] for scenario in BASELINE_SCENARIOS]
