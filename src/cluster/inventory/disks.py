@@ -64,7 +64,9 @@ class ZfsPoolRow(TypedDict, total=False):
 
 
 WORN_OUT_RATIO = 0.85  # of an SSD's rated life
-ZFS_POOL = "ZFS pool"  # a kind of group that a disk can be in
+# The kinds of group that a disk can be in
+ZFS_POOL = "ZFS pool"
+VOLUME_GROUP = "volume group"
 ZFS_POOL_NOTICE_RATIO = 0.85  # of a pool's raw size
 ZFS_POOL_DETAILS_TIMEOUT = 5.0
 ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
@@ -217,27 +219,44 @@ def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:
         yield from iter_leaf_devices(child)
 
 
-def iter_zfs_devices(pool: DeviceTree) -> Iterator[tuple[str, DeviceTree]]:
-    """Yield each disk of a ZFS pool with its role, which is "" for a data disk."""
+def iter_zfs_sections(pool: DeviceTree) -> Iterator[tuple[str, DeviceTree]]:
+    """Yield each section of a ZFS pool with the role of its disks, which is "" for data disks."""
     for section in parse_rows(pool.get("children")):
         # The section with the data disks has a state, and the pool's name, which may be "cache".
         role = "" if "state" in section else ZFS_ROLE_BY_SECTION.get(section.get("name", ""), "")
+        yield role, section
+
+
+def iter_zfs_devices(pool: DeviceTree) -> Iterator[tuple[str, DeviceTree]]:
+    """Yield each disk of a ZFS pool with its role."""
+    for role, section in iter_zfs_sections(pool):
         for device in iter_leaf_devices(section):
             yield role, device
 
 
-def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> tuple[str, str] | None:
-    """Return the kind and name of the ZFS pool or LVM volume group that has a disk, if any."""
+class DiskGroup(NamedTuple):
+    """A ZFS pool or an LVM volume group."""
+
+    kind: str
+    name: str
+    tree: DeviceTree
+
+
+def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGroup | None:
+    """Return the ZFS pool or LVM volume group that has a disk, if any."""
     reader.prefetch(VOLUME_GROUPS, nodes=[node])
-    members = {(ZFS_POOL, pool.name): pool.details for pool in fetch_zfs_pools(reader, [node])}
+    groups = [DiskGroup(ZFS_POOL, p.name, p.details) for p in fetch_zfs_pools(reader, [node])]
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
-        members["volume group", sanitize(row.get("name"))] = row
-    # A member disk is listed by device path, or by an ID that contains its serial number or WWN.
+        groups.append(DiskGroup(VOLUME_GROUP, sanitize(row.get("name")), row))
+    return next((group for group in groups if has_disk(group.tree, disk)), None)
+
+
+def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:
+    """A tree lists a disk by its device path, or by an ID that has its serial number or WWN."""
     ids = {str(disk.get(key, "unknown")) for key in ("serial", "wwn")} - {"unknown"}
     disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
-    for group, tree in members.items():
-        for device in iter_leaf_devices(tree):
-            name = str(device.get("name"))
-            if disk_or_partition.fullmatch(name) or any(disk_id in name for disk_id in ids):
-                return group
-    return None
+    names = (str(device.get("name")) for device in iter_leaf_devices(tree))
+    return any(
+        disk_or_partition.fullmatch(name) or any(disk_id in name for disk_id in ids)
+        for name in names
+    )

@@ -6,6 +6,7 @@ If a storage cannot be traced to its disks, a failing disk of its node "may conc
 from collections.abc import Iterator
 from dataclasses import replace
 
+from ...cluster.inventory.boot_disks import probe_boot_pool, probe_lvm_boot_disk
 from ...cluster.inventory.ceph_storages import fetch_ceph_storages
 from ...cluster.inventory.disk_lists import prefetch_disk_lists
 from ...cluster.inventory.disks import (
@@ -14,8 +15,10 @@ from ...cluster.inventory.disks import (
     WORN_OUT_RATIO,
     ZFS_POOL,
     ZFS_POOLS,
+    DiskGroup,
     DiskRow,
     fetch_disk_group,
+    has_disk,
     is_failing,
     parse_disk,
 )
@@ -26,22 +29,28 @@ from ...cluster.inventory.storages import (
     fetch_storages_in_pool,
     fetch_untraced_storages,
 )
+from ...cluster.inventory.zfs_redundancy import iter_redundant_vdevs
 from ...models import Disk, ProxmoxError
 from ...text.formatting import (
     format_percent,
     join_present,
 )
+from ...text.guide import cite_guide
 from ...text.names import format_names_or_count, format_storage_names
 from ...text.sanitize import quote, sanitize
 from ...transport.api import wait_for_all, wait_for_result
 from ...transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
+from ..explanations.boot_disks import advise_on_boot_disk
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait, identify_pool
 
 # A question about a machine does not wait for sleeping disks.
 AWAKE_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)
 SMART_TIMEOUT = 1.0  # later results serve the next call
+OSD_REPLACEMENT_ADVICE = (
+    f"Replace it as described under {cite_guide('Replace OSDs')}, one OSD at a time."
+)
 
 
 def check_disk_health(context: RuleContext) -> Iterator[Finding]:
@@ -60,12 +69,38 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             failing.setdefault(disk.serial or (node, disk.device), (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
     for disk, row in disks:
-        contents, storages = _explain_disk_contents(context, disk.node, row)
-        usage = f"used for {contents}" if contents else "unused"
-        text = f"Disk {_describe_disk_problems(disk)}. It is {usage}. {_advise(disk, contents)}"
-        is_unrelated = not contents or parse_int(row.get("osdid")) is not None
-        suspects = () if is_unrelated else fetch_untraced_storages(reader, disk.node)
-        yield Finding(Severity.WARNING, text, storages=storages, suspects=suspects)
+        if (osd := parse_int(row.get("osdid"))) is None:
+            yield _build_disk_finding(context, disk, row)
+        else:
+            text = (
+                f"Disk {_describe_disk_problems(disk)}. It is used for Ceph OSD {osd}. "
+                f"{_advise_on_heat(disk) or OSD_REPLACEMENT_ADVICE}"
+            )
+            yield Finding(Severity.WARNING, text, storages=fetch_ceph_storages(reader))
+
+
+def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Finding:
+    reader = context.reader
+    node = disk.node
+    group = fetch_disk_group(reader, node, row)
+    contents, storages = _explain_disk_contents(context, node, row, group)
+    boot_role = ""
+    advice = "Back up its data, then replace it." if contents else "Replace it."
+    if group and group.kind == ZFS_POOL and probe_boot_pool(reader, node, group.name):
+        boot_role = f"Node {node} boots from this pool."
+        if any(has_disk(vdev, row) for vdev in iter_redundant_vdevs(group.tree)):
+            advice = f"Back up its data. {advise_on_boot_disk('it')}"
+    elif group and probe_lvm_boot_disk(reader, node, row, group):
+        boot_role = f"Node {node} boots from this disk."
+    text = join_present(
+        f"Disk {_describe_disk_problems(disk)}.",
+        f"It is used for {contents}." if contents else "It is unused.",
+        boot_role,
+        _advise_on_heat(disk) or advice,
+        separator=" ",
+    )
+    suspects = fetch_untraced_storages(reader, node) if contents else ()
+    return Finding(Severity.WARNING, text, storages=storages, suspects=suspects)
 
 
 def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
@@ -104,17 +139,18 @@ def _describe_disk_problems(disk: Disk) -> str:
     return f"{disk.device} on {disk.node} has {' and '.join(problems)}"
 
 
-def _advise(disk: Disk, contents: str) -> str:
+def _advise_on_heat(disk: Disk) -> str:
+    """Return the next step for a disk that may only be too hot, and otherwise ""."""
     if disk.smart_problems == (TEMPERATURE_WARNING,):
         return "Check its cooling."
     # Heat alone can fail an NVMe disk's status.
     if disk.type == "nvme" and disk.health == "FAILED!" and disk.smart_problems is None:
         return "Check its temperature and errors with smartctl -a."
-    return "Back up its data, then replace it." if contents else "Replace it."
+    return ""
 
 
 def _explain_disk_contents(
-    context: RuleContext, node: str, disk: DiskRow
+    context: RuleContext, node: str, disk: DiskRow, group: DiskGroup | None
 ) -> tuple[str, NodeStorages]:
     """Name the ZFS pool or volume group, the storages and the machines that use a disk.
 
@@ -122,11 +158,9 @@ def _explain_disk_contents(
     Example: ZFS pool "tank", which holds storage "fast" with VM 100 (db), CT 201 (web)
     """
     reader = context.reader
-    if (osd := parse_int(disk.get("osdid"))) is not None:
-        return f"Ceph OSD {osd}", fetch_ceph_storages(reader)
-    if not (group := fetch_disk_group(reader, node, disk)):
+    if not group:
         return sanitize(disk.get("used") or ""), ()
-    kind, name = group
+    kind, name, _ = group
     text = f"{kind} {quote(name)}"
     bind_mounts = [identify_pool(node, name)] if kind == ZFS_POOL else []
     if not (storages := fetch_storages_in_pool(reader, node, name)):

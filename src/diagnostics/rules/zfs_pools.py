@@ -4,8 +4,10 @@ A directory storage or a bind mount is traced to a ZFS pool by its path. If that
 storage, a damaged pool of its node "may concern" it.
 """
 
+import re
 from collections.abc import Iterator
 
+from ...cluster.inventory.boot_disks import probe_boot_pool
 from ...cluster.inventory.disks import (
     ZFS_POOLS,
     DeviceTree,
@@ -19,6 +21,7 @@ from ...cluster.inventory.storages import (
     fetch_storages_in_pool,
     fetch_untraced_storages,
 )
+from ...cluster.inventory.zfs_redundancy import find_vdevs_without_redundancy, iter_redundant_vdevs
 from ...text.formatting import (
     inflect,
     join_present,
@@ -27,9 +30,11 @@ from ...text.formatting import (
 )
 from ...text.sanitize import quote, sanitize
 from ...transport.values import parse_number
+from ..explanations.boot_disks import advise_on_boot_disk
 from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
 
 ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
+ZFS_REPAIR_COMMAND = re.compile("zpool (online|clear)")
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
 FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
@@ -41,7 +46,15 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
     pools = fetch_zfs_pools(reader, context.online)
     is_healthy = all(pool.details for pool in pools)
     for pool in pools:
-        if text := _describe_pool_problem(pool):
+        if problem := _describe_pool_problem(pool):
+            is_boot_pool = probe_boot_pool(reader, pool.node, pool.name)
+            text = join_present(
+                problem,
+                _describe_lost_redundancy(pool),
+                is_boot_pool and f"Node {pool.node} boots from this pool.",
+                _advise_on_boot_pool(pool) if is_boot_pool else _quote_zfs(pool),
+                separator=" ",
+            )
             has_failed = pool.health in FAILED_ZFS_POOL_STATES
             severity = Severity.CRITICAL if has_failed else Severity.WARNING
             is_healthy = False
@@ -71,7 +84,7 @@ def _probe_all_pools_usable(context: RuleContext) -> bool:
 
 
 def _describe_pool_problem(pool: ZfsPool) -> str:
-    """Describe what is wrong with a pool and quote ZFS's advice. Returns "" for a healthy pool."""
+    """Describe what is wrong with a pool. Returns "" for a healthy pool."""
     errors = sanitize(pool.details.get("errors") or NO_ZFS_ERRORS_MESSAGE)
     problems = [quote(errors)] if errors != NO_ZFS_ERRORS_MESSAGE else []
     for role, device in iter_zfs_devices(pool.details):
@@ -83,8 +96,38 @@ def _describe_pool_problem(pool: ZfsPool) -> str:
     if problems:
         text += " but has problems" if pool.health == "ONLINE" else ""
         text += f": {join_truncated(problems, '; ')}"
-    advice = join_present(pool.details.get("status"), pool.details.get("action"), separator=" ")
-    return f"{text}. ZFS says: {quote(sanitize(advice, 500))}" if advice else f"{text}."
+    return f"{text}."
+
+
+def _describe_lost_redundancy(pool: ZfsPool) -> str:
+    vdevs = find_vdevs_without_redundancy(pool.details)
+    if pool.health != "DEGRADED" or not vdevs:
+        return ""
+    names = join_truncated(vdev["name"] for vdev in vdevs)
+    return f"No redundancy is left in {names}: if another disk there fails, the pool is lost."
+
+
+def _quote_zfs(pool: ZfsPool, with_action: bool = True) -> str:
+    action = pool.details.get("action") if with_action else ""
+    text = join_present(pool.details.get("status"), action, separator=" ")
+    return text and f"ZFS says: {quote(sanitize(text, 500))}"
+
+
+def _advise_on_boot_pool(pool: ZfsPool) -> str:
+    """ZFS's own advice to replace a disk would leave the new disk unbootable."""
+    data_disks = (device for role, device in iter_zfs_devices(pool.details) if not role)
+    if pool.details and not any(map(_describe_device_problem, data_disks)):
+        return _quote_zfs(pool)
+    action = str(pool.details.get("action"))
+    advises_replacement = "replace" in action.lower()
+    repair = ZFS_REPAIR_COMMAND.search(action) if advises_replacement else None
+    may_be_redundant = not pool.details or any(iter_redundant_vdevs(pool.details))
+    return join_present(
+        _quote_zfs(pool, with_action=not advises_replacement),
+        repair and f"If the disk is healthy, {repair[0]} is enough.",
+        advise_on_boot_disk("a failed disk") if may_be_redundant else "Back up the pool's data.",
+        separator=" ",
+    )
 
 
 def _describe_device_problem(device: DeviceTree) -> str:

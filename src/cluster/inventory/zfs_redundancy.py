@@ -1,0 +1,39 @@
+"""What a ZFS pool's device tree says about its redundancy."""
+
+import re
+from collections.abc import Iterator
+
+from ...transport.values import parse_bool, parse_rows
+from .disks import DeviceTree, iter_zfs_sections
+
+REDUNDANT_VDEV_NAME = re.compile(r"(mirror|raidz\d)-\d+")
+LOST_STATES = ("OFFLINE", "FAULTED", "UNAVAIL", "REMOVED")  # a DEGRADED disk is still in use
+ESSENTIAL_ROLES = ("", "special device", "dedup device")  # a pool survives the loss of the others
+
+
+def iter_redundant_vdevs(pool: DeviceTree, role: str = "") -> Iterator[DeviceTree]:
+    """Yield the mirrors and RAIDZ groups that have a role, by default those with the data."""
+    for section_role, section in iter_zfs_sections(pool):
+        for vdev in parse_rows(section.get("children")):
+            if section_role == role and REDUNDANT_VDEV_NAME.fullmatch(str(vdev.get("name"))):
+                yield vdev
+
+
+def find_vdevs_without_redundancy(pool: DeviceTree) -> list[DeviceTree]:
+    """Return the mirrors and RAIDZ groups in which one more lost disk would destroy the pool."""
+    return [
+        vdev
+        for role in ESSENTIAL_ROLES
+        for vdev in iter_redundant_vdevs(pool, role)
+        if _has_lost_all_redundancy(vdev)
+    ]
+
+
+def _has_lost_all_redundancy(vdev: DeviceTree) -> bool:
+    members = parse_rows(vdev.get("children"))
+    # A spare in use or a replacement is a nested group, which may or may not have all the data yet.
+    if not all(parse_bool(member.get("leaf")) for member in members):
+        return False
+    parity = re.match(r"raidz(\d)", vdev["name"])
+    tolerated = int(parity[1]) if parity else len(members) - 1
+    return sum(member.get("state") in LOST_STATES for member in members) == tolerated

@@ -1,0 +1,12 @@
+"""The next step for a boot disk, which the findings about disks and about ZFS pools share."""
+
+from ...text.guide import cite_guide
+
+
+def advise_on_boot_disk(disk: str) -> str:
+    """zpool replace alone creates no boot partitions, and mirrored SSDs wear out together."""
+    return (
+        f"Replace {disk} as described under {cite_guide('Changing a failed bootable device')}, one "
+        "disk at a time: the new disk must be partitioned, and made bootable with "
+        "proxmox-boot-tool."
+    )

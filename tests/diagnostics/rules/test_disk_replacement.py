@@ -1,0 +1,140 @@
+"""Test what the findings say about a lost or failing disk: what is at stake, and the next step.
+
+The states change the real host in tests/recordings/zfs/root-disk-offline.json.
+"""
+
+import pytest
+
+from tests.support.disks import build_ssd_row, set_disk_list
+from tests.support.overrides import set_response, set_row
+from tests.support.periods import list_section, replay_state
+
+STATE = "zfs/root-disk-offline"
+POOLS = "/nodes/pve/disks/zfs"
+GUIDE_SECTION = '"Changing a failed bootable device"'
+ROOT_ON_EXT4 = set_row("/nodes", "node", "pve", disk=5 << 30, maxdisk=94 << 30)
+
+
+@pytest.fixture
+def find_problem(monkeypatch):
+    def find_problem(subject, *overrides):
+        problems = list_section(replay_state(monkeypatch, STATE, -1, *overrides), "Problems")
+        (problem,) = (problem for problem in problems if f": {subject}" in problem)
+        return problem
+
+    return find_problem
+
+
+def build_disk(serial, state="ONLINE"):
+    return {"name": f"/dev/disk/by-id/ata-Example_SSD_{serial}-part3", "leaf": 1, "state": state}
+
+
+def build_vdev(name, *members):
+    disks = [build_disk(f"D{n}", m) if isinstance(m, str) else m for n, m in enumerate(members)]
+    return {"name": name, "leaf": 0, "state": "DEGRADED", "children": disks}
+
+
+def set_layout(pool, *vdevs, **sections):
+    def override(recorded):
+        set_row(POOLS, "name", pool, health="DEGRADED")(recorded)
+        recorded["before"][f"{POOLS}/{pool}"]["data"]["children"] = [
+            {"name": pool, "state": "DEGRADED", "children": list(vdevs)},
+            *({"name": name, "children": [vdev]} for name, vdev in sections.items()),
+        ]
+
+    return override
+
+
+def wear_out(device):
+    return set_row("/nodes/pve/disks/list", "devpath", device, wearout=5)
+
+
+def test_a_degraded_boot_mirror_gets_the_guides_procedure(find_problem):
+    problem = find_problem('ZFS pool "rpool"')
+    assert "No redundancy is left in mirror-0" in problem
+    assert "Node pve boots from this pool." in problem
+    assert "If the disk is healthy, zpool online is enough." in problem
+    assert GUIDE_SECTION in problem
+    assert "one disk at a time" in problem
+    assert "proxmox-boot-tool" in problem
+    assert "zpool replace" not in problem
+
+
+def test_a_boot_pool_without_its_details_gets_the_procedure_too(find_problem):
+    problem = find_problem('ZFS pool "rpool"', set_response(f"{POOLS}/rpool", None, 500, "timeout"))
+    assert GUIDE_SECTION in problem
+    assert "redundancy" not in problem
+
+
+def test_a_data_pool_keeps_the_advice_of_zfs_even_if_it_is_named_rpool(find_problem):
+    problem = find_problem('ZFS pool "rpool"', ROOT_ON_EXT4)
+    assert "replace the device with 'zpool replace'" in problem
+    assert "boot" not in problem
+
+
+def test_a_failed_log_device_of_the_boot_pool_needs_no_boot_partitions(find_problem):
+    mirror = build_vdev("mirror-0", "ONLINE", "ONLINE")
+    layout = set_layout("rpool", mirror, logs=build_vdev("mirror-1", "ONLINE", "FAULTED"))
+    problem = find_problem('ZFS pool "rpool"', layout)
+    assert "proxmox-boot-tool" not in problem
+    assert "redundancy" not in problem
+
+
+@pytest.mark.parametrize(
+    ("vdev", "has_none"),
+    [
+        (build_vdev("mirror-0", "ONLINE", "FAULTED"), True),
+        (build_vdev("raidz1-0", "ONLINE", "ONLINE", "UNAVAIL"), True),
+        (build_vdev("raidz2-0", "ONLINE", "ONLINE", "REMOVED", "FAULTED"), True),
+        (build_vdev("mirror-0", "ONLINE", "ONLINE", "FAULTED"), False),
+        (build_vdev("raidz2-0", "ONLINE", "ONLINE", "ONLINE", "FAULTED"), False),
+        (build_vdev("mirror-0", "ONLINE", "DEGRADED"), False),
+        (build_vdev("mirror-0", "ONLINE", build_vdev("spare-1", "FAULTED", "ONLINE")), False),
+        (build_vdev("mirror-0", "ONLINE", build_vdev("replacing-1", "UNAVAIL", "ONLINE")), False),
+    ],
+)
+def test_no_redundancy_is_reported_only_if_the_tree_shows_it(find_problem, vdev, has_none):
+    problem = find_problem('ZFS pool "tank"', set_layout("tank", vdev))
+    assert ("redundancy" in problem) is has_none
+    assert "boot" not in problem
+
+
+def test_a_worn_disk_of_the_boot_mirror_gets_the_guides_procedure(find_problem):
+    problem = find_problem("Disk /dev/sdj", wear_out("/dev/sdj"))
+    assert "Node pve boots from this pool. Back up its data. Replace it as described" in problem
+    assert GUIDE_SECTION in problem
+
+
+def test_a_boot_disk_without_a_mirror_does_not_get_that_procedure(find_problem):
+    layout = set_layout("rpool", build_disk("SSD0001", "DEGRADED"))
+    problem = find_problem("Disk /dev/sdj", wear_out("/dev/sdj"), layout)
+    assert problem.endswith("boots from this pool. Back up its data, then replace it.")
+    problem = find_problem('ZFS pool "rpool"', layout)
+    assert problem.endswith("Back up the pool's data.")
+    assert "zpool replace" not in problem
+
+
+def test_a_worn_disk_of_a_data_pool_is_simply_replaced(find_problem):
+    problem = find_problem("Disk /dev/sda", wear_out("/dev/sda"))
+    assert problem.endswith("Back up its data, then replace it.")
+    assert "boot" not in problem
+
+
+@pytest.mark.parametrize(
+    ("group", "used", "boots"),
+    [("pve", "BIOS boot", True), ("data", "BIOS boot", False), ("pve", "LVM", False)],
+    ids=["the installer's disk", "a reused disk", "a disk that was added"],
+)
+def test_the_installers_lvm_disk_is_named_as_the_boot_disk(ask, group, used, boots):
+    tree = {"children": [{"name": group, "children": [{"name": "/dev/sda3", "leaf": 1}]}]}
+    disks = set_disk_list(build_ssd_row("/dev/sda", "SSD1", used=used, health="FAILED!"))
+    (problem,) = ask(disks, set_response("/nodes/pve1/disks/lvm", tree)).data["attention"]
+    assert ("Node pve1 boots from this disk." in problem) is boots
+    assert problem.endswith("Back up its data, then replace it.")
+
+
+def test_the_disk_of_an_osd_is_replaced_without_a_backup(ask):
+    disks = set_disk_list(build_ssd_row("/dev/sda", "SSD1", osdid=7, health="FAILED!"))
+    (problem,) = ask(disks).data["attention"]
+    assert 'Ceph OSD 7. Replace it as described under "Replace OSDs"' in problem
+    assert "Back up" not in problem
