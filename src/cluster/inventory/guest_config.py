@@ -72,6 +72,7 @@ LXC_MOUNT_OPTION = "lxc.mount.entry"
 INTERFACE_OPTION = re.compile(r"(net|ipconfig)(\d+)")
 MAC_ADDRESS = re.compile(r"([0-9a-f]{2}:){5}[0-9a-f]{2}", re.IGNORECASE)  # as Proxmox stores it
 MAX_VALUE_CHARS = 80
+SIZE_UNITS = ("", "K", "M", "G", "T")
 
 
 class Volume(NamedTuple):
@@ -389,8 +390,13 @@ def _parse_volume_kind(resource: _Resource) -> VolumeKind:
 
 
 def _parse_volume_size(properties: Properties) -> int | None:
-    match = re.fullmatch(r"(\d+)([KMGT])", properties.get("size", ""))
-    return int(match[1]) * 1024 ** ("KMGT".index(match[2]) + 1) if match else None
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)([KMGT]?)", properties.get("size", ""))
+    return int(float(match[1]) * 1024 ** SIZE_UNITS.index(match[2])) if match else None
+
+
+def parse_disk_size(config: Row, option: str) -> int | None:
+    """Return the configured size of a volume or a passed-through disk, such as scsi1, in bytes."""
+    return _parse_volume_size(_parse_properties(config.get(option, "")))
 
 
 def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[str]]:

@@ -1,12 +1,13 @@
 """Report backup jobs that cannot run, and the machines and disks that no job covers."""
 
 from collections.abc import Iterator
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
 from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob, probe_no_enabled_job
+from ...cluster.inventory.guest_config import build_config_endpoint, parse_disk_size
 from ...cluster.inventory.storages import fetch_disabled_storage_names
 from ...models import KINDS, Machine, ProxmoxError
-from ...text.formatting import inflect, join_truncated, pluralize
+from ...text.formatting import MAX_NAMES, format_bytes, inflect, join_truncated, pluralize
 from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
@@ -31,6 +32,14 @@ class VolumeTree(TypedDict, total=False):
     type: str  # "unknown" for a guest that no longer exists
     included: Flag
     children: list["VolumeTree"]
+
+
+class ExcludedVolume(NamedTuple):
+    """A volume that a job leaves out. Example: 101, "VM 101 (files)", "scsi1"."""
+
+    vm_id: int
+    guest: str
+    option: str
 
 
 def check_backup_jobs(
@@ -121,11 +130,30 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
                 )
                 yield Finding(Severity.NOTICE, text)
             for volume in _parse_excluded_volumes(guest):
-                excluded.append(f"{volume} of {_format_guest(guest)}")
+                excluded.append(ExcludedVolume(vm_id, _format_guest(guest), volume))
     if excluded:
         # Several jobs may exclude the same volume.
-        text = f"Backups exclude {join_truncated(dict.fromkeys(excluded))}."
-        yield Finding(Severity.NOTICE, text)
+        labels = _explain_excluded_volumes(context, list(dict.fromkeys(excluded)))
+        yield Finding(Severity.NOTICE, f"Backups exclude {join_truncated(labels)}.")
+
+
+def _explain_excluded_volumes(context: RuleContext, volumes: list[ExcludedVolume]) -> list[str]:
+    """Label each volume. Those that the notice names get their size, if it can be read."""
+    reader = context.reader
+    named_ids = {volume.vm_id for volume in volumes[:MAX_NAMES]}
+    endpoints = {
+        machine.vm_id: build_config_endpoint(machine)
+        for machine in context.fetch_machines()
+        if machine.vm_id in named_ids and machine.status != "unknown"
+    }
+    reader.prefetch(*endpoints.values())
+    configs = {vm_id: reader.peek(endpoint) for vm_id, endpoint in endpoints.items()}
+    labels = []
+    for vm_id, guest, option in volumes:
+        size = parse_disk_size(configs.get(vm_id) or {}, option)
+        disk = f"{option} ({format_bytes(size)})" if size else option
+        labels.append(f"{disk} of {guest}")
+    return labels
 
 
 def _build_included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:

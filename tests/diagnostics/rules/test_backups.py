@@ -498,6 +498,26 @@ def test_list_infrastructure_reports_the_state_of_backups(
     assert_golden(f"backups/{name}", build_scenarios(), monkeypatch)
 
 
+@pytest.mark.parametrize(
+    ("response", "label"),
+    [
+        ({"data": {"scsi1": "tank:vm-101-disk-1,backup=0,size=1536G"}}, "scsi1 (1.5 TiB)"),
+        ({"data": {"scsi1": "/dev/sdb,backup=0,size=3907018584K"}}, "scsi1 (3.6 TiB)"),
+        ({"data": {"scsi1": "/dev/sdb,backup=0"}}, "scsi1"),
+        ({"status": 500, "reason": "got timeout"}, "scsi1"),
+    ],
+    ids=["a volume", "a whole disk", "no size", "the request fails"],
+)
+def test_an_excluded_disk_has_its_size_if_that_is_known(monkeypatch, response, label):
+    disk = {"id": "101:scsi1", "included": 0}
+    left_out = [{"id": 101, "name": "files", "type": "qemu", "children": [disk]}]
+    job = add_backup_job(LAST_NIGHT, left_out=left_out, all=1)
+    config = set_response("/nodes/pve1/qemu/101/config?current=1", **response)
+    answer, _ = run_scenario(backup_scenario("", THIS_MORNING, job, config), monkeypatch)
+    assert f"NOTICE: Backups exclude {label} of VM 101 (files)." in answer.data["attention"]
+    assert "configuration" not in " ".join(answer.data["not_seen"])
+
+
 def test_a_disk_added_to_a_job_is_no_longer_reported_as_excluded(monkeypatch: Patch) -> None:
     disk = {"id": "101:scsi1", "included": 0}
     left_out = [{"id": 101, "name": "files", "type": "qemu", "children": [disk]}]
