@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from ..client import ProxmoxClient
+from ..diagnostics.explanations.quorum import FORCED_QUORUM_WARNING
 from ..diagnostics.rules.expiry import explain_token_expiry
 from ..models import ProxmoxError
 from ..settings import Settings
@@ -62,7 +63,8 @@ def _check_setup(settings: Settings) -> Iterator[str | ProxmoxError]:
             yield f"Connected to {url}: Proxmox VE {single_url_client.get_version()}."
             if fetch_membership(single_url_client.api).is_quorate is False:
                 yield ProxmoxError(
-                    f"{url} has no quorum", "Run pvecm status on the node for details."
+                    f"{url} has no quorum",
+                    f"Run pvecm status on the node for details. {FORCED_QUORUM_WARNING}",
                 )
             reachable += 1
         except ProxmoxError as error:

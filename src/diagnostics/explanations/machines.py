@@ -6,6 +6,7 @@ from ...cluster.inventory.machines import CREATION_LOCKS
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import join_truncated
 from ...text.names import format_names_or_count
+from .quorum import FORCED_QUORUM_WARNING
 
 PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
 
@@ -21,10 +22,15 @@ def format_unlock_advice(*machines: Machine) -> str:
     Either all or none of the machines must have a lock from CREATION_LOCKS, because those locks
     need different advice.
     """
+    commands = ", ".join(f"{KINDS[m.type].command} unlock {m.vm_id}" for m in machines)
     if machines[0].lock in CREATION_LOCKS:
-        return "An interrupted clone or restore leaves an incomplete machine. Remove or restore it."
-    commands = [f"{KINDS[machine.type].command} unlock {machine.vm_id}" for machine in machines]
-    return f"Check what the last task left unfinished, then run on the node: {', '.join(commands)}."
+        # A restore over an existing VM keeps the disks that the backup lacks.
+        return (
+            "An interrupted clone or restore leaves an incomplete machine. First unlock it on the "
+            f"node: {commands}. If it was a restore, repeat the restore. Remove the machine only "
+            "if it is an incomplete clone: after a restore, it can have disks that no backup has."
+        )
+    return f"Check what the last task left unfinished, then run on the node: {commands}."
 
 
 def build_isolated_node_error(nodes: Iterable[str]) -> ProxmoxError:
@@ -37,7 +43,7 @@ def build_isolated_node_error(nodes: Iterable[str]) -> ProxmoxError:
         f"Node {name} is cut off from its cluster: it sees no other node and cannot start "
         "machines. The state of the other nodes is unknown.",
         f"Run systemctl status corosync on {name}. Do not move any machine's configuration file: "
-        "the machine may still be running on its node.",
+        f"the machine may still be running on its node. {FORCED_QUORUM_WARNING}",
     )
 
 

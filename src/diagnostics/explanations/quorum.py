@@ -1,6 +1,11 @@
-"""Text about quorum that both the overview and the advice on a reboot use."""
+"""Text about quorum that findings, errors and the advice on a reboot share."""
 
 from ...transport.reader import ClusterReader
+
+FORCED_QUORUM_WARNING = (
+    "Forcing quorum with pvecm expected 1 is safe only if the other nodes are powered off. "
+    "Otherwise a guest can run twice and corrupt its shared disks."
+)
 
 
 def explain_two_vote_exceptions(reader: ClusterReader) -> str:

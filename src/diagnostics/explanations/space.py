@@ -44,14 +44,24 @@ GUEST_EFFECTS_BY_TYPE = {
 ZFS_ADVICE = "Run zfs list -o space on {node} to see what uses the space."
 DIRECTORY_ADVICE = "Run du in the storage's directory on {node} to see what uses the space."
 SERVER_ADVICE = "Check on the storage's server what uses the space."
-TRIM_ADVICE = "Or run pct fstrim for each container on this storage, to release unused blocks."
+# The installer leaves at most 16 GB of its volume group free.
+FULL_VOLUME_GROUP_ADVICE = (
+    "If vgs shows no free space, add an empty disk with vgextend, or move guest disks away."
+)
+# See "Resizing the thin pool" in the guide.
+THIN_POOL_ADVICE = (
+    f"Add space with lvextend on {{node}}, also to the metadata. {FULL_VOLUME_GROUP_ADVICE}"
+)
+TRIM_ADVICE = (
+    "You can also run pct fstrim for each container on this storage, to release unused blocks."
+)
 READ_ONLY_CONTAINER_ADVICE = "Afterwards, reboot its containers, which can stay read-only."
 ADVICE_BY_TYPE = {  # the first type that a group has decides
     "zfspool": ZFS_ADVICE,
     "": "Run du -xh -d 3 / on {node} to see what uses the space.",
     **dict.fromkeys(CEPH_TYPES, "Run ceph df to see what uses the space."),
     **dict.fromkeys(("dir", "btrfs"), DIRECTORY_ADVICE),
-    "lvmthin": "Add space with lvextend on {node}.",
+    "lvmthin": THIN_POOL_ADVICE,
     "lvm": "Add space with vgextend on {node}.",
 }
 

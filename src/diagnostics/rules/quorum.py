@@ -13,7 +13,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.endpoints import HA_STATUS
 from ...transport.quorum import QUORUM_ENDPOINTS, fetch_nodes_with_active_watchdog, fetch_quorum
 from ..explanations.machines import build_isolated_node_error
-from ..explanations.quorum import explain_two_vote_exceptions
+from ..explanations.quorum import FORCED_QUORUM_WARNING, explain_two_vote_exceptions
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 
@@ -23,7 +23,10 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
     if quorate is not False:
         return
     if cluster_name:
-        text = "The cluster has NO QUORUM, so no machine can start. Run pvecm status on a node."
+        text = (
+            "The cluster has NO QUORUM, so no machine can start. Run pvecm status on a node. "
+            f"{FORCED_QUORUM_WARNING}"
+        )
     else:
         text = str(build_isolated_node_error(reader.nodes))
     if nodes := sorted(fetch_nodes_with_active_watchdog(reader)):

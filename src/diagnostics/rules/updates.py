@@ -159,10 +159,13 @@ def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Itera
     if pending:
         nodes = sorted({node for node, _ in pending})
         names = join_truncated(dict.fromkeys(name for _, name in pending))
-        text = (
-            f"Updates are available on {join_truncated(nodes)}: {names}. "
-            f"Install them on the node's Updates page. {SCOPE_NOTE}"
+        advice = inflect(
+            nodes,
+            "Install them on the node's Updates page.",
+            "Install them on one node at a time, on its Updates page, and check that the node "
+            "works before you update the next.",
         )
+        text = f"Updates are available on {join_truncated(nodes)}: {names}. {advice} {SCOPE_NOTE}"
         yield Finding(Severity.NOTICE, text)
 
 
@@ -181,10 +184,18 @@ def _check_running_kernels(
         )
         if match and _parse_version(newest) > _parse_version(match[1]):
             nodes_by_kernels[match[1], newest].append(node)
+    outdated = [node for nodes in nodes_by_kernels.values() for node in nodes]
+    advice = inflect(
+        outdated,
+        "Before you reboot the node, check its reboot advice (list_machines with that node).",
+        "Never reboot more than one node at a time, and first check that node's reboot advice "
+        "(list_machines with that node).",
+    )
     for (running, newest), nodes in nodes_by_kernels.items():
         text = (
             f"Kernel {newest} is installed on {join_truncated(nodes)}, but {running} is still "
-            f"running. Reboot when convenient, unless {running} is pinned."
+            f"running. The new kernel takes effect at the next boot, unless {running} is pinned. "
+            f"{advice}"
         )
         yield Finding(Severity.NOTICE, text)
 

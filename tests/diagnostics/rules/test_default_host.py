@@ -463,7 +463,7 @@ def test_fstrim_is_advised_only_for_the_containers_on_a_thin_pool(list_problems)
 
     nearly_full = set_storage("local-lvm", used=95, total=100)
     (problem,) = list_problems("healthy", nearly_full)
-    assert "Add space with lvextend on pve. Or run pct fstrim for each container" in problem
+    assert "You can also run pct fstrim for each container" in problem
     (problem,) = list_problems("healthy", nearly_full, move_containers)
     assert "fstrim" not in problem
 

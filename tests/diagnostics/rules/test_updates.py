@@ -8,7 +8,7 @@ from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import ROOT, add_task_at
 from tests.support.faults import PVE1_STATUS, add_finished_task
 from tests.support.mcp_client import Patch, call_tool
-from tests.support.overrides import set_response, set_row, use_health_recording
+from tests.support.overrides import apply_to_all_nodes, set_response, set_row, use_health_recording
 from tests.support.replay import Row, load_recording
 from tests.support.scenarios import NOW, healthy_recording, infrastructure_scenario
 from tests.support.tasks import DAY, HOUR, add_task
@@ -242,3 +242,15 @@ def test_checks_that_fail_for_different_reasons_have_their_own_lines(ask):
     checks = [*add_failed_checks([1, 2]), *add_failed_checks([3, 4], error="404  Not Found")]
     lines = [line for line in ask(*checks, since="30d").data["done"] if "package lists" in line]
     assert ["404" in line for line in lines] == [True, False]
+
+
+@pytest.mark.parametrize("has_several_nodes", [False, True])
+def test_several_nodes_are_updated_and_rebooted_one_at_a_time(ask, has_several_nodes):
+    pending = use_health_recording("updates", "updates wait")
+    if has_several_nodes:
+        pending = apply_to_all_nodes("status", apply_to_all_nodes("apt/versions", pending))
+    updates, kernel = ask(pending).data["attention"]
+    assert ("one node at a time" in updates) is has_several_nodes
+    assert ("one node at a time" in kernel) is has_several_nodes
+    assert "reboot advice (list_machines with that node)" in kernel
+    assert "convenient" not in kernel
