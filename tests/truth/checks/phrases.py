@@ -182,6 +182,8 @@ NO_CLAIM = (
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"^Privileged: ",
+    r"not requested, because the request could hang$",
+    r"its addresses and disk usage are not requested while it is locked$",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
     r"set to start at boot|not started since.*|as when a node is shut down|Unexplained",
     r"^Only the machines.* checked for problems|^list_infrastructure has the rest.*",
