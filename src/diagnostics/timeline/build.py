@@ -133,7 +133,9 @@ def _list_unconfirmed_steps(backups: list[Entry]) -> list[Entry]:
 
 def _may_have_unseen_repetitions(scope: TimelineScope, entry: Entry) -> bool:
     lacks_logs = entry.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
-    return entry.time <= scope.record_start or lacks_logs
+    may_be_elsewhere = entry.vm_id and scope.may_have_moved
+    record_start = scope.history.complete_since if may_be_elsewhere else scope.record_start
+    return entry.time <= record_start or lacks_logs
 
 
 def _is_countable(

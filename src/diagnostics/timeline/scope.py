@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain
 
-from ...cluster.history.lifetimes import Lifetime, list_lifetimes
+from ...cluster.history.lifetimes import MIGRATION_TYPES, Lifetime, list_lifetimes
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.task_types import Operation
@@ -64,6 +64,15 @@ class TimelineScope:
     def record_start(self) -> float:
         """The time from which no task of `nodes` is missing."""
         return self.history.find_start_of_record(self.nodes)
+
+    @cached_property
+    def may_have_moved(self) -> bool:
+        """Whether a selected machine may have been on a node that `nodes` lacks.
+
+        Only a node's own tasks show that a machine was there, and those tasks may be missing.
+        """
+        has_migrated = any(task.type in MIGRATION_TYPES for task in self.machine_tasks)
+        return has_migrated or any(machine.managed for machine in self.selected_machines)
 
     @cached_property
     def lifetimes(self) -> dict[int, list[Lifetime]]:

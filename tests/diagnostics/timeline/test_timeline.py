@@ -10,6 +10,7 @@ import pytest
 from src.cluster.tasks.task_types import TASK_TYPES
 from src.diagnostics.timeline.subtasks import BULK_TYPES
 from tests.support.events import ALICE, ROOT, START, STARTED_BY_HA_LINE, add_task_at, set_boot_time
+from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import set_machine, set_response
 from tests.support.periods import replay_everyday, replay_state
 from tests.support.replay import Replay
@@ -451,3 +452,30 @@ def test_actions_on_different_machines_are_merged_only_for_lack_of_space(ask, ot
 def test_a_machine_whose_power_a_reboot_cut_is_not_said_to_have_shut_down(monkeypatch):
     text = replay_everyday(monkeypatch, "after-reboot-of-pve2", 0).text
     assert "VM 103 (legacy-win), CT 201 (nextcloud) were stopped and started again." in text
+
+
+# These are older than the last tasks of pve3, which stay known while it is offline.
+OLD_RESETS = [add_task_at(-days * DAY, "qmreset", 100) for days in (6, 5, 4)]
+
+
+@pytest.mark.parametrize(
+    ("is_offline", "count"), [(False, "3 times"), (True, "at least 3 times")], ids=str
+)
+@pytest.mark.parametrize(
+    "cause",
+    [
+        pytest.param(add_task_at(-5 * DAY + HOUR, "qmigrate", 100), id="migrated"),
+        pytest.param(set_machine("qemu/100", hastate="started"), id="managed by HA"),
+    ],
+)
+def test_a_count_is_a_minimum_if_the_machine_may_have_been_on_an_offline_node(
+    ask, cause, is_offline, count
+):
+    offline = [PVE3_OFFLINE] if is_offline else []
+    text = ask(*OLD_RESETS, cause, *offline, tool="list_machines", name="100").text
+    assert f"alice@pve hard-reset VM 100 (web) {count}" in text
+
+
+def test_a_count_is_exact_if_the_machine_never_left_its_node(ask):
+    text = ask(*OLD_RESETS, PVE3_OFFLINE, tool="list_machines", name="100").text
+    assert "alice@pve hard-reset VM 100 (web) 3 times" in text
