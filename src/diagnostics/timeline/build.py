@@ -61,7 +61,8 @@ def fetch_timeline(
         start: The start of the period, or 0 for the whole history of `vm_ids`.
         vm_ids: The machines to report on. By default, the timeline covers the cluster.
         node: Report on this node and on the machines that are on it, instead of the cluster.
-        limit: The maximum number of events. Important events may exceed the limit by a third.
+        limit: The maximum number of events. Important events may exceed the limit by a third,
+            and the start that ended a machine's last listed stop is always added.
         include_routine_backups: Whether to include the backup jobs that succeeded.
         is_period: Whether the user chose the period. The answer then has usage figures too.
     """

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
 from itertools import pairwise
 from operator import attrgetter
+from typing import NamedTuple
 
 from ...cluster.history.lifetimes import START_TYPES, STOP_TYPES
 from ...cluster.tasks.failure_reasons import normalize_error
@@ -32,6 +33,14 @@ TYPES_THAT_NAME_THEIR_NODE = (
 )
 
 
+class Downtime(NamedTuple):
+    """The entry in which a machine stopped, and the entry in which it started again."""
+
+    machine: Hashable
+    stop: Entry
+    start: Entry
+
+
 def group_and_limit_entries(
     entries: list[Entry], limit: int
 ) -> tuple[list[EntryGroup], list[EntryGroup]]:
@@ -40,7 +49,8 @@ def group_and_limit_entries(
     `entries` must be sorted by time. Both results are sorted by importance, highest first.
     """
     previous = _map_entries_to_predecessors(entries)
-    _raise_ranks_of_follow_ups(entries, previous)
+    downtimes = list(_find_downtimes(entries))
+    _raise_ranks_of_follow_ups(entries, previous, downtimes)
     # All repetitions for one machine or backup job get the same rank, so that they share a line.
     keys = {entry: _build_action_key(entry) for entry in entries}
     for group in group_by(entries, lambda e: (keys[e], e.is_backup_job or e.subject)).values():
@@ -70,21 +80,52 @@ def group_and_limit_entries(
     groups.sort(key=lambda group: (group[0].rank, group[-1].time), reverse=True)
     important = sum(group[0].rank >= Importance.DISRUPTION for group in groups)
     count = max(limit, min(important, int(limit * MAX_LIMIT_OVERFLOW_RATIO)))
-    return groups[:count], groups[count:]
+    return _cut_off_groups(groups, count, downtimes)
 
 
-def _raise_ranks_of_follow_ups(entries: list[Entry], previous: dict[Entry, Entry]) -> None:
-    """Rank a start like the stop that it ended, and a successful retry like the failure."""
-    rank_by_stopped_machine: dict[Hashable, Importance] = {}
+def _cut_off_groups(
+    groups: list[EntryGroup], count: int, downtimes: list[Downtime]
+) -> tuple[list[EntryGroup], list[EntryGroup]]:
+    """Show the first `count` groups, and the start that ended each machine's last shown stop.
+
+    A line that merges several stops can be newer than a start, which the limit would then cut off.
+    """
+    shown = groups[:count]
+    shown_entries = {entry for group in shown for entry in group}
+    last_start_by_machine = {
+        machine: start for machine, stop, start in downtimes if stop in shown_entries
+    }
+    starts = set(last_start_by_machine.values())
+    omitted = []
+    for group in groups[count:]:
+        if starts.isdisjoint(group):
+            omitted.append(group)
+        else:
+            shown.append(group)
+    return shown, omitted
+
+
+def _find_downtimes(entries: list[Entry]) -> Iterator[Downtime]:
+    """Yield each stop that a start has ended, in the order of the starts."""
+    stop_by_machine: dict[Hashable, Entry] = {}
+    for entry in entries:
+        for step in () if entry.type == "vzdump" else (entry, *entry.subtasks):
+            is_start = step.task and step.task.type in START_TYPES and not step.failed
+            if step.type in STOP_TYPES or step.window:
+                stop_by_machine[step.subject] = entry
+            elif is_start and step.subject in stop_by_machine:
+                yield Downtime(step.subject, stop_by_machine.pop(step.subject), entry)
+
+
+def _raise_ranks_of_follow_ups(
+    entries: list[Entry], previous: dict[Entry, Entry], downtimes: list[Downtime]
+) -> None:
+    """Rank a successful retry like the failure, and a start like the stop that it ended."""
     for entry in entries:
         if entry in previous and _is_retry(entry, previous[entry]):
             entry.min_rank = max(entry.min_rank, Importance.DISRUPTION)
-        for step in () if entry.type == "vzdump" else (entry, *entry.subtasks):
-            if step.type in STOP_TYPES or step.window:
-                rank_by_stopped_machine[step.subject] = entry.rank
-            elif step.task and step.task.type in START_TYPES and not step.failed:
-                stop_rank = rank_by_stopped_machine.pop(step.subject, Importance.ROUTINE)
-                entry.min_rank = max(entry.min_rank, stop_rank)
+    for _, stop, start in downtimes:
+        start.min_rank = max(start.min_rank, stop.rank)
 
 
 def _is_retry(entry: Entry, previous: Entry) -> bool:

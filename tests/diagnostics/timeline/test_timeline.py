@@ -479,3 +479,14 @@ def test_a_count_is_a_minimum_if_the_machine_may_have_been_on_an_offline_node(
 def test_a_count_is_exact_if_the_machine_never_left_its_node(ask):
     text = ask(*OLD_RESETS, PVE3_OFFLINE, tool="list_machines", name="100").text
     assert "alice@pve hard-reset VM 100 (web) 3 times" in text
+
+
+def test_the_limit_does_not_part_a_stop_from_the_start_that_ended_it(fetch_timeline):
+    """The line of the stops ends after the other events, and the first start is before them."""
+    stops = add_task_at(0, "qmstop", 100), add_task_at(3000, "qmstop", 101)
+    start = add_task_at(200, "qmstart", 100, "bob@pve")
+    others = [add_task_at(400 + n, "qmreset", 103, f"user{n}@pve") for n in range(25)]
+    lines = fetch_timeline(*stops, start, *others)
+    assert lines[0] == "18:00 to 18:50 alice@pve force-stopped VM 100 (web), VM 101 (ignorer)."
+    assert lines[1] == "18:03 bob@pve started VM 100 (web)."
+    assert not any("user0@pve" in line for line in lines)
