@@ -38,7 +38,7 @@ class Downtime(NamedTuple):
 
     machine: Hashable
     stop: Entry
-    start: Entry
+    start: Entry | None  # None if no start has followed
 
 
 def group_and_limit_entries(
@@ -106,7 +106,7 @@ def _cut_off_groups(
 
 
 def _find_downtimes(entries: list[Entry]) -> Iterator[Downtime]:
-    """Yield each stop that a start has ended, in the order of the starts."""
+    """Yield the downtimes in the order of their starts, and then those that have not ended."""
     stop_by_machine: dict[Hashable, Entry] = {}
     for entry in entries:
         for step in () if entry.type == "vzdump" else (entry, *entry.subtasks):
@@ -115,6 +115,8 @@ def _find_downtimes(entries: list[Entry]) -> Iterator[Downtime]:
                 stop_by_machine[step.subject] = entry
             elif is_start and step.subject in stop_by_machine:
                 yield Downtime(step.subject, stop_by_machine.pop(step.subject), entry)
+    for machine, stop in stop_by_machine.items():
+        yield Downtime(machine, stop, None)
 
 
 def _raise_ranks_of_follow_ups(
@@ -125,7 +127,8 @@ def _raise_ranks_of_follow_ups(
         if entry in previous and _is_retry(entry, previous[entry]):
             entry.min_rank = max(entry.min_rank, Importance.DISRUPTION)
     for _, stop, start in downtimes:
-        start.min_rank = max(start.min_rank, stop.rank)
+        if start:
+            start.min_rank = max(start.min_rank, stop.rank)
 
 
 def _is_retry(entry: Entry, previous: Entry) -> bool:
