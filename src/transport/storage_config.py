@@ -10,6 +10,10 @@ from .values import Flag
 
 DEFAULT_STORAGE = "local"
 DIRECTORY_TYPES = ("dir", "btrfs")  # Proxmox does not mount these itself
+GUEST_CONTENT_TYPES = ("images", "rootdir")
+# Since Proxmox VE 9.3, a storage can be restricted to the disks of VMs, their saved states, or the
+# volumes of containers. A storage list that asks for the general type touches it too.
+GENERAL_CONTENT_TYPES = {"vm-vol": "images", "vm-state": "images", "ct-vol": "rootdir"}
 
 # A row of /storage.
 StorageConfig = TypedDict(
@@ -45,10 +49,15 @@ def is_configured_for(config: StorageConfig, node: str) -> bool:
     return node in str(config.get("nodes") or node).split(",")
 
 
+def has_content(content: Collection[str], wanted: Collection[str]) -> bool:
+    """Whether a storage has any of the `wanted` content types, or a restricted form of one."""
+    return any(GENERAL_CONTENT_TYPES.get(name, name) in wanted for name in content)
+
+
 def is_touched_by(path: str, content: Collection[str]) -> bool:
     """Whether the storage list at an API path touches a storage with these content types."""
     wanted = path.partition("?content=")[2]
-    return not wanted or any(content_type in content for content_type in wanted.split(","))
+    return not wanted or has_content(content, wanted.split(","))
 
 
 def parse_pool(config: StorageConfig) -> str:

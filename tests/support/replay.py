@@ -297,6 +297,8 @@ def _select_storages(entry: Row, content_pattern: str) -> Row:
     """
     if not entry.get("data"):
         return entry
+    for general, restricted in (("images", "vm-vol|vm-state"), ("rootdir", "ct-vol")):
+        content_pattern = content_pattern.replace(general, f"{general}|{restricted}")
     rows = [
         row
         for row in entry["data"]

@@ -12,7 +12,9 @@ from ...transport.pvestatd import lacks_storage_report
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import (
     CLUSTER_STORAGE,
+    GUEST_CONTENT_TYPES,
     STORAGE_CONFIGS,
+    has_content,
     is_configured_for,
     parse_pool,
 )
@@ -90,7 +92,7 @@ def list_node_storages(storages: Iterable[Storage]) -> list[tuple[str, str]]:
 
 
 def holds_guest_disks(storage: Storage) -> bool:
-    return "images" in storage.content or "rootdir" in storage.content
+    return has_content(storage.content, GUEST_CONTENT_TYPES)
 
 
 def has_run_out(storage: Storage) -> bool:
