@@ -133,6 +133,7 @@ class Obstacle(Enum):
     """Why a request that can hang has no response."""
 
     STALLED_PVESTATD = auto()
+    BLOCKED_LVM = auto()  # pvestatd carries on, but all LVM storages are inactive
     PENDING_LIST = auto()  # a storage list has taken longer than the call waits
     LOST_LIST = auto()  # an earlier storage list
     DISK_QUERIES = auto()  # pending or lost

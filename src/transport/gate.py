@@ -22,6 +22,10 @@ Known limits:
 - Processes share nothing, so each one that asks before pvestatd's report is overdue costs a worker.
   For a dead NFS mount, that has taken 50 to 85 s. If a disk blocks LVM, or pvestatd is stopped or
   restarted, a later process can cost one too; see pvestatd.py. New settings reset the gate.
+- Since pve-storage 9.1.20, a disk that blocks LVM does not stall pvestatd. For the first 5 minutes,
+  a new process cannot tell it from a NAS that is off, and its first LVM scan costs a worker.
+- If all LVM storages of a node are inactive for another reason, and its storage list takes over
+  4 s, its disks and thin pools are not read, and the finding suspects a disk.
 - No request shows that pvedaemon was reloaded, so lost requests still count after a reload.
 - Behind a proxy that replaces reason phrases, a broken connection between pveproxy and its target
   counts as a timeout.
@@ -53,7 +57,14 @@ from typing import Any
 from .connection import GATED_PATH, READ_TIMEOUT, parse_node_from_path
 from .disk_probe import probe_smartctl_ends
 from .errors import Obstacle, WithheldError, is_dropped
-from .gated_requests import Command, Evidence, GatedRequest, is_disk_list, parse_commands
+from .gated_requests import (
+    LVM_TIMEOUT_SECONDS,
+    Command,
+    Evidence,
+    GatedRequest,
+    is_disk_list,
+    parse_commands,
+)
 from .pvestatd import MAX_ROUND_SECONDS, REPORT_INTERVAL, REPORT_LIFETIME, Pvestatd
 
 MAX_BUSY_WORKERS = 2
@@ -84,6 +95,19 @@ class Gate:
                 request.commands -= ended
         if pvestatd.probe_would_hang(node, path):
             raise WithheldError(node, Obstacle.STALLED_PVESTATD)
+        if Command.LVM_SCAN in parse_commands(path) and self.probe_lvm_blocked(node, pvestatd):
+            raise WithheldError(node, Obstacle.BLOCKED_LVM)
+
+    def probe_lvm_blocked(self, node: str, pvestatd: Pvestatd) -> bool:
+        """Whether a disk may be blocking LVM, although pvestatd carries on.
+
+        Since pve-storage 9.1.20, pvestatd and the storage list give up on LVM, and call all LVM
+        storages inactive. The disk queries still hang. If the storages are inactive for another
+        reason, such as a thin pool that has failed its check, the list is answered at once.
+        """
+        if not (pvestatd.probe_lvm_unavailable(node) or self._has_list_given_up_on_lvm(node)):
+            return False
+        return not pvestatd.probe_lists_storages(node) or self._has_list_given_up_on_lvm(node)
 
     def send(self, path: str, get: Callable[[str], Any]) -> Any:
         """Call `get` when the path's turn comes, or share the response to an identical request.
@@ -116,6 +140,16 @@ class Gate:
     def find_last_finished(self, path: str) -> GatedRequest | None:
         with self._lock:
             return next((r for r in reversed(self._last_two[path]) if not r.is_pending), None)
+
+    def _has_list_given_up_on_lvm(self, node: str) -> bool:
+        """Whether the node's last list of LVM storages was slow, and had no active one."""
+        with self._lock:
+            recent = [request for requests in self._last_two.values() for request in requests]
+        lists = [r for r in recent if parse_node_from_path(r.path) == node and r.lvm_states]
+        if not lists:
+            return False
+        last = max(lists, key=lambda request: request.sent)
+        return last.duration >= LVM_TIMEOUT_SECONDS and not any(last.lvm_states)
 
     def _rule_out_smartctl(self, path: str, get: Callable[[str], Any]) -> None:
         """Before a lost disk list is repeated, forget it if every disk responds on its own."""

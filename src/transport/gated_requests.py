@@ -11,7 +11,8 @@ from typing import Any
 
 from ..models import ProxmoxError
 from .errors import is_dropped
-from .pvestatd import MAX_ROUND_SECONDS
+from .pvestatd import LVM_TYPES, MAX_ROUND_SECONDS
+from .values import parse_bool, parse_rows
 
 
 class Command(Enum):
@@ -35,6 +36,7 @@ COMMANDS_BY_PREFIX = {
     "disks/smart": {Command.SMARTCTL},
 }
 SINGLE_COMMAND_QUERIES = ("/disks/lvm", "/disks/lvmthin", "/disks/zfs")
+LVM_TIMEOUT_SECONDS = 13  # since pve-storage 9.1.20, a storage list waits 14 to 15 s for LVM
 
 
 class Evidence(IntEnum):
@@ -98,6 +100,17 @@ class GatedRequest:
     @property
     def suggests_failed_connection(self) -> bool:
         return not (self.suggests_hang or self.has_timed_out_on_node)
+
+    @property
+    def lvm_states(self) -> list[bool]:
+        """Whether each enabled LVM storage is active, if this is an answered storage list."""
+        if self.is_pending or self.error or Command.STORAGE_STATUS not in self.commands:
+            return []
+        return [
+            parse_bool(row.get("active"))
+            for row in parse_rows(self.response.result())
+            if row.get("type") in LVM_TYPES and parse_bool(row.get("enabled", 1))
+        ]
 
     def apply_loss(self, lost: "GatedRequest") -> None:
         """Note if the loss of an unrelated request explains this one.

@@ -24,7 +24,7 @@ from collections.abc import Collection
 from typing import Protocol, TypeVar
 
 from ..text.times import MINUTE
-from .endpoint import PROBE_TIMEOUT, Endpoint
+from .endpoint import PROBE_TIMEOUT, Cost, Endpoint
 from .endpoints import NODE_STATUS, NODES, ResourceRow
 from .storage_config import (
     CLUSTER_STORAGE,
@@ -48,6 +48,8 @@ UNCHECKED_MOUNT_TYPES = (*DIRECTORY_TYPES, "cephfs")
 STORAGE_LIST_PATH = re.compile(r"nodes/[^/]+/storage(\?|$)")
 PATHS_THAT_SCAN_LVM = ("/disks/list", "/disks/lvm", "/disks/lvmthin")
 LVM_TYPES = ("lvm", "lvmthin")
+# Less than a call waits for the thin pools. It includes up to 1 s in the scheduler.
+QUICK_LIST_SECONDS = 4.0
 
 
 def _parse_service_state(services: object) -> str:
@@ -58,6 +60,8 @@ def _parse_service_state(services: object) -> str:
 # The health checks cache this path for too long to tell a hang from a stop.
 SERVICE_STATE = Endpoint("nodes/{node}/services", parse=_parse_service_state)
 VM_LIST = Endpoint("nodes/{node}/qemu", parse=bool)  # it needs no privilege and touches no storage
+# It runs LVM's status commands, because an LVM storage can hold nothing but guest volumes.
+LIST_WITH_LVM = Endpoint("nodes/{node}/storage?content=images,rootdir", cost=Cost.SLOW, parse=bool)
 
 
 class Peek(Protocol):
@@ -113,6 +117,16 @@ class Pvestatd:
             row.get("plugintype") in LVM_TYPES and row.get("status") == "available"
             for row in self._fetch_storage_rows(node)
         )
+
+    def probe_lvm_unavailable(self, node: str) -> bool:
+        """Whether pvestatd keeps reporting a node, but all its LVM storages are unavailable."""
+        rows = self._fetch_storage_rows(node)
+        has_lvm = any(row.get("plugintype") in LVM_TYPES for row in rows)
+        return has_lvm and not (self.probe_scans_lvm(node) or lacks_storage_report(rows))
+
+    def probe_lists_storages(self, node: str) -> bool:
+        """Send a storage list that runs LVM, wait briefly, and return whether it is answered."""
+        return self._peek(LIST_WITH_LVM, node, QUICK_LIST_SECONDS) is not None
 
     def probe_reported_since(self, node: str, moment: float) -> bool:
         """Whether there is a current report from a whole round after a monotonic time.

@@ -275,7 +275,7 @@ def has_timed_out_alone(host):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_days_of_faults_leave_a_worker_free_and_no_lasting_trace(start_host, seed, is_behind_caddy):
     random = Random(seed)
-    host, client = start_host(has_lvm=bool(seed % 2))
+    host, client = start_host(has_lvm=bool(seed % 2), has_lvm_timeout=seed % 4 == 3)
     host.is_behind_caddy = is_behind_caddy
     for _ in range(5):
         host.exchanges.clear()
@@ -284,17 +284,18 @@ def test_days_of_faults_leave_a_worker_free_and_no_lasting_trace(start_host, see
         if command:
             host.hang(command, response)
         stalls_pvestatd = host.node_report != float("inf")
+        is_shown_by_pvestatd = stalls_pvestatd or host.lvm_report != float("inf")
         restarts_pvestatd = stalls_pvestatd and response is TIMEOUT
         for _ in range(random.randint(2, 5)):
             # A second fault can disguise a hang if pvestatd does not show it; see gate.py.
-            if not command or (stalls_pvestatd and not restarts_pvestatd):
+            if not command or (is_shown_by_pvestatd and not restarts_pvestatd):
                 host.lose(*random.choice([(None,), *HARMLESS_FAULTS.values()]))
             random.choice(CALLS)(client)
             assert len(host.hung) < 3
             host.clock.sleep(random.choice([1, 15, 70, 400, DAY]))
             if restarts_pvestatd:
                 host.restart_pvestatd()
-        leaves_no_evidence = len(host.hung) == 2 and not stalls_pvestatd
+        leaves_no_evidence = len(host.hung) == 2 and not is_shown_by_pvestatd
         host.recover()
         host.clock.sleep(700)  # longer than list_storage caches a disk list
         report = client.get_all_storage()

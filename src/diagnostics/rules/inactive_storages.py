@@ -27,6 +27,7 @@ from ...text.formatting import (
 )
 from ...text.names import format_names_or_count, format_storage_names
 from ...text.sanitize import quote, sanitize
+from ...transport.pvestatd import LVM_TYPES
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ..explanations.served_storages import describe_stopped_servers
@@ -73,6 +74,28 @@ def _fetch_current_machines(context: RuleContext, inactive: list[Storage]) -> li
 
 def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
     """Say why a storage is inactive, if that is known, and give the next step."""
+    reader = context.reader
+    blocked = [
+        node
+        for node in nodes
+        if storage.type in LVM_TYPES and reader.api.gate.probe_lvm_blocked(node, reader.pvestatd)
+    ]
+    others = [node for node in nodes if node not in blocked]
+    return join_present(
+        blocked and _describe_blocked_lvm(blocked),
+        others and _explain_own_fault(context, storage, others),
+        separator=" ",
+    )
+
+
+def _describe_blocked_lvm(nodes: list[str]) -> str:
+    return (
+        f"A disk may be blocking LVM on {join_truncated(nodes)}, which makes even healthy LVM "
+        f"storages inactive. {format_command_advice(nodes, 'journalctl -k')}"
+    )
+
+
+def _explain_own_fault(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
     failure = ""
     advice = _explain_how_to_check(context, nodes)
     task = _fetch_current_failure(context, storage.storage, nodes)
