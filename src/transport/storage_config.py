@@ -34,6 +34,7 @@ StorageConfig = TypedDict(
         "server": str,  # an address or a host name
         "server2": str,  # a fallback, for GlusterFS in Proxmox VE 8
         "portal": str,  # the same for iSCSI, with an optional port
+        "portals": str,  # for NVMe over Fabrics: a list of addresses, each with an optional port
         "datastore": str,  # of a Backup Server
     },
     total=False,

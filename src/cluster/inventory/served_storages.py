@@ -109,7 +109,9 @@ def parse_server(storage: StorageConfig) -> str:
     """Return the address or host name of a storage's server, or "" if it depends on none."""
     if storage.get("server2"):  # Proxmox falls back to this server of a GlusterFS storage
         return ""
-    server = str(storage.get("server") or storage.get("portal") or "")
+    # As for iSCSI, the first portal stands for all paths to the server.
+    portals = re.findall(r"[^,;\s]+", storage.get("portals") or "")
+    server = str(storage.get("server") or storage.get("portal") or next(iter(portals), ""))
     match = HOST_AND_PORT.fullmatch(server)
     return (match[1] if match else server).strip("[]")
 

@@ -10,7 +10,7 @@ from ...text.formatting import (
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import NO_GAP, Endpoint
-from ...transport.values import parse_rows
+from ...transport.values import Flag, parse_bool, parse_rows
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 ALL_PATHS_LOST_STATES = ("failed", "missing")
@@ -18,7 +18,13 @@ ALL_PATHS_LOST_STATES = ("failed", "missing")
 
 LunRow = TypedDict(
     "LunRow",
-    {"name": str, "wwid": str, "used-by-storage": str, "nodes": dict[str, dict[str, str]]},
+    {
+        "name": str,
+        "wwid": str,
+        "native": Flag,  # an NVMe namespace, whose paths the kernel manages without multipathd
+        "used-by-storage": str,
+        "nodes": dict[str, dict[str, str]],
+    },
     total=False,
 )
 
@@ -35,9 +41,10 @@ def check_multipath(context: RuleContext) -> Iterator[Finding]:
         reader.gaps.add("multipath LUNs", error)
     for lun in parse_rows(reader.fetch_dict(SAN_STATUS).get("luns")):
         states = {node: row.get("state") for node, row in (lun.get("nodes") or {}).items()}
+        reporter = "the node" if parse_bool(lun.get("native")) else "multipathd"
         for node in context.online:
             if states.get(node) == "unknown":
-                reader.gaps.add("multipath LUNs", "multipathd does not report their state", node)
+                reader.gaps.add("multipath LUNs", f"{reporter} does not report their state", node)
         bad_states = {
             node: states[node]
             for node in sorted(context.node_names)
@@ -53,7 +60,8 @@ def _build_lost_paths_finding(lun: LunRow, states_by_node: dict[str, str]) -> Fi
     if storage:
         name += f" of storage {quote(storage)}"
     states = join_truncated(f"{node} ({state})" for node, state in states_by_node.items())
-    advice = format_command_advice(list(states_by_node), "multipath -ll")
+    command = "nvme list-subsys" if parse_bool(lun.get("native")) else "multipath -ll"
+    advice = format_command_advice(list(states_by_node), command)
     text = f"Multipath LUN {name} has lost paths on {states}. {advice}"
     is_down = storage and any(state in ALL_PATHS_LOST_STATES for state in states_by_node.values())
     severity = Severity.CRITICAL if is_down else Severity.WARNING

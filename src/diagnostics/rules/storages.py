@@ -62,7 +62,7 @@ from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
 from ..explanations.storages import format_days_left, format_usage_trend
 from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
 
-TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "esxi")  # they only pass on LUNs or guests
+TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "nvmeof", "esxi")  # they only pass on LUNs or guests
 CRITICAL_ROOT_DISK_RATIO = 0.995
 FORECAST_WARNING_DAYS = 7
 MAX_MACHINES_LISTED = 3
