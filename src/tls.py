@@ -3,6 +3,7 @@
 import os
 import re
 import ssl
+import time
 from base64 import b64decode
 from pathlib import Path
 
@@ -87,6 +88,13 @@ def _parse_certificates(text: str) -> str:
     certificates = "".join(map(ssl.DER_cert_to_PEM_cert, decoded))
     ssl.create_default_context(cadata=certificates)
     return certificates
+
+
+def has_expired_ca(certificates: str) -> bool:
+    """Return True if these PEM certificates include a CA, and no CA that is still valid."""
+    authorities = ssl.create_default_context(cadata=certificates).get_ca_certs()
+    expiries = [ssl.cert_time_to_seconds(str(ca["notAfter"])) for ca in authorities]
+    return bool(expiries) and max(expiries) < time.time()
 
 
 def create_tls_context(ca: str, verify: bool, public_bundle: str) -> ssl.SSLContext:

@@ -15,7 +15,7 @@ from urllib3.exceptions import NewConnectionError
 from ..models import ProxmoxError
 from ..settings import Settings
 from ..text.sanitize import quote, quote_proxmox, sanitize
-from ..tls import EXPORT_CA_STEPS, RENEW_CA_STEPS
+from ..tls import EXPORT_CA_STEPS, RENEW_CA_STEPS, has_expired_ca
 from .permissions import POWER_PRIVILEGE, build_missing_privilege_error
 
 # requests raises this for a socks5:// proxy, because its optional SOCKS package is not installed.
@@ -80,10 +80,11 @@ HOSTNAME_MISMATCH = (
     "it was issued for a different host name",
     "In PROXMOX_URL, use a name or address listed under the node's System > Certificates.",
 )
+EXPIRED_CODE = 10  # of any certificate in the chain, including the CA that we trust
 # Reason and advice by OpenSSL's verify_code, which is more stable than its messages.
 CERTIFICATE_FAILURES = {
     9: ("it is not valid yet", "Correct the clock on this computer or on the node."),
-    10: (
+    EXPIRED_CODE: (
         "it has expired",
         (
             "On the node, run pvecm updatecerts --force and systemctl reload-or-restart pveproxy "
@@ -98,6 +99,11 @@ UNKNOWN_CA_CODES = (18, 19, 20, 21)  # a self-signed certificate or an unknown i
 TRUST_CA_ADVICE = (
     f"To trust Proxmox's own CA, {EXPORT_CA_STEPS}. If the node has a custom certificate, use "
     "/etc/pve/local/pveproxy-ssl.pem in the command instead."
+)
+# Proxmox renews its CA since pve-manager 9.2.25, so only our copy may have expired.
+EXPIRED_CA_ADVICE = (
+    f"Proxmox may have renewed its CA. {TRUST_CA_ADVICE} If the error persists, upload a new "
+    f"custom certificate or, for Proxmox's own CA, {RENEW_CA_STEPS}. Then repeat the first step."
 )
 
 PROXY_ADVICE = "Check the proxy, or point PROXMOX_URL directly at Proxmox (usually port 8006)."
@@ -223,6 +229,8 @@ def _describe_certificate_error(
     error: ssl.SSLCertVerificationError, settings: Settings
 ) -> tuple[str, str]:
     """Return the reason why certificate verification failed, and advice."""
+    if error.verify_code == EXPIRED_CODE and settings.ca and has_expired_ca(settings.ca):
+        return "the CA in PROXMOX_VERIFY_SSL has expired", EXPIRED_CA_ADVICE
     if error.verify_code in CERTIFICATE_FAILURES:
         return CERTIFICATE_FAILURES[error.verify_code]
     if settings.ca:

@@ -24,6 +24,7 @@ class Certificate:
 
     Without an issuer, the certificate is self-signed. It is valid for 30 days, starting
     `valid_from_days` days from now. Like Proxmox's certificates, it has no keyUsage extension.
+    A renewed certificate can keep the `key` of the old one.
     """
 
     def __init__(
@@ -33,10 +34,11 @@ class Certificate:
         *,
         is_ca: bool = False,
         valid_from_days: int = -1,
+        key: ec.EllipticCurvePrivateKey | None = None,
     ) -> None:
         signer = issuer or self
         self.name = x509.Name.from_rfc4514_string(subject)
-        self.key = ec.generate_private_key(ec.SECP256R1())
+        self.key = key or ec.generate_private_key(ec.SECP256R1())
         begin = datetime.now(UTC) + timedelta(days=valid_from_days)
         builder = x509.CertificateBuilder(
             signer.name, self.name, self.key.public_key(), x509.random_serial_number()

@@ -21,6 +21,7 @@ from tests.support.mcp_client import Patch
 
 PROXMOX_CA = Certificate(PROXMOX_CA_SUBJECT, is_ca=True)
 OLD_PROXMOX_CA = Certificate(PROXMOX_CA_SUBJECT, is_ca=True)
+EXPIRED_COPY = Certificate(PROXMOX_CA_SUBJECT, is_ca=True, valid_from_days=-60, key=PROXMOX_CA.key)
 COMPANY_CA = Certificate("CN=Example CA", is_ca=True)
 INTERMEDIATE_CA = Certificate("CN=Example Intermediate", COMPANY_CA, is_ca=True)
 PUBLIC_CA = Certificate("CN=Public CA", is_ca=True)
@@ -42,6 +43,7 @@ NODE_WITH_PUBLIC_CA = NodeCertificates(Certificate(issuer=PUBLIC_CA))
 MISCONFIGURATIONS = {
     "the default certificate": (NODE_WITH_PROXMOX_CA, "true"),
     "a regenerated Proxmox CA": (NODE_WITH_PROXMOX_CA, OLD_PROXMOX_CA.pem),
+    "a Proxmox CA that was renewed with its key": (NODE_WITH_PROXMOX_CA, EXPIRED_COPY.pem),
     "a company certificate": (NODE_WITH_COMPANY_CA, "true"),
     "a company certificate, with the Proxmox CA configured": (NODE_WITH_COMPANY_CA, PROXMOX_CA.pem),
     "a company certificate without its chain": (NODE_WITHOUT_CHAIN, "true"),
@@ -93,6 +95,19 @@ def test_the_command_in_a_certificate_error_makes_the_certificate_trusted(
         if leaf is NODE_WITH_PUBLIC_CA.certificate:
             assert "If a public CA signed it, set PROXMOX_VERIFY_SSL=true" in advice
             assert not fetch_tls_error(node.pve.url, "true")
+
+
+def test_an_outdated_copy_of_the_ca_is_replaced_before_the_node_is_changed() -> None:
+    with serve_with_certificate(NODE_WITH_PROXMOX_CA.certificate) as node:
+        advice = fetch_tls_error(node.pve.url, EXPIRED_COPY.pem)
+    assert "the CA in PROXMOX_VERIFY_SSL has expired" in advice
+    assert advice.index("run echo PROXMOX_VERIFY_SSL=") < advice.index("pvecm updatecerts")
+
+
+def test_an_expired_ca_beside_a_valid_one_is_not_blamed() -> None:
+    with serve_with_certificate(Certificate(issuer=PROXMOX_CA, valid_from_days=-60)) as node:
+        advice = fetch_tls_error(node.pve.url, EXPIRED_COPY.pem + PROXMOX_CA.pem)
+    assert "is not trusted: it has expired" in advice
 
 
 def test_each_certificate_error_says_how_to_fix_it(etc_pve: Path) -> None:
