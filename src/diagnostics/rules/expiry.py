@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import TypedDict
 
-from ...text.formatting import join_truncated
+from ...text.formatting import join_present, join_truncated
 from ...text.times import DAY, TimeFormatter
 from ...tls import RENEW_CA_STEPS
 from ...transport.api import Api
@@ -23,6 +23,11 @@ TOKEN_NOTICE_PERIOD = 14 * DAY  # a token or its user may be valid for only 30 d
 # Proxmox renews a certificate 14 days before it expires, or when a third of its lifetime is left.
 RENEWAL_OVERDUE_PERIOD = 12 * DAY
 RENEWAL_OVERDUE_RATIO = 0.3
+# Since Proxmox VE 9.3, a policy can limit a token's lifetime, or forbid extending it.
+POLICY_ADVICE = (
+    "If a token policy refuses that, use fewer days, or put a new token with the same permissions "
+    "into your settings."
+)
 
 
 class CertificateRow(TypedDict, total=False):
@@ -116,10 +121,11 @@ def check_token_expiry(context: RuleContext) -> Iterator[Finding]:
             reader.invalidate(USERS)
             status = _describe_expiry(expiry, reader.fetch_time_formatter())
             text = (
-                f"The {subject} {status}. To extend it, run on a "
-                f"node: pveum user {command} --expire $(date -d '30 days' +%s)"
+                f"The {subject} {status}. To extend it, run pveum user {command} "
+                "--expire $(date -d '30 days' +%s) on a node."
             )
-            yield Finding(Severity.NOTICE, text)
+            advice = POLICY_ADVICE if row is token else ""
+            yield Finding(Severity.NOTICE, join_present(text, advice, separator=" "))
 
 
 def explain_token_expiry(api: Api) -> Iterator[str]:
