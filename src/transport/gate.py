@@ -1,49 +1,69 @@
 """Keep requests that can hang on a dead mount, pool or disk from using up a node's workers.
 
 pvedaemon has three workers, which also serve logins. A timeout does not end a request on the node:
-its worker stays busy for as long as the storage is dead. So each node has three limits, which count
-the pending and lost requests of all calls and URLs of a client:
+its worker stays busy for as long as the storage is dead.
 
-1. One request per command, apart from a disk list that was sent first. A lost request counts until
-   pvestatd has reported again.
-2. Two requests in all. A lost one counts until pvestatd is known to have measured the storages.
-   That takes 5 minutes, because a restart of pvestatd looks like a recovery until then.
-   If only the connection seems to have failed, a report is enough, unless two storage lists
-   timed out.
-3. Two attempts at a command that seems to hang. A lost one counts until it is forgotten.
+Example: a NAS dies, and a node has mounted it as a directory storage.
 
-A request waits for the pending requests in its way, and is *withheld* if only lost ones remain.
+1. A call sends the node's storage list, which hangs and occupies one worker. Until it times out,
+   the request is *pending*, and other storage lists wait for it.
+2. After 30 s, the request times out. It is now *lost*: it has ended for us, but not on the node.
+3. Later storage lists are *withheld*: the gate raises WithheldError instead of sending them. Other
+   requests, such as those for machines and ZFS pools, are still sent.
+4. pvestatd hangs on the NAS too, so its status report becomes overdue. From then on, even a new
+   process withholds the lists that would touch the NAS.
+5. The NAS returns, and pvestatd reports again. The next call sends the storage list. When that
+   list is answered, the gate forgets the lost request.
 
-A lost request is forgotten when the node reboots, or when all its commands are known to work: a
-later request has run them, or pvestatd has. Time alone is no evidence.
+In general, each node has three limits. They count the pending and lost requests of all calls and
+URLs of a client. A new request waits for the pending requests in its way, and is withheld if only
+lost ones remain.
 
-Known limits:
+1. One request per command, such as lvs or zpool list. A disk list that was sent first does not
+   count against other commands. A lost request counts until pvestatd has reported again.
+2. Two requests in all. A lost request counts until pvestatd is known to have measured the storages.
+   That takes 5 minutes, because a restart of pvestatd looks like a recovery until then. If only
+   the connection seems to have failed, a report is enough, unless two storage lists timed out.
+3. Two attempts at a command that seems to hang. A lost attempt counts until it is forgotten.
 
-- Processes share nothing, so each one that asks before pvestatd's report is overdue costs a worker.
-  For a dead NFS mount, that has taken 50 to 85 s. If a disk blocks LVM, or pvestatd is stopped or
-  restarted, a later process can cost one too; see pvestatd.py. New settings reset the gate.
+The gate forgets a lost request when the node reboots, or when all of the request's commands are
+known to work, because a later request or pvestatd has run them. Time alone is no evidence.
+
+Several processes can still use up the workers, because they share nothing:
+
+- Each process that asks before pvestatd's report is overdue costs a worker. For a dead NFS mount,
+  that period has lasted 50 to 85 s.
+- A process that asks later can cost a worker too, if a disk blocks LVM, or if pvestatd is stopped
+  or restarted. pvestatd.py has the details.
 - Since pve-storage 9.1.20, a disk that blocks LVM does not stall pvestatd. For the first 5 minutes,
-  a new process cannot tell it from a NAS that is off, and its first LVM scan costs a worker.
-- If all LVM storages of a node are inactive for another reason, and its storage list takes over
-  4 s, its disks and thin pools are not read, and the finding suspects a disk.
+  a new process cannot tell that disk from a NAS that is off, and its first LVM scan costs a worker.
+- New settings reset the gate, so the process then behaves like a new one.
+
+One process can still take the third worker in these cases:
+
+- A command hangs without stalling pvestatd, and a second command hangs too, even on the same disk.
+- A command hangs without stalling pvestatd, and both attempts look like a failed connection or an
+  overload. They look like an overload if lvs and zpool list time out together, even if only one of
+  the two hangs.
+- pvestatd is restarted during a hang in which no request got pveproxy's own timeout (HTTP 596).
+- A dead storage is disabled, and anything hangs before pvedaemon is reloaded. The gate has
+  forgotten the storage's requests, but they still occupy their workers.
+
+The gate can also withhold requests that would be answered:
+
 - No request shows that pvedaemon was reloaded, so lost requests still count after a reload.
-- Behind a proxy that replaces reason phrases, a broken connection between pveproxy and its target
-  counts as a timeout.
-- pvestatd never shows that zpool or smartctl works, or LVM on a node without an LVM storage. The
-  third limit then holds until the node reboots or this process restarts. A reboot can be missed if
-  this computer has slept, because the monotonic clock stops.
-- An overload can also reach that limit, if it begins while the thin pools are cached, or if only
-  one of lvs and zpool list gets a 596. A lost storage list is no excuse: it can disguise a hang.
-- While pvestatd is stopped, a timeout or a second dropped request counts until it runs again.
-
-One process can still take the third worker if:
-
-- A command hangs without stalling pvestatd, and a second one hangs too, even on the same disk.
-- Such a hang looks like a failed connection both times, or like an overload because lvs and zpool
-  list time out together, even if only one of them hangs.
-- pvestatd is restarted during a hang in which no request got pveproxy's own timeout (596).
-- A dead storage is disabled, and anything hangs before pvedaemon is reloaded. The storage's
-  requests are forgotten, but still hang.
+- If a proxy replaces reason phrases, a broken connection between pveproxy and its target counts as
+  a timeout.
+- pvestatd never shows that zpool or smartctl works, nor that LVM works on a node without an LVM
+  storage. For these commands, the third limit holds until the node reboots or this process
+  restarts. The gate can miss a reboot if this computer has slept, as the monotonic clock stops.
+- An overload can also reach the third limit. That happens if it begins while the thin pools are
+  cached, or if only one of lvs and zpool list gets a 596. A lost storage list does not count as a
+  sign of overload, because it could disguise a hang.
+- While pvestatd is stopped, a request that timed out counts until pvestatd runs again. So does the
+  second request whose connection was dropped.
+- If all LVM storages of a node are inactive, and its storage list takes over 3 s for any reason,
+  LVM can seem to be blocked. The node's disks and thin pools are then not read.
 """
 
 import time
