@@ -23,7 +23,11 @@ from .activity import fetch_activity
 from .address_conflicts import fetch_address_conflicts
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
-from .reboot.advice import fetch_reboot_impact_details, fetch_reboot_outcome_details
+from .reboot.advice import (
+    fetch_reboot_impact_details,
+    fetch_reboot_outcome_details,
+    prefetch_reboot_impact,
+)
 from .sections import record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
 from .usage import fetch_machine_usage
@@ -76,9 +80,7 @@ def fetch_details(selection: Selection) -> Details:
         selection = selection.with_details(details)  # everything else depends on the status
     workers = [reader.api.submit(run_fetcher, f, selection) for f in _choose_fetchers(selection)]
     if selection.has_reboot_advice:
-        workers.append(
-            reader.api.submit(_run_advice_fetcher, fetch_reboot_impact_details, selection)
-        )
+        workers.append(reader.api.submit(_run_advice_fetcher, prefetch_reboot_impact, selection))
     details.findings += run_rules(rules, selection.build_rule_context())
     details.load += _list_remarks(details.findings, Trait.DESCRIBES_LOAD)
     if not selection.has_many_machines:
@@ -89,7 +91,9 @@ def fetch_details(selection: Selection) -> Details:
     if not selection.has_many_machines:
         details.merge(run_fetcher(fetch_address_conflicts, selection, "address conflicts"))
     if selection.has_reboot_advice:
-        details.merge(_run_advice_fetcher(fetch_reboot_outcome_details, selection))
+        outcomes = _run_advice_fetcher(fetch_reboot_outcome_details, selection)
+        details.merge(_run_advice_fetcher(fetch_reboot_impact_details, selection))
+        details.merge(outcomes)
     elif selection.is_detailed:
         details.merge(run_fetcher(machine_details.fetch_served_storage_details, selection))
     _record_silent_gaps(selection)

@@ -7,7 +7,7 @@ import pytest
 
 from src.transport.quorum import fetch_membership
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import build_interface, set_response, set_row
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.transcripts import run_scenario
 
@@ -165,3 +165,59 @@ def test_without_the_ha_status_a_lost_qdevice_and_an_offline_node_put_quorum_in_
     text = replay_state(monkeypatch, state, 0, set_response(HA_STATUS, None, 500)).text
     assert ("may already have lost quorum" in text) is may_be_lost
     assert ("It may lose quorum if a node fails" in text) is not may_be_lost
+
+
+QDEVICE_ADDRESS = "10.16.1.5"
+AGENT = "/nodes/pve2/qemu/101/agent/network-get-interfaces"
+IN_GUEST = "The QDevice runs in VM 101 (mail) on pve2, so its vote goes down with the node"
+
+
+def report_address(address):
+    return set_response(AGENT, {"result": [build_interface("eth0", address)]})
+
+
+def add_stopped_vms(recorded):
+    """Make the list of pve2 too long for details."""
+    for vm_id in range(120, 131):
+        set_row("/nodes/pve2/qemu", "vmid", vm_id, status="stopped")(recorded)
+
+
+@pytest.mark.parametrize(
+    "overrides",
+    [
+        [report_address(QDEVICE_ADDRESS)],
+        [
+            set_response(
+                "/nodes/pve2/qemu/101/config?current=1", {"ipconfig0": f"ip={QDEVICE_ADDRESS}/24"}
+            )
+        ],
+        [
+            report_address(QDEVICE_ADDRESS),
+            add_stopped_vms,
+            set_response("/storage", [{"storage": "share", "type": "nfs", "server": "10.0.0.9"}]),
+        ],
+    ],
+    ids=["its agent's address", "its configured address", "a long list with a served storage"],
+)
+def test_a_qdevice_in_a_guest_goes_down_with_the_node(monkeypatch, overrides):
+    advice = advise(monkeypatch, "qdevice-healthy", "pve2", *overrides)
+    assert f"NO QUORUM without pve2 (1 of 3 votes, 2 needed). {IN_GUEST}" in advice
+    assert "keeps quorum" not in advice
+
+
+def test_a_qdevice_on_the_node_itself_goes_down_with_it(monkeypatch):
+    on_node = set_row("/cluster/status", "name", "pve2", ip=QDEVICE_ADDRESS)
+    advice = advise(monkeypatch, "qdevice-healthy", "pve2", on_node)
+    assert "The QDevice runs on pve2, so its vote goes down with the node." in advice
+
+
+def test_a_qdevice_elsewhere_keeps_its_vote(monkeypatch):
+    advice = advise(monkeypatch, "qdevice-healthy", "pve2", report_address("10.16.1.6"))
+    assert "keeps quorum without pve2 (2 of 3 votes, 2 needed)" in advice
+    assert "First check" not in advice
+
+
+def test_a_long_list_asks_no_guest_and_names_those_that_may_run_the_qdevice(monkeypatch):
+    state = report_address(QDEVICE_ADDRESS), add_stopped_vms, set_response("/storage", [])
+    advice = advise(monkeypatch, "qdevice-healthy", "pve2", *state)
+    assert f"First check that the QDevice ({QDEVICE_ADDRESS}) does not run in VM 101" in advice

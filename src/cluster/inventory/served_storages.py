@@ -98,11 +98,15 @@ def fetch_exported_storages(reader: ClusterReader, node: str) -> list[StorageCon
 
 def fetch_exporting_node(reader: ClusterReader, storage: StorageConfig) -> str:
     """Return the node that is a storage's server, as it often is for a Backup Server, or ""."""
-    host = parse_server(storage)
+    return fetch_node_by_host(reader, parse_server(storage))
+
+
+def fetch_node_by_host(reader: ClusterReader, host: str) -> str:
+    """Return the node that has this address or host name, or ""."""
     if address := parse_ip(host):
         rows = reader.peek(CLUSTER_STATUS) or []
         return next((row["name"] for row in rows if parse_ip(row.get("ip")) == address), "")
-    return next((node for node in reader.nodes if _is_same_name(node, host)), "")
+    return next((node for node in reader.nodes if is_same_name(node, host)), "")
 
 
 def parse_server(storage: StorageConfig) -> str:
@@ -124,10 +128,10 @@ def parse_host_name(storage: StorageConfig) -> str:
 
 def match_by_name(storage: StorageConfig, guests: list[Machine]) -> list[ServedStorage]:
     host = parse_server(storage)
-    return [ServedStorage(g, storage) for g in guests if _is_same_name(g.name or "", host)]
+    return [ServedStorage(g, storage) for g in guests if is_same_name(g.name or "", host)]
 
 
-def _is_same_name(name: str, host: str) -> bool:
+def is_same_name(name: str, host: str) -> bool:
     """Compare a name with a host name. Either may have a domain that the other lacks."""
     name = name.lower()
     host = host.lower()
@@ -149,7 +153,7 @@ def _record_unknown_addresses(
             reasons[guest.vm_id] = NO_RESPONSE
         elif may_be_frozen(guest):
             reasons[guest.vm_id] = MAY_BE_FROZEN
-        elif reports_missing_agents and not _probe_addresses_known(reader, guest, response):
+        elif reports_missing_agents and not probe_addresses_known(reader, guest, response):
             reasons[guest.vm_id] = NO_ADDRESS
     unknown = [guest for guest in guests if guest.vm_id in reasons]
     storages = [s for s in unmatched if any(_probe_may_serve(reader, g, s) for g in unknown)]
@@ -181,7 +185,7 @@ def _probe_may_serve(reader: ClusterReader, guest: Machine, storage: StorageConf
     return has_node_disk or not on_server.issuperset(config.storages)
 
 
-def _probe_addresses_known(reader: ClusterReader, guest: Machine, response: object) -> bool:
+def probe_addresses_known(reader: ClusterReader, guest: Machine, response: object) -> bool:
     if isinstance(response, tuple):  # a node reads its containers' addresses itself
         return bool(response) or guest.type == "lxc"
     config = fetch_config(reader, guest) if guest.live else None

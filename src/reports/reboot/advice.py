@@ -84,8 +84,19 @@ HA_TEMPLATES_BY_POLICY = {
 DEFAULT_HA_TEMPLATE = "HA stops {machines} until {node} has rebooted ({reason})."
 
 
+def prefetch_reboot_impact(selection: Selection) -> Details:
+    """Send the requests of `fetch_reboot_impact_details` that depend on earlier responses."""
+    reboot = _fetch_selected_reboot(selection)
+    explain_ceph_safety(reboot)
+    explain_migration(reboot)
+    return Details()
+
+
 def fetch_reboot_impact_details(selection: Selection) -> Details:
-    """Explain what rebooting the selected node would do to the cluster, its tasks and HA."""
+    """Explain what rebooting the selected node would do to the cluster, its tasks and HA.
+
+    Call this after `fetch_reboot_outcome_details`, whose addresses may locate a QDevice.
+    """
     reboot = _fetch_selected_reboot(selection)
     ceph = explain_ceph_safety(reboot)
     quorum = explain_quorum(reboot, has_ceph=bool(ceph.risks or ceph.facts))

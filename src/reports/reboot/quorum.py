@@ -1,5 +1,6 @@
 """Explain whether the cluster keeps quorum while a node reboots, and what HA does without it."""
 
+from ...cluster.inventory.qdevice_host import QDeviceHost, fetch_qdevice_host
 from ...cluster.inventory.votes import (
     COROSYNC_NODES,
     DEFAULT_QDEVICE_ALGORITHM,
@@ -9,7 +10,8 @@ from ...cluster.inventory.votes import (
     fetch_votes_without,
 )
 from ...diagnostics.explanations.quorum import explain_two_vote_exceptions
-from ...text.formatting import join_present, join_truncated
+from ...text.formatting import inflect, join_present, join_truncated
+from ...text.names import format_names_or_ids, join_machine_labels
 from ...transport.endpoints import HA_STATUS
 from ...transport.quorum import fetch_nodes_with_active_watchdog, fetch_quorum
 from .situation import UNKNOWN_TASKS, Advice, Reboot
@@ -25,19 +27,42 @@ def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
     if error := reader.fetch_error(COROSYNC_NODES):
         return Advice(risks=[f"{unknown} {error.cause} Run pvecm status first."])
     votes = fetch_votes_without(reader, {reboot.node, *reboot.leaving})
+    qdevice = fetch_qdevice_host(reader, reboot.node, reboot.running) if votes.of_qdevice else None
+    if lost_qdevice := _describe_lost_qdevice(reboot, qdevice):
+        votes = votes._replace(of_qdevice=0)
     if not votes.is_quorate:
-        return Advice(risks=[_explain_lost_quorum(reboot, votes, absent)])
+        return Advice(risks=[_explain_lost_quorum(reboot, votes, absent, lost_qdevice)])
     if fetch_quorum(reader)[1] is False:  # some votes are missing that we cannot see
         return Advice(risks=["The cluster already has NO QUORUM. Run pvecm status first."])
     if doubt := _explain_doubt(reboot, votes):
         return Advice(risks=[f"{unknown} {doubt}"])
     text = join_present(
         f"The cluster keeps quorum without {absent} ({_format_votes(votes)}).",
-        votes.rests_on_qdevice and "That includes the QDevice's vote.",
+        qdevice and votes.rests_on_qdevice and _describe_needed_qdevice(qdevice),
+        lost_qdevice,
         has_ceph and "That is corosync's quorum, not Ceph's.",
         separator=" ",
     )
     return Advice(facts=[text])
+
+
+def _describe_lost_qdevice(reboot: Reboot, qdevice: QDeviceHost | None) -> str:
+    """Say that the QDevice goes down with the node, or return ""."""
+    if not (qdevice and (qdevice.is_node or qdevice.guests)):
+        return ""
+    place = f"in {join_machine_labels(qdevice.guests)}" if qdevice.guests else f"on {reboot.node}"
+    condition = ", unless that guest is migrated first" if qdevice.guests else ""
+    return f"The QDevice runs {place}, so its vote goes down with the node{condition}."
+
+
+def _describe_needed_qdevice(qdevice: QDeviceHost) -> str:
+    if not qdevice.unknown:
+        return "That includes the QDevice's vote."
+    return (
+        f"That includes the QDevice's vote. First check that the QDevice ({qdevice.address}) does "
+        f"not run in {format_names_or_ids(qdevice.unknown)}, whose IP "
+        f"{inflect(qdevice.unknown, 'address is', 'addresses are')} unknown."
+    )
 
 
 def _format_votes(votes: Votes) -> str:
@@ -70,7 +95,7 @@ def _fetch_nodes_with_unconfirmed_qdevice(reboot: Reboot) -> list[str]:
     return sorted(remaining)
 
 
-def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str) -> str:
+def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str, lost_qdevice: str) -> str:
     reader = reboot.reader
     sentences = [
         f"Wait for {node}, which appears to be shutting down." for node in sorted(reboot.leaving)
@@ -83,7 +108,7 @@ def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str) -> str:
         verdict += ", unless it has a QDevice, which pvecm status shows"
     elif votes.present == 1 and votes.total == 2:
         verdict += f", {explain_two_vote_exceptions(reader)}"
-    sentences.append(f"{verdict}.")
+    sentences.append(join_present(f"{verdict}.", lost_qdevice, separator=" "))
     if reader.fetch_dict(QDEVICE).get("State", QDEVICE_CONNECTED) != QDEVICE_CONNECTED:
         sentences.append("The QDevice's vote is missing, because the QDevice cannot be reached.")
     if fetch_votes_without(reader, reboot.leaving).is_quorate:
