@@ -10,10 +10,10 @@ from ..cluster.history.left_off import (
 )
 from ..cluster.history.stops import Stop, StopCause, fetch_last_stops
 from ..cluster.history.stretches import REACH_BY_TIMEFRAME
+from ..cluster.inventory.backup_retention import fetch_retentions
 from ..cluster.inventory.backups import (
     NO_BACKUP,
     fetch_backup_logs,
-    fetch_retentions,
     find_last_good_backup,
     find_start_of_backup_record,
     get_backup_results,

@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from itertools import chain
 from operator import attrgetter
@@ -16,7 +16,6 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
 from ..history.lifetimes import get_lifetime, owns_backup, was_on_node_at
 from ..history.runs import list_backup_jobs
@@ -44,6 +43,7 @@ BackupJobRow = TypedDict(
         "prune-backups": dict[str, Number],
         "maxfiles": Number,  # before Proxmox VE 9
         "remove": Flag,
+        "protected": Flag,  # its backups are never pruned
     },
     total=False,
 )
@@ -61,9 +61,6 @@ SCHEDULE_LOOKBACK_DAYS = (1, 95)
 MAX_SCHEDULER_DELAY = 10  # seconds after a full minute
 JOB_START_TOLERANCE = 2 * MINUTE  # from a job's due time until its task starts
 ANY_STORAGE = ""
-KEEP_ALL = {"all": 1}
-NO_PRUNING = "prunes nothing"
-NO_PRUNING_ON_BACKUP_SERVER = f"{NO_PRUNING} (the Backup Server may prune by itself)"
 NO_BACKUP = BackupResult(0, "")
 # Logs are fetched in growing batches, 30 per node: an hourly job for other machines leaves 24 logs
 # between two runs of a nightly job.
@@ -167,16 +164,6 @@ def _probe_in_any_job(reader: ClusterReader, machine: Machine) -> bool:
     return any(job_includes_machine(row, machine) for row in reader.fetch_list(BACKUP_JOBS))
 
 
-def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
-    """Describe the retention of each enabled job that covers a machine.
-
-    Example: job "nightly" keeps daily 7, weekly 4
-    """
-    for row in fetch_enabled_jobs(reader):
-        if job_includes_machine(row, machine):
-            yield f"job {quote(get_job_name(row))} {explain_retention(reader, row)}"
-
-
 def fetch_enabled_jobs(reader: ClusterReader) -> list[BackupJobRow]:
     return [row for row in reader.fetch_list(BACKUP_JOBS) if parse_bool(row["enabled"])]
 
@@ -184,50 +171,6 @@ def fetch_enabled_jobs(reader: ClusterReader) -> list[BackupJobRow]:
 def probe_no_enabled_job(reader: ClusterReader) -> bool:
     """Whether the cluster is known to have no enabled backup job."""
     return not (reader.fetch_error(BACKUP_JOBS) or fetch_enabled_jobs(reader))
-
-
-def explain_own_retention(reader: ClusterReader, job: BackupJobRow) -> str:
-    """Describe the job's own setting, or return "" if it has none."""
-    types = {
-        row.get("storage"): row.get("plugintype") for row in reader.fetch_list(CLUSTER_STORAGE)
-    }
-    counts = _parse_retention(job) if parse_bool(job["remove"]) else KEEP_ALL
-    return _format_retention(counts, types.get(job["storage"]))
-
-
-def explain_retention(reader: ClusterReader, job: BackupJobRow) -> str:
-    """Describe the job's setting or, if it has none, the storage's.
-
-    The API does not show vzdump.conf, which applies if neither has a setting, or the pruning that
-    a Backup Server does itself. The text therefore says only what is set where.
-    """
-    if retention := explain_own_retention(reader, job):
-        return retention
-    configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
-    storage = configs.get(job["storage"], {})
-    if retention := _format_retention(_parse_retention(storage), storage.get("type")):
-        name = quote(sanitize(storage["storage"], 80))
-        return f"sets no retention, and the setting of storage {name} {retention}"
-    return "sets no retention"
-
-
-def _parse_retention(config: Mapping[str, object]) -> dict[str, int]:
-    """Parse the option prune-backups, which is an object in a job and a string in a storage.
-
-    Proxmox VE 8 falls back to the option maxfiles.
-    """
-    max_files = parse_int(config.get("maxfiles"))
-    if "prune-backups" not in config and max_files is not None:
-        return {"last": max_files} if max_files else KEEP_ALL
-    counts = re.findall(r"keep-([a-z]+)\W+([1-9]\d*)", str(config.get("prune-backups")))
-    return {unit: int(count) for unit, count in counts}
-
-
-def _format_retention(counts: dict[str, int], storage_type: str | None) -> str:
-    if "all" in counts:
-        return NO_PRUNING_ON_BACKUP_SERVER if storage_type == "pbs" else NO_PRUNING
-    text = ", ".join(f"{unit} {count}" for unit, count in sorted(counts.items()))
-    return text and f"keeps {text}"
 
 
 def get_job_name(row: BackupJobRow) -> str:

@@ -84,6 +84,17 @@ def is_on_root_disk(storage: Storage, node: ResourceRow, storages: list[Storage]
     return local is not None and _has_figures(storage, local.used, local.total)
 
 
+def shares_root_disk(storage: Storage, node: ResourceRow, storages: list[Storage]) -> bool:
+    """Whether a local directory is on the root file system, or on another dataset of its pool.
+
+    The figures must be of one round of pvestatd, because a pool's free space keeps changing.
+    """
+    if storage.shared or storage.type != "dir":
+        return False
+    is_in_root_pool = _has_same_free_space(storage, build_root_disk(node, []))
+    return is_in_root_pool or is_on_root_disk(storage, node, storages)
+
+
 def _has_figures(storage: Storage, used: int | None, total: int | None) -> bool:
     """Whether the figures can be those of the storage's file system at another moment.
 

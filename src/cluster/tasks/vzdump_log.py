@@ -29,6 +29,8 @@ NAME_LINE = re.compile(r"^INFO: (?:VM|CT) Name: (.*)")
 # A VM's line is logged when the percentage changes. A container has one only with a Backup Server.
 # The duration counts from the start of the transfer.
 PROGRESS_LINE = re.compile(r"^INFO: +(\d+% \(.+ of .+\) in .+|processed .+ in .+, uploaded .+)")
+# The backup goes on, and its task can end with OK (qga_fs_thaw in PVE/VZDump/QemuServer.pm).
+THAW_ERROR_LINE = re.compile(r"^ERROR: (.*guest-fsfreeze-thaw.*)")
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
@@ -49,6 +51,7 @@ class BackupResult(NamedTuple):
     name: str = ""  # the machine's name at the time, if the log has it
     excluded_disks: tuple[str, ...] = ()  # includes mount points. Examples: scsi1, mp0
     start_time: int = 0  # 0 if the log does not say
+    thaw_error: str = ""  # the guest's file systems may have stayed frozen
 
 
 class BackupLog(NamedTuple):
@@ -70,6 +73,10 @@ class BackupLog(NamedTuple):
     @property
     def is_scheduled(self) -> bool:
         return self.task.is_by_root and "--quiet 1" in self.command  # the scheduler adds it
+
+    @property
+    def has_thaw_error(self) -> bool:
+        return any(result.thaw_error for result in self.results.values())
 
     def may_have_stopped(self, vm_id: int, since: float) -> bool:
         """Whether a machine was shut down for a backup that was not yet over at a time."""
@@ -189,6 +196,7 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         is_good=not status or any(map(COMPLETION_LINE.match, lines)),
         name=parse_text(_find_first(NAME_LINE, lines)) or "",
         excluded_disks=tuple(excluded_disks),
+        thaw_error=sanitize(_find_first(THAW_ERROR_LINE, lines)),
     )
 
 

@@ -1,33 +1,36 @@
 """One line for each enabled backup job, with its storage, schedule, retention and failed runs."""
 
+from ...cluster.inventory.backup_retention import explain_retention
 from ...cluster.inventory.backup_runs import fetch_failed_runs
 from ...cluster.inventory.backups import (
     BackupJobRow,
-    explain_own_retention,
-    explain_retention,
     fetch_enabled_jobs,
     get_job_name,
     job_includes_machine,
 )
+from ...cluster.inventory.shared_space import shares_root_disk
+from ...cluster.inventory.storages import fetch_node_storages
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
-from ...text.formatting import MAX_NAMES, join_present, pluralize
+from ...text.formatting import MAX_NAMES, join_present, join_truncated, pluralize
 from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
+from ...transport.reader import ClusterReader
 
 MAX_JOBS_IN_OVERVIEW = 5
 MAX_OPTION_CHARS = 80
 
 
-def explain_all_jobs(history: TaskHistory) -> list[str]:
+def explain_all_jobs(history: TaskHistory, machines: list[Machine]) -> list[str]:
     """Describe the jobs for the overview, which does not request the storages' own retention."""
     reader = history.reader
     jobs = fetch_enabled_jobs(reader)
     failed_runs = _explain_failed_runs(history)
     lines = []
     for job in jobs[:MAX_JOBS_IN_OVERVIEW]:
-        retention = explain_own_retention(reader, job) or "sets no retention (its storage may)"
-        lines.append(_format_job(job, retention) + failed_runs.get(job["id"], ""))
+        line = _format_job(job, explain_retention(reader, job, machines, reads_storage=False))
+        line += _explain_root_disks(reader, job, machines)
+        lines.append(line + failed_runs.get(job["id"], ""))
     if omitted := jobs[MAX_JOBS_IN_OVERVIEW:]:
         count = pluralize(len(omitted), "more backup job")
         lines.append(f"Not listed: {count}. list_machines with a name shows a machine's jobs.")
@@ -41,9 +44,25 @@ def explain_jobs_of_machines(history: TaskHistory, machines: list[Machine]) -> l
     for job in fetch_enabled_jobs(reader):
         if any(job_includes_machine(job, machine) for machine in machines):
             scope = _format_scope(job, machines)
-            line = _format_job(job, explain_retention(reader, job), scope)
+            line = _format_job(job, explain_retention(reader, job, machines), scope)
+            line += _explain_root_disks(reader, job, machines)
             lines.append(line + failed_runs.get(job["id"], ""))
     return lines
+
+
+def _explain_root_disks(reader: ClusterReader, job: BackupJobRow, machines: list[Machine]) -> str:
+    """Return the sentence to append to a job's line if it writes to its nodes' root disks."""
+    if job.get("dumpdir"):
+        return ""
+    job_nodes = {machine.node for machine in machines if job_includes_machine(job, machine)}
+    storages = fetch_node_storages(reader, [])
+    nodes = sorted(
+        node
+        for storage in storages
+        if storage.storage == job["storage"] and (node := storage.nodes[0]) in job_nodes
+        if node in reader.nodes and shares_root_disk(storage, reader.nodes[node], storages)
+    )
+    return f" This storage is on the root disk of {join_truncated(nodes)}." if nodes else ""
 
 
 def _explain_failed_runs(history: TaskHistory) -> dict[str, str]:

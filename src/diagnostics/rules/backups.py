@@ -33,6 +33,7 @@ from .backup_outcomes import (
     find_failed_task_logs,
 )
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
+from .failed_thaws import check_failed_thaws
 from .running_backups import check_running_backups
 
 QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
@@ -56,11 +57,12 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     ]
     yield from check_running_backups(context, logs)
     yield from _check_last_backups(context, due, logs, outcomes)
+    yield from check_failed_thaws(context, logs)
     if not due:
         yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
     yield from check_backup_jobs(context, jobs, machines, outcomes)
     if context.is_cluster_wide:
-        yield from (Finding(Severity.OK, line) for line in explain_all_jobs(history))
+        yield from (Finding(Severity.OK, line) for line in explain_all_jobs(history, machines))
 
 
 def _check_last_backups(

@@ -77,8 +77,11 @@ def _describe_results(
 
 
 def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
+    """Describe tasks that ended with OK. A task does so even if it could not thaw a guest."""
     title = _format_backup_title(formatter, group)
-    text = f"{title}{_format_storage(group)} ran without errors"
+    has_thaw_error = any(entry.backup and entry.backup.has_thaw_error for entry in group)
+    outcome = "with at least one failed thaw" if has_thaw_error else "without errors"
+    text = f"{title}{_format_storage(group)} ran {outcome}"
     if _format_run_count(group) and group[0].has_failed_runs:
         return f"{text} in these runs: {_format_runs(formatter, group)}"
     text += _format_nodes(formatter, group)

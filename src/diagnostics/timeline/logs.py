@@ -92,6 +92,7 @@ class LogReader:
         The groups are handled in order, until the request limit is reached.
         """
         entries: dict[Task, Entry] = {}
+        skipped: dict[Task, Entry] = {}
         for group in groups:
             members = [*filter(_may_need_log, group), *_list_migrations_with_unknown_target(group)]
             wanted = {entry.task: entry for entry in members if entry.task}
@@ -107,6 +108,8 @@ class LogReader:
             ):
                 entries[counted[-1]] = wanted[counted[-1]]
                 wanted[counted[-1]].is_sample = True
+            else:
+                skipped |= wanted
         backups = [task for task in entries if task.type == "vzdump"]
         others = [task for task in entries if task.type != "vzdump"]
         self._reader.prefetch(
@@ -116,6 +119,14 @@ class LogReader:
             self._add_backup_log(entries[task], log)
         for task, lines in self._fetch_log_lines(others).items():
             _add_log_details(entries[task], task, lines)
+        self._add_failed_thaws(skipped)
+
+    def _add_failed_thaws(self, entries: dict[Task, Entry]) -> None:
+        """Keep a run from being called free of errors while a finding quotes its log."""
+        latest = [task for task in entries if self._is_latest_backup_job(task)]
+        for task, log in self.fetch_backup_logs(latest).items():
+            if log.has_thaw_error:
+                self._add_backup_log(entries[task], log)
 
     def fetch_backup_logs(self, tasks: Iterable[Task]) -> dict[Task, BackupLog]:
         """Fetch the logs of backup tasks. A log that cannot be fetched is omitted.

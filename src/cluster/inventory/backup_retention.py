@@ -1,0 +1,123 @@
+"""How many backups a job keeps, and which other jobs prune them.
+
+The API does not show vzdump.conf, which applies if neither a job nor its storage has a retention,
+or the pruning that a Backup Server does itself. The texts therefore say only what is set where.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+
+from ...models import Machine
+from ...text.formatting import inflect, join_truncated
+from ...text.sanitize import quote, sanitize
+from ...transport.reader import ClusterReader
+from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, StorageConfig
+from ...transport.values import parse_bool, parse_int
+from .backups import BackupJobRow, fetch_enabled_jobs, get_job_name, job_includes_machine
+
+Retention = dict[str, int]  # empty if none is set. Example: {"daily": 7, "weekly": 4}
+
+KEEP_ALL = {"all": 1}
+NO_PRUNING = "prunes nothing"
+NO_PRUNING_ON_BACKUP_SERVER = f"{NO_PRUNING} (the Backup Server may prune by itself)"
+
+
+def fetch_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
+    """Describe the retention of each enabled job that covers a machine.
+
+    Example: job "nightly" keeps daily 7, weekly 4
+    """
+    for job in fetch_enabled_jobs(reader):
+        if job_includes_machine(job, machine):
+            yield f"job {quote(get_job_name(job))} {explain_retention(reader, job, [machine])}"
+
+
+def explain_retention(
+    reader: ClusterReader,
+    job: BackupJobRow,
+    machines: Collection[Machine],
+    reads_storage: bool = True,
+) -> str:
+    """Describe a job's retention, and name the other jobs that prune its backups of `machines`.
+
+    Without `reads_storage`, the storage's own retention is not requested.
+    """
+    setting = _explain_setting(reader, job, reads_storage)
+    others = _fetch_other_pruning_jobs(reader, job, machines, reads_storage)
+    if not others:
+        return setting
+    names = join_truncated(quote(get_job_name(other)) for other in others)
+    subject = f"{inflect(others, 'job', 'jobs')} {names}"
+    if not all(_fetch_retention(reader, other, reads_storage) for other in others):
+        return f"{setting}, but {subject} may prune the same backups by another retention"
+    verb = inflect(others, "prunes", "prune")
+    owner = inflect(others, "its", "their")
+    return f"{setting}, but {subject} {verb} the same backups by {owner} own retention"
+
+
+def _explain_setting(reader: ClusterReader, job: BackupJobRow, reads_storage: bool) -> str:
+    if retention := _parse_job_retention(job):
+        types = {
+            row.get("storage"): row.get("plugintype") for row in reader.fetch_list(CLUSTER_STORAGE)
+        }
+        return _format_retention(retention, types.get(job["storage"]))
+    if not reads_storage:
+        return "sets no retention (its storage may)"
+    storage = _fetch_storage_config(reader, job)
+    if retention := _parse_retention(storage):
+        name = quote(sanitize(storage["storage"], 80))
+        setting = _format_retention(retention, storage.get("type"))
+        return f"sets no retention, and the setting of storage {name} {setting}"
+    return "sets no retention"
+
+
+def _fetch_other_pruning_jobs(
+    reader: ClusterReader, job: BackupJobRow, machines: Collection[Machine], reads_storage: bool
+) -> list[BackupJobRow]:
+    """Proxmox prunes all of a guest's backups on a storage, whichever job made them (VZDump.pm)."""
+    if parse_bool(job.get("protected")):
+        return []
+    harmless = [_fetch_retention(reader, job, reads_storage), KEEP_ALL]
+    if reads_storage:
+        harmless.append({})  # Proxmox keeps all backups by default
+    return [
+        other
+        for other in fetch_enabled_jobs(reader)
+        if (other["storage"], other.get("dumpdir")) == (job["storage"], job.get("dumpdir"))
+        if _fetch_retention(reader, other, reads_storage) not in harmless
+        if any(job_includes_machine(job, m) and job_includes_machine(other, m) for m in machines)
+    ]
+
+
+def _fetch_retention(reader: ClusterReader, job: BackupJobRow, reads_storage: bool) -> Retention:
+    retention = _parse_job_retention(job)
+    if retention or not reads_storage:
+        return retention
+    return _parse_retention(_fetch_storage_config(reader, job))
+
+
+def _fetch_storage_config(reader: ClusterReader, job: BackupJobRow) -> StorageConfig:
+    configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
+    return configs.get(job["storage"], {})
+
+
+def _parse_job_retention(job: BackupJobRow) -> Retention:
+    return _parse_retention(job) if parse_bool(job["remove"]) else KEEP_ALL
+
+
+def _parse_retention(config: Mapping[str, object]) -> Retention:
+    """Parse the option prune-backups, which is an object in a job and a string in a storage.
+
+    Proxmox VE 8 falls back to the option maxfiles.
+    """
+    max_files = parse_int(config.get("maxfiles"))
+    if "prune-backups" not in config and max_files is not None:
+        return {"last": max_files} if max_files else KEEP_ALL
+    counts = re.findall(r"keep-([a-z]+)\W+([1-9]\d*)", str(config.get("prune-backups")))
+    return {unit: int(count) for unit, count in counts}
+
+
+def _format_retention(counts: Retention, storage_type: str | None) -> str:
+    if "all" in counts:
+        return NO_PRUNING_ON_BACKUP_SERVER if storage_type == "pbs" else NO_PRUNING
+    return "keeps " + ", ".join(f"{unit} {count}" for unit, count in sorted(counts.items()))

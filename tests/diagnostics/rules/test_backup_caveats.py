@@ -1,0 +1,143 @@
+"""Test what qualifies a good backup: other jobs' pruning, the root disk, and a failed thaw."""
+
+from functools import partial
+
+import pytest
+
+from tests.support.backup_nights import (
+    LAST_NIGHT,
+    NIGHTLY_JOB,
+    PVE1_MACHINES,
+    PVE2_BACKUP,
+    THIS_MORNING,
+    backup_log_path,
+    build_backup_recording,
+)
+from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.periods import list_section
+from tests.support.scenarios import Scenario
+from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
+from tests.support.transcripts import run_scenario
+
+GIB = 1 << 30
+PRUNING = 'keeps monthly 12, but job "nightly" prunes the same backups by its own retention'
+# From QMPClient.pm in qemu-server 8 and 9
+THAW_ERRORS = [
+    f"VM 100 {peer} command 'guest-fsfreeze-thaw' failed - got timeout" for peer in ("qmp", "qga")
+]
+
+
+@pytest.fixture
+def call(monkeypatch):
+    def call(*overrides, tool="list_infrastructure", **arguments):
+        recorded = build_backup_recording(THIS_MORNING, *overrides)
+        return run_scenario(Scenario("", recorded, tool, arguments, 0), monkeypatch)[0]
+
+    return call
+
+
+def add_jobs(nightly, monthly):
+    add_job = partial(add_backup_job, LAST_NIGHT, vmid="100,101")
+    return (
+        add_job(id="nightly", **{"prune-backups": {"keep-last": 3}} | nightly),
+        add_job(id="monthly", **{"prune-backups": {"keep-monthly": 12}} | monthly),
+    )
+
+
+def test_a_job_names_the_other_job_that_prunes_its_backups(call):
+    assert PRUNING in call(*add_jobs({}, {})).text
+    answer = call(*add_jobs({}, {}), tool="list_machines", name="100")
+    assert PRUNING in answer.text
+    assert f'job "monthly" {PRUNING}' in answer.data["machines"][0]["backup_retention"]
+
+
+@pytest.mark.parametrize(
+    ("nightly", "monthly"),
+    [
+        ({"prune-backups": {"keep-monthly": 12}}, {}),
+        ({"storage": "usb"}, {}),
+        ({"vmid": "102"}, {}),
+        ({"enabled": 0}, {}),
+        ({"prune-backups": {"keep-all": 1}}, {}),
+        ({}, {"protected": 1}),
+    ],
+    ids=str,
+)
+def test_a_job_that_no_other_prunes_gains_no_words(call, nightly, monthly):
+    assert "keeps monthly 12." in call(*add_jobs(nightly, monthly)).text
+
+
+@pytest.mark.parametrize(("setting", "is_pruned"), [("keep-last=3", True), ("keep-all=1", False)])
+def test_a_job_without_a_retention_prunes_by_that_of_its_storage(call, setting, is_pruned):
+    storage = set_response("/storage", [{"storage": "nas", "prune-backups": setting}])
+    state = *add_jobs({"prune-backups": None}, {}), storage
+    assert 'keeps monthly 12, but job "nightly" may prune the same backups' in call(*state).text
+    assert (PRUNING in call(*state, tool="list_machines", name="100").text) is is_pruned
+
+
+@pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "name": "100"}], ids=str)
+@pytest.mark.parametrize(
+    ("used", "total", "is_on_root_disk"),
+    [(20, 94, True), (50, 124, True), (20, 500, False)],
+    ids=["ext4", "another dataset of the pool", "its own disk"],
+)
+def test_a_job_says_if_it_writes_to_the_root_disk(call, used, total, is_on_root_disk, arguments):
+    figures = {"plugintype": "dir", "disk": used * GIB, "maxdisk": total * GIB}
+    answer = call(
+        add_backup_job(LAST_NIGHT, all=1, storage="backup"),
+        set_resource("storage/pve1/backup", **figures),
+        set_row("/nodes", "node", "pve1", disk=20 * GIB, maxdisk=94 * GIB),
+        **arguments,
+    )
+    assert ("This storage is on the root disk of pve1." in answer.text) is is_on_root_disk
+    assert "root disk" not in " ".join(list_section(answer, "Problems"))
+
+
+def add_backup_with_error(error, start=LAST_NIGHT):
+    """Add a backup that ends with OK, although it logs an error for VM 100."""
+
+    def override(recorded):
+        add_backup_task(start, *PVE1_MACHINES)(recorded)
+        recorded["before"][backup_log_path(start)]["data"].insert(3, {"t": f"ERROR: {error}"})
+
+    return override
+
+
+@pytest.mark.parametrize("error", THAW_ERRORS)
+def test_a_failed_thaw_is_a_notice_and_no_clean_run(call, error):
+    state = NIGHTLY_JOB, add_backup_with_error(error), PVE2_BACKUP
+    overview = call(*state)
+    (notice,) = overview.data["attention"]
+    assert notice.startswith("NOTICE: The backup of VM 100 (db) ")
+    assert f'"{error}". They may still be frozen, so check that the guest responds.' in notice
+    assert "ran with at least one failed thaw" in overview.text
+    assert "without errors" not in overview.text
+    assert notice in call(*state, tool="list_machines", name="100").text
+    assert "thaw" not in call(*state, tool="list_machines", name="101").text
+
+
+def test_a_failed_thaw_is_no_clean_run_among_more_runs_than_the_timeline_reads(call):
+    earlier = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(1, 25)]
+    answer = call(NIGHTLY_JOB, *earlier, add_backup_with_error(THAW_ERRORS[0]), since="30d")
+    assert "failed thaw" in " ".join(answer.data["done"])
+
+
+def test_a_failed_freeze_alone_is_no_finding(call):
+    error = THAW_ERRORS[0].replace("thaw", "freeze")
+    overview = call(NIGHTLY_JOB, add_backup_with_error(error), PVE2_BACKUP)
+    assert not overview.data["attention"]
+    assert "ran without errors" in overview.text
+
+
+RESET = {"upid": "UPID:pve1:1:qmreset:100:", "node": "pve1", "type": "qmreset", "id": "100"}
+RESET |= {"status": "OK", "starttime": LAST_NIGHT + HOUR, "endtime": LAST_NIGHT + HOUR}
+
+
+@pytest.mark.parametrize(
+    "later",
+    [add_task(RESET, []), add_backup_task(LAST_NIGHT + HOUR, 100)],
+    ids=["a reset", "a clean backup"],
+)
+def test_a_reset_or_a_clean_backup_ends_the_notice(call, later):
+    state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP, later
+    assert not call(*state).data["attention"]
