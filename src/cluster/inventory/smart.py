@@ -18,6 +18,9 @@ NOUN_AND_MINIMUM_BY_COUNTER = {
     "Current_Pending_Sector": ("pending sector", 1),
     "Pending_Sector_Count": ("pending sector", 1),  # Intel
     "Offline_Uncorrectable": ("uncorrectable sector", 1),
+    # SSDs of Samsung, Intel and others. smartctl gives this name only to models that it knows,
+    # whereas "Reported_Uncorrect" is its default for attribute 187 of any disk (drivedb.h).
+    "Uncorrectable_Error_Cnt": ("uncorrectable error", 1),
     "Reallocated_Sector_Ct": ("reallocated sector", MANY_REALLOCATED_SECTORS),
     "Elements in grown defect list": ("reallocated sector", MANY_REALLOCATED_SECTORS),  # SAS
     "Media and Data Integrity Errors": ("media error", 1),  # NVMe

@@ -33,7 +33,9 @@ from ...cluster.inventory.zfs_redundancy import iter_redundant_vdevs
 from ...models import Disk, ProxmoxError
 from ...text.formatting import (
     format_percent,
+    group_by,
     join_present,
+    join_truncated,
 )
 from ...text.guide import cite_guide
 from ...text.names import format_names_or_count, format_storage_names
@@ -60,6 +62,8 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     wait_for_all(
         [row["smart_problems"] for _, row in rows if "smart_problems" in row], SMART_TIMEOUT
     )
+    if context.is_cluster_wide or context.topic is Topic.NODE:
+        _record_unknown_health(reader, rows)
     failing: dict[object, tuple[Disk, DiskRow]] = {}
     for node, row in rows:
         _record_unread_smart_attributes(reader, node, row)
@@ -119,6 +123,18 @@ def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
     for node in reader.offline | {node for node in failed if reader.fetch_error(ZFS_POOLS, node)}:
         reader.invalidate(endpoint, node)
     return rows
+
+
+def _record_unknown_health(reader: ClusterReader, rows: list[tuple[str, DiskRow]]) -> None:
+    in_use = (parse_disk(node, row) for node, row in rows if row.get("used"))
+    unknown = (disk for disk in in_use if disk.health == "UNKNOWN")
+    places = [
+        f"{join_truncated(sorted(disk.device for disk in disks))} on {node}"
+        for node, disks in group_by(unknown, lambda disk: disk.node).items()
+    ]
+    if places:
+        reason = "Proxmox cannot read the SMART status, as is common behind a RAID controller"
+        reader.gaps.add(f"health of {join_truncated(places)}", reason)
 
 
 def _record_unread_smart_attributes(reader: ClusterReader, node: str, row: DiskRow) -> None:

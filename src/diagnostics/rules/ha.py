@@ -117,7 +117,11 @@ def _report_if_healthy(
     reader = context.reader
     if not reader.offline and not any(probe_unreachable(reader, node) for node in context.online):
         count = pluralize(len(managed), "machine")
-        yield Finding(Severity.OK, f"HA is active and manages {count} without errors.")
+        text = (
+            f"HA is active and manages {count}. Its own status has no errors, which does not show "
+            "whether a machine could start on another node."
+        )
+        yield Finding(Severity.OK, text)
 
 
 def _check_timestamps(context: RuleContext, suspect_rows: list[HaStatusRow]) -> Iterator[Finding]:

@@ -235,7 +235,11 @@ HEALTHY_SCENARIOS = [
         "an older Proxmox VE has no SAN endpoint",
         set_response(SAN_STATUS_PATH, None, 501, "not implemented"),
     ),
-    infrastructure_scenario("healthy disks", use_recorded_disk_list("healthy (all real")),
+    infrastructure_scenario(
+        "healthy disks",
+        use_recorded_disk_list("healthy (all real"),
+        set_row(DISK_LIST_PATH, "devpath", "/dev/vda", health="PASSED"),  # virtio has no SMART
+    ),
 ]
 
 
@@ -321,3 +325,32 @@ def test_the_failure_of_a_dying_node_does_not_hide_its_disk_health(monkeypatch, 
     disk = {"devpath": "/dev/sda", "health": "FAILED!"}
     cluster.change_to(healthy_recording(set_response("/nodes/pve3/disks/list", [disk])))
     assert "Disk /dev/sda on pve3" in client.get_overview().attention[0]
+
+
+@pytest.mark.parametrize(
+    ("attributes", "problems"),
+    [
+        ({"Uncorrectable_Error_Cnt": "2886"}, ["2,886 uncorrectable errors"]),
+        ({"Uncorrectable_Error_Cnt": "0"}, []),
+        ({"Reported_Uncorrect": "2886"}, []),
+    ],
+)
+def test_the_uncorrectable_errors_of_an_ssd_are_a_warning(ask, attributes, problems):
+    smart = set_smart_attributes(Reallocated_Sector_Ct="22", **attributes)
+    answer = ask(ONE_DISK, smart, tool="list_storage")
+    assert answer.data["disks"][0]["smart_problems"] == problems
+    assert ("WARNING: Disk /dev/sda" in answer.text) is bool(problems)
+
+
+def test_disks_in_use_without_a_smart_status_are_listed_as_not_checked(ask):
+    hidden = [build_ssd_row(f"/dev/sd{letter}", letter, health="UNKNOWN") for letter in "ab"]
+    unused = build_ssd_row("/dev/sdc", "c", health="UNKNOWN", used=None)
+    state = (
+        set_disk_list(*hidden, unused, build_ssd_row("/dev/sdd", "d")),
+        set_disk_list(hidden[0], node="pve2"),
+    )
+    overview = ask(*state).data
+    assert not overview["attention"]
+    (gap,) = (line for line in overview["not_seen"] if "SMART" in line)
+    assert gap.startswith("health of /dev/sda, /dev/sdb on pve1, /dev/sda on pve2: Proxmox cannot")
+    assert "SMART" not in ask(*state, tool="list_machines", name="100").text

@@ -43,7 +43,10 @@ def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
             'Backup job "backup-nightly": storage "nas", schedule "21:00", sets no retention (its '
             "storage may)."
         ),
-        "HA is active and manages 4 machines without errors.",
+        (
+            "HA is active and manages 4 machines. Its own status has no errors, which does not show "
+            "whether a machine could start on another node."
+        ),
         "Ceph reports HEALTH_OK.",
         "All 2 ZFS pools on pve1 are ONLINE without errors.",
         "Replication covers only VM 100 (web), and synced successfully at 18:58 (5 min ago).",

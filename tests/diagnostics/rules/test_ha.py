@@ -12,6 +12,7 @@ from tests.support.overrides import (
     set_resource,
     set_response,
     set_row,
+    set_vm_disks,
     use_health_recording,
 )
 from tests.support.periods import list_section, replay_everyday
@@ -208,3 +209,22 @@ def test_the_steps_for_the_ha_error_state_end_with_a_start(ask):
     step = "After that, set the state to started"
     assert step in ask(set_machine("qemu/400", hastate="error")).text
     assert step not in ask(set_machine("qemu/400", hastate="fence")).text
+
+
+@pytest.mark.parametrize(
+    ("vm_id", "node", "is_shared", "is_stranded"),
+    [(400, "pve3", False, True), (400, "pve3", True, False), (100, "pve1", False, False)],
+    ids=["a local disk", "a shared disk", "without HA"],
+)
+def test_the_details_say_that_ha_cannot_recover_a_local_disk(
+    ask, vm_id, node, is_shared, is_stranded
+):
+    storage = {"type": "storage", "storage": "fast", "node": node, "shared": int(is_shared)}
+    state = (
+        set_resource(f"storage/{node}/fast", status="available", **storage),
+        set_vm_disks(f"qemu/{vm_id}", "fast", node=node),
+    )
+    answer = ask(*state, tool="list_machines", name=str(vm_id))
+    fact = "local disks not replicated, so HA cannot recover the machine on another node"
+    assert answer.data["machines"][0].get("replication") == (fact if is_stranded else None)
+    assert (fact in answer.text) is is_stranded

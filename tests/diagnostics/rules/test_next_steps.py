@@ -20,7 +20,7 @@ def test_a_frozen_vm_is_resumed_in_a_shell_and_not_stopped(ask, status, call):
     is_frozen = status == "io-error"
     assert status in text
     assert ("repair the storage, then run qm resume" in text) is is_frozen
-    assert ("a stop or reset loses the data that the guest has not written" in text) is is_frozen
+    assert ("stopping or resetting the VM loses its unwritten data" in text) is is_frozen
 
 
 @pytest.mark.parametrize("call", [{}, {"tool": "start_machine", "vm_id": 101, "node": "pve1"}])
