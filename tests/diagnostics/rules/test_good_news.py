@@ -44,8 +44,8 @@ def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
             "storage may)."
         ),
         (
-            "HA is active and manages 4 machines. Its own status has no errors, which does not show "
-            "whether a machine could start on another node."
+            "HA is active and manages 4 machines. Its own status has no errors, which does not "
+            "show whether a machine could start on another node."
         ),
         "Ceph reports HEALTH_OK.",
         "All 2 ZFS pools on pve1 are ONLINE without errors.",

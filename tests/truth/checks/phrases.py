@@ -182,6 +182,7 @@ NO_CLAIM = (
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"^Privileged: ",
+    r"only if the other nodes are powered off$|^Otherwise a guest can run twice .* shared disks$",
     r"not requested, because the request could hang$",
     r"its addresses and disk usage are not requested while it is locked$",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
