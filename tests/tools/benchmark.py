@@ -34,6 +34,7 @@ PAUSED_ROUNDS = 10  # even, because every second overview finds the task lists i
 EMPTY_SERVER_SCRIPT = "from mcp.server import MCPServer; MCPServer(log_level=None).run()"
 CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, tool, arguments
     (16, 400, "list_machines", {"name": "app-0016"}),
+    (16, 400, "list_machines", {"name": "app-0003"}),  # stopped, so other guests are searched
     (16, 400, "list_machines", {"node": "pve01"}),
     (16, 400, "list_storage", {}),
     (16, 10, "list_machines", {}),
@@ -164,7 +165,7 @@ def measure_call_times(checkouts: list[Path]) -> None:
         with serve_in_subprocess(nodes, machines, LATENCY) as environ, ExitStack() as stack:
             servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
             runs = [partial(call_tool, server, tool, **arguments) for server in servers]
-            call = " ".join([tool, *arguments])
+            call = " ".join([tool, *(f"{name}={value}" for name, value in arguments.items())])
             print_row(f"{call}, {nodes} nodes, {machines} machines", measure_times(runs))
 
 

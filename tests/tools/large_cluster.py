@@ -108,6 +108,9 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
     pve._node_stats = lambda online: (
         default_stats(online) | {"uptime": NODE_UPTIME} if online else {}
     )
+    for vm in pve.vms:  # the lookup of a stopped VM searches for its address
+        mac_address = f"BC:24:11:00:{vm.vmid // 256:02X}:{vm.vmid % 256:02X}"
+        vm.config["net0"] = f"virtio={mac_address},bridge=vmbr0"
     if with_rrd:
         for guest in (*pve.vms, *pve.cts):
             guest.status = guest.qmpstatus = "running"
