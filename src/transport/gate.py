@@ -37,6 +37,7 @@ Several processes can still use up the workers, because they share nothing:
   or restarted. pvestatd.py has the details.
 - Since pve-storage 9.1.20, a disk that blocks LVM does not stall pvestatd. For the first 5 minutes,
   a new process cannot tell that disk from a NAS that is off, and its first LVM scan costs a worker.
+  So does the first scan on a node whose LVM storages were already inactive for another reason.
 - New settings reset the gate, so the process then behaves like a new one.
 
 One process can still take the third worker in these cases:
@@ -63,7 +64,8 @@ The gate can also withhold requests that would be answered:
 - While pvestatd is stopped, a request that timed out counts until pvestatd runs again. So does the
   second request whose connection was dropped.
 - If all LVM storages of a node are inactive, and its storage list takes over 3 s for any reason,
-  LVM can seem to be blocked. The node's disks and thin pools are then not read.
+  LVM seems to be blocked until that list is answered. A process's first call then does not read
+  the node's disks and thin pools.
 """
 
 import time
@@ -123,11 +125,17 @@ class Gate:
 
         Since pve-storage 9.1.20, pvestatd and the storage list give up on LVM, and call all LVM
         storages inactive. The disk queries still hang. If the storages are inactive for another
-        reason, such as a thin pool that has failed its check, the list is answered at once.
+        reason, such as a thin pool that has failed its check, the list is answered sooner.
         """
-        if not (pvestatd.probe_lvm_unavailable(node) or self._has_list_given_up_on_lvm(node)):
+        duration = self._time_list_without_lvm(node)
+        if duration is None and not pvestatd.probe_lvm_unavailable(node):
             return False
-        return not pvestatd.probe_lists_storages(node) or self._has_list_given_up_on_lvm(node)
+        if duration is not None and duration < LVM_TIMEOUT_SECONDS:
+            return False
+        if not pvestatd.probe_lists_storages(node):
+            return True
+        # That list is now the last one. It may have been sent earlier in the call, and been slow.
+        return (self._time_list_without_lvm(node) or 0) >= LVM_TIMEOUT_SECONDS
 
     def send(self, path: str, get: Callable[[str], Any]) -> Any:
         """Call `get` when the path's turn comes, or share the response to an identical request.
@@ -161,15 +169,13 @@ class Gate:
         with self._lock:
             return next((r for r in reversed(self._last_two[path]) if not r.is_pending), None)
 
-    def _has_list_given_up_on_lvm(self, node: str) -> bool:
-        """Whether the node's last list of LVM storages was slow, and had no active one."""
+    def _time_list_without_lvm(self, node: str) -> float | None:
+        """Return the duration of the node's last list of LVM storages, if it had no active one."""
         with self._lock:
             recent = [request for requests in self._last_two.values() for request in requests]
         lists = [r for r in recent if parse_node_from_path(r.path) == node and r.lvm_states]
-        if not lists:
-            return False
-        last = max(lists, key=lambda request: request.sent)
-        return last.duration >= LVM_TIMEOUT_SECONDS and not any(last.lvm_states)
+        last = max(lists, key=lambda request: request.sent, default=None)
+        return last.duration if last and not any(last.lvm_states) else None
 
     def _rule_out_smartctl(self, path: str, get: Callable[[str], Any]) -> None:
         """Before a lost disk list is repeated, forget it if every disk responds on its own."""

@@ -103,3 +103,14 @@ def test_a_node_without_any_storage_report_is_not_suspected(start_host):
     host.stop_pvestatd()
     host.clock.sleep(600)
     assert client.get_all_storage().disks
+
+
+def test_a_list_that_is_only_slowed_by_a_nas_clears_the_suspicion(start_host):
+    host, client = start_host(*FAILED_CHECK, delay_response(STORAGES, 8))
+    client.get_all_storage()
+    host.clock.sleep(600)
+    lists_before = len(host.requests_to(STORAGES))
+    report = client.get_all_storage()
+    assert REPAIR in report.notes
+    assert report.disks
+    assert len(host.requests_to(STORAGES)) == lists_before + 1
