@@ -9,7 +9,7 @@ Known limits:
 from itertools import accumulate
 from typing import NamedTuple
 
-from ...models import PastUsage, Storage
+from ...models import FULL, PastUsage, Storage
 from ...text.times import DAY, HOUR, WEEK
 from .storage_history import History, Measurement
 
@@ -21,6 +21,8 @@ STEADY_RANGE_RATIO = 0.05  # of its size; a backup comes before the pruning that
 MAX_ROW_AGE = 8 * HOUR  # on Proxmox VE 8, the last row with figures can be two steps of 3 h old
 CYCLE_WEEKS = 3  # the usage must have fallen in each of them
 CYCLE_TOLERANCE = 3 * HOUR  # a weekly job does not end at the same minute each week
+SPEED_UP_PERIOD = 2 * DAY
+SPEED_UP_FACTOR = 1.25
 
 
 class Surge(NamedTuple):
@@ -94,6 +96,9 @@ def is_harmless_cycle(week: History, month: History, current: Measurement) -> bo
     """
     now = current.time
     recent = [row.used for row in [*week, current] if row.time >= now - WEEK]
+    # A storage that runs out every week has flat peaks too, and they can be well below its size.
+    if max(recent) >= FULL * current.total:
+        return False
     # The weeks overlap by a day, so that a fall at the end of one is not split.
     weeks = [
         [row.used for row in month if age * WEEK <= now - row.time <= (age + 1) * WEEK + DAY]
@@ -103,10 +108,21 @@ def is_harmless_cycle(week: History, month: History, current: Measurement) -> bo
     min_fall = max((max(recent) - min(recent)) / 2, STEADY_CHANGE_RATIO * current.total)
     if any(_measure_largest_fall(usages) < min_fall for usages in weeks):
         return False
+    if _has_sped_up(week, month, current):
+        return False
     rise_of_peaks = (max(weeks[0]) - max(weeks[-1])) / (CYCLE_WEEKS - 1)
     rise_since_last_week = current.used - _find_usage_a_week_ago(week, month, now)
     weekly_rise = max(rise_of_peaks, rise_since_last_week, 0)
     return max(recent) + weekly_rise * FORECAST_NOTICE_DAYS * DAY / WEEK < current.total
+
+
+def _has_sped_up(week: History, month: History, current: Measurement) -> bool:
+    """Whether the last two days added much more than any two days before the last week."""
+    usages = [row.used for row in week if row.time >= week[-1].time - SPEED_UP_PERIOD]
+    earlier = {row.time: row.used for row in month if row.time < current.time - WEEK}
+    rises = (used - earlier.get(time - SPEED_UP_PERIOD, used) for time, used in earlier.items())
+    limit = SPEED_UP_FACTOR * max(rises, default=0) + STEADY_CHANGE_RATIO * current.total
+    return usages[-1] - min(usages) > limit
 
 
 def _measure_largest_fall(usages: list[float]) -> float:

@@ -1,10 +1,11 @@
 """A storage's RRD data, and which of its rows show another disk than the current one.
 
-Proxmox does not say which disk a storage is on, so `_is_disk_change` infers a change from the size
-and the usage. Known limits:
+Proxmox does not say which disk a storage is on, so `_probe_disk_change` infers a change from the
+size and the usage. Known limits:
 
 - A replacement disk looks like the old one if it has about the same size or usage, or if it holds
-  more data and is less than twice as large. Its history then includes the old disk.
+  more data and is less than twice as large. Its history then includes the old disk, and for a few
+  hours of that week, the step between the two can look like steady growth.
 - A directory or a share on ZFS seems to change its disk if its usage falls just when its size
   jumps. So does a volume that gets more data just when it is enlarged to twice its size.
 """
@@ -26,6 +27,7 @@ JUMP_RATIO = 0.1  # of the size or the usage, from one row to the next
 RESIZE_FACTOR = 2  # a size that changes by more than this is unlikely to be the same disk's
 SAME_FIGURE_RATIO = 0.01  # of the smaller size; a node measures its storages in turn
 POOL_TYPES = ("zfspool", "zfs", "rbd", "cephfs")  # their size depends on what else fills the pool
+MIN_REGULAR_MOUNTS = 3  # in a week; two can be a failing disk that came back once
 OVERDUE_MOUNT_FACTOR = 1.5  # of the longest interval between a disk's earlier mounts
 
 
@@ -116,14 +118,15 @@ def fetch_lost_disk(reader: ClusterReader, storage: Storage) -> LostDisk | None:
         return None
     rows = mounts[-1]
     # The rows in which the disk was mounted and unmounted are averages of both disks.
-    has_pure_row = len(rows) > 2 or rows[0] == history[0]
+    has_pure_row = len(rows) > 2 or rows == history
     last_pure_row = rows[-2] if len(rows) > 1 else rows[0]
     return LostDisk(last_pure_row.total if has_pure_row else None, rows[-1].time)
 
 
 def _is_mounted_regularly(mounts: list[History], now: float) -> bool:
     """Whether a disk is only ever mounted briefly, as by a backup's hook script, and still is."""
-    if len(mounts) < 2 or any(mount[-1].time - mount[0].time >= DAY for mount in mounts):
+    are_brief = all(mount[-1].time - mount[0].time < DAY for mount in mounts)
+    if len(mounts) < MIN_REGULAR_MOUNTS or not are_brief:
         return False
     interval = max(second[0].time - first[0].time for first, second in pairwise(mounts))
     return now - mounts[-1][-1].time <= OVERDUE_MOUNT_FACTOR * interval
@@ -143,38 +146,42 @@ def _fetch_foreign_positions(
     for position in reversed(range(len(history))):
         if not _is_jump(rows[position].total, rows[-1].total):
             is_foreign = False
-        elif not is_foreign and _is_disk_change(
-            rows[position], rows[position + 1], is_on_root_disk
-        ):
-            if is_on_root_disk:
-                is_foreign = not _probe_was_on_root_disk(reader, storage, rows[position], timeframe)
-            else:
-                is_foreign = not _was_resized(reader, storage, rows[: position + 2])
+        elif not is_foreign:
+            is_foreign = _probe_disk_change(
+                reader, storage, rows[: position + 2], timeframe, is_on_root_disk
+            )
         if is_foreign:
             positions.add(position)
     return positions
 
 
-def _is_disk_change(before: Measurement, after: Measurement, is_on_root_disk: bool) -> bool:
-    """Whether two consecutive rows look like different disks: both size and usage jump.
+def _probe_disk_change(
+    reader: ClusterReader, storage: Storage, rows: History, timeframe: str, is_on_root_disk: bool
+) -> bool:
+    """Whether the last two rows show different disks.
 
-    The size alone also jumps if a disk is enlarged, or if a directory or a share is on ZFS.
+    Both the size and the usage must jump, without another explanation. The size alone also jumps
+    if a disk is enlarged, or if a directory or a share is on ZFS.
     """
-    if is_on_root_disk and after.total * RESIZE_FACTOR < before.total:
-        return True  # the lost disk and the root disk can have a similar usage
-    return _is_jump(before.total, after.total) and _is_jump(before.used, after.used)
-
-
-def _was_resized(reader: ClusterReader, storage: Storage, rows: History) -> bool:
-    """Whether the last row shows the same disk with more data, and with a size that is new."""
-    *earlier, after = rows
-    before = earlier[-1]
-    if after.used < before.used or _has_root_disk_size(reader, storage, before.total):
+    before, after = rows[-2:]
+    have_both_jumped = _is_jump(before.total, after.total) and _is_jump(before.used, after.used)
+    if is_on_root_disk:
+        has_shrunk = after.total * RESIZE_FACTOR < before.total  # the usages can be similar
+        is_suspect = have_both_jumped or has_shrunk
+        return is_suspect and not _probe_was_on_root_disk(reader, storage, before, timeframe)
+    if not have_both_jumped:
         return False
-    if after.total < before.total:  # another dataset has filled its ZFS pool at the same time
+    if after.used < before.used or _has_root_disk_size(reader, storage, before.total):
         return True
-    was_as_large = any(not _is_jump(row.total, after.total) for row in earlier)
-    return (storage.total or 0) < before.total * RESIZE_FACTOR and not was_as_large
+    has_pool_filled = after.total < before.total  # with the data of another ZFS dataset
+    return not (has_pool_filled or _was_enlarged(rows, storage.total or 0))
+
+
+def _was_enlarged(rows: History, current_size: float) -> bool:
+    """Whether the last row's size is new, and the storage has not doubled since the row before."""
+    *earlier, last = rows
+    is_new = all(_is_jump(row.total, last.total) for row in earlier)
+    return is_new and current_size < earlier[-1].total * RESIZE_FACTOR
 
 
 def _probe_was_on_root_disk(

@@ -221,8 +221,9 @@ def test_nightly_mounts_that_have_stopped_get_a_warning_without_a_size(replay, s
 
 
 @pytest.mark.parametrize("step", STEPS)
-def test_a_disk_that_is_lost_for_the_second_time_gets_the_warning(replay, step):
-    overrides = mount_usb(lambda age: age > 5 * DAY or 8 * HOUR < age < 22 * HOUR, step)
+@pytest.mark.parametrize("days", [5, 6.3])
+def test_a_disk_that_is_lost_for_the_second_time_gets_the_warning(replay, step, days):
+    overrides = mount_usb(lambda age: age > days * DAY or 8 * HOUR < age < 22 * HOUR, step)
     (problem,) = list_space_problems(replay(*overrides))
     assert "It was on a disk of 1.8 TiB until" in problem
 

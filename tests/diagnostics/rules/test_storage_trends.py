@@ -71,6 +71,8 @@ REAL_GROWTH = {
     "full before its next fall": lambda age: cycle(65, 93, 5)(age) + (2 if age > WEEK else 9),
     "rising peaks": lambda age: cycle(58, 86, 4)(age) - 4.5 * age / WEEK,
     "faster for two days": lambda age: cycle(74, 81, 4)(age) + 3 * max(2 - age / DAY, 0),
+    "slightly faster for two days": lambda age: cycle(60, 67, 4)(age) + 2 * max(2 - age / DAY, 0),
+    "runs out every week": lambda age: min(cycle(70, 105, 3.5)(age), 95),
     "the last fall is missing": lambda age: cycle(58, 86, 1)(age) + (28 if age < DAY else 0),
     "cleaned once": clean_once,
     "cleaned once, pruned each night": lambda age: clean_once(age) + 2 * (age % DAY > 18 * HOUR),
