@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ..cluster.inventory.config_search import (
     GuestConfigs,
-    fetch_first_configs,
+    fetch_first_optional_configs,
     record_unchecked_guests,
 )
 from ..cluster.inventory.guest_config import GuestConfig, fetch_machines_with_configs
@@ -20,7 +20,6 @@ from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import group_by, inflect, join_truncated
 from ..text.names import join_machine_labels, join_machine_names
-from ..transport.reader import ClusterReader
 from .selection import Details, Selection
 
 
@@ -79,16 +78,16 @@ def fetch_start_conflicts(selection: Selection) -> list[StartConflict]:
     ]
     if not stopped:
         return []
-    others = _fetch_other_running_guests(reader, [machine for machine, _ in known])
-    reachable = [guest for guest in others if guest.live]
-    searched = fetch_first_configs(reader, _sort_by_resemblance(reachable, stopped))
+    others = _fetch_other_running_guests(selection, known, stopped)
+    reachable = [guest for guest in others if guest.node not in reader.timeouts]
+    searched = fetch_first_optional_configs(reader, _sort_by_resemblance(reachable, stopped))
     running = [(machine, config) for machine, config in known if machine.status == "running"]
     conflicts = []
     unsettled = []
     for machine, config in stopped:
         if machine_conflicts := _find_conflicts(machine, config, running + searched):
             conflicts += machine_conflicts
-        elif any(i.ip_addresses for i in config.interfaces if i.is_connected):
+        elif _has_static_address(config):
             unsettled.append(machine)
     # A MAC address alone is no gap, or every stopped machine of a large cluster would have one.
     if unsettled:
@@ -114,14 +113,23 @@ def _may_start(selection: Selection, machine: Machine, config: GuestConfig) -> b
     return is_in_short_list or config.starts_at_boot
 
 
-def _fetch_other_running_guests(reader: ClusterReader, known: list[Machine]) -> list[Machine]:
-    known_ids = {machine.vm_id for machine in known}
-    # With a node filter, the selection has the other nodes' guests only as last reported.
-    return [
-        guest
-        for guest in fetch_machines(reader, reader.online)
-        if guest.status == "running" and guest.vm_id not in known_ids
-    ]
+def _has_static_address(config: GuestConfig) -> bool:
+    return any(interface.ip_addresses for interface in config.interfaces if interface.is_connected)
+
+
+def _fetch_other_running_guests(
+    selection: Selection, known: GuestConfigs, stopped: GuestConfigs
+) -> list[Machine]:
+    """With a node filter, the selection has the other nodes' guests only as last reported.
+
+    Their live lists would make the call wait for any hung node. Nearly every list has a stopped
+    machine with a MAC address, so only a static IP address justifies that.
+    """
+    guests = selection.all_machines
+    if any(_has_static_address(config) for _, config in stopped):
+        guests = fetch_machines(selection.reader, selection.reader.online)
+    known_ids = {machine.vm_id for machine, _ in known}
+    return [guest for guest in guests if guest.status == "running" and guest.vm_id not in known_ids]
 
 
 def _sort_by_resemblance(guests: list[Machine], stopped: GuestConfigs) -> list[Machine]:

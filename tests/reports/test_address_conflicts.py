@@ -233,3 +233,11 @@ def test_a_cut_search_for_a_mac_address_is_no_gap(look_up):
     answer = look_up(*add_running_vms("pve1"), *ERP_COPY, name="401")
     assert "conflict" not in answer.text
     assert not list_section(answer, "Not checked")
+
+
+def test_a_search_for_a_mac_address_does_not_depend_on_other_guests(ask, list_requests):
+    assert "/nodes/pve2/qemu" not in list_requests(*ERP, *ERP_COPY, node="pve3", status="stopped")
+    failure = set_response("/nodes/pve1/qemu/100/config?current=1", None, 500, "got timeout")
+    answer = ask(*ERP, *ERP_COPY, failure, tool="list_machines", name="401")
+    assert list_conflicts(answer)
+    assert not list_section(answer, "Not checked")

@@ -7,6 +7,8 @@ from .guest_config import (
     build_config_endpoint,
     fetch_config,
     fetch_machines_with_configs,
+    fetch_optional_configs,
+    parse_config,
 )
 
 MAX_CONFIG_LOOKUPS = 30  # in one search
@@ -17,6 +19,12 @@ GuestConfigs = list[tuple[Machine, GuestConfig]]
 def fetch_first_configs(reader: ClusterReader, guests: list[Machine]) -> GuestConfigs:
     """Fetch the configurations of the first MAX_CONFIG_LOOKUPS guests concurrently."""
     return fetch_machines_with_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
+
+
+def fetch_first_optional_configs(reader: ClusterReader, guests: list[Machine]) -> GuestConfigs:
+    """Like `fetch_first_configs`, but a failed request is no gap."""
+    rows = fetch_optional_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
+    return [(guest, parse_config(rows[guest.vm_id])) for guest in guests if guest.vm_id in rows]
 
 
 def fetch_first_configs_in_turn(

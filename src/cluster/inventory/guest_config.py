@@ -222,6 +222,17 @@ def fetch_machines_with_configs(
     return [(machine, configs[machine.vm_id]) for machine in machines if machine.vm_id in configs]
 
 
+def fetch_optional_configs(reader: ClusterReader, machines: Iterable[Machine]) -> dict[int, Row]:
+    """Return the unparsed configurations by vm_id. A failed request is omitted, and is no gap."""
+    endpoints = {machine.vm_id: build_config_endpoint(machine) for machine in machines}
+    reader.prefetch(*endpoints.values())
+    return {
+        vm_id: config
+        for vm_id, endpoint in endpoints.items()
+        if isinstance(config := reader.peek(endpoint), dict)
+    }
+
+
 def build_config_endpoint(machine: Machine) -> Endpoint[Row]:
     # Without `current`, Proxmox includes pending changes, which apply at the next start.
     query = "?current=1" if machine.runs else ""

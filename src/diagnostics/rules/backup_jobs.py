@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import NamedTuple, TypedDict
 
 from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob, probe_no_enabled_job
-from ...cluster.inventory.guest_config import build_config_endpoint, parse_disk_size
+from ...cluster.inventory.guest_config import fetch_optional_configs, parse_disk_size
 from ...cluster.inventory.storages import fetch_disabled_storage_names
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import MAX_NAMES, format_bytes, inflect, join_truncated, pluralize
@@ -139,18 +139,12 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
 
 def _explain_excluded_volumes(context: RuleContext, volumes: list[ExcludedVolume]) -> list[str]:
     """Label each volume. Those that the notice names get their size, if it can be read."""
-    reader = context.reader
     named_ids = {volume.vm_id for volume in volumes[:MAX_NAMES]}
-    endpoints = {
-        machine.vm_id: build_config_endpoint(machine)
-        for machine in context.fetch_machines()
-        if machine.vm_id in named_ids and machine.status != "unknown"
-    }
-    reader.prefetch(*endpoints.values())
-    configs = {vm_id: reader.peek(endpoint) for vm_id, endpoint in endpoints.items()}
+    named = (m for m in context.fetch_machines() if m.vm_id in named_ids and m.status != "unknown")
+    configs = fetch_optional_configs(context.reader, named)
     labels = []
     for vm_id, guest, option in volumes:
-        size = parse_disk_size(configs.get(vm_id) or {}, option)
+        size = parse_disk_size(configs.get(vm_id, {}), option)
         disk = f"{option} ({format_bytes(size)})" if size else option
         labels.append(f"{disk} of {guest}")
     return labels
