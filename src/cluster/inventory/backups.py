@@ -40,6 +40,7 @@ BackupJobRow = TypedDict(
         "vmid": str,
         "all": Flag,
         "exclude": str,
+        "mode": str,  # snapshot, suspend or stop
         "prune-backups": dict[str, Number],
         "maxfiles": Number,  # before Proxmox VE 9
         "remove": Flag,

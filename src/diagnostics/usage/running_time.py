@@ -6,10 +6,11 @@ without a task, and nodes discard old tasks.
 """
 
 from ...cluster.history.lifetimes import get_lifetime
-from ...cluster.history.pauses import list_possible_pauses
+from ...cluster.history.pauses import Pause, list_possible_pauses
 from ...cluster.history.runs import Ending, fetch_runs, list_backups
 from ...cluster.history.stops import fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
+from ...cluster.inventory.backups import BACKUP_JOBS, job_includes_machine
 from ...cluster.tasks.task_lists import (
     TYPES_LEAVING_MACHINE_RUNNING,
     TYPES_LEAVING_MACHINE_STOPPED,
@@ -49,7 +50,7 @@ def fetch_running_share(
     The share comes from the RRD data. A share of 1 needs the uptime to confirm it, and a share of 0
     the tasks. Any other share must be accurate to MAX_SHARE_ERROR, and fit the runs on record.
     """
-    if not summary.measured_seconds or _may_have_paused(history, machine, summary):
+    if not summary.measured_seconds or _probe_may_have_paused(history, machine, summary):
         return None
     span = summary.span
     share = summary.running_seconds / summary.measured_seconds
@@ -68,12 +69,25 @@ def fetch_running_share(
     return None
 
 
-def _may_have_paused(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:
+def _probe_may_have_paused(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:
     """A paused or frozen VM has a running process, and nothing records when its guest stopped."""
     if not summary.running_seconds:
         return False
     pauses = list_possible_pauses(history, get_lifetime(history, machine))
-    return bool(machine.trouble) or any(summary.span.overlap(*pause) for pause in pauses)
+    return bool(machine.trouble) or any(
+        summary.span.overlap(*pause.span) and not _probe_step_of_backup(history, machine, pause)
+        for pause in pauses
+    )
+
+
+def _probe_step_of_backup(history: TaskHistory, machine: Machine, pause: Pause) -> bool:
+    """Whether a backup held a VM for seconds. A job's task does not show its guests or mode."""
+    if not pause.backup:
+        return False
+    if pause.backup.vm_id == machine.vm_id or pause.span.duration <= MINUTE:
+        return True
+    jobs = history.reader.fetch_list(BACKUP_JOBS)
+    return any(job.get("mode") == "suspend" and job_includes_machine(job, machine) for job in jobs)
 
 
 def _count_power_tasks(history: TaskHistory, machine: Machine, summary: UsageSummary) -> int:

@@ -564,18 +564,25 @@ def test_a_period_that_may_include_a_pause_has_no_running_time(call_and_track, t
 
 
 @pytest.mark.parametrize(
-    ("user", "backup_minutes", "share"),
-    [("root@pam", 10, 1), ("ops@pve", 10, None), ("root@pam", 2, None)],
-    ids=["suspend mode", "paused by a user", "resumed after the backup"],
+    ("user", "mode", "seconds", "share"),
+    [
+        ("root@pam", "suspend", 9 * MINUTE, 1),
+        ("root@pam", None, 4, 1),
+        ("root@pam", "snapshot", 9 * MINUTE, None),
+        ("ops@pve", "suspend", 9 * MINUTE, None),
+        ("root@pam", "suspend", 15 * MINUTE, None),
+    ],
+    ids=["suspend mode", "seconds", "another mode", "by a user", "resumed after the backup"],
 )
-def test_the_pause_of_a_backup_does_not_count(call_and_track, user, backup_minutes, share):
+def test_the_pause_of_a_backup_does_not_count(call_and_track, user, mode, seconds, share):
     start = NOW - 40 * MINUTE
     overrides = [
         set_machine("qemu/100", uptime=20 * DAY),
         set_guest_rrd_data("pve1/qemu/100"),
-        add_backup_task(start, 100, endtime=start + backup_minutes * MINUTE),
+        set_row("/cluster/backup", "id", "backup-nightly", mode=mode),
+        add_backup_task(start, 100, endtime=start + 10 * MINUTE),
     ]
-    for task_type, time in (("qmpause", start + 1), ("qmresume", start + 9 * MINUTE)):
+    for task_type, time in (("qmpause", start + 1), ("qmresume", start + seconds)):
         row = {"upid": f"UPID:pve1:{time}:{task_type}:100:", "node": "pve1", "type": task_type}
         row |= {"id": "100", "user": user, "status": "OK", "starttime": time, "endtime": time}
         overrides.append(add_task(row, []))
