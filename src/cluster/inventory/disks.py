@@ -15,21 +15,27 @@ from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows, parse_text
 from .smart import start_smart_queries
 
-
-class DiskRow(TypedDict, total=False):
-    """A row of nodes/{node}/disks/list. Missing attributes have the value "unknown"."""
-
-    devpath: str
-    model: str
-    serial: str
-    wwn: str
-    type: str
-    size: Number
-    health: str
-    wearout: Number
-    used: str
-    osdid: Number
-    smart_problems: Future[tuple[str, ...]]  # added by `start_smart_queries`
+# A row of nodes/{node}/disks/list. Missing attributes have the value "unknown".
+DiskRow = TypedDict(
+    "DiskRow",
+    {
+        "devpath": str,
+        "model": str,
+        "serial": str,
+        "wwn": str,
+        "type": str,
+        "size": Number,
+        "health": str,
+        "wearout": Number,
+        "used": str,
+        "osdid": Number,  # -1 without a Ceph OSD
+        "osdid-list": list[Number] | None,  # a disk can have several
+        "db": Number,  # how many OSDs keep their DB on the disk
+        "wal": Number,
+        "smart_problems": Future[tuple[str, ...]],  # added by `start_smart_queries`
+    },
+    total=False,
+)
 
 
 class DeviceTree(TypedDict, total=False):

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from ...transport.values import parse_bool, parse_rows
-from .disks import DeviceTree, iter_zfs_sections
+from .disks import DeviceTree, DiskRow, has_disk, iter_leaf_devices, iter_zfs_sections
 
 REDUNDANT_VDEV_NAME = re.compile(r"(mirror|raidz\d)-\d+")
 LOST_STATES = ("OFFLINE", "FAULTED", "UNAVAIL", "REMOVED")  # a DEGRADED disk is still in use
@@ -37,3 +37,14 @@ def _has_lost_all_redundancy(vdev: DeviceTree) -> bool:
     parity = re.match(r"raidz(\d)", vdev["name"])
     tolerated = int(parity[1]) if parity else len(members) - 1
     return sum(member.get("state") in LOST_STATES for member in members) == tolerated
+
+
+def is_needed_by_degraded_vdev(pool: DeviceTree, disk: DiskRow) -> bool:
+    """Whether a disk still works in a mirror or RAIDZ group that has lost another disk."""
+    for role in ESSENTIAL_ROLES:
+        for vdev in iter_redundant_vdevs(pool, role):
+            members = list(iter_leaf_devices(vdev))
+            lost = [member for member in members if member.get("state") in LOST_STATES]
+            if lost and any(has_disk(m, disk) for m in members if m not in lost):
+                return True
+    return False

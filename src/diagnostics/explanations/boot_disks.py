@@ -2,11 +2,16 @@
 
 from ...text.guide import cite_guide
 
+GUIDE_SECTION = cite_guide("Changing a failed bootable device")
+RESILVERING_BOOT_DISK_ADVICE = (
+    "Remove no other disk during the resilver. If the disk is new, it must also be made bootable "
+    f"with proxmox-boot-tool: see {GUIDE_SECTION}."
+)
+
 
 def advise_on_boot_disk(disk: str) -> str:
     """zpool replace alone creates no boot partitions, and mirrored SSDs wear out together."""
     return (
-        f"Replace {disk} as described under {cite_guide('Changing a failed bootable device')}, one "
-        "disk at a time: the new disk must be partitioned, and made bootable with "
-        "proxmox-boot-tool."
+        f"Replace {disk} as described under {GUIDE_SECTION}, one disk at a time: the new disk must "
+        "be partitioned, and made bootable with proxmox-boot-tool."
     )

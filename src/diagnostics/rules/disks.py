@@ -29,11 +29,12 @@ from ...cluster.inventory.storages import (
     fetch_storages_in_pool,
     fetch_untraced_storages,
 )
-from ...cluster.inventory.zfs_redundancy import iter_redundant_vdevs
+from ...cluster.inventory.zfs_redundancy import is_needed_by_degraded_vdev, iter_redundant_vdevs
 from ...models import Disk, ProxmoxError
 from ...text.formatting import (
     format_percent,
     group_by,
+    inflect,
     join_present,
     join_truncated,
 )
@@ -51,7 +52,11 @@ from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Tra
 AWAKE_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)
 SMART_TIMEOUT = 1.0  # later results serve the next call
 OSD_REPLACEMENT_ADVICE = (
-    f"Replace it as described under {cite_guide('Replace OSDs')}, one OSD at a time."
+    f"Follow {cite_guide('Replace OSDs')} for each OSD that needs the disk, one disk at a time."
+)
+DEGRADED_POOL_ADVICE = (
+    "Do not remove it yet, because the pool has lost another disk. Restore or replace that one "
+    "first, wait for the resilver, and then replace this one."
 )
 
 
@@ -73,14 +78,26 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             failing.setdefault(disk.serial or (node, disk.device), (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
     for disk, row in disks:
-        if (osd := parse_int(row.get("osdid"))) is None:
-            yield _build_disk_finding(context, disk, row)
-        else:
+        if ceph_role := _describe_ceph_role(row):
             text = (
-                f"Disk {_describe_disk_problems(disk)}. It is used for Ceph OSD {osd}. "
+                f"Disk {_describe_disk_problems(disk)}. It is used for {ceph_role}. "
                 f"{_advise_on_heat(disk) or OSD_REPLACEMENT_ADVICE}"
             )
             yield Finding(Severity.WARNING, text, storages=fetch_ceph_storages(reader))
+        else:
+            yield _build_disk_finding(context, disk, row)
+
+
+def _describe_ceph_role(row: DiskRow) -> str:
+    """Name everything of Ceph that is lost with a disk, or return ""."""
+    ids = map(parse_int, row.get("osdid-list") or [row.get("osdid", -1)])
+    osds = [str(osd) for osd in ids if osd is not None]
+    has_db_or_wal = parse_int(row.get("db")) or parse_int(row.get("wal"))
+    return join_present(
+        osds and f"Ceph {inflect(osds, 'OSD', 'OSDs')} {', '.join(osds)}",
+        has_db_or_wal and "the DB or WAL of Ceph OSDs, which fail with it",
+        separator=" and ",
+    )
 
 
 def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Finding:
@@ -88,23 +105,31 @@ def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Findi
     node = disk.node
     group = fetch_disk_group(reader, node, row)
     contents, storages = _explain_disk_contents(context, node, row, group)
-    boot_role = ""
+    pool = group if group and group.kind == ZFS_POOL else None
+    is_boot_pool = pool is not None and probe_boot_pool(reader, node, pool.name)
+    is_boot_disk = group is not None and probe_lvm_boot_disk(reader, node, row, group)
     advice = "Back up its data, then replace it." if contents else "Replace it."
-    if group and group.kind == ZFS_POOL and probe_boot_pool(reader, node, group.name):
-        boot_role = f"Node {node} boots from this pool."
-        if any(has_disk(vdev, row) for vdev in iter_redundant_vdevs(group.tree)):
-            advice = f"Back up its data. {advise_on_boot_disk('it')}"
-    elif group and probe_lvm_boot_disk(reader, node, row, group):
-        boot_role = f"Node {node} boots from this disk."
     text = join_present(
         f"Disk {_describe_disk_problems(disk)}.",
         f"It is used for {contents}." if contents else "It is unused.",
-        boot_role,
-        _advise_on_heat(disk) or advice,
+        is_boot_pool and f"Node {node} boots from this pool.",
+        is_boot_disk and f"Node {node} boots from this disk.",
+        _advise_on_heat(disk) or (pool and _advise_on_zfs_disk(pool, row, is_boot_pool)) or advice,
         separator=" ",
     )
     suspects = fetch_untraced_storages(reader, node) if contents else ()
     return Finding(Severity.WARNING, text, storages=storages, suspects=suspects)
+
+
+def _advise_on_zfs_disk(pool: DiskGroup, row: DiskRow, is_boot_pool: bool) -> str:
+    """Return the next step for a disk that cannot simply be replaced, and otherwise ""."""
+    is_mirrored = any(has_disk(vdev, row) for vdev in iter_redundant_vdevs(pool.tree))
+    steps = join_present(
+        is_needed_by_degraded_vdev(pool.tree, row) and DEGRADED_POOL_ADVICE,
+        is_boot_pool and is_mirrored and advise_on_boot_disk("the disk"),
+        separator=" ",
+    )
+    return steps and f"Back up its data. {steps}"
 
 
 def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:

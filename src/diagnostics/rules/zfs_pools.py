@@ -30,7 +30,7 @@ from ...text.formatting import (
 )
 from ...text.sanitize import quote, sanitize
 from ...transport.values import parse_number
-from ..explanations.boot_disks import advise_on_boot_disk
+from ..explanations.boot_disks import RESILVERING_BOOT_DISK_ADVICE, advise_on_boot_disk
 from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
 
 ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
@@ -115,19 +115,24 @@ def _quote_zfs(pool: ZfsPool, with_action: bool = True) -> str:
 
 def _advise_on_boot_pool(pool: ZfsPool) -> str:
     """ZFS's own advice to replace a disk would leave the new disk unbootable."""
-    data_disks = (device for role, device in iter_zfs_devices(pool.details) if not role)
+    data_disks = [device for role, device in iter_zfs_devices(pool.details) if not role]
     if pool.details and not any(map(_describe_device_problem, data_disks)):
         return _quote_zfs(pool)
     action = str(pool.details.get("action"))
-    advises_replacement = "replace" in action.lower()
-    repair = ZFS_REPAIR_COMMAND.search(action) if advises_replacement else None
-    may_be_redundant = not pool.details or any(iter_redundant_vdevs(pool.details))
-    return join_present(
-        _quote_zfs(pool, with_action=not advises_replacement),
-        repair and f"If the disk is healthy, {repair[0]} is enough.",
-        advise_on_boot_disk("a failed disk") if may_be_redundant else "Back up the pool's data.",
-        separator=" ",
-    )
+    quotation = _quote_zfs(pool, with_action="replace" not in action.lower())
+    if any(map(_is_resilvering, data_disks)):
+        advice = RESILVERING_BOOT_DISK_ADVICE
+    elif pool.details and not any(iter_redundant_vdevs(pool.details)):
+        advice = "Back up the pool's data, and check the disk's SMART values."
+    else:
+        repair = ZFS_REPAIR_COMMAND.search(action)
+        advice = f"If the disk is healthy, {repair[0]} is enough. " if repair else ""
+        advice += advise_on_boot_disk("a failed disk")
+    return join_present(quotation, advice, separator=" ")
+
+
+def _is_resilvering(device: DeviceTree) -> bool:
+    return "resilver" in str(device.get("msg"))
 
 
 def _describe_device_problem(device: DeviceTree) -> str:
@@ -145,7 +150,7 @@ def _describe_device_problem(device: DeviceTree) -> str:
         return f"{name} is {state} with at least {errors}"
     if state not in HEALTHY_ZFS_DEVICE_STATES:
         return f"{name} is {state}"
-    if "resilver" in str(device.get("msg")):  # it lacks data until the resilver ends
+    if _is_resilvering(device):  # it lacks data until the resilver ends
         return f"{name} is resilvering"
     return f"{name} is in use" if state == "INUSE" else ""
 

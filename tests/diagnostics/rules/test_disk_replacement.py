@@ -99,9 +99,13 @@ def test_no_redundancy_is_reported_only_if_the_tree_shows_it(find_problem, vdev,
     assert "boot" not in problem
 
 
-def test_a_worn_disk_of_the_boot_mirror_gets_the_guides_procedure(find_problem):
-    problem = find_problem("Disk /dev/sdj", wear_out("/dev/sdj"))
-    assert "Node pve boots from this pool. Back up its data. Replace it as described" in problem
+@pytest.mark.parametrize("other_state", ["ONLINE", "FAULTED"])
+def test_a_worn_disk_of_the_boot_mirror_gets_the_guides_procedure(find_problem, other_state):
+    layout = set_layout("rpool", build_vdev("mirror-0", build_disk("SSD0001"), other_state))
+    problem = find_problem("Disk /dev/sdj", wear_out("/dev/sdj"), layout)
+    assert ("Do not remove it yet" in problem) is (other_state == "FAULTED")
+    assert "Node pve boots from this pool. Back up its data. " in problem
+    assert "Replace the disk as described" in problem
     assert GUIDE_SECTION in problem
 
 
@@ -110,7 +114,7 @@ def test_a_boot_disk_without_a_mirror_does_not_get_that_procedure(find_problem):
     problem = find_problem("Disk /dev/sdj", wear_out("/dev/sdj"), layout)
     assert problem.endswith("boots from this pool. Back up its data, then replace it.")
     problem = find_problem('ZFS pool "rpool"', layout)
-    assert problem.endswith("Back up the pool's data.")
+    assert problem.endswith("Back up the pool's data, and check the disk's SMART values.")
     assert "zpool replace" not in problem
 
 
@@ -133,8 +137,35 @@ def test_the_installers_lvm_disk_is_named_as_the_boot_disk(ask, group, used, boo
     assert problem.endswith("Back up its data, then replace it.")
 
 
-def test_the_disk_of_an_osd_is_replaced_without_a_backup(ask):
-    disks = set_disk_list(build_ssd_row("/dev/sda", "SSD1", osdid=7, health="FAILED!"))
+@pytest.mark.parametrize(
+    ("fields", "role"),
+    [
+        ({"osdid": 0}, "Ceph OSD 0"),
+        ({"osdid": 7, "osdid-list": ["6", "7"]}, "Ceph OSDs 6, 7"),
+        ({"osdid": -1, "db": 4}, "the DB or WAL of Ceph OSDs, which fail with it"),
+    ],
+)
+def test_a_disk_of_ceph_is_replaced_without_a_backup(ask, fields, role):
+    disks = set_disk_list(build_ssd_row("/dev/sda", "SSD1", health="FAILED!", **fields))
     (problem,) = ask(disks).data["attention"]
-    assert 'Ceph OSD 7. Replace it as described under "Replace OSDs"' in problem
+    assert f'It is used for {role}. Follow "Replace OSDs"' in problem
     assert "Back up" not in problem
+
+
+@pytest.mark.parametrize(("own_state", "must_stay"), [("ONLINE", True), ("FAULTED", False)])
+def test_the_last_working_disk_of_a_mirror_is_replaced_last(find_problem, own_state, must_stay):
+    other_state = "FAULTED" if must_stay else "ONLINE"
+    layout = set_layout(
+        "tank", build_vdev("mirror-0", build_disk("HDD0001", own_state), other_state)
+    )
+    problem = find_problem("Disk /dev/sda", wear_out("/dev/sda"), layout)
+    assert ("Do not remove it yet" in problem) is must_stay
+
+
+def test_a_resilver_of_the_boot_pool_starts_no_second_replacement(find_problem):
+    new_disk = build_disk("NEW") | {"msg": "(resilvering)"}
+    mirror = build_vdev("mirror-0", "ONLINE", build_vdev("replacing-1", "UNAVAIL", new_disk))
+    problem = find_problem('ZFS pool "rpool"', set_layout("rpool", mirror))
+    assert "Remove no other disk during the resilver" in problem
+    assert "proxmox-boot-tool" in problem
+    assert "Replace" not in problem
