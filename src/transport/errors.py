@@ -103,7 +103,7 @@ TRUST_CA_ADVICE = (
 # Proxmox renews its CA since pve-manager 9.2.25, so only our copy may have expired.
 EXPIRED_CA_ADVICE = (
     f"Proxmox may have renewed its CA. {TRUST_CA_ADVICE} If the error persists, upload a new "
-    f"custom certificate or, for Proxmox's own CA, {RENEW_CA_STEPS}. Then repeat the first step."
+    f"custom certificate or, for Proxmox's own CA, {RENEW_CA_STEPS}. Then copy the CA again."
 )
 
 PROXY_ADVICE = "Check the proxy, or point PROXMOX_URL directly at Proxmox (usually port 8006)."

@@ -221,3 +221,11 @@ def test_a_long_list_asks_no_guest_and_names_those_that_may_run_the_qdevice(monk
     state = report_address(QDEVICE_ADDRESS), add_stopped_vms, set_response("/storage", [])
     advice = advise(monkeypatch, "qdevice-healthy", "pve2", *state)
     assert f"First check that the QDevice ({QDEVICE_ADDRESS}) does not run in VM 101" in advice
+
+
+@pytest.mark.parametrize(("host", "text"), [("mail.lan", IN_GUEST), ("qnetd.lan", "First check")])
+def test_a_qdevice_with_a_host_name_is_matched_by_name(monkeypatch, host, text):
+    def rename(recorded):
+        recorded["before"][QDEVICE]["data"]["QNetd host"] = f"{host}:5403"
+
+    assert text in advise(monkeypatch, "qdevice-healthy", "pve2", rename)

@@ -77,16 +77,22 @@ def _fetch_other_pruning_jobs(
     """Proxmox prunes all of a guest's backups on a storage, whichever job made them (VZDump.pm)."""
     if parse_bool(job.get("protected")):
         return []
-    harmless = [_fetch_retention(reader, job, reads_storage), KEEP_ALL]
-    if reads_storage:
-        harmless.append({})  # Proxmox keeps all backups by default
+    retention = _fetch_retention(reader, job, reads_storage)
     return [
         other
         for other in fetch_enabled_jobs(reader)
         if (other["storage"], other.get("dumpdir")) == (job["storage"], job.get("dumpdir"))
-        if _fetch_retention(reader, other, reads_storage) not in harmless
+        if _may_prune_more(_fetch_retention(reader, other, reads_storage), retention, reads_storage)
         if any(job_includes_machine(job, m) and job_includes_machine(other, m) for m in machines)
     ]
+
+
+def _may_prune_more(other: Retention, own: Retention, reads_storage: bool) -> bool:
+    if not other:  # the storage's setting applies, and without one Proxmox keeps all backups
+        return bool(own) and not reads_storage
+    if "all" in other:
+        return False
+    return not own or any(other.get(unit, 0) < count for unit, count in own.items())
 
 
 def _fetch_retention(reader: ClusterReader, job: BackupJobRow, reads_storage: bool) -> Retention:

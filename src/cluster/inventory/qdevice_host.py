@@ -22,7 +22,7 @@ class QDeviceHost(NamedTuple):
         address: Its IP address or host name.
         is_node: It runs on the node itself.
         guests: The node's guests that have its address or name.
-        unknown: The node's guests whose addresses are unknown.
+        unknown: The node's guests that may have it. A host name is not resolved, so any guest may.
     """
 
     address: str
@@ -39,7 +39,7 @@ def fetch_qdevice_host(reader: ClusterReader, node: str, running: list[Machine])
         return QDeviceHost(host, owner == node, [], [])
     if not (address := parse_ip(host)):
         guests = [guest for guest in running if host and is_same_name(guest.name or "", host)]
-        return QDeviceHost(host, False, guests, [])
+        return QDeviceHost(host, False, guests, running if host else [])
     guests = []
     unknown = []
     for guest in running:

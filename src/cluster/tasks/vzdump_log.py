@@ -30,7 +30,10 @@ NAME_LINE = re.compile(r"^INFO: (?:VM|CT) Name: (.*)")
 # The duration counts from the start of the transfer.
 PROGRESS_LINE = re.compile(r"^INFO: +(\d+% \(.+ of .+\) in .+|processed .+ in .+, uploaded .+)")
 # The backup goes on, and its task can end with OK (qga_fs_thaw in PVE/VZDump/QemuServer.pm).
-THAW_ERROR_LINE = re.compile(r"^ERROR: (.*guest-fsfreeze-thaw.*)")
+# Version 9 also logs an error that the guest agent returns, but without the command's name.
+THAW_ERROR = re.compile(
+    r"^ERROR: (.*guest-fsfreeze-thaw.*)|'fs-thaw' command\nERROR: (Agent error: .*)", re.MULTILINE
+)
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
@@ -190,13 +193,14 @@ def _parse_section_status(lines: list[str]) -> tuple[int, str]:
 def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
     # Excluded disks are logged twice if vzdump falls back to another mode.
     excluded_disks = dict.fromkeys(EXCLUDED_DISK_LINE.findall("\n".join(lines)))
+    thaw_error = THAW_ERROR.search("\n".join(lines))
     return BackupResult(
         end_time,
         error=parse_failure_reason(status, lines) if status else "",
         is_good=not status or any(map(COMPLETION_LINE.match, lines)),
         name=parse_text(_find_first(NAME_LINE, lines)) or "",
         excluded_disks=tuple(excluded_disks),
-        thaw_error=sanitize(_find_first(THAW_ERROR_LINE, lines)),
+        thaw_error=sanitize(thaw_error[1] or thaw_error[2]) if thaw_error else "",
     )
 
 

@@ -45,12 +45,12 @@ ZFS_ADVICE = "Run zfs list -o space on {node} to see what uses the space."
 DIRECTORY_ADVICE = "Run du in the storage's directory on {node} to see what uses the space."
 SERVER_ADVICE = "Check on the storage's server what uses the space."
 # The installer leaves at most 16 GB of its volume group free.
-FULL_VOLUME_GROUP_ADVICE = (
-    "If vgs shows no free space, add an empty disk with vgextend, or move guest disks away."
-)
+FULL_VOLUME_GROUP_ADVICE = "If vgs shows no free space, first add an empty disk with vgextend."
+# By default, a move leaves the old volume behind as an unused disk.
+MOVE_ADVICE = "Or move guest disks to another storage, without keeping the source."
 # See "Resizing the thin pool" in the guide.
 THIN_POOL_ADVICE = (
-    f"Add space with lvextend on {{node}}, also to the metadata. {FULL_VOLUME_GROUP_ADVICE}"
+    f"Add space with lvextend on {{node}}, also with --poolmetadatasize. {FULL_VOLUME_GROUP_ADVICE}"
 )
 TRIM_ADVICE = (
     "You can also run pct fstrim for each container on this storage, to release unused blocks."
@@ -103,6 +103,8 @@ def advise_on_space(group: list[Storage], can_be_trimmed: bool) -> str:
     """Return a step that finds or adds space. We do not know what could be deleted."""
     types = {storage.type for storage in group}
     advice = next((text for type_, text in ADVICE_BY_TYPE.items() if type_ in types), SERVER_ADVICE)
+    if "lvmthin" in types and any(map(holds_guest_disks, group)):
+        advice += f" {MOVE_ADVICE}"
     if can_be_trimmed:
         advice += f" {TRIM_ADVICE}"
     if "lvmthin" in types and any(map(has_run_out, group)):

@@ -117,12 +117,12 @@ def _explain_lack_of_memory(reader: ClusterReader, machine: Machine) -> str:
 
 
 def _explain_lxc_failure(reader: ClusterReader, containers: list[Machine]) -> str:
-    first = containers[0]
-    config = fetch_config(reader, first) if len(containers) == 1 else None
+    last = containers[-1]  # the finding quotes its error
+    config = fetch_config(reader, last) if len(containers) == 1 else None
     devices = config.devices if config else []
     required = join_truncated(device.label for device in devices if not device.is_optional)
     states = _fetch_mounted_storage_states(reader, containers)
-    command = f"pct start {first.vm_id} --debug on {first.node} for details."
+    command = f"pct start {last.vm_id} --debug on {last.node} for details."
     advice = f"Run {command}"
     if False in states.values():  # another start could hang on the dead mount
         advice = "Bring the storage back first."

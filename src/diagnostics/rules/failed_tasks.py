@@ -99,7 +99,8 @@ def _explain_failure(
         restored = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
         sentences.append(_explain_machines_left_without_disks(reader, restored))
     elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.vm_id in machines:
-        failed = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
+        ordered = sorted(tasks, key=lambda task: task is last)
+        failed = [machines[task.vm_id] for task in ordered if task.vm_id in machines]
         sentences.append(explain_shared_start_error(reader, failed, last.node, reason))
     return " ".join(filter(None, sentences))
 

@@ -10,7 +10,7 @@ from ...cluster.inventory.votes import (
     fetch_votes_without,
 )
 from ...diagnostics.explanations.quorum import explain_two_vote_exceptions
-from ...text.formatting import inflect, join_present, join_truncated
+from ...text.formatting import join_present, join_truncated
 from ...text.names import format_names_or_ids, join_machine_labels
 from ...transport.endpoints import HA_STATUS
 from ...transport.quorum import fetch_nodes_with_active_watchdog, fetch_quorum
@@ -60,8 +60,7 @@ def _describe_needed_qdevice(qdevice: QDeviceHost) -> str:
         return "That includes the QDevice's vote."
     return (
         f"That includes the QDevice's vote. First check that the QDevice ({qdevice.address}) does "
-        f"not run in {format_names_or_ids(qdevice.unknown)}, whose IP "
-        f"{inflect(qdevice.unknown, 'address is', 'addresses are')} unknown."
+        f"not run in {format_names_or_ids(qdevice.unknown)}."
     )
 
 

@@ -25,6 +25,7 @@ PRUNING = 'keeps monthly 12, but job "nightly" prunes the same backups by its ow
 THAW_ERRORS = [
     f"VM 100 {peer} command 'guest-fsfreeze-thaw' failed - got timeout" for peer in ("qmp", "qga")
 ]
+AGENT_ERROR = "Agent error: unable to thaw guest filesystem"  # from QemuServer/Agent.pm
 
 
 @pytest.fixture
@@ -55,6 +56,7 @@ def test_a_job_names_the_other_job_that_prunes_its_backups(call):
     ("nightly", "monthly"),
     [
         ({"prune-backups": {"keep-monthly": 12}}, {}),
+        ({"prune-backups": {"keep-monthly": 24, "keep-last": 3}}, {}),
         ({"storage": "usb"}, {}),
         ({"vmid": "102"}, {}),
         ({"enabled": 0}, {}),
@@ -93,17 +95,18 @@ def test_a_job_says_if_it_writes_to_the_root_disk(call, used, total, is_on_root_
     assert "root disk" not in " ".join(list_section(answer, "Problems"))
 
 
-def add_backup_with_error(error, start=LAST_NIGHT):
+def add_backup_with_error(error, command="fs-thaw", start=LAST_NIGHT):
     """Add a backup that ends with OK, although it logs an error for VM 100."""
 
     def override(recorded):
         add_backup_task(start, *PVE1_MACHINES)(recorded)
-        recorded["before"][backup_log_path(start)]["data"].insert(3, {"t": f"ERROR: {error}"})
+        lines = [f"INFO: issuing guest-agent '{command}' command", f"ERROR: {error}"]
+        recorded["before"][backup_log_path(start)]["data"][3:3] = [{"t": line} for line in lines]
 
     return override
 
 
-@pytest.mark.parametrize("error", THAW_ERRORS)
+@pytest.mark.parametrize("error", [*THAW_ERRORS, AGENT_ERROR])
 def test_a_failed_thaw_is_a_notice_and_no_clean_run(call, error):
     state = NIGHTLY_JOB, add_backup_with_error(error), PVE2_BACKUP
     overview = call(*state)
@@ -122,9 +125,10 @@ def test_a_failed_thaw_is_no_clean_run_among_more_runs_than_the_timeline_reads(c
     assert "failed thaw" in " ".join(answer.data["done"])
 
 
-def test_a_failed_freeze_alone_is_no_finding(call):
-    error = THAW_ERRORS[0].replace("thaw", "freeze")
-    overview = call(NIGHTLY_JOB, add_backup_with_error(error), PVE2_BACKUP)
+@pytest.mark.parametrize("error", [THAW_ERRORS[0], AGENT_ERROR])
+def test_a_failed_freeze_alone_is_no_finding(call, error):
+    backup = add_backup_with_error(error.replace("thaw", "freeze"), "fs-freeze")
+    overview = call(NIGHTLY_JOB, backup, PVE2_BACKUP)
     assert not overview.data["attention"]
     assert "ran without errors" in overview.text
 

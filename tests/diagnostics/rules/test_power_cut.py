@@ -97,7 +97,7 @@ def test_such_a_start_after_a_deliberate_shutdown_is_no_problem(monkeypatch):
             "Device /dev/dri/card0 does not exist",
             "Run ls -ld /dev/dri/card0 on pve, and check the path on each container's Resources",
         ),
-        (NO_PID, "Run pct start 200 --debug on pve for details."),
+        (NO_PID, f'"{NO_PID}". Run pct start 201 --debug on pve for details.'),
         ("CT is locked (backup)", ""),
     ],
 )
