@@ -37,7 +37,6 @@ Several processes can still use up the workers, because they share nothing:
   or restarted. pvestatd.py has the details.
 - Since pve-storage 9.1.20, a disk that blocks LVM does not stall pvestatd. For the first 5 minutes,
   a new process cannot tell that disk from a NAS that is off, and its first LVM scan costs a worker.
-  So does the first scan on a node whose LVM storages were already inactive for another reason.
 - New settings reset the gate, so the process then behaves like a new one.
 
 One process can still take the third worker in these cases:
@@ -64,8 +63,8 @@ The gate can also withhold requests that would be answered:
 - While pvestatd is stopped, a request that timed out counts until pvestatd runs again. So does the
   second request whose connection was dropped.
 - If all LVM storages of a node are inactive, and its storage list takes over 3 s for any reason,
-  LVM seems to be blocked until that list is answered. A process's first call then does not read
-  the node's disks and thin pools.
+  LVM seems to be blocked in a process's first call, which then does not read the node's disks and
+  thin pools. Later calls wait for the list.
 """
 
 import time
@@ -130,9 +129,9 @@ class Gate:
         duration = self._time_list_without_lvm(node)
         if duration is None and not pvestatd.probe_lvm_unavailable(node):
             return False
-        if duration is not None and duration < LVM_TIMEOUT_SECONDS:
-            return False
-        if not pvestatd.probe_lists_storages(node):
+        # A NAS that is off slows the list down too, so wait as long as it took without a timeout.
+        usual_duration = duration if duration and duration < LVM_TIMEOUT_SECONDS else 0
+        if not pvestatd.probe_lists_storages(node, usual_duration):
             return True
         # That list is now the last one. It may have been sent earlier in the call, and been slow.
         return (self._time_list_without_lvm(node) or 0) >= LVM_TIMEOUT_SECONDS

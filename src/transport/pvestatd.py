@@ -124,9 +124,9 @@ class Pvestatd:
         has_lvm = any(row.get("plugintype") in LVM_TYPES for row in rows)
         return has_lvm and not (self.probe_scans_lvm(node) or lacks_storage_report(rows))
 
-    def probe_lists_storages(self, node: str) -> bool:
+    def probe_lists_storages(self, node: str, usual_duration: float) -> bool:
         """Send a storage list that runs LVM, wait briefly, and return whether it is answered."""
-        return self._peek(LIST_WITH_LVM, node, QUICK_LIST_SECONDS) is not None
+        return self._peek(LIST_WITH_LVM, node, usual_duration + QUICK_LIST_SECONDS) is not None
 
     def probe_reported_since(self, node: str, moment: float) -> bool:
         """Whether there is a current report from a whole round after a monotonic time.

@@ -109,8 +109,15 @@ def test_a_list_that_is_only_slowed_by_a_nas_clears_the_suspicion(start_host):
     host, client = start_host(*FAILED_CHECK, delay_response(STORAGES, 8))
     client.get_all_storage()
     host.clock.sleep(600)
-    lists_before = len(host.requests_to(STORAGES))
     report = client.get_all_storage()
     assert REPAIR in report.notes
     assert report.disks
-    assert len(host.requests_to(STORAGES)) == lists_before + 1
+
+
+def test_an_earlier_quick_list_does_not_excuse_a_later_hang(start_host):
+    host, client = start_host(*FAILED_CHECK)
+    client.get_all_storage()
+    host.hang("lvs")
+    host.clock.sleep(900)
+    assert BLOCKED in client.get_overview().attention
+    assert host.hung == []
