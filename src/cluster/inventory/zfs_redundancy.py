@@ -39,12 +39,16 @@ def _has_lost_all_redundancy(vdev: DeviceTree) -> bool:
     return sum(member.get("state") in LOST_STATES for member in members) == tolerated
 
 
+def is_resilvering(device: DeviceTree) -> bool:
+    return "resilver" in str(device.get("msg"))
+
+
 def is_needed_by_degraded_vdev(pool: DeviceTree, disk: DiskRow) -> bool:
-    """Whether a disk still works in a mirror or RAIDZ group that has lost another disk."""
+    """Whether a disk still works in a mirror or RAIDZ group beside one that lacks data."""
     for role in ESSENTIAL_ROLES:
         for vdev in iter_redundant_vdevs(pool, role):
             members = list(iter_leaf_devices(vdev))
-            lost = [member for member in members if member.get("state") in LOST_STATES]
+            lost = [m for m in members if m.get("state") in LOST_STATES or is_resilvering(m)]
             if lost and any(has_disk(m, disk) for m in members if m not in lost):
                 return True
     return False

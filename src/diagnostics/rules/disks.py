@@ -6,7 +6,7 @@ If a storage cannot be traced to its disks, a failing disk of its node "may conc
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ...cluster.inventory.boot_disks import probe_boot_pool, probe_lvm_boot_disk
+from ...cluster.inventory.boot_disks import BOOT_PARTITIONS, probe_boot_pool, probe_lvm_boot_disk
 from ...cluster.inventory.ceph_storages import fetch_ceph_storages
 from ...cluster.inventory.disk_lists import prefetch_disk_lists
 from ...cluster.inventory.disks import (
@@ -55,8 +55,8 @@ OSD_REPLACEMENT_ADVICE = (
     f"Follow {cite_guide('Replace OSDs')} for each OSD that needs the disk, one disk at a time."
 )
 DEGRADED_POOL_ADVICE = (
-    "Do not remove it yet, because the pool has lost another disk. Restore or replace that one "
-    "first, wait for the resilver, and then replace this one."
+    "Do not remove it yet, because another disk of the pool is lost or resilvering. Replace this "
+    "one only after that disk, or its replacement, has finished its resilver."
 )
 
 
@@ -78,12 +78,18 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             failing.setdefault(disk.serial or (node, disk.device), (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
     for disk, row in disks:
-        if ceph_role := _describe_ceph_role(row):
+        ceph_role = _describe_ceph_role(row)
+        if ceph_role and row.get("used") not in (*BOOT_PARTITIONS, "ZFS"):
             text = (
                 f"Disk {_describe_disk_problems(disk)}. It is used for {ceph_role}. "
                 f"{_advise_on_heat(disk) or OSD_REPLACEMENT_ADVICE}"
             )
             yield Finding(Severity.WARNING, text, storages=fetch_ceph_storages(reader))
+        elif ceph_role:  # it shares the disk with the system or a pool
+            finding = _build_disk_finding(context, disk, row)
+            text = f"{finding.text} The disk is also used for {ceph_role}. {OSD_REPLACEMENT_ADVICE}"
+            storages = [*finding.storages, *fetch_ceph_storages(reader)]
+            yield finding._replace(text=text, storages=storages)
         else:
             yield _build_disk_finding(context, disk, row)
 

@@ -21,7 +21,11 @@ from ...cluster.inventory.storages import (
     fetch_storages_in_pool,
     fetch_untraced_storages,
 )
-from ...cluster.inventory.zfs_redundancy import find_vdevs_without_redundancy, iter_redundant_vdevs
+from ...cluster.inventory.zfs_redundancy import (
+    find_vdevs_without_redundancy,
+    is_resilvering,
+    iter_redundant_vdevs,
+)
 from ...text.formatting import (
     inflect,
     join_present,
@@ -120,7 +124,7 @@ def _advise_on_boot_pool(pool: ZfsPool) -> str:
         return _quote_zfs(pool)
     action = str(pool.details.get("action"))
     quotation = _quote_zfs(pool, with_action="replace" not in action.lower())
-    if any(map(_is_resilvering, data_disks)):
+    if any(map(is_resilvering, data_disks)):
         advice = RESILVERING_BOOT_DISK_ADVICE
     elif pool.details and not any(iter_redundant_vdevs(pool.details)):
         advice = "Back up the pool's data, and check the disk's SMART values."
@@ -129,10 +133,6 @@ def _advise_on_boot_pool(pool: ZfsPool) -> str:
         advice = f"If the disk is healthy, {repair[0]} is enough. " if repair else ""
         advice += advise_on_boot_disk("a failed disk")
     return join_present(quotation, advice, separator=" ")
-
-
-def _is_resilvering(device: DeviceTree) -> bool:
-    return "resilver" in str(device.get("msg"))
 
 
 def _describe_device_problem(device: DeviceTree) -> str:
@@ -150,7 +150,7 @@ def _describe_device_problem(device: DeviceTree) -> str:
         return f"{name} is {state} with at least {errors}"
     if state not in HEALTHY_ZFS_DEVICE_STATES:
         return f"{name} is {state}"
-    if _is_resilvering(device):  # it lacks data until the resilver ends
+    if is_resilvering(device):  # it lacks data until the resilver ends
         return f"{name} is resilvering"
     return f"{name} is in use" if state == "INUSE" else ""
 

@@ -169,3 +169,17 @@ def test_a_resilver_of_the_boot_pool_starts_no_second_replacement(find_problem):
     assert "Remove no other disk during the resilver" in problem
     assert "proxmox-boot-tool" in problem
     assert "Replace" not in problem
+
+
+def test_the_only_complete_disk_stays_during_a_resilver(find_problem):
+    new_disk = build_disk("NEW") | {"msg": "(resilvering)"}
+    layout = set_layout("tank", build_vdev("mirror-0", build_disk("HDD0001"), new_disk))
+    assert "Do not remove it yet" in find_problem("Disk /dev/sda", wear_out("/dev/sda"), layout)
+
+
+def test_a_boot_disk_with_a_ceph_db_gets_the_advice_for_both(find_problem):
+    with_db = set_row("/nodes/pve/disks/list", "devpath", "/dev/sdj", db=2)
+    problem = find_problem("Disk /dev/sdj", wear_out("/dev/sdj"), with_db)
+    assert "Do not remove it yet" in problem
+    assert GUIDE_SECTION in problem
+    assert "also used for the DB or WAL of Ceph OSDs" in problem
