@@ -79,7 +79,7 @@ def fetch_start_conflicts(selection: Selection) -> list[StartConflict]:
     if not stopped:
         return []
     others = _fetch_other_running_guests(selection, known, stopped)
-    reachable = [guest for guest in others if guest.node not in reader.timeouts]
+    reachable = [guest for guest in others if guest.live or guest.node not in reader.timeouts]
     searched = fetch_first_optional_configs(reader, _sort_by_resemblance(reachable, stopped))
     running = [(machine, config) for machine, config in known if machine.status == "running"]
     conflicts = []

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.faults import delay_response
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
 from tests.support.scenarios import healthy_recording
@@ -241,3 +242,8 @@ def test_a_search_for_a_mac_address_does_not_depend_on_other_guests(ask, list_re
     answer = ask(*ERP, *ERP_COPY, failure, tool="list_machines", name="401")
     assert list_conflicts(answer)
     assert not list_section(answer, "Not checked")
+
+
+def test_a_slow_storage_list_does_not_hide_a_conflict(look_up):
+    slow = delay_response("/nodes/pve1/storage", 20)
+    assert list_conflicts(look_up(*set_original(DHCP), *set_copy(DHCP), slow))
