@@ -64,7 +64,7 @@ The gate can also withhold requests that would be answered:
   second request whose connection was dropped.
 - If all LVM storages of a node are inactive, and its storage list takes over 3 s for any reason,
   LVM seems to be blocked in a process's first call, which then does not read the node's disks and
-  thin pools. Later calls wait for the list.
+  thin pools. Later calls wait for the list, unless it takes 10 s or more.
 """
 
 import time
@@ -126,15 +126,19 @@ class Gate:
         storages inactive. The disk queries still hang. If the storages are inactive for another
         reason, such as a thin pool that has failed its check, the list is answered sooner.
         """
-        duration = self._time_list_without_lvm(node)
-        if duration is None and not pvestatd.probe_lvm_unavailable(node):
+        last = self._find_last_list_without_lvm(node)
+        if not (last or pvestatd.probe_lvm_unavailable(node)):
             return False
-        # A NAS that is off slows the list down too, so wait as long as it took without a timeout.
-        usual_duration = duration if duration and duration < LVM_TIMEOUT_SECONDS else 0
+        usual_duration = 0.0
+        if last and last.duration < LVM_TIMEOUT_SECONDS:
+            if last.sent >= pvestatd.call_start:
+                return False
+            usual_duration = last.duration  # a NAS that is off slows the list down too
         if not pvestatd.probe_lists_storages(node, usual_duration):
             return True
         # That list is now the last one. It may have been sent earlier in the call, and been slow.
-        return (self._time_list_without_lvm(node) or 0) >= LVM_TIMEOUT_SECONDS
+        last = self._find_last_list_without_lvm(node)
+        return last is not None and last.duration >= LVM_TIMEOUT_SECONDS
 
     def send(self, path: str, get: Callable[[str], Any]) -> Any:
         """Call `get` when the path's turn comes, or share the response to an identical request.
@@ -168,13 +172,13 @@ class Gate:
         with self._lock:
             return next((r for r in reversed(self._last_two[path]) if not r.is_pending), None)
 
-    def _time_list_without_lvm(self, node: str) -> float | None:
-        """Return the duration of the node's last list of LVM storages, if it had no active one."""
+    def _find_last_list_without_lvm(self, node: str) -> GatedRequest | None:
+        """Return the node's last list of LVM storages, if it had no active one."""
         with self._lock:
             recent = [request for requests in self._last_two.values() for request in requests]
         lists = [r for r in recent if parse_node_from_path(r.path) == node and r.lvm_states]
         last = max(lists, key=lambda request: request.sent, default=None)
-        return last.duration if last and not any(last.lvm_states) else None
+        return last if last and not any(last.lvm_states) else None
 
     def _rule_out_smartctl(self, path: str, get: Callable[[str], Any]) -> None:
         """Before a lost disk list is repeated, forget it if every disk responds on its own."""

@@ -75,14 +75,14 @@ class Pvestatd:
 
     def __init__(self, peek: Peek, call_start: float) -> None:
         self._peek = peek
-        self._call_start = call_start  # on the monotonic clock; no response is older
+        self.call_start = call_start  # on the monotonic clock; no response is older
 
     def probe_starting(self, node: str) -> bool:
         """Whether a node has booted so recently that no report is due yet."""
         return 0 < self._fetch_live_uptime(node) < MAX_UPTIME_BEFORE_FIRST_REPORT
 
     def probe_booted_since(self, node: str, moment: float) -> bool:
-        return 0 < self._fetch_live_uptime(node) < self._call_start - moment
+        return 0 < self._fetch_live_uptime(node) < self.call_start - moment
 
     def probe_daemon_responds(self, node: str) -> bool:
         """Whether pvedaemon has a free worker."""
@@ -139,7 +139,7 @@ class Pvestatd:
         if not is_online or self._probe_expired(node) or self.probe_overdue(node):
             return False
         age = self._fetch_report_age(node)
-        report_time = self._call_start - (REPORT_LIFETIME if age is None else age)
+        report_time = self.call_start - (REPORT_LIFETIME if age is None else age)
         return report_time > moment + MAX_ROUND_SECONDS
 
     def probe_would_hang(self, node: str, path: str) -> bool:

@@ -121,3 +121,10 @@ def test_an_earlier_quick_list_does_not_excuse_a_later_hang(start_host):
     host.clock.sleep(900)
     assert BLOCKED in client.get_overview().attention
     assert host.hung == []
+
+
+def test_a_list_that_this_call_has_received_needs_no_second_one(start_host):
+    host, client = start_host(*FAILED_CHECK, delay_response(STORAGES, 5.5))
+    for _ in range(4):
+        assert REPAIR in client.get_all_storage().notes
+        host.clock.sleep(30)
