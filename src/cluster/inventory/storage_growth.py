@@ -6,9 +6,7 @@ Known limits:
 - Growth that comes in one step a week is not steady, and gets no forecast.
 """
 
-from bisect import bisect_left, bisect_right
 from itertools import accumulate
-from operator import attrgetter
 from typing import NamedTuple
 
 from ...models import FULL, PastUsage, Storage
@@ -120,18 +118,11 @@ def is_harmless_cycle(week: History, month: History, current: Measurement) -> bo
 
 def _has_sped_up(week: History, month: History, current: Measurement) -> bool:
     """Whether the last two days added much more than any two days before the last week."""
-    earlier = [row for row in month if row.time < current.time - WEEK]
-    usual_rise = max((_measure_rise(earlier, end) for end in earlier), default=0)
-    limit = SPEED_UP_FACTOR * usual_rise + STEADY_CHANGE_RATIO * current.total
-    return _measure_rise(week, week[-1]) > limit
-
-
-def _measure_rise(history: History, end: Measurement) -> float:
-    """Return how far a row is above the lowest usage of the SPEED_UP_PERIOD before it."""
-    get_time = attrgetter("time")
-    first = bisect_left(history, end.time - SPEED_UP_PERIOD, key=get_time)
-    last = bisect_right(history, end.time, key=get_time)
-    return end.used - min(row.used for row in history[first:last])
+    usages = [row.used for row in week if row.time >= week[-1].time - SPEED_UP_PERIOD]
+    earlier = {row.time: row.used for row in month if row.time < current.time - WEEK}
+    rises = (used - earlier.get(time - SPEED_UP_PERIOD, used) for time, used in earlier.items())
+    limit = SPEED_UP_FACTOR * max(rises, default=0) + STEADY_CHANGE_RATIO * current.total
+    return usages[-1] - min(usages) > limit
 
 
 def _measure_largest_fall(usages: list[float]) -> float:
