@@ -254,6 +254,7 @@ def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGro
     groups = [DiskGroup(ZFS_POOL, p.name, p.details) for p in fetch_zfs_pools(reader, [node])]
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
         groups.append(DiskGroup(VOLUME_GROUP, sanitize(row.get("name")), row))
+    groups.sort(key=lambda group: group.name.startswith("ceph-"))  # an OSD can share the disk
     return next((group for group in groups if has_disk(group.tree, disk)), None)
 
 

@@ -48,7 +48,12 @@ def is_needed_by_degraded_vdev(pool: DeviceTree, disk: DiskRow) -> bool:
     for role in ESSENTIAL_ROLES:
         for vdev in iter_redundant_vdevs(pool, role):
             members = list(iter_leaf_devices(vdev))
-            lost = [m for m in members if m.get("state") in LOST_STATES or is_resilvering(m)]
-            if lost and any(has_disk(m, disk) for m in members if m not in lost):
+            others = [member for member in members if not has_disk(member, disk)]
+            own_states = {member.get("state") for member in members if member not in others}
+            if own_states.difference(LOST_STATES) and any(map(_lacks_data, others)):
                 return True
     return False
+
+
+def _lacks_data(device: DeviceTree) -> bool:
+    return device.get("state") in LOST_STATES or is_resilvering(device)

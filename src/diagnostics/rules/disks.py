@@ -51,8 +51,9 @@ from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Tra
 # A question about a machine does not wait for sleeping disks.
 AWAKE_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)
 SMART_TIMEOUT = 1.0  # later results serve the next call
+OSD_GUIDE_SECTION = cite_guide("Replace OSDs")
 OSD_REPLACEMENT_ADVICE = (
-    f"Follow {cite_guide('Replace OSDs')} for each OSD that needs the disk, one disk at a time."
+    f"Follow {OSD_GUIDE_SECTION} for each OSD that needs the disk, one disk at a time."
 )
 DEGRADED_POOL_ADVICE = (
     "Do not remove it yet, because another disk of the pool is lost or resilvering. Replace this "
@@ -87,7 +88,9 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             yield Finding(Severity.WARNING, text, storages=fetch_ceph_storages(reader))
         elif ceph_role:  # it shares the disk with the system or a pool
             finding = _build_disk_finding(context, disk, row)
-            text = f"{finding.text} The disk is also used for {ceph_role}. {OSD_REPLACEMENT_ADVICE}"
+            text = f"{finding.text} The disk is also used for {ceph_role}."
+            if not _advise_on_heat(disk):
+                text += f" Before you remove it, see {OSD_GUIDE_SECTION}."
             storages = [*finding.storages, *fetch_ceph_storages(reader)]
             yield finding._replace(text=text, storages=storages)
         else:

@@ -183,3 +183,21 @@ def test_a_boot_disk_with_a_ceph_db_gets_the_advice_for_both(find_problem):
     assert "Do not remove it yet" in problem
     assert GUIDE_SECTION in problem
     assert "also used for the DB or WAL of Ceph OSDs" in problem
+
+
+def test_an_lvm_boot_disk_with_an_osd_is_still_the_boot_disk(ask):
+    groups = [
+        {"name": name, "children": [{"name": device, "leaf": 1}]}
+        for name, device in (("ceph-1234", "/dev/sda4"), ("pve", "/dev/sda3"))
+    ]
+    row = build_ssd_row("/dev/sda", "SSD1", used="BIOS boot", osdid=3, health="FAILED!")
+    state = set_disk_list(row), set_response("/nodes/pve1/disks/lvm", {"children": groups})
+    (problem,) = ask(*state).data["attention"]
+    assert "Node pve1 boots from this disk." in problem
+    assert 'Ceph OSD 3. Before you remove it, see "Replace OSDs"' in problem
+
+
+def test_a_resilvering_disk_stays_while_another_is_lost(find_problem):
+    own = build_disk("HDD0001") | {"msg": "(resilvering)"}
+    layout = set_layout("tank", build_vdev("raidz1-0", own, "ONLINE", "FAULTED"))
+    assert "Do not remove it yet" in find_problem("Disk /dev/sda", wear_out("/dev/sda"), layout)
