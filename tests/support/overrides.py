@@ -3,6 +3,7 @@
 A recording holds the API responses of a real cluster; see tests/recordings/README.md.
 """
 
+import pickle
 from collections.abc import Callable
 from copy import deepcopy
 from typing import Any
@@ -49,7 +50,7 @@ def set_response(path: str, data: Any = None, status: int = 200, reason: str = "
 
     def override(recorded: Row) -> None:
         response = {"status": status, "reason": reason, "data": data}
-        recorded["before"][path] = deepcopy(response)
+        recorded["before"][path] = pickle.loads(pickle.dumps(response))  # faster than deepcopy
 
     return override
 

@@ -71,5 +71,5 @@ def _expand_rrd(response: Row) -> Row:
     for first_time, step, count, *values in response["rrd"]["runs"]:
         pairs = zip(fields, values, strict=False)  # a run without data has no values
         row = {key: value for key, value in pairs if value is not None}
-        rows += [{"time": first_time + n * step} | row for n in range(count)]
+        rows += [{"time": first_time + n * step, **row} for n in range(count)]
     return {"status": 200, "data": rows}
