@@ -1,8 +1,14 @@
 """Which ZFS pool or disk a node boots from. Only the installer's layouts are recognised."""
 
 from ...transport.reader import ClusterReader
-from .disks import VOLUME_GROUP, DiskGroup, DiskRow
-from .shared_space import ROOT_POOL, build_root_disk, fetch_zfs_pool_name
+from .disks import VOLUME_GROUP, ZFS_POOLS, DiskGroup, DiskRow, fetch_zfs_pools
+from .shared_space import (
+    ROOT_POOL,
+    build_root_disk,
+    fetch_zfs_pool_name,
+    get_free_space,
+    probe_fits_in_pool,
+)
 from .storages import fetch_node_storages
 
 ROOT_VOLUME_GROUP = "pve"
@@ -16,11 +22,29 @@ def probe_boot_pool(reader: ClusterReader, node: str, pool: str) -> bool:
         return False
     storages = fetch_node_storages(reader, [])  # measured in the same round as the root disk
     root_disk = build_root_disk(reader.nodes[node], storages)
-    return fetch_zfs_pool_name(reader, root_disk, storages) == pool
+    if fetch_zfs_pool_name(reader, root_disk, storages) == pool:
+        return True
+    # A quota leaves the guests' datasets less free space than the root file system has.
+    may_have_quotas = all(
+        get_free_space(storage) < get_free_space(root_disk)
+        for storage in storages
+        if storage.type == "zfspool" and storage.nodes == [node]
+        if fetch_zfs_pool_name(reader, storage, []) == pool
+    )
+    return may_have_quotas and probe_fits_in_pool(reader, root_disk, pool)
 
 
 def probe_lvm_boot_disk(reader: ClusterReader, node: str, disk: DiskRow, group: DiskGroup) -> bool:
-    is_from_installer = (group.kind, group.name) == (VOLUME_GROUP, ROOT_VOLUME_GROUP) and disk.get(
-        "used"
-    ) in BOOT_PARTITIONS
-    return is_from_installer and not probe_boot_pool(reader, node, ROOT_POOL)
+    is_root_group = group.kind == VOLUME_GROUP and group.name == ROOT_VOLUME_GROUP
+    has_boot_partition = disk.get("used") in BOOT_PARTITIONS
+    return is_root_group and has_boot_partition and not probe_boot_pool(reader, node, ROOT_POOL)
+
+
+def probe_possible_boot_disk(reader: ClusterReader, node: str, disk: DiskRow) -> bool:
+    """Whether a disk has a boot partition, and the disks of ROOT_POOL could not be read."""
+    if disk.get("used") not in BOOT_PARTITIONS:
+        return False
+    if reader.fetch_error(ZFS_POOLS, node):
+        return True
+    pools = fetch_zfs_pools(reader, [node])
+    return any(pool.name == ROOT_POOL and not pool.details for pool in pools)

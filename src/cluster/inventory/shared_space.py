@@ -109,7 +109,7 @@ def _has_figures(storage: Storage, used: int | None, total: int | None) -> bool:
 def is_shared_with_other_node(storage: Storage, storages: list[Storage]) -> bool:
     """Whether another node has the same figures for a storage that is marked as shared."""
     return storage.shared and any(
-        abs(_get_free_space(other) - _get_free_space(storage)) <= MAX_FREE_SPACE_DIFFERENCE
+        abs(get_free_space(other) - get_free_space(storage)) <= MAX_FREE_SPACE_DIFFERENCE
         for other in storages
         if other.storage == storage.storage and other.nodes != storage.nodes
     )
@@ -197,7 +197,7 @@ def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[
 def _probe_on_root_pool(reader: ClusterReader, storage: Storage, datasets: list[Storage]) -> bool:
     """Whether a storage's free space fits ROOT_POOL, which may also be a mere data pool."""
     differences = [
-        abs(_get_free_space(storage) - _get_free_space(dataset))
+        abs(get_free_space(storage) - get_free_space(dataset))
         for dataset in datasets
         if fetch_zfs_pool_name(reader, dataset, []) == ROOT_POOL
     ]
@@ -210,16 +210,16 @@ def probe_fits_in_pool(reader: ClusterReader, storage: Storage, name: str) -> bo
     for row in reader.fetch_list(ZFS_POOLS, storage.nodes[0]):
         if row.get("name") == name:
             raw_free = (parse_int(row.get("size")) or 0) - (parse_int(row.get("alloc")) or 0)
-            return _get_free_space(storage) <= raw_free
+            return get_free_space(storage) <= raw_free
     return False
 
 
 def _has_same_free_space(first: Storage, second: Storage) -> bool:
     if first.nodes != second.nodes or not (first.total and second.total):
         return False
-    return abs(_get_free_space(first) - _get_free_space(second)) <= MAX_FREE_SPACE_DIFFERENCE
+    return abs(get_free_space(first) - get_free_space(second)) <= MAX_FREE_SPACE_DIFFERENCE
 
 
-def _get_free_space(storage: Storage) -> int:
+def get_free_space(storage: Storage) -> int:
     """Return the total minus the usage. On ZFS that is `available`, which not every source has."""
     return (storage.total or 0) - (storage.used or 0)

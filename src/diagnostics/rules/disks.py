@@ -6,7 +6,12 @@ If a storage cannot be traced to its disks, a failing disk of its node "may conc
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ...cluster.inventory.boot_disks import BOOT_PARTITIONS, probe_boot_pool, probe_lvm_boot_disk
+from ...cluster.inventory.boot_disks import (
+    BOOT_PARTITIONS,
+    probe_boot_pool,
+    probe_lvm_boot_disk,
+    probe_possible_boot_disk,
+)
 from ...cluster.inventory.ceph_storages import fetch_ceph_storages
 from ...cluster.inventory.disk_lists import prefetch_disk_lists
 from ...cluster.inventory.disks import (
@@ -58,6 +63,11 @@ OSD_REPLACEMENT_ADVICE = (
 DEGRADED_POOL_ADVICE = (
     "Do not remove it yet, because another disk of the pool is lost or resilvering. Replace this "
     "one only after that disk, or its replacement, has finished its resilver."
+)
+POSSIBLE_BOOT_DISK_ADVICE = (
+    "Back up its data. Before you remove it, check with zpool status whether it is in the boot "
+    "pool and, if so, whether the other disks there are ONLINE. "
+    f"{advise_on_boot_disk('a mirrored boot disk')}"
 )
 
 
@@ -117,7 +127,12 @@ def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Findi
     pool = group if group and group.kind == ZFS_POOL else None
     is_boot_pool = pool is not None and probe_boot_pool(reader, node, pool.name)
     is_boot_disk = group is not None and probe_lvm_boot_disk(reader, node, row, group)
-    advice = "Back up its data, then replace it." if contents else "Replace it."
+    if group is None and probe_possible_boot_disk(reader, node, row):
+        advice = POSSIBLE_BOOT_DISK_ADVICE
+    elif is_boot_pool:
+        advice = "Back up its data, then replace the disk."
+    else:
+        advice = "Back up its data, then replace it." if contents else "Replace it."
     text = join_present(
         f"Disk {_describe_disk_problems(disk)}.",
         f"It is used for {contents}." if contents else "It is unused.",

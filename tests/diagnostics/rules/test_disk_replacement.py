@@ -6,7 +6,7 @@ The states change the real host in tests/recordings/zfs/root-disk-offline.json.
 import pytest
 
 from tests.support.disks import build_ssd_row, set_disk_list
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import set_response, set_row, set_storage
 from tests.support.periods import list_section, replay_state
 
 STATE = "zfs/root-disk-offline"
@@ -89,6 +89,7 @@ def test_a_failed_log_device_of_the_boot_pool_needs_no_boot_partitions(find_prob
         (build_vdev("mirror-0", "ONLINE", "ONLINE", "FAULTED"), False),
         (build_vdev("raidz2-0", "ONLINE", "ONLINE", "ONLINE", "FAULTED"), False),
         (build_vdev("mirror-0", "ONLINE", "DEGRADED"), False),
+        (build_vdev("mirror-0", "FAULTED", build_vdev("spare-1", "DEGRADED", "ONLINE")), False),
         (build_vdev("mirror-0", "ONLINE", build_vdev("spare-1", "FAULTED", "ONLINE")), False),
         (build_vdev("mirror-0", "ONLINE", build_vdev("replacing-1", "UNAVAIL", "ONLINE")), False),
     ],
@@ -112,7 +113,7 @@ def test_a_worn_disk_of_the_boot_mirror_gets_the_guides_procedure(find_problem, 
 def test_a_boot_disk_without_a_mirror_does_not_get_that_procedure(find_problem):
     layout = set_layout("rpool", build_disk("SSD0001", "DEGRADED"))
     problem = find_problem("Disk /dev/sdj", wear_out("/dev/sdj"), layout)
-    assert problem.endswith("boots from this pool. Back up its data, then replace it.")
+    assert problem.endswith("boots from this pool. Back up its data, then replace the disk.")
     problem = find_problem('ZFS pool "rpool"', layout)
     assert problem.endswith("Back up the pool's data, and check the disk's SMART values.")
     assert "zpool replace" not in problem
@@ -201,3 +202,35 @@ def test_a_resilvering_disk_stays_while_another_is_lost(find_problem):
     own = build_disk("HDD0001") | {"msg": "(resilvering)"}
     layout = set_layout("tank", build_vdev("raidz1-0", own, "ONLINE", "FAULTED"))
     assert "Do not remove it yet" in find_problem("Disk /dev/sda", wear_out("/dev/sda"), layout)
+
+
+@pytest.mark.parametrize("path", [POOLS, f"{POOLS}/rpool"])
+@pytest.mark.parametrize(("device", "may_boot"), [("/dev/sdj", True), ("/dev/sda", False)])
+def test_a_worn_boot_disk_keeps_the_procedure_without_the_pools_details(
+    find_problem, device, may_boot, path
+):
+    lost = set_response(path, None, 500, "timeout")
+    problem = find_problem(f"Disk {device}", wear_out(device), lost)
+    assert (GUIDE_SECTION in problem) is may_boot
+
+
+def test_a_former_boot_disk_outside_the_pool_is_simply_replaced(find_problem):
+    layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "ONLINE"))
+    problem = find_problem("Disk /dev/sdj", wear_out("/dev/sdj"), layout)
+    assert problem.endswith("Back up its data, then replace it.")
+
+
+@pytest.mark.parametrize(("free", "boots"), [(1, True), (400, False)], ids=["quota", "data pool"])
+def test_a_quota_on_the_guests_dataset_does_not_hide_the_boot_pool(find_problem, free, boots):
+    state = (
+        set_row(POOLS, "name", "rpool", size=500 << 30, alloc=20 << 30),
+        set_row("/nodes", "node", "pve", disk=5 << 30, maxdisk=(465 if boots else 94) << 30),
+        set_storage("local-zfs", used=15 << 30, total=(15 + free) << 30),
+    )
+    assert (GUIDE_SECTION in find_problem('ZFS pool "rpool"', *state)) is boots
+
+
+def test_a_pool_that_has_already_failed_is_not_said_to_survive(find_problem):
+    layout = set_layout("tank", build_vdev("mirror-0", "ONLINE", "FAULTED"))
+    failed = set_row(POOLS, "name", "tank", health="UNAVAIL")
+    assert "if another disk" not in find_problem('ZFS pool "tank"', layout, failed)
