@@ -230,6 +230,34 @@ def test_one_search_finds_the_original_of_each_stopped_machine(ask, list_request
     assert sum(path.endswith("/config") for path in list_requests(*state, tag="lab")) == 2 + 30
 
 
+@pytest.mark.parametrize(
+    ("original", "copy"),
+    [({"name": "erp"}, {"name": "copy-of-erp"}), ({"maxmem": 5 << 30}, {"maxmem": 5 << 30})],
+    ids=["part of its name", "its size"],
+)
+def test_the_search_begins_with_the_guest_that_resembles_the_copy(look_up, original, copy):
+    pair = (
+        set_machine("qemu/300", **{"name": "shop", "cpus": 4, "maxmem": 2 << 30} | original),
+        set_machine("qemu/401", **{"name": "restored", "cpus": 4, "maxmem": 3 << 30} | copy),
+    )
+    answer = look_up(*add_running_vms("pve1"), *ERP, *ERP_COPY, *pair, name="401")
+    assert list_conflicts(answer)
+
+
+def test_a_machine_that_is_not_listed_gets_no_notice(ask):
+    answer = ask(*ERP, *ERP_COPY, tool="list_machines", node="pve3", status="running")
+    assert not list_conflicts(answer)
+
+
+def test_a_locked_machine_causes_no_conflict_at_boot(ask):
+    copy = set_vm(401, "erp-test", "stopped", "pve3", onboot=1, lock="snapshot")
+    lock = set_machine("qemu/401", lock="snapshot")
+    answer = ask(*ERP, *copy, lock, tool="list_machines", node="pve3")
+    advice = " ".join(list_section(answer, "If pve3 is rebooted"))
+    assert "will stay stopped because of a lock" in advice
+    assert "conflict" not in advice
+
+
 def test_a_cut_search_for_a_mac_address_is_no_gap(look_up):
     answer = look_up(*add_running_vms("pve1"), *ERP_COPY, name="401")
     assert "conflict" not in answer.text

@@ -211,6 +211,11 @@ def test_a_qdevice_on_the_node_itself_goes_down_with_it(monkeypatch):
     assert "The QDevice runs on pve2, so its vote goes down with the node." in advice
 
 
+def test_a_qdevice_on_the_other_node_keeps_its_vote(monkeypatch):
+    on_node = set_row("/cluster/status", "name", "pve1", ip=QDEVICE_ADDRESS)
+    assert "keeps quorum without pve2" in advise(monkeypatch, "qdevice-healthy", "pve2", on_node)
+
+
 def test_a_qdevice_elsewhere_keeps_its_vote(monkeypatch):
     advice = advise(monkeypatch, "qdevice-healthy", "pve2", report_address("10.16.1.6"))
     assert "keeps quorum without pve2 (2 of 3 votes, 2 needed)" in advice

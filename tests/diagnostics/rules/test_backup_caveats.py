@@ -13,7 +13,7 @@ from tests.support.backup_nights import (
     backup_log_path,
     build_backup_recording,
 )
-from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
 from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
@@ -145,3 +145,17 @@ RESET |= {"status": "OK", "starttime": LAST_NIGHT + HOUR, "endtime": LAST_NIGHT 
 def test_a_reset_or_a_clean_backup_ends_the_notice(call, later):
     state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP, later
     assert not call(*state).data["attention"]
+
+
+def test_a_stopped_vm_is_not_frozen(call):
+    state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP
+    answer = call(*state, set_machine("qemu/100", status="stopped", uptime=0))
+    assert "frozen" not in answer.text
+
+
+def test_a_live_migration_does_not_thaw_the_vm(call):
+    start = RESET | {"upid": "UPID:pve1:1:qmstart:100:", "type": "qmstart", "user": "root@pam"}
+    migration = start | {"upid": "UPID:pve2:1:qmigrate:100:", "type": "qmigrate", "node": "pve2"}
+    state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP, add_task(start, [])
+    assert "frozen" not in call(*state).text
+    assert "may still be frozen" in call(*state, add_task(migration, [])).text

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.overrides import set_machine, set_response
 from tests.support.periods import list_section, replay_state
+from tests.support.tasks import DAY
 
 POWER_CUT = "power-cut/30-hours-later"
 FAILED_START = "power-cut/start-failed-at-boot"
@@ -78,6 +79,20 @@ def test_a_container_that_exited_during_its_start_at_boot_gets_the_warning(monke
     assert problem.startswith("WARNING: CT 201")
     assert "is stopped. It is set to start at boot. The last start failed on Tue at 13" in problem
     assert problem.endswith(f'"{NO_PID}". Run pct start 201 --debug on pve for details.')
+
+
+def test_such_a_start_is_reported_only_once_on_the_first_day(monkeypatch):
+    def retry_a_day_later(recorded):
+        for path in ("/nodes/pve/tasks?source=all&limit=2000", "/cluster/tasks"):
+            tasks = recorded["before"][path]["data"]
+            failed = next(task for task in tasks if task["status"] == NO_PID)
+            times = {key: failed[key] + DAY for key in ("starttime", "endtime")}
+            tasks.insert(0, failed | times | {"upid": "UPID:pve:1:vzstart:201:"})
+
+    state = *fail_at_boot(NO_PID, 201), retry_a_day_later
+    answer = replay_state(monkeypatch, FAILED_START, -1, *state)
+    (problem,) = (line for line in list_section(answer, "Problems") if "CT 201" in line)
+    assert problem.startswith("WARNING: Start of CT 201 (jellyfin) failed")
 
 
 def test_such_a_start_after_a_deliberate_shutdown_is_no_problem(monkeypatch):

@@ -228,6 +228,25 @@ def test_a_disk_that_is_lost_for_the_second_time_gets_the_warning(replay, step, 
     assert "It was on a disk of 1.8 TiB until" in problem
 
 
+def test_a_disk_that_often_fails_for_a_while_is_not_mounted_by_a_script(replay):
+    overrides = mount_usb(lambda age: age % (2 * DAY) > DAY / 2, STEPS[0])
+    (problem,) = list_space_problems(replay(*overrides))
+    assert "It was on a disk of 1.8 TiB until" in problem
+
+
+@pytest.mark.parametrize(
+    "figures_at",
+    [
+        lambda age: (ROOT_SIZE, 20) if age > 2 * DAY else (150, 80),
+        lambda age: (100, 20) if 2 * DAY < age < 5 * DAY else (150, 80),
+    ],
+    ids=["the root disk", "a second disk"],
+)
+def test_a_slightly_smaller_disk_is_not_taken_for_a_later_enlargement(replay, figures_at):
+    state = *set_root_disk(lambda _: 20), *set_history("usb", figures_at)
+    assert find_storage(replay(*state, tool="list_storage"), "usb")["usage_trend"] == "steady"
+
+
 @pytest.mark.parametrize("call", [{}, {"tool": "list_storage"}, {"node": "pve"}], ids=str)
 def test_two_nights_that_each_exceed_the_free_space_are_a_warning(replay, call):
     (problem,) = list_space_problems(replay(*set_root_disk(TWO_NIGHTS), **call))

@@ -67,14 +67,26 @@ def clean_once(age):
     return 80 - 4 * age / DAY if age < 5 * DAY else 95 - age / DAY
 
 
+def fill_twice(age):
+    """Fill up a month ago, stay there with a nightly pruning, and fill again after a clean-up."""
+    if age < 5 * DAY:
+        return 80 - 4 * age / DAY
+    return 82 - 5 * max(age / DAY - 23, 0) + 2 * (age % DAY > 12 * HOUR)
+
+
 REAL_GROWTH = {
     "full before its next fall": lambda age: cycle(65, 93, 5)(age) + (2 if age > WEEK else 9),
     "rising peaks": lambda age: cycle(58, 86, 4)(age) - 4.5 * age / WEEK,
+    "rising peaks, one deep fall": lambda age: (
+        cycle(58, 86, 4)(age) - 4.5 * age / WEEK - (4 if age <= 4 * DAY else 0) + 2
+    ),
+    "a smaller last fall": lambda age: cycle(58, 86, 4)(age) + (4 if age <= 4 * DAY else 0),
     "faster for two days": lambda age: cycle(74, 81, 4)(age) + 3 * max(2 - age / DAY, 0),
     "slightly faster for two days": lambda age: cycle(60, 67, 4)(age) + 2 * max(2 - age / DAY, 0),
     "runs out every week": lambda age: min(cycle(70, 105, 3.5)(age), 95),
     "the last fall is missing": lambda age: cycle(58, 86, 1)(age) + (28 if age < DAY else 0),
     "cleaned once": clean_once,
+    "cleaned once after weeks at its peak": fill_twice,
     "cleaned once, pruned each night": lambda age: clean_once(age) + 2 * (age % DAY > 18 * HOUR),
 }
 
