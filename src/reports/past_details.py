@@ -6,19 +6,18 @@ from ..cluster.history.boots import probe_booting
 from ..cluster.history.left_off import (
     fetch_lasting_stops,
     find_failed_start_after,
-    probe_unexpected,
 )
 from ..cluster.history.stops import Stop, StopCause, fetch_last_stops
 from ..cluster.history.stretches import REACH_BY_TIMEFRAME
 from ..cluster.inventory.backup_retention import fetch_retentions
+from ..cluster.inventory.backup_search import fetch_backup_logs, find_start_of_backup_record
 from ..cluster.inventory.backups import (
     NO_BACKUP,
-    fetch_backup_logs,
     find_last_good_backup,
-    find_start_of_backup_record,
     get_backup_results,
     probe_no_enabled_job,
 )
+from ..cluster.inventory.unwanted_stops import fetch_unwanted_stops
 from ..cluster.tasks.failure_reasons import fetch_failure_reason
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory
@@ -98,7 +97,7 @@ def _probe_reported_by_rule(history: TaskHistory, machine: Machine, start: Task)
     """Whether `check_failed_tasks` or `check_stopped_machines` reports a failed start."""
     if start.end_time > history.reader.now - DAY:
         return True
-    return any(probe_unexpected(history, stop) for stop in fetch_lasting_stops(history, [machine]))
+    return bool(fetch_unwanted_stops(history, fetch_lasting_stops(history, [machine])).recent)
 
 
 def fetch_retention_details(selection: Selection) -> Details:

@@ -26,17 +26,25 @@ def fetch_lasting_stops(history: TaskHistory, machines: Iterable[Machine]) -> li
         and not (machine.template or machine.managed or machine.task)
         and not probe_booting(history, machine.node)
     ]
-    stops = {s.machine.vm_id: s for s in fetch_last_stops(history, stopped, ["day"], now - DAY)}
+    stops = fetch_last_stops(history, stopped, ["day"], now - DAY)
     undated = [
         stop.machine
-        for stop in stops.values()
+        for stop in stops
         if not stop.time and _fetch_recent_boots_after_crash(history, stop.run.node)
     ]
-    for stop in fetch_last_stops(history, undated, ["day", "week"], now - WEEK):
+    return fetch_times_from_week(history, stops, undated)
+
+
+def fetch_times_from_week(
+    history: TaskHistory, stops: list[Stop], undated: list[Machine]
+) -> list[Stop]:
+    """Return `stops`, with those of the `undated` machines derived from the week's RRD data."""
+    stops_by_id = {stop.machine.vm_id: stop for stop in stops}
+    for stop in fetch_last_stops(history, undated, ["day", "week"], history.reader.now - WEEK):
         window = (stop.outdated or stop).window
         if not (window and window.is_unread):
-            stops[stop.machine.vm_id] = stop
-    return list(stops.values())
+            stops_by_id[stop.machine.vm_id] = stop
+    return list(stops_by_id.values())
 
 
 def probe_unexpected(history: TaskHistory, stop: Stop) -> bool:

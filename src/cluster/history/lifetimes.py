@@ -226,13 +226,19 @@ def _find_tasks_around(lifetime: Lifetime, time: float) -> tuple[Task | None, Ta
 def was_on_node_at(
     history: TaskHistory, machine: Machine, node: str, time: float, seen_at: float = 0
 ) -> bool:
-    """Whether a machine was on a node at `time`.
+    """Whether a machine existed and was on a node at `time`. See `existed_at` for `seen_at`."""
+    is_on_node = find_node_at(history, machine, time) == node
+    return is_on_node and existed_at(history, machine, time, seen_at)
+
+
+def existed_at(history: TaskHistory, machine: Machine, time: float, seen_at: float = 0) -> bool:
+    """Whether a machine existed at `time`.
 
     The result is False if the machine may have been created or cloned since. `seen_at` is an
     earlier time at which the machine is known to have existed, or 0.
     """
     lifetime = get_lifetime(history, machine)
-    if time < lifetime.start or find_node_at(history, machine, time) != node:
+    if time < lifetime.start:
         return False
     first = lifetime.first_task
     if seen_at or (first and first.start_time <= time):

@@ -1,4 +1,4 @@
-"""The last week's runs of each backup job, from the task lists alone.
+"""The runs of each backup job, from the task lists alone.
 
 A task does not name its job. It counts as a job's run if root started it when the job was due,
 unless the job is limited to another node, or the task's error names another storage.
@@ -16,11 +16,12 @@ from typing import NamedTuple
 from ...text.times import DAY, MINUTE, WEEK, TimeFormatter
 from ...transport.reader import ClusterReader
 from ..tasks.task import Task
-from ..tasks.task_lists import TaskHistory
+from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.vzdump_log import parse_storage_name
 from .backups import (
     BACKUP_JOBS,
     JOB_START_TOLERANCE,
+    BackupJob,
     BackupJobRow,
     build_schedule_endpoints,
     fetch_enabled_jobs,
@@ -51,7 +52,7 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
     """
     reader = history.reader
     jobs = fetch_enabled_jobs(reader)
-    tasks = _list_finished_tasks(history) if jobs else []
+    tasks = _list_finished_tasks(history, reader.now - WEEK) if jobs else []
     if not any(task.failed for task in tasks):
         return {}
     due_times_by_job = _fetch_due_times_by_job(reader, jobs, tasks)
@@ -64,9 +65,28 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
     return runs_by_job
 
 
-def _list_finished_tasks(history: TaskHistory) -> list[Task]:
-    """Return the finished backup tasks that root started in the last week."""
-    since = history.reader.now - WEEK
+@once_per_call
+def fetch_runs_of_other_jobs(history: TaskHistory, job: BackupJob) -> set[Task]:
+    """Return the backup tasks, of any age, that started when other jobs were due but `job` not."""
+    return {
+        task
+        for job_id, tasks in _fetch_scheduled_tasks(history, 0).items()
+        if job_id != job.row["id"]
+        for task in tasks
+        if job.due_times.isdisjoint(_list_possible_due_times(task))
+    }
+
+
+@once_per_call
+def _fetch_scheduled_tasks(history: TaskHistory, since: float) -> dict[str, DueTimes]:
+    """Return the tasks since a time that may belong to each job, by job ID."""
+    reader = history.reader
+    tasks = _list_finished_tasks(history, since)
+    return _fetch_due_times_by_job(reader, fetch_enabled_jobs(reader), tasks)
+
+
+def _list_finished_tasks(history: TaskHistory, since: float) -> list[Task]:
+    """Return the finished backup tasks that root started after a time."""
     return [
         task
         for task in history.list_tasks_active_since(since, ["vzdump"])
@@ -144,9 +164,13 @@ def _fetch_slots(reader: ClusterReader, job: BackupJobRow) -> set[Slot]:
 
 
 def _find_due_time(task: Task, slots: set[Slot], times: TimeFormatter) -> int | None:
-    minute = task.start_time // MINUTE * MINUTE
-    candidates = range(minute, minute - JOB_START_TOLERANCE, -MINUTE)
+    candidates = _list_possible_due_times(task)
     return next((time for time in candidates if _get_slot(time, times) in slots), None)
+
+
+def _list_possible_due_times(task: Task) -> range:
+    minute = task.start_time // MINUTE * MINUTE
+    return range(minute, minute - JOB_START_TOLERANCE, -MINUTE)
 
 
 def _get_slot(time: int, times: TimeFormatter) -> Slot:

@@ -1,11 +1,9 @@
 """Backup jobs, their schedules, and the results recorded in the logs of backup tasks."""
 
-import math
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from itertools import chain
-from operator import attrgetter
 from typing import TypedDict
 from urllib.parse import quote as escape
 
@@ -14,15 +12,11 @@ from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR, MINUTE
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
-from ..history.lifetimes import get_lifetime, owns_backup, was_on_node_at
-from ..history.runs import list_backup_jobs
-from ..tasks.logs import fetch_vzdump_logs
+from ..history.lifetimes import was_on_node_at
 from ..tasks.task import Task
-from ..tasks.task_lists import TaskHistory, once_per_call
-from ..tasks.task_types import Operation
+from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog, BackupResult, parse_storage_name
 
 BackupJobRow = TypedDict(
@@ -63,14 +57,9 @@ MAX_SCHEDULER_DELAY = 10  # seconds after a full minute
 JOB_START_TOLERANCE = 2 * MINUTE  # from a job's due time until its task starts
 ANY_STORAGE = ""
 NO_BACKUP = BackupResult(0, "")
-# Logs are fetched in growing batches, 30 per node: an hourly job for other machines leaves 24 logs
-# between two runs of a nightly job.
-LOG_BATCH_SIZES = (2, 4, 8, 16)
-
-Searches = dict[tuple[int, str], list[Task]]  # the unread tasks, by vm_id and storage
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class BackupJob:
     """A scheduled backup job, as configured in Datacenter > Backup."""
 
@@ -79,8 +68,13 @@ class BackupJob:
     enabled: bool
     storage: str
     machines: list[Machine]
+    row: BackupJobRow
+    due_times: frozenset[int]  # those of the last three months that Proxmox lists
     last_due: int  # 0 if unknown
     missed_before: float  # a machine whose last backup ended before this time has missed one
+
+
+DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
 
 
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
@@ -161,10 +155,6 @@ def probe_backup_covered(
     return any(job_includes_machine(job, machine) for job in jobs)
 
 
-def _probe_in_any_job(reader: ClusterReader, machine: Machine) -> bool:
-    return any(job_includes_machine(row, machine) for row in reader.fetch_list(BACKUP_JOBS))
-
-
 def fetch_enabled_jobs(reader: ClusterReader) -> list[BackupJobRow]:
     return [row for row in reader.fetch_list(BACKUP_JOBS) if parse_bool(row["enabled"])]
 
@@ -205,7 +195,8 @@ def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]
     comment = sanitize(row.get("comment") or "", 60)
     next_run = parse_int(row.get("next-run")) or 0
     times = chain.from_iterable(map(reader.fetch_list, build_schedule_endpoints(row)))
-    last_due = max((time for time in times if time < next_run), default=0)
+    due_times = frozenset(time for time in times if time < next_run)
+    last_due = max(due_times, default=0)
     interval = next_run - last_due
     return BackupJob(
         id=job_id,
@@ -213,6 +204,8 @@ def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]
         enabled=parse_bool(row["enabled"]),
         storage=row["storage"],
         machines=[machine for machine in machines if job_includes_machine(row, machine)],
+        row=row,
+        due_times=due_times,
         last_due=last_due,
         # The job may have just started, or its schedule may be new. A backup therefore counts as
         # current for one full interval.
@@ -236,143 +229,6 @@ def job_includes_machine(job: BackupJobRow, machine: Machine) -> bool:
 
 def _parse_vm_ids(text: object) -> set[int]:
     return set(map(int, re.findall(r"\d+", str(text or ""))))
-
-
-def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
-    """Return the backup tasks that may have included a machine, newest first."""
-    tasks = history.list_tasks(machine.vm_id)
-    nodes = frozenset(history.indexes)
-    # HA moves stopped machines without a task.
-    was_stopped_by_ha = machine.ha == "stopped" or "hastop" in {task.type for task in tasks}
-    if not was_stopped_by_ha:
-        nodes &= _list_nodes(history, machine)
-    own = [task for task in tasks if task.type == "vzdump" and task.node in nodes]
-    jobs = _list_jobs_on_nodes(history, nodes)
-    return sorted(own + jobs, key=attrgetter("start_time"), reverse=True) if own else jobs
-
-
-@once_per_call
-def _list_jobs_on_nodes(history: TaskHistory, nodes: frozenset[str]) -> list[Task]:
-    jobs = [job for node in sorted(nodes) for job in list_backup_jobs(history, node)]
-    return sorted(jobs, key=attrgetter("start_time"), reverse=True)
-
-
-def _list_nodes(history: TaskHistory, machine: Machine) -> set[str]:
-    """Return the nodes on which a machine is known to have been."""
-    return {task.node for task in history.list_tasks(machine.vm_id)} | {machine.node}
-
-
-def fetch_backup_logs(
-    history: TaskHistory,
-    machines: Collection[Machine],
-    due: Collection[tuple[int, str]] = (),
-) -> list[BackupLog]:
-    """Fetch enough backup logs to find each machine's last successful backup.
-
-    The logs are returned newest first. Pass (vm_id, storage) pairs as `due` to search for backups
-    on specific storages. By default, a backup on any storage ends the search for a machine.
-    """
-    tasks_by_vm_id = {machine.vm_id: list_backup_tasks(history, machine) for machine in machines}
-    logs = _fetch_latest_logs(history.reader, tasks_by_vm_id.values())
-    required = set(due or ((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id))
-    for log in logs.values():  # a failed backup is reported with the last good one
-        failed_ids = {vm_id for vm_id, result in log.results.items() if not result.is_good}
-        required.update((vm_id, log.storage) for vm_id in failed_ids & tasks_by_vm_id.keys())
-    searches = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
-    for size in LOG_BATCH_SIZES:
-        batch = {task for tasks in searches.values() for task in _get_batch(tasks, size)}
-        logs |= fetch_vzdump_logs(history.reader, batch - logs.keys())
-        searches = _advance_searches(searches, logs, size)
-    machines_by_id = {machine.vm_id: machine for machine in machines}
-    filtered_logs = [_filter_log_to_machines(log, machines_by_id, history) for log in logs.values()]
-    return sorted(filtered_logs, key=lambda log: -log.task.start_time)
-
-
-def _fetch_latest_logs(
-    reader: ClusterReader, task_lists: Iterable[list[Task]]
-) -> dict[Task, BackupLog]:
-    """Fetch the latest log of each node and machine, so that manual backups are reported too."""
-    distinct = {id(tasks): tasks for tasks in task_lists}  # most machines share a list
-    latest = {(t.node, t.id): t for tasks in distinct.values() for t in reversed(tasks)}
-    return fetch_vzdump_logs(reader, latest.values())
-
-
-def _get_batch(tasks: list[Task], size: int) -> list[Task]:
-    """Return the newest tasks: `size` for each node, because a job's run has a task on each."""
-    return tasks[: size * len({task.node for task in tasks})]
-
-
-def _advance_searches(searches: Searches, logs: dict[Task, BackupLog], size: int) -> Searches:
-    """Return the tasks that remain to be read after a batch of each search.
-
-    Once a good backup is found, only the tasks that ended after it can have a later one.
-    """
-    slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
-    remaining = {}
-    for (vm_id, storage), tasks in searches.items():
-        if not tasks:
-            continue
-        batch = _get_batch(tasks, size)
-        results = get_backup_results([logs[task] for task in batch], vm_id, storage)
-        since = find_last_good_backup(results).end_time
-        remaining[vm_id, storage] = [
-            task
-            for task in tasks[len(batch) :]
-            if task.end_time >= since and task.node not in slow_nodes
-        ]
-    return remaining
-
-
-def _filter_log_to_machines(
-    log: BackupLog, machines: dict[int, Machine], history: TaskHistory
-) -> BackupLog:
-    """Return a copy of a backup log that has only the results of the given machines."""
-    # A result may belong to a deleted machine that had the same ID.
-    results = {
-        vm_id: result
-        for vm_id, result in log.results.items()
-        if vm_id in machines and owns_backup(history, machines[vm_id], result.name, result.end_time)
-    }
-    return log._replace(results=results)
-
-
-def find_start_of_backup_record(
-    history: TaskHistory, logs: list[BackupLog], machine: Machine, since: float
-) -> float | None:
-    """Return the time from which `logs` include every backup of a machine.
-
-    Returns 0 if they include every backup after `since`, and None if one may be missing because a
-    request failed.
-    """
-    lifetime = get_lifetime(history, machine)
-    since = max(since, lifetime.start)
-    # A machine leaves a node with a migration task there, but may arrive without one.
-    # HA recovers it with only a start task, and moves it without any task while it is stopped.
-    moves = (Operation.MIGRATE, Operation.START) if machine.managed else (Operation.MIGRATE,)
-    may_have_left = any(
-        task.operation in moves and task.end_time > since for task in lifetime.tasks
-    )
-    may_have_left |= not get_backup_results(logs, machine.vm_id)
-    nodes = _list_nodes(history, machine)
-    if _probe_in_any_job(history.reader, machine):
-        nodes.update(
-            node
-            for node in history.reader.nodes
-            if (machine.managed and not machine.runs)
-            or (may_have_left and history.find_start_of_record([node]) > since)
-        )
-    if history.is_hidden or not nodes <= history.indexes.keys():
-        return None
-    logs_by_task = {log.task: log for log in logs}
-    start = history.find_start_of_record(nodes)
-    for task in list_backup_tasks(history, machine):
-        if not task.overlaps(since, math.inf):
-            continue
-        if task not in logs_by_task:  # the search ended before it got this far
-            start = max(start, task.end_time)
-        elif logs_by_task[task].fetch_error:
-            return None
-    return start if start > since else 0
 
 
 def get_backup_results(

@@ -222,6 +222,12 @@ def fetch_machines_with_configs(
     return [(machine, configs[machine.vm_id]) for machine in machines if machine.vm_id in configs]
 
 
+def fetch_onboot_ids(reader: ClusterReader, machines: Iterable[Machine]) -> set[int]:
+    """Return the IDs of the machines that are known to be set to start at boot."""
+    configs = fetch_configs(reader, machines)
+    return {vm_id for vm_id, config in configs.items() if config.starts_at_boot}
+
+
 def fetch_optional_configs(reader: ClusterReader, machines: Iterable[Machine]) -> dict[int, Row]:
     """Return the unparsed configurations by vm_id. A failed request is omitted, and is no gap."""
     endpoints = {machine.vm_id: build_config_endpoint(machine) for machine in machines}

@@ -34,6 +34,8 @@ PROGRESS_LINE = re.compile(r"^INFO: +(\d+% \(.+ of .+\) in .+|processed .+ in .+
 THAW_ERROR = re.compile(
     r"^ERROR: (.*guest-fsfreeze-thaw.*)|'fs-thaw' command\nERROR: (Agent error: .*)", re.MULTILINE
 )
+# Version 9 then neither freezes nor thaws (guest_fs_freeze_applicable in QemuServer/Agent.pm).
+ALREADY_FROZEN_LINE = "INFO: skipping guest filesystem freeze - already frozen"
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
@@ -55,6 +57,11 @@ class BackupResult(NamedTuple):
     excluded_disks: tuple[str, ...] = ()  # includes mount points. Examples: scsi1, mp0
     start_time: int = 0  # 0 if the log does not say
     thaw_error: str = ""  # the guest's file systems may have stayed frozen
+    was_already_frozen: bool = False
+
+    @property
+    def may_leave_frozen(self) -> bool:
+        return self.was_already_frozen or bool(self.thaw_error)
 
 
 class BackupLog(NamedTuple):
@@ -201,6 +208,7 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         name=parse_text(_find_first(NAME_LINE, lines)) or "",
         excluded_disks=tuple(excluded_disks),
         thaw_error=sanitize(thaw_error[1] or thaw_error[2]) if thaw_error else "",
+        was_already_frozen=ALREADY_FROZEN_LINE in lines,
     )
 
 

@@ -8,19 +8,20 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from ...cluster.history.lifetimes import get_lifetime, was_on_node_at
+from ...cluster.inventory.backup_runs import fetch_runs_of_other_jobs
+from ...cluster.inventory.backup_search import find_start_of_backup_record
 from ...cluster.inventory.backups import (
     JOB_START_TOLERANCE,
     NO_BACKUP,
     BackupJob,
+    DueBackups,
     find_last_good_backup,
-    find_start_of_backup_record,
     get_backup_results,
 )
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ...models import Machine
-
-DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
+from ...text.sanitize import quote
 
 
 class BackupOutcome(NamedTuple):
@@ -69,14 +70,33 @@ def fetch_backup_outcome(
     elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
             history.reader.gaps.add("backup results", "a backup is still running", machine.node)
-        record_start = find_start_of_backup_record(history, logs, machine, last.end_time)
-        if run or record_start is None or (last != NO_BACKUP and record_start > job.last_due):
+        if run or not _probe_last_run_on_record(history, job, machine, logs, last):
             return None
         if last != NO_BACKUP and get_lifetime(history, machine).start <= job.last_due:
             missed = BackupResult(job.last_due, "")
             return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
     is_up_to_date |= last.is_good
     return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
+
+
+def _probe_last_run_on_record(
+    history: TaskHistory,
+    job: BackupJob,
+    machine: Machine,
+    logs: list[BackupLog],
+    last: BackupResult,
+) -> bool:
+    """Whether `logs` would show a backup of the machine since the job was last due."""
+    other_runs = fetch_runs_of_other_jobs(history, job)
+    record_start = find_start_of_backup_record(history, logs, machine, last.end_time, other_runs)
+    if record_start is None:  # the failed request is a gap already
+        return False
+    if record_start > job.last_due:
+        subject = f"backups to storage {quote(job.storage)}"
+        reason = "the search of tasks and logs does not reach back far enough"
+        history.reader.gaps.add(subject, reason, machine.node)
+        return False
+    return True
 
 
 def _find_unfinished_run(
@@ -117,19 +137,22 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
 
 
 def find_failed_outcomes(
-    machines: list[Machine], logs: list[BackupLog], since: float
+    machines: list[Machine], logs: list[BackupLog], since: float, with_unresolved: bool
 ) -> Iterator[BackupOutcome]:
     """Yield each machine's last backup to each storage, if that backup failed after `since`.
 
-    Manual backups are included.
+    Manual backups are included. `with_unresolved` adds the older failures after which the machine
+    has had no good backup on any storage.
     """
     for machine in machines:
         machine_logs = [log for log in logs if machine.vm_id in log.results]
+        last_good = find_last_good_backup(get_backup_results(machine_logs, machine.vm_id))
+        cutoff = min(since, last_good.end_time) if with_unresolved else since
         for storage in sorted({log.storage for log in machine_logs}):
             results = get_backup_results(machine_logs, machine.vm_id, storage)
             # A backup that failed before it logged its storage is superseded by any later one.
             is_current = storage or not machine_logs[0].storage
-            if is_current and results[0].error and results[0].end_time > since:
+            if is_current and results[0].error and results[0].end_time >= cutoff:
                 yield BackupOutcome(
                     machine, storage, results[0], find_last_good_backup(results).end_time
                 )

@@ -3,11 +3,11 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
+from ...cluster.inventory.backup_search import fetch_backup_logs
 from ...cluster.inventory.backups import (
     BACKUP_JOBS,
-    NO_BACKUP,
+    DueBackups,
     fetch_backup_jobs,
-    fetch_backup_logs,
     find_last_good_backup,
     get_backup_results,
     probe_backup_covered,
@@ -17,7 +17,7 @@ from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ...cluster.tasks.vzdump_log import BackupLog
 from ...models import Machine
 from ...text.formatting import group_by, inflect, join_truncated, pluralize
-from ...text.names import format_names_or_count, join_machine_names
+from ...text.names import format_names_or_count
 from ...text.sanitize import quote
 from ...text.times import DAY, TimeFormatter
 from ...transport.endpoints import PERMISSIONS
@@ -26,7 +26,6 @@ from ..explanations.backup_jobs import explain_all_jobs
 from .backup_jobs import check_backup_jobs
 from .backup_outcomes import (
     BackupOutcome,
-    DueBackups,
     fetch_backup_outcome,
     find_due_backups,
     find_failed_outcomes,
@@ -34,6 +33,7 @@ from .backup_outcomes import (
 )
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 from .failed_thaws import check_failed_thaws
+from .missing_backups import check_missing_backups
 from .running_backups import check_running_backups
 
 QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
@@ -57,6 +57,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     ]
     yield from check_running_backups(context, logs)
     yield from _check_last_backups(context, due, logs, outcomes)
+    yield from check_missing_backups(context, due, outcomes)
     yield from check_failed_thaws(context, logs)
     if not due:
         yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
@@ -70,10 +71,10 @@ def _check_last_backups(
 ) -> Iterator[Finding]:
     """Report failed and missed backups, and the number of successful backups on each storage."""
     times = context.reader.fetch_time_formatter()
-    # list_machines shows the failed backups of the listed machines, however old they are.
-    since = times.now - DAY if context.is_cluster_wide else 0
     problems = [outcome for outcome in outcomes if outcome.is_problem]
-    problems += find_failed_outcomes(context.fetch_machines(), logs, since)
+    problems += find_failed_outcomes(
+        context.fetch_machines(), logs, times.now - DAY, with_unresolved=not context.is_cluster_wide
+    )
     for group in _group_by_cause(problems):
         text = _describe_backup_problem(group, times)
         failure_times = [outcome.last.end_time for outcome in group if outcome.last.error]
@@ -147,7 +148,7 @@ def _build_failed_task_finding(logs: list[BackupLog], times: TimeFormatter) -> F
 def _summarize_outcomes(
     reader: ClusterReader, outcomes: list[BackupOutcome], due: DueBackups
 ) -> Iterator[Finding]:
-    """Report for each storage how many machines are backed up, and which have no backup yet."""
+    """Report for each storage how many machines are backed up."""
     outcomes_by_key = {(outcome.machine.vm_id, outcome.storage): outcome for outcome in outcomes}
     good = (outcome for outcome in outcomes if outcome.is_up_to_date)
     for storage, group in group_by(good, lambda outcome: outcome.storage).items():
@@ -164,12 +165,6 @@ def _summarize_outcomes(
         text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
         others = ", ".join(f"{number} {state}" for state, number in states.items() if state)
         text += f"; {others}." if others else "."
-        yield Finding(Severity.OK, text)
-    never = (o for o in outcomes if o.last == NO_BACKUP and not o.was_missed)
-    for storage, group in group_by(never, lambda outcome: outcome.storage).items():
-        names = join_machine_names(outcome.machine for outcome in group)
-        verb = inflect(group, "has", "have")
-        text = f"{names} {verb} no known backup on storage {quote(storage)} yet."
         yield Finding(Severity.OK, text)
 
 

@@ -1,4 +1,4 @@
-"""Report the VMs whose last backup could not thaw their file systems."""
+"""Report the VMs whose last backup could not thaw their file systems, or found them frozen."""
 
 from collections.abc import Iterator
 
@@ -17,13 +17,13 @@ from .base import Finding, RuleContext, Severity
 def check_failed_thaws(context: RuleContext, logs: list[BackupLog]) -> Iterator[Finding]:
     history = context.fetch_history()
     failed_ids = {
-        vm_id for log in logs for vm_id, result in log.results.items() if result.thaw_error
+        vm_id for log in logs for vm_id, result in log.results.items() if result.may_leave_frozen
     }
     failures = [
         (machine, last)
         for machine in context.fetch_machines()
         if machine.vm_id in failed_ids and machine.runs
-        if (last := get_backup_results(logs, machine.vm_id)[0]).thaw_error
+        if (last := get_backup_results(logs, machine.vm_id)[0]).may_leave_frozen
         if not _has_booted_since(history, machine, last.end_time)
     ]
     groups = group_by(failures, lambda pair: normalize_error(pair[1].thaw_error, pair[0].vm_id))
@@ -31,9 +31,12 @@ def check_failed_thaws(context: RuleContext, logs: list[BackupLog]) -> Iterator[
         names = format_names_or_count(machine for machine, _ in group)
         end_times = [result.end_time for _, result in group]
         when = context.reader.fetch_time_formatter().format_when(*end_times)
+        if error := group[0][1].thaw_error:
+            problem = f"could not thaw the file systems: {quote(error)}"
+        else:
+            problem = "found the file systems already frozen, and did not thaw them"
         text = (
-            f"The backup of {names} {when} could not thaw the file systems: "
-            f"{quote(group[0][1].thaw_error)}. They may still be frozen, so check that "
+            f"The backup of {names} {when} {problem}. They may still be frozen, so check that "
             f"{inflect(group, 'the', 'each')} guest responds."
         )
         yield Finding(Severity.NOTICE, text)

@@ -8,13 +8,17 @@ from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.left_off import (
     fetch_lasting_stops,
     find_failed_start_after,
-    probe_unexpected,
 )
 from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
 from ...cluster.history.runs import Ending, fetch_runs
 from ...cluster.history.stops import Stop, StopCause
-from ...cluster.inventory.guest_config import fetch_configs
+from ...cluster.inventory.guest_config import fetch_onboot_ids
 from ...cluster.inventory.replication import fetch_replica_nodes
+from ...cluster.inventory.unwanted_stops import (
+    MAX_ONBOOT_LOOKUPS,
+    ONBOOT_GAP_LABEL,
+    fetch_unwanted_stops,
+)
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
@@ -24,6 +28,7 @@ from ...text.formatting import group_by, inflect, join_truncated
 from ...text.names import (
     describe_shared_problem,
     format_names_or_count,
+    format_names_or_ids,
     join_machine_labels,
     join_machine_names,
     join_or_count,
@@ -35,7 +40,6 @@ from ..explanations.start_failures import StartFailure, explain_start_failures, 
 from ..explanations.stops import explain_stop, format_stop_margin
 from .base import Finding, Rule, RuleContext, Severity, Topic, format_occasions
 
-MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
 MIN_REPORTED_RESTARTS = 10  # in one day
 MAX_RESTART_PAUSE = 5 * MINUTE  # a stop and a start that are this close count as a restart
 
@@ -44,15 +48,25 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
     """Report on the stopped machines, except those that Proxmox may be about to start."""
     reader = context.reader
     history = context.fetch_history()
-    unexpected = []
-    requested = []
-    for stop in fetch_lasting_stops(history, context.fetch_machines()):
-        if probe_unexpected(history, stop):
-            unexpected.append(stop)
-        elif _was_requested_in_last_week(stop, reader.now):
-            requested.append(stop)
-    yield from _check_unexpected_stops(context, unexpected)
+    stops = fetch_lasting_stops(history, context.fetch_machines())
+    recent, old = fetch_unwanted_stops(history, stops)
+    yield from _check_unexpected_stops(context, recent)
+    if old:
+        yield Finding(Severity.NOTICE, _describe_old_stops(old))
+    requested = [
+        stop
+        for stop in stops
+        if _was_requested_in_last_week(stop, reader.now) and stop not in recent
+    ]
     yield from _check_requested_stops(reader, requested)
+
+
+def _describe_old_stops(stops: list[Stop]) -> str:
+    names = format_names_or_ids([stop.machine for stop in stops])
+    return (
+        f"Set to start at boot, but still stopped: {names}. "
+        f"Start {inflect(stops, 'it', 'them')}, or turn off Start at boot."
+    )
 
 
 def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator[Finding]:
@@ -62,13 +76,15 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
     """
     reader = context.reader
     reads_log = context.has_few_machines
-    onboot_ids = _fetch_onboot_ids(reader, stops)
+    onboot_ids = fetch_onboot_ids(reader, (stop.machine for stop in stops))
     failures = _fetch_old_start_failures(context.fetch_history(), stops)
 
     def fetch_group_key(stop: Stop) -> tuple[bool, str, str | None]:
         vm_id = stop.machine.vm_id
         error = normalize_error(failures[vm_id].reason, vm_id) if vm_id in failures else None
-        return vm_id in onboot_ids, explain_stop(reader, stop, reads_log), error
+        has_time = stop.time or stop.node_boot_time
+        cause = explain_stop(reader, stop, reads_log) if has_time else ""
+        return vm_id in onboot_ids, cause, error
 
     for (starts_at_boot, cause, error), group in group_by(stops, fetch_group_key).items():
         machines = [stop.machine for stop in group]
@@ -86,7 +102,7 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
 
 def _describe_stops(stops: list[Stop], cause: str, times: TimeFormatter) -> str:
     machines = [stop.machine for stop in stops]
-    if stops[0].outdated:  # the time and the cause of the last stop are unknown
+    if not cause:  # the time or the cause of the last stop is unknown
         return f"{join_machine_labels(machines)} {inflect(machines, 'is', 'are')} stopped."
     stop_times = [_format_stop_time(stop, times) for stop in stops]
     if len(set(stop_times)) == 1:
@@ -105,12 +121,6 @@ def _fetch_old_start_failures(history: TaskHistory, stops: list[Stop]) -> dict[i
     return {vm_id: worker.result() for vm_id, worker in workers.items()}
 
 
-def _fetch_onboot_ids(reader: ClusterReader, stops: list[Stop]) -> set[int]:
-    """Return the IDs of the stopped machines that are set to start at boot."""
-    configs = fetch_configs(reader, [stop.machine for stop in stops])
-    return {vm_id for vm_id, config in configs.items() if config.starts_at_boot}
-
-
 def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
     if not stop.time:  # the RRD data is unavailable, or does not reach back to the crash
         return f"{times.format_when(stop.node_boot_time)} or earlier"
@@ -122,9 +132,9 @@ def _check_requested_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator
     stops = sorted(stops, key=lambda stop: -stop.time)
     if len(stops) > MAX_ONBOOT_LOOKUPS:
         reason = f"only the last {MAX_ONBOOT_LOOKUPS} of this week's {len(stops)} are checked"
-        reader.gaps.add("start at boot of stopped machines", reason)
+        reader.gaps.add(ONBOOT_GAP_LABEL, reason)
         stops = stops[:MAX_ONBOOT_LOOKUPS]
-    onboot_ids = _fetch_onboot_ids(reader, stops)
+    onboot_ids = fetch_onboot_ids(reader, (stop.machine for stop in stops))
     stops = [stop for stop in stops if stop.machine.vm_id in onboot_ids]
     for cause, group in group_by(stops, lambda stop: explain_stop(reader, stop)).items():
         machines = [stop.machine for stop in group]

@@ -11,6 +11,7 @@ from tests.support.mcp_client import Patch
 from tests.support.overrides import Override, set_resource, set_response, set_row
 from tests.support.replay import Row, load_recording
 from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
+from tests.support.tasks import SCHEDULE_PATH
 from tests.support.transcripts import assert_golden, run_scenario
 
 ALL_TASKS_PATH = "tasks?source=all"
@@ -50,6 +51,8 @@ def replace_machines_and_tasks(
     def override(recorded: Row) -> None:
         before = recorded["before"]
         recorded["now"] = now
+        # These machines have no backups, so the healthy cluster's job must not have been due.
+        set_response(SCHEDULE_PATH.format("21:00"), [])(recorded)
         resources = before["/cluster/resources"]["data"]
         resources = [entry for entry in resources if entry["type"] not in ("qemu", "lxc")]
         machine_rows = [entry | {"id": f"{entry['type']}/{entry['vmid']}"} for entry in machines]
@@ -457,7 +460,7 @@ INFRASTRUCTURE_SCENARIOS = [
     ),
     infrastructure_scenario("a node was rebooted", CLUSTER_AFTER_REBOOT),
     infrastructure_scenario(
-        "no stop needs attention",
+        "only the shutdown from inside needs attention",
         set_stopped_machines(
             {
                 100: "power-cut",

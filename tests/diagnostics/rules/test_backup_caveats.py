@@ -97,10 +97,16 @@ def test_a_job_says_if_it_writes_to_the_root_disk(call, used, total, is_on_root_
 
 def add_backup_with_error(error, command="fs-thaw", start=LAST_NIGHT):
     """Add a backup that ends with OK, although it logs an error for VM 100."""
+    return add_backup_with_lines(*format_agent_error(command, error), start=start)
 
+
+def format_agent_error(command, error):
+    return f"INFO: issuing guest-agent '{command}' command", f"ERROR: {error}"
+
+
+def add_backup_with_lines(*lines, start=LAST_NIGHT):
     def override(recorded):
         add_backup_task(start, *PVE1_MACHINES)(recorded)
-        lines = [f"INFO: issuing guest-agent '{command}' command", f"ERROR: {error}"]
         recorded["before"][backup_log_path(start)]["data"][3:3] = [{"t": line} for line in lines]
 
     return override
@@ -159,3 +165,14 @@ def test_a_live_migration_does_not_thaw_the_vm(call):
     state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP, add_task(start, [])
     assert "frozen" not in call(*state).text
     assert "may still be frozen" in call(*state, add_task(migration, [])).text
+
+
+@pytest.mark.parametrize("nights", [1, 9])
+def test_the_notice_stays_while_backups_find_the_vm_frozen(call, nights):
+    line = "INFO: skipping guest filesystem freeze - already frozen"  # from QemuServer/Agent.pm
+    failure = add_backup_with_error(THAW_ERRORS[1], start=LAST_NIGHT - nights * DAY)
+    later = [add_backup_with_lines(line, start=LAST_NIGHT - n * DAY) for n in range(nights)]
+    state = NIGHTLY_JOB, PVE2_BACKUP, failure, *later
+    (notice,) = call(*state).data["attention"]
+    assert "already frozen, and did not thaw them. They may still be frozen" in notice
+    assert not call(*state, add_task(RESET, [])).data["attention"]

@@ -43,6 +43,7 @@ HEALTHY_SCENARIOS = [
         "tasks: a failed start succeeded on another node",
         add_finished_task("qmstart", 108, 30, "no space"),
         add_finished_task("qmstart", 108, 29, node="pve2"),
+        set_response("/nodes/pve1/qemu/108/config", {"onboot": 0}),  # it has stopped since
     ),
     infrastructure_scenario(
         "tasks: the machine was deleted after the failure",

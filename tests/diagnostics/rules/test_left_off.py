@@ -1,12 +1,13 @@
-"""Test the finding about machines that have been off since their node rebooted or crashed."""
+"""Test the findings about machines that are still off, although nobody shut them down."""
 
 import re
+from functools import cache
 
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import ROOT, START, add_crashes, add_task_at, set_boot_time
-from tests.support.overrides import set_machine, set_response
+from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
 from tests.support.rrd import build_guest_metrics, build_rrd_rows, stopped_episode
 from tests.support.scenarios import NOW, healthy_recording
@@ -15,6 +16,7 @@ from tests.support.tasks import DAY, HOUR
 WEEKEND = -3 * DAY + 5 * HOUR
 STOPPED_VM = (set_machine("qemu/100", status="stopped"), add_task_at(-10 * DAY, "qmstart", 100))
 CRASH_TODAY = (add_task_at(-5 * HOUR, "aptupdate", user=ROOT), *add_crashes(-HOUR))
+NO_ONBOOT = set_response("/nodes/pve1/qemu/100/config", {"onboot": 0})
 TIMEOUT = "VM quit/powerdown failed - got timeout"
 
 
@@ -31,6 +33,7 @@ def add_run(at):
     return add_task_at(at, "qmstart", 100), add_task_at(at + HOUR, "qmshutdown", 100, seconds=9)
 
 
+@cache
 def set_metrics_until(stop, version=9):
     """Give VM 100 RRD data that shows it as running until `stop`, and as stopped since."""
     usage = {"cpu": 0.1, "maxcpu": 1, "mem": 1, "maxmem": 2}
@@ -90,7 +93,20 @@ HARMLESS_STOPS = {
 
 
 @pytest.mark.parametrize("case", HARMLESS_STOPS)
-def test_other_old_stops_are_no_finding(ask, case):
+def test_other_old_stops_are_no_finding_without_start_at_boot(ask, case):
+    assert not list_problems_of_vm(ask(*STOPPED_VM, NO_ONBOOT, *HARMLESS_STOPS[case]))
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        "shut down before the reboot",
+        "shut down before the crash",
+        "started and stopped since",
+        "a nightly worker",
+    ],
+)
+def test_a_shutdown_by_a_user_is_no_finding_with_start_at_boot_either(ask, case):
     assert not list_problems_of_vm(ask(*STOPPED_VM, *HARMLESS_STOPS[case]))
 
 
@@ -127,7 +143,7 @@ def test_an_old_crash_counts_on_a_node_that_ran_no_job_today(ask):
     ids=["its previous run ended from inside", "it once ignored a shutdown"],
 )
 def test_the_rrd_data_decides_whether_a_machine_ran_until_a_crash(ask, earlier, version):
-    state = (*STOPPED_VM, earlier, *add_crashes(WEEKEND))
+    state = (*STOPPED_VM, NO_ONBOOT, earlier, *add_crashes(WEEKEND))
     (problem,) = list_problems_of_vm(ask(*state, *set_metrics_until(WEEKEND, version)))
     assert "at about" in problem
     assert not list_problems_of_vm(ask(*state, *set_metrics_until(WEEKEND - 5 * HOUR, version)))
@@ -204,6 +220,93 @@ def test_a_failed_request_for_the_week_does_not_hide_a_failed_start(ask):
 
 def test_a_short_list_reports_an_old_failed_start_that_no_finding_has(ask):
     failure = fail_start(100, WEEKEND, "bridge 'vmbr1' does not exist")
-    answer = ask(*STOPPED_VM, SHUTDOWN, failure, tool="list_machines", name="100")
+    answer = ask(*STOPPED_VM, NO_ONBOOT, SHUTDOWN, failure, tool="list_machines", name="100")
     (problem,) = list_problems_of_vm(answer)
     assert problem.startswith("NOTICE: VM 100 (web) failed to start on pve1. Check the bridge")
+
+
+AGES = {"2 h": 2 * HOUR, "3 days": 3 * DAY, "9 days": 9 * DAY, "40 days": 40 * DAY}
+LONG_RUN = (
+    set_machine("qemu/100", status="stopped"),
+    set_boot_time(-60 * DAY),
+    add_task_at(-60 * DAY + 20, "startall", user=ROOT, uptime=20, seconds=60),
+    add_task_at(-60 * DAY + 30, "qmstart", 100, ROOT),
+)
+OLD_STOP_NOTICE = (
+    "NOTICE: Set to start at boot, but still stopped: VM 100 (web). Start it, or turn off Start "
+    "at boot."
+)
+UNWANTED_ENDINGS = {
+    "died": lambda at: [],
+    "its reboot timed out": lambda at: [add_task_at(at - 300, "qmreboot", 100, status=TIMEOUT)],
+    "no start after its reboot": lambda at: [add_task_at(at, "qmreboot", 100)],
+    "failed start after its reboot": lambda at: [
+        add_task_at(at, "qmreboot", 100),
+        fail_start(100, at + 5),
+    ],
+    "no start after the node's reboot": add_reboot,
+    "failed start after a shutdown": lambda at: [
+        add_task_at(at, "qmshutdown", 100),
+        fail_start(100, at + 600),
+    ],
+}
+OTHER_ENDINGS = {
+    "shut down": lambda at: [add_task_at(at, "qmshutdown", 100)],
+    "obeyed late": lambda at: [add_task_at(at - 300, "qmshutdown", 100, status=TIMEOUT)],
+    "no Start at boot": lambda at: [NO_ONBOOT],
+    "template": lambda at: [set_machine("qemu/100", template=1)],
+    "HA": lambda at: [set_resource("qemu/100", hastate="stopped")],
+    "never ran": lambda at: [add_task_at(at, "qmcreate", 100)],
+    "restored": lambda at: [add_task_at(at, "qmrestore", 100)],
+    "expired tasks": lambda at: [*remove_tasks("pve1"), add_task_at(0, "aptupdate")],
+    "hidden tasks": lambda at: remove_tasks("pve1", "pve2", "pve3"),
+    "booting": lambda at: [set_boot_time(NOW - START - 30)],
+}
+
+
+def remove_tasks(*nodes):
+    paths = ["/cluster/tasks", *(f"/nodes/{node}/tasks?source=all" for node in nodes)]
+    return [set_response(path, []) for path in paths]
+
+
+@pytest.mark.parametrize("age", AGES.values(), ids=AGES)
+@pytest.mark.parametrize("ending", UNWANTED_ENDINGS)
+def test_an_unwanted_stop_is_a_warning_for_a_week_and_then_a_notice(ask, ending, age):
+    answer = ask(*LONG_RUN, *UNWANTED_ENDINGS[ending](-age), *set_metrics_until(-age, 8))
+    (problem,) = list_problems_of_vm(answer)
+    assert problem.startswith("WARNING: ") if age < 7 * DAY else problem == OLD_STOP_NOTICE
+
+
+@pytest.mark.parametrize("age", [3 * DAY, 40 * DAY])
+@pytest.mark.parametrize("ending", OTHER_ENDINGS)
+def test_other_stops_never_become_a_problem(ask, ending, age):
+    answer = ask(*LONG_RUN, *OTHER_ENDINGS[ending](-age), *set_metrics_until(-age, 8))
+    assert not list_problems_of_vm(answer)
+
+
+def test_a_shutdown_that_was_ignored_weeks_earlier_does_not_explain_a_death(ask):
+    ignored = add_task_at(-20 * DAY, "qmshutdown", 100, status=TIMEOUT)
+    (problem,) = list_problems_of_vm(ask(*LONG_RUN, ignored, *set_metrics_until(WEEKEND)))
+    assert problem.startswith("WARNING: VM 100 (web) on pve1 stopped on Mon at about 23:00")
+
+
+def test_a_lookup_has_the_notice_too(ask):
+    assert list_problems_of_vm(ask(*LONG_RUN, tool="list_machines", name="100")) == [
+        OLD_STOP_NOTICE
+    ]
+
+
+def test_a_large_lab_gets_a_limited_search_that_begins_with_the_starts_at_boot(monkeypatch):
+    lab = []
+    for vm_id in range(1000, 1040):
+        row = {"vmid": vm_id, "name": "lab", "type": "qemu", "node": "pve1", "status": "stopped"}
+        lab.append(set_row("/cluster/resources", "id", f"qemu/{vm_id}", **row))
+        lab.append(set_row("/nodes/pve1/qemu", "vmid", vm_id, **row))
+        lab.append(add_task_at(-20 * DAY, "qmstart", vm_id))
+    cluster = ChangingCluster(healthy_recording(*LONG_RUN, *lab))
+    cluster.start(monkeypatch)
+    overview = new_client().get_overview()
+    (notice,) = overview.attention
+    assert re.findall(r"\d+", notice) == ["100", *map(str, range(1000, 1029))]
+    assert "only 30 of the 41" in " ".join(overview.not_seen)
+    assert sum(bool(re.search(r"/\d{4}/config", e.path)) for e in cluster.exchanges) == 29

@@ -95,14 +95,16 @@ def test_such_a_start_is_reported_only_once_on_the_first_day(monkeypatch):
     assert problem.startswith("WARNING: Start of CT 201 (jellyfin) failed")
 
 
-def test_such_a_start_after_a_deliberate_shutdown_is_no_problem(monkeypatch):
+def test_such_a_start_after_a_deliberate_shutdown_is_a_warning_too(monkeypatch):
     def remove_reboot(recorded):
         for path in ("/nodes/pve/tasks?source=all&limit=2000", "/cluster/tasks"):
             response = recorded["before"][path]
             response["data"] = [task for task in response["data"] if task["type"] != "stopall"]
 
     answer = replay_state(monkeypatch, FAILED_START, -1, *fail_at_boot(NO_PID, 201), remove_reboot)
-    assert "CT 201" not in " ".join(answer.data["attention"])
+    (problem,) = (line for line in answer.data["attention"] if "CT 201" in line)
+    assert problem.startswith("WARNING: CT 201 (jellyfin) on pve is stopped.")
+    assert NO_PID in problem
 
 
 @pytest.mark.parametrize(
