@@ -4,6 +4,7 @@ from collections.abc import Collection
 from typing import TypedDict
 
 from ...models import Machine
+from ...text.times import DAY
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.quorum import fetch_quorum
@@ -16,7 +17,7 @@ from .storages import fetch_node_storages
 class ReplicationJob(TypedDict, total=False):
     """A replication job, from /cluster/replication or from nodes/{node}/replication.
 
-    Only the node's response includes `error` and the times.
+    Only the node's response includes `error`, `pid` and the times.
     """
 
     id: str
@@ -25,7 +26,10 @@ class ReplicationJob(TypedDict, total=False):
     disable: Flag
     error: str
     last_sync: Number
-    next_sync: Number
+    last_try: Number  # when the last sync began, even if it is still running
+    next_sync: Number  # the first scheduled time after `last_try`, so in 1970 for a new job
+    pid: Number  # only while a sync is running
+    remove_job: str
 
 
 REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
@@ -48,6 +52,18 @@ def parse_vm_id(job: ReplicationJob) -> int:
 
 def is_failing(job: ReplicationJob) -> bool:
     return bool(job.get("error")) and not parse_bool(job.get("disable"))
+
+
+def is_overdue(job: ReplicationJob, now: float) -> bool:
+    """Whether a sync that was due over a day ago has not finished, although there is no error."""
+    if job.get("error") or job.get("remove_job") or parse_bool(job.get("disable")):
+        return False
+    last_try = parse_int(job.get("last_try"))
+    is_running = bool(job.get("pid"))
+    if not parse_int(job.get("last_sync")) and (is_running or not last_try):
+        return False  # a first sync copies whole disks, or waits for another that does
+    due = last_try if is_running and last_try else parse_int(job.get("next_sync"))
+    return 0 < (due or 0) < now - DAY
 
 
 def fetch_enabled_jobs(reader: ClusterReader) -> list[ReplicationJob]:

@@ -1,4 +1,4 @@
-"""Report failing replication jobs, which leave a machine's copy on another node out of date."""
+"""Report failing and overdue replication jobs, which leave a machine's replica out of date."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -9,6 +9,7 @@ from ...cluster.inventory.replication import (
     fetch_enabled_jobs,
     fetch_job_statuses,
     is_failing,
+    is_overdue,
     parse_vm_id,
 )
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
@@ -39,7 +40,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     for failures in failures_by_cause.values():
         _, failing, reasons = zip(*failures, strict=True)
         affected = [
-            _explain_failing_job(reader, job, node, machines.get(parse_vm_id(job)))
+            _explain_job(reader, job, node, machines.get(parse_vm_id(job)))
             for node, job, _ in failures
         ]
         subject = inflect(failing, "A replication job is", f"{len(failing)} replication jobs are")
@@ -48,7 +49,28 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
             "See the node's Replication page."
         )
         yield Finding(Severity.WARNING, text)
+    yield from _check_overdue_jobs(context, statuses)
     yield from _report_if_healthy(context, [job for _, job in statuses])
+
+
+def _check_overdue_jobs(
+    context: RuleContext, statuses: list[tuple[str, ReplicationJob]]
+) -> Iterator[Finding]:
+    """A node runs one sync at a time, so a sync that hangs holds up its other jobs too."""
+    reader = context.reader
+    machines = context.fetch_machines_by_id()
+    overdue = [
+        _explain_job(reader, job, node, machines.get(parse_vm_id(job)))
+        for node, job in statuses
+        if is_overdue(job, reader.now) and context.covers(parse_vm_id(job))
+    ]
+    if overdue:
+        subject = inflect(overdue, "A replication job is", f"{len(overdue)} replication jobs are")
+        text = (
+            f"{subject} more than a day overdue: {join_truncated(overdue, '; ')}. Check on the "
+            "node's Replication page whether a sync is still running, and read its log."
+        )
+        yield Finding(Severity.WARNING, text)
 
 
 def _report_if_healthy(context: RuleContext, statuses: list[ReplicationJob]) -> Iterator[Finding]:
@@ -61,7 +83,7 @@ def _report_if_healthy(context: RuleContext, statuses: list[ReplicationJob]) -> 
     sync_times = {
         job.get("id"): parse_int(job.get("last_sync")) or 0
         for job in statuses
-        if not job.get("error")
+        if not (job.get("error") or is_overdue(job, times.now))
         and (parse_int(job.get("next_sync")) or 0) > times.now - MAX_SYNC_DELAY
     }
     last_syncs = [sync_times.get(job.get("id"), 0) for job in enabled_jobs]
@@ -73,7 +95,7 @@ def _report_if_healthy(context: RuleContext, statuses: list[ReplicationJob]) -> 
         yield Finding(Severity.OK, text)
 
 
-def _explain_failing_job(
+def _explain_job(
     reader: ClusterReader, job: ReplicationJob, node: str, machine: Machine | None
 ) -> str:
     name = machine.short if machine else f"machine {parse_vm_id(job)}"

@@ -1,4 +1,4 @@
-"""Test that failing replication jobs are reported."""
+"""Test that failing and overdue replication jobs are reported."""
 
 import pytest
 
@@ -7,6 +7,7 @@ from tests.support.mcp_client import Patch
 from tests.support.overrides import set_resource, set_response, set_vm_disks, use_health_recording
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
+from tests.support.tasks import DAY, HOUR
 from tests.support.transcripts import assert_golden, assert_no_findings
 
 NO_VM_AUDIT = "Permission check failed (/vms/104, VM.Audit)"
@@ -103,3 +104,41 @@ def test_a_recovery_from_a_replica_has_the_lost_writes_and_the_outage(monkeypatc
     text = replay_everyday(monkeypatch, "failed-over-to-a-replica", 1).text
     assert loss in text
     assert "About 07:24 pve1 went offline without a shutdown; CT 200 (pihole) stopped" in text
+
+
+def set_last_try(age, every=900, **fields):
+    """Give VM 100 a job whose last sync began `age` seconds ago, and is running if it has a pid."""
+    start = NOW - age
+    last_sync = start - every if "pid" in fields else start
+    status = JOB | {"last_sync": last_sync, "last_try": start, "next_sync": start + every} | fields
+    return set_response("/cluster/replication", [JOB]), set_response(STATUS, [status])
+
+
+OVERDUE_JOBS = {
+    "hanging for a day": set_last_try(25 * HOUR, pid=1234),
+    "hanging for five days": set_last_try(5 * DAY, pid=1234),
+    "weekly and hanging": set_last_try(5 * DAY, 7 * DAY, pid=1234),
+    "not started": set_last_try(40 * DAY),
+}
+OTHER_JOBS = {
+    "late by hours": set_last_try(23 * HOUR, pid=1234),
+    "disabled": set_last_try(5 * DAY, disable=1),
+    "weekly": set_last_try(5 * DAY, 7 * DAY),
+    "first sync": set_last_try(5 * DAY, pid=1234, last_sync=0),
+    "being removed": set_last_try(60, remove_job="full", next_sync=1),
+    "no further run": set_last_try(5 * DAY, next_sync=0),
+}
+
+
+@pytest.mark.parametrize("case", OVERDUE_JOBS)
+def test_a_job_that_is_a_day_overdue_is_a_warning(ask, case):
+    answer = ask(*OVERDUE_JOBS[case])
+    (problem,) = answer.data["attention"]
+    assert problem.startswith("WARNING: A replication job is more than a day overdue: VM 100")
+    assert "from pve1 to pve2, last synced on " in problem
+    assert "synced successfully" not in answer.text
+
+
+@pytest.mark.parametrize("case", OTHER_JOBS)
+def test_other_jobs_are_not_overdue(ask, case):
+    assert not ask(*OTHER_JOBS[case]).data["attention"]
