@@ -59,7 +59,7 @@ def test_an_overview_of_a_period_counts_the_problems_that_are_not_critical(monke
     critical, notice = current.data["attention"]
     assert critical in period.text
     assert notice not in period.text
-    assert "1 non-critical problem. Call list_infrastructure without since" in period.text
+    assert "Not shown: 1 notice. Call list_infrastructure without since" in period.text
     assert "\nNot checked\n" in period.text
     assert not re.search("\n(Backups|Healthy|Observations|Nodes)\n", period.text)
     for field in ("attention", "good_news", "observations"):

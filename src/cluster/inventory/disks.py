@@ -13,7 +13,7 @@ from ...transport.cache import Ttl, is_answered
 from ...transport.endpoint import DETAIL_TIMEOUT, PROBE_TIMEOUT, Cost, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows, parse_text
-from .smart import start_smart_queries
+from .smart import RELIABILITY_WARNING, TEMPERATURE_WARNING, WARNING_PREFIX, start_smart_queries
 
 # A row of nodes/{node}/disks/list. Missing attributes have the value "unknown".
 DiskRow = TypedDict(
@@ -163,6 +163,22 @@ def _parse_disk_attribute(value: str | None) -> str | None:
 
 def is_failing(disk: Disk) -> bool:
     return disk.health not in HEALTHY_SMART_STATES or (disk.worn or 0) >= WORN_OUT_RATIO
+
+
+def predicts_own_failure(disk: Disk) -> bool:
+    """Whether a disk's SMART status is FAILED!, unless heat or wear alone may explain that.
+
+    An NVMe disk has that status whenever it has a critical warning.
+    """
+    if disk.health != "FAILED!":
+        return False
+    if disk.type != "nvme":
+        return True
+    warnings = {text for text in disk.smart_problems or () if text.startswith(WARNING_PREFIX)}
+    warnings.discard(TEMPERATURE_WARNING)
+    if disk.worn is None or disk.worn >= WORN_OUT_RATIO:
+        warnings.discard(RELIABILITY_WARNING)
+    return bool(warnings)
 
 
 class ZfsPool(NamedTuple):

@@ -29,7 +29,10 @@ NOUN_AND_MINIMUM_BY_COUNTER = {
 RAW_COUNT = re.compile(r"\d{1,5}\b")
 # smartctl gives the reason for each bit of an NVMe disk's critical warning on a line of its own.
 WARNING_REASON = re.compile(r"^- (.+)", re.MULTILINE)
-TEMPERATURE_WARNING = 'critical warning "temperature is above or below threshold"'
+WARNING_PREFIX = "critical warning"
+TEMPERATURE_WARNING = f'{WARNING_PREFIX} "temperature is above or below threshold"'
+# Many disks set this bit as soon as they have used their rated life.
+RELIABILITY_WARNING = f'{WARNING_PREFIX} "NVM subsystem reliability has been degraded"'
 
 
 def start_smart_queries(api: Api, node: str, disk_rows: object) -> None:
@@ -68,5 +71,5 @@ def parse_smart_problems(response: Row) -> tuple[str, ...]:
         for name, (noun, minimum) in NOUN_AND_MINIMUM_BY_COUNTER.items()
         if (count := int(counts.get(name, 0))) >= minimum
     ]
-    problems += [f"critical warning {quote(sanitize(r))}" for r in WARNING_REASON.findall(text)]
+    problems += [f"{WARNING_PREFIX} {quote(sanitize(r))}" for r in WARNING_REASON.findall(text)]
     return tuple(problems)

@@ -222,7 +222,9 @@ def identify_pool(node: str, pool: str) -> tuple[str, str]:
 class Severity(IntEnum):
     """How serious a finding is. A lower value is more serious and is listed first."""
 
-    CRITICAL = 0  # nodes or machines are down, or HA does not protect them
+    # A node, the cluster or a storage is down, guests hang or have lost HA's protection, or data is
+    # damaged or about to be lost.
+    CRITICAL = 0
     WARNING = 1  # something has failed, is full, or will soon cause harm
     NOTICE = 2  # the problem can wait, or may be intentional
     INFO = 3  # not a problem, but worth a mention in list_infrastructure

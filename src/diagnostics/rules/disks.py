@@ -26,6 +26,7 @@ from ...cluster.inventory.disks import (
     has_disk,
     is_failing,
     parse_disk,
+    predicts_own_failure,
 )
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
 from ...cluster.inventory.smart import TEMPERATURE_WARNING
@@ -95,7 +96,8 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
                 f"Disk {_describe_disk_problems(disk)}. It is used for {ceph_role}. "
                 f"{_advise_on_heat(disk) or OSD_REPLACEMENT_ADVICE}"
             )
-            yield Finding(Severity.WARNING, text, storages=fetch_ceph_storages(reader))
+            severity = _choose_severity(disk, is_used=True)
+            yield Finding(severity, text, storages=fetch_ceph_storages(reader))
         elif ceph_role:  # it shares the disk with the system or a pool
             finding = _build_disk_finding(context, disk, row)
             text = f"{finding.text} The disk is also used for {ceph_role}."
@@ -105,6 +107,10 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             yield finding._replace(text=text, storages=storages)
         else:
             yield _build_disk_finding(context, disk, row)
+
+
+def _choose_severity(disk: Disk, is_used: bool) -> Severity:
+    return Severity.CRITICAL if is_used and predicts_own_failure(disk) else Severity.WARNING
 
 
 def _describe_ceph_role(row: DiskRow) -> str:
@@ -142,7 +148,8 @@ def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Findi
         separator=" ",
     )
     suspects = fetch_untraced_storages(reader, node) if contents else ()
-    return Finding(Severity.WARNING, text, storages=storages, suspects=suspects)
+    severity = _choose_severity(disk, is_used=bool(contents))
+    return Finding(severity, text, storages=storages, suspects=suspects)
 
 
 def _advise_on_zfs_disk(pool: DiskGroup, row: DiskRow, is_boot_pool: bool) -> str:

@@ -59,19 +59,32 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
                 _advise_on_boot_pool(pool) if is_boot_pool else _quote_zfs(pool),
                 separator=" ",
             )
-            has_failed = pool.health in FAILED_ZFS_POOL_STATES
-            severity = Severity.CRITICAL if has_failed else Severity.WARNING
             is_healthy = False
             storages = fetch_storages_in_pool(reader, pool.node, pool.name)
             storages.append(identify_pool(pool.node, pool.name))
             suspects = fetch_untraced_storages(reader, pool.node)
-            yield Finding(severity, text, storages=storages, suspects=suspects)
+            yield Finding(_choose_severity(pool), text, storages=storages, suspects=suspects)
     if pools and is_healthy and _probe_all_pools_usable(context):
         nodes = sorted({pool.node for pool in pools})
         subject = inflect(pools, f"ZFS pool {quote(pools[0].name)}", f"All {len(pools)} ZFS pools")
         verb = inflect(pools, "is", "are")
         text = f"{subject} on {join_truncated(nodes)} {verb} ONLINE without errors."
         yield Finding(Severity.OK, text)
+
+
+def _choose_severity(pool: ZfsPool) -> Severity:
+    has_failed = pool.health in FAILED_ZFS_POOL_STATES
+    if has_failed or _has_damaged_files(pool) or _find_vdevs_at_risk(pool):
+        return Severity.CRITICAL
+    return Severity.WARNING
+
+
+def _has_damaged_files(pool: ZfsPool) -> bool:
+    return sanitize(pool.details.get("errors") or NO_ZFS_ERRORS_MESSAGE) != NO_ZFS_ERRORS_MESSAGE
+
+
+def _find_vdevs_at_risk(pool: ZfsPool) -> list[DeviceTree]:
+    return find_vdevs_without_redundancy(pool.details) if pool.health == "DEGRADED" else []
 
 
 def _probe_all_pools_usable(context: RuleContext) -> bool:
@@ -89,8 +102,7 @@ def _probe_all_pools_usable(context: RuleContext) -> bool:
 
 def _describe_pool_problem(pool: ZfsPool) -> str:
     """Describe what is wrong with a pool. Returns "" for a healthy pool."""
-    errors = sanitize(pool.details.get("errors") or NO_ZFS_ERRORS_MESSAGE)
-    problems = [quote(errors)] if errors != NO_ZFS_ERRORS_MESSAGE else []
+    problems = [quote(sanitize(pool.details["errors"]))] if _has_damaged_files(pool) else []
     for role, device in iter_zfs_devices(pool.details):
         if problem := _describe_device_problem(device):
             problems.append(join_present(role, problem, separator=" "))
@@ -104,8 +116,8 @@ def _describe_pool_problem(pool: ZfsPool) -> str:
 
 
 def _describe_lost_redundancy(pool: ZfsPool) -> str:
-    vdevs = find_vdevs_without_redundancy(pool.details)
-    if pool.health != "DEGRADED" or not vdevs:
+    vdevs = _find_vdevs_at_risk(pool)
+    if not vdevs:
         return ""
     names = join_truncated(vdev["name"] for vdev in vdevs)
     return f"No redundancy is left in {names}: if another disk there fails, the pool is lost."

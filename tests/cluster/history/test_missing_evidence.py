@@ -131,7 +131,7 @@ def test_a_task_list_that_consoles_have_filled_does_not_reach_back_further(ask):
 def test_a_period_shows_the_warning_about_its_crashes(ask):
     crashes = add_crashes(-5 * DAY, -4 * DAY, -3 * DAY)
     assert "WARNING: Node pve1 booted 3 times" in ask(*crashes, since="7d").text
-    assert "1 non-critical problem" in ask(*crashes, since="2h").text
+    assert "Not shown: 1 warning" in ask(*crashes, since="2h").text
 
 
 def test_repeated_failures_of_one_job_name_its_storage_even_without_logs(ask):

@@ -5,7 +5,7 @@ The states change the real host in tests/recordings/zfs/root-disk-offline.json.
 
 import pytest
 
-from tests.support.disks import build_ssd_row, set_disk_list
+from tests.support.disks import build_ssd_row, set_disk_list, set_smart_data
 from tests.support.overrides import set_response, set_row, set_storage
 from tests.support.periods import list_section, replay_state
 
@@ -76,6 +76,7 @@ def test_a_failed_log_device_of_the_boot_pool_needs_no_boot_partitions(find_prob
     mirror = build_vdev("mirror-0", "ONLINE", "ONLINE")
     layout = set_layout("rpool", mirror, logs=build_vdev("mirror-1", "ONLINE", "FAULTED"))
     problem = find_problem('ZFS pool "rpool"', layout)
+    assert problem.startswith("WARNING")
     assert "proxmox-boot-tool" not in problem
     assert "redundancy" not in problem
 
@@ -97,6 +98,7 @@ def test_a_failed_log_device_of_the_boot_pool_needs_no_boot_partitions(find_prob
 def test_no_redundancy_is_reported_only_if_the_tree_shows_it(find_problem, vdev, has_none):
     problem = find_problem('ZFS pool "tank"', set_layout("tank", vdev))
     assert ("redundancy" in problem) is has_none
+    assert problem.startswith("CRITICAL" if has_none else "WARNING")
     assert "boot" not in problem
 
 
@@ -234,3 +236,44 @@ def test_a_pool_that_has_already_failed_is_not_said_to_survive(find_problem):
     layout = set_layout("tank", build_vdev("mirror-0", "ONLINE", "FAULTED"))
     failed = set_row(POOLS, "name", "tank", health="UNAVAIL")
     assert "if another disk" not in find_problem('ZFS pool "tank"', layout, failed)
+
+
+def test_a_lost_cache_device_is_a_warning(find_problem):
+    mirror = build_vdev("mirror-0", "ONLINE", "ONLINE")
+    layout = set_layout("tank", mirror, cache=build_disk("CACHE", "UNAVAIL"))
+    assert find_problem('ZFS pool "tank"', layout).startswith("WARNING")
+
+
+UNRELIABLE = "- NVM subsystem reliability has been degraded"
+
+
+@pytest.mark.parametrize(
+    ("fields", "smart_text", "level"),
+    [
+        ({}, "", "CRITICAL"),
+        ({"used": None}, "", "WARNING"),
+        ({"health": "PASSED", "wearout": 1}, "", "WARNING"),
+        ({"type": "nvme"}, UNRELIABLE, "CRITICAL"),
+        ({"type": "nvme", "wearout": 0}, UNRELIABLE, "WARNING"),
+        ({"type": "nvme", "wearout": 0}, "- media has been placed in read only mode", "CRITICAL"),
+        ({"type": "nvme"}, "- temperature is above or below threshold", "WARNING"),
+        ({"type": "nvme"}, None, "WARNING"),
+    ],
+    ids=str,
+)
+def test_a_failed_disk_in_use_is_critical_unless_heat_or_wear_explains_it(
+    ask, fields, smart_text, level
+):
+    disks = set_disk_list(build_ssd_row("/dev/sda", "SSD1", health="FAILED!") | fields)
+    smart = set_smart_data("/dev/sda", {} if smart_text is None else {"text": smart_text})
+    (problem,) = ask(disks, smart).data["attention"]
+    assert problem.startswith(level)
+
+
+def test_a_period_shows_a_failed_disk_and_counts_the_other_problems_by_level(ask):
+    worn = [build_ssd_row(f"/dev/{name}", name, wearout=5) for name in ("sdb", "sdc")]
+    disks = set_disk_list(build_ssd_row("/dev/sda", "SSD1", health="FAILED!"), *worn)
+    answer = ask(disks, set_response("/cluster/backup", []), since="2h")
+    critical, others = list_section(answer, "Problems")
+    assert critical.startswith("CRITICAL: Disk /dev/sda")
+    assert others.startswith("Not shown: 2 warnings and 1 notice. ")
