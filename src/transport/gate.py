@@ -64,7 +64,8 @@ The gate can also withhold requests that would be answered:
   second request whose connection was dropped.
 - If all LVM storages of a node are inactive, and its storage list takes over 3 s for any reason,
   LVM seems to be blocked in a process's first call, which then does not read the node's disks and
-  thin pools. Later calls wait for the list, unless it takes 10 s or more.
+  thin pools. Later calls wait for the list, unless it takes 10 s or more. This does not apply to a
+  node that is known to be older than Proxmox VE 9.2.
 """
 
 import time
@@ -128,6 +129,8 @@ class Gate:
         """
         last = self._find_last_list_without_lvm(node)
         if not (last or pvestatd.probe_lvm_unavailable(node)):
+            return False
+        if pvestatd.probe_lacks_lvm_timeout(node):
             return False
         usual_duration = 0.0
         if last and last.duration < LVM_TIMEOUT_SECONDS:

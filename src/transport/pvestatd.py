@@ -48,6 +48,7 @@ UNCHECKED_MOUNT_TYPES = (*DIRECTORY_TYPES, "cephfs")
 STORAGE_LIST_PATH = re.compile(r"nodes/[^/]+/storage(\?|$)")
 PATHS_THAT_SCAN_LVM = ("/disks/list", "/disks/lvm", "/disks/lvmthin")
 LVM_TYPES = ("lvm", "lvmthin")
+FIRST_RELEASE_WITH_LVM_TIMEOUT = (9, 2)  # it came with a late update, pve-storage 9.1.20
 # Less than a call waits for the thin pools. It includes up to 1 s in the scheduler.
 QUICK_LIST_SECONDS = 4.0
 
@@ -123,6 +124,12 @@ class Pvestatd:
         rows = self._fetch_storage_rows(node)
         has_lvm = any(row.get("plugintype") in LVM_TYPES for row in rows)
         return has_lvm and not (self.probe_scans_lvm(node) or lacks_storage_report(rows))
+
+    def probe_lacks_lvm_timeout(self, node: str) -> bool:
+        """Whether a node is known to be too old for its status commands to give up on LVM."""
+        status = self._peek(NODE_STATUS, node) or {}
+        match = re.match(r"pve-manager/(\d+)\.(\d+)", str(status.get("pveversion")))
+        return match is not None and (int(match[1]), int(match[2])) < FIRST_RELEASE_WITH_LVM_TIMEOUT
 
     def probe_lists_storages(self, node: str, usual_duration: float) -> bool:
         """Send a storage list that runs LVM, wait briefly, and return whether it is answered."""

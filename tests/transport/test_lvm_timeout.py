@@ -8,7 +8,7 @@ from tests.support.changing_cluster import new_client
 from tests.support.dead_mount import CALLS
 from tests.support.faults import delay_response
 from tests.support.faulty_host import start_faulty_host
-from tests.support.overrides import set_response, set_storage
+from tests.support.overrides import set_response, set_row, set_storage
 
 STORAGES = "/nodes/pve/storage"
 THIN_POOLS = "/nodes/pve/disks/lvmthin"
@@ -128,3 +128,24 @@ def test_a_list_that_this_call_has_received_needs_no_second_one(start_host):
     for _ in range(4):
         assert REPAIR in client.get_all_storage().notes
         host.clock.sleep(30)
+
+
+@pytest.mark.parametrize(
+    ("version", "is_suspected"),
+    [("8.4.21", False), ("9.1.2", False), ("9.2.11", True), ("10.0.1", True), (None, True)],
+)
+def test_a_release_without_the_timeout_keeps_its_disk_health(start_host, version, is_suspected):
+    def set_version(recorded):
+        status = recorded["before"]["/nodes/pve/status"]["data"]
+        status["pveversion"] = version and f"pve-manager/{version}/9d436f37a0ac4172"
+
+    _, client = start_host(
+        set_version,
+        set_storage("local-lvm", active=0, status="unknown"),
+        set_response(THIN_POOLS, []),
+        delay_response(STORAGES, 14),
+        set_row("/nodes/pve/disks/list", "devpath", "/dev/sda", health="FAILED!"),
+    )
+    problems = " ".join(client.get_all_storage().notes)
+    assert ("blocking LVM" in problems) is is_suspected
+    assert ('SMART status "FAILED!"' in problems) is not is_suspected
