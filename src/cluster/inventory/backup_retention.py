@@ -38,21 +38,36 @@ def explain_retention(
     machines: Collection[Machine],
     reads_storage: bool = True,
 ) -> str:
-    """Describe a job's retention, and name the other jobs that prune its backups of `machines`.
+    """Describe a job's retention, and name the other jobs that shorten it for `machines`.
 
     Without `reads_storage`, the storage's own retention is not requested.
     """
     setting = _explain_setting(reader, job, reads_storage)
-    others = _fetch_other_pruning_jobs(reader, job, machines, reads_storage)
-    if not others:
+    retention = _fetch_retention(reader, job, reads_storage)
+    pruning = []
+    counted = []  # keep-last counts the backups of all jobs, except protected ones
+    for other in _fetch_jobs_with_same_backups(reader, job, machines):
+        if _may_prune_more(
+            _fetch_retention(reader, other, reads_storage), retention, reads_storage
+        ):
+            pruning.append(other)
+        elif "last" in retention and not parse_bool(other.get("protected")):
+            counted.append(other)
+    if counted:
+        setting += f", but the backups of {_format_jobs(counted)} count towards that too"
+    if not pruning:
         return setting
-    names = join_truncated(quote(get_job_name(other)) for other in others)
-    subject = f"{inflect(others, 'job', 'jobs')} {names}"
-    if not all(_fetch_retention(reader, other, reads_storage) for other in others):
-        return f"{setting}, but {subject} may prune the same backups by another retention"
-    verb = inflect(others, "prunes", "prune")
-    owner = inflect(others, "its", "their")
-    return f"{setting}, but {subject} {verb} the same backups by {owner} own retention"
+    subject = f"{'and' if counted else 'but'} {_format_jobs(pruning)}"
+    if not all(_fetch_retention(reader, other, reads_storage) for other in pruning):
+        return f"{setting}, {subject} may prune the same backups by another retention"
+    verb = inflect(pruning, "prunes", "prune")
+    owner = inflect(pruning, "its", "their")
+    return f"{setting}, {subject} {verb} the same backups by {owner} own retention"
+
+
+def _format_jobs(jobs: list[BackupJobRow]) -> str:
+    names = join_truncated(quote(get_job_name(job)) for job in jobs)
+    return f"{inflect(jobs, 'job', 'jobs')} {names}"
 
 
 def _explain_setting(reader: ClusterReader, job: BackupJobRow, reads_storage: bool) -> str:
@@ -71,18 +86,17 @@ def _explain_setting(reader: ClusterReader, job: BackupJobRow, reads_storage: bo
     return "sets no retention"
 
 
-def _fetch_other_pruning_jobs(
-    reader: ClusterReader, job: BackupJobRow, machines: Collection[Machine], reads_storage: bool
+def _fetch_jobs_with_same_backups(
+    reader: ClusterReader, job: BackupJobRow, machines: Collection[Machine]
 ) -> list[BackupJobRow]:
     """Proxmox prunes all of a guest's backups on a storage, whichever job made them (VZDump.pm)."""
     if parse_bool(job.get("protected")):
         return []
-    retention = _fetch_retention(reader, job, reads_storage)
     return [
         other
         for other in fetch_enabled_jobs(reader)
         if (other["storage"], other.get("dumpdir")) == (job["storage"], job.get("dumpdir"))
-        if _may_prune_more(_fetch_retention(reader, other, reads_storage), retention, reads_storage)
+        if other["id"] != job["id"]
         if any(job_includes_machine(job, m) and job_includes_machine(other, m) for m in machines)
     ]
 

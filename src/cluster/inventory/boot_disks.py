@@ -1,7 +1,15 @@
 """Which ZFS pool or disk a node boots from. Only the installer's layouts are recognised."""
 
 from ...transport.reader import ClusterReader
-from .disks import VOLUME_GROUP, ZFS_POOLS, DiskGroup, DiskRow, fetch_zfs_pools
+from .disks import (
+    VOLUME_GROUP,
+    ZFS_POOL,
+    ZFS_POOLS,
+    DiskGroup,
+    DiskRow,
+    fetch_disk_groups,
+    fetch_zfs_pools,
+)
 from .shared_space import (
     ROOT_POOL,
     build_root_disk,
@@ -38,6 +46,16 @@ def probe_lvm_boot_disk(reader: ClusterReader, node: str, disk: DiskRow, group: 
     is_root_group = group.kind == VOLUME_GROUP and group.name == ROOT_VOLUME_GROUP
     has_boot_partition = disk.get("used") in BOOT_PARTITIONS
     return is_root_group and has_boot_partition and not probe_boot_pool(reader, node, ROOT_POOL)
+
+
+def fetch_main_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGroup | None:
+    """Return a disk's pool or volume group. If it has several, prefer the one that boots."""
+    groups = fetch_disk_groups(reader, node, disk)
+    for group in groups:
+        is_boot_pool = group.kind == ZFS_POOL and probe_boot_pool(reader, node, group.name)
+        if is_boot_pool or probe_lvm_boot_disk(reader, node, disk, group):
+            return group
+    return groups[0] if groups else None
 
 
 def probe_possible_boot_disk(reader: ClusterReader, node: str, disk: DiskRow) -> bool:

@@ -264,14 +264,14 @@ class DiskGroup(NamedTuple):
     tree: DeviceTree
 
 
-def fetch_disk_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGroup | None:
-    """Return the ZFS pool or LVM volume group that has a disk, if any."""
+def fetch_disk_groups(reader: ClusterReader, node: str, disk: DiskRow) -> list[DiskGroup]:
+    """Return the ZFS pools and LVM volume groups that have a disk or a partition of it."""
     reader.prefetch(VOLUME_GROUPS, nodes=[node])
     groups = [DiskGroup(ZFS_POOL, p.name, p.details) for p in fetch_zfs_pools(reader, [node])]
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
         groups.append(DiskGroup(VOLUME_GROUP, sanitize(row.get("name")), row))
     groups.sort(key=lambda group: group.name.startswith("ceph-"))  # an OSD can share the disk
-    return next((group for group in groups if has_disk(group.tree, disk)), None)
+    return [group for group in groups if has_disk(group.tree, disk)]
 
 
 def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:

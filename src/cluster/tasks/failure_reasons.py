@@ -19,7 +19,7 @@ GENERIC_ERROR = re.compile(
 HARMLESS_MESSAGE = re.compile(
     r"\b(info|warning|WARNING): |socket ignored$|^umount: .* not mounted|^unable to cleanup"
     r"|starting cleanup$|^could not notify|^error (before or during|after) data|^stopping swtpm"
-    r"|^run: "
+    r"|^run: |trying to remove 'create' +lock$"
 )
 FAILURE_PHRASE = re.compile(
     "fail|error|cannot|can't|could not|unable to|invalid|unsupported|^no |is not |too (many|small)"

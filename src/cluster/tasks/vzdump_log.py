@@ -34,6 +34,11 @@ PROGRESS_LINE = re.compile(r"^INFO: +(\d+% \(.+ of .+\) in .+|processed .+ in .+
 THAW_ERROR = re.compile(
     r"^ERROR: (.*guest-fsfreeze-thaw.*)|'fs-thaw' command\nERROR: (Agent error: .*)", re.MULTILINE
 )
+# An agent that is frozen already also refuses the freeze, but not the thaw.
+AGENT_REFUSALS = (
+    "guest-fsfreeze-freeze has been disabled",
+    "guest-fsfreeze-thaw has been disabled",
+)
 # Version 9 then neither freezes nor thaws (guest_fs_freeze_applicable in QemuServer/Agent.pm).
 ALREADY_FROZEN_LINE = "INFO: skipping guest filesystem freeze - already frozen"
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
@@ -200,16 +205,23 @@ def _parse_section_status(lines: list[str]) -> tuple[int, str]:
 def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
     # Excluded disks are logged twice if vzdump falls back to another mode.
     excluded_disks = dict.fromkeys(EXCLUDED_DISK_LINE.findall("\n".join(lines)))
-    thaw_error = THAW_ERROR.search("\n".join(lines))
     return BackupResult(
         end_time,
         error=parse_failure_reason(status, lines) if status else "",
         is_good=not status or any(map(COMPLETION_LINE.match, lines)),
         name=parse_text(_find_first(NAME_LINE, lines)) or "",
         excluded_disks=tuple(excluded_disks),
-        thaw_error=sanitize(thaw_error[1] or thaw_error[2]) if thaw_error else "",
+        thaw_error=_parse_thaw_error("\n".join(lines)),
         was_already_frozen=ALREADY_FROZEN_LINE in lines,
     )
+
+
+def _parse_thaw_error(log: str) -> str:
+    """Return the error of a failed thaw, or "" if there is none or nothing was frozen."""
+    error = THAW_ERROR.search(log)
+    if not error or all(refusal in log for refusal in AGENT_REFUSALS):
+        return ""
+    return sanitize(error[1] or error[2])
 
 
 def _infer_utc_offset(task: Task, lines: list[str]) -> int:

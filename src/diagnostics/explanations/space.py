@@ -44,13 +44,13 @@ GUEST_EFFECTS_BY_TYPE = {
 ZFS_ADVICE = "Run zfs list -o space on {node} to see what uses the space."
 DIRECTORY_ADVICE = "Run du in the storage's directory on {node} to see what uses the space."
 SERVER_ADVICE = "Check on the storage's server what uses the space."
-# The installer leaves at most 16 GB of its volume group free.
-FULL_VOLUME_GROUP_ADVICE = "If vgs shows no free space, first add an empty disk with vgextend."
 # By default, a move leaves the old volume behind as an unused disk.
 MOVE_ADVICE = "Or move guest disks to another storage, without keeping the source."
-# See "Resizing the thin pool" in the guide.
+# See "Resizing the thin pool" in the guide. The installer leaves at most 16 GB of its volume group
+# free. Do not advise vgextend: the pool would be lost with either disk, and cannot be shrunk again.
 THIN_POOL_ADVICE = (
-    f"Add space with lvextend on {{node}}, also with --poolmetadatasize. {FULL_VOLUME_GROUP_ADVICE}"
+    "If vgs on {node} shows free space, enlarge the pool with lvextend, also with "
+    "--poolmetadatasize."
 )
 TRIM_ADVICE = (
     "You can also run pct fstrim for each container on this storage, to release unused blocks."

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from ...cluster.inventory.boot_disks import (
     BOOT_PARTITIONS,
+    fetch_main_group,
     probe_boot_pool,
     probe_lvm_boot_disk,
     probe_possible_boot_disk,
@@ -22,7 +23,6 @@ from ...cluster.inventory.disks import (
     ZFS_POOLS,
     DiskGroup,
     DiskRow,
-    fetch_disk_group,
     has_disk,
     is_failing,
     parse_disk,
@@ -128,7 +128,7 @@ def _describe_ceph_role(row: DiskRow) -> str:
 def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Finding:
     reader = context.reader
     node = disk.node
-    group = fetch_disk_group(reader, node, row)
+    group = fetch_main_group(reader, node, row)
     contents, storages = _explain_disk_contents(context, node, row, group)
     pool = group if group and group.kind == ZFS_POOL else None
     is_boot_pool = pool is not None and probe_boot_pool(reader, node, pool.name)
@@ -189,7 +189,7 @@ def _record_unknown_health(reader: ClusterReader, rows: list[tuple[str, DiskRow]
         for node, disks in group_by(unknown, lambda disk: disk.node).items()
     ]
     if places:
-        reason = "Proxmox cannot read the SMART status, as is common behind a RAID controller"
+        reason = "Proxmox cannot read the SMART status, as is common with USB and RAID controllers"
         reader.gaps.add(f"health of {join_truncated(places)}", reason)
 
 

@@ -12,7 +12,7 @@ from ...cluster.inventory.thin_pools import (
 from ...text.formatting import format_percent
 from ...text.names import format_storage_names
 from ...text.sanitize import quote
-from ..explanations.space import FULL_VOLUME_GROUP_ADVICE, READ_ONLY_CONTAINER_ADVICE
+from ..explanations.space import MOVE_ADVICE, READ_ONLY_CONTAINER_ADVICE
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
 
@@ -42,8 +42,8 @@ def _describe_problem(pool: ThinPool, storages: NodeStorages) -> str:
         )
     return (
         f"The metadata of thin pool {label} is {metadata} full. When the metadata runs out, the "
-        f"pool will become read-only, and writes to {target} will fail. Add space with lvextend "
-        f"--poolmetadatasize. {FULL_VOLUME_GROUP_ADVICE}"
+        f"pool will become read-only, and writes to {target} will fail. If vgs shows free space, "
+        f"enlarge the metadata with lvextend --poolmetadatasize. {MOVE_ADVICE}"
     )
 
 

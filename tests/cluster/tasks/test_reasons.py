@@ -552,3 +552,19 @@ def test_the_same_error_for_different_machines_is_normalized_to_the_same_text():
         "storage 'nas2' is full", 101
     )
     assert normalize_error("no space", "") == "no space"
+
+
+@pytest.mark.parametrize(
+    "lock_line",  # from remove_lock in AbstractConfig.pm
+    [
+        "no lock found trying to remove 'create'  lock",
+        "found lock 'backup' trying to remove 'create' lock",
+    ],
+)
+def test_the_cleanup_of_a_failed_restore_is_not_its_reason(lock_line):
+    reason = "_18-21_48_56.vma.zst : Decoding error (36) : Restored data doesn't match checksum"
+    status = "command 'set -o pipefail && zstd -q -d -c ... | vma extract ...' failed: exit code 1"
+    *removals, summary = RESTORE_CLEANUP
+    progress = "progress 100% (read 107374182400 bytes, duration 900 sec)"
+    log = [reason, progress, *removals, lock_line, summary, f"TASK ERROR: {status}"]
+    assert parse_failure_reason(status, log) == reason

@@ -176,3 +176,38 @@ def test_the_notice_stays_while_backups_find_the_vm_frozen(call, nights):
     (notice,) = call(*state).data["attention"]
     assert "already frozen, and did not thaw them. They may still be frozen" in notice
     assert not call(*state, add_task(RESET, [])).data["attention"]
+
+
+REFUSED_FREEZE = "unable to freeze guest fs - Command guest-fsfreeze-freeze has been disabled"
+REFUSED_THAW = "Agent error: Command guest-fsfreeze-thaw has been disabled"
+
+
+@pytest.mark.parametrize(
+    ("freeze", "thaw", "may_be_frozen"),
+    [
+        (REFUSED_FREEZE, REFUSED_THAW, False),
+        (REFUSED_FREEZE, THAW_ERRORS[1], True),
+        (THAW_ERRORS[0].replace("thaw", "freeze"), THAW_ERRORS[0], True),
+        (THAW_ERRORS[1].replace("thaw", "freeze"), REFUSED_THAW, True),
+    ],
+)
+def test_an_agent_that_refuses_both_commands_has_frozen_nothing(call, freeze, thaw, may_be_frozen):
+    lines = *format_agent_error("fs-freeze", freeze), *format_agent_error("fs-thaw", thaw)
+    answer = call(NIGHTLY_JOB, add_backup_with_lines(*lines), PVE2_BACKUP)
+    assert ("may still be frozen" in answer.text) is may_be_frozen
+
+
+KEEP_FOUR = {"prune-backups": {"keep-last": 4}}
+
+
+@pytest.mark.parametrize("nightly", [{"keep-last": 4}, {"keep-last": 7}, {"keep-all": 1}], ids=str)
+def test_keep_last_counts_the_backups_of_the_other_job(call, nightly):
+    text = call(*add_jobs({"prune-backups": nightly}, KEEP_FOUR)).text
+    assert 'keeps last 4, but the backups of job "nightly" count towards that too.' in text
+
+
+@pytest.mark.parametrize(
+    "nightly", [{"storage": "usb"}, {"vmid": "102"}, {"protected": 1}], ids=str
+)
+def test_keep_last_does_not_count_unrelated_or_protected_backups(call, nightly):
+    assert call(*add_jobs(KEEP_FOUR | nightly, KEEP_FOUR)).text.count("keeps last 4.") == 2

@@ -6,7 +6,7 @@ The states change the real host in tests/recordings/zfs/root-disk-offline.json.
 import pytest
 
 from tests.support.disks import build_ssd_row, set_disk_list, set_smart_data
-from tests.support.overrides import set_response, set_row, set_storage
+from tests.support.overrides import ensure_response, set_response, set_row, set_storage
 from tests.support.periods import list_section, replay_state
 
 STATE = "zfs/root-disk-offline"
@@ -277,3 +277,42 @@ def test_a_period_shows_a_failed_disk_and_counts_the_other_problems_by_level(ask
     critical, others = list_section(answer, "Problems")
     assert critical.startswith("CRITICAL: Disk /dev/sda")
     assert others.startswith("Not shown: 2 warnings and 1 notice. ")
+
+
+def add_pool_with_cache(node, device):
+    """Add the pool "data", which Proxmox lists before "rpool"."""
+    path = f"/nodes/{node}/disks/zfs"
+    cache = {"name": "cache", "children": [{"name": device, "leaf": 1, "state": "ONLINE"}]}
+
+    def override(recorded):
+        ensure_response(recorded, path)["data"].insert(0, {"name": "data", "health": "ONLINE"})
+        set_response(f"{path}/data", {"children": [cache]})(recorded)
+
+    return override
+
+
+def test_a_zfs_boot_disk_with_a_cache_partition_is_first_a_boot_disk(find_problem):
+    problem = find_problem(
+        "Disk /dev/sdj", wear_out("/dev/sdj"), add_pool_with_cache("pve", "/dev/sdj4")
+    )
+    assert 'It is used for ZFS pool "rpool"' in problem
+    assert GUIDE_SECTION in problem
+
+
+@pytest.mark.parametrize(
+    ("group", "role"), [("pve", "Node pve1 boots from this disk."), ("other", 'ZFS pool "data"')]
+)
+def test_an_lvm_boot_disk_with_a_cache_partition_is_first_a_boot_disk(ask, group, role):
+    tree = {"children": [{"name": group, "children": [{"name": "/dev/sda3", "leaf": 1}]}]}
+    answer = ask(
+        set_disk_list(build_ssd_row("/dev/sda", "SSD1", used="BIOS boot", wearout=5)),
+        set_response("/nodes/pve1/disks/lvm", tree),
+        add_pool_with_cache("pve1", "/dev/sda4"),
+    )
+    (problem,) = answer.data["attention"]
+    assert role in problem
+
+
+def test_the_reason_for_unknown_health_fits_a_usb_disk(ask):
+    disks = set_disk_list(build_ssd_row("/dev/sda", "SSD1", type="usb", health="UNKNOWN"))
+    assert "as is common with USB and RAID controllers" in ask(disks).text

@@ -18,7 +18,7 @@ from tests.support.overrides import (
 from tests.support.periods import list_section, replay_everyday
 from tests.support.replay import Row
 from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
-from tests.support.tasks import DAY
+from tests.support.tasks import DAY, SCHEDULE_PATH
 from tests.support.transcripts import assert_golden, assert_no_findings, run_scenario
 
 HA_STATUS_PATH = "/cluster/ha/status/current"
@@ -97,6 +97,7 @@ SCENARIOS = {
         infrastructure_scenario(
             "pve1 has lost contact with the other nodes",
             use_health_recording("no-quorum"),
+            set_response(SCHEDULE_PATH.format("21:00"), []),  # its nightly job has not been due
             set_row("/nodes", "node", "pve1", uptime=30 * DAY),
             PVE3_OFFLINE,
             NO_QUORUM,

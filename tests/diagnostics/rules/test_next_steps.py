@@ -36,7 +36,7 @@ def test_an_incomplete_machine_is_unlocked_first(ask, lock, call):
 def test_a_full_thin_pool_has_a_step_for_a_full_volume_group(monkeypatch, state):
     text = replay_state(monkeypatch, f"default-host/{state}", 0, tool="list_infrastructure").text
     is_thin_pool = state == "thin-data-full"
-    assert ("lvextend on pve, also with --poolmetadatasize" in text) is is_thin_pool
+    assert ("lvextend, also with --poolmetadatasize" in text) is is_thin_pool
     assert ("If vgs shows no free space, first add an empty disk" in text) is is_thin_pool
     assert ("to another storage, without keeping the source" in text) is is_thin_pool
 

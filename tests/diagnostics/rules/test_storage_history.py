@@ -330,7 +330,7 @@ FILLING_THIN_POOL = set_history("local-lvm", lambda age: (100, 88 - 0.51 * age /
 def test_the_forecast_for_a_thin_pool_offers_fstrim(replay, call):
     (problem,) = list_space_problems(replay(*FILLING_THIN_POOL, **call))
     assert "will be full in about 23 days" in problem
-    assert "Add space with lvextend on pve" in problem
+    assert "If vgs on pve shows free space, enlarge the pool with lvextend" in problem
     assert "You can also run pct fstrim" in problem
 
 

@@ -196,7 +196,7 @@ def test_list_storage_names_the_largest_machines_on_a_storage_that_is_filling_up
         "guest disks on it will fail (VMs pause, and containers can become read-only)."
     )
     assert f"{forecast} Largest disks by configured size: VM 100 (web) 32.0 GiB." in text
-    assert f"{forecast} Add space with lvextend" in call_tool("list_infrastructure").text
+    assert f"{forecast} If vgs on pve1 shows" in call_tool("list_infrastructure").text
 
 
 PVE2_THIN_POOLS = "/nodes/pve2/disks/lvmthin"
