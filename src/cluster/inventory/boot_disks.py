@@ -2,12 +2,10 @@
 
 from ...transport.reader import ClusterReader
 from .disks import (
-    VOLUME_GROUP,
     ZFS_POOL,
     ZFS_POOLS,
     DiskGroup,
     DiskRow,
-    fetch_disk_groups,
     fetch_zfs_pools,
 )
 from .shared_space import (
@@ -42,20 +40,12 @@ def probe_boot_pool(reader: ClusterReader, node: str, pool: str) -> bool:
     return may_have_quotas and probe_fits_in_pool(reader, root_disk, pool)
 
 
-def probe_lvm_boot_disk(reader: ClusterReader, node: str, disk: DiskRow, group: DiskGroup) -> bool:
-    is_root_group = group.kind == VOLUME_GROUP and group.name == ROOT_VOLUME_GROUP
-    has_boot_partition = disk.get("used") in BOOT_PARTITIONS
-    return is_root_group and has_boot_partition and not probe_boot_pool(reader, node, ROOT_POOL)
-
-
-def fetch_main_group(reader: ClusterReader, node: str, disk: DiskRow) -> DiskGroup | None:
-    """Return a disk's pool or volume group. If it has several, prefer the one that boots."""
-    groups = fetch_disk_groups(reader, node, disk)
-    for group in groups:
-        is_boot_pool = group.kind == ZFS_POOL and probe_boot_pool(reader, node, group.name)
-        if is_boot_pool or probe_lvm_boot_disk(reader, node, disk, group):
-            return group
-    return groups[0] if groups else None
+def probe_boots_from(reader: ClusterReader, node: str, disk: DiskRow, group: DiskGroup) -> bool:
+    """Whether a node boots from a disk's part in a pool or volume group."""
+    if group.kind == ZFS_POOL:
+        return probe_boot_pool(reader, node, group.name)
+    is_root_disk = group.name == ROOT_VOLUME_GROUP and disk.get("used") in BOOT_PARTITIONS
+    return is_root_disk and not probe_boot_pool(reader, node, ROOT_POOL)
 
 
 def probe_possible_boot_disk(reader: ClusterReader, node: str, disk: DiskRow) -> bool:

@@ -176,7 +176,7 @@ def predicts_own_failure(disk: Disk) -> bool:
         return True
     warnings = {text for text in disk.smart_problems or () if text.startswith(WARNING_PREFIX)}
     warnings.discard(TEMPERATURE_WARNING)
-    if disk.worn is None or disk.worn >= WORN_OUT_RATIO:
+    if disk.worn is None or disk.worn >= 1:
         warnings.discard(RELIABILITY_WARNING)
     return bool(warnings)
 
@@ -263,6 +263,10 @@ class DiskGroup(NamedTuple):
     name: str
     tree: DeviceTree
 
+    @property
+    def is_for_ceph(self) -> bool:
+        return self.name.startswith("ceph-")
+
 
 def fetch_disk_groups(reader: ClusterReader, node: str, disk: DiskRow) -> list[DiskGroup]:
     """Return the ZFS pools and LVM volume groups that have a disk or a partition of it."""
@@ -270,7 +274,7 @@ def fetch_disk_groups(reader: ClusterReader, node: str, disk: DiskRow) -> list[D
     groups = [DiskGroup(ZFS_POOL, p.name, p.details) for p in fetch_zfs_pools(reader, [node])]
     for row in parse_rows(reader.fetch_dict(VOLUME_GROUPS, node).get("children")):
         groups.append(DiskGroup(VOLUME_GROUP, sanitize(row.get("name")), row))
-    groups.sort(key=lambda group: group.name.startswith("ceph-"))  # an OSD can share the disk
+    groups.sort(key=lambda group: group.is_for_ceph)  # an OSD can share the disk
     return [group for group in groups if has_disk(group.tree, disk)]
 
 

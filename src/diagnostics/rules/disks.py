@@ -8,9 +8,7 @@ from dataclasses import replace
 
 from ...cluster.inventory.boot_disks import (
     BOOT_PARTITIONS,
-    fetch_main_group,
-    probe_boot_pool,
-    probe_lvm_boot_disk,
+    probe_boots_from,
     probe_possible_boot_disk,
 )
 from ...cluster.inventory.ceph_storages import fetch_ceph_storages
@@ -23,6 +21,7 @@ from ...cluster.inventory.disks import (
     ZFS_POOLS,
     DiskGroup,
     DiskRow,
+    fetch_disk_groups,
     has_disk,
     is_failing,
     parse_disk,
@@ -128,23 +127,29 @@ def _describe_ceph_role(row: DiskRow) -> str:
 def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Finding:
     reader = context.reader
     node = disk.node
-    group = fetch_main_group(reader, node, row)
+    groups = fetch_disk_groups(reader, node, row)
+    boot_group = next((g for g in groups if probe_boots_from(reader, node, row, g)), None)
+    boot_pool = boot_group if boot_group and boot_group.kind == ZFS_POOL else None
+    group = boot_group or next(iter(groups), None)
     contents, storages = _explain_disk_contents(context, node, row, group)
-    pool = group if group and group.kind == ZFS_POOL else None
-    is_boot_pool = pool is not None and probe_boot_pool(reader, node, pool.name)
-    is_boot_disk = group is not None and probe_lvm_boot_disk(reader, node, row, group)
+    other_uses = []
+    for other in groups:
+        if other is not group and not other.is_for_ceph:  # the caller names Ceph's role
+            other_contents, other_storages = _explain_disk_contents(context, node, row, other)
+            other_uses.append(f"The disk is also used for {other_contents}.")
+            storages = [*storages, *other_storages]
     if group is None and probe_possible_boot_disk(reader, node, row):
         advice = POSSIBLE_BOOT_DISK_ADVICE
-    elif is_boot_pool:
+    elif boot_pool:
         advice = "Back up its data, then replace the disk."
     else:
         advice = "Back up its data, then replace it." if contents else "Replace it."
     text = join_present(
         f"Disk {_describe_disk_problems(disk)}.",
         f"It is used for {contents}." if contents else "It is unused.",
-        is_boot_pool and f"Node {node} boots from this pool.",
-        is_boot_disk and f"Node {node} boots from this disk.",
-        _advise_on_heat(disk) or (pool and _advise_on_zfs_disk(pool, row, is_boot_pool)) or advice,
+        boot_group and f"Node {node} boots from this {'pool' if boot_pool else 'disk'}.",
+        *other_uses,
+        _advise_on_heat(disk) or _advise_on_zfs_disk(groups, row, boot_pool) or advice,
         separator=" ",
     )
     suspects = fetch_untraced_storages(reader, node) if contents else ()
@@ -152,12 +157,14 @@ def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Findi
     return Finding(severity, text, storages=storages, suspects=suspects)
 
 
-def _advise_on_zfs_disk(pool: DiskGroup, row: DiskRow, is_boot_pool: bool) -> str:
+def _advise_on_zfs_disk(groups: list[DiskGroup], row: DiskRow, boot_pool: DiskGroup | None) -> str:
     """Return the next step for a disk that cannot simply be replaced, and otherwise ""."""
-    is_mirrored = any(has_disk(vdev, row) for vdev in iter_redundant_vdevs(pool.tree))
+    pools = [group for group in groups if group.kind == ZFS_POOL]
+    is_needed = any(is_needed_by_degraded_vdev(pool.tree, row) for pool in pools)
+    boot_vdevs = iter_redundant_vdevs(boot_pool.tree) if boot_pool else ()
     steps = join_present(
-        is_needed_by_degraded_vdev(pool.tree, row) and DEGRADED_POOL_ADVICE,
-        is_boot_pool and is_mirrored and advise_on_boot_disk("the disk"),
+        is_needed and DEGRADED_POOL_ADVICE,
+        any(has_disk(vdev, row) for vdev in boot_vdevs) and advise_on_boot_disk("the disk"),
         separator=" ",
     )
     return steps and f"Back up its data. {steps}"

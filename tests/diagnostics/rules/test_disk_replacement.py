@@ -316,3 +316,15 @@ def test_an_lvm_boot_disk_with_a_cache_partition_is_first_a_boot_disk(ask, group
 def test_the_reason_for_unknown_health_fits_a_usb_disk(ask):
     disks = set_disk_list(build_ssd_row("/dev/sda", "SSD1", type="usb", health="UNKNOWN"))
     assert "as is common with USB and RAID controllers" in ask(disks).text
+
+
+def test_a_boot_disk_stays_while_another_pool_needs_it(find_problem):
+    shared = build_disk("SSD0001")
+    problem = find_problem(
+        "Disk /dev/sdj",
+        wear_out("/dev/sdj"),
+        set_layout("rpool", build_vdev("mirror-0", shared, "ONLINE")),
+        set_layout("tank", build_vdev("mirror-0", shared, "FAULTED")),
+    )
+    assert 'boots from this pool. The disk is also used for ZFS pool "tank", which holds' in problem
+    assert "Do not remove it yet" in problem
