@@ -13,6 +13,8 @@ from ..cluster.inventory.backup_retention import fetch_retentions
 from ..cluster.inventory.backup_search import fetch_backup_logs, find_start_of_backup_record
 from ..cluster.inventory.backups import (
     NO_BACKUP,
+    fetch_backup_jobs,
+    find_due_backups,
     find_last_good_backup,
     get_backup_results,
     probe_no_enabled_job,
@@ -118,7 +120,8 @@ def fetch_backup_details(selection: Selection) -> Details:
     details = Details()
     history = selection.history
     machines = selection.shown
-    logs = fetch_backup_logs(history, machines)
+    due = find_due_backups(fetch_backup_jobs(selection.reader, selection.without_templates))
+    logs = fetch_backup_logs(history, machines, due, on_any_storage=True)
     times = selection.reader.fetch_time_formatter()
     # `check_backup_jobs` then has one notice for all machines.
     lacks_jobs = bool(selection.without_templates) and probe_no_enabled_job(selection.reader)

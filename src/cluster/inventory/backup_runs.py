@@ -68,13 +68,20 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
 @once_per_call
 def fetch_runs_of_other_jobs(history: TaskHistory, job: BackupJob) -> set[Task]:
     """Return the backup tasks, of any age, that started when other jobs were due but `job` not."""
-    return {
-        task
-        for job_id, tasks in _fetch_scheduled_tasks(history, 0).items()
-        if job_id != job.row["id"]
-        for task in tasks
-        if job.due_times.isdisjoint(_list_possible_due_times(task))
-    }
+    due_times_by_job = _fetch_scheduled_tasks(history, 0)
+    job_counts = Counter(task for due_times in due_times_by_job.values() for task in due_times)
+    runs: set[Task] = set()
+    for job_id, due_times in due_times_by_job.items():
+        if job_id == job.row["id"]:
+            continue
+        # If a node has more tasks than jobs at one time, any of them may be a late run of `job`.
+        task_counts = Counter((task.node, due) for task, due in due_times.items())
+        runs.update(
+            task
+            for task, due in due_times.items()
+            if task_counts[task.node, due] <= job_counts[task]
+        )
+    return {task for task in runs if job.due_times.isdisjoint(_list_possible_due_times(task))}
 
 
 @once_per_call

@@ -22,7 +22,6 @@ from .backup_runs import fetch_runs_of_other_jobs
 from .backups import (
     ANY_STORAGE,
     BACKUP_JOBS,
-    JOB_START_TOLERANCE,
     BackupJob,
     DueBackups,
     find_last_good_backup,
@@ -64,22 +63,25 @@ def _list_nodes(history: TaskHistory, machine: Machine) -> set[str]:
 def fetch_backup_logs(
     history: TaskHistory,
     machines: Collection[Machine],
-    due: DueBackups | None = None,
+    due: DueBackups,
+    on_any_storage: bool = False,
 ) -> list[BackupLog]:
     """Fetch enough backup logs to find each machine's last successful backup.
 
-    The logs are returned newest first. Pass `due` to search for the backups of jobs on their own
-    storages. By default, a backup on any storage ends the search for a machine.
+    The logs are returned newest first. The search is for the `due` backups, each on its job's
+    storage. Without any, or with `on_any_storage`, it includes each machine's last backup anywhere.
     """
     tasks_by_vm_id = {machine.vm_id: list_backup_tasks(history, machine) for machine in machines}
     logs = _fetch_latest_logs(history.reader, tasks_by_vm_id.values())
-    required = set(due or ((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id))
+    required = set(due)
+    if on_any_storage or not due:
+        required.update((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id)
     for log in logs.values():  # a failed backup is reported with the last good one
         failed_ids = {vm_id for vm_id, result in log.results.items() if not result.is_good}
         required.update((vm_id, log.storage) for vm_id in failed_ids & tasks_by_vm_id.keys())
     searches = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
     for size in LOG_BATCH_SIZES:
-        if due and size == LOG_BATCH_SIZES[-1]:
+        if size == LOG_BATCH_SIZES[-1]:
             for key, (job, _) in due.items():
                 if tasks := searches.get(key):
                     searches[key] = _fetch_likeliest_first(history, job, tasks)
@@ -103,12 +105,7 @@ def _fetch_latest_logs(
 def _fetch_likeliest_first(history: TaskHistory, job: BackupJob, tasks: list[Task]) -> list[Task]:
     """Put the tasks that started when a job was last due first, and other jobs' runs last."""
     other_runs = fetch_runs_of_other_jobs(history, job)
-
-    def rank(task: Task) -> tuple[bool, bool]:
-        is_last_run = 0 <= task.start_time - job.last_due < JOB_START_TOLERANCE
-        return not is_last_run, task in other_runs
-
-    return sorted(tasks, key=rank)
+    return sorted(tasks, key=lambda task: (not job.was_last_due_for(task), task in other_runs))
 
 
 def _get_batch(tasks: list[Task], size: int) -> list[Task]:

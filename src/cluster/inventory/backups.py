@@ -73,6 +73,10 @@ class BackupJob:
     last_due: int  # 0 if unknown
     missed_before: float  # a machine whose last backup ended before this time has missed one
 
+    def was_last_due_for(self, task: Task) -> bool:
+        """Whether a task started when the job was last due."""
+        return 0 <= task.start_time - self.last_due < JOB_START_TOLERANCE
+
 
 DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
 
@@ -82,6 +86,19 @@ def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[Ba
     rows = reader.fetch_list(BACKUP_JOBS)
     reader.prefetch(*(endpoint for row in rows for endpoint in build_schedule_endpoints(row)))
     return [_fetch_job(reader, row, machines) for row in rows]
+
+
+def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
+    """Return the backup job that was due most recently for each (vm_id, storage) pair.
+
+    Disabled jobs are ignored.
+    """
+    return {
+        (machine.vm_id, job.storage): (job, machine)
+        for job in sorted(jobs, key=lambda job: job.last_due)
+        for machine in job.machines
+        if job.enabled
+    }
 
 
 def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:

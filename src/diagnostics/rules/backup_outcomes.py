@@ -14,7 +14,6 @@ from ...cluster.inventory.backups import (
     JOB_START_TOLERANCE,
     NO_BACKUP,
     BackupJob,
-    DueBackups,
     find_last_good_backup,
     get_backup_results,
 )
@@ -37,19 +36,6 @@ class BackupOutcome(NamedTuple):
     @property
     def is_problem(self) -> bool:
         return self.was_missed or bool(self.last.error)
-
-
-def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
-    """Return the backup job that was due most recently for each (vm_id, storage) pair.
-
-    Disabled jobs are ignored.
-    """
-    return {
-        (machine.vm_id, job.storage): (job, machine)
-        for job in sorted(jobs, key=lambda job: job.last_due)
-        for machine in job.machines
-        if job.enabled
-    }
 
 
 def fetch_backup_outcome(

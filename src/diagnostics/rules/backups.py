@@ -8,6 +8,7 @@ from ...cluster.inventory.backups import (
     BACKUP_JOBS,
     DueBackups,
     fetch_backup_jobs,
+    find_due_backups,
     find_last_good_backup,
     get_backup_results,
     probe_backup_covered,
@@ -27,7 +28,6 @@ from .backup_jobs import check_backup_jobs
 from .backup_outcomes import (
     BackupOutcome,
     fetch_backup_outcome,
-    find_due_backups,
     find_failed_outcomes,
     find_failed_task_logs,
 )

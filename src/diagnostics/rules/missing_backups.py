@@ -11,6 +11,7 @@ from ...cluster.inventory.backups import (
     get_backup_results,
     job_includes_machine,
 )
+from ...cluster.tasks.vzdump_log import BackupLog
 from ...models import Machine
 from ...text.formatting import group_by, inflect
 from ...text.names import join_machine_names
@@ -41,7 +42,8 @@ def check_missing_backups(
 
 def _probe_was_due_for(context: RuleContext, job: BackupJob, machines: list[Machine]) -> bool:
     """Whether a job should have written a backup of one of the machines to its storage."""
-    if not job.last_due or job.row.get("dumpdir"):
+    # On a real cluster, next-run has skipped a run, which then looked like the last one.
+    if not 0 < job.last_due <= context.reader.now or job.row.get("dumpdir"):
         return False
     history = context.fetch_history()
     return any(existed_at(history, machine, job.last_due) for machine in machines)
@@ -54,9 +56,21 @@ def _probe_no_results(context: RuleContext, job: BackupJob) -> bool:
         for m in context.fetch_all_machines()
         if job_includes_machine(job.row, m) and not m.template
     ]
+    history = context.fetch_history()
+    if any(machine.node not in history.indexes for machine in machines):
+        return False  # the job may work on a node whose tasks are unavailable
     due = {(machine.vm_id, job.storage): (job, machine) for machine in machines}
-    logs = fetch_backup_logs(context.fetch_history(), machines, due)
+    logs = fetch_backup_logs(history, machines, due)
+    if any(_may_be_run_without_results(log, job) for log in logs):
+        return False
     return not any(get_backup_results(logs, machine.vm_id, job.storage) for machine in machines)
+
+
+def _may_be_run_without_results(log: BackupLog, job: BackupJob) -> bool:
+    """Whether a log may be of the job's last run, but is unreadable, failed or unfinished."""
+    if not job.was_last_due_for(log.task):
+        return False
+    return not log.storage or (log.storage == job.storage and not log.task.succeeded)
 
 
 def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:

@@ -4,10 +4,14 @@ import pytest
 
 from tests.support.backup_nights import (
     LAST_NIGHT,
+    STORAGE_DOWN_ERROR,
     THIS_MORNING,
+    add_failed_backup,
     build_backup_recording,
 )
 from tests.support.events import START, add_task_at
+from tests.support.overrides import set_response
+from tests.support.periods import replay_state
 from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 from tests.support.transcripts import run_scenario
@@ -43,7 +47,9 @@ def call(monkeypatch):
     def call(*overrides, tool="list_infrastructure", **arguments):
         recorded = build_backup_recording(THIS_MORNING, *overrides)
         answer, replay = run_scenario(Scenario("", recorded, tool, arguments, 0), monkeypatch)
-        assert sum(path.endswith("/log") for path in replay.source_by_path) <= 31
+        assert sum(path.endswith("/log") for path in replay.source_by_path) <= (
+            31 if tool == "list_infrastructure" else 46
+        )
         return answer
 
     return call
@@ -91,7 +97,9 @@ def test_a_failed_run_is_found_among_the_backups_of_a_script(call):
     assert "got timeout" in problem
 
 
-@pytest.mark.parametrize("delay", [0, 4 * HOUR + 600], ids=["on time", "caught up"])
+@pytest.mark.parametrize(
+    "delay", [0, 4 * HOUR + 600, HOUR + 60], ids=["on time", "caught up", "with the other job"]
+)
 def test_a_good_run_has_its_result(call, delay):
     answer = call(*TWO_HOURLY, add_rare_job(), add_rare_run(DUE - WEEK), add_rare_run(DUE + delay))
     assert not list_problems(answer)
@@ -149,3 +157,26 @@ def test_an_aborted_manual_backup_is_a_warning_until_a_good_one(call, days):
     (problem,) = list_problems(call(aborted, **LOOKUP))
     assert "interrupted by signal" in problem
     assert not list_problems(call(aborted, *NIGHTLY, **LOOKUP))
+
+
+def test_a_lookup_has_the_result_of_the_rare_job(call):
+    run = add_backup_task(DUE, 102, options="102 --storage vault")
+    answer = call(*TWO_HOURLY, add_rare_job(vmid="102"), run, tool="list_machines", name="102")
+    assert "A backup of VM 102 (lab) ended on Mon at 21:01" in answer.text
+
+
+@pytest.mark.parametrize("response", [{"status": 500}, {"data": [{"t": "no content"}]}], ids=str)
+def test_a_job_whose_log_is_unreadable_is_not_called_new(call, response):
+    log = set_response(f"/nodes/pve1/tasks/UPID:pve1:rare{DUE}:vzdump::root@pam:/log", **response)
+    assert not list_problems(call(add_rare_job(vmid="100,101,300"), add_rare_run(DUE), log))
+
+
+def test_a_job_whose_run_failed_is_not_called_new(call):
+    failure = add_failed_backup(DUE, STORAGE_DOWN_ERROR.replace("nas", "vault"))
+    (problem,) = list_problems(call(add_rare_job(vmid="100,300"), failure))
+    assert problem.startswith("WARNING: Backup of VM 100")
+
+
+def test_a_run_that_next_run_skips_is_not_due_yet(monkeypatch):
+    answer = replay_state(monkeypatch, "ceph-layouts/ceph-paused", 0)
+    assert 'no known backup on storage "cephfs" yet' in answer.text

@@ -60,6 +60,9 @@ def check_backup_fields(case: Case) -> Iterator[Fault]:
 
 def check_backup_sentences(case: Case) -> Iterator[Fault]:
     for text in case.sentences:
+        if job := phrases.JOB_WITHOUT_BACKUPS.search(text):
+            for guest in case.history.guests:
+                yield from _check_missed_backup(case, guest, case.parse_span(job[0]), text)
         for guest in case.find_named_guests(text):
             recorded = _list_recorded_backups(case, guest)
             denial = phrases.NO_BACKUP_ON_RECORD.search(text)

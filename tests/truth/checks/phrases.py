@@ -138,6 +138,7 @@ NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
 NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup.* is known")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 ENDED_BACKUP = re.compile(r"A backup (?:under the ID )?of .* ended [^.]*")
+JOB_WITHOUT_BACKUPS = re.compile(r"Backup job \S+ was due .* none of its machines has a known[^.]*")
 MISSED_BACKUP = re.compile(r"missed the backup[^.]*")
 FAILED_RUNS = re.compile(
     r"In the last 7 days, (?:at least )?(?P<failed>\d+)(?: of (?P<total>\d+))? scheduled runs? had "
@@ -167,7 +168,7 @@ READ_ELSEWHERE = (
     *(STOP_MODE_TALLY, MACHINE_TALLY, FAILED_MACHINES, NO_BACKUP_ON_RECORD, NO_KNOWN_BACKUP),
     *(LAST_GOOD_BACKUP, ENDED_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
-    FAILED_RUNS,
+    *(FAILED_RUNS, JOB_WITHOUT_BACKUPS),
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,
@@ -182,6 +183,7 @@ NO_CLAIM = (
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"^Privileged: ",
+    r"Set to start at boot, but still stopped: .*",
     r"^Forcing quorum with pvecm expected 1 is safe only if the other nodes are powered off$",
     r"^Otherwise a guest can run twice and corrupt its shared disks$",
     r"not requested, because the request could hang$",
