@@ -135,6 +135,11 @@ def test_a_list_that_this_call_has_received_needs_no_second_one(start_host):
     [("8.4.21", False), ("9.1.2", False), ("9.2.11", True), ("10.0.1", True), (None, True)],
 )
 def test_a_release_without_the_timeout_keeps_its_disk_health(start_host, version, is_suspected):
+    def delay_storage_lists(recorded):
+        for path, response in recorded["before"].items():
+            if path.partition("?")[0] == STORAGES:
+                response["seconds"] = 8
+
     def set_version(recorded):
         status = recorded["before"]["/nodes/pve/status"]["data"]
         status["pveversion"] = version and f"pve-manager/{version}/9d436f37a0ac4172"
@@ -143,9 +148,9 @@ def test_a_release_without_the_timeout_keeps_its_disk_health(start_host, version
         set_version,
         set_storage("local-lvm", active=0, status="unknown"),
         set_response(THIN_POOLS, []),
-        delay_response(STORAGES, 14),
+        delay_storage_lists,
         set_row("/nodes/pve/disks/list", "devpath", "/dev/sda", health="FAILED!"),
     )
-    problems = " ".join(client.get_all_storage().notes)
+    problems = " ".join(client.get_overview().attention)
     assert ("blocking LVM" in problems) is is_suspected
     assert ('SMART status "FAILED!"' in problems) is not is_suspected

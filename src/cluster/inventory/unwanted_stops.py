@@ -12,6 +12,7 @@ from typing import NamedTuple
 from ...text.times import DAY, MINUTE, WEEK
 from ..history.boots import fetch_boots
 from ..history.left_off import fetch_times_from_week, find_failed_start_after, probe_unexpected
+from ..history.lifetimes import get_lifetime
 from ..history.stops import Stop, StopCause
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
@@ -99,8 +100,10 @@ def _fetch_stops_with_onboot(history: TaskHistory, stops: list[Stop]) -> list[St
 
 
 def _fetch_lookup_rank(history: TaskHistory, stop: Stop) -> tuple[bool, float]:
-    """Rank highest the machines whose last start was part of a boot, and then the latest starts."""
+    """Rank highest the machines whose last start was part of a boot, and then the latest tasks."""
     failed_start = find_failed_start_after(history, stop)
     time = failed_start.start_time if failed_start else stop.run.start
     boots = fetch_boots(history, stop.machine.node)
-    return any(boot.startup and boot.startup.overlaps(time, time) for boot in boots), time
+    was_at_boot = any(boot.startup and boot.startup.overlaps(time, time) for boot in boots)
+    tasks = get_lifetime(history, stop.machine).tasks
+    return was_at_boot, tasks[-1].start_time if tasks else 0

@@ -21,6 +21,8 @@ HARMLESS_MESSAGE = re.compile(
     r"|starting cleanup$|^could not notify|^error (before or during|after) data|^stopping swtpm"
     r"|^run: |trying to remove 'create' +lock$"
 )
+# After another failure, these come from the cleanup (restore_deactivate_volumes in QemuServer.pm).
+DEACTIVATION_ERRORS = ("volume deactivation failed", "can't deactivate LV")
 FAILURE_PHRASE = re.compile(
     "fail|error|cannot|can't|could not|unable to|invalid|unsupported|^no |is not |too (many|small)"
     f"|{CAUSE_PHRASE.pattern}",
@@ -157,6 +159,8 @@ def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
             first_error = first_error or message
         elif level == "WARN" or (level == "INFO" and " " in prefix):
             continue  # an INFO line only reports progress, unless it is a program's output
+        elif message.startswith(DEACTIVATION_ERRORS):
+            last_failure = last_failure or message
         elif FAILURE_PHRASE.search(message):
             last_failure = message
     return first_error  # a log without a failure belongs to a later, successful run

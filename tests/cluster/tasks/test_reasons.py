@@ -564,7 +564,8 @@ def test_the_same_error_for_different_machines_is_normalized_to_the_same_text():
 def test_the_cleanup_of_a_failed_restore_is_not_its_reason(lock_line):
     reason = "_18-21_48_56.vma.zst : Decoding error (36) : Restored data doesn't match checksum"
     status = "command 'set -o pipefail && zstd -q -d -c ... | vma extract ...' failed: exit code 1"
+    deactivation = "volume deactivation failed: local-lvm:vm-120-disk-0"  # from Storage.pm
     *removals, summary = RESTORE_CLEANUP
     progress = "progress 100% (read 107374182400 bytes, duration 900 sec)"
-    log = [reason, progress, *removals, lock_line, summary, f"TASK ERROR: {status}"]
+    log = [reason, progress, deactivation, *removals, lock_line, summary, f"TASK ERROR: {status}"]
     assert parse_failure_reason(status, log) == reason

@@ -303,10 +303,11 @@ def test_a_large_lab_gets_a_limited_search_that_begins_with_the_starts_at_boot(m
         lab.append(set_row("/cluster/resources", "id", f"qemu/{vm_id}", **row))
         lab.append(set_row("/nodes/pve1/qemu", "vmid", vm_id, **row))
         lab.append(add_task_at(-20 * DAY, "qmstart", vm_id))
+    lab.append(add_task_at(-9 * DAY, "qmreboot", 1039, status=TIMEOUT))
     cluster = ChangingCluster(healthy_recording(*LONG_RUN, *lab))
     cluster.start(monkeypatch)
     overview = new_client().get_overview()
     (notice,) = overview.attention
-    assert re.findall(r"\d+", notice) == ["100", *map(str, range(1000, 1029))]
+    assert re.findall(r"\d+", notice) == ["100", *map(str, range(1000, 1028)), "1039"]
     assert "only 30 of the 41" in " ".join(overview.not_seen)
     assert sum(bool(re.search(r"/\d{4}/config", e.path)) for e in cluster.exchanges) == 29

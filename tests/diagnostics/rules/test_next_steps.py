@@ -37,7 +37,8 @@ def test_a_full_thin_pool_has_a_step_for_a_full_volume_group(monkeypatch, state)
     text = replay_state(monkeypatch, f"default-host/{state}", 0, tool="list_infrastructure").text
     is_thin_pool = state == "thin-data-full"
     assert ("lvextend, also with --poolmetadatasize" in text) is is_thin_pool
-    assert ("If vgs shows no free space, first add an empty disk" in text) is is_thin_pool
+    assert ("If vgs on pve shows free space" in text) is is_thin_pool
+    assert "vgextend" not in text
     assert ("to another storage, without keeping the source" in text) is is_thin_pool
 
 
