@@ -138,7 +138,7 @@ def test_a_release_without_the_timeout_keeps_its_disk_health(start_host, version
     def delay_storage_lists(recorded):
         for path, response in recorded["before"].items():
             if path.partition("?")[0] == STORAGES:
-                response["seconds"] = 8
+                response["seconds"] = 14
 
     def set_version(recorded):
         status = recorded["before"]["/nodes/pve/status"]["data"]
