@@ -9,6 +9,7 @@ from collections.abc import Collection, Container, Iterable
 from operator import attrgetter
 
 from ...models import Machine
+from ...text.times import DAY
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ..history.lifetimes import get_lifetime, owns_backup
@@ -103,9 +104,14 @@ def _fetch_latest_logs(
 
 
 def _fetch_likeliest_first(history: TaskHistory, job: BackupJob, tasks: list[Task]) -> list[Task]:
-    """Put the tasks that started when a job was last due first, and other jobs' runs last."""
+    """Sort a job's last run first, then a repeat within a day, and other jobs' runs last."""
     other_runs = fetch_runs_of_other_jobs(history, job)
-    return sorted(tasks, key=lambda task: (not job.was_last_due_for(task), task in other_runs))
+
+    def rank(task: Task) -> tuple[bool, bool, bool]:
+        may_be_repeat = job.last_due <= task.start_time < job.last_due + DAY
+        return not job.was_last_due_for(task), task in other_runs, not may_be_repeat
+
+    return sorted(tasks, key=rank)
 
 
 def _get_batch(tasks: list[Task], size: int) -> list[Task]:

@@ -3,7 +3,7 @@
 Known limits:
 
 - A stop without a task shows only while the node still has the task that started the machine.
-- Beyond the week's RRD data, such a stop has no time. If any shutdown timed out during the
+- Beyond the week's RRD data, such a stop has no time. If any shutdown failed during the
   machine's last run, the guest then counts as having obeyed it late.
 """
 
@@ -68,6 +68,8 @@ def _is_left_off(history: TaskHistory, stop: Stop) -> bool:
     """Whether a stop was unintended, or a start or reboot has not brought the machine back."""
     if history.is_hidden:
         return False
+    if stop.machine.lock == "migrate":  # a remote migration leaves a copy that must stay off
+        return False
     if not stop.was_intended:
         return True
     now = history.reader.now
@@ -100,10 +102,10 @@ def _fetch_stops_with_onboot(history: TaskHistory, stops: list[Stop]) -> list[St
 
 
 def _fetch_lookup_rank(history: TaskHistory, stop: Stop) -> tuple[bool, float]:
-    """Rank highest the machines whose last start was part of a boot, and then the latest tasks."""
+    """Rank highest the machines that a boot started, and then the latest starts and reboots."""
     failed_start = find_failed_start_after(history, stop)
     time = failed_start.start_time if failed_start else stop.run.start
     boots = fetch_boots(history, stop.machine.node)
     was_at_boot = any(boot.startup and boot.startup.overlaps(time, time) for boot in boots)
-    tasks = get_lifetime(history, stop.machine).tasks
-    return was_at_boot, tasks[-1].start_time if tasks else 0
+    reboot_times = [task.start_time for task in get_lifetime(history, stop.machine).reboots]
+    return was_at_boot, max([time, *reboot_times])

@@ -13,7 +13,7 @@ from ...cluster.inventory.backups import (
 )
 from ...cluster.tasks.vzdump_log import BackupLog
 from ...models import Machine
-from ...text.formatting import group_by, inflect
+from ...text.formatting import group_by, inflect, join_truncated
 from ...text.names import join_machine_names
 from ...text.sanitize import quote
 from .backup_outcomes import BackupOutcome
@@ -56,11 +56,8 @@ def _probe_no_results(context: RuleContext, job: BackupJob) -> bool:
         for m in context.fetch_all_machines()
         if job_includes_machine(job.row, m) and not m.template
     ]
-    history = context.fetch_history()
-    if any(machine.node not in history.indexes for machine in machines):
-        return False  # the job may work on a node whose tasks are unavailable
     due = {(machine.vm_id, job.storage): (job, machine) for machine in machines}
-    logs = fetch_backup_logs(history, machines, due)
+    logs = fetch_backup_logs(context.fetch_history(), machines, due)
     if any(_may_be_run_without_results(log, job) for log in logs):
         return False
     return not any(get_backup_results(logs, machine.vm_id, job.storage) for machine in machines)
@@ -76,8 +73,11 @@ def _may_be_run_without_results(log: BackupLog, job: BackupJob) -> bool:
 def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:
     """Proxmox does not say when a job was created or edited."""
     when = context.reader.fetch_time_formatter().format_when(job.last_due)
+    nodes = {job.row["node"]} if job.row.get("node") else set(context.reader.nodes)
+    unread = join_truncated(sorted(nodes - context.fetch_history().indexes.keys()))
+    gap = f" Its runs on {unread} could not be checked." if unread else ""
     return (
         f"Backup job {job.name} was due {when}, but none of its machines has a known backup on "
-        f"storage {quote(job.storage)}. The job may be new. If it is not, check its schedule in "
-        "Datacenter > Backup, and that its nodes are running at that time."
+        f"storage {quote(job.storage)}.{gap} The job may be new or changed. If it is not, check "
+        "its schedule in Datacenter > Backup, and that its nodes are running at that time."
     )

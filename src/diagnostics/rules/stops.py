@@ -65,7 +65,7 @@ def _describe_old_stops(stops: list[Stop]) -> str:
     names = format_names_or_ids([stop.machine for stop in stops])
     return (
         f"Set to start at boot, but still stopped: {names}. "
-        f"Start {inflect(stops, 'it', 'them')}, or turn off Start at boot."
+        f"Start {inflect(stops, 'it', 'them')} if still needed, or turn off Start at boot."
     )
 
 

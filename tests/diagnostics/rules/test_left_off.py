@@ -233,8 +233,8 @@ LONG_RUN = (
     add_task_at(-60 * DAY + 30, "qmstart", 100, ROOT),
 )
 OLD_STOP_NOTICE = (
-    "NOTICE: Set to start at boot, but still stopped: VM 100 (web). Start it, or turn off Start "
-    "at boot."
+    "NOTICE: Set to start at boot, but still stopped: VM 100 (web). Start it if still needed, or "
+    "turn off Start at boot."
 )
 UNWANTED_ENDINGS = {
     "died": lambda at: [],
@@ -303,6 +303,7 @@ def test_a_large_lab_gets_a_limited_search_that_begins_with_the_starts_at_boot(m
         lab.append(set_row("/cluster/resources", "id", f"qemu/{vm_id}", **row))
         lab.append(set_row("/nodes/pve1/qemu", "vmid", vm_id, **row))
         lab.append(add_task_at(-20 * DAY, "qmstart", vm_id))
+    lab.append(add_task_at(-2 * DAY, "qmsnapshot", 1038))
     lab.append(add_task_at(-9 * DAY, "qmreboot", 1039, status=TIMEOUT))
     cluster = ChangingCluster(healthy_recording(*LONG_RUN, *lab))
     cluster.start(monkeypatch)
@@ -311,3 +312,8 @@ def test_a_large_lab_gets_a_limited_search_that_begins_with_the_starts_at_boot(m
     assert re.findall(r"\d+", notice) == ["100", *map(str, range(1000, 1028)), "1039"]
     assert "only 30 of the 41" in " ".join(overview.not_seen)
     assert sum(bool(re.search(r"/\d{4}/config", e.path)) for e in cluster.exchanges) == 29
+
+
+def test_the_copy_that_a_remote_migration_leaves_is_not_to_be_started(ask):
+    migration = add_task_at(-9 * DAY, "qmigrate", 100), set_machine("qemu/100", lock="migrate")
+    assert "start at boot" not in " ".join(list_problems_of_vm(ask(*LONG_RUN, *migration)))

@@ -10,7 +10,7 @@ from tests.support.backup_nights import (
     build_backup_recording,
 )
 from tests.support.events import START, add_task_at
-from tests.support.overrides import set_response
+from tests.support.overrides import set_response, set_row
 from tests.support.periods import replay_state
 from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
@@ -112,7 +112,7 @@ def test_a_job_without_any_backup_is_a_notice(call, frequent, arguments):
     answer = call(*frequent, add_rare_job(), **arguments)
     (problem,) = list_problems(answer)
     assert problem.startswith("NOTICE: Backup job rare was due on Mon at 21:00")
-    assert "The job may be new." in problem
+    assert "The job may be new or changed." in problem
     assert NO_BACKUP_YET not in answer.text
 
 
@@ -162,7 +162,7 @@ def test_an_aborted_manual_backup_is_a_warning_until_a_good_one(call, days):
 def test_a_lookup_has_the_result_of_the_rare_job(call):
     run = add_backup_task(DUE, 102, options="102 --storage vault")
     answer = call(*TWO_HOURLY, add_rare_job(vmid="102"), run, tool="list_machines", name="102")
-    assert "A backup of VM 102 (lab) ended on Mon at 21:01" in answer.text
+    assert answer.data["machines"][0]["last_backup"] == DUE + 60
 
 
 @pytest.mark.parametrize("response", [{"status": 500}, {"data": [{"t": "no content"}]}], ids=str)
@@ -180,3 +180,15 @@ def test_a_job_whose_run_failed_is_not_called_new(call):
 def test_a_run_that_next_run_skips_is_not_due_yet(monkeypatch):
     answer = replay_state(monkeypatch, "ceph-layouts/ceph-paused", 0)
     assert 'no known backup on storage "cephfs" yet' in answer.text
+
+
+def test_a_job_without_any_backup_keeps_its_notice_while_a_node_is_offline(call):
+    offline = set_row("/nodes", "node", "pve2", status="offline", uptime=0)
+    (problem,) = list_problems(call(*NIGHTLY, add_rare_job(vmid="100,300"), offline))
+    assert "Its runs on pve2 could not be checked. The job may be new" in problem
+
+
+def test_a_good_repeat_is_found_among_the_backups_of_a_script(call):
+    _, *script_runs = TWO_HOURLY
+    runs = add_rare_run(DUE, _100="got timeout"), add_rare_run(DUE + 2400)
+    assert not list_problems(call(*script_runs, add_rare_job(), *runs))

@@ -60,7 +60,8 @@ def check_backup_fields(case: Case) -> Iterator[Fault]:
 
 def check_backup_sentences(case: Case) -> Iterator[Fault]:
     for text in case.sentences:
-        if job := phrases.JOB_WITHOUT_BACKUPS.search(text):
+        job = phrases.JOB_WITHOUT_BACKUPS.search(text)
+        if job and not phrases.UNREAD_RUNS.search(text):
             for guest in case.history.guests:
                 yield from _check_missed_backup(case, guest, case.parse_span(job[0]), text)
         for guest in case.find_named_guests(text):

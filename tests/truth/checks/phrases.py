@@ -139,6 +139,7 @@ NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup.* is known")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 ENDED_BACKUP = re.compile(r"A backup (?:under the ID )?of .* ended [^.]*")
 JOB_WITHOUT_BACKUPS = re.compile(r"Backup job \S+ was due .* none of its machines has a known[^.]*")
+UNREAD_RUNS = re.compile(rf"Its runs on {_NODES} could not be checked")
 MISSED_BACKUP = re.compile(r"missed the backup[^.]*")
 FAILED_RUNS = re.compile(
     r"In the last 7 days, (?:at least )?(?P<failed>\d+)(?: of (?P<total>\d+))? scheduled runs? had "
