@@ -1,7 +1,8 @@
 """The search through the logs of backup tasks for each machine's last backup.
 
 The search reads a limited number of logs, newest first. A frequent job can fill that limit, so the
-last batch is chosen by the times at which the jobs were due.
+last batch is chosen by the times at which the jobs were due. A script's backups have no
+schedule, so among many of those, the manual repeat of a failed run can stay unread.
 """
 
 import math

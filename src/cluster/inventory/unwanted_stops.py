@@ -41,6 +41,8 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
     recent = []
     candidates = []
     for stop in stops:
+        if _is_migrated_copy(history, stop):
+            continue
         if probe_unexpected(history, stop):
             recent.append(stop)
         elif _is_left_off(history, stop) or _is_undated(stop):
@@ -59,6 +61,13 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
     return UnwantedStops(sorted(recent, key=lambda stop: stop.machine.vm_id), old)
 
 
+def _is_migrated_copy(history: TaskHistory, stop: Stop) -> bool:
+    """Whether a machine is the locked copy that a remote migration leaves, which must stay off."""
+    tasks = get_lifetime(history, stop.machine).tasks
+    migrations = [task for task in tasks if task.operation is Operation.MIGRATE]
+    return stop.machine.lock == "migrate" and (not migrations or migrations[-1].succeeded)
+
+
 def _is_undated(stop: Stop) -> bool:
     """Whether a stop lacks the time that tells a death from a shutdown that was obeyed late."""
     return stop.cause is StopCause.NO_STOP_TASK and not stop.time
@@ -67,8 +76,6 @@ def _is_undated(stop: Stop) -> bool:
 def _is_left_off(history: TaskHistory, stop: Stop) -> bool:
     """Whether a stop was unintended, or a start or reboot has not brought the machine back."""
     if history.is_hidden:
-        return False
-    if stop.machine.lock == "migrate":  # a remote migration leaves a copy that must stay off
         return False
     if not stop.was_intended:
         return True

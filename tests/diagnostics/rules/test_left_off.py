@@ -314,6 +314,10 @@ def test_a_large_lab_gets_a_limited_search_that_begins_with_the_starts_at_boot(m
     assert sum(bool(re.search(r"/\d{4}/config", e.path)) for e in cluster.exchanges) == 29
 
 
-def test_the_copy_that_a_remote_migration_leaves_is_not_to_be_started(ask):
-    migration = add_task_at(-9 * DAY, "qmigrate", 100), set_machine("qemu/100", lock="migrate")
-    assert "start at boot" not in " ".join(list_problems_of_vm(ask(*LONG_RUN, *migration)))
+@pytest.mark.parametrize("age", [2 * HOUR, 9 * DAY])
+@pytest.mark.parametrize("status", ["OK", "unexpected status"])
+def test_only_a_migration_that_worked_leaves_a_copy_that_must_stay_off(ask, status, age):
+    migration = add_task_at(-age, "qmigrate", 100, status=status)
+    lock = set_machine("qemu/100", lock="migrate")
+    problems = list_problems_of_vm(ask(*LONG_RUN, migration, lock, *set_metrics_until(-age, 8)))
+    assert ("start at boot" in " ".join(problems)) is (status != "OK")
