@@ -11,7 +11,6 @@ from ...cluster.history.lifetimes import get_lifetime, was_on_node_at
 from ...cluster.inventory.backup_runs import fetch_runs_of_other_jobs
 from ...cluster.inventory.backup_search import find_start_of_backup_record
 from ...cluster.inventory.backups import (
-    JOB_START_TOLERANCE,
     NO_BACKUP,
     BackupJob,
     find_last_good_backup,
@@ -112,13 +111,12 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
 
     The run may have failed, may still be running, or may have a log that could not be fetched.
     """
-    delay = log.task.start_time - job.last_due
     return (
-        delay >= 0
+        log.task.start_time >= job.last_due
         and log.task.id in ("", str(machine.vm_id))
         and bool(log.error or log.fetch_error or log.task.is_running)
         # Until a task logs its storage, only its start time links it to a job.
-        and (log.storage == job.storage or (not log.storage and delay < JOB_START_TOLERANCE))
+        and (log.storage == job.storage or (not log.storage and job.was_last_due_for(log.task)))
     )
 
 

@@ -254,6 +254,7 @@ UNRELIABLE = "- NVM subsystem reliability has been degraded"
         ({"used": None}, "", "WARNING"),
         ({"health": "PASSED", "wearout": 1}, "", "WARNING"),
         ({"type": "nvme"}, UNRELIABLE, "CRITICAL"),
+        ({"type": "nvme", "wearout": 10}, UNRELIABLE, "CRITICAL"),
         ({"type": "nvme", "wearout": 0}, UNRELIABLE, "WARNING"),
         ({"type": "nvme", "wearout": 0}, "- media has been placed in read only mode", "CRITICAL"),
         ({"type": "nvme"}, "- temperature is above or below threshold", "WARNING"),
@@ -328,3 +329,17 @@ def test_a_boot_disk_stays_while_another_pool_needs_it(find_problem):
     )
     assert 'boots from this pool. The disk is also used for ZFS pool "tank", which holds' in problem
     assert "Do not remove it yet" in problem
+
+
+def test_a_boot_disks_finding_reaches_the_machines_on_its_other_pool(ask):
+    tree = {"children": [{"name": "pve", "children": [{"name": "/dev/sda3", "leaf": 1}]}]}
+    config = {"rootfs": "other:root", "mp0": "/data/films,mp=/films"}
+    answer = ask(
+        set_disk_list(build_ssd_row("/dev/sda", "SSD1", used="BIOS boot", wearout=5)),
+        set_response("/nodes/pve1/disks/lvm", tree),
+        add_pool_with_cache("pve1", "/dev/sda4"),
+        set_response("/nodes/pve1/lxc/200/config?current=1", config),
+        tool="list_machines",
+        name="200",
+    )
+    assert 'The disk is also used for ZFS pool "data"' in answer.text

@@ -321,3 +321,26 @@ def test_only_a_migration_that_worked_leaves_a_copy_that_must_stay_off(ask, stat
     lock = set_machine("qemu/100", lock="migrate")
     problems = list_problems_of_vm(ask(*LONG_RUN, migration, lock, *set_metrics_until(-age, 8)))
     assert ("start at boot" in " ".join(problems)) is (status != "OK")
+
+
+def test_a_reboot_that_has_just_stopped_the_vm_is_no_problem(ask):
+    assert not list_problems_of_vm(ask(*LONG_RUN, add_task_at(NOW - START - 5, "qmreboot", 100)))
+
+
+@pytest.mark.parametrize("days", [4, 20])
+def test_a_recent_failed_start_is_the_only_finding_after_a_shutdown(ask, days):
+    answer = ask(*LONG_RUN, add_task_at(-days * DAY, "qmshutdown", 100), fail_start(100, WEEKEND))
+    (problem,) = list_problems_of_vm(answer)
+    assert problem.startswith("WARNING")
+    assert "VM 100" not in " ".join(answer.data["observations"])
+
+
+def test_an_old_failed_start_proves_nothing_if_other_users_tasks_are_hidden(ask):
+    own_start = add_task_at(WEEKEND, "qmstart", 100, "mcp@pve!mcp-token", status="got timeout")
+    answer = ask(
+        *LONG_RUN,
+        *remove_tasks("pve1", "pve2", "pve3"),
+        own_start,
+        set_response("/cluster/tasks", []),
+    )
+    assert not list_problems_of_vm(answer)

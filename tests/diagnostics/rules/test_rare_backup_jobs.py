@@ -192,3 +192,18 @@ def test_a_good_repeat_is_found_among_the_backups_of_a_script(call):
     _, *script_runs = TWO_HOURLY
     runs = add_rare_run(DUE, _100="got timeout"), add_rare_run(DUE + 2400)
     assert not list_problems(call(*script_runs, add_rare_job(), *runs))
+
+
+HOURLY = add_frequent_job(THIS_MORNING - HOUR, HOUR, 90)
+
+
+def test_a_late_run_that_starts_with_another_job_is_not_called_missed(call):
+    runs = add_rare_run(DUE - WEEK), add_rare_run(DUE + DAY + HOUR + 60)
+    assert not list_problems(call(*TWO_HOURLY, add_rare_job(), *runs))
+
+
+def test_a_failed_run_is_found_among_the_backups_of_an_hourly_script(call):
+    _, *script_runs = HOURLY
+    failure = add_rare_run(DUE, _100="got timeout")
+    (problem,) = list_problems(call(*script_runs, add_rare_job(), failure))
+    assert "got timeout" in problem

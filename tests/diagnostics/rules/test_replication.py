@@ -142,3 +142,15 @@ def test_a_job_that_is_a_day_overdue_is_a_warning(ask, case):
 @pytest.mark.parametrize("case", OTHER_JOBS)
 def test_other_jobs_are_not_overdue(ask, case):
     assert not ask(*OTHER_JOBS[case]).data["attention"]
+
+
+@pytest.mark.parametrize("name", ["100", "101"])
+def test_a_lookup_has_only_its_own_overdue_job(ask, name):
+    jobs = set_response("/cluster/replication", [JOB, JOB | {"id": "101-0", "guest": 101}])
+    answer = ask(*set_last_try(5 * DAY), jobs, tool="list_machines", name=name)
+    assert ("overdue" in answer.text) is (name == "100")
+
+
+def test_a_failing_job_is_not_also_called_overdue(ask):
+    (problem,) = ask(*set_last_try(5 * DAY, error="got timeout")).data["attention"]
+    assert "is failing" in problem
