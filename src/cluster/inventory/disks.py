@@ -82,7 +82,11 @@ ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
     "special": "special device",
     "dedup": "dedup device",
 }
+# Such a name has neither a disk's device path nor its serial number. Example: /dev/disk/by-path/...
+UNTRACEABLE_DEVICE_NAME = re.compile(r"/dev/(mapper/|disk/(?!by-id/))")
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
+# A SAS disk has many texts for an impending failure, but all end with this SCSI sense code.
+SAS_FAILURE_PREDICTION = "[asc=5d,"
 UNREADABLE_SMART_STATES = ("SMART Disabled", "UNKNOWN!")  # Proxmox passes these on from smartctl
 # These SATA SSDs report the used share of their life as `wearout`, or always 100. The names are
 # from smartmontools' drivedb.h. Others, such as the first SanDisk Extreme, report the life left.
@@ -166,12 +170,12 @@ def is_failing(disk: Disk) -> bool:
 
 
 def predicts_own_failure(disk: Disk) -> bool:
-    """Whether a disk's SMART status is FAILED!, unless heat or wear alone may explain that.
+    """Whether a disk's SMART status says that it is failing, unless heat or wear may explain that.
 
-    An NVMe disk has that status whenever it has a critical warning.
+    An NVMe disk has the status FAILED! whenever it has a critical warning.
     """
     if disk.health != "FAILED!":
-        return False
+        return SAS_FAILURE_PREDICTION in disk.health
     if disk.type != "nvme":
         return True
     warnings = {text for text in disk.smart_problems or () if text.startswith(WARNING_PREFIX)}
@@ -276,6 +280,15 @@ def fetch_disk_groups(reader: ClusterReader, node: str, disk: DiskRow) -> list[D
         groups.append(DiskGroup(VOLUME_GROUP, sanitize(row.get("name")), row))
     groups.sort(key=lambda group: group.is_for_ceph)  # an OSD can share the disk
     return [group for group in groups if has_disk(group.tree, disk)]
+
+
+def probe_all_pool_disks_known(reader: ClusterReader, node: str) -> bool:
+    """Whether a node has ZFS pools, and `fetch_disk_groups` can find every disk in them."""
+    trees = [pool.details for pool in fetch_zfs_pools(reader, [node])]
+    if not (trees and all(trees)):
+        return False
+    names = (str(device.get("name")) for tree in trees for device in iter_leaf_devices(tree))
+    return not any(map(UNTRACEABLE_DEVICE_NAME.match, names))
 
 
 def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:

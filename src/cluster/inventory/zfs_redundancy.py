@@ -19,6 +19,18 @@ def iter_redundant_vdevs(pool: DeviceTree, role: str = "") -> Iterator[DeviceTre
                 yield vdev
 
 
+def iter_unprotected_disks(pool: DeviceTree) -> Iterator[DeviceTree]:
+    """Yield the working disks that a pool needs, and that have neither a mirror nor parity."""
+    for role, section in iter_zfs_sections(pool):
+        for vdev in parse_rows(section.get("children")):
+            # Until a replacement has finished, only its first disk has all the data.
+            is_replacement = str(vdev.get("name")).startswith("replacing-")
+            disk = next(iter_leaf_devices(vdev)) if is_replacement else vdev
+            is_working = parse_bool(disk.get("leaf")) and disk.get("state") not in LOST_STATES
+            if is_working and role in ESSENTIAL_ROLES:
+                yield disk
+
+
 def find_vdevs_without_redundancy(pool: DeviceTree) -> list[DeviceTree]:
     """Return the mirrors and RAIDZ groups in which one more lost disk would destroy the pool."""
     return [

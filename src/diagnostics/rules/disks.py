@@ -26,6 +26,7 @@ from ...cluster.inventory.disks import (
     is_failing,
     parse_disk,
     predicts_own_failure,
+    probe_all_pool_disks_known,
 )
 from ...cluster.inventory.guest_config import fetch_machines_with_configs
 from ...cluster.inventory.smart import TEMPERATURE_WARNING
@@ -63,6 +64,10 @@ OSD_REPLACEMENT_ADVICE = (
 DEGRADED_POOL_ADVICE = (
     "Do not remove it yet, because another disk of the pool is lost or resilvering. Replace this "
     "one only after that disk, or its replacement, has finished its resilver."
+)
+FORMER_POOL_DISK_ADVICE = (
+    "Before you remove it, check that it is neither passed through to a VM nor part of a pool "
+    "that is not imported."
 )
 POSSIBLE_BOOT_DISK_ADVICE = (
     "Back up its data. Before you remove it, check with zpool status whether it is in the boot "
@@ -104,8 +109,24 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
                 text += f" Before you remove it, see {OSD_GUIDE_SECTION}."
             storages = [*finding.storages, *fetch_ceph_storages(reader)]
             yield finding._replace(text=text, storages=storages)
+        elif _probe_outside_pools(reader, disk.node, row):
+            text = (
+                f"Disk {_describe_disk_problems(disk)}. It has ZFS partitions, but is in no "
+                f"imported pool of {disk.node}. {_advise_on_heat(disk) or FORMER_POOL_DISK_ADVICE}"
+            )
+            yield Finding(Severity.WARNING, text)
         else:
             yield _build_disk_finding(context, disk, row)
+
+
+def _probe_outside_pools(reader: ClusterReader, node: str, row: DiskRow) -> bool:
+    """A disk keeps its partitions after zpool replace, so Proxmox still calls it used by ZFS.
+
+    On a node without any pool, such a disk was not replaced, and probably belongs to a VM.
+    """
+    if row.get("used") != "ZFS" or fetch_disk_groups(reader, node, row):
+        return False
+    return probe_all_pool_disks_known(reader, node)
 
 
 def _choose_severity(disk: Disk, is_used: bool) -> Severity:

@@ -25,6 +25,7 @@ from ...cluster.inventory.zfs_redundancy import (
     find_vdevs_without_redundancy,
     is_resilvering,
     iter_redundant_vdevs,
+    iter_unprotected_disks,
 )
 from ...text.formatting import (
     inflect,
@@ -40,6 +41,7 @@ from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
 ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
 ZFS_REPAIR_COMMAND = re.compile("zpool (online|clear)")
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
+DAMAGED_FILES_ADVICE = "Run zpool status -v on {node} to list the damaged files."
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
 FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
 
@@ -55,6 +57,8 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
             text = join_present(
                 problem,
                 _describe_lost_redundancy(pool),
+                _describe_unprotected_disks(pool),
+                _has_damaged_files(pool) and DAMAGED_FILES_ADVICE.format(node=pool.node),
                 is_boot_pool and f"Node {pool.node} boots from this pool.",
                 _advise_on_boot_pool(pool) if is_boot_pool else _quote_zfs(pool),
                 separator=" ",
@@ -121,6 +125,17 @@ def _describe_lost_redundancy(pool: ZfsPool) -> str:
         return ""
     names = join_truncated(vdev["name"] for vdev in vdevs)
     return f"No redundancy is left in {names}: if another disk there fails, the pool is lost."
+
+
+def _describe_unprotected_disks(pool: ZfsPool) -> str:
+    disks = list(filter(_describe_device_problem, iter_unprotected_disks(pool.details)))
+    if not disks:
+        return ""
+    names = join_truncated(sanitize(disk.get("name")) for disk in disks)
+    return (
+        f"{names} {inflect(disks, 'has', 'have')} no mirror or parity, and must not be pulled: "
+        "the whole pool would be lost."
+    )
 
 
 def _quote_zfs(pool: ZfsPool, with_action: bool = True) -> str:

@@ -343,3 +343,64 @@ def test_a_boot_disks_finding_reaches_the_machines_on_its_other_pool(ask):
         name="200",
     )
     assert 'The disk is also used for ZFS pool "data"' in answer.text
+
+
+def add_failed_disk(health="FAILED!", used="ZFS"):
+    return set_disk_list(build_ssd_row("/dev/sdx", "OLD", health=health, used=used), node="pve")
+
+
+@pytest.mark.parametrize(
+    ("health", "used", "severity"),
+    [
+        ("FAILURE PREDICTION THRESHOLD EXCEEDED [asc=5d, ascq=0]", "LVM", "CRITICAL"),
+        ("FAILURE PREDICTION THRESHOLD EXCEEDED [asc=5d, ascq=0]", None, "WARNING"),
+        ("Warning - background self-test failed [asc=b, ascq=3]", "LVM", "WARNING"),
+    ],
+)
+def test_a_sas_disk_in_use_that_predicts_its_failure_is_critical(
+    find_problem, health, used, severity
+):
+    assert find_problem("Disk", add_failed_disk(health, used)).startswith(severity)
+
+
+def test_a_replaced_disk_that_is_still_in_its_bay_is_a_warning(find_problem):
+    problem = find_problem("Disk", add_failed_disk())
+    assert problem.startswith("WARNING")
+    assert "is in no imported pool" in problem
+    assert "Back up" not in problem
+
+
+@pytest.mark.parametrize(
+    "pools",
+    [
+        set_response(POOLS, None, 500),
+        set_response(f"{POOLS}/rpool", None, 500),
+        set_response(POOLS, []),
+        set_layout("rpool", build_disk("OLD")),
+        set_layout("rpool", build_disk("") | {"name": "/dev/disk/by-vdev/bay1-part1"}),
+    ],
+    ids=["no list", "no details", "no pool", "in a pool", "alias"],
+)
+def test_a_failed_disk_that_may_be_in_use_stays_critical(find_problem, pools):
+    assert find_problem("Disk", add_failed_disk(), pools).startswith("CRITICAL")
+
+
+BAD_DISK = build_disk("BAD") | {"cksum": 12}
+
+
+@pytest.mark.parametrize(
+    ("layout", "must_stay"),
+    [
+        (set_layout("rpool", build_disk("GOOD"), BAD_DISK), True),
+        (set_layout("rpool", build_vdev("replacing-0", BAD_DISK, "ONLINE")), True),
+        (set_layout("rpool", build_disk("GOOD"), special=BAD_DISK), True),
+        (set_layout("rpool", build_disk("GOOD"), cache=BAD_DISK), False),
+        (set_layout("rpool", build_vdev("mirror-0", BAD_DISK, "ONLINE")), False),
+        (set_layout("rpool", build_disk("BAD", "REMOVED")), False),
+    ],
+)
+def test_a_bad_disk_without_redundancy_must_not_be_pulled(find_problem, layout, must_stay):
+    problem = find_problem('ZFS pool "rpool"', layout)
+    assert ("BAD-part3 has no mirror or parity, and must not be pulled" in problem) is must_stay
+    assert "GOOD" not in problem
+    assert "zpool status -v" not in problem  # no file is damaged
