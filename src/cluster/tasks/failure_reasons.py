@@ -50,6 +50,9 @@ LXC_OPTIONAL_MOUNT_ERROR = re.compile(
 )
 # Lines that only report progress or repeat the exit status. An empty log has the line "no content".
 ROUTINE_LINE = re.compile(r"INFO: |TASK |task started by HA|no content$")
+# QEMU names each missing CPU feature in a warning, once for each virtual CPU, but not in its error.
+CPU_FEATURE_WARNING = "host doesn't support requested feature:"
+CPU_FEATURE_ERROR = "Host doesn't support requested features"
 MAX_QUOTED_LINES = 3
 # The parts of a message that differ between two occurrences of the same error.
 UNIQUE_ID = (
@@ -108,7 +111,11 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
     if status == "unexpected status":
         status += ": its process was killed"
     programs = [*PROGRAM_NAME.findall(status), *HELPER_PROGRAMS]
-    return sanitize(_parse_root_cause(log, programs), MAX_STATUS_CHARS) or sanitize(status)
+    cause = _parse_root_cause(log, programs)
+    if CPU_FEATURE_ERROR in cause:
+        features = list(dict.fromkeys(line for line in log if CPU_FEATURE_WARNING in line))
+        return _join_lines([*features[:MAX_QUOTED_LINES], cause])
+    return sanitize(cause, MAX_STATUS_CHARS) or sanitize(status)
 
 
 def _join_lines(lines: Iterable[str]) -> str:

@@ -8,11 +8,12 @@ from ...cluster.inventory.bind_mounts import fetch_mounted_storages
 from ...cluster.inventory.guest_config import VolumeKind, fetch_config, fetch_machines_with_configs
 from ...cluster.inventory.parsing import parse_machine, parse_node, parse_storage_resource
 from ...cluster.inventory.storage_status import probe_active
-from ...cluster.tasks.failure_reasons import LXC_ERROR, fetch_failure_reason
+from ...cluster.tasks.failure_reasons import CPU_FEATURE_ERROR, LXC_ERROR, fetch_failure_reason
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import fetch_machine_tasks, find_last_failed_start
 from ...models import KINDS, Machine
 from ...text.formatting import format_bytes, format_percent, inflect, join_present, join_truncated
+from ...text.guide import cite_guide
 from ...text.names import format_storage_names
 from ...text.sanitize import quote
 from ...transport.endpoints import RESOURCES, ResourceRow
@@ -35,6 +36,10 @@ REJECTED_DEVICE_PATTERN = re.compile(
 MISSING_BRIDGE_PATTERN = re.compile(r"bridge '[^']+' does not exist")
 MISSING_BRIDGE_ADVICE = (
     "Check the bridge in the machine's network settings against the node's System > Network page."
+)
+CPU_TYPE_ADVICE = (
+    "The VM's CPU type asks for a feature that the CPU of {node} lacks. Choose a type that the "
+    f"node supports in the VM's Hardware > Processors: see {cite_guide('CPU Type')}."
 )
 NO_MEMORY_ERROR = "Cannot allocate memory"
 VAGUE_QEMU_ERROR = re.compile(r"(QEMU exited with code -?\d+|failed: got timeout)$")
@@ -86,9 +91,9 @@ def explain_shared_start_error(
 ) -> str:
     """Explain the error message `reason`, with which the start of each machine failed on `node`.
 
-    The message may mention memory, another machine, a bridge, a device, LXC, QEMU, a volume or a
-    storage. The result describes the state of that item or gives advice. It is "" for others.
-    Several machines get the same advice as one, without the facts about a single machine.
+    The message may mention memory, the CPU, another machine, a bridge, a device, LXC, QEMU, a
+    volume or a storage. The result describes the state of that item or gives advice. It is "" for
+    others. Several machines get the same advice as one, without the facts about a single machine.
     """
     single = machines[0] if len(machines) == 1 else None
     containers = [machine for machine in machines if machine.type == "lxc"]
@@ -96,6 +101,8 @@ def explain_shared_start_error(
         return _describe_vm_using_device(int(holder[1]), reader.fetch_list(RESOURCES))
     if NO_MEMORY_ERROR in reason:
         return _explain_lack_of_memory(reader, single) if single else ""
+    if CPU_FEATURE_ERROR in reason:
+        return CPU_TYPE_ADVICE.format(node=node)
     if MISSING_BRIDGE_PATTERN.search(reason):
         return MISSING_BRIDGE_ADVICE
     if containers and (device := REJECTED_DEVICE_PATTERN.search(reason)):

@@ -43,3 +43,17 @@ def test_a_failed_start_says_what_it_concerns_or_where_to_look(ask, error, advic
     config = set_response("/nodes/pve1/qemu/102/config", VOLUMES)
     (warning,) = ask(config, add_task_at(0, "qmstart", 102, status=error)).data["attention"]
     assert warning.endswith(f'". {advice}')
+
+
+@pytest.mark.parametrize("is_cause", [True, False])
+def test_a_missing_cpu_feature_is_named_if_it_made_the_start_fail(ask, is_cause):
+    status = "start failed: QEMU exited with code 1"
+    warning = "kvm: warning: host doesn't support requested feature: CPUID.01H:ECX.aes [bit 25]"
+    error = "kvm: Host doesn't support requested features"
+    if not is_cause:
+        error = "kvm: cannot set up guest memory 'pc.ram': Cannot allocate memory"
+    log = [warning, warning, error, f"TASK ERROR: {status}"]
+    (problem,) = ask(add_task_at(0, "qmstart", 101, status=status, log=log)).data["attention"]
+    assert error in problem
+    assert problem.count("ECX.aes") == is_cause
+    assert ("The VM's CPU type asks for a feature" in problem) is is_cause
