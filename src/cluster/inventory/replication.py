@@ -60,7 +60,10 @@ def is_overdue(job: ReplicationJob, now: float) -> bool:
         return False
     last_try = parse_int(job.get("last_try"))
     is_running = bool(job.get("pid"))
-    if not parse_int(job.get("last_sync")) and (is_running or not last_try):
+    last_sync = parse_int(job.get("last_sync")) or 0
+    if last_sync > now - DAY:
+        return False  # Schedule now sets `last_try` to 0, and so `next_sync` to 1970
+    if not last_sync and (is_running or not last_try):
         return False  # a first sync copies whole disks, or waits for another that does
     due = last_try if is_running and last_try else parse_int(job.get("next_sync"))
     return 0 < (due or 0) < now - DAY

@@ -115,12 +115,14 @@ def set_last_try(age, every=900, **fields):
 
 
 OVERDUE_JOBS = {
+    "Schedule now did not help": set_last_try(5 * DAY, last_try=0, next_sync=900),
     "hanging for a day": set_last_try(25 * HOUR, pid=1234),
     "hanging for five days": set_last_try(5 * DAY, pid=1234),
     "weekly and hanging": set_last_try(5 * DAY, 7 * DAY, pid=1234),
     "not started": set_last_try(40 * DAY),
 }
 OTHER_JOBS = {
+    "Schedule now": set_last_try(300, last_try=0, next_sync=900),
     "late by hours": set_last_try(23 * HOUR, pid=1234),
     "disabled": set_last_try(5 * DAY, disable=1),
     "weekly": set_last_try(5 * DAY, 7 * DAY),
