@@ -10,6 +10,7 @@ from ..tasks.task_lists import TaskHistory
 from .boots import MAX_SHUTDOWN_DELAY, Boot, fetch_boots, fetch_last_shutdown
 from .runs import Run
 from .stop_times import StopQuery, StopWindow, fetch_stop_windows
+from .stretches import choose_timeframes
 
 
 class Outage(NamedTuple):
@@ -61,6 +62,13 @@ def fetch_outages(
             window = next(windows).cut_off
         outages.append(Outage(node, shutdown, window, boot))
     return outages
+
+
+def probe_down_at(history: TaskHistory, node: str, time: float) -> bool:
+    """Whether a node is known to have been down at a time."""
+    timeframes = list(choose_timeframes(history.reader.now, 0))  # it may have begun long before
+    outages = fetch_outages(history, [node], time, timeframes)
+    return any(outage.window.latest <= time for outage in outages)
 
 
 def _build_query(history: TaskHistory, node: str, boot: Boot | None) -> StopQuery:

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from itertools import chain
 from typing import TypedDict
 from urllib.parse import quote as escape
 
@@ -39,6 +38,8 @@ BackupJobRow = TypedDict(
         "maxfiles": Number,  # before Proxmox VE 9
         "remove": Flag,
         "protected": Flag,  # its backups are never pruned
+        "script": str,  # a hook script
+        "repeat-missed": Flag,
     },
     total=False,
 )
@@ -50,9 +51,13 @@ BACKUP_JOBS: Endpoint[list[BackupJobRow]] = Endpoint(
     parse=lambda rows: [JOB_DEFAULTS | row for row in parse_rows(rows)],
 )
 SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iterations=100"
+SCHEDULE_GAP_LABEL = "missed backups"
 # Proxmox lists at most 100 runs of a schedule. That covers one day of a job that runs every
 # 15 minutes, or three months of a nightly job, so both periods are requested.
 SCHEDULE_LOOKBACK_DAYS = (1, 95)
+# The search for the last run of a job that neither period covers
+MAX_SCHEDULE_SEARCH_STEP = 3 * DAY  # one step crosses a weekend
+MAX_SCHEDULE_SEARCH_REQUESTS = 12
 MAX_SCHEDULER_DELAY = 10  # seconds after a full minute
 JOB_START_TOLERANCE = 2 * MINUTE  # from a job's due time until its task starts
 ANY_STORAGE = ""
@@ -190,31 +195,59 @@ def build_schedule_endpoints(row: BackupJobRow) -> list[Endpoint[list[int]]]:
     next_run = parse_int(row.get("next-run"))
     if not next_run or not parse_bool(row["enabled"]):
         return []
-    schedule = escape(str(row.get("schedule")), safe="")
-    return [
-        Endpoint(
-            SCHEDULE_PATH.format(schedule, next_run - days * DAY - HOUR),
-            "missed backups",
-            DETAIL_TIMEOUT,
-            Ttl.IMMUTABLE,
-            parse=_parse_run_times,
-        )
-        for days in SCHEDULE_LOOKBACK_DAYS
-    ]
+    starts = (next_run - days * DAY - HOUR for days in SCHEDULE_LOOKBACK_DAYS)
+    return [_build_schedule_endpoint(row, start) for start in starts]
+
+
+def _build_schedule_endpoint(row: BackupJobRow, start: int) -> Endpoint[list[int]]:
+    path = SCHEDULE_PATH.format(escape(str(row.get("schedule")), safe=""), start)
+    return Endpoint(path, SCHEDULE_GAP_LABEL, DETAIL_TIMEOUT, Ttl.IMMUTABLE, parse=_parse_run_times)
 
 
 def _parse_run_times(data: object) -> list[int]:
     return [parse_int(row.get("timestamp")) or 0 for row in parse_rows(data)]
 
 
+def _fetch_due_times(reader: ClusterReader, row: BackupJobRow, next_run: int) -> list[int]:
+    """Return a job's listed past due times, oldest first, or [] if the last one is unknown."""
+    lists = list(filter(None, map(reader.fetch_list, build_schedule_endpoints(row))))
+    times = {time for runs in lists for time in runs if time < next_run}
+    if not times or any(runs[0] < next_run <= runs[-1] for runs in lists):
+        return sorted(times)
+    latest = _fetch_latest_due_times(reader, row, max(times), next_run)
+    return sorted(times.union(latest)) if latest else []
+
+
+def _fetch_latest_due_times(
+    reader: ClusterReader, row: BackupJobRow, known_due: int, next_run: int
+) -> list[int]:
+    """Search by bisection for a list that has both the last run and the next one."""
+    earliest, latest = known_due, next_run  # the bounds of the last due time
+    for _ in range(MAX_SCHEDULE_SEARCH_REQUESTS):
+        start = max((earliest + latest) // 2, latest - MAX_SCHEDULE_SEARCH_STEP) - HOUR
+        runs = reader.fetch_list(_build_schedule_endpoint(row, start))
+        if not runs:  # the failed request is a gap already
+            return []
+        if runs[0] >= next_run:
+            latest = start
+        elif runs[-1] < next_run:
+            earliest = runs[-1]
+        else:
+            return [time for time in runs if time < next_run]
+    reason = f"the last due time of job {quote(get_job_name(row))} is unknown"
+    reader.gaps.add(SCHEDULE_GAP_LABEL, reason)
+    return []
+
+
 def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]) -> BackupJob:
     job_id = sanitize(row.get("id"), 60)
     comment = sanitize(row.get("comment") or "", 60)
     next_run = parse_int(row.get("next-run")) or 0
-    times = chain.from_iterable(map(reader.fetch_list, build_schedule_endpoints(row)))
-    due_times = frozenset(time for time in times if time < next_run)
+    due_times = _fetch_due_times(reader, row, next_run)
     last_due = max(due_times, default=0)
-    interval = next_run - last_due
+    previous_due = max(due_times[:-1], default=0)
+    # A pause, such as a weekend, must not excuse the runs before it.
+    interval = min(next_run - last_due, last_due - previous_due)
     return BackupJob(
         id=job_id,
         name=f"{job_id} ({quote(comment)})" if comment else job_id,
@@ -222,7 +255,7 @@ def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]
         storage=row["storage"],
         machines=[machine for machine in machines if job_includes_machine(row, machine)],
         row=row,
-        due_times=due_times,
+        due_times=frozenset(due_times),
         last_due=last_due,
         # The job may have just started, or its schedule may be new. A backup therefore counts as
         # current for one full interval.

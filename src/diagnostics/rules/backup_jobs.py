@@ -80,8 +80,10 @@ def _check_job_storages(
         if job.storage not in fetch_disabled_storage_names(reader):
             state = "is not available" if reader.fetch_error(STORAGE_CONFIGS) else "does not exist"
             text = f"cannot run: {name} {state}. Choose another storage in Datacenter > Backup."
+        elif job.row.get("script"):
+            continue  # the hook can enable the storage for each run
         elif saved and saved.issuperset(machine.vm_id for machine in job.machines):
-            severity = Severity.NOTICE  # a script may wake the server and enable it for each run
+            severity = Severity.NOTICE  # a cron job may wake the server and enable it for each run
             text = f"needs {name}, which is disabled now. Its last run succeeded."
         else:
             text = f"cannot run while {name} is disabled. Enable it in Datacenter > Storage."

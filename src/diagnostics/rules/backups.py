@@ -33,6 +33,7 @@ from .backup_outcomes import (
 )
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 from .failed_thaws import check_failed_thaws
+from .missed_runs import check_missed_runs
 from .missing_backups import check_missing_backups
 from .running_backups import check_running_backups
 
@@ -71,14 +72,15 @@ def _check_last_backups(
 ) -> Iterator[Finding]:
     """Report failed and missed backups, and the number of successful backups on each storage."""
     times = context.reader.fetch_time_formatter()
-    problems = [outcome for outcome in outcomes if outcome.is_problem]
+    problems = [outcome for outcome in outcomes if outcome.last.error]
     problems += find_failed_outcomes(
         context.fetch_machines(), logs, times.now - DAY, with_unresolved=not context.is_cluster_wide
     )
     for group in _group_by_cause(problems):
         text = _describe_backup_problem(group, times)
-        failure_times = [outcome.last.end_time for outcome in group if outcome.last.error]
+        failure_times = [outcome.last.end_time for outcome in group]
         yield Finding(Severity.WARNING, text, failure_times)
+    yield from check_missed_runs(context, due, logs, outcomes)
     reported_errors = {outcome.last.error for outcome in problems}
     failed_logs = [
         log
@@ -98,13 +100,13 @@ def _probe_relevant(context: RuleContext, log: BackupLog) -> bool:
 
 
 def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
-    """Group failed and missed backups by storage and cause, so that each group is one finding."""
+    """Group failed backups by storage and cause, so that each group is one finding."""
     groups: dict[tuple[object, ...], dict[int, BackupOutcome]] = defaultdict(dict)
     for outcome in problems:
         vm_id = outcome.machine.vm_id
         last = outcome.last
         error = normalize_error(last.error, vm_id)
-        key = outcome.storage, outcome.was_missed, error, last.is_good, outcome.last_good_time > 0
+        key = outcome.storage, error, last.is_good, outcome.last_good_time > 0
         groups[key].setdefault(vm_id, outcome)
     return [list(group.values()) for group in groups.values()]
 
@@ -122,11 +124,6 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
     if first.last_good_time:
         good_times = times.format_range(outcome.last_good_time for outcome in group)
         last_good = f"Last known good backup{target}: {good_times}."
-    if first.was_missed:
-        return (
-            f"{names} missed the backup{target} that was due {when}, unless added to the job "
-            f'since. {last_good} The job option "Repeat missed" catches up after node downtime.'
-        )
     text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
     return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text
 

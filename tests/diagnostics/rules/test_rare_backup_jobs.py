@@ -76,8 +76,8 @@ def list_problems(answer):
 def test_missed_runs_stay_a_warning(call, frequent, due, every, missed_runs):
     state = *frequent, add_rare_job(due, every), add_rare_run(due - missed_runs * every)
     (problem,) = list_problems(call(*state))
-    assert problem.startswith("WARNING: VM 100 (db), VM 101 (files) missed the backup to storage")
-    assert f"({(THIS_MORNING - due) // DAY} days ago), unless" in problem
+    assert problem.startswith("WARNING: VM 100 (db), VM 101 (files) have had no backup on storage")
+    assert f"({(THIS_MORNING - due) // DAY} days ago), and that run was missed" in problem
 
 
 @pytest.mark.parametrize("arguments", [{}, LOOKUP], ids=str)

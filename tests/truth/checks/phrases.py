@@ -56,6 +56,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
         Verb.SHUTDOWN_WITH_NODE,
     },
     r"(?:but|at about the time of) a stop mode backup.*": {Verb.STOP_FOR_BACKUP},
+    r"went off after a shutdown.*": {Verb.EXIT},
     r"shut itself down or its process exited|shutdown from inside": {Verb.EXIT},
     r"no stop task|stopped without a (?:Proxmox |stop )?task": _WITHOUT_TASK,
     rf"\bcreated|{_TO}create|creation of": {Verb.CREATE},
@@ -135,12 +136,13 @@ FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 # The last backup of these machines may have failed too.
 UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result|missed)")
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
-NO_KNOWN_BACKUP = re.compile(r"no known backup|No good backup.* is known")
+NO_KNOWN_BACKUP = re.compile(r"(?<!had )no known backup|No good backup.* is known")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 ENDED_BACKUP = re.compile(r"A backup (?:under the ID )?of .* ended [^.]*")
 JOB_WITHOUT_BACKUPS = re.compile(r"Backup job \S+ was due .* none of its machines has a known[^.]*")
 UNREAD_RUNS = re.compile(rf"Its runs on {_NODES} could not be checked")
-MISSED_BACKUP = re.compile(r"missed the backup[^.]*")
+MISSED_BACKUP = re.compile(r"The schedule of job \S+ was last due [^.]*")
+NO_BACKUP_SINCE = re.compile(r"had no (?P<known>known )?backup on storage (?P<since>[^(]*)[^.]*")
 FAILED_RUNS = re.compile(
     r"In the last 7 days, (?:at least )?(?P<failed>\d+)(?: of (?P<total>\d+))? scheduled runs? had "
     r"errors, (?P<last>[^(]*)\([^)]*\)"
@@ -169,7 +171,7 @@ READ_ELSEWHERE = (
     *(STOP_MODE_TALLY, MACHINE_TALLY, FAILED_MACHINES, NO_BACKUP_ON_RECORD, NO_KNOWN_BACKUP),
     *(LAST_GOOD_BACKUP, ENDED_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
-    *(FAILED_RUNS, JOB_WITHOUT_BACKUPS),
+    *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS),
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,

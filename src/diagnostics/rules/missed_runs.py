@@ -1,0 +1,84 @@
+"""Report the machines that have had no backup since their job was last due.
+
+Proxmox does not say when a job was edited or enabled, so a changed job looks like a dead one. The
+finding is worded to be true for both.
+"""
+
+from collections.abc import Iterator
+
+from ...cluster.history.lifetimes import find_node_at
+from ...cluster.history.outages import probe_down_at
+from ...cluster.inventory.backup_runs import fetch_runs_of_other_jobs
+from ...cluster.inventory.backup_search import find_start_of_backup_record
+from ...cluster.inventory.backups import BackupJob, DueBackups
+from ...cluster.tasks.task_lists import TaskHistory
+from ...cluster.tasks.vzdump_log import BackupLog
+from ...text.formatting import group_by, inflect, join_present, join_truncated
+from ...text.names import format_names_or_count
+from ...text.sanitize import quote
+from ...text.times import DAY
+from ...transport.values import parse_bool
+from .backup_outcomes import BackupOutcome
+from .base import Finding, RuleContext, Severity
+
+INTERRUPTING_MODES = ("stop", "suspend")
+
+
+def check_missed_runs(
+    context: RuleContext, due: DueBackups, logs: list[BackupLog], outcomes: list[BackupOutcome]
+) -> Iterator[Finding]:
+    history = context.fetch_history()
+    times = context.reader.fetch_time_formatter()
+
+    def get_group_key(outcome: BackupOutcome) -> tuple[BackupJob, bool]:
+        job, _ = due[outcome.machine.vm_id, outcome.storage]
+        return job, outcome.last_good_time > 0
+
+    missed = (outcome for outcome in outcomes if outcome.was_missed)
+    for (job, _), group in group_by(missed, get_group_key).items():
+        text = join_present(
+            _explain_last_backups(history, job, logs, group),
+            f"The schedule of job {job.name} was last due {times.format_when(job.last_due)}, and "
+            "that run was missed unless the job has changed since.",
+            _explain_next_step(history, job, group),
+            separator=" ",
+        )
+        yield Finding(Severity.WARNING, text)
+
+
+def _explain_last_backups(
+    history: TaskHistory, job: BackupJob, logs: list[BackupLog], group: list[BackupOutcome]
+) -> str:
+    names = format_names_or_count(outcome.machine for outcome in group)
+    subject = f"{names} {inflect(group, 'has', 'have')}"
+    storage = f"storage {quote(job.storage)}"
+    oldest = min(outcome.last_good_time for outcome in group)
+    newest = max(outcome.last_good_time for outcome in group)
+    if not newest:
+        return f"{subject} no known backup on {storage}."
+    other_runs = fetch_runs_of_other_jobs(history, job)
+    is_complete = all(
+        find_start_of_backup_record(history, logs, o.machine, o.last_good_time, other_runs) == 0
+        for o in group
+    )
+    times = history.reader.fetch_time_formatter()
+    since = times.format_with_age(newest)
+    if oldest < newest - DAY:
+        since += f", and one of them since {times.format_with_age(oldest)}"
+    noun = "backup" if is_complete else "known backup"
+    return f"{subject} had no {noun} on {storage} since {since}."
+
+
+def _explain_next_step(history: TaskHistory, job: BackupJob, group: list[BackupOutcome]) -> str:
+    text = 'To back up now, select the job in Datacenter > Backup and click "Run now".'
+    if (mode := job.row.get("mode")) in INTERRUPTING_MODES:
+        text += f" The job uses {mode} mode, so this interrupts its running machines."
+    if parse_bool(job.row.get("repeat-missed")):
+        return text
+    nodes = {find_node_at(history, outcome.machine, job.last_due) for outcome in group}
+    if down := sorted(n for n in nodes if n and probe_down_at(history, n, job.last_due)):
+        text += (
+            f" {join_truncated(down)} {inflect(down, 'was', 'were')} down at the due time. The job "
+            'option "Repeat missed" catches up after future downtime.'
+        )
+    return text

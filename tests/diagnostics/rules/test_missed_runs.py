@@ -1,0 +1,117 @@
+"""Test backup jobs that have a hook, were changed, or no longer run."""
+
+import re
+from itertools import count, islice
+from time import gmtime
+
+import pytest
+
+from tests.support.backup_nights import LAST_NIGHT, build_backup_recording
+from tests.support.mcp_client import call_tool
+from tests.support.overrides import set_response, set_row
+from tests.support.periods import list_section, replay_state
+from tests.support.replay import Replay
+from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task
+
+WEEKDAYS = range(5)
+SATURDAY = LAST_NIGHT + 28 * HOUR  # at 00:00
+
+
+def list_warnings(answer):
+    return [line for line in list_section(answer, "Problems") if line.startswith("WARNING")]
+
+
+def change_job(storage, **options):
+    return set_row("/cluster/backup", "storage", storage, **options)
+
+
+@pytest.mark.parametrize("position", [0, 1, 2])
+def test_only_a_job_with_a_hook_may_have_a_disabled_storage(monkeypatch, position):
+    call = monkeypatch, "changed-jobs/hook-new-guest", position
+    assert "is disabled" not in replay_state(*call).text
+    assert "is disabled" in replay_state(*call, change_job("nas", script="")).text
+
+
+def test_a_hook_does_not_excuse_a_storage_that_is_gone(monkeypatch):
+    gone = set_row("/cluster/backup", "id", "backup-nas", storage="old")
+    answer = replay_state(monkeypatch, "changed-jobs/hook-new-guest", 0, gone)
+    assert 'cannot run: storage "old" does not exist' in answer.text
+
+
+def test_the_finding_is_true_for_a_job_that_was_just_changed(monkeypatch):
+    (warning,) = list_warnings(replay_state(monkeypatch, "changed-jobs/job-now-nightly"))
+    assert warning == (
+        'WARNING: CT 200 (pihole), CT 201 (jellyfin) have had no backup on storage "usb" since Sun '
+        "01:00 (4 days ago). The schedule of job backup-cts was last due at 03:00 (7 h ago), and "
+        "that run was missed unless the job has changed since. To back up now, select the job in "
+        'Datacenter > Backup and click "Run now".'
+    )
+
+
+@pytest.mark.parametrize("is_on", [0, 1])
+def test_repeat_missed_is_named_after_downtime_unless_it_is_on(monkeypatch, is_on):
+    option = change_job("usb", **{"repeat-missed": is_on})
+    answer = replay_state(monkeypatch, "changed-jobs/job-missed-repeat", 0, option)
+    assert ("Repeat missed" in answer.text) is (not is_on)
+
+
+def test_run_now_has_a_warning_if_the_job_stops_its_machines(monkeypatch):
+    answer = replay_state(
+        monkeypatch, "changed-jobs/job-now-nightly", 0, change_job("usb", mode="stop")
+    )
+    assert "stop mode, so this interrupts its running machines" in answer.text
+
+
+@pytest.mark.parametrize("nights", [2, 23, 80])
+def test_the_finding_says_how_old_the_last_backups_are(ask_in_the_morning, nights):
+    backups = (
+        add_backup_task(LAST_NIGHT - nights * DAY, 100),
+        add_backup_task(LAST_NIGHT - 85 * DAY, 101),
+    )
+    (warning,) = list_warnings(ask_in_the_morning(*backups))
+    assert re.search(rf"\({nights} days ago\), and one of them since .* \(85 days ago", warning)
+
+
+def list_runs(start, every, days):
+    """Return the 100 runs after `start`, as cluster/jobs/schedule-analyze does."""
+    times = count(start // every * every + every, every)
+    return list(islice((time for time in times if gmtime(time).tm_wday in days), 100))
+
+
+class ClusterWithCalendar(Replay):
+    """A cluster with a job for VM 100. Unlike in a recording, its runs depend on `starttime`."""
+
+    def __init__(self, now, every, days, *overrides):
+        self.schedule = every, days
+        job = add_backup_job(list_runs(now, every, days)[0] - DAY, vmid="100")
+        super().__init__(build_backup_recording(now, job, *overrides), 0)
+
+    def send(self, request, *, timeout):
+        if start := re.search(r"starttime=(\d+)", request.url):
+            rows = [{"timestamp": time} for time in list_runs(int(start[1]), *self.schedule)]
+            self.before[SCHEDULE_PATH.format("21:00")]["data"] = rows
+        return super().send(request, timeout=timeout)
+
+
+@pytest.mark.parametrize("age", [0, 2 * DAY, 10 * DAY])
+@pytest.mark.parametrize(
+    ("every", "days", "now", "last_due", "when"),
+    [
+        (HOUR, WEEKDAYS, SATURDAY + 36 * HOUR, SATURDAY - HOUR, "on Fri at 23:00"),
+        (300, WEEKDAYS, SATURDAY + 36 * HOUR, SATURDAY - 300, "on Fri at 23:55"),
+        (DAY, WEEKDAYS, SATURDAY - 12 * HOUR, SATURDAY - DAY, "at 00:00"),
+        (300, range(7), SATURDAY + 200, SATURDAY, "at 00:00"),
+    ],
+)
+def test_a_dead_job_is_a_warning_on_any_day(monkeypatch, every, days, now, last_due, when, age):
+    ClusterWithCalendar(now, every, days, add_backup_task(last_due - age, 100)).start(monkeypatch)
+    answer = call_tool("list_infrastructure")
+    assert [f"last due {when}" in text for text in list_warnings(answer)] == ([True] if age else [])
+    assert "missed backups" not in answer.text
+
+
+def test_a_last_due_time_that_no_list_reaches_is_not_checked(ask_in_the_morning):
+    old_runs = set_response(SCHEDULE_PATH.format("21:00"), [{"timestamp": LAST_NIGHT - 88 * DAY}])
+    text = ask_in_the_morning(old_runs).text
+    assert 'the last due time of job "backup-nightly" is unknown' in text
+    assert "88 days" not in text
