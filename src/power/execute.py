@@ -20,6 +20,7 @@ from ..cluster.inventory.starts import (
     list_starts_of_process,
 )
 from ..cluster.tasks.task import Task
+from ..cluster.tasks.task_lists import fetch_machine_tasks
 from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
@@ -128,14 +129,17 @@ def _check_live_state(request: PowerRequest) -> None:
         # The action changes both responses, so request them now. The POST does not wait for them.
         request.reader.prefetch(build_pending_changes_endpoint(machine), RESOURCES)
     # A backup runs its own shutdown and start tasks, which look like a user's.
-    if machine.lock != "backup" and (task := _fetch_active_task(api, machine)):
+    tasks = []
+    if machine.lock != "backup":
+        tasks = fetch_machine_tasks(ClusterReader(api), machine) or []
+    if task := _find_active_task(machine, tasks, api.now):
         if ACTION_BY_TASK_TYPE[task.type] == request.action:
             request.task = task.upid
             request.was_in_progress = True
         else:
             refuse_if_busy(request, ACTION_BY_TASK_TYPE[task.type])
     if request.must_be_sent:
-        refuse_if_impossible(request)
+        refuse_if_impossible(request, tasks)
 
 
 def _wait_for_joined_action(request: PowerRequest, start_time: float) -> PowerResult:
@@ -163,14 +167,14 @@ def _wait_for_other_call(request: PowerRequest, outcome: Future[PowerResult]) ->
         return replace(result, status="unknown")
 
 
-def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
+def _find_active_task(machine: Machine, tasks: list[Task], now: float) -> Task | None:
     """Return the task of the power action that is in progress on the machine, if any.
 
     The task itself may already have ended. For example, a VM's reboot task ends before the VM
     starts again. A lost task list does not hold up an action: the machine's lock in Proxmox
     keeps two tasks apart.
     """
-    tasks = fetch_power_tasks(api, machine)
+    tasks = [task for task in tasks if task.type in ACTION_BY_TASK_TYPE]
     if not tasks:
         return None
     if running := [task for task in tasks if task.is_running]:
@@ -178,7 +182,7 @@ def _fetch_active_task(api: Api, machine: Machine) -> Task | None:
     latest = tasks[0]
     if latest.status != "OK" or latest.type not in TASK_TYPES_WITH_FOLLOW_UP:
         return None
-    is_recent = abs(api.now - latest.end_time) < FOLLOW_UP_WINDOW
+    is_recent = abs(now - latest.end_time) < FOLLOW_UP_WINDOW
     should_run = latest.type != "hastop"
     return latest if is_recent and machine.runs != should_run else None
 

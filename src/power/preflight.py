@@ -1,12 +1,18 @@
-"""Refuse power actions that cannot work, before anything is sent.
+"""Refuse power actions that cannot work or would start a duplicate, before anything is sent.
 
 If an error has no advice, the caller advises checking the machine again in a minute.
 """
 
+from ..cluster.history.migrated_copies import fetch_remote_migration, find_migration_without_move
 from ..cluster.inventory.machines import fetch_machines_with_tasks
-from ..cluster.tasks.task_lists import fetch_history
-from ..diagnostics.explanations.machines import format_qemu_state, format_unlock_advice
-from ..models import BROKEN, Action, ProxmoxError
+from ..cluster.tasks.task import Task
+from ..cluster.tasks.task_lists import TaskHistory, fetch_history
+from ..diagnostics.explanations.machines import (
+    describe_migrated_copies,
+    format_qemu_state,
+    format_unlock_advice,
+)
+from ..models import BROKEN, Action, Machine, ProxmoxError
 from ..text.sanitize import quote
 from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
@@ -31,18 +37,21 @@ def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     )
 
 
-def refuse_if_impossible(request: PowerRequest) -> None:
+def refuse_if_impossible(request: PowerRequest, tasks: list[Task]) -> None:
     """Raise ProxmoxError if the action cannot work in the machine's current state.
 
     Details that only explain a refusal are fetched after the decision, so that they never delay an
-    action.
+    action. `tasks` are the machine's latest, newest first.
     """
     api = request.reader.api
+    reader = ClusterReader(api)
     action = request.action
     machine = request.before
     if machine.template:
         cause = f"{machine.label} is a template and cannot run"
         raise ProxmoxError(cause, "Clone the template in Proxmox to get a machine.")
+    if machine.lock == "migrate" or find_migration_without_move(machine, tasks[::-1]):
+        _refuse_if_migrated_copy(reader, machine)
     is_hibernated = machine.lock == "suspended"
     if action == "reboot" and machine.status == "stopped":
         if is_hibernated:
@@ -56,7 +65,7 @@ def refuse_if_impossible(request: PowerRequest) -> None:
     if action == "start" and (is_hibernated or runs_for_backup):
         return
     if machine.lock and machine.lock != "mounted":
-        raise _explain_lock(ClusterReader(api), request)
+        raise _explain_lock(reader, request)
     if machine.trouble and action != "stop":
         raise _explain_halted_guest(request)
     if action == "reboot" and fetch_membership(api).is_quorate is False:
@@ -64,6 +73,26 @@ def refuse_if_impossible(request: PowerRequest) -> None:
             f"The cluster has no quorum, so {machine.label} would shut down and stay off",
             "Call list_infrastructure to see which nodes are missing.",
         )
+
+
+def _refuse_if_migrated_copy(reader: ClusterReader, machine: Machine) -> None:
+    machine, history = _fetch_machine_and_history(reader, machine)
+    if fetch_remote_migration(history, machine):
+        raise ProxmoxError(
+            describe_migrated_copies(machine),
+            "Ask the user to check the machine on the other cluster.",
+        )
+
+
+def _fetch_machine_and_history(
+    reader: ClusterReader, machine: Machine
+) -> tuple[Machine, TaskHistory]:
+    """Return a machine with its running task. Only a possible copy needs the older tasks."""
+    reader.fetch_nodes()  # so that no request goes to an offline node
+    may_be_copy = not machine.runs and machine.lock in (None, "migrate")
+    history = fetch_history(reader, reader.online if may_be_copy else ())
+    (machine,) = fetch_machines_with_tasks(reader, [machine], history)
+    return machine, history
 
 
 def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
@@ -83,15 +112,16 @@ def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
 
 def _explain_lock(reader: ClusterReader, request: PowerRequest) -> ProxmoxError:
     """Return an error that names the task holding the lock, or explains how to remove it."""
-    reader.fetch_nodes()  # so that no request goes to an offline node
-    (machine,) = fetch_machines_with_tasks(reader, [request.before], fetch_history(reader))
+    machine, history = _fetch_machine_and_history(reader, request.before)
     refusal = f"A {format_action(request.action)} is not possible until the lock is released"
     if task := machine.task:
         holder = f"its {task.type}, which has been running since {task.since_time}"
         return ProxmoxError(f"{machine.label} is locked by {holder}. {refusal}")
     locked = f"{machine.label} has the lock {quote(str(machine.lock))}"
     if machine.lock_without_task:
-        return ProxmoxError(f"{locked}, but no task is running", format_unlock_advice(machine))
+        return ProxmoxError(
+            f"{locked}, but no task is running", format_unlock_advice(history, machine)
+        )
     return ProxmoxError(f"{locked}. {refusal}")
 
 

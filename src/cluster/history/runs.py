@@ -188,6 +188,7 @@ class _RunTracker:
         self._lifetime = lifetime
         self._next_boot = math.inf  # of the current run's node
         self._last_end = lifetime.start  # of the latest run
+        self._last_rollback = math.inf
         self.runs: list[Run] = []
         self.current: Run | None = None
         self.idle_tasks: set[Task] = set()
@@ -270,6 +271,7 @@ class _RunTracker:
         elif is_instant(task) and self._history.complete_since <= self._last_end:
             self.idle_tasks.add(task)
         if task.operation is Operation.ROLLBACK:  # a snapshot with memory resumes the VM
+            self._last_rollback = task.start_time
             self.may_run_since = task.start_time
 
     def _is_duplicate(self, stop: Task) -> bool:
@@ -286,7 +288,10 @@ class _RunTracker:
         if stop.guest_type == "lxc" or stop.operation is Operation.REBOOT:
             return True  # Proxmox refuses these requests for a stopped machine
         if self.may_run_since is not None:
-            return not is_instant(stop) or self.may_run_since == self._lifetime.start
+            # Most forced stops are instant too, so that counts only against a failed start or a
+            # restore, after which a machine is rarely running.
+            is_likely = self.may_run_since in (self._lifetime.start, self._last_rollback)
+            return is_likely or not is_instant(stop)
         return self._history.find_start_of_record([stop.node]) > self._last_end
 
     def _is_overtaken(self, reboot: Task) -> bool:

@@ -15,6 +15,7 @@ from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
+from .migrated_copies import fetch_remote_migration
 from .runs import (
     Ending,
     Run,
@@ -31,6 +32,9 @@ NO_PID_STATUS = "unable to get PID for CT"  # the container was launched, and ma
 WRONG_NODE_ERROR = re.compile("Configuration file .* does not exist")
 MAX_EARLIER_STOPS = 25  # each costs a request for RRD data
 MAX_LATE_SHUTDOWN = HOUR  # a guest may still obey a shutdown after its task has timed out
+SHUTDOWN_TIMEOUT_STATUSES = ("VM quit/powerdown failed - got timeout", "container did not stop")
+# The request to QEMU or the guest agent failed. An agent that does not answer in time is one cause.
+POWERDOWN_FAILURE_STATUS = "VM quit/powerdown failed"
 
 
 class StopCause(Enum):
@@ -55,6 +59,7 @@ class Stop(NamedTuple):
         node_boot_time: The node's next boot, if that may be related. Infinite if it is offline.
         window: The bounds of `time`, if that is an estimate.
         outdated: The last known stop, if a failed start may have run the container since.
+        expired_request: The shutdown or reboot that had stopped waiting for the guest by then.
     """
 
     machine: Machine
@@ -65,6 +70,7 @@ class Stop(NamedTuple):
     node_boot_time: float = 0
     window: StopWindow | None = None
     outdated: "Stop | None" = None
+    expired_request: Task | None = None
 
     @property
     def was_intended(self) -> bool:
@@ -358,6 +364,9 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
     """Complete a stop with the task that may have led to it, such as a failed reboot."""
     lifetime = get_lifetime(history, stop.machine)
     bounds = window.earliest, window.latest
+    migration = fetch_remote_migration(history, stop.machine)
+    if migration and migration.overlaps(*bounds):
+        return stop._replace(cause=StopCause.BY_TASK, task=migration)
     # Only its log shows whether a backup stopped the machine, or ran a shutdown as a step.
     tasks = [task for task in lifetime.tasks if task.overlaps(*bounds)]
     backups = [b for task in tasks for b in find_backups_during(history, lifetime, task)]
@@ -371,11 +380,23 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
             return stop
         if window.is_precise and log.may_have_stopped(stop.machine.vm_id, window.earliest):
             return stop._replace(cause=StopCause.BY_BACKUP, task=task)
-    shutdowns = [
-        task
-        for task in lifetime.tasks
-        if task.operation is Operation.SHUTDOWN
-        and task.failed
-        and task.overlaps(max(stop.run.start, window.earliest - MAX_LATE_SHUTDOWN), window.latest)
-    ]
-    return stop._replace(cause=StopCause.NO_STOP_TASK, task=shutdowns[-1] if shutdowns else None)
+    since = max(stop.run.start, window.earliest - MAX_LATE_SHUTDOWN)
+    failures = [t for t in lifetime.tasks if t.failed and t.overlaps(since, window.latest)]
+    shutdowns = [task for task in failures if task.operation is Operation.SHUTDOWN]
+    stop = stop._replace(cause=StopCause.NO_STOP_TASK, task=shutdowns[-1] if shutdowns else None)
+    return _add_expired_request(stop, window, failures)
+
+
+def _add_expired_request(stop: Stop, window: StopWindow, failures: list[Task]) -> Stop:
+    """A machine was still running when such a task ended, so the task also narrows the window."""
+    statuses = (*SHUTDOWN_TIMEOUT_STATUSES, POWERDOWN_FAILURE_STATUS)
+    requests = [task for task in failures if task.status in statuses]
+    if not (requests and stop.time) or stop.node_boot_time:
+        return stop
+    request = requests[-1]
+    window = window._replace(
+        time=max(window.time, request.end_time),
+        earliest=max(window.earliest, request.end_time),
+        latest=max(window.latest, request.end_time),
+    )
+    return stop._replace(time=window.time, window=window, expired_request=request)

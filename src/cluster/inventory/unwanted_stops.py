@@ -13,6 +13,7 @@ from ...text.times import DAY, MINUTE, WEEK
 from ..history.boots import fetch_boots
 from ..history.left_off import fetch_times_from_week, find_failed_start_after, probe_unexpected
 from ..history.lifetimes import get_lifetime
+from ..history.migrated_copies import fetch_remote_migration, has_lock_of_unknown_migration
 from ..history.stops import Stop, StopCause
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
@@ -41,8 +42,11 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
     recent = []
     candidates = []
     for stop in stops:
-        if _is_migrated_copy(history, stop):
-            continue
+        machine = stop.machine
+        if fetch_remote_migration(history, machine) or has_lock_of_unknown_migration(
+            history, machine
+        ):
+            continue  # it may be running on another cluster
         if probe_unexpected(history, stop):
             recent.append(stop)
         elif _is_left_off(history, stop) or _is_undated(stop):
@@ -59,13 +63,6 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
         else:
             old.append(stop)
     return UnwantedStops(sorted(recent, key=lambda stop: stop.machine.vm_id), old)
-
-
-def _is_migrated_copy(history: TaskHistory, stop: Stop) -> bool:
-    """Whether a machine is the locked copy that a remote migration leaves, which must stay off."""
-    tasks = get_lifetime(history, stop.machine).tasks
-    migrations = [task for task in tasks if task.operation is Operation.MIGRATE]
-    return stop.machine.lock == "migrate" and (not migrations or migrations[-1].succeeded)
 
 
 def _is_undated(stop: Stop) -> bool:

@@ -10,6 +10,7 @@ LOG_HEAD_LINES = 20
 MAX_DETAIL_CHARS = 120
 STARTED_BY_HA_LINE = "task started by HA resource agent"
 EMPTY_LOG = ["no content"]
+REMOTE_MIGRATION_LINE = "remote: started tunnel worker"  # fork_websocket_tunnel in Tunnel.pm
 
 CLONE_LINE = re.compile(r"^creating a clone of \w+ \d+ with ID (\d+)$", re.MULTILINE)
 DISK_NAME = re.compile(r"\b(?:vm|subvol)-(\d+)-disk-")
@@ -43,6 +44,7 @@ class LogDetails(NamedTuple):
     by_ha: bool | None = None  # None if the log is empty or was not read
     new_vm_id: int | None = None  # the machine that a clone creates
     target_node: str = ""  # of a migration
+    is_remote: bool = False  # the target is in another cluster
     source_storage: str = ""  # of a disk move
     item: str = ""  # the restored backup, the changed options, or the disk, volume or file
 
@@ -52,7 +54,9 @@ def parse_log_details(task: Task, lines: list[str]) -> LogDetails:
     if not lines or lines == EMPTY_LOG:
         return LogDetails()
     text = "\n".join(lines)
-    details = LogDetails(by_ha=lines[0] == STARTED_BY_HA_LINE)
+    details = LogDetails(
+        by_ha=lines[0] == STARTED_BY_HA_LINE, is_remote=REMOTE_MIGRATION_LINE in text
+    )
     if task.type in CLONE_TYPES:
         # Proxmox VE 8 does not log the new ID, but the names of the new disks contain it.
         ids = CLONE_LINE.findall(text) + [id_ for id_ in DISK_NAME.findall(text) if id_ != task.id]

@@ -8,7 +8,8 @@ from ...models import ProxmoxError
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
-from .task import Task
+from .log_details import LOG_HEAD_LINES, LogDetails, parse_log_details
+from .task import Task, parse_log_lines
 from .vzdump_log import BackupLog, parse_backup_log
 
 T = TypeVar("T")
@@ -31,6 +32,15 @@ def build_log_endpoint(
         throttle_per_node=True,
         parse=parse,
     )
+
+
+def fetch_log_details(reader: ClusterReader, tasks: Iterable[Task]) -> list[LogDetails]:
+    """Fetch and parse the first lines of each task's log. A failed request gives empty details."""
+    endpoints = {task: build_log_endpoint(task, parse_log_lines, LOG_HEAD_LINES) for task in tasks}
+    reader.prefetch(*endpoints.values())
+    return [
+        parse_log_details(task, reader.fetch_list(endpoint)) for task, endpoint in endpoints.items()
+    ]
 
 
 def fetch_vzdump_logs(

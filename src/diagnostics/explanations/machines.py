@@ -2,10 +2,12 @@
 
 from collections.abc import Iterable
 
+from ...cluster.history.migrated_copies import has_lock_of_unknown_migration
 from ...cluster.inventory.machines import CREATION_LOCKS
+from ...cluster.tasks.task_lists import TaskHistory
 from ...models import KINDS, Machine, ProxmoxError
-from ...text.formatting import join_truncated
-from ...text.names import format_names_or_count
+from ...text.formatting import inflect, join_truncated
+from ...text.names import format_names_or_count, join_machine_labels
 from .quorum import FORCED_QUORUM_WARNING
 
 PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
@@ -16,7 +18,16 @@ def format_qemu_state(status: str) -> str:
     return status if status in PAUSED_STATES else f"in state {status}"
 
 
-def format_unlock_advice(*machines: Machine) -> str:
+def describe_migrated_copies(*machines: Machine) -> str:
+    labels = join_machine_labels(machines)
+    return (
+        f"A migration has left {inflect(machines, 'a copy', 'copies')} behind: {labels}. "
+        f"{inflect(machines, 'It', 'They')} may be running on another cluster, and must stay off "
+        "here."
+    )
+
+
+def format_unlock_advice(history: TaskHistory, *machines: Machine) -> str:
     """Return advice on how to clear the stale locks of the given machines.
 
     Either all or none of the machines must have a lock from CREATION_LOCKS, because those locks
@@ -30,7 +41,14 @@ def format_unlock_advice(*machines: Machine) -> str:
             f"node: {commands}. If it was a restore, repeat the restore. Remove the machine only "
             "if it is an incomplete clone: after a restore, it can have disks that no backup has."
         )
-    return f"Check what the last task left unfinished, then run on the node: {commands}."
+    advice = f"Check what the last task left unfinished, then run on the node: {commands}."
+    if possible_copies := [m for m in machines if has_lock_of_unknown_migration(history, m)]:
+        return (
+            f"No migration of {format_names_or_count(possible_copies)} is on record. A machine "
+            "that was migrated to another cluster may be running there, and must stay off and "
+            f"locked here, so rule that out first. {advice}"
+        )
+    return advice
 
 
 def build_isolated_node_error(nodes: Iterable[str]) -> ProxmoxError:

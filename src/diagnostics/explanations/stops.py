@@ -3,9 +3,10 @@
 import math
 
 from ...cluster.history.lifetimes import format_user
-from ...cluster.history.stops import Stop, StopCause
+from ...cluster.history.stops import SHUTDOWN_TIMEOUT_STATUSES, Stop, StopCause
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_types import Operation
+from ...models import Machine
 from ...text.formatting import format_duration
 from ...text.times import DAY, HOUR, MINUTE
 from ...transport.reader import ClusterReader
@@ -57,6 +58,12 @@ def format_stop_margin(stop: Stop) -> str:
     return f", give or take {format_duration(math.ceil(margin / unit) * unit)}"
 
 
+def describe_late_stop(machine: Machine, request: Task) -> str:
+    """Example: went off after a reboot by ops@pve had timed out"""
+    outcome = "timed out" if request.status in SHUTDOWN_TIMEOUT_STATUSES else "failed"
+    return f"went off after a {request.label} by {format_user(request, machine)} had {outcome}"
+
+
 def _describe_cause(stop: Stop, was_killed: bool) -> str:
     task = stop.task
     if task and was_killed and stop.cause is StopCause.IN_BULK:
@@ -71,6 +78,8 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
         return f"the {task.label} by {format_user(task, stop.machine)} is still running"
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")
+    if stop.expired_request:
+        return describe_late_stop(stop.machine, stop.expired_request)
     if stop.node_boot_time:  # the machine may also have gone down with its node
         return NO_STOP_TASK
     return f"{NO_STOP_TASK}, so the guest shut itself down or its process exited"

@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator
 
-from ...cluster.inventory.guest_config import fetch_configs
+from ...cluster.history.migrated_copies import fetch_remote_migration
+from ...cluster.inventory.guest_config import fetch_configs, fetch_onboot_ids
 from ...cluster.inventory.machines import CREATION_LOCKS
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
 from ...models import BROKEN, FULL, HA_STATES, Machine
@@ -14,6 +15,7 @@ from ...transport.reader import ClusterReader
 from ..explanations.machines import (
     PAUSED_STATES,
     build_orphaned_machines_error,
+    describe_migrated_copies,
     format_qemu_state,
     format_unlock_advice,
 )
@@ -95,7 +97,12 @@ def check_file_systems(machines: list[Machine]) -> Iterator[Finding]:
 
 def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
     """Report the machines that are locked although no task is running on them."""
-    locked = [machine for machine in context.fetch_machines() if machine.lock_without_task]
+    history = context.fetch_history()
+    locked = [
+        machine
+        for machine in context.fetch_machines()
+        if machine.lock_without_task and not fetch_remote_migration(history, machine)
+    ]
     # Creation locks need different advice.
     for group in group_by(locked, lambda machine: machine.lock in CREATION_LOCKS).values():
         locks = [f"for {quote(str(machine.lock))}" for machine in group]
@@ -106,8 +113,21 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
             text = f"{labels} {verb} locked {locks[0]}, but no task holds the {noun}."
         else:
             text = describe_shared_problem(group, "are locked, but no task holds the locks", locks)
-        text += f" {format_unlock_advice(*group)}"
+        text += f" {format_unlock_advice(history, *group)}"
         yield Finding(Severity.NOTICE, text)
+
+
+def check_migrated_copies(context: RuleContext) -> Iterator[Finding]:
+    """Report the copies that remote migrations have left. Warn if a boot would start one."""
+    history = context.fetch_history()
+    stopped = (machine for machine in context.fetch_machines() if machine.status == "stopped")
+    copies = [machine for machine in stopped if fetch_remote_migration(history, machine)]
+    onboot_ids = fetch_onboot_ids(context.reader, (copy for copy in copies if not copy.lock))
+    for starts_at_boot, group in group_by(copies, lambda copy: copy.vm_id in onboot_ids).items():
+        text = describe_migrated_copies(*group)
+        if starts_at_boot:
+            text += " Turn off Start at boot, or the node's next boot starts a duplicate."
+        yield Finding(Severity.WARNING if starts_at_boot else Severity.NOTICE, text)
 
 
 def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
@@ -129,4 +149,5 @@ RULES = (
     Rule("machines", Topic.MACHINE, check_root_disk_usage),
     Rule("machines", Topic.STATUS, check_orphaned_machines),
     Rule("machines", Topic.STATUS, check_stale_locks, (CLUSTER_TASKS,)),
+    Rule("machines", Topic.STATUS, check_migrated_copies, (CLUSTER_TASKS,)),
 )

@@ -29,6 +29,7 @@ class InferredEvent(Enum):
     STOP_WITH_NODE = auto()
     STOP_BEFORE_BOOT = auto()  # with its node, or some time before
     STOP_WITHOUT_TASK = auto()
+    LATE_STOP = auto()  # after a shutdown or reboot had stopped waiting for the guest
     RESTART_WITHOUT_TASK = auto()
 
 
@@ -63,6 +64,7 @@ class Entry:
         former_machine: The machine that was acted on, if it has been destroyed since.
         window: The bounds of `time`, if that is an estimate.
         request: The HA request that `task` carried out.
+        cause: For a LATE_STOP, the phrase that names the shutdown or reboot.
         subtasks: The successful or running tasks that ran as steps of this action. For the loss of
             a node, the stops of its machines.
         parent: The action of which this entry is a subtask.
@@ -94,6 +96,7 @@ class Entry:
     former_machine: Lifetime | None = None
     window: StopWindow | None = None
     request: Task | None = None
+    cause: str = ""
     subtasks: list["Entry"] = field(default_factory=list)
     parent: "Entry | None" = None
     boot: Boot | None = None

@@ -178,7 +178,16 @@ def _build_action_key(entry: Entry) -> Hashable:
         # If the next boot of a lost node has no line of its own, the loss's line gives its time.
         next_boot = entry.outlasts_period and entry.boot
         is_exact = not entry.window or entry.window.is_exact
-        return entry.type, boot, next_boot, entry.lost_node, node, entry.is_running, is_exact
+        return (
+            entry.type,
+            entry.cause,
+            boot,
+            next_boot,
+            entry.lost_node,
+            node,
+            entry.is_running,
+            is_exact,
+        )
     type_info = task.type_info
     error = task.status if entry.is_sample else entry.error  # as for the rest of its series
     return (

@@ -45,6 +45,7 @@ SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.STOP_WITHOUT_TASK: (
         "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash)"
     ),
+    InferredEvent.LATE_STOP: "{machines} {cause}",
     InferredEvent.RESTART_WITHOUT_TASK: (
         "{machines} restarted without a Proxmox task, as the uptime shows"
     ),
@@ -69,6 +70,7 @@ def describe_group(formatter: NameFormatter, group: EntryGroup, names_today: boo
             count=format_repetitions(group),
             node=first.node,
             lost_node=first.lost_node,
+            cause=first.cause,
         )
     elif first.parent:
         text = _describe_failed_subtask(formatter, group, first.task, first.parent)

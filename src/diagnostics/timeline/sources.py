@@ -15,6 +15,7 @@ from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED
 from ...text.times import HOUR
 from ...transport.endpoints import NODE_STATUS
+from ..explanations.stops import describe_late_stop
 from .entry import LONG_ACTION_SECONDS, Entry, InferredEvent
 from .scope import TimelineScope
 from .subtasks import attach_subtask, attach_subtasks
@@ -209,6 +210,9 @@ def _build_stop_entries(
             window = window._replace(time=stop.time)
             loss = losses_by_boot.get((node, stop.node_boot_time))
             entry = _build_estimated_entry(event_type, window, node, stop.machine.vm_id)
+            if stop.expired_request:
+                entry.type = InferredEvent.LATE_STOP
+                entry.cause = describe_late_stop(stop.machine, stop.expired_request)
             (loss.subtasks if loss else entries).append(entry)
     return entries
 

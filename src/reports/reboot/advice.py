@@ -2,6 +2,7 @@
 
 import re
 
+from ...cluster.history.migrated_copies import fetch_remote_migration
 from ...cluster.inventory.ha_rules import HaRule, fetch_ha_rules, parse_node_priorities
 from ...cluster.inventory.reboot_impact import (
     Prediction,
@@ -158,22 +159,38 @@ def _explain_outcomes(
     predictions = list(
         fetch_reboot_predictions(reboot.reader, node, machines, reboot.configs, interrupted)
     )
-    return [
-        *_describe_predictions(node, predictions, FAILURE_TEMPLATES),
-        *explain_start_order(reboot, interrupted, predictions),
-        *_describe_predictions(node, predictions, OUTCOME_TEMPLATES),
-        *_explain_address_conflicts(selection, predictions),
-    ]
-
-
-def _explain_address_conflicts(selection: Selection, predictions: list[Prediction]) -> list[str]:
-    """Name the conflicts of the stopped machines that the node would try to start at boot."""
     starting_ids = {
         prediction.machine.vm_id
         for prediction in predictions
         if prediction.machine.status == "stopped"
         if prediction.outcome is not RebootOutcome.IS_LOCKED
     }
+    return [
+        *_describe_predictions(node, predictions, FAILURE_TEMPLATES),
+        *explain_start_order(reboot, interrupted, predictions),
+        *_describe_predictions(node, predictions, OUTCOME_TEMPLATES),
+        *_explain_starting_copies(selection, starting_ids),
+        *_explain_address_conflicts(selection, starting_ids),
+    ]
+
+
+def _explain_starting_copies(selection: Selection, starting_ids: set[int]) -> list[str]:
+    copies = [
+        machine
+        for machine in selection.all_machines
+        if machine.vm_id in starting_ids and fetch_remote_migration(selection.history, machine)
+    ]
+    if not copies:
+        return []
+    text = (
+        f"Before the reboot, turn off Start at boot for {format_names_or_ids(copies)}, which may "
+        "be running on another cluster and must stay off here."
+    )
+    return [text]
+
+
+def _explain_address_conflicts(selection: Selection, starting_ids: set[int]) -> list[str]:
+    """Name the conflicts of the stopped machines that the node would try to start at boot."""
     if not starting_ids:
         return []
     return [

@@ -1,23 +1,27 @@
 """Test the findings about machines that are still off, although nobody shut them down."""
 
 import re
-from functools import cache
 
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import ROOT, START, add_crashes, add_task_at, set_boot_time
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
-from tests.support.periods import list_section
-from tests.support.rrd import build_guest_metrics, build_rrd_rows, stopped_episode
+from tests.support.periods import list_section, replay_state
 from tests.support.scenarios import NOW, healthy_recording
+from tests.support.stopped_vm import (
+    LONG_RUN,
+    NO_ONBOOT,
+    TIMEOUT,
+    list_problems_of_vm,
+    remove_tasks,
+    set_metrics_until,
+)
 from tests.support.tasks import DAY, HOUR
 
 WEEKEND = -3 * DAY + 5 * HOUR
 STOPPED_VM = (set_machine("qemu/100", status="stopped"), add_task_at(-10 * DAY, "qmstart", 100))
 CRASH_TODAY = (add_task_at(-5 * HOUR, "aptupdate", user=ROOT), *add_crashes(-HOUR))
-NO_ONBOOT = set_response("/nodes/pve1/qemu/100/config", {"onboot": 0})
-TIMEOUT = "VM quit/powerdown failed - got timeout"
 
 
 def add_reboot(at, stops_vm=True):
@@ -31,24 +35,6 @@ def add_reboot(at, stops_vm=True):
 
 def add_run(at):
     return add_task_at(at, "qmstart", 100), add_task_at(at + HOUR, "qmshutdown", 100, seconds=9)
-
-
-@cache
-def set_metrics_until(stop, version=9):
-    """Give VM 100 RRD data that shows it as running until `stop`, and as stopped since."""
-    usage = {"cpu": 0.1, "maxcpu": 1, "mem": 1, "maxmem": 2}
-    metrics = build_guest_metrics(usage, [stopped_episode(START + stop)])
-    return [
-        set_response(
-            f"/nodes/pve1/qemu/100/rrddata?timeframe={timeframe}",
-            build_rrd_rows(metrics, {"timeframe": timeframe}, NOW, version),
-        )
-        for timeframe in ("day", "week")
-    ]
-
-
-def list_problems_of_vm(answer):
-    return [line for line in list_section(answer, "Problems") if "VM 100" in line]
 
 
 @pytest.mark.parametrize(("onboot", "severity"), [(0, "NOTICE"), (1, "WARNING")])
@@ -226,12 +212,6 @@ def test_a_short_list_reports_an_old_failed_start_that_no_finding_has(ask):
 
 
 AGES = {"2 h": 2 * HOUR, "3 days": 3 * DAY, "9 days": 9 * DAY, "40 days": 40 * DAY}
-LONG_RUN = (
-    set_machine("qemu/100", status="stopped"),
-    set_boot_time(-60 * DAY),
-    add_task_at(-60 * DAY + 20, "startall", user=ROOT, uptime=20, seconds=60),
-    add_task_at(-60 * DAY + 30, "qmstart", 100, ROOT),
-)
 OLD_STOP_NOTICE = (
     "NOTICE: Set to start at boot, but still stopped: VM 100 (web). Start it if still needed, or "
     "turn off Start at boot."
@@ -262,11 +242,6 @@ OTHER_ENDINGS = {
     "hidden tasks": lambda at: remove_tasks("pve1", "pve2", "pve3"),
     "booting": lambda at: [set_boot_time(NOW - START - 30)],
 }
-
-
-def remove_tasks(*nodes):
-    paths = ["/cluster/tasks", *(f"/nodes/{node}/tasks?source=all" for node in nodes)]
-    return [set_response(path, []) for path in paths]
 
 
 @pytest.mark.parametrize("age", AGES.values(), ids=AGES)
@@ -344,3 +319,47 @@ def test_an_old_failed_start_proves_nothing_if_other_users_tasks_are_hidden(ask)
         set_response("/cluster/tasks", []),
     )
     assert not list_problems_of_vm(answer)
+
+
+def test_a_real_vm_went_off_after_its_reboot_had_timed_out(monkeypatch):
+    answer = replay_state(monkeypatch, "changed-jobs/slow-reboot-off", 0)
+    cause = "went off after a reboot by mcp@pve!mcp-token had timed out"
+    problem = list_section(answer, "Problems")[0]
+    assert problem.startswith("WARNING")
+    assert cause in problem
+    assert cause in answer.data["timeline"][-1]["text"]
+    assert answer.data["machines"][0]["stopped_by"] == cause
+
+
+@pytest.mark.parametrize(("age", "version"), [(2 * HOUR, 9), (30 * HOUR, 9), (3 * DAY, 8)])
+@pytest.mark.parametrize("action", ["reboot", "shutdown"])
+def test_a_late_stop_is_listed_after_its_request(ask, action, age, version):
+    request = add_task_at(-age, f"qm{action}", 100, status=TIMEOUT, seconds=60)
+    metrics = set_metrics_until(-age + 75, version)
+    answer = ask(*LONG_RUN, request, *metrics, tool="list_machines", name="100")
+    *_, failure, stop = (e for e in answer.data["timeline"] if "Backup" not in e["text"])
+    assert f"went off after a {action} by alice@pve had timed out" in stop["text"]
+    assert stop["time"] >= failure["end_time"]
+    assert bool(list_problems_of_vm(answer)) is (action == "reboot")
+
+
+@pytest.mark.parametrize(
+    ("status", "delay", "cause"),
+    [
+        (TIMEOUT, 5 * HOUR, "shut itself down"),
+        ("VM is locked (backup)", 75, "shut itself down"),
+        ("VM quit/powerdown failed", 75, "after a reboot by alice@pve had failed"),
+    ],
+)
+def test_other_stops_are_not_put_down_to_a_timeout(ask, status, delay, cause):
+    request = add_task_at(-7 * HOUR, "qmreboot", 100, status=status, seconds=60)
+    (problem,) = list_problems_of_vm(ask(*LONG_RUN, request, *set_metrics_until(delay - 7 * HOUR)))
+    assert cause in problem
+
+
+@pytest.mark.parametrize("age", [2 * HOUR, 3 * DAY, 9 * DAY])
+def test_a_stop_after_a_rollback_is_intended(ask, age):
+    rollback = add_task_at(-age - 5 * HOUR, "qmrollback", 100)
+    stop = add_task_at(-age, "qmstop", 100, seconds=0)
+    assert not list_problems_of_vm(ask(*LONG_RUN, rollback, stop, *set_metrics_until(-age, 8)))
+    assert list_problems_of_vm(ask(*LONG_RUN, rollback))

@@ -264,6 +264,10 @@ HUNG_START = (
     silence_guest_agent(112),
 )
 CONTAINER_WAITING_FOR_DISK_IO = set_row("/nodes/pve1/lxc", "vmid", 202, pressureiosome="61.00")
+MIGRATED_COPY = (
+    set_resource("qemu/901", vmid=901, type="qemu", node="pve1", status="stopped", lock="migrate"),
+    add_finished_task_with_age("qmigrate", 901, HOUR),
+)
 GUEST_PROBLEMS = [
     build_problem("INFO", [112], ["99%"], set_resource("qemu/112", cpu=0.99)),
     build_problem("INFO", [202], ["61%"], CONTAINER_WAITING_FOR_DISK_IO),
@@ -273,6 +277,7 @@ GUEST_PROBLEMS = [
     build_problem("WARNING", [200], ["96"], set_resource("qemu/200", disk=96, maxdisk=100)),
     build_problem("WARNING", [900], ["900.conf"], set_resource("qemu/900", **VM_ON_REMOVED_NODE)),
     build_problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
+    build_problem("NOTICE", [901], ["another cluster"], *MIGRATED_COPY, subject="tasks"),
     build_problem("WARNING", [102], [], *VM_STOPPED_WITHOUT_TASK, subject="stop|configurations"),
     build_problem("WARNING", [300], [], *VM_RESTARTED_BY_HA),
     build_problem("WARNING", [201], ["12 times"], *VM_RESET_REPEATEDLY),

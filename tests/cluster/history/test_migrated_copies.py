@@ -1,0 +1,103 @@
+"""Test that the source of a migration to another cluster is told to stay off."""
+
+import re
+
+import pytest
+
+from tests.support.events import add_task_at
+from tests.support.overrides import set_machine, set_response
+from tests.support.scenarios import healthy_scenario
+from tests.support.stopped_vm import (
+    LONG_RUN,
+    NO_ONBOOT,
+    list_problems_of_vm,
+    set_metrics_until,
+)
+from tests.support.tasks import DAY, HOUR
+from tests.support.transcripts import run_scenario
+
+STAY_OFF = "may be running on another cluster, and must stay off here"
+LOCK = set_machine("qemu/100", lock="migrate")
+LOCAL_LOG = ["starting migration of VM 100 to node 'pve2' (10.0.0.12)"]
+REMOTE_LOG = ["remote: started tunnel worker 'UPID:pve2:1:1:1:qmtunnel:100:root@pam:'", *LOCAL_LOG]
+START_CALL = {"tool": "start_machine", "vm_id": 100, "node": "pve1"}
+CALLS = [
+    {},
+    {"tool": "list_machines", "name": "100"},
+    {"tool": "list_machines", "node": "pve1"},
+    START_CALL,
+    START_CALL | {"tool": "reboot_machine"},
+]
+
+
+def migrate(age=9 * DAY, log=REMOTE_LOG, **options):
+    return add_task_at(-age, "qmigrate", 100, log=log, **options)
+
+
+def clone_to(vm_id):
+    return add_task_at(-DAY, "qmclone", 900, log=[f"creating a clone of VM 900 with ID {vm_id}"])
+
+
+@pytest.mark.parametrize("call", CALLS, ids=str)
+@pytest.mark.parametrize("lock", [[LOCK], []], ids=["locked", "unlocked"])
+@pytest.mark.parametrize("age", [2 * HOUR, 9 * DAY])
+def test_no_answer_advises_unlocking_or_starting_a_copy(ask, call, lock, age):
+    text = ask(*LONG_RUN, migrate(age), *lock, *set_metrics_until(-age, 8), **call).text
+    assert STAY_OFF in text
+    assert not re.search("unlock|Start it|start_machine|shut itself down|or a crash", text)
+    assert ("Nothing was sent" in text) is ("vm_id" in call)
+
+
+def test_a_long_list_finds_the_old_migration_behind_a_lock(ask):
+    recent = set_response("/cluster/tasks", []), add_task_at(0, "aptupdate")
+    assert STAY_OFF in ask(*LONG_RUN, migrate(), LOCK, *recent, tool="list_machines").text
+
+
+@pytest.mark.parametrize("guard", [[], [LOCK], [NO_ONBOOT]], ids=["none", "lock", "no onboot"])
+def test_a_copy_is_a_warning_only_if_a_boot_would_start_it(ask, guard):
+    answer = ask(*LONG_RUN, migrate(), *guard, tool="list_machines", node="pve1")
+    (problem,) = list_problems_of_vm(answer)
+    assert problem.startswith("NOTICE" if guard else "WARNING")
+    assert ("Before the reboot, turn off Start at boot for VM 100" in answer.text) is (not guard)
+
+
+@pytest.mark.parametrize("state", [[migrate(log=())], [migrate(), clone_to(101)]])
+def test_neither_a_missing_log_nor_another_clone_hides_a_copy(ask, state):
+    assert STAY_OFF in ask(*LONG_RUN, *state).text
+
+
+OTHER_MACHINES = {
+    "arrived": [migrate(log=(), node="pve2")],
+    "there and back": [migrate(log=()), migrate(DAY, log=(), node="pve2")],
+    "the way back has expired": [migrate(log=LOCAL_LOG)],
+    "HA moved it back": [
+        migrate(log=()),
+        set_machine("qemu/100", hastate="stopped", ha={"managed": 1, "state": "stopped"}),
+    ],
+    "started since": [migrate(), add_task_at(-DAY, "qmstart", 100)],
+    "restored since": [migrate(), add_task_at(-DAY, "qmrestore", 100)],
+    "back from the other cluster": [migrate(), add_task_at(-DAY, "qmtunnel", 100)],
+    "a clone has taken its ID": [migrate(), clone_to(100)],
+}
+
+
+@pytest.mark.parametrize("case", OTHER_MACHINES)
+def test_other_migrated_machines_are_no_copies(ask, monkeypatch, case):
+    state = *LONG_RUN, *OTHER_MACHINES[case]
+    assert STAY_OFF not in ask(*state).text
+    start = healthy_scenario("", "start_machine", *state, vm_id=100, node="pve1")
+    assert len(run_scenario(start, monkeypatch)[1].posts) == 1
+
+
+@pytest.mark.parametrize("call", [{}, START_CALL], ids=str)
+def test_the_lock_of_a_migration_that_was_cut_off_may_be_removed(ask, call):
+    text = ask(*LONG_RUN, migrate(status="unexpected status"), LOCK, **call).text
+    assert "qm unlock 100" in text
+    assert "another cluster" not in text
+
+
+@pytest.mark.parametrize("call", [{}, START_CALL], ids=str)
+def test_a_lock_whose_migration_has_expired_may_be_that_of_a_copy(ask, call):
+    text = ask(*LONG_RUN, LOCK, **call).text
+    assert "must stay off and locked here, so rule that out first" in text
+    assert "Start it" not in text
