@@ -11,7 +11,7 @@ from tests.support.mcp_client import Patch
 from tests.support.overrides import Override, set_resource, set_response, set_row
 from tests.support.replay import Row, load_recording
 from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
-from tests.support.tasks import SCHEDULE_PATH
+from tests.support.tasks import SCHEDULE_PATH, add_task
 from tests.support.transcripts import assert_golden, run_scenario
 
 ALL_TASKS_PATH = "tasks?source=all"
@@ -280,6 +280,7 @@ SYNTHETIC_SCENARIOS = [
             add_rrd_data_until(104, -200),
         ),
         *(add_rrd_data_until(108, 63), add_rrd_data_until(109, -61)),
+        add_task(build_task_row("qmigrate", 106, 15, node="pve2"), []),
         add_shutdowns_to_backup_log(103, 112),
     ),
     build_scenario_listing_stopped_machines(
