@@ -30,6 +30,10 @@ class TimeFormatter:
         """Format a time. Examples: 18:05, Thu 23:41, 2026-12-10 23:41."""
         return f"{self._format_day(time)} {self._format_clock(time)}".lstrip()
 
+    def format_date(self, time: float) -> str:
+        """Format only the date. Example: 2026-12-10."""
+        return self.to_local(time).date().isoformat()
+
     def format_with_day(self, time: float) -> str:
         """Format a time that follows one from another day. Examples: today 18:05, Thu 23:41."""
         return f"{self._format_day(time) or 'today'} {self._format_clock(time)}"
@@ -79,7 +83,7 @@ class TimeFormatter:
         days_ago = (self.to_local(self.now).date() - day).days
         if days_ago == 0:
             return ""
-        return WEEKDAYS[day.weekday()] if 0 < days_ago < 7 else day.isoformat()
+        return WEEKDAYS[day.weekday()] if 0 < days_ago < 7 else self.format_date(time)
 
     def _format_clock(self, time: float) -> str:
         """Format the time of day.

@@ -5,14 +5,11 @@ from collections.abc import Collection, Iterator
 from typing import NamedTuple, TypedDict
 
 from ...cluster.history.boots import (
-    Boot,
-    fetch_boots,
     fetch_last_shutdown,
     is_shutdown_task,
     probe_booting,
     probe_shutting_down,
 )
-from ...cluster.history.lifetimes import was_on_node_at
 from ...cluster.inventory.disks import ZFS_POOLS
 from ...cluster.inventory.load import fetch_arc_sizes
 from ...cluster.inventory.nodes import (
@@ -20,7 +17,7 @@ from ...cluster.inventory.nodes import (
     fetch_nodes,
     probe_unresponsive,
 )
-from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS, TaskHistory
+from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ...models import FULL, Node, share
 from ...text.formatting import (
     format_command_advice,
@@ -32,15 +29,16 @@ from ...text.formatting import (
 )
 from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
-from ...text.times import DAY, MINUTE
+from ...text.times import MINUTE
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ...transport.endpoints import CLUSTER_STATUS, HA_STATUS, NODE_STATUS
+from ...transport.endpoints import CLUSTER_STATUS, NODE_STATUS
 from ...transport.errors import TokenRejectedByNodeError
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool, parse_rows
 from ..explanations.load import explain_busiest_machines, explain_node_memory
-from .base import Finding, Rule, RuleContext, Severity, Topic, Trait, format_occasions
+from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
+from .crashes import check_crashes
 
 MAX_LOAD_PER_CPU = 2
 MAX_REBOOT_DURATION = 10 * MINUTE  # counted from the shutdown of the node's machines
@@ -203,72 +201,6 @@ def check_shutdowns(context: RuleContext) -> Iterator[Finding]:
                 "shut down next."
             )
             yield Finding(Severity.NOTICE, text)
-
-
-def check_crashes(context: RuleContext) -> Iterator[Finding]:
-    """Report the nodes that appear to have crashed in the last week.
-
-    A single crash that is more than a day old is only an observation.
-    """
-    reader = context.reader
-    history = context.fetch_history()
-    crashes_by_severity: dict[Severity, dict[str, list[Boot]]] = defaultdict(dict)
-    for node in sorted(context.node_names):
-        boots = [boot for boot in fetch_boots(history, node) if boot.time > reader.now - 7 * DAY]
-        crashes = [boot for boot in boots if boot.is_crash]
-        if any(_probe_relevant(context, crash) for crash in crashes):
-            is_problem = len(crashes) > 1 or crashes[0].time > reader.now - DAY
-            crashes_by_severity[Severity.WARNING if is_problem else Severity.INFO][node] = crashes
-    for severity, crashes_by_node in crashes_by_severity.items():
-        nodes = list(crashes_by_node)
-        text = _explain_crashes(history, crashes_by_node)
-        if severity is Severity.WARNING:
-            if len(nodes) > 1 and _probe_ha_in_use(reader):
-                text += " HA also resets nodes that lose quorum."
-            is_last_boot = all(
-                crashes == fetch_boots(history, node)[-1:]
-                for node, crashes in crashes_by_node.items()
-            )
-            command = "journalctl -b -1 -e" if is_last_boot else "journalctl --list-boots"
-            text += f" {format_command_advice(nodes, command)}"
-        times = [boot.time for crashes in crashes_by_node.values() for boot in crashes]
-        yield Finding(severity, text, times=times)
-
-
-def _probe_relevant(context: RuleContext, crash: Boot) -> bool:
-    """Whether the call is about a crashed node, or about a machine that was on it."""
-    return context.topic >= Topic.NODE or any(
-        was_on_node_at(context.fetch_history(), machine, crash.node, crash.time)
-        for machine in context.fetch_machines()
-    )
-
-
-def _explain_crashes(history: TaskHistory, crashes_by_node: dict[str, list[Boot]]) -> str:
-    evidence = "without a prior shutdown, as after a crash or power failure"
-    occasions = {
-        node: _explain_occasions(history, crashes) for node, crashes in crashes_by_node.items()
-    }
-    if len(occasions) == 1:
-        ((node, when),) = occasions.items()
-        return f"Node {node} booted {when} {evidence}."
-    boot_times = join_truncated(f"{node} {when}" for node, when in occasions.items())
-    return f"{len(occasions)} nodes booted {evidence}: {boot_times}."
-
-
-def _explain_occasions(history: TaskHistory, crashes: list[Boot]) -> str:
-    """Say when a node booted after crashes, and how often, unless another may be hidden."""
-    node = crashes[0].node
-    moments = [boot.time for boot in crashes]
-    times = history.reader.fetch_time_formatter()
-    if any(
-        b.may_hide_crash for b in fetch_boots(history, node) if moments[0] < b.time < moments[-1]
-    ):
-        return f"repeatedly {times.format_when(*moments)}"
-    return format_occasions(moments, times, history.find_start_of_record([node]))
-
-
-def _probe_ha_in_use(reader: ClusterReader) -> bool:
-    return any(row.get("type") == "service" for row in reader.fetch_list(HA_STATUS))
 
 
 def check_services(context: RuleContext) -> Iterator[Finding]:

@@ -23,13 +23,14 @@ def list_ids(text):
 
 @pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
 def test_only_the_machines_that_ran_until_the_power_cut_are_reported(monkeypatch, tool):
-    (problem,) = list_section(replay_state(monkeypatch, POWER_CUT, tool=tool), "Problems")
+    crashes, problem = list_section(replay_state(monkeypatch, POWER_CUT, tool=tool), "Problems")
+    assert crashes.startswith("WARNING: Node pve booted 4 times")
     assert list_ids(problem) == [101, 104]
 
 
 def test_the_finding_and_the_row_give_the_same_time(monkeypatch):
     answer = replay_state(monkeypatch, POWER_CUT, tool="list_machines", name="101")
-    (problem,) = list_section(answer, "Problems")
+    _, problem = list_section(answer, "Problems")
     (machine,) = answer.data["machines"]
     assert "stopped on Tue at about 08:00 (30 h ago), give or take 30 min:" in problem
     assert machine["off_since_time"] == "about Tue 08:00 (30 h ago), give or take 30 min"
@@ -38,7 +39,7 @@ def test_the_finding_and_the_row_give_the_same_time(monkeypatch):
 def test_a_machine_whose_rrd_request_fails_may_have_run_until_the_power_cut(monkeypatch):
     failure = set_response("/nodes/pve/lxc/202/rrddata?timeframe=week", None, 500, "got timeout")
     answer = replay_state(monkeypatch, POWER_CUT, -1, failure, tool="list_infrastructure")
-    (problem,) = answer.data["attention"]
+    _, problem = answer.data["attention"]
     assert list_ids(problem) == [101, 104, 202]
     assert "CT 202 (builder) on Tue at 08:00 (30 h ago) or earlier" in problem
     assert answer.data["not_seen"][0].startswith("stop times")

@@ -101,10 +101,10 @@ TIME = re.compile(
     r"(?P<hour>\d\d):(?P<minute>\d\d)"
 )
 RANGE_JOINER = re.compile(r" (?:to|and) ")
-COUNT = re.compile(r"(?P<least>\d+) times|twice")
+COUNT = re.compile(r"(?P<least>\d+) (?:or more )?times|twice")
 BEFORE_OUTAGE = re.compile(r"later went offline|before or when")
 OR_EARLIER = re.compile(r"or earlier")
-AT_LEAST = re.compile(r"[Aa]t least")
+AT_LEAST = re.compile(r"[Aa]t least|or more")
 # What an answer may say only if a response was lost, a node is offline or a list was cut.
 QUALIFIER = re.compile(
     r"[Aa]t least|counting|per node|job errors|under the ID of|vzdump\.conf|"
