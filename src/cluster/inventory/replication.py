@@ -50,17 +50,25 @@ def parse_vm_id(job: ReplicationJob) -> int:
     return parse_int(job.get("guest")) or 0
 
 
+def parse_last_sync(job: ReplicationJob) -> int:
+    return parse_int(job.get("last_sync")) or 0
+
+
+def is_disabled(job: ReplicationJob) -> bool:
+    return parse_bool(job.get("disable"))
+
+
 def is_failing(job: ReplicationJob) -> bool:
-    return bool(job.get("error")) and not parse_bool(job.get("disable"))
+    return bool(job.get("error")) and not is_disabled(job)
 
 
 def is_overdue(job: ReplicationJob, now: float) -> bool:
     """Whether a sync that was due over a day ago has not finished, although there is no error."""
-    if job.get("error") or job.get("remove_job") or parse_bool(job.get("disable")):
+    if job.get("error") or job.get("remove_job") or is_disabled(job):
         return False
     last_try = parse_int(job.get("last_try"))
     is_running = bool(job.get("pid"))
-    last_sync = parse_int(job.get("last_sync")) or 0
+    last_sync = parse_last_sync(job)
     if last_sync > now - DAY:
         return False  # Schedule now sets `last_try` to 0, and so `next_sync` to 1970
     if not last_sync and (is_running or not last_try):
@@ -70,16 +78,28 @@ def is_overdue(job: ReplicationJob, now: float) -> bool:
 
 
 def fetch_enabled_jobs(reader: ClusterReader) -> list[ReplicationJob]:
+    return [job for job in reader.fetch_list(REPLICATION_JOBS) if not is_disabled(job)]
+
+
+def fetch_jobs(reader: ClusterReader, machines: Collection[Machine]) -> list[ReplicationJob]:
+    """Return the machines' enabled jobs, and the disabled jobs of those that HA manages.
+
+    Disabling a job keeps its replica, and HA starts a machine from a replica of any age.
+    """
+    machines_by_id = {machine.vm_id: machine for machine in machines}
     return [
-        job for job in reader.fetch_list(REPLICATION_JOBS) if not parse_bool(job.get("disable"))
+        job
+        for job in reader.fetch_list(REPLICATION_JOBS)
+        if (machine := machines_by_id.get(parse_vm_id(job)))
+        if machine.managed or not is_disabled(job)
     ]
 
 
 def fetch_job_statuses(
     reader: ClusterReader, machines: Collection[Machine]
 ) -> list[tuple[str, ReplicationJob]]:
-    """Return the jobs, each with its node, of the nodes on which a machine has an enabled job."""
-    vm_ids = set(map(parse_vm_id, fetch_enabled_jobs(reader)))
+    """Return the jobs, each with its node, of the nodes that have a job from `fetch_jobs`."""
+    vm_ids = set(map(parse_vm_id, fetch_jobs(reader, machines)))
     nodes = sorted({m.node for m in machines if m.vm_id in vm_ids} - reader.offline)
     if nodes and fetch_quorum(reader)[1] is False:
         reader.gaps.add("replication", "the cluster has no quorum")
@@ -88,9 +108,8 @@ def fetch_job_statuses(
 
 
 def fetch_replica_nodes(reader: ClusterReader, machine: Machine) -> set[str]:
-    """Return the nodes to which an enabled job replicates a machine's disks."""
-    jobs = fetch_enabled_jobs(reader)
-    return {job["target"] for job in jobs if parse_vm_id(job) == machine.vm_id}
+    """Return the target nodes of a machine's jobs from `fetch_jobs`."""
+    return {job["target"] for job in fetch_jobs(reader, [machine])}
 
 
 def fetch_unreplicated_disks(

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from ...cluster.history.boots import probe_booting, probe_shutting_down
 from ...cluster.inventory.nodes import fetch_nodes_in_maintenance, probe_unreachable
+from ...cluster.inventory.stale_replicas import fetch_stale_replicas
 from ...models import HA_STATES
 from ...text.formatting import (
     format_command_advice,
@@ -115,6 +116,9 @@ def _report_if_healthy(
     if not (has_master and managed and states.isdisjoint(HA_STATES)):
         return
     reader = context.reader
+    replicas = fetch_stale_replicas(reader, context.fetch_machines(), context.fetch_all_machines())
+    if any(replica.is_used_by_ha for replica in replicas):
+        return
     if not reader.offline and not any(probe_unreachable(reader, node) for node in context.online):
         count = pluralize(len(managed), "machine")
         text = (

@@ -363,11 +363,12 @@ DISK_CASES = {  # the job, the configuration, the obstacle, and whether HA can r
         "disk on storage scratch that no target node has",
         False,
     ),
+    # Neither a migration nor HA checks whether the job is enabled (find_local_replication_job).
     "snapshots with a disabled job": (
         [JOB_DISABLED],
         ROOT | {"parent": "before"},
-        "disk on local storage local with snapshots and no replica",
-        False,
+        "disk on local storage local with snapshots and no replica on pve2",
+        True,
     ),
 }
 

@@ -4,7 +4,13 @@ import pytest
 
 from tests.support.faults import REPLICATION_JOBS
 from tests.support.mcp_client import Patch
-from tests.support.overrides import set_resource, set_response, set_vm_disks, use_health_recording
+from tests.support.overrides import (
+    set_resource,
+    set_response,
+    set_row,
+    set_vm_disks,
+    use_health_recording,
+)
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
 from tests.support.tasks import DAY, HOUR
@@ -156,3 +162,81 @@ def test_a_lookup_has_only_its_own_overdue_job(ask, name):
 def test_a_failing_job_is_not_also_called_overdue(ask):
     (problem,) = ask(*set_last_try(5 * DAY, error="got timeout")).data["attention"]
     assert "is failing" in problem
+
+
+UNDER_HA = set_resource("qemu/100", hastate="started")
+DISABLED = set_row("/cluster/replication", "id", "100-0", disable=1)
+FAILOVER = "In a failover, HA could start VM 100 (web) on pve2 with"
+
+
+def list_replication_problems(answer):
+    return [problem for problem in answer.data["attention"] if "replication job" in problem]
+
+
+@pytest.mark.parametrize(
+    ("state", "severity", "age"),
+    [
+        (set_last_try(23 * HOUR, error="got timeout"), "WARNING", "23 h"),
+        (set_last_try(25 * HOUR, error="got timeout"), "CRITICAL", "25 h"),
+        (set_last_try(57 * DAY, error="got timeout"), "CRITICAL", "57 days"),
+        (set_last_try(5 * DAY, pid=1234), "CRITICAL", "5 days"),
+        ((*set_last_try(HOUR, disable=1), DISABLED), "WARNING", "1 h"),
+        ((*set_last_try(57 * DAY, disable=1), DISABLED), "WARNING", "57 days"),
+    ],
+)
+def test_a_stale_replica_under_ha_has_the_age_of_its_data(ask, state, severity, age):
+    answer = ask(*state, UNDER_HA)
+    (problem,) = answer.data["attention"]
+    assert problem.startswith(severity)
+    assert f"{FAILOVER} data that is {age} old" in problem
+    assert "HA is active" not in answer.text
+
+
+NO_FAILOVER = {
+    "no HA": set_resource("qemu/100", hastate=None),
+    "ignored": set_resource("qemu/100", hastate="ignored"),
+    "HA keeps it stopped": set_resource("qemu/100", hastate="stopped"),
+    "HA is disarmed": set_row(
+        "/cluster/ha/status/current", "id", "fencing", resource_mode="ignore"
+    ),
+}
+NO_USABLE_REPLICA = {
+    "never synced": set_row(STATUS, "id", "100-0", last_sync=0),
+    "offline target": set_row("/nodes", "node", "pve2", status="offline"),
+    "forbidden target": set_response(
+        "/cluster/ha/rules", [{"resources": "vm:100", "nodes": "pve1,pve3", "strict": 1}]
+    ),
+}
+
+
+@pytest.mark.parametrize("case", NO_FAILOVER | NO_USABLE_REPLICA)
+def test_a_replica_that_ha_cannot_start_stays_a_warning(ask, case):
+    state = *set_last_try(57 * DAY, error="got timeout"), UNDER_HA
+    (problem,) = list_replication_problems(ask(*state, (NO_FAILOVER | NO_USABLE_REPLICA)[case]))
+    assert problem.startswith("WARNING")
+    assert "HA" not in problem
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        *NO_FAILOVER.values(),
+        set_row("/cluster/replication", "id", "100-1", guest=100, target="pve3"),
+    ],
+    ids=[*NO_FAILOVER, "another job is enabled"],
+)
+def test_other_disabled_jobs_are_no_problem(ask, change):
+    answer = ask(*set_last_try(57 * DAY, disable=1), DISABLED, UNDER_HA, change)
+    assert not list_replication_problems(answer)
+
+
+def test_a_failed_request_does_not_hide_a_disabled_job(ask):
+    answer = ask(*set_last_try(DAY), DISABLED, UNDER_HA, set_response(STATUS, None, 500))
+    assert f"last sync unknown. {FAILOVER} the data of its last sync" in answer.text
+
+
+def test_the_details_have_the_replica_of_a_disabled_job(ask):
+    state = *set_last_try(300, disable=1), DISABLED, UNDER_HA
+    (machine,) = ask(*state, tool="list_machines", name="100").data["machines"]
+    assert machine["replication"] == "to pve2 (job disabled), last synced at 18:58 (5 min ago)"
+    assert "cannot recover VM 100" not in ask(*state, tool="list_machines", node="pve1").text
