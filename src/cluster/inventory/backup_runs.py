@@ -65,6 +65,18 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
     return runs_by_job
 
 
+def find_blocking_backup(history: TaskHistory, job: BackupJob, node: str) -> Task | None:
+    """Return the backup that has been running on a node since before a job was last due.
+
+    It need not be that job's. The scheduler skips a job whose last task is still running (Jobs.pm),
+    and every other backup waits for that task's lock (`getlock` in VZDump.pm).
+    """
+    for task in reversed(history.running):
+        if task.type == "vzdump" and task.node == node and task.start_time < job.last_due:
+            return task
+    return None
+
+
 @once_per_call
 def fetch_runs_of_other_jobs(history: TaskHistory, job: BackupJob) -> set[Task]:
     """Return the backup tasks, of any age, that started when other jobs were due but `job` not."""

@@ -53,6 +53,8 @@ ROUTINE_LINE = re.compile(r"INFO: |TASK |task started by HA|no content$")
 # QEMU names each missing CPU feature in a warning, once for each virtual CPU, but not in its error.
 CPU_FEATURE_WARNING = "host doesn't support requested feature:"
 CPU_FEATURE_ERROR = "Host doesn't support requested features"
+# The rest of this line can have a webhook's secret address, so it is never quoted.
+NOTIFICATION_ERROR = "could not notify via target"
 MAX_QUOTED_LINES = 3
 # The parts of a message that differ between two occurrences of the same error.
 UNIQUE_ID = (
@@ -94,6 +96,7 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
 
     If several log lines could be the reason, they are joined with " / ".
     """
+    log = [line for line in log if NOTIFICATION_ERROR not in line]
     if is_success(status):
         # The task ended with warnings. Return its log from the first warning on.
         warnings = dropwhile(lambda line: not line.startswith("WARN"), log)

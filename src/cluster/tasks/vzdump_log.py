@@ -9,7 +9,7 @@ from ...models import ProxmoxError
 from ...text.sanitize import sanitize
 from ...text.times import MINUTE
 from ...transport.values import parse_text
-from .failure_reasons import parse_failure_reason
+from .failure_reasons import NOTIFICATION_ERROR, parse_failure_reason
 from .task import MAX_STATUS_CHARS, Task, parse_log_lines
 
 STORAGE_LINE = re.compile(r"(?:--storage|activate storage|storage information for) '?([^' ]+)")
@@ -41,6 +41,8 @@ AGENT_REFUSALS = (
 )
 # Version 9 then neither freezes nor thaws (guest_fs_freeze_applicable in QemuServer/Agent.pm).
 ALREADY_FROZEN_LINE = "INFO: skipping guest filesystem freeze - already frozen"
+# The task still ends with OK.
+FAILED_NOTIFICATION_LINE = re.compile(rf"^ERROR: {NOTIFICATION_ERROR} `([\w.-]+)`", re.MULTILINE)
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
@@ -84,6 +86,7 @@ class BackupLog(NamedTuple):
     has_waited: bool = False  # for another backup; the length of the wait is not logged
     current_start: datetime | None = None  # of that machine's backup, in the node's local time
     progress: str = ""  # that machine's last progress line, if it has one
+    failed_notification_targets: tuple[str, ...] = ()
 
     @property
     def is_scheduled(self) -> bool:
@@ -133,6 +136,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         has_waited=LOCK_ACQUIRED_LINE in lines,
         current_start=_parse_start(section),
         progress=sanitize(_find_first(PROGRESS_LINE, section[::-1])),
+        failed_notification_targets=tuple(FAILED_NOTIFICATION_LINE.findall("\n".join(lines))),
     )
 
 

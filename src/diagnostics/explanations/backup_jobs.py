@@ -1,4 +1,4 @@
-"""One line for each enabled backup job, with its storage, schedule, retention and failed runs."""
+"""Text about backup jobs: their storage, schedule, retention, failed runs, and what blocks them."""
 
 from ...cluster.inventory.backup_retention import explain_retention
 from ...cluster.inventory.backup_runs import fetch_failed_runs
@@ -10,6 +10,7 @@ from ...cluster.inventory.backups import (
 )
 from ...cluster.inventory.shared_space import shares_root_disk
 from ...cluster.inventory.storages import fetch_node_storages
+from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
 from ...text.formatting import MAX_NAMES, join_present, join_truncated, pluralize
@@ -48,6 +49,14 @@ def explain_jobs_of_machines(history: TaskHistory, machines: list[Machine]) -> l
             line += _explain_root_disks(reader, job, machines)
             lines.append(line + failed_runs.get(job["id"], ""))
     return lines
+
+
+def explain_blocking_backup(reader: ClusterReader, task: Task) -> str:
+    since = reader.fetch_time_formatter().format_with_age(task.start_time)
+    return (
+        f"A backup task is still running on {task.node}, since {since}, and the job cannot run "
+        "there until it ends. Read that task's log, and stop the task if it makes no progress."
+    )
 
 
 def _explain_root_disks(reader: ClusterReader, job: BackupJobRow, machines: list[Machine]) -> str:

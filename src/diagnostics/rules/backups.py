@@ -35,6 +35,7 @@ from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
 from .failed_thaws import check_failed_thaws
 from .missed_runs import check_missed_runs
 from .missing_backups import check_missing_backups
+from .notifications import check_notifications
 from .running_backups import check_running_backups
 
 QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
@@ -64,6 +65,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
         yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
     yield from check_backup_jobs(context, jobs, machines, outcomes)
     if context.is_cluster_wide:
+        yield from check_notifications(logs)
         yield from (Finding(Severity.OK, line) for line in explain_all_jobs(history, machines))
 
 

@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 from ...cluster.history.lifetimes import find_node_at
 from ...cluster.history.outages import probe_down_at
-from ...cluster.inventory.backup_runs import fetch_runs_of_other_jobs
+from ...cluster.inventory.backup_runs import fetch_runs_of_other_jobs, find_blocking_backup
 from ...cluster.inventory.backup_search import find_start_of_backup_record
 from ...cluster.inventory.backups import BackupJob, DueBackups
+from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog
 from ...text.formatting import group_by, inflect, join_present, join_truncated
@@ -18,6 +19,7 @@ from ...text.names import format_names_or_count
 from ...text.sanitize import quote
 from ...text.times import DAY
 from ...transport.values import parse_bool
+from ..explanations.backup_jobs import explain_blocking_backup
 from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity
 
@@ -30,17 +32,22 @@ def check_missed_runs(
     history = context.fetch_history()
     times = context.reader.fetch_time_formatter()
 
-    def get_group_key(outcome: BackupOutcome) -> tuple[BackupJob, bool]:
+    def get_group_key(outcome: BackupOutcome) -> tuple[BackupJob, Task | None, bool]:
         job, _ = due[outcome.machine.vm_id, outcome.storage]
-        return job, outcome.last_good_time > 0
+        blocker = find_blocking_backup(history, job, outcome.machine.node)
+        return job, blocker, outcome.last_good_time > 0
 
     missed = (outcome for outcome in outcomes if outcome.was_missed)
-    for (job, _), group in group_by(missed, get_group_key).items():
+    for (job, blocker, _), group in group_by(missed, get_group_key).items():
+        if blocker:
+            next_step = explain_blocking_backup(context.reader, blocker)
+        else:
+            next_step = _explain_manual_run(history, job, group)
         text = join_present(
             _explain_last_backups(history, job, logs, group),
             f"The schedule of job {job.name} was last due {times.format_when(job.last_due)}, and "
             "that run was missed unless the job has changed since.",
-            _explain_next_step(history, job, group),
+            next_step,
             separator=" ",
         )
         yield Finding(Severity.WARNING, text)
@@ -69,7 +76,7 @@ def _explain_last_backups(
     return f"{subject} had no {noun} on {storage} since {since}."
 
 
-def _explain_next_step(history: TaskHistory, job: BackupJob, group: list[BackupOutcome]) -> str:
+def _explain_manual_run(history: TaskHistory, job: BackupJob, group: list[BackupOutcome]) -> str:
     text = 'To back up now, select the job in Datacenter > Backup and click "Run now".'
     if (mode := job.row.get("mode")) in INTERRUPTING_MODES:
         text += f" The job uses {mode} mode, so this interrupts its running machines."

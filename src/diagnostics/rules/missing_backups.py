@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from ...cluster.history.lifetimes import existed_at
+from ...cluster.inventory.backup_runs import find_blocking_backup
 from ...cluster.inventory.backup_search import fetch_backup_logs
 from ...cluster.inventory.backups import (
     NO_BACKUP,
@@ -16,6 +17,7 @@ from ...models import Machine
 from ...text.formatting import group_by, inflect, join_truncated
 from ...text.names import join_machine_names
 from ...text.sanitize import quote
+from ..explanations.backup_jobs import explain_blocking_backup
 from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity
 
@@ -78,6 +80,15 @@ def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:
     gap = f" Its runs on {unread} could not be checked." if unread else ""
     return (
         f"Backup job {job.name} was due {when}, but none of its machines has a known backup on "
-        f"storage {quote(job.storage)}.{gap} The job may be new or changed. If it is not, check "
-        "its schedule in Datacenter > Backup, and that its nodes are running at that time."
+        f"storage {quote(job.storage)}.{gap} {_explain_next_step(context, job)}"
+    )
+
+
+def _explain_next_step(context: RuleContext, job: BackupJob) -> str:
+    for machine in job.machines:
+        if blocker := find_blocking_backup(context.fetch_history(), job, machine.node):
+            return explain_blocking_backup(context.reader, blocker)
+    return (
+        "The job may be new or changed. If it is not, check its schedule in Datacenter > Backup, "
+        "and that its nodes are running at that time."
     )

@@ -17,8 +17,9 @@ from ...diagnostics.explanations.served_storages import (
     explain_exported_storages,
     explain_served_storages,
 )
-from ...text.formatting import MAX_NAMES, group_by, join_truncated
+from ...text.formatting import MAX_NAMES, format_duration, group_by, join_truncated
 from ...text.names import format_names_or_ids
+from ...text.times import DAY
 from ...transport.errors import is_timeout
 from ...transport.values import parse_bool
 from ..address_conflicts import fetch_start_conflicts
@@ -139,12 +140,24 @@ def _fetch_selected_reboot(selection: Selection) -> Reboot:
 def _describe_running_tasks(selection: Selection) -> list[str]:
     node = selection.filters.node
     names = {str(machine.vm_id): machine.short for machine in selection.all_machines}
-    tasks = join_truncated(
-        f"{task.label} of {names.get(str(task.vm_id), task.id)}" if task.id else task.label
-        for task in selection.history.running
-        if task.node == node
-    )
-    return [f"Wait for running tasks to finish before rebooting {node}: {tasks}."] if tasks else []
+    recent = []
+    lines = []
+    for task in selection.history.running:
+        if task.node != node:
+            continue
+        label = f"{task.label} of {names.get(str(task.vm_id), task.id)}" if task.id else task.label
+        age = int(selection.reader.now) - task.start_time
+        if age > DAY:
+            lines.append(
+                f"The {label} on {node} has been running for {format_duration(age)}, and may be "
+                "stuck. A reboot aborts it, so read its task log first."
+            )
+        else:
+            recent.append(label)
+    if recent:
+        tasks = join_truncated(recent)
+        lines.append(f"Wait for running tasks to finish before rebooting {node}: {tasks}.")
+    return lines
 
 
 def _explain_outcomes(

@@ -6,7 +6,7 @@ from time import gmtime
 
 import pytest
 
-from tests.support.backup_nights import LAST_NIGHT, build_backup_recording
+from tests.support.backup_nights import LAST_NIGHT, add_running_backup, build_backup_recording
 from tests.support.mcp_client import call_tool
 from tests.support.overrides import set_response, set_row
 from tests.support.periods import list_section, replay_state
@@ -115,3 +115,45 @@ def test_a_last_due_time_that_no_list_reaches_is_not_checked(ask_in_the_morning)
     text = ask_in_the_morning(old_runs).text
     assert 'the last due time of job "backup-nightly" is unknown' in text
     assert "88 days" not in text
+
+
+BLOCKED = "the job cannot run there until it ends. Read that task's log, and stop the task if"
+
+
+def hang_backup(days):
+    start = LAST_NIGHT - days * DAY
+    return (
+        add_backup_task(start - DAY, 100, 101),
+        add_backup_task(start - DAY, 300, node="pve2"),
+        add_running_backup(start),
+    )
+
+
+@pytest.mark.parametrize("call", [{"tool": "list_infrastructure"}, {"name": "101"}], ids=str)
+@pytest.mark.parametrize("days", [1, 23, 70])
+def test_a_hung_backup_is_the_next_step_for_the_machines_of_its_node(
+    ask_in_the_morning, days, call
+):
+    warnings = list_warnings(ask_in_the_morning(*hang_backup(days), **call))
+    (warning,) = (text for text in warnings if "VM 101" in text)
+    assert "still running on pve1" in warning
+    assert BLOCKED in warning
+    assert not re.search("Run now|CT 300", warning)
+
+
+def test_a_hung_backup_does_not_block_another_node(ask_in_the_morning):
+    (warning,) = list_warnings(ask_in_the_morning(*hang_backup(23), name="300"))
+    assert "Run now" in warning
+
+
+def test_a_job_whose_first_run_hangs_is_not_called_new(ask_in_the_morning):
+    text = ask_in_the_morning(add_running_backup(LAST_NIGHT - 3 * DAY), name="101").text
+    assert BLOCKED in text
+    assert "may be new" not in text
+
+
+@pytest.mark.parametrize(("days", "age"), [(0, ""), (1, "36 h"), (23, "23 days")])
+def test_the_reboot_advice_waits_only_for_a_task_of_the_last_day(ask_in_the_morning, days, age):
+    text = ask_in_the_morning(*hang_backup(days), node="pve1").text
+    assert (f"The backup on pve1 has been running for {age}" in text) is bool(age)
+    assert ("Wait for running tasks" in text) is (not age)
