@@ -132,6 +132,8 @@ class StrictServer(MCPServer[Any]):
     It also removes the prefix that the SDK adds to a tool's error messages.
     """
 
+    shows_notes = False  # set by the flag --notes
+
     async def list_tools(self) -> Any:
         tools = await super().list_tools()
         for tool in tools:

@@ -52,6 +52,7 @@ def run(mcp: StrictServer) -> None:
         from .check import run_check
 
         os._exit(0 if run_check() else 1)  # a normal exit would wait for hung requests
+    mcp.shows_notes = options.notes == "true"
     if "true" in options.watch_only:
         for tool in asyncio.run(mcp.list_tools()):
             if not tool.annotations.read_only_hint:
@@ -115,5 +116,13 @@ def _parse_command_line(mcp: StrictServer) -> argparse.Namespace:
         default=[],
         choices=("true", "false"),
         help="offer only the three list tools, and none that start, stop or reboot machines",
+    )
+    parser.add_argument(
+        "--notes",
+        nargs="?",
+        const="true",
+        default="false",
+        choices=("true", "false"),
+        help="send the machines' notes to the assistant, including any passwords in them",
     )
     return parser.parse_args()

@@ -57,6 +57,8 @@ class MachineFields(TypedDict, total=False):
     startup_delay: int | None
     configured_addresses: tuple[str, ...]
     privileged: bool | None
+    notes: str | None
+    notes_cut: bool
 
 
 @dataclass(kw_only=True)
@@ -105,6 +107,7 @@ class Selection:
     history: TaskHistory
     period: Span | None = None
     wants_details: bool = False
+    shows_notes: bool = False
 
     @cached_property
     def shown(self) -> list[Machine]:

@@ -33,10 +33,14 @@ COMMAND_LINE_ARGUMENTS = (
     "--read-only=true",
     "--read-only=false",
     "--watch-only --read-only=false",
+    "--notes",
+    "--notes=true",
+    "--notes=false",
     "--version",
     "--help",
     "--check",
     "--read-only=yes",
+    "--notes=yes",
     "--verbose",
 )
 
@@ -58,11 +62,13 @@ def test_the_public_interface_of_released_versions_is_unchanged(
     lines = ["# Command lines: the status, and what the server does not offer"]
     for options in COMMAND_LINE_ARGUMENTS:
         removed.clear()
+        monkeypatch.setattr(server.mcp, "shows_notes", False)
         monkeypatch.setattr(sys, "argv", ["mcp-proxmox", *options.split()])
         with pytest.raises(SystemExit) as exit_info:
             server.main()
         hidden = f", without {', '.join(removed)}" if removed else ""
-        lines.append(f"mcp-proxmox {options}".rstrip() + f": {exit_info.value.code}{hidden}")
+        notes = ", with notes" if server.mcp.shows_notes else ""
+        lines.append(f"mcp-proxmox {options}".rstrip() + f": {exit_info.value.code}{hidden}{notes}")
     assert "mcp-proxmox 1.0.0" in capfd.readouterr().out
 
     lines += ["", "# Variables", *VARIABLES, *CA_BUNDLE_VARIABLES]

@@ -71,11 +71,16 @@ def test_a_real_client_works_through_docker_run(
     docker_run_command: list[str], sample_cluster: Cluster
 ) -> None:
     program, *arguments = docker_run_command
-    server = StdioServerParameters(command=program, args=arguments, env=dict(os.environ))
+    server = StdioServerParameters(
+        command=program, args=[*arguments, "--notes"], env=dict(os.environ)
+    )
+    sample_cluster.pve.guest(106).config["description"] = "Builds the releases"
     target = {"vm_id": 106, "node": "pve2"}
 
     async def session() -> list[Any]:
         async with Client(server) as client:
+            lookup = await client.call_tool("list_machines", {"name": "106"})
+            assert 'Notes: "Builds the releases"' in lookup.content[0].text
             return [
                 await client.call_tool(f"{action}_machine", target) for action in ("start", "stop")
             ]

@@ -135,7 +135,9 @@ def test_the_bundle_runs_with_the_values_from_its_settings_form(
     fields = manifest["user_config"]
     assert [name for name in fields if fields[name].get("sensitive")] == ["proxmox_token_secret"]
     form = {name: field.get("default") for name, field in fields.items()}
-    form |= {name.lower(): value for name, value in configured.items()} | {"read_only": "false"}
+    form |= {name.lower(): value for name, value in configured.items()}
+    assert form["notes"] is False
+    form |= {"read_only": "false", "notes": "false"}
     text = json.dumps(manifest["server"]["mcp_config"])
     for name, value in form.items():
         text = text.replace(f"${{user_config.{name}}}", value)

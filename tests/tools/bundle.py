@@ -48,8 +48,14 @@ def build_manifest() -> dict[str, Any]:
         "description": "Disable the tools that start, stop and reboot machines.",
         "default": False,
     }
+    form["notes"] = {
+        "type": "boolean",
+        "title": "Show notes",
+        "description": "Send the machines' notes to the assistant, with any passwords in them.",
+        "default": False,
+    }
     arguments = ["--directory", "${__dirname}", "src/server.py"]
-    arguments.append("--read-only=${user_config.read_only}")
+    arguments += ["--read-only=${user_config.read_only}", "--notes=${user_config.notes}"]
     tools = asyncio.run(server.mcp.list_tools())
     return {
         "manifest_version": "0.4",

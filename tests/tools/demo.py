@@ -48,6 +48,9 @@ DEFAULT_EXAMPLES = [
     Example("Start the build server.", "start_machine", {"vm_id": 106} | PVE2),
 ]
 MORE_EXAMPLES = [
+    Example(
+        "What are the lab machines for? Can they all be shut down?", "list_machines", {"tag": "lab"}
+    ),
     Example("Which machines are there?", "list_machines", {}),
     Example("Which machines are off, and who stopped them?", "list_machines", {"status": "off"}),
     Example(
@@ -102,7 +105,11 @@ def build_client_config_entry(environ: dict[str, str]) -> dict[str, Any]:
     """Return the server's entry in a client's configuration."""
     ca = Path(environ["PROXMOX_VERIFY_SSL"]).read_bytes()
     environ = environ | {"PROXMOX_VERIFY_SSL": b64encode(ca).decode()}  # inline, for containers
-    return {"command": sys.executable, "args": [str(ROOT / "src/server.py")], "env": environ}
+    return {
+        "command": sys.executable,
+        "args": [str(ROOT / "src/server.py"), "--notes"],
+        "env": environ,
+    }
 
 
 def print_settings(entry: dict[str, Any]) -> None:

@@ -44,6 +44,11 @@ BACKUPS_KEPT = 7
 BACKUP_ERROR = "job failed with err -5 - Input/output error"
 VM_ID_WITHOUT_BACKUP = 102  # its storage is offline
 VM_ID_ON_FAILING_DISK = 101  # its last backup failed, and it waits for its disk
+NOTES = {
+    105: "Runs the **door badge** software. Keep it on during office hours.",
+    106: "<h2>CI runner</h2><p>Start it for a release. It is safe to shut down.</p>",
+    108: "Scratch VM for upgrade trials. Nothing depends on it.",
+}
 DISK_PRESSURE = {"pressureiosome": 34.0, "pressureiofull": 29.0}  # in percent
 
 
@@ -203,6 +208,8 @@ class DemoCluster(Cluster):
             path = f"/nodes/{guest.node}/{guest.kind}/{vm_id}"
             config = {"cores": guest.cores, "memory": guest.memory * 1024, "tags": guest.tags}
             config["onboot"] = int(guest.tags == "prod")
+            if vm_id in NOTES:
+                config["description"] = NOTES[vm_id]
             volume = f"{format_volume_id(guest.storage, vm_id)},size={guest.disk}G"
             mac = f"BC:24:11:5E:00:{vm_id:02X}"
             if guest.kind == "lxc":

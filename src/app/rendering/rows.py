@@ -126,7 +126,14 @@ def _format_details(machine: Machine) -> dict[str, str]:
         "Snapshots": _format_snapshots(machine),
         "Last backup": _format_last_backup(machine),
         "Replication": machine.replication or "",
+        "Notes": _format_notes(machine),
     }
+
+
+def _format_notes(machine: Machine) -> str:
+    if not machine.notes:
+        return ""
+    return quote(machine.notes) + (" (cut short)" if machine.notes_cut else "")
 
 
 def _format_start_at_boot(machine: Machine) -> str:

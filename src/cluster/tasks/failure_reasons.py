@@ -7,6 +7,7 @@ from itertools import dropwhile, takewhile
 from ...text.sanitize import CAUSE_PHRASE, sanitize
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
+from .log_details import has_private_option
 from .task import MAX_STATUS_CHARS, is_success, parse_log_lines
 
 # Messages that report a failure without its cause. The cause is earlier in the log.
@@ -96,6 +97,8 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
 
     If several log lines could be the reason, they are joined with " / ".
     """
+    if has_private_option(log):
+        return sanitize(status, MAX_STATUS_CHARS)
     log = [line for line in log if NOTIFICATION_ERROR not in line]
     if is_success(status):
         # The task ended with warnings. Return its log from the first warning on.

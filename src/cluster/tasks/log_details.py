@@ -49,6 +49,11 @@ class LogDetails(NamedTuple):
     item: str = ""  # the restored backup, the changed options, or the disk, volume or file
 
 
+def has_private_option(lines: list[str]) -> bool:
+    """Whether a log is that of a change to an option such as the notes, which can span lines."""
+    return any(CONFIG_LINE.match(line) and SENSITIVE_OPTION_PATTERN.search(line) for line in lines)
+
+
 def parse_log_details(task: Task, lines: list[str]) -> LogDetails:
     """Parse the first lines of a task's log."""
     if not lines or lines == EMPTY_LOG:
