@@ -10,9 +10,9 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import replace
 
-from ..cluster.inventory.guest_config import build_pending_changes_endpoint
-from ..cluster.inventory.machines import parse_live_status
-from ..cluster.inventory.starts import (
+from ..cluster.guests.config import build_pending_changes_endpoint
+from ..cluster.guests.machines import parse_live_status
+from ..cluster.guests.starts import (
     StartEvidence,
     StartResult,
     has_qemu_responded,

@@ -3,8 +3,8 @@
 If an error has no advice, the caller advises checking the machine again in a minute.
 """
 
+from ..cluster.guests.machines import fetch_machines_with_tasks
 from ..cluster.history.migrated_copies import fetch_remote_migration, find_migration_without_move
-from ..cluster.inventory.machines import fetch_machines_with_tasks
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory, fetch_history
 from ..diagnostics.explanations.machines import (

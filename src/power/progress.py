@@ -3,15 +3,15 @@
 from dataclasses import replace
 from typing import NamedTuple, TypedDict
 
-from ..cluster.history.lifetimes import START_TYPES, STOP_TYPES
-from ..cluster.inventory.machines import build_live_status_endpoint, parse_live_status
-from ..cluster.inventory.starts import (
+from ..cluster.guests.machines import build_live_status_endpoint, parse_live_status
+from ..cluster.guests.starts import (
     LOCK_ERROR,
     StartEvidence,
     StartResult,
     has_qemu_responded,
     judge_start,
 )
+from ..cluster.history.lifetimes import START_TYPES, STOP_TYPES
 from ..cluster.tasks.task import (
     ALREADY_RUNNING,
     Task,

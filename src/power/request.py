@@ -3,7 +3,7 @@
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 
-from ..cluster.inventory.parsing import GuestStatus, parse_machine
+from ..cluster.parsing import GuestStatus, parse_machine
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import fetch_machine_tasks
 from ..diagnostics.explanations.machines import (

@@ -9,13 +9,13 @@ from functools import partial
 from itertools import chain, combinations, takewhile
 from typing import NamedTuple
 
-from ..cluster.inventory.config_search import (
+from ..cluster.guests.config import GuestConfig, fetch_machines_with_configs
+from ..cluster.guests.config_search import (
     GuestConfigs,
     fetch_first_optional_configs,
     record_unchecked_guests,
 )
-from ..cluster.inventory.guest_config import GuestConfig, fetch_machines_with_configs
-from ..cluster.inventory.machines import fetch_machines
+from ..cluster.guests.machines import fetch_machines
 from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import group_by, inflect, join_truncated

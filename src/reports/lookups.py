@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from ..cluster.inventory.storages import fetch_node_storages
+from ..cluster.storage.storages import fetch_node_storages
 from ..models import Node, ProxmoxError, Storage
 from ..transport.api import Api
 from ..transport.connection import READ_TIMEOUT

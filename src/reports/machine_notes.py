@@ -3,7 +3,7 @@
 People keep passwords in notes, so only this module reads them, and only if the user allows it.
 """
 
-from ..cluster.inventory.guest_config import build_config_endpoint
+from ..cluster.guests.config import build_config_endpoint
 from ..models import Machine
 from ..text.formatting import inflect
 from ..text.markup import strip_markup

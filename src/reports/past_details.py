@@ -2,16 +2,7 @@
 
 from collections import defaultdict
 
-from ..cluster.history.boots import probe_booting
-from ..cluster.history.left_off import (
-    fetch_lasting_stops,
-    find_failed_start_after,
-)
-from ..cluster.history.stops import Stop, StopCause, fetch_last_stops
-from ..cluster.history.stretches import REACH_BY_TIMEFRAME
-from ..cluster.inventory.backup_retention import fetch_retentions
-from ..cluster.inventory.backup_search import fetch_backup_logs, find_start_of_backup_record
-from ..cluster.inventory.backups import (
+from ..cluster.backups.backups import (
     NO_BACKUP,
     fetch_backup_jobs,
     find_due_backups,
@@ -19,7 +10,16 @@ from ..cluster.inventory.backups import (
     get_backup_results,
     probe_no_enabled_job,
 )
-from ..cluster.inventory.unwanted_stops import fetch_unwanted_stops
+from ..cluster.backups.retention import fetch_retentions
+from ..cluster.backups.search import fetch_backup_logs, find_start_of_backup_record
+from ..cluster.guests.unwanted_stops import fetch_unwanted_stops
+from ..cluster.history.boots import probe_booting
+from ..cluster.history.left_off import (
+    fetch_lasting_stops,
+    find_failed_start_after,
+)
+from ..cluster.history.stops import Stop, StopCause, fetch_last_stops
+from ..cluster.history.stretches import REACH_BY_TIMEFRAME
 from ..cluster.tasks.failure_reasons import fetch_failure_reason
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory

@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from typing import Any
 
-from ..cluster.inventory.ceph import fetch_ceph_nodes
-from ..cluster.inventory.ceph_storages import fetch_ceph_storages
+from ..cluster.ceph.ceph import fetch_ceph_nodes
+from ..cluster.ceph.storages import fetch_ceph_storages
 from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.timeline.build import Timeline, fetch_timeline
 from ..diagnostics.usage.records import VERSION

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from ..cluster.history.runs import fetch_runs
-from ..cluster.inventory.storages import fetch_zfs_node_names
+from ..cluster.storage.storages import fetch_zfs_node_names
 from ..diagnostics.rules.base import RuleContext, record_errors_as_unchecked
 from ..diagnostics.usage import rankings
 from ..diagnostics.usage.analysis import fetch_analysis, fetch_usage

@@ -3,7 +3,7 @@
 import pytest
 
 from src.app.rendering.rows import format_machine_table, format_storage
-from src.cluster.inventory.parsing import parse_storage_resource
+from src.cluster.parsing import parse_storage_resource
 from src.models import Machine, Storage
 from tests.support.cluster import GIB
 from tests.support.overrides import ensure_response, set_resource, set_response, set_row

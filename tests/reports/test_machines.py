@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from src.app.rendering.rows import format_machine_table
-from src.cluster.inventory.parsing import parse_machine
+from src.cluster.parsing import parse_machine
 from src.reports.filters import Filters
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (

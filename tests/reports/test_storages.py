@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 import pytest
 
-from src.cluster.inventory.disks import parse_disk
-from src.cluster.inventory.storages import NODE_STORAGE
+from src.cluster.disks.disks import parse_disk
+from src.cluster.storage.storages import NODE_STORAGE
 from src.diagnostics.explanations.storages import fetch_storage_problems
 from src.transport.endpoints import RESOURCES
 from src.transport.reader import ClusterReader

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from dataclasses import replace
 
-from ...cluster.inventory.disks import is_failing
+from ...cluster.disks.disks import is_failing
 from ...cluster.tasks.task import ROOT_USER
 from ...diagnostics.explanations.load import format_node_cpu
 from ...diagnostics.explanations.storages import format_days_left, format_usage_trend

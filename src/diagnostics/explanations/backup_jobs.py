@@ -1,15 +1,15 @@
 """Text about backup jobs: their storage, schedule, retention, failed runs, and what blocks them."""
 
-from ...cluster.inventory.backup_retention import explain_retention
-from ...cluster.inventory.backup_runs import fetch_failed_runs
-from ...cluster.inventory.backups import (
+from ...cluster.backups.backups import (
     BackupJobRow,
     fetch_enabled_jobs,
     get_job_name,
     job_includes_machine,
 )
-from ...cluster.inventory.shared_space import shares_root_disk
-from ...cluster.inventory.storages import fetch_node_storages
+from ...cluster.backups.retention import explain_retention
+from ...cluster.backups.runs import fetch_failed_runs
+from ...cluster.storage.shared_space import shares_root_disk
+from ...cluster.storage.storages import fetch_node_storages
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine

@@ -3,7 +3,7 @@
 import re
 from typing import NamedTuple
 
-from ...cluster.inventory.ceph import (
+from ...cluster.ceph.ceph import (
     CEPH_POOLS,
     CephStatus,
     fetch_ceph_host,
@@ -11,7 +11,7 @@ from ...cluster.inventory.ceph import (
     list_check_details,
     list_placement_group_states,
 )
-from ...cluster.inventory.ceph_storages import fetch_ceph_pools_by_storage
+from ...cluster.ceph.storages import fetch_ceph_pools_by_storage
 from ...text.formatting import join_present
 from ...text.names import format_storage_names
 from ...text.times import MINUTE

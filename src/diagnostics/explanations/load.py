@@ -2,8 +2,8 @@
 
 from collections.abc import Collection, Iterable, Mapping
 
-from ...cluster.inventory.guest_config import fetch_config
-from ...cluster.inventory.load import (
+from ...cluster.guests.config import fetch_config
+from ...cluster.nodes.load import (
     NodeResource,
     fetch_current_usage,
     fetch_disk_rates,
@@ -11,8 +11,8 @@ from ...cluster.inventory.load import (
     fetch_measured_memory,
     fetch_node_memory,
 )
-from ...cluster.inventory.parsing import parse_node
-from ...cluster.inventory.storages import fetch_shared_storage_names, fetch_zfs_node_names
+from ...cluster.parsing import parse_node
+from ...cluster.storage.storages import fetch_shared_storage_names, fetch_zfs_node_names
 from ...models import FULL, Machine, Node, share
 from ...text.formatting import (
     format_bytes,

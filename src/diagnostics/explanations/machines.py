@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
+from ...cluster.guests.machines import CREATION_LOCKS
 from ...cluster.history.migrated_copies import has_lock_of_unknown_migration
-from ...cluster.inventory.machines import CREATION_LOCKS
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import inflect, join_truncated

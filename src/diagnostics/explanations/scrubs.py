@@ -3,7 +3,7 @@
 import re
 from email.utils import parsedate
 
-from ...cluster.inventory.disks import ZfsPool
+from ...cluster.disks.disks import ZfsPool
 from ...text.formatting import join_truncated, pluralize
 from ...text.sanitize import quote, sanitize
 

@@ -1,6 +1,6 @@
 """Say which storages a guest or a node serves, and what else stops working while it is down."""
 
-from ...cluster.inventory.served_storages import (
+from ...cluster.storage.served_storages import (
     ServedStorage,
     fetch_exported_storages,
     fetch_running_users,

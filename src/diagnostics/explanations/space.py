@@ -5,8 +5,8 @@ A `group` holds the storages that share the space. A storage without a type is a
 
 from typing import NamedTuple
 
-from ...cluster.inventory.ceph_storages import CEPH_TYPES
-from ...cluster.inventory.storages import has_run_out, holds_guest_disks
+from ...cluster.ceph.storages import CEPH_TYPES
+from ...cluster.storage.storages import has_run_out, holds_guest_disks
 from ...models import Storage
 from ...text.formatting import inflect
 from ...text.names import format_storage_names

@@ -3,11 +3,11 @@
 import re
 from typing import NamedTuple
 
+from ...cluster.guests.bind_mounts import fetch_mounted_storages
+from ...cluster.guests.config import VolumeKind, fetch_config, fetch_machines_with_configs
 from ...cluster.history.stops import NO_PID_STATUS
-from ...cluster.inventory.bind_mounts import fetch_mounted_storages
-from ...cluster.inventory.guest_config import VolumeKind, fetch_config, fetch_machines_with_configs
-from ...cluster.inventory.parsing import parse_machine, parse_node, parse_storage_resource
-from ...cluster.inventory.storage_status import probe_active
+from ...cluster.parsing import parse_machine, parse_node, parse_storage_resource
+from ...cluster.storage.status import probe_active
 from ...cluster.tasks.failure_reasons import CPU_FEATURE_ERROR, LXC_ERROR, fetch_failure_reason
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import fetch_machine_tasks, find_last_failed_start

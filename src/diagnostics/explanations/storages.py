@@ -3,9 +3,9 @@
 import math
 from collections.abc import Collection, Sequence
 
-from ...cluster.inventory.bind_mounts import fetch_needed_storages
-from ...cluster.inventory.guest_config import GuestConfig, fetch_config
-from ...cluster.inventory.storages import (
+from ...cluster.guests.bind_mounts import fetch_needed_storages
+from ...cluster.guests.config import GuestConfig, fetch_config
+from ...cluster.storage.storages import (
     NODE_STORAGE,
     StorageEndpoint,
     fetch_node_storages,

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from typing import NamedTuple, TypedDict
 
-from ...cluster.inventory.backups import BACKUP_JOBS, BackupJob, probe_no_enabled_job
-from ...cluster.inventory.guest_config import fetch_optional_configs, parse_disk_size
-from ...cluster.inventory.storages import fetch_disabled_storage_names
+from ...cluster.backups.backups import BACKUP_JOBS, BackupJob, probe_no_enabled_job
+from ...cluster.guests.config import fetch_optional_configs, parse_disk_size
+from ...cluster.storage.storages import fetch_disabled_storage_names
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import MAX_NAMES, format_bytes, inflect, join_truncated, pluralize
 from ...text.names import join_machine_names

@@ -7,15 +7,15 @@ it was scheduled or manual.
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ...cluster.history.lifetimes import get_lifetime, was_on_node_at
-from ...cluster.inventory.backup_runs import fetch_runs_of_other_jobs
-from ...cluster.inventory.backup_search import find_start_of_backup_record
-from ...cluster.inventory.backups import (
+from ...cluster.backups.backups import (
     NO_BACKUP,
     BackupJob,
     find_last_good_backup,
     get_backup_results,
 )
+from ...cluster.backups.runs import fetch_runs_of_other_jobs
+from ...cluster.backups.search import find_start_of_backup_record
+from ...cluster.history.lifetimes import get_lifetime, was_on_node_at
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ...models import Machine

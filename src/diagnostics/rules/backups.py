@@ -3,8 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
-from ...cluster.inventory.backup_search import fetch_backup_logs
-from ...cluster.inventory.backups import (
+from ...cluster.backups.backups import (
     BACKUP_JOBS,
     DueBackups,
     fetch_backup_jobs,
@@ -13,6 +12,7 @@ from ...cluster.inventory.backups import (
     get_backup_results,
     probe_backup_covered,
 )
+from ...cluster.backups.search import fetch_backup_logs
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ...cluster.tasks.vzdump_log import BackupLog

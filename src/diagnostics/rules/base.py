@@ -7,18 +7,18 @@ from enum import Enum, IntEnum, auto
 from threading import Lock
 from typing import Any, NamedTuple
 
-from ...cluster.inventory.bind_mounts import (
+from ...cluster.disks.disks import ZFS_POOLS
+from ...cluster.guests.bind_mounts import (
     fetch_mounted_storages,
     fetch_needed_storages,
 )
-from ...cluster.inventory.disks import ZFS_POOLS
-from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
-from ...cluster.inventory.machines import fetch_machines
-from ...cluster.inventory.nodes import fetch_nodes
-from ...cluster.inventory.shared_space import ROOT_DISK
-from ...cluster.inventory.snapshot import fetch_machines_and_history
-from ...cluster.inventory.storage_status import StorageStatus, fetch_storage_statuses
-from ...cluster.inventory.storages import (
+from ...cluster.guests.config import fetch_configs, fetch_machines_with_configs
+from ...cluster.guests.consistent_state import fetch_machines_and_history
+from ...cluster.guests.machines import fetch_machines
+from ...cluster.nodes.nodes import fetch_nodes
+from ...cluster.storage.shared_space import ROOT_DISK
+from ...cluster.storage.status import StorageStatus, fetch_storage_statuses
+from ...cluster.storage.storages import (
     GUEST_DISK_STORAGE,
     NODE_STORAGE,
     StorageEndpoint,

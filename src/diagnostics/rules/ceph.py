@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from ...cluster.inventory.ceph import (
+from ...cluster.ceph.ceph import (
     CEPH_HOSTS,
     CEPH_STATUS,
     CephStatus,
@@ -11,7 +11,7 @@ from ...cluster.inventory.ceph import (
     get_check_summary,
     list_check_details,
 )
-from ...cluster.inventory.ceph_storages import (
+from ...cluster.ceph.storages import (
     NO_MONITOR_ERROR,
     fetch_ceph_storages,
     fetch_own_ceph_storages,

@@ -6,14 +6,8 @@ If a storage cannot be traced to its disks, a failing disk of its node "may conc
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ...cluster.inventory.boot_disks import (
-    BOOT_PARTITIONS,
-    probe_boots_from,
-    probe_possible_boot_disk,
-)
-from ...cluster.inventory.ceph_storages import fetch_ceph_storages
-from ...cluster.inventory.disk_lists import prefetch_disk_lists
-from ...cluster.inventory.disks import (
+from ...cluster.ceph.storages import fetch_ceph_storages
+from ...cluster.disks.disks import (
     CACHED_DISK_LIST,
     HEALTHY_SMART_STATES,
     WORN_OUT_RATIO,
@@ -28,14 +22,20 @@ from ...cluster.inventory.disks import (
     predicts_own_failure,
     probe_all_pool_disks_known,
 )
-from ...cluster.inventory.guest_config import fetch_machines_with_configs
-from ...cluster.inventory.smart import TEMPERATURE_WARNING
-from ...cluster.inventory.storages import (
+from ...cluster.disks.smart import TEMPERATURE_WARNING
+from ...cluster.disks.zfs_redundancy import is_needed_by_degraded_vdev, iter_redundant_vdevs
+from ...cluster.guests.config import fetch_machines_with_configs
+from ...cluster.storage.boot_disks import (
+    BOOT_PARTITIONS,
+    probe_boots_from,
+    probe_possible_boot_disk,
+)
+from ...cluster.storage.disk_lists import prefetch_disk_lists
+from ...cluster.storage.storages import (
     fetch_shared_storage_names,
     fetch_storages_in_pool,
     fetch_untraced_storages,
 )
-from ...cluster.inventory.zfs_redundancy import is_needed_by_degraded_vdev, iter_redundant_vdevs
 from ...models import Disk, ProxmoxError
 from ...text.formatting import (
     format_percent,

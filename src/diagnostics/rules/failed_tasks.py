@@ -2,17 +2,17 @@
 
 from collections.abc import Iterator
 
-from ...cluster.history.lifetimes import list_lifetimes, may_be_former_machine
-from ...cluster.inventory.guest_agent import fetch_addresses, has_answered
-from ...cluster.inventory.guest_config import fetch_machines_with_configs
-from ...cluster.inventory.machines import build_live_status_endpoint
-from ...cluster.inventory.starts import (
+from ...cluster.guests.agent import fetch_addresses, has_answered
+from ...cluster.guests.config import fetch_machines_with_configs
+from ...cluster.guests.machines import build_live_status_endpoint
+from ...cluster.guests.starts import (
     StartEvidence,
     StartResult,
     has_qemu_responded,
     judge_start,
     list_starts_of_process,
 )
+from ...cluster.history.lifetimes import list_lifetimes, may_be_former_machine
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import (

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
+from ...cluster.backups.backups import get_backup_results
 from ...cluster.history.lifetimes import get_lifetime
-from ...cluster.inventory.backups import get_backup_results
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator
 
 from ...cluster.history.boots import probe_booting, probe_shutting_down
-from ...cluster.inventory.nodes import fetch_nodes_in_maintenance, probe_unreachable
-from ...cluster.inventory.stale_replicas import fetch_stale_replicas
+from ...cluster.nodes.nodes import fetch_nodes_in_maintenance, probe_unreachable
+from ...cluster.nodes.stale_replicas import fetch_stale_replicas
 from ...models import HA_STATES
 from ...text.formatting import (
     format_command_advice,

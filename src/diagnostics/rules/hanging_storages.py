@@ -4,11 +4,11 @@ import math
 from collections import defaultdict
 from collections.abc import Iterator
 
-from ...cluster.inventory.bind_mounts import TYPES_WITH_PATH
-from ...cluster.inventory.nodes import probe_unresponsive
-from ...cluster.inventory.storage_status import StorageStatus
-from ...cluster.inventory.storages import NODE_STORAGE, list_node_storages
-from ...cluster.inventory.thin_pools import THIN_POOLS
+from ...cluster.guests.bind_mounts import TYPES_WITH_PATH
+from ...cluster.nodes.nodes import probe_unresponsive
+from ...cluster.storage.status import StorageStatus
+from ...cluster.storage.storages import NODE_STORAGE, list_node_storages
+from ...cluster.storage.thin_pools import THIN_POOLS
 from ...models import Storage
 from ...text.formatting import (
     format_command_advice,

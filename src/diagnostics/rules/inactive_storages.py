@@ -2,18 +2,18 @@
 
 from collections.abc import Iterator
 
+from ...cluster.guests.bind_mounts import TYPES_WITH_PATH, fetch_mounted_storages
+from ...cluster.guests.config import fetch_configs, fetch_machines_with_configs
+from ...cluster.guests.machines import fetch_machines
 from ...cluster.history.lifetimes import START_TYPES
-from ...cluster.inventory.bind_mounts import TYPES_WITH_PATH, fetch_mounted_storages
-from ...cluster.inventory.guest_config import fetch_configs, fetch_machines_with_configs
-from ...cluster.inventory.machines import fetch_machines
-from ...cluster.inventory.stopped_servers import fetch_stopped_servers
-from ...cluster.inventory.storage_status import probe_may_have_dead_mount
-from ...cluster.inventory.storages import (
+from ...cluster.storage.status import probe_may_have_dead_mount
+from ...cluster.storage.stopped_servers import fetch_stopped_servers
+from ...cluster.storage.storages import (
     NODE_STORAGE,
     holds_guest_disks,
     list_node_storages,
 )
-from ...cluster.inventory.thin_pools import THIN_POOLS, fetch_thin_pools
+from ...cluster.storage.thin_pools import THIN_POOLS, fetch_thin_pools
 from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import CLUSTER_TASKS

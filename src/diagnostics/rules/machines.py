@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from ...cluster.guests.config import fetch_configs, fetch_onboot_ids
+from ...cluster.guests.machines import CREATION_LOCKS
 from ...cluster.history.migrated_copies import fetch_remote_migration
-from ...cluster.inventory.guest_config import fetch_configs, fetch_onboot_ids
-from ...cluster.inventory.machines import CREATION_LOCKS
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
 from ...models import BROKEN, FULL, HA_STATES, Machine
 from ...text.formatting import format_percent, group_by, inflect

@@ -6,11 +6,11 @@ finding is worded to be true for both.
 
 from collections.abc import Iterator
 
+from ...cluster.backups.backups import BackupJob, DueBackups
+from ...cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup
+from ...cluster.backups.search import find_start_of_backup_record
 from ...cluster.history.lifetimes import find_node_at
 from ...cluster.history.outages import probe_down_at
-from ...cluster.inventory.backup_runs import fetch_runs_of_other_jobs, find_blocking_backup
-from ...cluster.inventory.backup_search import find_start_of_backup_record
-from ...cluster.inventory.backups import BackupJob, DueBackups
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog

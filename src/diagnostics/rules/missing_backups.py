@@ -2,16 +2,16 @@
 
 from collections.abc import Iterator
 
-from ...cluster.history.lifetimes import existed_at
-from ...cluster.inventory.backup_runs import find_blocking_backup
-from ...cluster.inventory.backup_search import fetch_backup_logs
-from ...cluster.inventory.backups import (
+from ...cluster.backups.backups import (
     NO_BACKUP,
     BackupJob,
     DueBackups,
     get_backup_results,
     job_includes_machine,
 )
+from ...cluster.backups.runs import find_blocking_backup
+from ...cluster.backups.search import fetch_backup_logs
+from ...cluster.history.lifetimes import existed_at
 from ...cluster.tasks.vzdump_log import BackupLog
 from ...models import Machine
 from ...text.formatting import group_by, inflect, join_truncated

@@ -4,15 +4,15 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 from typing import NamedTuple, TypedDict
 
+from ...cluster.disks.disks import ZFS_POOLS
 from ...cluster.history.boots import (
     fetch_last_shutdown,
     is_shutdown_task,
     probe_booting,
     probe_shutting_down,
 )
-from ...cluster.inventory.disks import ZFS_POOLS
-from ...cluster.inventory.load import fetch_arc_sizes
-from ...cluster.inventory.nodes import (
+from ...cluster.nodes.load import fetch_arc_sizes
+from ...cluster.nodes.nodes import (
     fetch_cluster_members,
     fetch_nodes,
     probe_unresponsive,

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ...cluster.inventory.votes import (
+from ...cluster.nodes.votes import (
     COROSYNC_NODES,
     QDEVICE,
     QDEVICE_CONNECTED,

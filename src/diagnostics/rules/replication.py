@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ...cluster.inventory.replication import (
+from ...cluster.backups.replication import (
     REPLICATION_JOBS,
     ReplicationJob,
     fetch_enabled_jobs,
@@ -11,7 +11,7 @@ from ...cluster.inventory.replication import (
     parse_last_sync,
     parse_vm_id,
 )
-from ...cluster.inventory.stale_replicas import JobState, StaleReplica, fetch_stale_replicas
+from ...cluster.nodes.stale_replicas import JobState, StaleReplica, fetch_stale_replicas
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...text.formatting import format_duration, group_by, inflect, join_present, join_truncated
 from ...text.names import format_names_or_ids

@@ -4,6 +4,13 @@ from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
 
+from ...cluster.backups.replication import fetch_replica_nodes
+from ...cluster.guests.config import fetch_onboot_ids
+from ...cluster.guests.unwanted_stops import (
+    MAX_ONBOOT_LOOKUPS,
+    ONBOOT_GAP_LABEL,
+    fetch_unwanted_stops,
+)
 from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.left_off import (
     fetch_lasting_stops,
@@ -12,13 +19,6 @@ from ...cluster.history.left_off import (
 from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
 from ...cluster.history.runs import Ending, fetch_runs
 from ...cluster.history.stops import Stop, StopCause
-from ...cluster.inventory.guest_config import fetch_onboot_ids
-from ...cluster.inventory.replication import fetch_replica_nodes
-from ...cluster.inventory.unwanted_stops import (
-    MAX_ONBOOT_LOOKUPS,
-    ONBOOT_GAP_LABEL,
-    fetch_unwanted_stops,
-)
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory

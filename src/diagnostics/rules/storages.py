@@ -18,11 +18,13 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ...cluster.inventory.bind_mounts import fetch_mounted_storages
-from ...cluster.inventory.ceph_storages import CEPH_TYPES
-from ...cluster.inventory.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zfs_pools
-from ...cluster.inventory.guest_config import VolumeKind, fetch_configs, fetch_machines_with_configs
-from ...cluster.inventory.shared_space import (
+from ...cluster.ceph.storages import CEPH_TYPES
+from ...cluster.disks.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zfs_pools
+from ...cluster.guests.bind_mounts import fetch_mounted_storages
+from ...cluster.guests.config import VolumeKind, fetch_configs, fetch_machines_with_configs
+from ...cluster.storage.forecasts import TREND_MIN_USAGE_RATIO, fetch_forecasts
+from ...cluster.storage.growth import FORECAST_NOTICE_DAYS, Surge
+from ...cluster.storage.shared_space import (
     ROOT_DISK,
     ROOT_POOL,
     build_root_disk,
@@ -32,9 +34,7 @@ from ...cluster.inventory.shared_space import (
     is_on_root_disk,
     probe_fits_in_pool,
 )
-from ...cluster.inventory.storage_forecasts import TREND_MIN_USAGE_RATIO, fetch_forecasts
-from ...cluster.inventory.storage_growth import FORECAST_NOTICE_DAYS, Surge
-from ...cluster.inventory.storages import (
+from ...cluster.storage.storages import (
     NODE_STORAGE,
     fetch_merged_storages,
     fetch_untraced_storages,
@@ -42,7 +42,7 @@ from ...cluster.inventory.storages import (
     holds_guest_disks,
     list_node_storages,
 )
-from ...cluster.inventory.thin_pools import (
+from ...cluster.storage.thin_pools import (
     THIN_POOLS,
     fetch_storages_on_thin_pool,
     fetch_thin_pools,

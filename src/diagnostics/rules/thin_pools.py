@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ...cluster.inventory.thin_pools import (
+from ...cluster.storage.thin_pools import (
     THIN_POOLS,
     ThinPool,
     fetch_storages_on_thin_pool,

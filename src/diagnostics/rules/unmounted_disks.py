@@ -8,12 +8,12 @@ that a script keeps mounting for a few hours is not lost, so its storage gets th
 import re
 from collections.abc import Iterator
 
-from ...cluster.inventory.shared_space import (
+from ...cluster.storage.history import build_history_endpoint, fetch_lost_disk
+from ...cluster.storage.shared_space import (
     is_on_root_disk,
     is_shared_with_other_node,
 )
-from ...cluster.inventory.storage_history import build_history_endpoint, fetch_lost_disk
-from ...cluster.inventory.storages import NODE_STORAGE, fetch_node_storages, list_node_storages
+from ...cluster.storage.storages import NODE_STORAGE, fetch_node_storages, list_node_storages
 from ...models import Storage
 from ...text.formatting import format_bytes, group_by, join_present, join_truncated
 from ...text.sanitize import quote, sanitize

@@ -3,8 +3,8 @@
 from collections import defaultdict
 from collections.abc import Iterator
 
-from ...cluster.inventory.machines import CACHED_GUEST_LISTS
-from ...cluster.inventory.parsing import parse_waits
+from ...cluster.guests.machines import CACHED_GUEST_LISTS
+from ...cluster.parsing import parse_waits
 from ...models import Machine
 from ...text.formatting import format_percent, join_truncated
 from ...text.names import join_machine_labels

@@ -7,8 +7,7 @@ storage, a damaged pool of its node "may concern" it.
 import re
 from collections.abc import Iterator
 
-from ...cluster.inventory.boot_disks import probe_boot_pool
-from ...cluster.inventory.disks import (
+from ...cluster.disks.disks import (
     ZFS_POOLS,
     DeviceTree,
     ZfsPool,
@@ -16,16 +15,17 @@ from ...cluster.inventory.disks import (
     fetch_zfs_pools,
     iter_zfs_devices,
 )
-from ...cluster.inventory.storages import (
-    fetch_node_storages,
-    fetch_storages_in_pool,
-    fetch_untraced_storages,
-)
-from ...cluster.inventory.zfs_redundancy import (
+from ...cluster.disks.zfs_redundancy import (
     find_vdevs_without_redundancy,
     is_resilvering,
     iter_redundant_vdevs,
     iter_unprotected_disks,
+)
+from ...cluster.storage.boot_disks import probe_boot_pool
+from ...cluster.storage.storages import (
+    fetch_node_storages,
+    fetch_storages_in_pool,
+    fetch_untraced_storages,
 )
 from ...text.formatting import (
     inflect,

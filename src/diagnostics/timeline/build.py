@@ -4,10 +4,10 @@ from collections.abc import Callable, Collection, Iterable
 from itertools import chain
 from typing import NamedTuple
 
+from ...cluster.backups.backups import probe_backup_covered
 from ...cluster.history.lifetimes import find_lifetime, was_on_node_at
 from ...cluster.history.outages import fetch_outages
 from ...cluster.history.runs import list_backup_jobs
-from ...cluster.inventory.backups import probe_backup_covered
 from ...cluster.tasks.task import ROOT_USER
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.task_types import Importance

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from itertools import zip_longest
 
+from ...cluster.backups.backups import fetch_backup_job_name, probe_lone_guest_of_job
 from ...cluster.history.lifetimes import MIGRATION_TYPES, may_have_created
 from ...cluster.history.runs import list_backup_jobs
-from ...cluster.inventory.backups import fetch_backup_job_name, probe_lone_guest_of_job
 from ...cluster.tasks.failure_reasons import is_status_vague, parse_failure_reason
 from ...cluster.tasks.log_details import (
     CLONE_TYPES,

@@ -2,9 +2,9 @@
 
 import math
 
+from ...cluster.backups.backups import fetch_backup_job_name
 from ...cluster.history.lifetimes import Lifetime, find_lifetime, format_user, list_lifetimes
 from ...cluster.history.runs import fetch_run_history
-from ...cluster.inventory.backups import fetch_backup_job_name
 from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory

@@ -5,12 +5,12 @@ leave no trace. Tasks can reveal them. Tasks only ever rule a share out, because
 without a task, and nodes discard old tasks.
 """
 
+from ...cluster.backups.backups import BACKUP_JOBS, job_includes_machine
 from ...cluster.history.lifetimes import get_lifetime
 from ...cluster.history.pauses import Pause, list_possible_pauses
 from ...cluster.history.runs import Ending, fetch_runs, list_backups
 from ...cluster.history.stops import fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
-from ...cluster.inventory.backups import BACKUP_JOBS, job_includes_machine
 from ...cluster.tasks.task_lists import (
     TYPES_LEAVING_MACHINE_RUNNING,
     TYPES_LEAVING_MACHINE_STOPPED,

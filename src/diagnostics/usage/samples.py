@@ -8,7 +8,7 @@ from operator import add, mul, ne, sub
 from types import NoneType
 from typing import Any, NamedTuple
 
-from ...cluster.inventory.parsing import RrdRow
+from ...cluster.parsing import RrdRow
 from ...models import share
 from ...text.period import Span
 from ...text.times import MINUTE

@@ -2,17 +2,17 @@
 
 import re
 
+from ...cluster.backups.replication import fetch_unreplicated_disks
 from ...cluster.history.migrated_copies import fetch_remote_migration
-from ...cluster.inventory.ha_rules import HaRule, fetch_ha_rules, parse_node_priorities
-from ...cluster.inventory.reboot_impact import (
+from ...cluster.nodes.ha_rules import HaRule, fetch_ha_rules, parse_node_priorities
+from ...cluster.nodes.reboot_impact import (
     Prediction,
     RebootOutcome,
     fetch_reboot_predictions,
     probe_ha_ignores_machines,
 )
-from ...cluster.inventory.replication import fetch_unreplicated_disks
-from ...cluster.inventory.served_storages import ServedStorage, fetch_served_storages
-from ...cluster.inventory.storages import NODE_STORAGE
+from ...cluster.storage.served_storages import ServedStorage, fetch_served_storages
+from ...cluster.storage.storages import NODE_STORAGE
 from ...diagnostics.explanations.served_storages import (
     explain_exported_storages,
     explain_served_storages,

@@ -6,7 +6,7 @@ the node only if no daemon of the node stands in for another.
 
 from collections.abc import Sequence
 
-from ...cluster.inventory.ceph import (
+from ...cluster.ceph.ceph import (
     CEPH_HOSTS,
     CephStatus,
     fetch_ceph_host,
@@ -14,7 +14,8 @@ from ...cluster.inventory.ceph import (
     fetch_ceph_status,
     list_placement_group_states,
 )
-from ...cluster.inventory.ceph_daemons import (
+from ...cluster.ceph.crush import PLACEMENT_ENDPOINTS, fetch_pools_with_other_rules
+from ...cluster.ceph.daemons import (
     METADATA_SERVERS,
     MONITORS,
     OSD_TREE,
@@ -27,13 +28,12 @@ from ...cluster.inventory.ceph_daemons import (
     has_active_metadata_server,
     prefetch_verdicts,
 )
-from ...cluster.inventory.ceph_storages import (
+from ...cluster.ceph.storages import (
     CEPH_TYPES,
     fetch_ceph_storages,
     fetch_own_ceph_storages,
     probe_abandoned,
 )
-from ...cluster.inventory.crush import PLACEMENT_ENDPOINTS, fetch_pools_with_other_rules
 from ...models import ProxmoxError
 from ...text.formatting import inflect, join_present, join_truncated
 from ...text.names import format_storage_names

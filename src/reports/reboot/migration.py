@@ -3,15 +3,15 @@
 from dataclasses import replace
 from functools import partial
 
-from ...cluster.inventory.load import (
+from ...cluster.nodes.load import (
     NodeResource,
     fetch_current_usage,
     fetch_guest_memory,
     fetch_measured_memory,
     fetch_node_memory,
 )
-from ...cluster.inventory.migration import fetch_migration_obstacles
-from ...cluster.inventory.nodes import fetch_nodes_in_maintenance
+from ...cluster.nodes.migration import fetch_migration_obstacles
+from ...cluster.nodes.nodes import fetch_nodes_in_maintenance
 from ...diagnostics.explanations.load import explain_free_memory, explain_total_usage
 from ...models import Machine
 from ...text.formatting import format_bytes, group_by, inflect, join_truncated

@@ -1,7 +1,7 @@
 """Explain whether the cluster keeps quorum while a node reboots, and what HA does without it."""
 
-from ...cluster.inventory.qdevice_host import QDeviceHost, fetch_qdevice_host
-from ...cluster.inventory.votes import (
+from ...cluster.nodes.qdevice_host import QDeviceHost, fetch_qdevice_host
+from ...cluster.nodes.votes import (
     COROSYNC_NODES,
     DEFAULT_QDEVICE_ALGORITHM,
     QDEVICE,

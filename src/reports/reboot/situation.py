@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from ...cluster.guests.config import fetch_configs
 from ...cluster.history.boots import probe_shutting_down
-from ...cluster.inventory.guest_config import fetch_configs
-from ...cluster.inventory.nodes import fetch_nodes_in_maintenance
-from ...cluster.inventory.reboot_impact import (
+from ...cluster.nodes.nodes import fetch_nodes_in_maintenance
+from ...cluster.nodes.reboot_impact import (
     CLUSTER_OPTIONS,
     GuestConfigs,
     probe_ha_ignores_machines,

@@ -8,9 +8,9 @@ guarantees that a share is ready.
 import math
 from functools import partial
 
-from ...cluster.inventory.guest_config import GuestConfig
-from ...cluster.inventory.reboot_impact import GuestConfigs, Prediction, RebootOutcome
-from ...cluster.inventory.served_storages import ServedStorage, fetch_dependent_storages
+from ...cluster.guests.config import GuestConfig
+from ...cluster.nodes.reboot_impact import GuestConfigs, Prediction, RebootOutcome
+from ...cluster.storage.served_storages import ServedStorage, fetch_dependent_storages
 from ...models import Machine
 from ...text.formatting import group_by
 from ...text.names import format_names_or_ids, format_storage_names

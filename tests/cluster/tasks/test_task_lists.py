@@ -2,8 +2,8 @@
 
 import pytest
 
+from src.cluster.backups.search import list_backup_tasks
 from src.cluster.history.lifetimes import get_lifetime, owns_backup
-from src.cluster.inventory.backup_search import list_backup_tasks
 from src.cluster.tasks.task_lists import (
     NODE_TASKS,
     TaskHistory,

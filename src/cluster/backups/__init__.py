@@ -1,0 +1,1 @@
+"""Backup jobs with their runs, results and retention, and replication jobs."""

@@ -1,0 +1,129 @@
+"""Replication jobs, their status, and the disks that they leave out."""
+
+from collections.abc import Collection
+from typing import TypedDict
+
+from ...models import Machine
+from ...text.times import DAY
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.quorum import fetch_quorum
+from ...transport.reader import ClusterReader
+from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
+from ..guests.config import GuestConfig, Volume
+from ..storage.storages import fetch_node_storages
+
+
+class ReplicationJob(TypedDict, total=False):
+    """A replication job, from /cluster/replication or from nodes/{node}/replication.
+
+    Only the node's response includes `error`, `pid` and the times.
+    """
+
+    id: str
+    guest: Number
+    target: str
+    disable: Flag
+    error: str
+    last_sync: Number
+    last_try: Number  # when the last sync began, even if it is still running
+    next_sync: Number  # the first scheduled time after `last_try`, so in 1970 for a new job
+    pid: Number  # only while a sync is running
+    remove_job: str
+
+
+REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
+    "cluster/replication", "replication jobs", DETAIL_TIMEOUT
+)
+# To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.
+# Proxmox retries a failed job after 5, 10 and 15 minutes, then every 30 minutes.
+REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
+    "nodes/{node}/replication",
+    "replication",
+    timeout=5.0,
+    cache_ttl=Ttl.REPLICATION_STATUS,
+    shows_problem=lambda jobs: any(map(is_failing, parse_rows(jobs))),
+)
+
+
+def parse_vm_id(job: ReplicationJob) -> int:
+    return parse_int(job.get("guest")) or 0
+
+
+def parse_last_sync(job: ReplicationJob) -> int:
+    return parse_int(job.get("last_sync")) or 0
+
+
+def is_disabled(job: ReplicationJob) -> bool:
+    return parse_bool(job.get("disable"))
+
+
+def is_failing(job: ReplicationJob) -> bool:
+    return bool(job.get("error")) and not is_disabled(job)
+
+
+def is_overdue(job: ReplicationJob, now: float) -> bool:
+    """Whether a sync that was due over a day ago has not finished, although there is no error."""
+    if job.get("error") or job.get("remove_job") or is_disabled(job):
+        return False
+    last_try = parse_int(job.get("last_try"))
+    is_running = bool(job.get("pid"))
+    last_sync = parse_last_sync(job)
+    if last_sync > now - DAY:
+        return False  # Schedule now sets `last_try` to 0, and so `next_sync` to 1970
+    if not last_sync and (is_running or not last_try):
+        return False  # a first sync copies whole disks, or waits for another that does
+    due = last_try if is_running and last_try else parse_int(job.get("next_sync"))
+    return 0 < (due or 0) < now - DAY
+
+
+def fetch_enabled_jobs(reader: ClusterReader) -> list[ReplicationJob]:
+    return [job for job in reader.fetch_list(REPLICATION_JOBS) if not is_disabled(job)]
+
+
+def fetch_jobs(reader: ClusterReader, machines: Collection[Machine]) -> list[ReplicationJob]:
+    """Return the machines' enabled jobs, and the disabled jobs of those that HA manages.
+
+    Disabling a job keeps its replica, and HA starts a machine from a replica of any age.
+    """
+    machines_by_id = {machine.vm_id: machine for machine in machines}
+    return [
+        job
+        for job in reader.fetch_list(REPLICATION_JOBS)
+        if (machine := machines_by_id.get(parse_vm_id(job)))
+        if machine.managed or not is_disabled(job)
+    ]
+
+
+def fetch_job_statuses(
+    reader: ClusterReader, machines: Collection[Machine]
+) -> list[tuple[str, ReplicationJob]]:
+    """Return the jobs, each with its node, of the nodes that have a job from `fetch_jobs`."""
+    vm_ids = set(map(parse_vm_id, fetch_jobs(reader, machines)))
+    nodes = sorted({m.node for m in machines if m.vm_id in vm_ids} - reader.offline)
+    if nodes and fetch_quorum(reader)[1] is False:
+        reader.gaps.add("replication", "the cluster has no quorum")
+        return []
+    return list(reader.fetch_node_rows(REPLICATION_STATUS, nodes))
+
+
+def fetch_replica_nodes(reader: ClusterReader, machine: Machine) -> set[str]:
+    """Return the target nodes of a machine's jobs from `fetch_jobs`."""
+    return {job["target"] for job in fetch_jobs(reader, [machine])}
+
+
+def fetch_unreplicated_disks(
+    reader: ClusterReader, machine: Machine, config: GuestConfig
+) -> list[Volume]:
+    """Return the local disks of which no other node has a replica, or [] if that is unknown."""
+    if reader.fetch_error(REPLICATION_JOBS):
+        return []
+    replicas = fetch_replica_nodes(reader, machine)
+    storages = [storage for storage in fetch_node_storages(reader, []) if not storage.shared]
+    local = {storage.storage for storage in storages}
+    on_replicas = {storage.storage for storage in storages if storage.nodes[0] in replicas}
+    return [
+        disk
+        for disk in config.disks
+        if disk.storage in local and not (disk.replicate and disk.storage in on_replicas)
+    ]

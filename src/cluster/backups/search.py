@@ -1,0 +1,201 @@
+"""The search through the logs of backup tasks for each machine's last backup.
+
+The search reads a limited number of logs, newest first. A frequent job can fill that limit, so the
+last batch is chosen by the times at which the jobs were due. A script's backups have no
+schedule, so among many of those, the manual repeat of a failed run can stay unread.
+"""
+
+import math
+from collections.abc import Collection, Container, Iterable
+from operator import attrgetter
+
+from ...models import Machine
+from ...text.times import DAY
+from ...transport.errors import is_timeout
+from ...transport.reader import ClusterReader
+from ..history.lifetimes import get_lifetime, owns_backup
+from ..history.runs import list_backup_jobs
+from ..tasks.logs import fetch_vzdump_logs
+from ..tasks.task import Task
+from ..tasks.task_lists import TaskHistory, once_per_call
+from ..tasks.task_types import Operation
+from ..tasks.vzdump_log import BackupLog
+from .backups import (
+    ANY_STORAGE,
+    BACKUP_JOBS,
+    BackupJob,
+    DueBackups,
+    find_last_good_backup,
+    get_backup_results,
+    job_includes_machine,
+)
+from .runs import fetch_runs_of_other_jobs
+
+# Logs are fetched in growing batches, 30 per node: an hourly job for other machines leaves 24 logs
+# between two runs of a nightly job.
+LOG_BATCH_SIZES = (2, 4, 8, 16)
+
+Searches = dict[tuple[int, str], list[Task]]  # the unread tasks, by vm_id and storage
+
+
+def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
+    """Return the backup tasks that may have included a machine, newest first."""
+    tasks = history.list_tasks(machine.vm_id)
+    nodes = frozenset(history.indexes)
+    # HA moves stopped machines without a task.
+    was_stopped_by_ha = machine.ha == "stopped" or "hastop" in {task.type for task in tasks}
+    if not was_stopped_by_ha:
+        nodes &= _list_nodes(history, machine)
+    own = [task for task in tasks if task.type == "vzdump" and task.node in nodes]
+    jobs = _list_jobs_on_nodes(history, nodes)
+    return sorted(own + jobs, key=attrgetter("start_time"), reverse=True) if own else jobs
+
+
+@once_per_call
+def _list_jobs_on_nodes(history: TaskHistory, nodes: frozenset[str]) -> list[Task]:
+    jobs = [job for node in sorted(nodes) for job in list_backup_jobs(history, node)]
+    return sorted(jobs, key=attrgetter("start_time"), reverse=True)
+
+
+def _list_nodes(history: TaskHistory, machine: Machine) -> set[str]:
+    """Return the nodes on which a machine is known to have been."""
+    return {task.node for task in history.list_tasks(machine.vm_id)} | {machine.node}
+
+
+def fetch_backup_logs(
+    history: TaskHistory,
+    machines: Collection[Machine],
+    due: DueBackups,
+    on_any_storage: bool = False,
+) -> list[BackupLog]:
+    """Fetch enough backup logs to find each machine's last successful backup.
+
+    The logs are returned newest first. The search is for the `due` backups, each on its job's
+    storage. Without any, or with `on_any_storage`, it includes each machine's last backup anywhere.
+    """
+    tasks_by_vm_id = {machine.vm_id: list_backup_tasks(history, machine) for machine in machines}
+    logs = _fetch_latest_logs(history.reader, tasks_by_vm_id.values())
+    required = set(due)
+    if on_any_storage or not due:
+        required.update((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id)
+    for log in logs.values():  # a failed backup is reported with the last good one
+        failed_ids = {vm_id for vm_id, result in log.results.items() if not result.is_good}
+        required.update((vm_id, log.storage) for vm_id in failed_ids & tasks_by_vm_id.keys())
+    searches = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
+    for size in LOG_BATCH_SIZES:
+        if size == LOG_BATCH_SIZES[-1]:
+            for key, (job, _) in due.items():
+                if tasks := searches.get(key):
+                    searches[key] = _fetch_likeliest_first(history, job, tasks)
+        batch = {task for tasks in searches.values() for task in _get_batch(tasks, size)}
+        logs |= fetch_vzdump_logs(history.reader, batch - logs.keys())
+        searches = _advance_searches(searches, logs, size)
+    machines_by_id = {machine.vm_id: machine for machine in machines}
+    filtered_logs = [_filter_log_to_machines(log, machines_by_id, history) for log in logs.values()]
+    return sorted(filtered_logs, key=lambda log: -log.task.start_time)
+
+
+def _fetch_latest_logs(
+    reader: ClusterReader, task_lists: Iterable[list[Task]]
+) -> dict[Task, BackupLog]:
+    """Fetch the latest log of each node and machine, so that manual backups are reported too."""
+    distinct = {id(tasks): tasks for tasks in task_lists}  # most machines share a list
+    latest = {(t.node, t.id): t for tasks in distinct.values() for t in reversed(tasks)}
+    return fetch_vzdump_logs(reader, latest.values())
+
+
+def _fetch_likeliest_first(history: TaskHistory, job: BackupJob, tasks: list[Task]) -> list[Task]:
+    """Sort a job's last run first, then a repeat within a day, and other jobs' runs last."""
+    other_runs = fetch_runs_of_other_jobs(history, job)
+
+    def rank(task: Task) -> tuple[bool, bool, bool]:
+        may_be_repeat = job.last_due <= task.start_time < job.last_due + DAY
+        return not job.was_last_due_for(task), task in other_runs, not may_be_repeat
+
+    return sorted(tasks, key=rank)
+
+
+def _get_batch(tasks: list[Task], size: int) -> list[Task]:
+    """Return the first tasks: `size` for each node, because a job's run has a task on each."""
+    return tasks[: size * len({task.node for task in tasks})]
+
+
+def _advance_searches(searches: Searches, logs: dict[Task, BackupLog], size: int) -> Searches:
+    """Return the tasks that remain to be read after a batch of each search.
+
+    Once a good backup is found, only the tasks that ended after it can have a later one.
+    """
+    slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
+    remaining = {}
+    for (vm_id, storage), tasks in searches.items():
+        if not tasks:
+            continue
+        batch = _get_batch(tasks, size)
+        results = get_backup_results([logs[task] for task in batch], vm_id, storage)
+        since = find_last_good_backup(results).end_time
+        remaining[vm_id, storage] = [
+            task
+            for task in tasks[len(batch) :]
+            if task.end_time >= since and task.node not in slow_nodes
+        ]
+    return remaining
+
+
+def _filter_log_to_machines(
+    log: BackupLog, machines: dict[int, Machine], history: TaskHistory
+) -> BackupLog:
+    """Return a copy of a backup log that has only the results of the given machines."""
+    # A result may belong to a deleted machine that had the same ID.
+    results = {
+        vm_id: result
+        for vm_id, result in log.results.items()
+        if vm_id in machines and owns_backup(history, machines[vm_id], result.name, result.end_time)
+    }
+    return log._replace(results=results)
+
+
+def find_start_of_backup_record(
+    history: TaskHistory,
+    logs: list[BackupLog],
+    machine: Machine,
+    since: float,
+    unrelated: Container[Task] = (),
+) -> float | None:
+    """Return the time from which `logs` include every backup of a machine.
+
+    Returns 0 if they include every backup after `since`, and None if one may be missing because a
+    request failed. The logs of `unrelated` tasks are not needed.
+    """
+    lifetime = get_lifetime(history, machine)
+    since = max(since, lifetime.start)
+    # A machine leaves a node with a migration task there, but may arrive without one.
+    # HA recovers it with only a start task, and moves it without any task while it is stopped.
+    moves = (Operation.MIGRATE, Operation.START) if machine.managed else (Operation.MIGRATE,)
+    may_have_left = any(
+        task.operation in moves and task.end_time > since for task in lifetime.tasks
+    )
+    may_have_left |= not get_backup_results(logs, machine.vm_id)
+    nodes = _list_nodes(history, machine)
+    if _probe_in_any_job(history.reader, machine):
+        nodes.update(
+            node
+            for node in history.reader.nodes
+            if (machine.managed and not machine.runs)
+            or (may_have_left and history.find_start_of_record([node]) > since)
+        )
+    if history.is_hidden or not nodes <= history.indexes.keys():
+        return None
+    logs_by_task = {log.task: log for log in logs}
+    start = history.find_start_of_record(nodes)
+    for task in list_backup_tasks(history, machine):
+        if task in unrelated or not task.overlaps(since, math.inf):
+            continue
+        if task not in logs_by_task:  # the search ended before it got this far
+            start = max(start, task.end_time)
+        elif logs_by_task[task].fetch_error:
+            return None
+    return start if start > since else 0
+
+
+def _probe_in_any_job(reader: ClusterReader, machine: Machine) -> bool:
+    return any(job_includes_machine(row, machine) for row in reader.fetch_list(BACKUP_JOBS))

@@ -1,0 +1,1 @@
+"""Ceph: its status, daemons, storages and CRUSH map."""

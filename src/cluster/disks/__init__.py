@@ -1,0 +1,1 @@
+"""Physical disks, their SMART data, and the ZFS pools and volume groups on them."""

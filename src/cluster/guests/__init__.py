@@ -1,0 +1,1 @@
+"""VMs and containers: their status, configuration, guest agents, starts and unwanted stops."""

@@ -1,0 +1,178 @@
+"""Fetch data from inside guests: IP addresses and, for VMs, file system usage."""
+
+import re
+from collections.abc import Iterable
+
+from ...models import FileSystem, Machine, ProxmoxError
+from ...text.sanitize import quote, sanitize
+from ...transport.cache import Ttl
+from ...transport.endpoint import NO_GAP, Endpoint
+from ...transport.reader import ClusterReader
+from ...transport.values import Row, parse_int, parse_rows
+from .config import fetch_machines_with_configs, parse_ip, parse_mac
+
+ADDRESS_TIMEOUT = 3.4  # Proxmox pings a guest agent for 3 s before it says that none is running
+ADDRESS_SEARCH_TIMEOUT = 8.0
+NO_AGENT_ERROR = "guest agent is not running"
+# Proxmox freezes and thaws a guest through the agent's only channel, and a command fails if it
+# receives the late response to another one (QMPClient.pm). The guest could then stay frozen.
+# Replication and live clones freeze it too, and a backup can begin after the lock was read.
+FREEZING_LOCKS = ("backup", "snapshot")
+REFUSED = 200  # the HTTP status with which Proxmox passes on a guest agent's refusal
+# Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
+# Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
+INTERNAL_INTERFACE_PATTERN = re.compile(
+    r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus"
+    r"|cilium|cni|flannel|kube|nodelocaldns|tunl|vxlan\.calico|vEthernet \((WSL|Default Switch)"
+)
+READ_ONLY_FILE_SYSTEMS = ("cdfs", "erofs", "iso9660", "squashfs", "udf")  # always 100% full
+WINDOWS_RESERVED_PARTITION = "System Reserved"  # for boot and recovery; always nearly full
+
+AddressResponses = dict[int, tuple[str, ...] | ProxmoxError]  # by vm_id
+
+
+def fetch_addresses(
+    reader: ClusterReader,
+    machines: Iterable[Machine],
+    timeout: float = ADDRESS_TIMEOUT,
+    throttle: bool = False,
+) -> AddressResponses:
+    """Fetch IP addresses from each VM's guest agent and from each container's node.
+
+    A VM that may be frozen is not asked, and gets an error that says so.
+    """
+    endpoints = {}
+    skipped: AddressResponses = {}
+    for machine in sorted(machines, key=lambda machine: machine.type):  # containers respond at once
+        if may_be_frozen(machine):
+            skipped[machine.vm_id] = ProxmoxError(
+                f"a {machine.lock} can freeze the guest, so its addresses and disk usage are not "
+                "requested while it is locked"
+            )
+        else:
+            endpoints[machine.vm_id] = build_addresses_endpoint(machine, timeout, throttle)
+    return reader.fetch_many(endpoints) | skipped
+
+
+def may_be_frozen(machine: Machine) -> bool:
+    return machine.type == "qemu" and machine.lock in FREEZING_LOCKS
+
+
+def build_addresses_endpoint(
+    machine: Machine, timeout: float = ADDRESS_TIMEOUT, throttle: bool = False
+) -> Endpoint[tuple[str, ...]]:
+    """Return the API endpoint that lists a guest's IP addresses.
+
+    That a guest agent is not running is remembered, except for a VM that has just started.
+    """
+    resource = "agent/network-get-interfaces" if machine.type == "qemu" else "interfaces"
+    path = f"{machine.path}/{resource}"
+    return Endpoint(
+        path,
+        NO_GAP,  # many guests have no agent
+        timeout=timeout,
+        cache_ttl=Ttl.MISSING_AGENT if (machine.uptime or 0) > Ttl.MISSING_AGENT else 0,
+        cached_error=NO_AGENT_ERROR,
+        throttle_per_node=throttle,
+        parse=parse_addresses,
+    )
+
+
+def fetch_machines_with_address(
+    reader: ClusterReader, machines: list[Machine], text: str | None
+) -> tuple[list[Machine], AddressResponses]:
+    """Find the machines that have the IP or MAC address given in `text`.
+
+    Returns (matching machines, responses by vm_id). Each response holds a guest's IP addresses or
+    an error. No request is sent if `text` is not an address.
+    """
+    ip = parse_ip(text)
+    address = ip or parse_mac(text)
+    if not address:
+        return [], {}
+    running = [machine for machine in machines if machine.live and machine.status == "running"]
+    responses = (
+        fetch_addresses(reader, running, ADDRESS_SEARCH_TIMEOUT, throttle=True) if ip else {}
+    )
+    reported = {vm_id: ips for vm_id, ips in responses.items() if isinstance(ips, tuple)}
+    owners = [machine for machine in running if address in reported.get(machine.vm_id, ())]
+    if not owners:
+        others = [machine for machine in machines if machine.live and machine.vm_id not in reported]
+        configs = fetch_machines_with_configs(reader, others)
+        owners = [machine for machine, config in configs if address in config.addresses]
+    return owners, responses
+
+
+def has_answered(response: tuple[str, ...] | ProxmoxError) -> bool:
+    """Whether a guest agent answered the request for addresses, even if with a refusal."""
+    return isinstance(response, tuple) or response.status == REFUSED
+
+
+def fetch_file_systems(
+    reader: ClusterReader, vms: Iterable[Machine]
+) -> dict[int, list[FileSystem]]:
+    """Return the file systems of VMs, by vm_id.
+
+    Pass only VMs whose guest agents have just responded. An unresponsive agent blocks one of the
+    node's three pvedaemon workers for seconds.
+    """
+    endpoints = {
+        vm.vm_id: Endpoint(
+            f"{vm.path}/agent/get-fsinfo",
+            "file systems of VMs",
+            timeout=1.0,
+            parse=parse_file_systems,
+        )
+        for vm in vms
+    }
+    return {
+        vm_id: [] if isinstance(response, ProxmoxError) else response
+        for vm_id, response in reader.fetch_many(endpoints).items()
+    }
+
+
+def parse_addresses(interfaces: object) -> tuple[str, ...]:
+    """Return the IP addresses in a guest's list of network interfaces, IPv4 first.
+
+    The guest controls this data, so anything that is not a valid address is dropped. Raises
+    ProxmoxError if a guest agent refuses the command.
+    """
+    result = interfaces.get("result") if isinstance(interfaces, dict) else None
+    if isinstance(result, dict) and isinstance(error := result.get("error"), dict):
+        reason = quote(sanitize(error.get("desc") or error.get("class")))
+        raise ProxmoxError(f"the guest agent refused the request: {reason}", status=REFUSED)
+    addresses: list[str | None] = []
+    for interface in _parse_agent_rows(interfaces):
+        if INTERNAL_INTERFACE_PATTERN.match(str(interface.get("name"))):
+            continue
+        values = [row.get("ip-address") for row in _parse_agent_rows(interface.get("ip-addresses"))]
+        addresses += map(parse_ip, values or (interface.get("inet"), interface.get("inet6")))
+    unique_addresses = dict.fromkeys(filter(None, addresses))
+    return tuple(sorted(unique_addresses, key=lambda address: ":" in address))
+
+
+def _parse_agent_rows(data: object) -> list[Row]:
+    """Return the rows of a guest's response, without the guest agent's `result` wrapper."""
+    return parse_rows(data.get("result") if isinstance(data, dict) else data)
+
+
+def parse_file_systems(file_systems: object) -> list[FileSystem]:
+    """Parse a guest agent's get-fsinfo response into the VM's writable file systems.
+
+    A device with several mount points is listed once, under the shortest path. Old guest agents
+    report no sizes, so their file systems are omitted.
+    """
+    by_device: dict[str, FileSystem] = {}
+    for row in sorted(
+        _parse_agent_rows(file_systems), key=lambda row: len(str(row.get("mountpoint")))
+    ):
+        mountpoint = sanitize(row.get("mountpoint"), 80)
+        used = parse_int(row.get("used-bytes"))
+        total = parse_int(row.get("total-bytes"))
+        is_read_only = str(row.get("type")).lower() in READ_ONLY_FILE_SYSTEMS
+        if is_read_only or mountpoint == WINDOWS_RESERVED_PARTITION:
+            continue
+        if used is not None and total:
+            device = str(row.get("name") or mountpoint)
+            by_device.setdefault(device, FileSystem(mountpoint, used, total))
+    return list(by_device.values())

@@ -1,0 +1,50 @@
+"""A bounded search through the configurations of guests that the answer is not about."""
+
+from ...models import Machine
+from ...transport.reader import ClusterReader
+from .config import (
+    GuestConfig,
+    build_config_endpoint,
+    fetch_config,
+    fetch_machines_with_configs,
+    fetch_optional_configs,
+    parse_config,
+)
+
+MAX_CONFIG_LOOKUPS = 30  # in one search
+
+GuestConfigs = list[tuple[Machine, GuestConfig]]
+
+
+def fetch_first_configs(reader: ClusterReader, guests: list[Machine]) -> GuestConfigs:
+    """Fetch the configurations of the first MAX_CONFIG_LOOKUPS guests concurrently."""
+    return fetch_machines_with_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
+
+
+def fetch_first_optional_configs(reader: ClusterReader, guests: list[Machine]) -> GuestConfigs:
+    """Like `fetch_first_configs`, but a failed request is no gap."""
+    rows = fetch_optional_configs(reader, guests[:MAX_CONFIG_LOOKUPS])
+    return [(guest, parse_config(rows[guest.vm_id])) for guest in guests if guest.vm_id in rows]
+
+
+def fetch_first_configs_in_turn(
+    reader: ClusterReader, guests: list[Machine], until: float
+) -> GuestConfigs:
+    """Send one request at a time, to keep the node's queue free for other rules' task logs.
+
+    No further request is sent once `reader.elapsed` has reached `until`.
+    """
+    configs = []
+    for guest in guests[:MAX_CONFIG_LOOKUPS]:
+        may_fetch = reader.elapsed < until or reader.has_requested(build_config_endpoint(guest))
+        if may_fetch and (config := fetch_config(reader, guest)):
+            configs.append((guest, config))
+    return configs
+
+
+def record_unchecked_guests(
+    reader: ClusterReader, subject: str, guests: list[Machine], configs: GuestConfigs
+) -> None:
+    """Record a gap if a search did not read the configuration of each guest."""
+    if len(configs) < len(guests):
+        reader.gaps.add(subject, f"only {len(configs)} of {len(guests)} were checked")

@@ -1,1 +1,0 @@
-"""Fetch the state of machines, nodes, storages and backups as structured data."""

@@ -1,0 +1,28 @@
+"""Request a node's disk list after its quicker disk queries.
+
+Sleeping disks keep the list busy for a long time. If the storage list is slow too, the two would
+use up the node's limit of requests, and the pools' errors would stay unread.
+"""
+
+from collections.abc import Collection
+
+from ...transport.endpoint import Endpoint
+from ...transport.reader import ClusterReader
+from ..disks.disks import ZFS_POOLS, DiskRow, fetch_zfs_pools
+from .thin_pools import THIN_POOLS
+
+
+def prefetch_disk_lists(
+    reader: ClusterReader, endpoint: Endpoint[list[DiskRow]], nodes: Collection[str]
+) -> None:
+    """Start each node's list once its pools have been read. Return when all have been started."""
+
+    def prefetch(node: str) -> None:
+        if reader.peek(ZFS_POOLS, node, ZFS_POOLS.timeout):
+            fetch_zfs_pools(reader, [node])
+        reader.peek(THIN_POOLS, node, THIN_POOLS.timeout)
+        reader.prefetch(endpoint, nodes=[node])
+
+    workers = [reader.api.submit(prefetch, node) for node in nodes]
+    for worker in workers:
+        worker.result()
