@@ -13,7 +13,12 @@ from ...transport.cache import Ttl, is_answered
 from ...transport.endpoint import DETAIL_TIMEOUT, PROBE_TIMEOUT, Cost, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows, parse_text
-from .smart import RELIABILITY_WARNING, TEMPERATURE_WARNING, WARNING_PREFIX, start_smart_queries
+from .smart import (
+    RELIABILITY_WARNING,
+    TEMPERATURE_WARNING,
+    SmartProblems,
+    start_smart_queries,
+)
 
 # A row of nodes/{node}/disks/list. Missing attributes have the value "unknown".
 DiskRow = TypedDict(
@@ -32,7 +37,7 @@ DiskRow = TypedDict(
         "osdid-list": list[Number] | None,  # a disk can have several
         "db": Number,  # how many OSDs keep their DB on the disk
         "wal": Number,
-        "smart_problems": Future[tuple[str, ...]],  # added by `start_smart_queries`
+        "smart_problems": Future[SmartProblems],  # added by `start_smart_queries`
     },
     total=False,
 )
@@ -135,7 +140,7 @@ def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
 
 def parse_disk(node: str, row: DiskRow) -> Disk:
     health = sanitize(row.get("health") or "UNKNOWN", 100)
-    query = row.get("smart_problems")
+    problems = get_smart_problems(row)
     return Disk(
         node=node,
         device=sanitize(row.get("devpath"), 40),
@@ -145,8 +150,14 @@ def parse_disk(node: str, row: DiskRow) -> Disk:
         size=parse_int(row.get("size")),
         health="UNKNOWN" if health in UNREADABLE_SMART_STATES else health,
         worn=_parse_wear(row),
-        smart_problems=query.result() if query and is_answered(query) else None,
+        smart_problems=problems.labels if problems else None,
     )
+
+
+def get_smart_problems(row: DiskRow) -> SmartProblems | None:
+    """Return the result of a disk's SMART query, or None if it has not been answered."""
+    query = row.get("smart_problems")
+    return query.result() if query and is_answered(query) else None
 
 
 def _parse_wear(row: DiskRow) -> float | None:
@@ -169,7 +180,7 @@ def is_failing(disk: Disk) -> bool:
     return disk.health not in HEALTHY_SMART_STATES or (disk.worn or 0) >= WORN_OUT_RATIO
 
 
-def predicts_own_failure(disk: Disk) -> bool:
+def predicts_own_failure(disk: Disk, problems: SmartProblems | None) -> bool:
     """Whether a disk's SMART status says that it is failing, unless heat or wear may explain that.
 
     An NVMe disk has the status FAILED! whenever it has a critical warning.
@@ -178,7 +189,7 @@ def predicts_own_failure(disk: Disk) -> bool:
         return SAS_FAILURE_PREDICTION in disk.health
     if disk.type != "nvme":
         return True
-    warnings = {text for text in disk.smart_problems or () if text.startswith(WARNING_PREFIX)}
+    warnings = set(problems.warnings if problems else ())
     warnings.discard(TEMPERATURE_WARNING)
     if disk.worn is None or disk.worn >= 1:
         warnings.discard(RELIABILITY_WARNING)

@@ -1,6 +1,7 @@
 """SMART attributes that reveal a failing disk, even if its overall SMART status is PASSED."""
 
 import re
+from typing import NamedTuple
 
 from ...models import ProxmoxError
 from ...text.formatting import pluralize
@@ -29,10 +30,33 @@ NOUN_AND_MINIMUM_BY_COUNTER = {
 RAW_COUNT = re.compile(r"\d{1,5}\b")
 # smartctl gives the reason for each bit of an NVMe disk's critical warning on a line of its own.
 WARNING_REASON = re.compile(r"^- (.+)", re.MULTILINE)
-WARNING_PREFIX = "critical warning"
-TEMPERATURE_WARNING = f'{WARNING_PREFIX} "temperature is above or below threshold"'
+TEMPERATURE_WARNING = "temperature is above or below threshold"
 # Many disks set this bit as soon as they have used their rated life.
-RELIABILITY_WARNING = f'{WARNING_PREFIX} "NVM subsystem reliability has been degraded"'
+RELIABILITY_WARNING = "NVM subsystem reliability has been degraded"
+
+
+class SmartProblems(NamedTuple):
+    """What a disk's SMART attributes reveal.
+
+    Attributes:
+        counts: The counters that are too high, each with its noun. Example: (16, "pending sector").
+        warnings: The critical warnings of an NVMe disk, as smartctl names them.
+    """
+
+    counts: tuple[tuple[int, str], ...]
+    warnings: tuple[str, ...]
+
+    @property
+    def is_only_heat(self) -> bool:
+        return not self.counts and self.warnings == (TEMPERATURE_WARNING,)
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        """The problems for display. Example: 16 pending sectors."""
+        return (
+            *(pluralize(count, noun) for count, noun in self.counts),
+            *(f"critical warning {quote(warning)}" for warning in self.warnings),
+        )
 
 
 def start_smart_queries(api: Api, node: str, disk_rows: object) -> None:
@@ -53,8 +77,8 @@ def start_smart_queries(api: Api, node: str, disk_rows: object) -> None:
             row["smart_problems"] = api.start_get(endpoint, thread_pool).response
 
 
-def parse_smart_problems(response: Row) -> tuple[str, ...]:
-    """List the problems in a response of nodes/{node}/disks/smart. Example: 16 pending sectors.
+def parse_smart_problems(response: Row) -> SmartProblems:
+    """Parse a response of nodes/{node}/disks/smart.
 
     An ATA disk has `attributes`. For NVMe and SAS, Proxmox passes on smartctl's `text`.
     Raises ProxmoxError if the response has neither, which means that smartctl failed.
@@ -66,10 +90,9 @@ def parse_smart_problems(response: Row) -> tuple[str, ...]:
     for attribute in parse_rows(response.get("attributes")):
         if raw := RAW_COUNT.match(str(attribute.get("raw"))):
             counts[attribute.get("name")] = raw[0]
-    problems = [
-        pluralize(count, noun)
+    high_counts = [
+        (count, noun)
         for name, (noun, minimum) in NOUN_AND_MINIMUM_BY_COUNTER.items()
         if (count := int(counts.get(name, 0))) >= minimum
     ]
-    problems += [f"{WARNING_PREFIX} {quote(sanitize(r))}" for r in WARNING_REASON.findall(text)]
-    return tuple(problems)
+    return SmartProblems(tuple(high_counts), tuple(map(sanitize, WARNING_REASON.findall(text))))

@@ -16,13 +16,13 @@ from ...cluster.disks.disks import (
     DiskGroup,
     DiskRow,
     fetch_disk_groups,
+    get_smart_problems,
     has_disk,
     is_failing,
     parse_disk,
     predicts_own_failure,
     probe_all_pool_disks_known,
 )
-from ...cluster.disks.smart import TEMPERATURE_WARNING
 from ...cluster.disks.zfs_redundancy import is_needed_by_degraded_vdev, iter_redundant_vdevs
 from ...cluster.guests.config import fetch_machines_with_configs
 from ...cluster.storage.boot_disks import (
@@ -98,21 +98,22 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
         if ceph_role and row.get("used") not in (*BOOT_PARTITIONS, "ZFS"):
             text = (
                 f"Disk {_describe_disk_problems(disk)}. It is used for {ceph_role}. "
-                f"{_advise_on_heat(disk) or OSD_REPLACEMENT_ADVICE}"
+                f"{_advise_on_heat(disk, row) or OSD_REPLACEMENT_ADVICE}"
             )
-            severity = _choose_severity(disk, is_used=True)
+            severity = _choose_severity(disk, row, is_used=True)
             yield Finding(severity, text, storages=fetch_ceph_storages(reader))
         elif ceph_role:  # it shares the disk with the system or a pool
             finding = _build_disk_finding(context, disk, row)
             text = f"{finding.text} The disk is also used for {ceph_role}."
-            if not _advise_on_heat(disk):
+            if not _advise_on_heat(disk, row):
                 text += f" Before you remove it, see {OSD_GUIDE_SECTION}."
             storages = [*finding.storages, *fetch_ceph_storages(reader)]
             yield finding._replace(text=text, storages=storages)
         elif _probe_outside_pools(reader, disk.node, row):
+            advice = _advise_on_heat(disk, row) or FORMER_POOL_DISK_ADVICE
             text = (
                 f"Disk {_describe_disk_problems(disk)}. It has ZFS partitions, but is in no "
-                f"imported pool of {disk.node}. {_advise_on_heat(disk) or FORMER_POOL_DISK_ADVICE}"
+                f"imported pool of {disk.node}. {advice}"
             )
             yield Finding(Severity.WARNING, text)
         else:
@@ -129,8 +130,10 @@ def _probe_outside_pools(reader: ClusterReader, node: str, row: DiskRow) -> bool
     return probe_all_pool_disks_known(reader, node)
 
 
-def _choose_severity(disk: Disk, is_used: bool) -> Severity:
-    return Severity.CRITICAL if is_used and predicts_own_failure(disk) else Severity.WARNING
+def _choose_severity(disk: Disk, row: DiskRow, is_used: bool) -> Severity:
+    if is_used and predicts_own_failure(disk, get_smart_problems(row)):
+        return Severity.CRITICAL
+    return Severity.WARNING
 
 
 def _describe_ceph_role(row: DiskRow) -> str:
@@ -170,11 +173,11 @@ def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Findi
         f"It is used for {contents}." if contents else "It is unused.",
         boot_group and f"Node {node} boots from this {'pool' if boot_pool else 'disk'}.",
         *other_uses,
-        _advise_on_heat(disk) or _advise_on_zfs_disk(groups, row, boot_pool) or advice,
+        _advise_on_heat(disk, row) or _advise_on_zfs_disk(groups, row, boot_pool) or advice,
         separator=" ",
     )
     suspects = fetch_untraced_storages(reader, node) if contents else ()
-    severity = _choose_severity(disk, is_used=bool(contents))
+    severity = _choose_severity(disk, row, is_used=bool(contents))
     return Finding(severity, text, storages=storages, suspects=suspects)
 
 
@@ -239,12 +242,13 @@ def _describe_disk_problems(disk: Disk) -> str:
     return f"{disk.device} on {disk.node} has {' and '.join(problems)}"
 
 
-def _advise_on_heat(disk: Disk) -> str:
+def _advise_on_heat(disk: Disk, row: DiskRow) -> str:
     """Return the next step for a disk that may only be too hot, and otherwise ""."""
-    if disk.smart_problems == (TEMPERATURE_WARNING,):
+    problems = get_smart_problems(row)
+    if problems and problems.is_only_heat:
         return "Check its cooling."
     # Heat alone can fail an NVMe disk's status.
-    if disk.type == "nvme" and disk.health == "FAILED!" and disk.smart_problems is None:
+    if disk.type == "nvme" and disk.health == "FAILED!" and problems is None:
         return "Check its temperature and errors with smartctl -a."
     return ""
 
