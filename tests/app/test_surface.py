@@ -1,6 +1,7 @@
 """Compare the public interface, on which scripts rely, with tests/answers/surface.txt.
 
 Everything in that file has been released, so changing or removing a line is a breaking change.
+UPDATE_ANSWERS=1 can therefore only add lines, and optional parameters at the end of a signature.
 tests/answers/schemas.txt covers the tools and the fields of the results.
 """
 
@@ -18,10 +19,10 @@ from src.models import ProxmoxError
 from src.settings import VARIABLES, Settings
 from src.tls import CA_BUNDLE_VARIABLES
 from tests.support.cluster import Cluster
-from tests.support.golden import assert_golden_text
+from tests.support.golden import ANSWERS, assert_golden_text
 from tests.support.mcp_client import Patch
 from tests.support.process import ROOT
-from tests.support.public_names import list_public_definitions
+from tests.support.public_names import list_lost_lines, list_public_definitions
 
 PUBLIC_MODULES = ("server", "client", "settings", "models")
 COMMAND_LINE_ARGUMENTS = (
@@ -75,7 +76,26 @@ def test_the_public_interface_of_released_versions_is_unchanged(
     for module in PUBLIC_MODULES:
         source = (ROOT / "src" / f"{module}.py").read_text()
         lines += ["", f"# Module {module}", *list_public_definitions(source)]
-    assert_golden_text("surface", "\n".join([*lines, ""]))
+    text = "\n".join([*lines, ""])
+    assert not list_lost_lines((ANSWERS / "surface.txt").read_text(), text)
+    assert_golden_text("surface", text)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_breaking"),
+    [
+        ("get_node_resources", "get_node_usage", True),
+        ("    cpu: float | None = None\n", "", True),  # another class has the same line
+        ("get_nodes(self)", "get_nodes(self, online: bool)", True),
+        ("get_nodes(self)", "get_nodes(self, *, online: bool)", True),
+        ("get_nodes(self)", "get_nodes(self, *, online: bool=False)", False),
+        ("    vm_id: int\n", "    vm_id: int\n    owner: str = ''\n", False),
+    ],
+)
+def test_an_update_may_only_add_to_the_released_interface(old, new, is_breaking):
+    released = (ANSWERS / "surface.txt").read_text()
+    assert old in released
+    assert bool(list_lost_lines(released, released.replace(old, new, 1))) is is_breaking
 
 
 def test_set_machine_state_supports_progress_and_cancellation_callbacks(

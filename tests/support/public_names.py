@@ -5,6 +5,7 @@ of Python. It omits the values of constants, which may change.
 """
 
 import ast
+import re
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 ALIAS_VALUES = (ast.Name, ast.Attribute, ast.Subscript)  # examples: Settings.read, Literal["a"]
@@ -14,6 +15,43 @@ INDENT = "    "
 def list_public_definitions(source: str) -> list[str]:
     """Return one line for each public name of a module, and for each public member of a class."""
     return _format_statements(ast.parse(source).body)
+
+
+def list_lost_lines(released: str, current: str) -> list[str]:
+    """Compare two versions of surface.txt, and return the released lines that are gone."""
+    current_lines = _qualify_lines(current)
+    return [
+        line
+        for line in _qualify_lines(released)
+        if line not in current_lines
+        and not any(_adds_optional_parameters(line, new) for new in current_lines)
+    ]
+
+
+def _qualify_lines(text: str) -> list[str]:
+    """Prefix each line with its section and class, since several classes can have the same line."""
+    section = owner = ""
+    lines = []
+    for line in filter(None, text.splitlines()):
+        if line.startswith("#"):
+            section = line
+        elif line.startswith(INDENT):
+            lines.append(f"{section}: {owner}: {line.strip()}")
+        else:
+            owner = line
+            lines.append(f"{section}: {line}")
+    return lines
+
+
+def _adds_optional_parameters(old: str, new: str) -> bool:
+    """Whether `new` is the signature `old` with more parameters at its end, all with defaults."""
+    head, _, tail = old.rpartition(")")
+    separator = "" if head.endswith("(") else ", "
+    added = re.fullmatch(rf"{re.escape(head)}{separator}(.+)\){re.escape(tail)}", new)
+    if not added or " def " not in old:
+        return False
+    parameters = ast.parse(f"def added({added[1]}): ...").body[0].args
+    return len(parameters.defaults) == len(parameters.args) and all(parameters.kw_defaults)
 
 
 def _is_public(name: str) -> bool:
