@@ -2,6 +2,15 @@
 
 Proxmox allows that, and restored or cloned guests often have the original's addresses. Only the
 configurations are compared, and no guest agent is asked, so no result rules a conflict out.
+
+Known limits:
+
+- Only addresses on the same bridge name and VLAN tag are compared. That omits DHCP leases,
+  addresses set inside a guest, paused or frozen guests, the nodes, and other devices.
+- A running machine is compared only with the listed ones. The stopped machines are also compared
+  with up to 30 other running guests, beginning with those of a similar name and size.
+- If that leaves guests out, or their configurations cannot be read, the answer has a gap only for
+  a machine with a static IP address.
 """
 
 from collections.abc import Iterator

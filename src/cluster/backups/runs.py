@@ -8,6 +8,7 @@ Known limits:
 - Manual runs, runs that caught up after downtime, and runs on an earlier schedule are not counted.
 - Proxmox does not say how old a job is, so a job inherits the runs of a deleted job that had the
   same schedule.
+- A job has no count if another starts at the same time, or if a disabled job has its schedule.
 """
 
 from collections import Counter

@@ -5,6 +5,8 @@ Known limits:
 - A stop without a task shows only while the node still has the task that started the machine.
 - Beyond the week's RRD data, such a stop has no time. If any shutdown failed during the
   machine's last run, the guest then counts as having obeyed it late.
+- After the first day, Start at boot is read for at most MAX_ONBOOT_LOOKUPS machines.
+- A Stop that is sent to a dead VM makes its stop count as intended a day later.
 """
 
 from typing import NamedTuple

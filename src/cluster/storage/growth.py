@@ -4,6 +4,9 @@ Known limits:
 
 - A forecast knows no retention, so it takes the first weeks of a backup job for lasting growth.
 - Growth that comes in one step a week is not steady, and gets no forecast.
+- Usage that fell back in each of the last three weeks, as after fstrim, gets a forecast only if it
+  peaked at 90% or more, if its growth has sped up, or if its peaks would fill the storage within a
+  month. A slight speed-up can take a few days to show, and a large daily swing can pass for one.
 """
 
 from itertools import accumulate

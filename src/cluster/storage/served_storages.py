@@ -8,6 +8,8 @@ Known limits:
 - Host names are not resolved: this computer may get another address than the nodes do. A host name
   without a match is no gap, because no guest's address would settle it.
 - Only a node's address in /cluster/status is known, not one in a separate storage network.
+- A GlusterFS storage with a second server is not checked. For NVMe over Fabrics, only the first
+  portal is compared.
 """
 
 import re

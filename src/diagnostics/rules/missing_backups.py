@@ -1,4 +1,9 @@
-"""Report the machines that are in a backup job, but have no known backup on its storage."""
+"""Report the machines that are in a backup job, but have no known backup on its storage.
+
+Proxmox does not say how old a job is, so a new job and a broken one get the same notice. There is
+none if one of the job's machines has a backup on that storage, even from another job or node. The
+other machines then have "no known backup".
+"""
 
 from collections.abc import Iterator
 

@@ -3,6 +3,9 @@
 Without the option is_mountpoint, a storage stays active while its disk is not mounted. It gets
 a warning if its RRD data shows another disk within the last week, and otherwise a notice. A disk
 that a script keeps mounting for a few hours is not lost, so its storage gets the notice.
+
+Known limits: a disk that is mounted each night gets the warning once it misses a mount, as in a
+weekend without backups. One that is mounted less than three times a week always gets it.
 """
 
 import re

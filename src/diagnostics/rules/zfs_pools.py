@@ -1,7 +1,8 @@
 """Report ZFS pools with failed disks or damaged files.
 
-A directory storage or a bind mount is traced to a ZFS pool by its path. If that fails for a
-storage, a damaged pool of its node "may concern" it.
+A directory storage or a bind mount is traced to a ZFS pool by its path, which must begin with the
+pool's name, as in /tank/films. If that fails for a storage, a damaged pool of its node "may
+concern" it.
 """
 
 import re
