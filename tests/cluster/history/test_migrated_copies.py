@@ -61,12 +61,22 @@ def test_a_copy_is_a_warning_only_if_a_boot_would_start_it(ask, guard):
     assert ("Before the reboot, turn off Start at boot for VM 100" in answer.text) is (not guard)
 
 
-@pytest.mark.parametrize("state", [[migrate(log=())], [migrate(), clone_to(101)]])
-def test_neither_a_missing_log_nor_another_clone_hides_a_copy(ask, state):
-    assert STAY_OFF in ask(*LONG_RUN, *state).text
+OTHER_COPIES = {
+    "no log": [migrate(log=())],
+    "another clone": [migrate(), clone_to(101)],
+    "a clone whose log has no ID": [migrate(), add_task_at(-DAY, "qmclone", 900)],
+    "the cleanup failed": [migrate(status="migration problems"), LOCK],
+    "a second attempt": [migrate(), LOCK, migrate(DAY, (), status="migration aborted")],
+}
+
+
+@pytest.mark.parametrize("case", OTHER_COPIES)
+def test_other_tasks_and_missing_logs_do_not_hide_a_copy(ask, case):
+    assert STAY_OFF in ask(*LONG_RUN, *OTHER_COPIES[case]).text
 
 
 OTHER_MACHINES = {
+    "failed": [migrate(log=(), status="migration problems")],
     "arrived": [migrate(log=(), node="pve2")],
     "there and back": [migrate(log=()), migrate(DAY, log=(), node="pve2")],
     "the way back has expired": [migrate(log=LOCAL_LOG)],
