@@ -118,7 +118,7 @@ def fetch_unreplicated_disks(
     """Return the local disks of which no other node has a replica, or [] if that is unknown."""
     if reader.fetch_error(REPLICATION_JOBS):
         return []
-    replicas = fetch_replica_nodes(reader, machine)
+    replicas = fetch_replica_nodes(reader, machine) - _fetch_empty_targets(reader, machine)
     storages = [storage for storage in fetch_node_storages(reader, []) if not storage.shared]
     local = {storage.storage for storage in storages}
     on_replicas = {storage.storage for storage in storages if storage.nodes[0] in replicas}
@@ -127,3 +127,10 @@ def fetch_unreplicated_disks(
         for disk in config.disks
         if disk.storage in local and not (disk.replicate and disk.storage in on_replicas)
     ]
+
+
+def _fetch_empty_targets(reader: ClusterReader, machine: Machine) -> set[str]:
+    """Return the targets of the jobs that were disabled before their first sync."""
+    ids = {job["id"] for job in fetch_jobs(reader, [machine]) if is_disabled(job)}
+    statuses = fetch_job_statuses(reader, [machine]) if ids else []
+    return {job["target"] for _, job in statuses if job["id"] in ids and not parse_last_sync(job)}

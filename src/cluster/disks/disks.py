@@ -88,7 +88,7 @@ ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
     "dedup": "dedup device",
 }
 # Such a name has neither a disk's device path nor its serial number. Example: /dev/disk/by-path/...
-UNTRACEABLE_DEVICE_NAME = re.compile(r"/dev/(mapper/|disk/(?!by-id/))")
+UNTRACEABLE_DEVICE_NAME = re.compile(r"/dev/(mapper/|dm-|md|disk/(?!by-id/(ata|scsi|nvme|wwn)-))")
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
 # A SAS disk has many texts for an impending failure, but all end with this SCSI sense code.
 SAS_FAILURE_PREDICTION = "[asc=5d,"

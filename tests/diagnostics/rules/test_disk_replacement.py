@@ -378,8 +378,9 @@ def test_a_replaced_disk_that_is_still_in_its_bay_is_a_warning(find_problem):
         set_response(POOLS, []),
         set_layout("rpool", build_disk("OLD")),
         set_layout("rpool", build_disk("") | {"name": "/dev/disk/by-vdev/bay1-part1"}),
+        set_layout("rpool", build_disk("") | {"name": "/dev/disk/by-id/dm-name-mpatha"}),
     ],
-    ids=["no list", "no details", "no pool", "in a pool", "alias"],
+    ids=["no list", "no details", "no pool", "in a pool", "alias", "multipath"],
 )
 def test_a_failed_disk_that_may_be_in_use_stays_critical(find_problem, pools):
     assert find_problem("Disk", add_failed_disk(), pools).startswith("CRITICAL")

@@ -240,3 +240,8 @@ def test_the_details_have_the_replica_of_a_disabled_job(ask):
     (machine,) = ask(*state, tool="list_machines", name="100").data["machines"]
     assert machine["replication"] == "to pve2 (job disabled), last synced at 18:58 (5 min ago)"
     assert "cannot recover VM 100" not in ask(*state, tool="list_machines", node="pve1").text
+
+
+def test_a_disabled_job_that_never_synced_has_left_no_replica(ask):
+    state = *set_last_try(300, disable=1, last_sync=0), DISABLED, UNDER_HA
+    assert "HA cannot recover" in ask(*state, tool="list_machines", name="100").text
