@@ -20,6 +20,7 @@ from ...transport.reader import ClusterReader
 
 MAX_JOBS_IN_OVERVIEW = 5
 MAX_OPTION_CHARS = 80
+INTERRUPTING_MODES = ("stop", "suspend")
 
 
 def explain_all_jobs(history: TaskHistory, machines: list[Machine]) -> list[str]:
@@ -51,12 +52,23 @@ def explain_jobs_of_machines(history: TaskHistory, machines: list[Machine]) -> l
     return lines
 
 
-def explain_blocking_backup(reader: ClusterReader, task: Task) -> str:
+def explain_blocking_backup(reader: ClusterReader, job: BackupJobRow, task: Task) -> str:
     since = reader.fetch_time_formatter().format_with_age(task.start_time)
-    return (
+    text = (
         f"A backup task is still running on {task.node}, since {since}, and the job cannot run "
         "there until it ends. Read that task's log, and stop the task if it makes no progress."
     )
+    if interruption := describe_interruption(job):
+        # The scheduler counts from the start of the job's last task (`run_jobs` in Jobs.pm).
+        text += f" The next run may then begin at once.{interruption}"
+    return text
+
+
+def describe_interruption(job: BackupJobRow) -> str:
+    """Return the sentence to append to a step that runs a job, if the job causes downtime."""
+    if job.get("mode") not in INTERRUPTING_MODES:
+        return ""
+    return f" The job uses {job['mode']} mode, so this interrupts its running machines."
 
 
 def _explain_root_disks(reader: ClusterReader, job: BackupJobRow, machines: list[Machine]) -> str:

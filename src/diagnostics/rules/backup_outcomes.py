@@ -13,13 +13,14 @@ from ...cluster.backups.backups import (
     find_last_good_backup,
     get_backup_results,
 )
-from ...cluster.backups.runs import fetch_runs_of_other_jobs
+from ...cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup
 from ...cluster.backups.search import find_start_of_backup_record
 from ...cluster.history.lifetimes import get_lifetime, was_on_node_at
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ...models import Machine
 from ...text.sanitize import quote
+from ...text.times import DAY
 
 
 class BackupOutcome(NamedTuple):
@@ -98,6 +99,9 @@ def _find_unfinished_run(
     """
     if last.end_time >= job.last_due:
         return None
+    blocker = find_blocking_backup(history, job, machine.node)
+    if blocker and blocker.start_time < history.reader.now - DAY:
+        logs = [log for log in logs if not log.is_waiting]  # it will not get its turn
     for log in logs:
         if _is_unfinished_run(log, job, machine) and was_on_node_at(
             history, machine, log.task.node, log.task.start_time, last.end_time

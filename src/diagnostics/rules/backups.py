@@ -12,6 +12,7 @@ from ...cluster.backups.backups import (
     get_backup_results,
     probe_backup_covered,
 )
+from ...cluster.backups.runs import find_blocking_backup
 from ...cluster.backups.search import fetch_backup_logs
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
@@ -23,7 +24,7 @@ from ...text.sanitize import quote
 from ...text.times import DAY, TimeFormatter
 from ...transport.endpoints import PERMISSIONS
 from ...transport.reader import ClusterReader
-from ..explanations.backup_jobs import explain_all_jobs
+from ..explanations.backup_jobs import explain_all_jobs, explain_blocking_backup
 from .backup_jobs import check_backup_jobs
 from .backup_outcomes import (
     BackupOutcome,
@@ -38,6 +39,7 @@ from .missing_backups import check_missing_backups
 from .notifications import check_notifications
 from .running_backups import check_running_backups
 
+LOCK_ERROR = "can't acquire lock"  # another backup is running (`getlock` in VZDump.pm)
 QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
 IO_ERROR_ADVICE = (
     "The cause can be either the VM's own storage or the backup's target. See the node's kernel "
@@ -79,7 +81,7 @@ def _check_last_backups(
         context.fetch_machines(), logs, times.now - DAY, with_unresolved=not context.is_cluster_wide
     )
     for group in _group_by_cause(problems):
-        text = _describe_backup_problem(group, times)
+        text = _describe_backup_problem(group, times) + _explain_lock_holder(context, due, group)
         failure_times = [outcome.last.end_time for outcome in group]
         yield Finding(Severity.WARNING, text, failure_times)
     yield from check_missed_runs(context, due, logs, outcomes)
@@ -128,6 +130,17 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
         last_good = f"Last known good backup{target}: {good_times}."
     text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
     return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text
+
+
+def _explain_lock_holder(context: RuleContext, due: DueBackups, group: list[BackupOutcome]) -> str:
+    """Name the running backup that made a job's backups fail, with a leading space."""
+    for outcome in group:
+        key = outcome.machine.vm_id, outcome.storage
+        if key in due and LOCK_ERROR in outcome.last.error:
+            job, machine = due[key]
+            if blocker := find_blocking_backup(context.fetch_history(), job, machine.node):
+                return f" {explain_blocking_backup(context.reader, job.row, blocker)}"
+    return ""
 
 
 def _format_target_storage(storage: str) -> str:

@@ -6,7 +6,12 @@ from time import gmtime
 
 import pytest
 
-from tests.support.backup_nights import LAST_NIGHT, add_running_backup, build_backup_recording
+from tests.support.backup_nights import (
+    LAST_NIGHT,
+    add_failed_backup,
+    add_running_backup,
+    build_backup_recording,
+)
 from tests.support.mcp_client import call_tool
 from tests.support.overrides import set_response, set_row
 from tests.support.periods import list_section, replay_state
@@ -157,3 +162,25 @@ def test_the_reboot_advice_waits_only_for_a_task_of_the_last_day(ask_in_the_morn
     text = ask_in_the_morning(*hang_backup(days), node="pve1").text
     assert (f"The backup on pve1 has been running for {age}" in text) is bool(age)
     assert ("Wait for running tasks" in text) is (not age)
+
+
+WAITING = "INFO: trying to get global lock - waiting..."
+LOCK_TIMEOUT = "can't acquire lock '/var/run/vzdump.lock' - got timeout"
+
+
+@pytest.mark.parametrize(
+    "later",
+    [
+        add_failed_backup(LAST_NIGHT, "RUNNING", WAITING, endtime=None),
+        add_failed_backup(LAST_NIGHT, LOCK_TIMEOUT),
+    ],
+    ids=["waiting", "failed"],
+)
+def test_a_later_run_does_not_hide_the_hung_backup(ask_in_the_morning, later):
+    (warning,) = list_warnings(ask_in_the_morning(*hang_backup(23), later, name="101"))
+    assert BLOCKED in warning
+
+
+def test_stopping_a_hung_backup_can_start_a_job_in_stop_mode(ask_in_the_morning):
+    answer = ask_in_the_morning(*hang_backup(23), change_job("nas", mode="stop"), name="101")
+    assert "may then begin at once. The job uses stop mode" in answer.text
