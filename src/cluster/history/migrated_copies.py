@@ -51,7 +51,9 @@ def find_migration_without_move(machine: Machine, tasks: Sequence[Task]) -> Task
         if task.type in TYPES_ENDING_COPY and task.succeeded:
             return None
         if task.type in MIGRATION_TYPES and task.status != ABORTED_MIGRATION:
-            is_complete = task.succeeded or task.status == LATE_MIGRATION_FAILURE
+            # A failure before the switch-over has that status too, but removes the lock.
+            has_failed_cleanup = task.status == LATE_MIGRATION_FAILURE and machine.lock == "migrate"
+            is_complete = task.succeeded or has_failed_cleanup
             return task if is_complete and task.node == machine.node else None
     return None
 

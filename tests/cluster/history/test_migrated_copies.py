@@ -76,7 +76,7 @@ def test_other_tasks_and_missing_logs_do_not_hide_a_copy(ask, case):
 
 
 OTHER_MACHINES = {
-    "failed": [migrate(log=(), status="migration problems")],
+    "failed": [migrate(status="migration problems")],
     "arrived": [migrate(log=(), node="pve2")],
     "there and back": [migrate(log=()), migrate(DAY, log=(), node="pve2")],
     "the way back has expired": [migrate(log=LOCAL_LOG)],
