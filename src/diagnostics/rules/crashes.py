@@ -19,7 +19,7 @@ from ...transport.reader import ClusterReader
 from .base import Finding, RuleContext, Severity, Topic, format_occasions
 
 MIN_RECURRING_CRASHES = 3
-RECURRING_CRASH_PERIOD = 90 * DAY
+RECURRING_CRASH_PERIOD = 90 * DAY  # up to the latest crash, so that the finding lasts
 MAX_RECURRING_CRASH_AGE = 30 * DAY  # of the latest one
 
 
@@ -52,9 +52,10 @@ def check_crashes(context: RuleContext) -> Iterator[Finding]:
 
 def _select_crashes(boots: list[Boot], now: float) -> list[Boot]:
     """Return a node's recurring crashes, or else those of the last week."""
-    crashes = [boot for boot in boots if boot.is_crash and boot.time > now - RECURRING_CRASH_PERIOD]
-    if len(crashes) >= MIN_RECURRING_CRASHES and crashes[-1].time > now - MAX_RECURRING_CRASH_AGE:
-        return crashes
+    crashes = [boot for boot in boots if boot.is_crash]
+    series = [crash for crash in crashes if crash.time > crashes[-1].time - RECURRING_CRASH_PERIOD]
+    if len(series) >= MIN_RECURRING_CRASHES and series[-1].time > now - MAX_RECURRING_CRASH_AGE:
+        return series
     return [crash for crash in crashes if crash.time > now - WEEK]
 
 

@@ -24,13 +24,13 @@ def list_crashes(answer, section="Problems"):
     ("age", "severity"), [(0, "WARNING"), (6, "WARNING"), (7, "NOTICE"), (29, "NOTICE")]
 )
 def test_recurring_crashes_are_one_finding_with_their_dates(ask, call, age, severity):
-    (problem,) = list_crashes(ask(*crash(95, 52, 45, 40, 31, age), **call))
+    (problem,) = list_crashes(ask(*crash(125, 52, 45, 40, 31, age), **call))
     assert problem.startswith(f"{severity}: Node pve1 booted 5 times between 2026-10-26")
     assert "2026-11-16, 2026-11-07, 2026-11-02, 2026-10-26. Run journalctl --list-boots" in problem
 
 
 @pytest.mark.parametrize(
-    ("ages", "observations"), [((50, 40, 30), 0), ((91, 40, 6), 1), ((40, 8), 0)]
+    ("ages", "observations"), [((50, 40, 30), 0), ((97, 40, 6), 1), ((40, 8), 0)]
 )
 def test_fewer_or_older_crashes_are_no_problem(ask, ages, observations):
     answer = ask(*crash(*ages))
@@ -42,3 +42,8 @@ def test_crashes_are_counted_although_the_node_was_switched_off_between_them(ask
     shutdown = add_task_at(-21 * DAY, "stopall", user=ROOT)
     (problem,) = list_crashes(ask(*crash(50, 40, 20, 6), shutdown))
     assert "booted 3 or more times" in problem
+
+
+def test_the_finding_does_not_expire_with_the_first_crash(ask):
+    (problem,) = list_crashes(ask(*crash(108, 60, 20)))
+    assert problem.startswith("NOTICE: Node pve1 booted 3 times")
