@@ -11,7 +11,7 @@ MARKDOWN_LINK = re.compile(r"\[([^\[\]]*)\]\([^()]*\)")
 # What HTMLParser would drop or fail on, although it is text: a "<" that opens neither a tag nor a
 # comment, as in <ops@example.com>, and a number that is too long for a character reference.
 FALSE_MARKUP = re.compile(r"<(?!/?[A-Za-z][\w-]*(\s[^<>]*)?/?>|!--)|&(?=#\d{8})")
-TAG_WITHOUT_ATTRIBUTES = re.compile(r"<([A-Za-z][\w-]*)(?: [\w -]*)?>")
+TAG_WITHOUT_ATTRIBUTES = re.compile(r"<([A-Za-z][\w-]*)(?:\s[^<>=]*)?>")
 TAGS_WITHOUT_END = ("br", "hr", "img", "li", "p", "td", "th", "tr")
 HIDDEN_TAGS = ("script", "style")
 INLINE_TAGS = ("b", "code", "em", "i", "span", "strong", "u")  # all others separate words

@@ -68,7 +68,7 @@ def test_a_machine_without_notes_gets_no_hint(ask):
         ),
         ("Ne pas arrêter :\r\nserveur de l'&eacute;cole", "Ne pas arrêter : serveur de l'école"),
         ("Ask <ops@example.com> if load <high, R&D", "Ask <ops@example.com> if load <high, R&D"),
-        ("Run <script> as <user>. <DO NOT STOP>", "Run <script> as <user>. <DO NOT STOP>"),
+        ("Run <script> as <user>. <DO NOT STOP!>", "Run <script> as <user>. <DO NOT STOP!>"),
         ("<![oops]> keep on", "<![oops]> keep on"),
         ("<img src='logo.png'>", None),
     ],
