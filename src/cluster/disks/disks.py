@@ -87,8 +87,8 @@ ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
     "special": "special device",
     "dedup": "dedup device",
 }
-# Such a name has neither a disk's device path nor its serial number. Example: /dev/disk/by-path/...
-UNTRACEABLE_DEVICE_NAME = re.compile(r"/dev/(mapper/|dm-|md|disk/(?!by-id/(ata|scsi|nvme|wwn)-))")
+# Such a name may lack a disk's device path and its serial number. Example: /dev/disk/by-path/...
+DEVICE_ALIAS = re.compile(r"/dev/(mapper/|dm-|md|disk/(?!by-id/(ata|scsi|nvme|wwn)-))")
 HEALTHY_SMART_STATES = ("PASSED", "OK", "UNKNOWN")
 # A SAS disk has many texts for an impending failure, but all end with this SCSI sense code.
 SAS_FAILURE_PREDICTION = "[asc=5d,"
@@ -293,13 +293,17 @@ def fetch_disk_groups(reader: ClusterReader, node: str, disk: DiskRow) -> list[D
     return [group for group in groups if has_disk(group.tree, disk)]
 
 
-def probe_all_pool_disks_known(reader: ClusterReader, node: str) -> bool:
-    """Whether a node has ZFS pools, and `fetch_disk_groups` can find every disk in them."""
+def probe_all_pool_disks_known(reader: ClusterReader, node: str, disks: list[DiskRow]) -> bool:
+    """Whether a node has ZFS pools, and `has_disk` can tell which of its `disks` they use."""
     trees = [pool.details for pool in fetch_zfs_pools(reader, [node])]
     if not (trees and all(trees)):
         return False
-    names = (str(device.get("name")) for tree in trees for device in iter_leaf_devices(tree))
-    return not any(map(UNTRACEABLE_DEVICE_NAME.match, names))
+    return all(
+        any(has_disk(device, disk) for disk in disks)
+        for tree in trees
+        for device in iter_leaf_devices(tree)
+        if DEVICE_ALIAS.match(str(device.get("name")))
+    )
 
 
 def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:

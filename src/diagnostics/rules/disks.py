@@ -109,7 +109,7 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
                 text += f" Before you remove it, see {OSD_GUIDE_SECTION}."
             storages = [*finding.storages, *fetch_ceph_storages(reader)]
             yield finding._replace(text=text, storages=storages)
-        elif _probe_outside_pools(reader, disk.node, row):
+        elif _probe_outside_pools(reader, disk.node, row, rows):
             advice = _advise_on_heat(disk, row) or FORMER_POOL_DISK_ADVICE
             text = (
                 f"Disk {_describe_disk_problems(disk)}. It has ZFS partitions, but is in no "
@@ -120,14 +120,16 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             yield _build_disk_finding(context, disk, row)
 
 
-def _probe_outside_pools(reader: ClusterReader, node: str, row: DiskRow) -> bool:
+def _probe_outside_pools(
+    reader: ClusterReader, node: str, row: DiskRow, rows: list[tuple[str, DiskRow]]
+) -> bool:
     """A disk keeps its partitions after zpool replace, so Proxmox still calls it used by ZFS.
 
     On a node without any pool, such a disk was not replaced, and probably belongs to a VM.
     """
     if row.get("used") != "ZFS" or fetch_disk_groups(reader, node, row):
         return False
-    return probe_all_pool_disks_known(reader, node)
+    return probe_all_pool_disks_known(reader, node, [disk for name, disk in rows if name == node])
 
 
 def _choose_severity(disk: Disk, row: DiskRow, is_used: bool) -> Severity:

@@ -386,6 +386,12 @@ def test_a_failed_disk_that_may_be_in_use_stays_critical(find_problem, pools):
     assert find_problem("Disk", add_failed_disk(), pools).startswith("CRITICAL")
 
 
+def test_a_pool_on_a_known_usb_disk_does_not_make_a_replaced_disk_critical(find_problem):
+    usb_disk = set_row("/nodes/pve/disks/list", "devpath", "/dev/sdu", serial="USB1")
+    pool = set_layout("rpool", build_disk("") | {"name": "/dev/disk/by-id/usb-Example_USB1-0:0"})
+    assert find_problem("Disk", add_failed_disk(), usb_disk, pool).startswith("WARNING")
+
+
 BAD_DISK = build_disk("BAD") | {"cksum": 12}
 
 
