@@ -10,6 +10,7 @@ from ...cluster.backups.retention import explain_retention
 from ...cluster.backups.runs import fetch_failed_runs
 from ...cluster.storage.shared_space import shares_root_disk
 from ...cluster.storage.storages import fetch_node_storages
+from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
@@ -52,23 +53,20 @@ def explain_jobs_of_machines(history: TaskHistory, machines: list[Machine]) -> l
     return lines
 
 
-def explain_blocking_backup(reader: ClusterReader, job: BackupJobRow, task: Task) -> str:
+def explain_blocking_backup(reader: ClusterReader, task: Task) -> str:
     since = reader.fetch_time_formatter().format_with_age(task.start_time)
     text = (
         f"A backup task is still running on {task.node}, since {since}, and the job cannot run "
         "there until it ends. Read that task's log, and stop the task if it makes no progress."
     )
-    if interruption := describe_interruption(job):
+    log = fetch_vzdump_logs(reader, [task])[task]
+    if log.is_scheduled and log.mode in INTERRUPTING_MODES:
         # The scheduler counts from the start of the job's last task (`run_jobs` in Jobs.pm).
-        text += f" The next run may then begin at once.{interruption}"
+        text += (
+            f" Its job may then run again at once, in {log.mode} mode, which interrupts the job's "
+            "running machines."
+        )
     return text
-
-
-def describe_interruption(job: BackupJobRow) -> str:
-    """Return the sentence to append to a step that runs a job, if the job causes downtime."""
-    if job.get("mode") not in INTERRUPTING_MODES:
-        return ""
-    return f" The job uses {job['mode']} mode, so this interrupts its running machines."
 
 
 def _explain_root_disks(reader: ClusterReader, job: BackupJobRow, machines: list[Machine]) -> str:

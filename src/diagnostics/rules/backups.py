@@ -139,7 +139,7 @@ def _explain_lock_holder(context: RuleContext, due: DueBackups, group: list[Back
         if key in due and LOCK_ERROR in outcome.last.error:
             job, machine = due[key]
             if blocker := find_blocking_backup(context.fetch_history(), job, machine.node):
-                return f" {explain_blocking_backup(context.reader, job.row, blocker)}"
+                return f" {explain_blocking_backup(context.reader, blocker)}"
     return ""
 
 

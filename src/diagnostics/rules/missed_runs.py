@@ -19,7 +19,10 @@ from ...text.names import format_names_or_count
 from ...text.sanitize import quote
 from ...text.times import DAY
 from ...transport.values import parse_bool
-from ..explanations.backup_jobs import describe_interruption, explain_blocking_backup
+from ..explanations.backup_jobs import (
+    INTERRUPTING_MODES,
+    explain_blocking_backup,
+)
 from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity
 
@@ -38,7 +41,7 @@ def check_missed_runs(
     missed = (outcome for outcome in outcomes if outcome.was_missed)
     for (job, blocker, _), group in group_by(missed, get_group_key).items():
         if blocker:
-            next_step = explain_blocking_backup(context.reader, job.row, blocker)
+            next_step = explain_blocking_backup(context.reader, blocker)
         else:
             next_step = _explain_manual_run(history, job, group)
         text = join_present(
@@ -76,7 +79,8 @@ def _explain_last_backups(
 
 def _explain_manual_run(history: TaskHistory, job: BackupJob, group: list[BackupOutcome]) -> str:
     text = 'To back up now, select the job in Datacenter > Backup and click "Run now".'
-    text += describe_interruption(job.row)
+    if (mode := job.row.get("mode")) in INTERRUPTING_MODES:
+        text += f" The job uses {mode} mode, so this interrupts its running machines."
     if parse_bool(job.row.get("repeat-missed")):
         return text
     nodes = {find_node_at(history, outcome.machine, job.last_due) for outcome in group}

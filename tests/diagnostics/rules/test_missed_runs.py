@@ -7,6 +7,7 @@ from time import gmtime
 import pytest
 
 from tests.support.backup_nights import (
+    JOB_START_LINE,
     LAST_NIGHT,
     add_failed_backup,
     add_running_backup,
@@ -172,7 +173,7 @@ LOCK_TIMEOUT = "can't acquire lock '/var/run/vzdump.lock' - got timeout"
     "later",
     [
         add_failed_backup(LAST_NIGHT, "RUNNING", WAITING, endtime=None),
-        add_failed_backup(LAST_NIGHT, LOCK_TIMEOUT),
+        add_failed_backup(LAST_NIGHT, "unexpected status", WAITING, f"ERROR: {LOCK_TIMEOUT}"),
     ],
     ids=["waiting", "failed"],
 )
@@ -181,6 +182,10 @@ def test_a_later_run_does_not_hide_the_hung_backup(ask_in_the_morning, later):
     assert BLOCKED in warning
 
 
-def test_stopping_a_hung_backup_can_start_a_job_in_stop_mode(ask_in_the_morning):
-    answer = ask_in_the_morning(*hang_backup(23), change_job("nas", mode="stop"), name="101")
-    assert "may then begin at once. The job uses stop mode" in answer.text
+@pytest.mark.parametrize("mode", ["stop", "snapshot"])
+def test_stopping_a_hung_backup_can_start_its_job_in_stop_mode(ask_in_the_morning, mode):
+    command = f"{JOB_START_LINE} --mode {mode}"
+    hung = add_failed_backup(LAST_NIGHT - 3 * DAY, "RUNNING", command, endtime=None)
+    text = ask_in_the_morning(hung, name="101").text
+    assert BLOCKED in text
+    assert ("may then run again at once" in text) is (mode == "stop")
