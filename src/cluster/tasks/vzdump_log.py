@@ -16,7 +16,6 @@ STORAGE_LINE = re.compile(r"(?:--storage|activate storage|storage information fo
 # The logged command line omits --stdout.
 NO_STORAGE_LINE = re.compile(r"( --dumpdir |^INFO: sending archive to stdout)")
 COMMAND_LINE = re.compile(r"^INFO: starting new backup job: (.*)")
-MODE_OPTION = re.compile(r" --mode (\w+)")
 START_LINE = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
 FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
 # The date format is strict because a hook script may log the same words with another format.
@@ -92,11 +91,6 @@ class BackupLog(NamedTuple):
     @property
     def is_scheduled(self) -> bool:
         return self.task.is_by_root and "--quiet 1" in self.command  # the scheduler adds it
-
-    @property
-    def mode(self) -> str:
-        """The mode on the command line, or "" if it has none."""
-        return _find_first(MODE_OPTION, [self.command])
 
     @property
     def has_thaw_error(self) -> bool:

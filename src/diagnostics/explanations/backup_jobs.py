@@ -10,7 +10,6 @@ from ...cluster.backups.retention import explain_retention
 from ...cluster.backups.runs import fetch_failed_runs
 from ...cluster.storage.shared_space import shares_root_disk
 from ...cluster.storage.storages import fetch_node_storages
-from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
@@ -59,12 +58,12 @@ def explain_blocking_backup(reader: ClusterReader, task: Task) -> str:
         f"A backup task is still running on {task.node}, since {since}, and the job cannot run "
         "there until it ends. Read that task's log, and stop the task if it makes no progress."
     )
-    log = fetch_vzdump_logs(reader, [task])[task]
-    if log.is_scheduled and log.mode in INTERRUPTING_MODES:
-        # The scheduler counts from the start of the job's last task (`run_jobs` in Jobs.pm).
+    # The task's own job is due again (`run_jobs` in Jobs.pm), and any other may be waiting.
+    jobs = (job for job in fetch_enabled_jobs(reader) if job.get("node") in (None, "", task.node))
+    if modes := sorted({job["mode"] for job in jobs if job.get("mode") in INTERRUPTING_MODES}):
         text += (
-            f" Its job may then run again at once, in {log.mode} mode, which interrupts the job's "
-            "running machines."
+            f" A job in {' or '.join(modes)} mode may then run at once, and interrupt its running "
+            "machines."
         )
     return text
 

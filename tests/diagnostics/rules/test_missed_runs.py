@@ -7,7 +7,6 @@ from time import gmtime
 import pytest
 
 from tests.support.backup_nights import (
-    JOB_START_LINE,
     LAST_NIGHT,
     add_failed_backup,
     add_running_backup,
@@ -182,10 +181,14 @@ def test_a_later_run_does_not_hide_the_hung_backup(ask_in_the_morning, later):
     assert BLOCKED in warning
 
 
-@pytest.mark.parametrize("mode", ["stop", "snapshot"])
-def test_stopping_a_hung_backup_can_start_its_job_in_stop_mode(ask_in_the_morning, mode):
-    command = f"{JOB_START_LINE} --mode {mode}"
-    hung = add_failed_backup(LAST_NIGHT - 3 * DAY, "RUNNING", command, endtime=None)
-    text = ask_in_the_morning(hung, name="101").text
+@pytest.mark.parametrize(
+    ("options", "interrupts"),
+    [({}, True), ({"mode": "snapshot"}, False), ({"node": "pve2"}, False), ({"enabled": 0}, False)],
+)
+def test_stopping_a_hung_backup_can_start_any_job_of_its_node(
+    ask_in_the_morning, options, interrupts
+):
+    other_job = add_backup_job(LAST_NIGHT, id="other", vmid="102", **{"mode": "stop"} | options)
+    text = ask_in_the_morning(*hang_backup(23), other_job, name="101").text
     assert BLOCKED in text
-    assert ("may then run again at once" in text) is (mode == "stop")
+    assert ("mode may then run at once" in text) is interrupts
