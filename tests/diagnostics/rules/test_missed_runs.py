@@ -192,3 +192,10 @@ def test_stopping_a_hung_backup_can_start_any_job_of_its_node(
     text = ask_in_the_morning(*hang_backup(23), other_job, name="101").text
     assert BLOCKED in text
     assert ("mode may then run at once" in text) is interrupts
+
+
+def test_a_backup_that_began_after_the_due_time_is_not_blamed(ask_in_the_morning):
+    old = add_backup_task(LAST_NIGHT - 3 * DAY, 101)
+    manual = add_failed_backup(LAST_NIGHT + 11 * HOUR, "RUNNING", "no content", endtime=None)
+    (warning,) = list_warnings(ask_in_the_morning(old, manual, name="101"))
+    assert "Run now" in warning
