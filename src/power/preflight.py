@@ -5,6 +5,7 @@ If an error has no advice, the caller advises checking the machine again in a mi
 
 from ..cluster.guests.machines import fetch_machines_with_tasks
 from ..cluster.history.migrated_copies import fetch_remote_migration, find_migration_without_move
+from ..cluster.history.running_tasks import probe_excused_by_task
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory, fetch_history
 from ..diagnostics.explanations.machines import (
@@ -116,7 +117,10 @@ def _explain_lock(reader: ClusterReader, request: PowerRequest) -> ProxmoxError:
     refusal = f"A {format_action(request.action)} is not possible until the lock is released"
     if task := machine.task:
         holder = f"its {task.type}, which has been running since {task.since_time}"
-        return ProxmoxError(f"{machine.label} is locked by {holder}. {refusal}")
+        cause = f"{machine.label} is locked by {holder}. {refusal}"
+        if probe_excused_by_task(history, machine):
+            return ProxmoxError(cause)
+        return ProxmoxError(cause, "Ask the user to check that task's log in Proxmox.")
     locked = f"{machine.label} has the lock {quote(str(machine.lock))}"
     if machine.lock_without_task:
         return ProxmoxError(

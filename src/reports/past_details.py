@@ -25,7 +25,7 @@ from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.explanations.backup_jobs import explain_jobs_of_machines
 from ..diagnostics.explanations.start_failures import explain_start_error
-from ..diagnostics.explanations.stops import explain_stop, format_stop_margin
+from ..diagnostics.explanations.stops import explain_stop, format_stop_uncertainty
 from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import join_present, join_truncated
@@ -71,10 +71,7 @@ def _add_stop(details: Details, selection: Selection, stop: Stop) -> None:
     details.update(machine, stopped_by=cause or None)
     if stop.time:
         when = reader.fetch_time_formatter().format_with_age(stop.time)
-        stop_time = f"about {when}{format_stop_margin(stop)}" if stop.window else when
-        # Without tasks, RRD data may show a backup, or an earlier machine with the same ID.
-        if stop.cause is StopCause.UNKNOWN:
-            stop_time += ", unconfirmed"
+        stop_time = f"about {when}{format_stop_uncertainty(stop)}" if stop.window else when
         details.update(machine, off_since=stop.time, off_since_time=stop_time)
 
 
@@ -99,7 +96,8 @@ def _probe_reported_by_rule(history: TaskHistory, machine: Machine, start: Task)
     """Whether `check_failed_tasks` or `check_stopped_machines` reports a failed start."""
     if start.end_time > history.reader.now - DAY:
         return True
-    return bool(fetch_unwanted_stops(history, fetch_lasting_stops(history, [machine])).recent)
+    stops = fetch_lasting_stops(history, [machine], dates_all=True)
+    return bool(fetch_unwanted_stops(history, stops).recent)
 
 
 def fetch_retention_details(selection: Selection) -> Details:

@@ -186,4 +186,5 @@ class Selection:
             machines,
             snapshot=snapshot,
             has_few_machines=self.has_few_machines,
+            has_details=self.is_detailed,
         )

@@ -34,6 +34,10 @@ class TimeFormatter:
         """Format only the date. Example: 2026-12-10."""
         return self.to_local(time).date().isoformat()
 
+    def format_for_command(self, time: float) -> str:
+        """Format a time as an argument of a command. Example: 2026-12-10 23:41."""
+        return f"{self.to_local(time):%Y-%m-%d %H:%M}"
+
     def format_with_day(self, time: float) -> str:
         """Format a time that follows one from another day. Examples: today 18:05, Thu 23:41."""
         return f"{self._format_day(time) or 'today'} {self._format_clock(time)}"

@@ -1,8 +1,8 @@
 """Overrides that add tasks and boots to the healthy cluster, timed in seconds after START."""
 
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import ensure_response, set_response, set_row
 from tests.support.scenarios import NOW
-from tests.support.tasks import DAY, HOUR, add_task
+from tests.support.tasks import DAY, HOUR, TASK_LIST_PATH, add_task
 
 START = NOW // HOUR * HOUR - HOUR
 ROOT, ALICE = "root@pam", "alice@pve"
@@ -46,3 +46,22 @@ def add_crashes(*times):
     first_boot = add_task_at(-20 * DAY, "startall", user=ROOT, uptime=20)
     startups = [add_task_at(time + 20, "startall", user=ROOT, uptime=20) for time in times]
     return first_boot, *startups, set_boot_time(max(times))
+
+
+def forget_tasks_before(at, node="pve1"):
+    """Rotate a node's task index, so that it begins `at` seconds after START."""
+    time = START + at
+    console = {"node": node, "type": "vncshell", "id": "", "user": ALICE, "status": "OK"}
+    console |= {"starttime": time, "endtime": time}
+    consoles = [
+        console | {"upid": f"UPID:{node}:{pid:08X}:05F5E100:{time:08X}:vncshell::{ALICE}:"}
+        for pid in range(800)
+    ]
+
+    def override(recorded):
+        for path in ("/cluster/tasks", TASK_LIST_PATH.format(node)):
+            rows = ensure_response(recorded, path)["data"]
+            rows[:] = [r for r in rows if r["node"] != node or (r.get("endtime") or NOW) > time]
+        ensure_response(recorded, TASK_LIST_PATH.format(node))["data"] += consoles
+
+    return override

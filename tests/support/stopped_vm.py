@@ -20,16 +20,16 @@ LONG_RUN = (
 
 
 @cache
-def set_metrics_until(stop, version=9):
-    """Give VM 100 RRD data that shows it as running until `stop`, and as stopped since."""
+def set_metrics_until(stop, version=9, machine="qemu/100", timeframes=("day", "week")):
+    """Give a machine RRD data that shows it as running until `stop`, and as stopped since."""
     usage = {"cpu": 0.1, "maxcpu": 1, "mem": 1, "maxmem": 2}
     metrics = build_guest_metrics(usage, [stopped_episode(START + stop)])
     return [
         set_response(
-            f"/nodes/pve1/qemu/100/rrddata?timeframe={timeframe}",
+            f"/nodes/pve1/{machine}/rrddata?timeframe={timeframe}",
             build_rrd_rows(metrics, {"timeframe": timeframe}, NOW, version),
         )
-        for timeframe in ("day", "week")
+        for timeframe in timeframes
     ]
 
 

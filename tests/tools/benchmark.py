@@ -169,6 +169,23 @@ def measure_call_times(checkouts: list[Path]) -> None:
             print_row(f"{call}, {nodes} nodes, {machines} machines", measure_times(runs))
 
 
+def measure_forgotten_machines(checkouts: list[Path]) -> None:
+    """Time each server's first overview, because later ones find the configurations cached."""
+
+    def measure_first_overview(checkout: Path, environ: dict[str, str]) -> float:
+        with start_server(checkout, environ) as server:
+            server.request("tools/list")
+            return measure_time(partial(call_tool, server, "list_infrastructure"))
+
+    for nodes in (16, 4):
+        with serve_in_subprocess(nodes, 400, LATENCY, forgotten=100) as environ:
+            times = [
+                [measure_first_overview(checkout, environ) for checkout in checkouts]
+                for _ in range(SLOW_CALL_ROUNDS)
+            ]
+        print_row(f"first overview, {nodes} nodes, 100 of 400 without tasks", times)
+
+
 def measure_slow_calls(checkouts: list[Path]) -> None:
     """Print the duration and peak server memory of tool calls on a cluster with RRD data."""
     for nodes, machines, tool, arguments in SLOW_CALL_CASES:
@@ -212,4 +229,5 @@ def main() -> None:
     print_row("lines in src", [lines])
     measure_startup_times(checkouts)
     measure_call_times(checkouts)
+    measure_forgotten_machines(checkouts)
     measure_slow_calls(checkouts)

@@ -95,10 +95,13 @@ def build_rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation
     return gzip.compress(json.dumps({"data": rows}, separators=(",", ":")).encode())
 
 
-def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = False) -> Cluster:
+def build_cluster(
+    nodes: int, machines: int, latency: float, with_rrd: bool = False, forgotten: int = 0
+) -> Cluster:
     """Return a cluster that adds `latency` seconds to each request. Its last node is offline.
 
     `with_rrd` adds full-size RRD data. All machines are then running, to match that data.
+    `forgotten` is the number of stopped machines that have no task.
     """
     pve = FakePve()
     cluster = Cluster(pve)
@@ -116,8 +119,13 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
             guest.status = guest.qmpstatus = "running"
     pve.time_scale = 1.0 if latency else 0.0  # at 0, requests and tasks take no time
     pve.slow_network(latency)
+    stopped = [
+        g for g in (*pve.vms, *pve.cts) if g.status == "stopped" and g.node != max(pve.nodes)
+    ]
+    forgotten_ids = {guest.vmid for guest in stopped[:forgotten]}
     vm_ids_by_node = {  # as in `populate_large_cluster`
-        name: tuple(range(100 + n, 100 + machines, nodes)) for n, name in enumerate(pve.nodes)
+        name: tuple(i for i in range(100 + n, 100 + machines, nodes) if i not in forgotten_ids)
+        for n, name in enumerate(pve.nodes)
     }
 
     async def respond(request: web.Request, *options: Any) -> web.Response:
@@ -157,13 +165,14 @@ def build_cluster(nodes: int, machines: int, latency: float, with_rrd: bool = Fa
 
 @contextmanager
 def serve_in_subprocess(
-    nodes: int, machines: int, latency: float, with_rrd: bool = False
+    nodes: int, machines: int, latency: float, with_rrd: bool = False, forgotten: int = 0
 ) -> Iterator[dict[str, str]]:
     """Serve a large cluster, and yield the PROXMOX_* variables for connecting to it.
 
     A separate process keeps the cluster from competing with the benchmark for the GIL.
     """
-    command = [sys.executable, "-m", __name__, json.dumps([nodes, machines, latency, with_rrd])]
+    options = [nodes, machines, latency, with_rrd, forgotten]
+    command = [sys.executable, "-m", __name__, json.dumps(options)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.PIPE) as process:
         assert process.stdout
         try:
@@ -172,8 +181,8 @@ def serve_in_subprocess(
             process.terminate()
 
 
-async def main(nodes: int, machines: int, latency: float, with_rrd: bool) -> None:
-    cluster = build_cluster(nodes, machines, latency, with_rrd)
+async def main(*options: Any) -> None:
+    cluster = build_cluster(*options)
     async with serve_cluster(cluster) as environ:
         cluster.pve.runner.server._kwargs["keepalive_timeout"] = KEEP_ALIVE_TIMEOUT
         print(json.dumps(environ), flush=True)

@@ -6,7 +6,16 @@ from typing import NamedTuple
 
 from src.app import calls
 from tests.support.mcp_client import Patch, call_tool
-from tests.truth.checks import backups, completeness, events, machines, peaks, usage, wording
+from tests.truth.checks import (
+    backups,
+    completeness,
+    events,
+    machines,
+    peaks,
+    silence,
+    usage,
+    wording,
+)
 from tests.truth.checks.case import Case, Fault
 from tests.truth.cluster.history import DAY, HOUR, MINUTE, Guest, History, Span, Verb
 from tests.truth.proxmox.api import Api
@@ -37,6 +46,7 @@ CHECKS = (
     completeness.check_failed_start_is_not_the_last_word,
     completeness.check_stop_is_not_the_last_word,
     completeness.check_problems_are_reported,
+    silence.check_dead_guests_are_named,
 )
 LOSSES = (  # a pattern of paths, and the share of their responses that is lost
     ("/log$", 1),

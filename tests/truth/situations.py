@@ -3,8 +3,10 @@
 from collections.abc import Iterator
 from itertools import pairwise
 
+from tests.truth.checks.silence import list_dead_guests
 from tests.truth.cluster.backups import STORAGE_ERROR
 from tests.truth.cluster.history import DAY, HA, MINUTE, ROOT, Fact, History, Verb
+from tests.truth.proxmox.task_lists import list_retained_tasks
 
 SITUATIONS = {
     "maintenance",
@@ -16,6 +18,9 @@ SITUATIONS = {
     "backup job without its storage",
     "crash after a bulk shutdown by root",
     "reused ID",
+    "dead guest whose start is forgotten",
+    "dead guest whose stop is older than the tasks",
+    "dead guest with a long task",
 }
 
 
@@ -48,6 +53,18 @@ def find_situations(history: History) -> Iterator[str]:
         for first, second in pairwise(own):
             if (first.verb, first.user, second.verb) == (Verb.BULK_SHUTDOWN, ROOT, Verb.POWER_LOSS):
                 yield "crash after a bulk shutdown by root"
+    yield from _find_hidden_deaths(history)
+
+
+def _find_hidden_deaths(history: History) -> Iterator[str]:
+    for guest in list_dead_guests(history):
+        oldest = list_retained_tasks(history, guest.node)[-1].span.start
+        if guest in history.locked:
+            yield "dead guest with a long task"
+        elif guest.runs[-1].end < oldest:
+            yield "dead guest whose stop is older than the tasks"
+        elif guest.runs[-1].start < oldest:
+            yield "dead guest whose start is forgotten"
 
 
 def _is_return(migration: Fact, facts: list[Fact]) -> bool:

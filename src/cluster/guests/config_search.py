@@ -1,6 +1,7 @@
 """A bounded search through the configurations of guests that the answer is not about."""
 
 from ...models import Machine
+from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
 from .config import (
     GuestConfig,
@@ -11,7 +12,8 @@ from .config import (
     parse_config,
 )
 
-MAX_CONFIG_LOOKUPS = 30  # in one search
+MAX_CONFIG_LOOKUPS = 30  # in one search, or for each node in one round
+MAX_SECONDS_FOR_ROUNDS = 2.0  # no further round begins after this time
 
 GuestConfigs = list[tuple[Machine, GuestConfig]]
 
@@ -39,6 +41,26 @@ def fetch_first_configs_in_turn(
         may_fetch = reader.elapsed < until or reader.has_requested(build_config_endpoint(guest))
         if may_fetch and (config := fetch_config(reader, guest)):
             configs.append((guest, config))
+    return configs
+
+
+def fetch_configs_in_rounds(
+    reader: ClusterReader, guests: list[Machine], subject: str
+) -> GuestConfigs:
+    """Fetch as many configurations as time allows, and record the rest as a gap about `subject`.
+
+    A timeout includes the wait in a node's queue, so other requests get their turn between rounds.
+    """
+    until = reader.elapsed + MAX_SECONDS_FOR_ROUNDS
+    queues = list(group_by(guests, lambda guest: guest.node).values())
+    configs = []
+    while any(queues):
+        batch = [guest for queue in queues for guest in queue[:MAX_CONFIG_LOOKUPS]]
+        configs += fetch_machines_with_configs(reader, batch)
+        queues = [queue[MAX_CONFIG_LOOKUPS:] for queue in queues]
+        if any(queues) and (reader.elapsed > until or reader.is_out_of_time):
+            reader.gaps.add(subject, "there are too many to check them all in time")
+            break
     return configs
 
 

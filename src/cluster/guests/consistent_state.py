@@ -38,7 +38,8 @@ def fetch_machines_and_history(
         if machine.vm_id in examined_ids and _probe_unexplained(history, machine):
             later_reader.prefetch(CLUSTER_TASKS)
             doubtful_ids.add(machine.vm_id)
-    if not doubtful_ids:
+    examined = (machine for machine in result if machine.vm_id in examined_ids)
+    if not (doubtful_ids or any(_probe_stopped_without_runs(history, m) for m in examined)):
         return result, history
     later_tasks = later_reader.fetch_list(CLUSTER_TASKS)
     if later_tasks != reader.fetch_list(CLUSTER_TASKS):
@@ -61,6 +62,14 @@ def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:
         return False
     runs = fetch_runs(history, machine)[-2 if machine.runs else -1 :]
     return any(run.ending in (Ending.NO_TASK, Ending.RESTARTED) for run in runs)
+
+
+def _probe_stopped_without_runs(history: TaskHistory, machine: Machine) -> bool:
+    """Whether a stopped machine's start may be forgotten. Its stop task may be brand new."""
+    index = history.indexes.get(machine.node)
+    if machine.status != "stopped" or machine.template or not (index and index.complete_since):
+        return False
+    return not fetch_runs(history, machine)
 
 
 def _fetch_later_status(reader: ClusterReader, history: TaskHistory, machine: Machine) -> Machine:

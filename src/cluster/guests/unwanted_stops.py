@@ -1,27 +1,35 @@
 """Which stopped machines are a problem. With Start at boot, that lasts until they run again.
 
+A machine with Start at boot that is off is a problem, unless a task on record shows that somebody
+wanted that, or is about to start it. A forgotten task excuses nothing. The configuration is read
+first, and RRD data only for the machines that start at boot.
+
 Known limits:
 
-- A stop without a task shows only while the node still has the task that started the machine.
-- Beyond the week's RRD data, such a stop has no time. If any shutdown failed during the
+- Once a node has forgotten a shutdown, the machine is reported like one that died, without a cause.
+- Beyond the week's RRD data, a stop without a task has no time. If any shutdown failed during the
   machine's last run, the guest then counts as having obeyed it late.
-- After the first day, Start at boot is read for at most MAX_ONBOOT_LOOKUPS machines.
+- The search for Start at boot has a time limit, and at most MAX_DATED_STOPS of its results get a
+  time. Both limits leave a gap.
 - A Stop that is sent to a dead VM makes its stop count as intended a day later.
 """
 
 from typing import NamedTuple
 
+from ...models import Machine
 from ...text.times import DAY, MINUTE, WEEK
 from ..history.boots import fetch_boots
+from ..history.forgotten_runs import has_request_to_stay_off, is_start_forgotten, probe_guest_ran
 from ..history.left_off import fetch_times_from_week, find_failed_start_after, probe_unexpected
 from ..history.lifetimes import get_lifetime
 from ..history.migrated_copies import fetch_remote_migration, has_lock_of_unknown_migration
 from ..history.stops import Stop, StopCause
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
-from .config import fetch_onboot_ids
+from .config_search import fetch_configs_in_rounds
+from .machines import CREATION_LOCKS
 
-MAX_ONBOOT_LOOKUPS = 30  # each is one request for a machine's configuration
+MAX_DATED_STOPS = 30  # each costs up to two requests for RRD data
 ONBOOT_GAP_LABEL = "start at boot of stopped machines"
 MAX_REBOOT_PAUSE = 5 * MINUTE  # from the end of a VM's reboot task until its start task is listed
 
@@ -31,7 +39,7 @@ class UnwantedStops(NamedTuple):
 
     Attributes:
         recent: Those of the last day. The period is a week if the node caused the stop, or if the
-            machine is set to start at boot.
+            machine is set to start at boot. It lasts while a task from before the stop is running.
         old: The other stops of machines that are set to start at boot. They may have no time.
     """
 
@@ -51,29 +59,44 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
             continue  # it may be running on another cluster
         if probe_unexpected(history, stop):
             recent.append(stop)
-        elif _is_left_off(history, stop) or _is_undated(stop):
+        elif _is_left_off(history, stop) or _is_undated(history, stop):
             candidates.append(stop)
 
     candidates = _fetch_stops_with_onboot(history, candidates)
-    undated = [stop.machine for stop in candidates if _is_undated(stop)]
+    undated = _select_machines_to_date(history, candidates)
     old = []
     for stop in fetch_times_from_week(history, candidates, undated):
         if not _is_left_off(history, stop):
             continue
-        if _is_in_last_week(history, stop):
+        if _probe_in_last_week(history, stop) or _is_during_running_task(stop):
             recent.append(stop)
         else:
             old.append(stop)
     return UnwantedStops(sorted(recent, key=lambda stop: stop.machine.vm_id), old)
 
 
-def _is_undated(stop: Stop) -> bool:
-    """Whether a stop lacks the time that tells a death from a shutdown that was obeyed late."""
-    return stop.cause is StopCause.NO_STOP_TASK and not stop.time
+def fetch_machines_to_date(history: TaskHistory, stops: list[Stop]) -> list[Machine]:
+    """Return the machines whose stops are worth reading RRD data for: those that start at boot."""
+    return _select_machines_to_date(history, _fetch_stops_with_onboot(history, stops))
+
+
+def _select_machines_to_date(history: TaskHistory, stops: list[Stop]) -> list[Machine]:
+    undated = [stop for stop in stops if _is_undated(history, stop)]
+    if len(undated) > MAX_DATED_STOPS:
+        reason = f"they are read for only {MAX_DATED_STOPS} machines that start at boot"
+        history.reader.gaps.add("stop times", reason)
+    return _fetch_likeliest_first(history, undated)[:MAX_DATED_STOPS]
+
+
+def _is_undated(history: TaskHistory, stop: Stop) -> bool:
+    """Whether a stop has no task, and lacks the time that would link it to a shutdown."""
+    if stop.time:
+        return False
+    return stop.cause is StopCause.NO_STOP_TASK or is_start_forgotten(history, stop)
 
 
 def _is_left_off(history: TaskHistory, stop: Stop) -> bool:
-    """Whether a stop was unintended, or a start or reboot has not brought the machine back."""
+    """Whether no task shows that a stop was wanted, or a start or reboot has not ended it."""
     if history.is_hidden:
         return False
     if not stop.was_intended:
@@ -83,28 +106,39 @@ def _is_left_off(history: TaskHistory, stop: Stop) -> bool:
         return start.end_time <= now - DAY  # until then, the failed task is reported instead
     if stop.task and stop.task.operation is Operation.REBOOT:
         return stop.task.end_time < now - MAX_REBOOT_PAUSE
+    if stop.cause is StopCause.UNKNOWN and is_start_forgotten(history, stop):
+        is_being_created = stop.machine.lock in CREATION_LOCKS  # a clone has no task of its own
+        return not (is_being_created or has_request_to_stay_off(history, stop))
     return False
 
 
-def _is_in_last_week(history: TaskHistory, stop: Stop) -> bool:
+def _probe_in_last_week(history: TaskHistory, stop: Stop) -> bool:
     """Whether a machine is known to have run, or to have failed to start, in the last week."""
+    since = history.reader.now - WEEK
     start = find_failed_start_after(history, stop)
-    last_time = max(stop.time, stop.run.start, start.end_time if start else 0)
-    return last_time > history.reader.now - WEEK
+    if start and start.end_time > since:
+        return True
+    if stop.cause is StopCause.UNKNOWN:
+        return stop.time > since and probe_guest_ran(history, stop)
+    return max(stop.time, stop.run.start) > since
+
+
+def _is_during_running_task(stop: Stop) -> bool:
+    task = stop.machine.task
+    return bool(task and stop.window and task.since <= stop.window.latest)
 
 
 def _fetch_stops_with_onboot(history: TaskHistory, stops: list[Stop]) -> list[Stop]:
-    """Return the stops of the machines that are set to start at boot, checking the likeliest."""
-    if len(stops) > MAX_ONBOOT_LOOKUPS:
-        reason = (
-            f"only {MAX_ONBOOT_LOOKUPS} of the {len(stops)} that may be off unintentionally are "
-            "checked"
-        )
-        history.reader.gaps.add(ONBOOT_GAP_LABEL, reason)
-    ranked = sorted(stops, key=lambda stop: _fetch_lookup_rank(history, stop), reverse=True)
-    machines = [stop.machine for stop in ranked[:MAX_ONBOOT_LOOKUPS]]
-    onboot_ids = fetch_onboot_ids(history.reader, machines)
+    """Return the stops of the machines that are set to start at boot."""
+    machines = _fetch_likeliest_first(history, stops)
+    configs = fetch_configs_in_rounds(history.reader, machines, ONBOOT_GAP_LABEL)
+    onboot_ids = {machine.vm_id for machine, config in configs if config.starts_at_boot}
     return [stop for stop in stops if stop.machine.vm_id in onboot_ids]
+
+
+def _fetch_likeliest_first(history: TaskHistory, stops: list[Stop]) -> list[Machine]:
+    ranked = sorted(stops, key=lambda stop: _fetch_lookup_rank(history, stop), reverse=True)
+    return [stop.machine for stop in ranked]
 
 
 def _fetch_lookup_rank(history: TaskHistory, stop: Stop) -> tuple[bool, float]:

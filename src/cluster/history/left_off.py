@@ -1,6 +1,7 @@
 """The machines that are off although nobody wanted that, as after a power cut or a reboot."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from ...models import Machine
 from ...text.times import DAY, WEEK
@@ -8,25 +9,31 @@ from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, find_last_failed_start
 from .boots import fetch_boots, probe_booting
 from .lifetimes import get_lifetime, may_be_former_machine
+from .running_tasks import probe_excused_by_task
 from .stop_times import RRD_TOLERANCE
 from .stops import Stop, StopCause, fetch_last_stops
 
 
-def fetch_lasting_stops(history: TaskHistory, machines: Iterable[Machine]) -> list[Stop]:
+def fetch_lasting_stops(
+    history: TaskHistory, machines: Iterable[Machine], dates_all: bool
+) -> list[Stop]:
     """Return the stops of the stopped machines, except those that Proxmox may be about to start.
+
+    With `dates_all`, the day's RRD data is read even for a machine that has no run on record.
 
     A crash leaves no stop task, and neither does a guest that shut itself down before it. Only RRD
     data tells them apart, so the week's data is read if a stop has no date after a recent crash.
     """
-    now = history.reader.now
     stopped = [
-        machine
+        replace(machine, status="stopped")
         for machine in machines
-        if machine.status == "stopped"
-        and not (machine.template or machine.managed or machine.task)
+        if _is_off(machine)
+        and not (machine.template or machine.managed)
+        and not probe_excused_by_task(history, machine)
         and not probe_booting(history, machine.node)
     ]
-    stops = fetch_last_stops(history, stopped, ["day"], now - DAY)
+    since = 0 if dates_all else history.reader.now - DAY
+    stops = fetch_last_stops(history, stopped, ["day"], since)
     undated = [
         stop.machine
         for stop in stops
@@ -35,12 +42,18 @@ def fetch_lasting_stops(history: TaskHistory, machines: Iterable[Machine]) -> li
     return fetch_times_from_week(history, stops, undated)
 
 
+def _is_off(machine: Machine) -> bool:
+    """The backup of a stopped VM starts QEMU, but not the guest."""
+    runs_for_backup = machine.status == "prelaunch" and machine.lock == "backup"
+    return machine.status == "stopped" or (runs_for_backup and bool(machine.task))
+
+
 def fetch_times_from_week(
     history: TaskHistory, stops: list[Stop], undated: list[Machine]
 ) -> list[Stop]:
     """Return `stops`, with those of the `undated` machines derived from the week's RRD data."""
     stops_by_id = {stop.machine.vm_id: stop for stop in stops}
-    for stop in fetch_last_stops(history, undated, ["day", "week"], history.reader.now - WEEK):
+    for stop in fetch_last_stops(history, undated, ["day", "week"]):
         window = (stop.outdated or stop).window
         if not (window and window.is_unread):
             stops_by_id[stop.machine.vm_id] = stop

@@ -120,7 +120,7 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             continue
         is_backup = (stopped_at < math.inf or not time) and all(
             any(backup.overlaps(row_start, row_start + step) for backup in backups)
-            for row_start in (start, end - step)
+            for row_start in range(start, end, step)
         )
         is_filled_gap = stopped_at < math.inf and start > run.end - RRD_TOLERANCE
         # A row shows a run that fills half of it. But a coarse row can hide a gap or a backup, and

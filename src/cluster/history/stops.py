@@ -16,6 +16,7 @@ from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
 from .migrated_copies import fetch_remote_migration
+from .running_tasks import probe_excused_by_task
 from .runs import (
     Ending,
     Run,
@@ -304,9 +305,10 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
         return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
     if _may_have_been_recovered(history, machine, run.start if boot_time else window.earliest):
         return stop
-    if machine.task and is_last:
+    if is_last and probe_excused_by_task(history, machine):
         return stop._replace(cause=StopCause.DURING_TASK, task=_find_running_stop(history, machine))
-    if not (run.start_task or window.time):  # a clone: the clone task has the ID of its source
+    # A clone has no task at all: the clone task has the ID of its source.
+    if not (window.time or run in fetch_runs(history, machine)):
         return stop if window.is_unread else stop._replace(cause=StopCause.NEVER_RAN)
     return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
 

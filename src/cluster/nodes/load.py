@@ -5,9 +5,11 @@ from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace
 from enum import StrEnum
+from itertools import pairwise
 from typing import NamedTuple, TypedDict
 
 from ...models import KINDS, Machine
+from ...text.times import MINUTE
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.endpoints import RESOURCES
@@ -40,6 +42,10 @@ class MetricsExport(TypedDict, total=False):
 NODE_RRD_HOUR: Endpoint[list[RrdRow]] = Endpoint(
     "nodes/{node}/rrddata?timeframe=hour", "ZFS cache size", DETAIL_TIMEOUT, Ttl.NODE_METRICS
 )
+NODE_RRD_DAY: Endpoint[list[RrdRow]] = Endpoint(
+    "nodes/{node}/rrddata?timeframe=day", NO_GAP, DETAIL_TIMEOUT, Ttl.NODE_METRICS
+)
+MEMORY_LOOKBACK = 2 * MINUTE  # the row in which a VM stops already has some of its memory as free
 METRICS_WINDOW = 30  # seconds; Proxmox takes a sample every 10 s
 MAX_BUSY_MACHINES = 20  # each costs one request for the machine's configuration
 RESTORED_VOLUME_LINE = re.compile(r"^new volume ID is '([^:\n]+):", re.MULTILINE)
@@ -180,6 +186,21 @@ def fetch_node_memory(reader: ClusterReader, nodes: set[str]) -> dict[str, NodeM
             free = node.memory_total - node.memory_used
             memory[name] = NodeMemory(node.memory_total, free, arc_sizes.get(name, 0))
     return memory
+
+
+def fetch_memory_before(reader: ClusterReader, node: str, time: float) -> NodeMemory | None:
+    """Return a node's memory in the fullest minute just before a time of the last day.
+
+    Returns None without such data. In Proxmox VE 8, the day's rows are too coarse.
+    """
+    readings = []
+    for previous, row in pairwise(parse_rows(reader.peek(NODE_RRD_DAY, node))):
+        if time - MEMORY_LOOKBACK <= previous["time"] and row["time"] <= time:
+            total = parse_int(row.get("memtotal"))
+            used = parse_int(row.get("memused"))
+            if total and used:
+                readings.append(NodeMemory(total, total - used, parse_int(row.get("arcsize"))))
+    return min(readings, key=lambda memory: memory.free, default=None)
 
 
 def fetch_arc_sizes(reader: ClusterReader, nodes: Iterable[str]) -> dict[str, int | None]:

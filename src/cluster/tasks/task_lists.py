@@ -140,10 +140,8 @@ class TaskHistory:
         self.waiting = waiting
         self.horizon = horizon
         self.is_empty = not recent
-        self.is_hidden = not recent and all(
-            task.user == reader.settings.token_id
-            for index in indexes.values()
-            for task in chain.from_iterable(index.tasks.values())
+        self.is_hidden = not recent and not any(
+            _shows_other_users(index, reader.settings.token_id) for index in indexes.values()
         )
         self.derived: dict[Hashable, Any] = {}
         self.failed_ids = {task.vm_id for task in recent if task.failed}
@@ -223,6 +221,12 @@ class TaskHistory:
             return self.indexes[node].complete_since
         recent = chain.from_iterable(self._recent.get(node, {}).values())
         return min((task.end_time for task in recent if task.end_time), default=math.inf)
+
+
+def _shows_other_users(index: NodeTaskIndex, token_id: str) -> bool:
+    is_full_of_consoles = bool(index.complete_since) and not index.tasks
+    tasks = chain.from_iterable(index.tasks.values())
+    return is_full_of_consoles or any(task.user != token_id for task in tasks)
 
 
 def _sort_by_start(tasks: Iterable[Task]) -> list[Task]:

@@ -49,7 +49,13 @@ def explain_stop(reader: ClusterReader, stop: Stop, reads_log: bool = False) -> 
     return "; ".join(filter(None, clauses))
 
 
-def format_stop_margin(stop: Stop) -> str:
+def format_stop_uncertainty(stop: Stop) -> str:
+    """Return the qualifiers that follow the time of a stop, each after a comma."""
+    # Without tasks, RRD data may show a backup, or an earlier machine with the same ID.
+    return _format_margin(stop) + (", unconfirmed" if stop.cause is StopCause.UNKNOWN else "")
+
+
+def _format_margin(stop: Stop) -> str:
     """Say how far off a coarse estimate of a stop's time can be. Example: ", give or take 6 h"."""
     if not stop.window or stop.window.is_exact:
         return ""

@@ -70,6 +70,7 @@ class RuleContext:
         selected_machines: The machines to examine. None selects the whole cluster.
         topic: The widest topic that the call is about.
         has_few_machines: The list is short enough to read the logs of successful tasks.
+        has_details: The list has details, so it reads the RRD data of each stopped machine.
     """
 
     def __init__(
@@ -82,6 +83,7 @@ class RuleContext:
         snapshot: tuple[list[Machine], TaskHistory] | None = None,
         horizon: float | None = None,
         has_few_machines: bool = False,
+        has_details: bool = False,
     ) -> None:
         """Pass all machines and their history as `snapshot` if they have been fetched already.
 
@@ -93,6 +95,7 @@ class RuleContext:
         self.topic = topic
         self.selected_machines = selected_machines
         self.has_few_machines = has_few_machines
+        self.has_details = has_details
         self._horizon = horizon
         self._snapshot = snapshot  # fetched on first use, so that only the rules that need it wait
         self._lock = Lock()

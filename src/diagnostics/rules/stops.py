@@ -6,17 +6,14 @@ from itertools import pairwise
 
 from ...cluster.backups.replication import fetch_replica_nodes
 from ...cluster.guests.config import fetch_onboot_ids
-from ...cluster.guests.unwanted_stops import (
-    MAX_ONBOOT_LOOKUPS,
-    ONBOOT_GAP_LABEL,
-    fetch_unwanted_stops,
-)
+from ...cluster.guests.unwanted_stops import ONBOOT_GAP_LABEL, fetch_unwanted_stops
 from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.left_off import (
     fetch_lasting_stops,
     find_failed_start_after,
 )
 from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
+from ...cluster.history.running_tasks import probe_excused_by_task
 from ...cluster.history.runs import Ending, fetch_runs
 from ...cluster.history.stops import Stop, StopCause
 from ...cluster.tasks.failure_reasons import normalize_error
@@ -24,7 +21,7 @@ from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
-from ...text.formatting import group_by, inflect, join_truncated
+from ...text.formatting import group_by, inflect, join_present, join_truncated
 from ...text.names import (
     describe_shared_problem,
     format_names_or_count,
@@ -37,9 +34,12 @@ from ...text.sanitize import sanitize
 from ...text.times import DAY, MINUTE, WEEK, TimeFormatter
 from ...transport.reader import ClusterReader
 from ..explanations.start_failures import StartFailure, explain_start_failures, fetch_start_failure
-from ..explanations.stops import explain_stop, format_stop_margin
+from ..explanations.stop_clues import explain_journal_search, explain_memory_before_stops
+from ..explanations.stops import explain_stop, format_stop_uncertainty
 from .base import Finding, Rule, RuleContext, Severity, Topic, format_occasions
 
+MAX_ONBOOT_LOOKUPS = 30  # among the machines that somebody shut down
+UNKNOWN_CAUSE = "the task history of that time is incomplete, so the cause is unknown"
 MIN_REPORTED_RESTARTS = 10  # in one day
 MAX_RESTART_PAUSE = 5 * MINUTE  # a stop and a start that are this close count as a restart
 
@@ -48,9 +48,10 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
     """Report on the stopped machines, except those that Proxmox may be about to start."""
     reader = context.reader
     history = context.fetch_history()
-    stops = fetch_lasting_stops(history, context.fetch_machines())
+    stops = fetch_lasting_stops(history, context.fetch_machines(), dates_all=context.has_details)
     recent, old = fetch_unwanted_stops(history, stops)
     yield from _check_unexpected_stops(context, recent)
+    yield from _check_shutdowns_during_tasks(context)
     if old:
         yield Finding(Severity.NOTICE, _describe_old_stops(old))
     requested = [
@@ -84,6 +85,8 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
         error = normalize_error(failures[vm_id].reason, vm_id) if vm_id in failures else None
         has_time = stop.time or stop.node_boot_time
         cause = explain_stop(reader, stop, reads_log) if has_time else ""
+        if stop.cause is StopCause.UNKNOWN and stop.time:
+            cause = UNKNOWN_CAUSE
         return vm_id in onboot_ids, cause, error
 
     for (starts_at_boot, cause, error), group in group_by(stops, fetch_group_key).items():
@@ -96,8 +99,25 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
         starts = [] if error is None else [failures[machine.vm_id] for machine in machines]
         if starts:
             text += f" {explain_start_failures(reader, machines, starts)}"
+        text = join_present(
+            text,
+            _explain_running_tasks(reader, machines),
+            explain_memory_before_stops(reader, group),
+            starts_at_boot and explain_journal_search(reader, group),
+            separator=" ",
+        )
         severity = Severity.WARNING if starts_at_boot else Severity.NOTICE
         yield Finding(severity, text, [start.task.end_time for start in starts])
+
+
+def _explain_running_tasks(reader: ClusterReader, machines: list[Machine]) -> str:
+    times = reader.fetch_time_formatter()
+    return " ".join(
+        f"The {task.type} task that is working on {machine.short} has been running since "
+        f"{times.format_with_age(task.since)}, and will not start it. Check that task's log."
+        for machine in machines
+        if (task := machine.task)
+    )
 
 
 def _describe_stops(stops: list[Stop], cause: str, times: TimeFormatter) -> str:
@@ -124,7 +144,8 @@ def _fetch_old_start_failures(history: TaskHistory, stops: list[Stop]) -> dict[i
 def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
     if not stop.time:  # the RRD data is unavailable, or does not reach back to the crash
         return f"{times.format_when(stop.node_boot_time)} or earlier"
-    return times.format_when(stop.time, is_estimate=bool(stop.window)) + format_stop_margin(stop)
+    when = times.format_when(stop.time, is_estimate=bool(stop.window))
+    return when + format_stop_uncertainty(stop)
 
 
 def _check_requested_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator[Finding]:
@@ -152,6 +173,26 @@ def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
         and stop.task.operation in (Operation.SHUTDOWN, Operation.STOP)
         and stop.time > now - WEEK
     )
+
+
+def _check_shutdowns_during_tasks(context: RuleContext) -> Iterator[Finding]:
+    """Report the VMs that should run, but have shut themselves down during a long backup.
+
+    qmeventd keeps QEMU alive until the backup ends, so neither status nor RRD data shows a stop.
+    """
+    history = context.fetch_history()
+    halted = [
+        machine
+        for machine in context.fetch_machines()
+        if machine.status == "shutdown" and machine.task and not machine.managed
+        if not probe_excused_by_task(history, machine)
+    ]
+    onboot_ids = fetch_onboot_ids(context.reader, halted)
+    for machine in halted:
+        if machine.vm_id in onboot_ids:
+            task = _explain_running_tasks(context.reader, [machine])
+            text = f"{machine.label} is set to start at boot, but its guest has shut down. {task}"
+            yield Finding(Severity.WARNING, text)
 
 
 def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:

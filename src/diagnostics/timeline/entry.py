@@ -29,6 +29,7 @@ class InferredEvent(Enum):
     STOP_WITH_NODE = auto()
     STOP_BEFORE_BOOT = auto()  # with its node, or some time before
     STOP_WITHOUT_TASK = auto()
+    UNEXPLAINED_STOP = auto()  # its node has no stop task, but another node may have forgotten one
     LATE_STOP = auto()  # after a shutdown or reboot had stopped waiting for the guest
     RESTART_WITHOUT_TASK = auto()
 

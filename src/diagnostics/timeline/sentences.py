@@ -45,6 +45,7 @@ SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.STOP_WITHOUT_TASK: (
         "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash)"
     ),
+    InferredEvent.UNEXPLAINED_STOP: "{machines} stopped; the cause is unknown",
     InferredEvent.LATE_STOP: "{machines} {cause}",
     InferredEvent.RESTART_WITHOUT_TASK: (
         "{machines} restarted without a Proxmox task, as the uptime shows"

@@ -3,7 +3,9 @@
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 
+from ...cluster.guests.unwanted_stops import MAX_DATED_STOPS, fetch_machines_to_date
 from ...cluster.history.boots import fetch_boots, probe_booting
+from ...cluster.history.forgotten_runs import has_request_to_stay_off, is_start_forgotten
 from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.lifetimes import MAX_HA_DELAY, find_lifetime, may_be_by_ha
 from ...cluster.history.outages import fetch_outages
@@ -12,7 +14,8 @@ from ...cluster.history.stop_times import StopWindow
 from ...cluster.history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task import Task
-from ...cluster.tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED
+from ...cluster.tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory
+from ...models import Machine
 from ...text.times import HOUR
 from ...transport.endpoints import NODE_STATUS
 from ..explanations.stops import describe_late_stop
@@ -182,7 +185,33 @@ def _fetch_stops(scope: TimelineScope, ha_starts: Container[Task]) -> list[Stop]
     max_uptime = scope.reader.now - scope.start + HOUR  # any longer, and it ran all the time
     recent = [machine for machine in machines if (machine.uptime or 0) < max_uptime]
     stops = fetch_earlier_stops(history, recent, timeframes, scope.start, scope.end, ha_starts)
-    return stops + fetch_last_stops(history, stopped, timeframes, scope.start)
+    return stops + _fetch_last_stops(scope, stopped, timeframes)
+
+
+def _fetch_last_stops(
+    scope: TimelineScope, machines: list[Machine], timeframes: list[str]
+) -> list[Stop]:
+    """If many machines' starts are forgotten, date only the stops of those that start at boot."""
+    history = scope.history
+    stops = fetch_last_stops(history, machines, timeframes, scope.start)
+    undated = [stop for stop in stops if not stop.time and is_start_forgotten(history, stop)]
+    if scope.vm_ids is not None and len(undated) <= MAX_DATED_STOPS:
+        selected = [stop.machine for stop in undated]
+    else:
+        selected = fetch_machines_to_date(history, undated)
+    stops += fetch_last_stops(history, selected, timeframes)
+    return list({stop.machine.vm_id: stop for stop in stops}.values())
+
+
+def _choose_event_type(history: TaskHistory, stop: Stop) -> InferredEvent | None:
+    """Return None for a stop that a task shows, or that is older than its node's tasks."""
+    if stop.cause is StopCause.NO_STOP_TASK and stop.node_boot_time:
+        return InferredEvent.STOP_BEFORE_BOOT
+    if stop.cause is StopCause.UNKNOWN and is_start_forgotten(history, stop):
+        is_in_record = stop.time > history.find_start_of_record([stop.run.node])
+        is_excused = stop.machine.managed or has_request_to_stay_off(history, stop)
+        return InferredEvent.UNEXPLAINED_STOP if is_in_record and not is_excused else None
+    return EVENT_TYPE_BY_STOP_CAUSE.get(stop.cause)
 
 
 def _build_stop_entries(
@@ -198,15 +227,13 @@ def _build_stop_entries(
     for stop in stops:
         window = stop.window
         node = stop.run.node
-        if not window or stop.cause not in EVENT_TYPE_BY_STOP_CAUSE:
+        event_type = _choose_event_type(scope.history, stop)
+        if not (window and event_type):
             continue
         # Without RRD data, the stop may lie anywhere in the run, which may have begun long ago.
         if stop.time or (
             window.earliest >= scope.start and stop.run.start_task and not stop.node_boot_time
         ):
-            event_type = EVENT_TYPE_BY_STOP_CAUSE[stop.cause]
-            if stop.cause is StopCause.NO_STOP_TASK and stop.node_boot_time:
-                event_type = InferredEvent.STOP_BEFORE_BOOT
             window = window._replace(time=stop.time)
             loss = losses_by_boot.get((node, stop.node_boot_time))
             entry = _build_estimated_entry(event_type, window, node, stop.machine.vm_id)

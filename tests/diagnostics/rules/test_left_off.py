@@ -6,7 +6,13 @@ import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import ROOT, START, add_crashes, add_task_at, set_boot_time
-from tests.support.overrides import set_machine, set_resource, set_response, set_row
+from tests.support.overrides import (
+    ensure_response,
+    set_machine,
+    set_resource,
+    set_response,
+    set_row,
+)
 from tests.support.periods import list_section, replay_state
 from tests.support.scenarios import NOW, healthy_recording
 from tests.support.stopped_vm import (
@@ -271,7 +277,7 @@ def test_a_lookup_has_the_notice_too(ask):
     ]
 
 
-def test_a_large_lab_gets_a_limited_search_that_begins_with_the_starts_at_boot(monkeypatch):
+def test_the_search_of_a_slow_lab_is_limited_and_begins_with_the_starts_at_boot(monkeypatch):
     lab = []
     for vm_id in range(1000, 1040):
         row = {"vmid": vm_id, "name": "lab", "type": "qemu", "node": "pve1", "status": "stopped"}
@@ -280,12 +286,14 @@ def test_a_large_lab_gets_a_limited_search_that_begins_with_the_starts_at_boot(m
         lab.append(add_task_at(-20 * DAY, "qmstart", vm_id))
     lab.append(add_task_at(-2 * DAY, "qmsnapshot", 1038))
     lab.append(add_task_at(-9 * DAY, "qmreboot", 1039, status=TIMEOUT))
-    cluster = ChangingCluster(healthy_recording(*LONG_RUN, *lab))
+    recording = healthy_recording(*LONG_RUN, *lab)
+    ensure_response(recording, "/nodes/pve1/qemu/100/config")["seconds"] = 2.5
+    cluster = ChangingCluster(recording)
     cluster.start(monkeypatch)
     overview = new_client().get_overview()
     (notice,) = overview.attention
     assert re.findall(r"\d+", notice) == ["100", *map(str, range(1000, 1028)), "1039"]
-    assert "only 30 of the 41" in " ".join(overview.not_seen)
+    assert "start at boot of stopped machines: there are too many" in " ".join(overview.not_seen)
     assert sum(bool(re.search(r"/\d{4}/config", e.path)) for e in cluster.exchanges) == 29
 
 

@@ -37,6 +37,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     r"then the task failed": {Verb.BACKUP_TASK},
     rf"A task on {_NODES} failed": {Verb.BACKUP_TASK},  # no other task names a storage that exists
     rf"A backup on {_NODES} has been running": {Verb.UNFINISHED_BACKUP},
+    rf"A backup task is still running on {_NODES}": {Verb.UNFINISHED_BACKUP},
     rf"{_BACKUP_TASK}(?= .*began(?! to)){_ON_NODES}": {Verb.UNFINISHED_BACKUP},
     rf"(?:failed to destroy Ceph )?OSD{_ON_NODES}": {Verb.OSD_REMOVAL},
 }
@@ -67,6 +68,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     rf"{_TO}?shut down|Shutdown of": {Verb.SHUTDOWN, Verb.NEEDLESS_SHUTDOWN, Verb.STOP_FOR_BACKUP},
     rf"rebooted|{_TO}reboot|(?:left stopped )?after a reboot": {Verb.REBOOT},
     rf"migrated|{_TO}migrate|(?:left stopped )?after a migration|Migration of": {Verb.MIGRATE},
+    r"backup task that is working on|It has spent .*": {Verb.UNFINISHED_BACKUP},
     r"began to back up": {Verb.UNFINISHED_BACKUP, Verb.BACKUP},
     rf"(?<!not )backed up|{_TO}back up|Backup of|^(?:VM|CT).* failed": {Verb.BACKUP},
     r"\bstopped": _ANY_STOP,
@@ -124,6 +126,8 @@ MISSING_LOADS = re.compile(r"Not (?:checked|counted)|Unexplained|No machine has 
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
 NO_EVENTS = re.compile(r"No events(?: are on record)?")
+STOPPED_GUEST_PROBLEM = re.compile(r"[Ss]et to start at boot|Start of .* failed")
+UNCHECKED_ONBOOT = re.compile(r"start at boot of stopped machines")
 NO_START = re.compile(r"no start is on record")
 
 BACKUP = re.compile(r"[Bb]ackup")
@@ -186,7 +190,7 @@ NO_CLAIM = (
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"^Privileged: ",
-    r"Set to start at boot, but still stopped: .*",
+    r"Set to start at boot, but still stopped: .*|(?:is|are) stopped$",
     r"^Forcing quorum with pvecm expected 1 is safe only if the other nodes are powered off$",
     r"^Otherwise a guest can run twice and corrupt its shared disks$",
     r"not requested, because the request could hang$",

@@ -48,9 +48,20 @@ def back_up_manually(sim: Simulation, guest: Guest, user: str) -> None:
     if not sim.history.nodes[guest.node].has_backup_storage:
         _fail_before_first_guest(sim, task, STORAGE_ERROR)
         return
+    _log_manual_command(task, guest)
+    _begin_next_guest(sim, task, "snapshot")
+
+
+def begin_endless_backup(sim: Simulation, guest: Guest, user: str) -> None:
+    """Begin a backup in snapshot mode that hangs until its node loses power."""
+    task = _begin_task(sim, guest.node, [guest], user)
+    _log_manual_command(task, guest)
+    _lock_guest(sim, task, guest, "snapshot")
+
+
+def _log_manual_command(task: Task, guest: Guest) -> None:
     options = f"--mode snapshot --storage {STORAGE} --compress zstd --node {guest.node}"
     task.log.append(f"INFO: starting new backup job: vzdump {guest.vm_id} {options}")
-    _begin_next_guest(sim, task, "snapshot")
 
 
 def interrupt(sim: Simulation, node: str, outage: Span) -> None:
@@ -111,20 +122,24 @@ def _begin_next_guest(sim: Simulation, task: Task, mode: str) -> None:
         return
     guest, began = sim.backup_queues[task.node][0], sim.time
     stops = mode == "stop" and guest.is_running
-    sim.history.locked.add(guest)
-    task.log += [
-        f"INFO: Starting Backup of VM {guest.vm_id} ({guest.kind})",
-        f"INFO: Backup started at {format_time(began)}",
-        f"INFO: status = {'running' if guest.is_running else 'stopped'}",
-        f"INFO: backup mode: {mode if guest.is_running else 'stop'}",
-        f"INFO: {guest.noun} Name: {guest.name}",
-    ]
+    _lock_guest(sim, task, guest, mode)
     if stops:
         _stop_for_backup(sim, task, guest)
     elif guest.kind == "qemu" and not guest.is_running:
         guest.backup_processes.append(Run(began, FOREVER, guest.node))
     seconds = sim.random.choice((20, 90, 200, 700)) + sim.random.randrange(30)
     sim.schedule(sim.time + seconds, _end_guest, task, mode, began, stops)
+
+
+def _lock_guest(sim: Simulation, task: Task, guest: Guest, mode: str) -> None:
+    sim.history.locked.add(guest)
+    task.log += [
+        f"INFO: Starting Backup of VM {guest.vm_id} ({guest.kind})",
+        f"INFO: Backup started at {format_time(sim.time)}",
+        f"INFO: status = {'running' if guest.is_running else 'stopped'}",
+        f"INFO: backup mode: {mode if guest.is_running else 'stop'}",
+        f"INFO: {guest.noun} Name: {guest.name}",
+    ]
 
 
 def _stop_for_backup(sim: Simulation, task: Task, guest: Guest) -> None:

@@ -9,6 +9,8 @@ from tests.truth.cluster.simulation import Simulation
 EARLIEST_NOW = 1_799_535_600  # 2027-01-10 00:00 in the cluster's time zone
 LENGTHS = (8 * HOUR, 2 * DAY, 5 * DAY, 12 * DAY, 40 * DAY)
 DAILY_RUN_SECONDS = (5 * MINUTE, 10 * MINUTE, 2 * HOUR, 9 * HOUR)
+HIDDEN_CRASH_AGES = (2 * HOUR, 7 * HOUR, 31 * HOUR, 3 * DAY, 9 * DAY)
+HIDDEN_CRASH_SEEDS = (4, 5, 10, 12, 14, 24, 26, 30, 33, 34)  # a seed's last two digits
 
 
 def generate_history(seed: int) -> History:
@@ -26,6 +28,8 @@ def generate_history(seed: int) -> History:
     if sim.chance(0.4):
         _schedule_daily_runs(sim)
     _schedule_incidents(sim)
+    if seed % 100 in HIDDEN_CRASH_SEEDS:
+        _schedule_hidden_crash(sim)
     sim.run_until(now)
     backups.record_unfinished(sim)
     history.now = max(now, sim.time) + 20
@@ -82,6 +86,13 @@ def _schedule_incidents(sim: Simulation) -> None:
     for action in random.choices(actions, weights, k=random.choice((6, 15, 30, 50))):
         oldest = max(sim.time, now - random.choice((3 * HOUR, DAY, 7 * DAY, 40 * DAY, 40 * DAY)))
         sim.schedule(random.randrange(oldest, now), action)
+
+
+def _schedule_hidden_crash(sim: Simulation) -> None:
+    """Let a guest die where it is easy to miss."""
+    times = [sim.history.now - age for age in HIDDEN_CRASH_AGES]
+    action = sim.random.choice((incidents.crash_on_busy_node, incidents.crash_during_hung_backup))
+    sim.schedule(sim.random.choice([time for time in times if time > sim.time]), action)
 
 
 def _freeze_a_vm(sim: Simulation) -> None:

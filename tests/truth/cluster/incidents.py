@@ -145,6 +145,32 @@ def crash(sim: Simulation) -> None:
             _schedule_reaction(sim, shut_down_node)
 
 
+def _should_run_without_ha(guest: Guest) -> bool:
+    return guest.is_running and guest.onboot and not guest.ha_state
+
+
+def crash_on_busy_node(sim: Simulation) -> None:
+    """Let a guest die, and its node forget all tasks shortly before or after that."""
+    for guest in _pick_guests(sim, _should_run_without_ha):
+        forgets_crash = sim.chance(0.4)
+        sim.schedule(sim.time + 40 * MINUTE, _crash_if_running, guest)
+        delay = 80 * MINUTE if forgets_crash else 0
+        sim.schedule(sim.time + delay, _add_consoles, sim.history.nodes[guest.node], 1400)
+
+
+def _crash_if_running(sim: Simulation, guest: Guest) -> None:
+    if sim.can_change(guest) and guest.is_running:
+        guest_actions.exit_without_task(sim, guest)
+
+
+def crash_during_hung_backup(sim: Simulation) -> None:
+    for guest in _pick_guests(sim, _should_run_without_ha):
+        if guest.node not in sim.backup_queues:
+            backups.begin_endless_backup(sim, guest, PEOPLE[0])
+            sim.wait(20, 60)
+            guest_actions.exit_without_task(sim, guest)
+
+
 def crash_repeatedly(sim: Simulation) -> None:
     for guest in _pick_guests(sim, lambda guest: guest.is_running and guest.ha_state):
         for _ in range(sim.random.randint(2, 4)):
@@ -289,9 +315,13 @@ def remove_osd(sim: Simulation) -> None:
 def open_consoles(sim: Simulation) -> None:
     """Push older tasks out of /cluster/tasks, or even out of the node's index."""
     for node in _pick_nodes(sim, allow_backup=True):
-        for _ in range(sim.random.choice((30, 30, 700))):
-            task = sim.begin_task(node.name, "vncshell", "", PEOPLE[0])
-            sim.end_task(task)
+        _add_consoles(sim, node, sim.random.choice((30, 30, 700)))
+
+
+def _add_consoles(sim: Simulation, node: Node, count: int) -> None:
+    if node.is_up:
+        for _ in range(count):
+            sim.end_task(sim.begin_task(node.name, "vncshell", "", PEOPLE[0]))
 
 
 def retry_failing_start(sim: Simulation) -> None:

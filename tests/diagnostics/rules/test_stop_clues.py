@@ -1,0 +1,66 @@
+"""Test what the finding on a stop without a task says about the node's memory and journal."""
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.events import START, add_task_at
+from tests.support.overrides import set_machine, set_response
+from tests.support.scenarios import healthy_recording
+from tests.support.stopped_vm import LONG_RUN, list_problems_of_vm, set_metrics_until
+from tests.support.tasks import HOUR
+
+GIB = 1024**3
+STOP = -2 * HOUR
+DEATH = (*LONG_RUN, *set_metrics_until(STOP))
+NODE_RRD = "/nodes/pve1/rrddata?timeframe=day"
+
+
+def set_memory(percent, until=STOP, **fields):
+    rows = [
+        {"time": START + at, "memtotal": 100 * GIB, **fields}
+        | {"memused": (percent if at <= until else 50) * GIB}
+        for at in range(STOP - HOUR, STOP + HOUR, 60)
+    ]
+    return set_response(NODE_RRD, rows)
+
+
+def test_the_warning_gives_the_memory_and_ends_with_the_command(ask):
+    (problem,) = list_problems_of_vm(ask(*DEATH, set_memory(90)))
+    assert problem.endswith(
+        "It is set to start at boot. Just before the stop, the memory of pve1 was 90% used. To "
+        "look for a kill or an exit of its process, run on pve1: "
+        'journalctl --since "2026-12-17 15:54" --until "2026-12-17 16:06"'
+    )
+
+
+def test_the_zfs_cache_is_named_as_part_of_the_figure(ask):
+    answer = ask(*DEATH, set_memory(97, arcsize=8 * GIB))
+    assert "97% used, including 8.0 GiB of ZFS cache." in answer.text
+
+
+@pytest.mark.parametrize(
+    "memory", [set_memory(89), set_memory(99, STOP - 600), set_response(NODE_RRD, None, 500)]
+)
+def test_without_a_high_figure_the_answer_is_unchanged(ask, memory):
+    assert ask(*DEATH, memory).text == ask(*DEATH).text
+
+
+def test_a_coarse_time_gets_no_figure(ask):
+    assert "99%" not in ask(*LONG_RUN, *set_metrics_until(STOP, 8), set_memory(99)).text
+
+
+def test_two_deaths_share_one_request_and_one_command(monkeypatch):
+    second = set_machine("qemu/112", status="stopped"), add_task_at(-9 * HOUR, "qmstart", 112)
+    metrics = set_metrics_until(STOP - 600, 9, "qemu/112")
+    cluster = ChangingCluster(healthy_recording(*DEATH, *second, *metrics, set_memory(97)))
+    cluster.start(monkeypatch)
+    (problem,) = new_client().get_overview().attention
+    assert (problem.count("97% used"), problem.count("journalctl")) == (2, 1)
+    assert len(cluster.requests_to("/nodes/pve1/rrddata")) == 1
+
+
+@pytest.mark.parametrize(("node", "until"), [("pve1", "17:06"), ("pve2", "16:06 UTC")])
+def test_the_command_fits_the_time_zone_of_the_node(ask, node, until):
+    zone = set_response(f"/nodes/{node}/time", {"timezone": "Europe/Paris"})
+    (problem,) = list_problems_of_vm(ask(*DEATH, zone))
+    assert problem.endswith(f'--until "2026-12-17 {until}"')
