@@ -133,15 +133,15 @@ def fetch_backup_details(selection: Selection) -> Details:
             log = next(log for log in logs if log.results.get(machine.vm_id) is good)
             details.update(
                 machine,
-                last_backup=good.end_time,
-                last_backup_time=times.format_with_age(good.end_time),
+                last_backup=good.archive_time,
+                last_backup_time=times.format_with_age(good.archive_time),
                 last_backup_storage=parse_text(log.storage),
                 backup_leaves_out=good.excluded_disks,
             )
         elif good.is_good or known_since is None:
             note = "The backups of {} could not be checked"
             if good.is_good:
-                when = times.format_when(good.end_time)
+                when = times.format_when(good.archive_time)
                 # A missing task may have destroyed that machine and reused its ID.
                 owner = "under the ID of" if history.complete_since > good.end_time else "of"
                 note = f"A backup {owner} {{}} ended {when}. Later ones could not be checked"

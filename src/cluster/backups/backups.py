@@ -111,7 +111,7 @@ def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
 
     A vzdump log does not name its job, so the logged options are compared with each job's options.
     """
-    rows = [row for row in reader.fetch_list(BACKUP_JOBS) if _job_matches_log(row, log)]
+    rows = [row for row in reader.fetch_list(BACKUP_JOBS) if job_matches_log(row, log)]
     return get_job_name(rows[0]) if len(rows) == 1 else ""
 
 
@@ -133,7 +133,8 @@ def probe_lone_guest_of_job(
     )
 
 
-def _job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
+def job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
+    """Whether a task has a job's node, storage and selection of machines."""
     if job.get("node") not in (None, "", log.task.node):
         return False
     if job["storage"] != log.storage:

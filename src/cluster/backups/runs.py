@@ -66,6 +66,11 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
     return runs_by_job
 
 
+def may_be_stuck(history: TaskHistory, backup: Task) -> bool:
+    """Whether a running backup has held its node's lock for longer than a backup usually takes."""
+    return backup.start_time < history.reader.now - DAY and backup not in history.waiting
+
+
 def find_blocking_backup(history: TaskHistory, job: BackupJob, node: str) -> Task | None:
     """Return the backup that has been running on a node since before a job was last due.
 

@@ -41,8 +41,10 @@ AGENT_REFUSALS = (
 )
 # Version 9 then neither freezes nor thaws (guest_fs_freeze_applicable in QemuServer/Agent.pm).
 ALREADY_FROZEN_LINE = "INFO: skipping guest filesystem freeze - already frozen"
-# The task still ends with OK.
-FAILED_NOTIFICATION_LINE = re.compile(rf"^ERROR: {NOTIFICATION_ERROR} `([\w.-]+)`", re.MULTILINE)
+# The task still ends with OK. A target that does not exist is in single quotes.
+FAILED_NOTIFICATION_LINE = re.compile(
+    rf"^ERROR: {NOTIFICATION_ERROR} [`']([\w.-]+|<[^<>\n]+>)[`']", re.MULTILINE
+)
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
@@ -57,7 +59,7 @@ CLOCK_TOLERANCE = 5  # seconds
 class BackupResult(NamedTuple):
     """The result of one machine's backup. `error` is empty if the backup succeeded."""
 
-    end_time: int
+    end_time: int  # of the last step, or of the failure
     error: str
     is_good: bool = False  # the archive is complete, even if a later step failed
     name: str = ""  # the machine's name at the time, if the log has it
@@ -65,6 +67,11 @@ class BackupResult(NamedTuple):
     start_time: int = 0  # 0 if the log does not say
     thaw_error: str = ""  # the guest's file systems may have stayed frozen
     was_already_frozen: bool = False
+
+    @property
+    def archive_time(self) -> int:
+        """The time of a good backup. A later step can hang for weeks before it fails."""
+        return self.start_time if self.error and self.start_time else self.end_time
 
     @property
     def may_leave_frozen(self) -> bool:
@@ -110,7 +117,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     the machine that is being backed up, or at which the whole task failed.
     """
     lines = parse_log_lines(data)
-    results, section = _parse_finished_sections(task, lines)
+    results, section, start_time = _parse_finished_sections(task, lines)
     task = _end_stale_task(task, lines, results)
     uses_default = results and not _find_first(NO_STORAGE_LINE, lines)
     storage = parse_storage_name(lines) or ("local" if uses_default else "")
@@ -119,7 +126,8 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     if not results and task.vm_id:
         vm_id = task.vm_id  # a single-machine backup may fail before it logs the ID
     if vm_id and error:
-        results[vm_id] = _parse_result(section, task.start_time, status or str(task.status))
+        result = _parse_result(section, task.end_time, status or str(task.status))
+        results[vm_id] = result._replace(start_time=start_time)
     return BackupLog(
         task,
         storage,
@@ -142,8 +150,8 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
 
 def _parse_finished_sections(
     task: Task, lines: list[str]
-) -> tuple[dict[int, BackupResult], list[str]]:
-    """Return the result of each machine whose backup has ended, and the remaining lines."""
+) -> tuple[dict[int, BackupResult], list[str], int]:
+    """Return the results of the finished backups, and the lines and start time of the next one."""
     results = {}
     offset = _infer_utc_offset(task, lines)
     section: list[str] = []
@@ -162,7 +170,7 @@ def _parse_finished_sections(
         results[vm_id] = _parse_result(section[:-1], time, error)._replace(start_time=start_time)
         section = []
         start_time = 0
-    return results, section
+    return results, section, start_time
 
 
 def _parse_start(section: list[str]) -> datetime | None:

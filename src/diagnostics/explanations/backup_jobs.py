@@ -7,7 +7,7 @@ from ...cluster.backups.backups import (
     job_includes_machine,
 )
 from ...cluster.backups.retention import explain_retention
-from ...cluster.backups.runs import fetch_failed_runs
+from ...cluster.backups.runs import fetch_failed_runs, may_be_stuck
 from ...cluster.storage.shared_space import shares_root_disk
 from ...cluster.storage.storages import fetch_node_storages
 from ...cluster.tasks.task import Task
@@ -52,19 +52,13 @@ def explain_jobs_of_machines(history: TaskHistory, machines: list[Machine]) -> l
     return lines
 
 
-def explain_blocking_backup(reader: ClusterReader, task: Task) -> str:
-    since = reader.fetch_time_formatter().format_with_age(task.start_time)
+def explain_blocking_backup(history: TaskHistory, task: Task) -> str:
+    since = history.reader.fetch_time_formatter().format_with_age(task.start_time)
     text = (
-        f"A backup task is still running on {task.node}, since {since}, and the job cannot run "
-        "there until it ends. Read that task's log, and stop the task if it makes no progress."
+        f"A backup task is still running on {task.node}, since {since}, and holds the backup lock."
     )
-    # The task's own job is due again (`run_jobs` in Jobs.pm), and any other may be waiting.
-    jobs = (job for job in fetch_enabled_jobs(reader) if job.get("node") in (None, "", task.node))
-    if modes := sorted({job["mode"] for job in jobs if job.get("mode") in INTERRUPTING_MODES}):
-        text += (
-            f" A job in {' or '.join(modes)} mode may then run at once, and interrupt its running "
-            "machines."
-        )
+    if may_be_stuck(history, task):
+        text += " The job cannot run there until it ends, so check that task's log."
     return text
 
 

@@ -12,15 +12,15 @@ from ...cluster.backups.backups import (
     BackupJob,
     find_last_good_backup,
     get_backup_results,
+    job_matches_log,
 )
-from ...cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup
+from ...cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
 from ...cluster.backups.search import find_start_of_backup_record
 from ...cluster.history.lifetimes import get_lifetime, was_on_node_at
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ...models import Machine
 from ...text.sanitize import quote
-from ...text.times import DAY
 
 
 class BackupOutcome(NamedTuple):
@@ -48,11 +48,11 @@ def fetch_backup_outcome(
     """
     results = get_backup_results(logs, machine.vm_id, job.storage)
     last = results[0] if results else NO_BACKUP
-    last_good_time = find_last_good_backup(results).end_time
+    last_good_time = find_last_good_backup(results).archive_time
     is_up_to_date = last_good_time > job.last_due
     run = _find_unfinished_run(history, job, machine, logs, last)
     if run and run.error:
-        last = BackupResult(run.task.start_time, run.error)
+        last = BackupResult(run.task.end_time, run.error)
     elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
             history.reader.gaps.add("backup results", "a backup is still running", machine.node)
@@ -61,7 +61,8 @@ def fetch_backup_outcome(
         if last != NO_BACKUP and get_lifetime(history, machine).start <= job.last_due:
             missed = BackupResult(job.last_due, "")
             return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
-    is_up_to_date |= last.is_good
+    has_hung = bool(last.error) and last.archive_time < job.missed_before
+    is_up_to_date |= last.is_good and not has_hung
     return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
 
 
@@ -100,14 +101,26 @@ def _find_unfinished_run(
     if last.end_time >= job.last_due:
         return None
     blocker = find_blocking_backup(history, job, machine.node)
-    if blocker and blocker.start_time < history.reader.now - DAY:
+    if blocker and may_be_stuck(history, blocker):
         logs = [log for log in logs if not log.is_waiting]  # it will not get its turn
     for log in logs:
         if _is_unfinished_run(log, job, machine) and was_on_node_at(
             history, machine, log.task.node, log.task.start_time, last.end_time
         ):
             return log
-    return None
+    return next((log for log in logs if _is_overrunning(history, log, job, machine)), None)
+
+
+def _is_overrunning(history: TaskHistory, log: BackupLog, job: BackupJob, machine: Machine) -> bool:
+    """Whether an earlier run of the job is still working. The run that is due then follows it."""
+    task = log.task
+    return (
+        task.is_running
+        and task.node == machine.node
+        and log.is_scheduled
+        and job_matches_log(job.row, log)
+        and not may_be_stuck(history, task)
+    )
 
 
 def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:
@@ -142,7 +155,7 @@ def find_failed_outcomes(
             is_current = storage or not machine_logs[0].storage
             if is_current and results[0].error and results[0].end_time >= cutoff:
                 yield BackupOutcome(
-                    machine, storage, results[0], find_last_good_backup(results).end_time
+                    machine, storage, results[0], find_last_good_backup(results).archive_time
                 )
 
 

@@ -21,7 +21,7 @@ from ...models import Machine
 from ...text.formatting import group_by, inflect, join_truncated, pluralize
 from ...text.names import format_names_or_count
 from ...text.sanitize import quote
-from ...text.times import DAY, TimeFormatter
+from ...text.times import DAY, HOUR, TimeFormatter
 from ...transport.endpoints import PERMISSIONS
 from ...transport.reader import ClusterReader
 from ..explanations.backup_jobs import explain_all_jobs, explain_blocking_backup
@@ -39,7 +39,8 @@ from .missing_backups import check_missing_backups
 from .notifications import check_notifications
 from .running_backups import check_running_backups
 
-LOCK_ERROR = "can't acquire lock"  # another backup is running (`getlock` in VZDump.pm)
+LOCK_ERROR = "can't acquire lock '/var/run/vzdump.lock'"  # `getlock` in VZDump.pm
+LOCK_EXPLANATION = "Another backup was running, and a node runs only one at a time."
 QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
 IO_ERROR_ADVICE = (
     "The cause can be either the VM's own storage or the backup's target. See the node's kernel "
@@ -77,8 +78,13 @@ def _check_last_backups(
     """Report failed and missed backups, and the number of successful backups on each storage."""
     times = context.reader.fetch_time_formatter()
     problems = [outcome for outcome in outcomes if outcome.last.error]
-    problems += find_failed_outcomes(
+    failures = find_failed_outcomes(
         context.fetch_machines(), logs, times.now - DAY, with_unresolved=not context.is_cluster_wide
+    )
+    # A task that fails before it logs its storage is in both lists, once without the storage.
+    known = {(outcome.machine.vm_id, outcome.last.end_time) for outcome in problems}
+    problems += (
+        f for f in failures if f.storage or (f.machine.vm_id, f.last.end_time) not in known
     )
     for group in _group_by_cause(problems):
         text = _describe_backup_problem(group, times) + _explain_lock_holder(context, due, group)
@@ -123,7 +129,10 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
     error = quote(first.last.error)
     if first.last.is_good:
         verb = inflect(group, "was", "were")
-        return f"{names} {verb} backed up{target} {when}, but a later step failed: {error}."
+        archived = times.format_when(*(outcome.last.archive_time for outcome in group))
+        has_hung = any(o.last.end_time > o.last.archive_time + HOUR for o in group)
+        failed = f"failed {when}" if has_hung else "failed"
+        return f"{names} {verb} backed up{target} {archived}, but a later step {failed}: {error}."
     last_good = f"No good backup{target} is known."
     if first.last_good_time:
         good_times = times.format_range(outcome.last_good_time for outcome in group)
@@ -133,14 +142,18 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
 
 
 def _explain_lock_holder(context: RuleContext, due: DueBackups, group: list[BackupOutcome]) -> str:
-    """Name the running backup that made a job's backups fail, with a leading space."""
+    """Say that another backup made these fail, with a leading space. Name it if it still runs."""
+    if LOCK_ERROR not in group[0].last.error:
+        return ""
+    history = context.fetch_history()
     for outcome in group:
         key = outcome.machine.vm_id, outcome.storage
-        if key in due and LOCK_ERROR in outcome.last.error:
+        if key in due:
             job, machine = due[key]
-            if blocker := find_blocking_backup(context.fetch_history(), job, machine.node):
-                return f" {explain_blocking_backup(context.reader, blocker)}"
-    return ""
+            blocker = find_blocking_backup(history, job, machine.node)
+            if blocker:
+                return f" {LOCK_EXPLANATION} {explain_blocking_backup(history, blocker)}"
+    return f" {LOCK_EXPLANATION}"
 
 
 def _format_target_storage(storage: str) -> str:
@@ -154,6 +167,8 @@ def _build_failed_task_finding(logs: list[BackupLog], times: TimeFormatter) -> F
     end_times = [log.task.end_time for log in logs]
     when = times.format_when(*end_times)
     text = f"A backup task{target} failed on {nodes} {when}: {quote(logs[0].error)}."
+    if LOCK_ERROR in logs[0].error:
+        text += f" {LOCK_EXPLANATION}"
     return Finding(Severity.WARNING, text, end_times)
 
 
@@ -201,7 +216,7 @@ def _check_unscheduled_backups(
     end_times = []
     without_backup = []
     for machine in machines:
-        end_time = find_last_good_backup(get_backup_results(logs, machine.vm_id)).end_time
+        end_time = find_last_good_backup(get_backup_results(logs, machine.vm_id)).archive_time
         if end_time and end_time > times.now - 7 * DAY:
             end_times.append(end_time)
         else:

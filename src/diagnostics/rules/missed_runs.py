@@ -41,7 +41,7 @@ def check_missed_runs(
     missed = (outcome for outcome in outcomes if outcome.was_missed)
     for (job, blocker, _), group in group_by(missed, get_group_key).items():
         if blocker:
-            next_step = explain_blocking_backup(context.reader, blocker)
+            next_step = explain_blocking_backup(history, blocker)
         else:
             next_step = _explain_manual_run(history, job, group)
         text = join_present(

@@ -92,7 +92,7 @@ def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:
 def _explain_next_step(context: RuleContext, job: BackupJob) -> str:
     for machine in job.machines:
         if blocker := find_blocking_backup(context.fetch_history(), job, machine.node):
-            return explain_blocking_backup(context.reader, blocker)
+            return explain_blocking_backup(context.fetch_history(), blocker)
     return (
         "The job may be new or changed. If it is not, check its schedule in Datacenter > Backup, "
         "and that its nodes are running at that time."

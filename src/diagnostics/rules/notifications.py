@@ -25,6 +25,11 @@ def check_notifications(logs: list[BackupLog]) -> Iterator[Finding]:
         f"{failures} Other alerts may be lost too. Select the target in Datacenter > Notifications "
         'and click "Test".'
     )
+    if any(target.startswith("<") for node in nodes for target in targets_by_node[node]):
+        text += (
+            " A target in angle brackets is not listed there: it is the backup's own recipient, "
+            "so check the node's Postfix."
+        )
     yield Finding(Severity.NOTICE, text)
 
 

@@ -2,18 +2,26 @@
 
 from collections.abc import Iterator
 
+from ...cluster.backups.backups import fetch_enabled_jobs
+from ...cluster.backups.runs import may_be_stuck
 from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task_types import Operation
 from ...cluster.tasks.vzdump_log import BackupLog
 from ...models import ProxmoxError
 from ...text.formatting import format_duration
 from ...text.sanitize import quote
-from ...text.times import DAY, HOUR
+from ...text.times import HOUR
 from ...transport.reader import ClusterReader
+from ..explanations.backup_jobs import INTERRUPTING_MODES
 from .base import Finding, RuleContext, Severity
 
 MIN_SLOW_BACKUP_DURATION = 2 * HOUR
 SLOW_BACKUP_RATIO = 10  # compared with the last backup of the same container to the same storage
+STUCK_BACKUP_ADVICE = (
+    "It may be stuck. Check its task log. A container's log can be silent while its archive grows, "
+    "so stop the task only if its log, its archive and any hook script all make no progress. A "
+    "stop can leave a guest locked, and a task on a hung disk or share may not stop."
+)
 
 
 def check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Iterator[Finding]:
@@ -37,15 +45,28 @@ def check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Iterat
         text = f"A backup on {task.node} has been {activity} since {since}."
         log = fetch_vzdump_logs(reader, [task])[task]
         severity = Severity.OK if context.is_cluster_wide else Severity.INFO
-        if task.start_time < reader.now - DAY and not is_waiting:
+        if may_be_stuck(history, task):
             severity = Severity.WARNING
-            text += f"{_explain_progress(context, log)} It may be stuck. Check its task log."
+            text += f"{_explain_progress(context, log)} {STUCK_BACKUP_ADVICE}"
+            text += _explain_interrupting_jobs(reader, task.node)
         elif delay := _explain_slow_container(context, log, logs):
             severity = Severity.WARNING
             text += f" {delay} Check the task log."
         elif not is_waiting:
             text += _explain_progress(context, log)
         yield Finding(severity, text)
+
+
+def _explain_interrupting_jobs(reader: ClusterReader, node: str) -> str:
+    """A stuck task's own job is due again (`run_jobs` in Jobs.pm), and any other may be waiting."""
+    jobs = (job for job in fetch_enabled_jobs(reader) if job.get("node") in (None, "", node))
+    modes = sorted({job["mode"] for job in jobs if job.get("mode") in INTERRUPTING_MODES})
+    if not modes:
+        return ""
+    return (
+        f" When the task ends, a job in {' or '.join(modes)} mode may run at once, and interrupt "
+        "its running machines."
+    )
 
 
 def _explain_progress(context: RuleContext, log: BackupLog) -> str:
@@ -94,10 +115,11 @@ def _explain_slow_container(context: RuleContext, log: BackupLog, logs: list[Bac
         result = earlier.results.get(machine.vm_id)
         if result and result.is_good and result.start_time and earlier.storage == log.storage:
             usual = result.end_time - result.start_time
-            if seconds < max(MIN_SLOW_BACKUP_DURATION, SLOW_BACKUP_RATIO * usual):
+            if seconds >= max(MIN_SLOW_BACKUP_DURATION, SLOW_BACKUP_RATIO * usual):
+                return (
+                    f"It has spent {format_duration(seconds)} on {machine.short}, whose earlier "
+                    f"backup to that storage took {format_duration(usual)}."
+                )
+            if not result.error:  # otherwise that run may have hung too
                 break
-            return (
-                f"It has spent {format_duration(seconds)} on {machine.short}, whose last backup "
-                f"to that storage took {format_duration(usual)}."
-            )
     return ""

@@ -162,7 +162,10 @@ def _format_backup_title(formatter: NameFormatter, group: EntryGroup) -> str:
     first = group[0]
     is_single = not _format_run_count(group)
     if not first.is_backup_job:
-        noun = "A manual backup" if is_single else "Manual backups"
+        if first.backup and first.backup.command:
+            noun = "A manual backup" if is_single else "Manual backups"
+        else:  # it may be a job's run for one machine
+            noun = "A backup" if is_single else "Backups"
         return f"{noun} by {formatter.format_actor(first)}"
     return _format_backup_initiator(formatter, first) if first.job or is_single else "Backup jobs"
 

@@ -99,6 +99,6 @@ def test_a_backup_that_is_at_one_container_for_hours_is_a_warning(
         endtime=None,
     )
     warning = (
-        "It has spent 4 h 59 min on CT 200 (ct), whose last backup to that storage took 1 min."
+        "It has spent 4 h 59 min on CT 200 (ct), whose earlier backup to that storage took 1 min."
     )
     assert [warning in line for line in ask(running).data["attention"]] == [True] * is_slow

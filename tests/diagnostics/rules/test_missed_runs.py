@@ -122,7 +122,7 @@ def test_a_last_due_time_that_no_list_reaches_is_not_checked(ask_in_the_morning)
     assert "88 days" not in text
 
 
-BLOCKED = "the job cannot run there until it ends. Read that task's log, and stop the task if"
+BLOCKED = "The job cannot run there until it ends, so check that task's log."
 
 
 def hang_backup(days):
@@ -189,9 +189,9 @@ def test_stopping_a_hung_backup_can_start_any_job_of_its_node(
     ask_in_the_morning, options, interrupts
 ):
     other_job = add_backup_job(LAST_NIGHT, id="other", vmid="102", **{"mode": "stop"} | options)
-    text = ask_in_the_morning(*hang_backup(23), other_job, name="101").text
+    text = ask_in_the_morning(*hang_backup(23), other_job, tool="list_infrastructure").text
     assert BLOCKED in text
-    assert ("mode may then run at once" in text) is interrupts
+    assert ("mode may run at once" in text) is interrupts
 
 
 def test_a_backup_that_began_after_the_due_time_is_not_blamed(ask_in_the_morning):

@@ -42,3 +42,19 @@ def test_a_lookup_does_not_have_the_notice(ask_in_the_morning):
 
 def test_the_error_is_not_quoted_with_the_warnings_of_a_task():
     assert parse_failure_reason("WARNINGS: 1", ["WARN: example", ERROR]) == "example"
+
+
+@pytest.mark.parametrize(
+    ("rest", "target"),
+    [
+        (f"`<ana@example.org>`: {ADDRESS}", "<ana@example.org>"),
+        ("'old-mail', it does not exist", "old-mail"),
+    ],
+)
+def test_a_jobs_own_mail_and_a_missing_target_are_reported(ask_in_the_morning, rest, target):
+    log = f"ERROR: could not notify via target {rest}", "TASK OK"
+    task = add_backup_task(LAST_NIGHT, 100, end=log)
+    answer = ask_in_the_morning(task, tool="list_infrastructure")
+    assert f'could not notify target "{target}"' in answer.text
+    assert ("Postfix" in answer.text) is ("@" in target)
+    assert ADDRESS not in str(answer)

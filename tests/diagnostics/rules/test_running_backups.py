@@ -21,7 +21,9 @@ RUNNING_BACKUP = (  # it has finished VM 100, and is now backing up VM 101
 )
 WARNING = (
     "WARNING: A backup on pve1 has been running since Thu 20:00 (26 h ago). It is at VM 101 "
-    "(files). It may be stuck. Check its task log."
+    "(files). It may be stuck. Check its task log. A container's log can be silent while its "
+    "archive grows, so stop the task only if its log, its archive and any hook script all make no "
+    "progress. A stop can leave a guest locked, and a task on a hung disk or share may not stop."
 )
 
 

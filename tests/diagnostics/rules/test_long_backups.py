@@ -1,0 +1,81 @@
+"""Test backups that take long or hang, and the jobs that wait for them."""
+
+import pytest
+
+from tests.support.backup_nights import LAST_NIGHT, add_running_backup, backup_scenario
+from tests.support.overrides import set_response
+from tests.support.periods import list_section, replay_state
+from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task
+from tests.support.transcripts import run_scenario
+
+
+def list_warnings(answer):
+    return [line for line in list_section(answer, "Problems") if line.startswith("WARNING")]
+
+
+@pytest.mark.parametrize("position", [0, 1])
+@pytest.mark.parametrize("state", ["long-other-failed", "long-done"])
+def test_a_job_that_gave_up_waiting_is_one_warning_that_stops_nothing(monkeypatch, state, position):
+    (warning,) = list_warnings(replay_state(monkeypatch, f"long-backups/{state}", position))
+    assert "failed at 05:00" in warning
+    assert "Another backup was running" in warning
+    assert warning.endswith("holds the backup lock.") is (state == "long-other-failed")
+    assert "stop" not in warning
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_only_the_finding_on_a_stuck_task_mentions_stopping_it(monkeypatch, position):
+    answer = replay_state(monkeypatch, "long-backups/disk-hung-stopped", position)
+    stuck, blocked = list_warnings(answer)
+    for caveat in ("silent while its archive grows", "leave a guest locked", "may not stop"):
+        assert caveat in stuck
+    assert "check that task's log" in blocked
+    assert "stop" not in blocked
+
+
+def test_a_task_that_was_stopped_after_weeks_has_an_old_archive_and_a_new_failure(monkeypatch):
+    call = monkeypatch, "long-backups/hung-stopped-again", 0
+    answer = replay_state(*call)
+    archive, failure = list_warnings(answer)
+    assert "(21 days ago), but a later step failed at 08:01" in archive
+    assert 'CT 201 (nextcloud) to storage "usb" failed at 08:01' in failure
+    assert "backed up" not in " ".join(answer.data["good_news"])
+    lookup = replay_state(*call, tool="list_machines", name="200")
+    assert lookup.data["machines"][0]["last_backup_time"] == "2027-01-05 02:00 (21 days ago)"
+
+
+def test_a_run_that_hung_is_not_the_usual_duration(monkeypatch):
+    def wait_three_hours(recorded):
+        recorded["now"] += 3 * HOUR
+
+    answer = replay_state(monkeypatch, "long-backups/hung-stopped-again", 0, wait_three_hours)
+    assert "It has spent 3 h 11 min on CT 200" in answer.text
+
+
+def test_a_waiting_task_is_called_neither_manual_nor_scheduled(monkeypatch):
+    text = replay_state(monkeypatch, "long-backups/long-waiting", 0).text
+    assert "02:00 A backup by root@pam of CT 200 (pihole) is waiting" in text
+
+
+def test_a_command_line_shows_that_a_backup_is_manual(ask_in_the_morning):
+    task = add_backup_task(LAST_NIGHT, by="hand", status="RUNNING", endtime=None, end=("",))
+    assert "A manual backup" in ask_in_the_morning(task, tool="list_infrastructure").text
+
+
+@pytest.mark.parametrize(
+    ("storage", "days", "is_missed"),
+    [("nas", 0, False), ("nas", 2, True), ("usb", 0, True)],
+    ids=["its own task", "its stuck task", "another job's task"],
+)
+def test_a_run_that_follows_its_jobs_task_is_not_missed(monkeypatch, storage, days, is_missed):
+    due = LAST_NIGHT + 4 * HOUR
+    runs = [{"timestamp": time + n * DAY} for n in range(-5, 2) for time in (LAST_NIGHT, due)]
+    scenario = backup_scenario(
+        "",
+        due + HOUR // 2,
+        add_backup_job(due, 20 * HOUR, all=1, node="pve1", storage=storage),
+        set_response(SCHEDULE_PATH.format("21:00"), runs),
+        add_backup_task(due - (days + 1) * DAY, 100, 101, options=f"--all 1 --storage {storage}"),
+        add_running_backup(LAST_NIGHT - days * DAY, 100),
+    )
+    assert ("that run was missed" in run_scenario(scenario, monkeypatch)[0].text) is is_missed
