@@ -22,7 +22,7 @@ from ..history.boots import fetch_boots
 from ..history.forgotten_runs import has_request_to_stay_off, is_start_forgotten, probe_guest_ran
 from ..history.left_off import fetch_times_from_week, find_failed_start_after, probe_unexpected
 from ..history.lifetimes import get_lifetime
-from ..history.migrated_copies import fetch_remote_migration, has_lock_of_unknown_migration
+from ..history.migrated_copies import probe_may_run_elsewhere
 from ..history.stops import Stop, StopCause
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
@@ -52,11 +52,8 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
     recent = []
     candidates = []
     for stop in stops:
-        machine = stop.machine
-        if fetch_remote_migration(history, machine) or has_lock_of_unknown_migration(
-            history, machine
-        ):
-            continue  # it may be running on another cluster
+        if probe_may_run_elsewhere(history, stop.machine):
+            continue
         if probe_unexpected(history, stop):
             recent.append(stop)
         elif _is_left_off(history, stop) or _is_undated(history, stop):

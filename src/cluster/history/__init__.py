@@ -5,6 +5,7 @@ Each of these facts is derived only here. Rules, rows, the timeline and usage re
 - `boots`, `outages`: when a node booted or was down, and whether it shut down or crashed.
 - `lifetimes`: which machine had an ID at a time, which tasks and backups are its own, and which
   tasks are steps of a migration or carry out an HA request.
+- `clones`, `migrated_copies`: whether a machine is a new clone, or what a remote migration left.
 - `runs`: from when to when a machine ran on which node, and which task started or ended each run.
 - `stops`, `stop_times`: why a run ended and, if no task says so, between which two times.
 - `left_off`: which stops nobody wanted, and the failed starts that followed them.

@@ -6,38 +6,61 @@ Its task has the type of an ordinary migration, and ends with OK (QemuMigrate.pm
 Known limits:
 
 - A copy is recognised only while its node still has that task.
-- After a migration with `delete`, a clone that takes the ID looks like a copy until its first
-  start, unless the clone's log names that ID. Some logs of Proxmox VE 8 do not.
+- After a migration with `delete`, a clone can take the ID. Before qemu-server 9.1.6, its log may
+  not name that ID, so an unlocked machine is then only a possible copy.
 """
 
 from collections.abc import Sequence
 
 from ...models import Machine
-from ..tasks.log_details import CLONE_TYPES
 from ..tasks.logs import fetch_log_details
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
+from .clones import fetch_cloned_ids
 from .lifetimes import LIFECYCLE_TYPES, MIGRATION_TYPES, START_TYPES, get_lifetime
 from .runs import LATE_MIGRATION_FAILURE
 
 INCOMING_MIGRATION_TYPES = ("qmtunnel", "vzmtunnel")
 TYPES_ENDING_COPY = (*START_TYPES, *LIFECYCLE_TYPES, *INCOMING_MIGRATION_TYPES)
 ABORTED_MIGRATION = "migration aborted"  # the machine has not moved, as when a lock prevents it
-MAX_CLONE_LOGS = 10  # Proxmox offers the lowest free ID, so one of the next clones would take it
 
 
 def fetch_remote_migration(history: TaskHistory, machine: Machine) -> Task | None:
-    """Return the migration that left a machine behind as a copy, or None if it is no copy."""
-    tasks = get_lifetime(history, machine).tasks
-    migration = find_migration_without_move(machine, tasks)
-    if not migration or machine.task:
+    """Return the migration that left a machine behind as a copy, or None if nothing proves that."""
+    migration = _fetch_departure(history, machine)
+    if not migration or machine.lock == "migrate":
+        return migration
+    cloned_ids = fetch_cloned_ids(history, machine, migration.end_time)
+    return migration if cloned_ids.isdisjoint({machine.vm_id, None}) else None
+
+
+def probe_copy_or_clone(history: TaskHistory, machine: Machine) -> bool:
+    """Whether an unlocked machine is either a copy or a new clone, and no log shows which."""
+    migration = None if machine.lock else _fetch_departure(history, machine)
+    if not migration:
+        return False
+    cloned_ids = fetch_cloned_ids(history, machine, migration.end_time)
+    return None in cloned_ids and machine.vm_id not in cloned_ids
+
+
+def probe_may_run_elsewhere(history: TaskHistory, machine: Machine) -> bool:
+    """Whether a machine is a copy or may be one, so that nobody must be told to start it."""
+    return (
+        fetch_remote_migration(history, machine) is not None
+        or probe_copy_or_clone(history, machine)
+        or has_lock_of_unknown_migration(history, machine)
+    )
+
+
+def _fetch_departure(history: TaskHistory, machine: Machine) -> Task | None:
+    """Return the last migration of a machine's ID if that went to another cluster."""
+    migration = find_migration_without_move(machine, get_lifetime(history, machine).tasks)
+    if not migration:
         return None
-    last_attempt = next(task for task in reversed(tasks) if task.type in MIGRATION_TYPES)
-    if last_attempt.succeeded and machine.lock == "migrate" and machine.lock_without_task:
-        return migration
-    if _probe_remote(history, machine, migration) and not _probe_clone(history, machine, migration):
-        return migration
-    return None
+    (log,) = fetch_log_details(history.reader, [migration])
+    # Without a log, the lock decides: a local migration that succeeds removes it.
+    has_kept_lock = migration.succeeded and machine.lock == "migrate" and not log.target_node
+    return migration if log.is_remote or has_kept_lock else None
 
 
 def find_migration_without_move(machine: Machine, tasks: Sequence[Task]) -> Task | None:
@@ -54,7 +77,8 @@ def find_migration_without_move(machine: Machine, tasks: Sequence[Task]) -> Task
             # A failure before the switch-over has that status too, but removes the lock.
             has_failed_cleanup = task.status == LATE_MIGRATION_FAILURE and machine.lock == "migrate"
             is_complete = task.succeeded or has_failed_cleanup
-            return task if is_complete and task.node == machine.node else None
+            is_in_place = task.node == machine.node and task.guest_type == machine.type
+            return task if is_complete and is_in_place else None
     return None
 
 
@@ -63,20 +87,3 @@ def has_lock_of_unknown_migration(history: TaskHistory, machine: Machine) -> boo
     if machine.lock != "migrate" or machine.runs:
         return False
     return not any(task.type in MIGRATION_TYPES for task in get_lifetime(history, machine).tasks)
-
-
-def _probe_remote(history: TaskHistory, machine: Machine, migration: Task) -> bool:
-    """Whether a migration went to another cluster. Otherwise the machine has come back unseen."""
-    (log,) = fetch_log_details(history.reader, [migration])
-    if log.is_remote or log.target_node or migration.failed:
-        return log.is_remote
-    # The task of the way back may be missing, and HA moves a stopped machine without one.
-    return not machine.managed and history.complete_since <= migration.end_time
-
-
-def _probe_clone(history: TaskHistory, machine: Machine, migration: Task) -> bool:
-    """Whether a clone has taken the ID. Neither it nor `delete` leaves a task under the ID."""
-    tasks = history.list_tasks_active_since(migration.end_time, CLONE_TYPES)
-    clones = [task for task in tasks if task.succeeded and task.vm_id != machine.vm_id]
-    logs = fetch_log_details(history.reader, clones[:MAX_CLONE_LOGS])
-    return any(log.new_vm_id == machine.vm_id for log in logs)

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from ...cluster.guests.config import fetch_configs, fetch_onboot_ids
 from ...cluster.guests.machines import CREATION_LOCKS
-from ...cluster.history.migrated_copies import fetch_remote_migration
+from ...cluster.history.migrated_copies import fetch_remote_migration, probe_copy_or_clone
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
 from ...models import BROKEN, FULL, HA_STATES, Machine
 from ...text.formatting import format_percent, group_by, inflect
@@ -120,7 +120,7 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
 def check_migrated_copies(context: RuleContext) -> Iterator[Finding]:
     """Report the copies that remote migrations have left. Warn if a boot would start one."""
     history = context.fetch_history()
-    stopped = (machine for machine in context.fetch_machines() if machine.status == "stopped")
+    stopped = [machine for machine in context.fetch_machines() if machine.status == "stopped"]
     copies = [machine for machine in stopped if fetch_remote_migration(history, machine)]
     onboot_ids = fetch_onboot_ids(context.reader, (copy for copy in copies if not copy.lock))
     for starts_at_boot, group in group_by(copies, lambda copy: copy.vm_id in onboot_ids).items():
@@ -128,6 +128,13 @@ def check_migrated_copies(context: RuleContext) -> Iterator[Finding]:
         if starts_at_boot:
             text += " Turn off Start at boot, or the node's next boot starts a duplicate."
         yield Finding(Severity.WARNING if starts_at_boot else Severity.NOTICE, text)
+    if doubtful := [machine for machine in stopped if probe_copy_or_clone(history, machine)]:
+        text = (
+            "Either a new clone, or the copy that a migration to another cluster has left behind: "
+            f"{join_machine_labels(doubtful)}. Check which before you start "
+            f"{inflect(doubtful, 'it', 'them')}. Keep a copy off, and turn off its Start at boot."
+        )
+        yield Finding(Severity.NOTICE, text)
 
 
 def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:

@@ -35,7 +35,9 @@ def migrate(age=9 * DAY, log=REMOTE_LOG, **options):
 
 
 def clone_to(vm_id):
-    return add_task_at(-DAY, "qmclone", 900, log=[f"creating a clone of VM 900 with ID {vm_id}"])
+    return add_task_at(
+        -DAY - vm_id, "qmclone", 900, log=[f"creating a clone of VM 900 with ID {vm_id}"]
+    )
 
 
 @pytest.mark.parametrize("call", CALLS, ids=str)
@@ -62,9 +64,12 @@ def test_a_copy_is_a_warning_only_if_a_boot_would_start_it(ask, guard):
 
 
 OTHER_COPIES = {
-    "no log": [migrate(log=())],
+    "locked, no log": [migrate(log=()), LOCK],
+    "many other clones": [migrate(), *map(clone_to, range(500, 520))],
+    "a container's clone": [migrate(), add_task_at(-DAY, "vzclone", 200)],
+    "being backed up": [migrate(), add_task_at(-DAY, "vzdump", 100, status=None)],
     "another clone": [migrate(), clone_to(101)],
-    "a clone whose log has no ID": [migrate(), add_task_at(-DAY, "qmclone", 900)],
+    "locked, a clone whose log has no ID": [migrate(), LOCK, add_task_at(-DAY, "qmclone", 900)],
     "the cleanup failed": [migrate(status="migration problems"), LOCK],
     "a second attempt": [migrate(), LOCK, migrate(DAY, (), status="migration aborted")],
 }
@@ -77,6 +82,10 @@ def test_other_tasks_and_missing_logs_do_not_hide_a_copy(ask, case):
 
 OTHER_MACHINES = {
     "failed": [migrate(status="migration problems")],
+    "no log": [migrate(log=())],
+    "a container had its ID": [add_task_at(-DAY, "vzmigrate", 100, log=REMOTE_LOG)],
+    "a clone whose log has no ID": [migrate(), add_task_at(-DAY, "qmclone", 900)],
+    "a late clone has taken its ID": [migrate(), *map(clone_to, range(100, 120))],
     "arrived": [migrate(log=(), node="pve2")],
     "there and back": [migrate(log=()), migrate(DAY, log=(), node="pve2")],
     "the way back has expired": [migrate(log=LOCAL_LOG)],
@@ -100,8 +109,9 @@ def test_other_migrated_machines_are_no_copies(ask, monkeypatch, case):
 
 
 @pytest.mark.parametrize("call", [{}, START_CALL], ids=str)
-def test_the_lock_of_a_migration_that_was_cut_off_may_be_removed(ask, call):
-    text = ask(*LONG_RUN, migrate(status="unexpected status"), LOCK, **call).text
+@pytest.mark.parametrize("task", [migrate(status="unexpected status"), migrate(log=LOCAL_LOG)])
+def test_the_lock_of_a_local_or_interrupted_migration_may_be_removed(ask, task, call):
+    text = ask(*LONG_RUN, task, LOCK, **call).text
     assert "qm unlock 100" in text
     assert "another cluster" not in text
 
@@ -111,3 +121,8 @@ def test_a_lock_whose_migration_has_expired_may_be_that_of_a_copy(ask, call):
     text = ask(*LONG_RUN, LOCK, **call).text
     assert "must stay off and locked here, so rule that out first" in text
     assert "Start it" not in text
+
+
+def test_nobody_is_told_to_start_what_may_be_a_copy_or_a_clone(ask):
+    (problem,) = list_problems_of_vm(ask(*LONG_RUN, migrate(), add_task_at(-DAY, "qmclone", 900)))
+    assert problem.startswith("NOTICE: Either a new clone, or the copy")
