@@ -306,12 +306,14 @@ def probe_all_pool_disks_known(reader: ClusterReader, node: str, disks: list[Dis
     )
 
 
+def has_disk_id(name: str, disk: DiskRow) -> bool:
+    """Whether a name, such as a path in /dev/disk/by-id, has a disk's serial number or WWN."""
+    ids = {str(disk.get(key) or "unknown") for key in ("serial", "wwn")} - {"unknown"}
+    return any(disk_id in name for disk_id in ids)
+
+
 def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:
     """A tree lists a disk by its device path, or by an ID that has its serial number or WWN."""
-    ids = {str(disk.get(key, "unknown")) for key in ("serial", "wwn")} - {"unknown"}
     disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
     names = (str(device.get("name")) for device in iter_leaf_devices(tree))
-    return any(
-        disk_or_partition.fullmatch(name) or any(disk_id in name for disk_id in ids)
-        for name in names
-    )
+    return any(disk_or_partition.fullmatch(name) or has_disk_id(name, disk) for name in names)

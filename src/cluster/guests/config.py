@@ -93,6 +93,7 @@ class Device(NamedTuple):
     name: str = ""
     is_mapping: bool = False  # see Datacenter > Resource Mappings; other nodes may have it too
     is_optional: bool = False  # the guest also starts if it is missing
+    serial: str = ""  # a disk's option `serial`
 
     @property
     def label(self) -> str:
@@ -305,7 +306,8 @@ def _parse_device(resource: _Resource) -> Device | None:
     if parse_bool(resource.properties.get("shared")):  # a shared path exists on all nodes
         return None
     is_directory = resource.prefix == "mp" and not name.startswith("/dev/")
-    return Device(DeviceKind.DIRECTORY if is_directory else DeviceKind.DISK, name)
+    kind = DeviceKind.DIRECTORY if is_directory else DeviceKind.DISK
+    return Device(kind, name, serial=resource.properties.get("serial", ""))
 
 
 def _parse_bind_mounts(config: Row, lxc_mounts: list[Device]) -> list[BindMount]:

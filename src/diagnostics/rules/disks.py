@@ -18,6 +18,7 @@ from ...cluster.disks.disks import (
     fetch_disk_groups,
     get_smart_problems,
     has_disk,
+    has_disk_id,
     is_failing,
     parse_disk,
     predicts_own_failure,
@@ -67,7 +68,10 @@ DEGRADED_POOL_ADVICE = (
 )
 FORMER_POOL_DISK_ADVICE = (
     "Before you remove it, check that it is neither passed through to a VM nor part of a pool "
-    "that is not imported."
+    "that is not imported. If it is in use, back up its data."
+)
+PASSED_THROUGH_DISK_ADVICE = (
+    "Back up its data, and check its pool inside the guest before you replace it."
 )
 POSSIBLE_BOOT_DISK_ADVICE = (
     "Back up its data. Before you remove it, check with zpool status whether it is in the boot "
@@ -110,12 +114,7 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             storages = [*finding.storages, *fetch_ceph_storages(reader)]
             yield finding._replace(text=text, storages=storages)
         elif _probe_outside_pools(reader, disk.node, row, rows):
-            advice = _advise_on_heat(disk, row) or FORMER_POOL_DISK_ADVICE
-            text = (
-                f"Disk {_describe_disk_problems(disk)}. It has ZFS partitions, but is in no "
-                f"imported pool of {disk.node}. {advice}"
-            )
-            yield Finding(Severity.WARNING, text)
+            yield _check_disk_outside_pools(context, disk, row)
         else:
             yield _build_disk_finding(context, disk, row)
 
@@ -130,6 +129,27 @@ def _probe_outside_pools(
     if row.get("used") != "ZFS" or fetch_disk_groups(reader, node, row):
         return False
     return probe_all_pool_disks_known(reader, node, [disk for name, disk in rows if name == node])
+
+
+def _check_disk_outside_pools(context: RuleContext, disk: Disk, row: DiskRow) -> Finding:
+    """Report a ZFS disk that a guest uses, or that may be left over from a replacement."""
+    problem = f"Disk {_describe_disk_problems(disk)}."
+    machines = [machine for machine in context.fetch_all_machines() if machine.node == disk.node]
+    users = [
+        machine
+        for machine, config in fetch_machines_with_configs(context.reader, machines)
+        if any(has_disk_id(f"{device.name} {device.serial}", row) for device in config.devices)
+    ]
+    if not users:
+        advice = _advise_on_heat(disk, row) or FORMER_POOL_DISK_ADVICE
+        use = f"It has ZFS partitions, but is in no imported pool of {disk.node}."
+        return Finding(Severity.WARNING, f"{problem} {use} {advice}")
+    advice = _advise_on_heat(disk, row) or PASSED_THROUGH_DISK_ADVICE
+    text = f"{problem} It is passed through to {format_names_or_count(users)}. {advice}"
+    # A list of machines shows only the findings about their storages.
+    is_listed = any(context.covers(machine.vm_id) for machine in users)
+    storages = context.fetch_used_storages() if is_listed else None
+    return Finding(_choose_severity(disk, row, is_used=True), text, storages=storages or ())
 
 
 def _choose_severity(disk: Disk, row: DiskRow, is_used: bool) -> Severity:

@@ -367,7 +367,28 @@ def test_a_replaced_disk_that_is_still_in_its_bay_is_a_warning(find_problem):
     problem = find_problem("Disk", add_failed_disk())
     assert problem.startswith("WARNING")
     assert "is in no imported pool" in problem
-    assert "Back up" not in problem
+    assert problem.endswith("If it is in use, back up its data.")
+
+
+@pytest.mark.parametrize(
+    ("config", "is_used"),
+    [
+        ({"scsi1": "/dev/disk/by-id/ata-Example_NAS1,size=4T"}, True),
+        ({"scsi1": "/dev/sdx,serial=NAS1"}, True),
+        ({"scsi1": "/dev/disk/by-id/ata-Example_NAS2", "description": "Replaced NAS1"}, False),
+    ],
+)
+def test_a_failed_disk_that_is_passed_through_is_critical(ask, config, is_used):
+    state = (
+        set_disk_list(build_ssd_row("/dev/sdx", "NAS1", health="FAILED!", used="ZFS")),
+        add_pool_with_cache("pve1", "/dev/sda4"),
+        set_response("/nodes/pve1/qemu/100/config?current=1", config | {"scsi0": "local:disk"}),
+    )
+    (problem,) = ask(*state).data["attention"]
+    assert problem.startswith("CRITICAL" if is_used else "WARNING")
+    assert ("passed through to VM 100 (web). Back up its data" in problem) is is_used
+    assert (problem in ask(*state, tool="list_machines", name="100").text) is is_used
+    assert problem not in ask(*state, tool="list_machines", name="101").text
 
 
 @pytest.mark.parametrize(
