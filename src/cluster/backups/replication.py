@@ -25,7 +25,8 @@ class ReplicationJob(TypedDict, total=False):
     target: str
     disable: Flag
     error: str
-    last_sync: Number
+    fail_count: Number  # since the last successful sync
+    last_sync: Number  # 0 after a failover too, because the state stays on the old node
     last_try: Number  # when the last sync began, even if it is still running
     next_sync: Number  # the first scheduled time after `last_try`, so in 1970 for a new job
     pid: Number  # only while a sync is running
@@ -44,6 +45,7 @@ REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
     cache_ttl=Ttl.REPLICATION_STATUS,
     shows_problem=lambda jobs: any(map(is_failing, parse_rows(jobs))),
 )
+QUICK_RETRIES = 3
 
 
 def parse_vm_id(job: ReplicationJob) -> int:
@@ -60,6 +62,12 @@ def is_disabled(job: ReplicationJob) -> bool:
 
 def is_failing(job: ReplicationJob) -> bool:
     return bool(job.get("error")) and not is_disabled(job)
+
+
+def has_retries_left(job: ReplicationJob, now: float) -> bool:
+    """Whether a job has only just begun to fail. A retry that is a day late does not count."""
+    last_try = parse_int(job.get("last_try")) or now  # Schedule now sets it to 0
+    return 0 < (parse_int(job.get("fail_count")) or 0) <= QUICK_RETRIES and last_try > now - DAY
 
 
 def is_overdue(job: ReplicationJob, now: float) -> bool:

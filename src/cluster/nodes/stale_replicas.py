@@ -37,7 +37,8 @@ class StaleReplica(NamedTuple):
 
     Attributes:
         node: The node that runs the job.
-        last_sync: When the replica's data was current. 0 if never, and None if that is unknown.
+        last_sync: When the replica's data was current. 0 if the node has no sync on record, and
+            None if its status is unavailable.
         is_used_by_ha: Whether HA could start the machine from this replica.
     """
 
@@ -84,7 +85,8 @@ def _probe_started_by_ha(reader: ClusterReader, machine: Machine) -> bool:
 def _probe_used_by_ha(
     reader: ClusterReader, replica: StaleReplica, all_machines: list[Machine]
 ) -> bool:
-    if replica.last_sync == 0 or not _probe_started_by_ha(reader, replica.machine):
+    is_new = replica.last_sync == 0 and replica.state is not JobState.FAILING
+    if is_new or not _probe_started_by_ha(reader, replica.machine):
         return False
     target = replica.job["target"]
     if target not in reader.online:

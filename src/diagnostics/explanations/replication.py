@@ -4,8 +4,8 @@ from ...transport.reader import ClusterReader
 
 
 def explain_last_sync(reader: ClusterReader, time: int | None) -> str:
-    """`time` is 0 for a job that has never synced, and None if its status is unavailable."""
+    """`time` is 0 for a new job and after a failover, and None if the status is unavailable."""
     if time is None:
         return "last sync unknown"
     when = time and reader.fetch_time_formatter().format_when(time)
-    return f"last synced {when}" if when else "never synced"
+    return f"last synced {when}" if when else "no sync on record"

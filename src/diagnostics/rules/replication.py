@@ -7,6 +7,7 @@ from ...cluster.backups.replication import (
     ReplicationJob,
     fetch_enabled_jobs,
     fetch_job_statuses,
+    has_retries_left,
     is_overdue,
     parse_last_sync,
     parse_vm_id,
@@ -47,6 +48,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
         text = join_present(
             _explain_jobs(reader, state, group),
             _describe_failover(group, reader.now),
+            _describe_failover_without_sync(group),
             NEXT_STEPS[state],
             separator=" ",
         )
@@ -62,6 +64,8 @@ def _fetch_error(reader: ClusterReader, replica: StaleReplica) -> str:
 
 
 def _choose_severity(replica: StaleReplica, now: float) -> Severity:
+    if has_retries_left(replica.job, now):  # a nightly job's data is a day old at each sync
+        return Severity.WARNING
     is_old = replica.last_sync and replica.last_sync < now - DAY
     if is_old and replica.is_used_by_ha and replica.state is not JobState.DISABLED:
         return Severity.CRITICAL
@@ -87,9 +91,18 @@ def _describe_failover(replicas: list[StaleReplica], now: float) -> str:
     starts = join_truncated(
         f"{replica.machine.short} on {_format_target(replica)} with {_format_data(replica, now)}"
         for replica in replicas
-        if replica.is_used_by_ha
+        if replica.is_used_by_ha and replica.last_sync != 0
     )
     return starts and f"In a failover, HA could start {starts}. All later writes would be lost."
+
+
+def _describe_failover_without_sync(replicas: list[StaleReplica]) -> str:
+    targets = join_truncated(
+        f"{replica.machine.short} on {_format_target(replica)}"
+        for replica in replicas
+        if replica.is_used_by_ha and replica.last_sync == 0
+    )
+    return targets and f"In a failover, HA would find old data or none for {targets}."
 
 
 def _format_target(replica: StaleReplica) -> str:

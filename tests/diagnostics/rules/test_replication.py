@@ -66,7 +66,7 @@ LAST_SYNC = "to pve2, last synced at 18:58 (5 min ago)"
     [
         ("100", [], LAST_SYNC),
         ("101", [], "local disks not replicated"),
-        ("100", [set_response(STATUS, [JOB | {"last_sync": 0}])], "to pve2, never synced"),
+        ("100", [set_response(STATUS, [JOB | {"last_sync": 0}])], "to pve2, no sync on record"),
         ("100", [set_response(STATUS, None, 500)], "to pve2, last sync unknown"),
         (
             "100",
@@ -201,7 +201,6 @@ NO_FAILOVER = {
     ),
 }
 NO_USABLE_REPLICA = {
-    "never synced": set_row(STATUS, "id", "100-0", last_sync=0),
     "offline target": set_row("/nodes", "node", "pve2", status="offline"),
     "forbidden target": set_response(
         "/cluster/ha/rules", [{"resources": "vm:100", "nodes": "pve1,pve3", "strict": 1}]
@@ -245,3 +244,29 @@ def test_the_details_have_the_replica_of_a_disabled_job(ask):
 def test_a_disabled_job_that_never_synced_has_left_no_replica(ask):
     state = *set_last_try(300, disable=1, last_sync=0), DISABLED, UNDER_HA
     assert "HA cannot recover" in ask(*state, tool="list_machines", name="100").text
+
+
+@pytest.mark.parametrize(
+    ("age", "fields", "severity"),
+    [
+        (60, {"fail_count": 1}, "WARNING"),
+        (60, {"fail_count": 1, "last_try": 0}, "WARNING"),
+        (60, {"fail_count": 3}, "WARNING"),
+        (60, {"fail_count": 4}, "CRITICAL"),
+        (25 * HOUR, {"fail_count": 1, "pid": 1234}, "CRITICAL"),
+    ],
+    ids=["failed once", "Schedule now", "one retry left", "retries failed", "a retry hangs"],
+)
+def test_a_nightly_sync_is_critical_only_after_its_retries(ask, age, fields, severity):
+    job = set_last_try(age, last_sync=NOW - DAY - age, error="got timeout", **fields)
+    (problem,) = ask(*job, UNDER_HA).data["attention"]
+    assert problem.startswith(severity)
+
+
+@pytest.mark.parametrize("ha", [[UNDER_HA], []], ids=["HA", "no HA"])
+def test_a_job_that_has_failed_since_a_failover_leaves_old_data_or_none(ask, ha):
+    job = set_last_try(60, last_sync=0, fail_count=960, error="No common base snapshot")
+    (problem,) = ask(*job, *ha).data["attention"]
+    assert problem.startswith("WARNING")
+    assert "never" not in problem
+    assert ("HA would find old data or none for VM 100 (web) on pve2" in problem) is bool(ha)
