@@ -2,5 +2,5 @@
 
 
 def cite_guide(section: str) -> str:
-    """Name a section that the guides of Proxmox VE 8 and 9 both have."""
+    """Name a section that is in the guide of each version that can have the finding."""
     return f'"{section}" in the Proxmox VE Administration Guide'

@@ -20,6 +20,7 @@ from ...cluster.ceph.storages import (
 )
 from ...models import ProxmoxError
 from ...text.formatting import group_by, join_present, join_truncated
+from ...text.guide import cite_guide
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_bool
@@ -28,6 +29,19 @@ from .base import Finding, Rule, RuleContext, Severity, Topic
 
 # Among checks of equal severity, these come first. Ceph itself lists its checks in random order.
 WORST_CHECKS = ("OSD_FULL", "POOL_FULL", "PG_AVAILABILITY", "OSD_DOWN", "MON_DOWN", "PG_DEGRADED")
+# Ceph 19.2.6 and 20.2.4 flag the keys of every older cluster. Two of these checks are HEALTH_ERR.
+KEY_CHECKS = (
+    "AUTH_INSECURE_CLIENT_KEY_TYPE",
+    "AUTH_INSECURE_KEYS_ALLOWED",
+    "AUTH_INSECURE_KEYS_CREATABLE",
+    "AUTH_INSECURE_ROTATING_SERVICE_KEY_TYPE",
+    "AUTH_INSECURE_SERVICE_KEY_TYPE",
+    "AUTH_INSECURE_SERVICE_TICKETS",
+)
+OLD_KEYS = (
+    "its old cephx key type as insecure, which by itself means no outage and no damage. See "
+    f"{cite_guide('Migrate Cephx Keys from aes to aes256k')}."
+)
 # Example: osd.4 (root=default,host=pve3) is down
 DOWN_DAEMON = re.compile(r"((?:osd|mon)\.[\w.-]+) (?:.*host=([\w.-]+))?.* is down")
 NO_RESPONSE_ADVICE = (
@@ -74,9 +88,13 @@ def _check_health(reader: ClusterReader, status: CephStatus) -> Finding:
     level = sanitize(status["health"]["status"], 40)
     checks = status["health"].get("checks", {})
     muted = {name: check for name, check in checks.items() if parse_bool(check.get("muted"))}
-    reported = {name: check for name, check in checks.items() if name not in muted}
+    reported = {name: check for name, check in checks.items() if name not in (*muted, *KEY_CHECKS)}
+    has_old_keys = any(name in checks and name not in muted for name in KEY_CHECKS)
     hangs = fetch_hangs(reader, status)
     down_osds = _describe_unreported_osds(status, reported)
+    if has_old_keys and not (reported or hangs or down_osds):
+        text = f"Ceph reports {level} only because it flags {OLD_KEYS}"
+        return Finding(Severity.WARNING, f"{text} {_describe_muted_checks(muted)}".rstrip())
     health = join_present(
         f"Ceph reports {level}", _describe_checks(reported, hangs), separator=": "
     )
@@ -86,10 +104,13 @@ def _check_health(reader: ClusterReader, status: CephStatus) -> Finding:
     own = fetch_own_ceph_storages(reader, status)
     if hangs:
         text = f"{explain_hang(reader, hangs[0], {name for _, name in own.certain})} {text}"
-    severity = Severity.CRITICAL if hangs or level == "HEALTH_ERR" else Severity.WARNING
-    return Finding(
-        severity, f"{text} See Datacenter > Ceph.", storages=own.certain, suspects=own.possible
-    )
+    text += " See Datacenter > Ceph."
+    is_error = level == "HEALTH_ERR"
+    if has_old_keys:
+        text += f" Ceph also flags {OLD_KEYS}"
+        is_error = any(check.get("severity") == "HEALTH_ERR" for check in reported.values())
+    severity = Severity.CRITICAL if hangs or is_error else Severity.WARNING
+    return Finding(severity, text, storages=own.certain, suspects=own.possible)
 
 
 def _describe_muted_checks(checks: Row) -> str:

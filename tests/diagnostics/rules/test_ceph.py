@@ -437,3 +437,37 @@ def test_a_machine_has_the_warning_about_its_space_although_cephfs_is_fuller(mon
     (problem,) = [line for line in list_section(answer, "Problems") if "% full" in line]
     assert problem.startswith('CRITICAL: Storage "cephfs" is 100% full. It shares its free space')
     assert 'storage "vmpool"' in problem
+
+
+OLD_KEYS = {
+    "severity": "HEALTH_ERR",
+    "summary": {"message": "6 auth service entities with insecure key types"},
+    "detail": [{"message": "entity osd.0 using insecure key type: aes"}],
+}
+
+
+def flag_old_keys(**other_checks):
+    health = {"status": "HEALTH_ERR", "checks": {"AUTH_INSECURE_SERVICE_KEY_TYPE": OLD_KEYS}}
+    health["checks"] |= other_checks
+    return RBD_STORAGE, set_response(CEPH_STATUS_PATH, {"health": health})
+
+
+def test_old_keys_alone_are_a_short_warning_that_concerns_no_machine(ask):
+    (problem,) = ask(*flag_old_keys()).data["attention"]
+    assert problem == (
+        "WARNING: Ceph reports HEALTH_ERR only because it flags its old cephx key type as "
+        'insecure, which by itself means no outage and no damage. See "Migrate Cephx Keys from aes '
+        'to aes256k" in the Proxmox VE Administration Guide.'
+    )
+    assert not list_section(ask(*flag_old_keys(), tool="list_machines", name="100"), "Problems")
+
+
+@pytest.mark.parametrize(
+    ("level", "severity"), [("HEALTH_WARN", "WARNING"), ("HEALTH_ERR", "CRITICAL")]
+)
+def test_other_checks_come_before_old_keys_and_decide_the_level(ask, level, severity):
+    state = flag_old_keys(OSD_DOWN=OSD_DOWN | {"severity": level})
+    (problem,) = list_section(ask(*state, tool="list_machines", name="100"), "Problems")
+    assert problem.startswith(f"{severity}: Ceph reports HEALTH_ERR: 1 osds down")
+    assert "Ceph also flags its old cephx key type" in problem
+    assert "osd.0" not in problem
