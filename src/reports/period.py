@@ -5,12 +5,14 @@ from typing import Any
 
 from ..cluster.ceph.ceph import fetch_ceph_nodes
 from ..cluster.ceph.storages import fetch_ceph_storages
+from ..cluster.history.clones import probe_created_after
+from ..cluster.history.lifetimes import list_lifetimes
 from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.timeline.build import Timeline, fetch_timeline
 from ..diagnostics.usage.records import VERSION
 from ..diagnostics.usage.samples import is_too_coarse
 from ..models import Machine, Period
-from ..text.formatting import format_duration
+from ..text.formatting import MAX_NAMES, format_duration
 from ..text.period import Span, parse_period
 from ..text.times import MINUTE, TimeFormatter
 from ..transport.api import Api
@@ -76,8 +78,29 @@ def fetch_period_timeline(
     )
     if timeline.events:
         return timeline
-    note = NO_EVENTS_NOTE if timeline.is_complete else NO_KNOWN_EVENTS_NOTE
-    return timeline._replace(notes=[note, *timeline.notes])
+    notes = [
+        note
+        for machine in machines
+        if vm_ids and machine.vm_id in vm_ids and len(vm_ids) <= MAX_NAMES
+        if (note := _explain_reused_id(history, machine, period))
+    ]
+    if not vm_ids or len(notes) < len(vm_ids):
+        notes.insert(0, NO_EVENTS_NOTE if timeline.is_complete else NO_KNOWN_EVENTS_NOTE)
+    return timeline._replace(notes=notes + timeline.notes)
+
+
+def _explain_reused_id(history: TaskHistory, machine: Machine, period: Span) -> str:
+    """Say where to find the period's events of earlier machines with the ID, if there are any."""
+    *earlier, _ = list_lifetimes(history, machine.vm_id)
+    nodes = {task.node for lifetime in earlier for task in lifetime.tasks if task.overlaps(*period)}
+    if not nodes:
+        return ""
+    is_newer = probe_created_after(history, machine, period.end)
+    state = "did not exist yet" if is_newer else "has no events on record"
+    return (
+        f"{machine.short} {state} in this period. For the events of an earlier machine with that "
+        f"ID, call list_machines with node {' or '.join(sorted(nodes))} and the same period."
+    )
 
 
 def build_period_and_section(

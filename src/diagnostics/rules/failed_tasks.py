@@ -1,6 +1,7 @@
 """Report failed tasks, such as migrations and snapshots, and starts that do not finish."""
 
 from collections.abc import Iterator
+from itertools import groupby
 
 from ...cluster.guests.agent import fetch_addresses, has_answered
 from ...cluster.guests.config import fetch_machines_with_configs
@@ -12,7 +13,7 @@ from ...cluster.guests.starts import (
     judge_start,
     list_starts_of_process,
 )
-from ...cluster.history.lifetimes import list_lifetimes, may_be_former_machine
+from ...cluster.history.lifetimes import get_lifetime, list_lifetimes, may_be_former_machine
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import (
@@ -24,7 +25,7 @@ from ...cluster.tasks.task_lists import (
 )
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
-from ...text.formatting import group_by, inflect, join_truncated
+from ...text.formatting import format_repeat_count, group_by, inflect, join_truncated
 from ...text.names import join_machine_names, join_or_count
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR
@@ -36,19 +37,28 @@ from ..explanations.start_failures import (
 from .base import Finding, MachinesById, Rule, RuleContext, Severity, Topic
 
 MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with delays, takes minutes
+MIN_RECURRING_FAILURES = 10  # in one day
+MIN_FAILURE_STREAKS = 3  # with successes between them
 
 
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
-    """Report the tasks that failed in the last 24 hours and were not retried successfully."""
+    """Report the tasks that failed in the last 24 hours, unless a retry has ended that."""
     reader = context.reader
     history = context.fetch_history()
     machines = context.fetch_machines_by_id()
+    recurring = set()
+    for machine in context.fetch_machines():
+        if failures := _list_recurring_clone_failures(history, machine):
+            recurring.update(failures)
+            text = _explain_recurring_failures(history, machine, failures)
+            yield Finding(Severity.WARNING, text, [failures[-1].end_time])
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
         for vm_id in sorted(history.failed_ids, key=lambda vm_id: vm_id or 0)
         if context.covers(vm_id)
         for task in _list_failures(history, vm_id, machines)
         if task.end_time > reader.now - DAY and _should_report_failure(history, task, machines)
+        if task not in recurring
     }
     tasks_by_cause = group_by(
         reasons,
@@ -58,6 +68,36 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
         last = max(tasks, key=lambda task: task.end_time)
         text = _explain_failure(reader, tasks, last, reasons[last].result(), machines)
         yield Finding(Severity.WARNING, text, [task.end_time for task in tasks])
+
+
+def _list_recurring_clone_failures(history: TaskHistory, machine: Machine) -> list[Task]:
+    """Return the last day's failed clones of a machine, if they are many and keep returning."""
+    if machine.vm_id not in history.failed_ids:
+        return []
+    clones = [
+        task
+        for task in get_lifetime(history, machine).tasks
+        if task.operation is Operation.CLONE and task.end_time > history.reader.now - DAY
+    ]
+    failures = [task for task in clones if task.failed]
+    streaks = sum(has_failed for has_failed, _ in groupby(task.failed for task in clones))
+    is_recurring = len(failures) >= MIN_RECURRING_FAILURES and streaks >= MIN_FAILURE_STREAKS
+    return failures if is_recurring else []
+
+
+def _explain_recurring_failures(
+    history: TaskHistory, machine: Machine, failures: list[Task]
+) -> str:
+    reader = history.reader
+    last = failures[-1]
+    is_minimum = history.find_start_of_record([last.node]) > reader.now - DAY
+    count = format_repeat_count(len(failures), is_minimum)
+    when = reader.fetch_time_formatter().format_when(last.end_time)
+    reason = quote(fetch_failure_reason(reader, last.path, last.status))
+    return (
+        f"Clone of {machine.short} failed{count} in the last 24 hours, between clones that worked. "
+        f"The last failure was on {last.node} {when}: {reason}."
+    )
 
 
 def _list_failures(history: TaskHistory, vm_id: int | None, machines: MachinesById) -> list[Task]:

@@ -5,7 +5,13 @@ from collections.abc import Iterable, Sequence
 
 from ...cluster.tasks.task import HA_OR_ROOT
 from ...cluster.tasks.task_types import Importance
-from ...text.formatting import format_duration, format_repeat_count, join_truncated, pluralize
+from ...text.formatting import (
+    MAX_NAMES,
+    format_duration,
+    format_repeat_count,
+    join_truncated,
+    pluralize,
+)
 from ...text.names import join_or_count
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR, MINUTE
@@ -48,10 +54,11 @@ class NameFormatter:
     def format_machines(self, entries: list[Entry]) -> str:
         """List the machines of timeline entries by name.
 
-        For a minor action on many machines, return only the number of machines.
+        Many machines are only counted, each on its own even if they have had the same ID.
         """
         count = len({entry.subject for entry in entries})
-        if count > MAX_NAMES_IN_ROUTINE_EVENT and entries[0].importance < Importance.DISRUPTION:
+        is_routine = entries[0].importance < Importance.DISRUPTION
+        if count > (MAX_NAMES_IN_ROUTINE_EVENT if is_routine else MAX_NAMES):
             return pluralize(count, "machine")
         return self.format_names((entry.vm_id, entry) for entry in entries if entry.vm_id)
 
