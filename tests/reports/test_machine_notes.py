@@ -1,4 +1,4 @@
-"""Test that a machine's notes are shown as plain text, and only if the user allows it."""
+"""Test that a machine's notes are shown as typed, and only if the user allows it."""
 
 import json
 
@@ -64,7 +64,7 @@ def test_a_machine_without_notes_gets_no_hint(ask):
         (BANNER, "Pi-hole The only DHCP & DNS server"),
         (
             "[![Logo](a.png)](https://example.com) See the [wiki](https://example.com)",
-            "See the wiki",
+            "See the [wiki](https://example.com)",
         ),
         ("Ne pas arrêter :\r\nserveur de l'&eacute;cole", "Ne pas arrêter : serveur de l'école"),
         ("Ask <ops@example.com> if load <high, R&D", "Ask <ops@example.com> if load <high, R&D"),
@@ -74,7 +74,7 @@ def test_a_machine_without_notes_gets_no_hint(ask):
     ],
     ids=["banner", "Markdown", "accents", "no tags", "placeholders", "malformed", "no words"],
 )
-def test_notes_become_one_line_of_plain_text(ask, allowed, written, shown):
+def test_notes_become_one_line_without_decoration(ask, allowed, written, shown):
     answer = ask(set_notes(written), **LOOKUP)
     assert answer.data["machines"][0].get("notes") == shown
     assert (f'Notes: "{shown}"\n' in answer.text) is bool(shown)
