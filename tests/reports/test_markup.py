@@ -16,6 +16,7 @@ TYPED = [
     "<Port>8989</Port>",
     "<KEEP onboot=0>",
     "<a free port>",
+    "mysqldump db <table>",
     "[PROD](ne pas arrêter en journée)",
     "[Web page](http://10.0.0.45:5000/)",
     "**Keep** ~~on~~",
@@ -40,6 +41,7 @@ def test_text_without_decoration_changes_only_in_its_white_space(text):
     ("written", "shown"),
     [
         ("| IP | Use |\r\n|:-----|----:|\r\n| - | - |", "| IP | Use | | - | - |"),
+        ("<div align='center'>DNS", "DNS"),
         ("<TABLE><tr><td>DNS</td><td>DHCP</td></tr></TABLE>", "DNS DHCP"),
         ("a<!-- old\n<b>password</b> -->b<script>if (1 < 2) {}</script>c", "ab c"),
         ("[<img src='a.png'>](https://example.com)DNS", "DNS"),
