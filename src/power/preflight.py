@@ -4,7 +4,11 @@ If an error has no advice, the caller advises checking the machine again in a mi
 """
 
 from ..cluster.guests.machines import fetch_machines_with_tasks
-from ..cluster.history.migrated_copies import fetch_remote_migration, find_migration_without_move
+from ..cluster.history.migrated_copies import (
+    fetch_remote_migration,
+    find_migration_without_move,
+    probe_migration_unread,
+)
 from ..cluster.history.running_tasks import probe_excused_by_task
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory, fetch_history
@@ -82,6 +86,12 @@ def _refuse_if_migrated_copy(reader: ClusterReader, machine: Machine) -> None:
         raise ProxmoxError(
             describe_migrated_copies(machine),
             "Ask the user to check the machine on the other cluster.",
+        )
+    if probe_migration_unread(history, machine):
+        raise ProxmoxError(
+            f"The log of the last migration of {machine.label} did not arrive, so it is unknown "
+            "whether the machine has moved to another cluster",
+            "Try again in a minute.",
         )
 
 

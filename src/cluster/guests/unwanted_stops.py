@@ -7,6 +7,7 @@ first, and RRD data only for the machines that start at boot.
 Known limits:
 
 - Once a node has forgotten a shutdown, the machine is reported like one that died, without a cause.
+  So is a clone that is an hour old and has never run, if any node has discarded tasks.
 - Beyond the week's RRD data, a stop without a task has no time. If any shutdown failed during the
   machine's last run, the guest then counts as having obeyed it late.
 - The search for Start at boot has a time limit, and at most MAX_DATED_STOPS of its results get a
@@ -17,9 +18,10 @@ Known limits:
 from typing import NamedTuple
 
 from ...models import Machine
-from ...text.times import DAY, MINUTE, WEEK
+from ...text.times import DAY, HOUR, MINUTE, WEEK
 from ..history.boots import fetch_boots
-from ..history.forgotten_runs import has_request_to_stay_off, is_start_forgotten, probe_guest_ran
+from ..history.clones import fetch_cloned_ids
+from ..history.forgotten_runs import has_request_to_stay_off, is_start_forgotten
 from ..history.left_off import fetch_times_from_week, find_failed_start_after, probe_unexpected
 from ..history.lifetimes import get_lifetime
 from ..history.migrated_copies import probe_may_run_elsewhere
@@ -65,9 +67,9 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
     for stop in fetch_times_from_week(history, candidates, undated):
         if not _is_left_off(history, stop):
             continue
-        if _probe_in_last_week(history, stop) or _is_during_running_task(stop):
+        if _is_in_last_week(history, stop) or _is_during_running_task(stop):
             recent.append(stop)
-        else:
+        elif not _probe_just_cloned(history, stop):
             old.append(stop)
     return UnwantedStops(sorted(recent, key=lambda stop: stop.machine.vm_id), old)
 
@@ -109,15 +111,22 @@ def _is_left_off(history: TaskHistory, stop: Stop) -> bool:
     return False
 
 
-def _probe_in_last_week(history: TaskHistory, stop: Stop) -> bool:
+def _is_in_last_week(history: TaskHistory, stop: Stop) -> bool:
     """Whether a machine is known to have run, or to have failed to start, in the last week."""
     since = history.reader.now - WEEK
     start = find_failed_start_after(history, stop)
     if start and start.end_time > since:
         return True
     if stop.cause is StopCause.UNKNOWN:
-        return stop.time > since and probe_guest_ran(history, stop)
+        return stop.time > since
     return max(stop.time, stop.run.start) > since
+
+
+def _probe_just_cloned(history: TaskHistory, stop: Stop) -> bool:
+    """A clone inherits Start at boot, and has no task of its own."""
+    if stop.cause is not StopCause.UNKNOWN:
+        return False
+    return stop.machine.vm_id in fetch_cloned_ids(history, stop.machine, history.reader.now - HOUR)
 
 
 def _is_during_running_task(stop: Stop) -> bool:

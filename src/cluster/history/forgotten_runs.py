@@ -1,14 +1,10 @@
 """What is still known about a stopped machine whose last start has left the task lists."""
 
-from ...text.times import HOUR, WEEK
+from ...text.times import WEEK
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .lifetimes import ORIGIN_TYPES, START_TYPES, STOP_TYPES, Lifetime, get_lifetime
 from .stops import MAX_LATE_SHUTDOWN, SHUTDOWN_TIMEOUT_STATUSES, Stop, StopCause
-from .stretches import build_stretches_endpoint
-
-# The backup of a stopped VM starts QEMU, so without its task it looks like a short run.
-MIN_CERTAIN_RUN = 6 * HOUR
 
 
 def is_start_forgotten(history: TaskHistory, stop: Stop) -> bool:
@@ -49,15 +45,11 @@ def _find_last_power_task(lifetime: Lifetime) -> Task | None:
     return None
 
 
-def probe_guest_ran(history: TaskHistory, stop: Stop) -> bool:
-    """Whether the RRD data that dates a stop shows the guest, and not only forgotten backups."""
-    machine = stop.machine
-    if not stop.time:
-        return False
-    if machine.type == "lxc" or stop.time > history.find_start_of_record([machine.node]):
-        return True
-    return any(
-        stretch.is_running and stretch.end - stretch.start >= MIN_CERTAIN_RUN
-        for timeframe in ("day", "week")
-        for stretch in history.reader.fetch_list(build_stretches_endpoint(machine.path, timeframe))
+def is_unexplained_on_its_node(history: TaskHistory, stop: Stop) -> bool:
+    """Whether its node has no task for a stop, but another node may have forgotten one."""
+    return (
+        stop.cause is StopCause.UNKNOWN
+        and is_start_forgotten(history, stop)
+        and stop.time > history.find_start_of_record([stop.run.node])
+        and not (stop.machine.managed or has_request_to_stay_off(history, stop))
     )

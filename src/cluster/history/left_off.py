@@ -8,6 +8,7 @@ from ...text.times import DAY, WEEK
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, find_last_failed_start
 from .boots import fetch_boots, probe_booting
+from .forgotten_runs import is_unexplained_on_its_node
 from .lifetimes import get_lifetime, may_be_former_machine
 from .running_tasks import probe_excused_by_task
 from .stop_times import RRD_TOLERANCE
@@ -70,7 +71,7 @@ def probe_unexpected(history: TaskHistory, stop: Stop) -> bool:
         start = find_failed_start_after(history, stop)
         is_old = start is not None and start.end_time <= now - DAY
         return is_old and probe_unexpected(history, stop.outdated)
-    if stop.was_intended:
+    if stop.was_intended and not is_unexplained_on_its_node(history, stop):
         return False
     if stop.time > now - DAY:
         return True

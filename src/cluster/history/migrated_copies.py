@@ -10,10 +10,11 @@ Known limits:
   not name that ID, so an unlocked machine is then only a possible copy.
 """
 
+import math
 from collections.abc import Sequence
 
 from ...models import Machine
-from ..tasks.logs import fetch_log_details
+from ..tasks.logs import fetch_log_details, probe_log_details_lost
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .clones import fetch_cloned_ids
@@ -30,17 +31,23 @@ def fetch_remote_migration(history: TaskHistory, machine: Machine) -> Task | Non
     migration = _fetch_departure(history, machine)
     if not migration or machine.lock == "migrate":
         return migration
-    cloned_ids = fetch_cloned_ids(history, machine, migration.end_time)
+    cloned_ids = _fetch_ids_cloned_after(history, machine, migration)
     return migration if cloned_ids.isdisjoint({machine.vm_id, None}) else None
 
 
 def probe_copy_or_clone(history: TaskHistory, machine: Machine) -> bool:
     """Whether an unlocked machine is either a copy or a new clone, and no log shows which."""
-    migration = None if machine.lock else _fetch_departure(history, machine)
+    migration = None if machine.lock == "migrate" else _fetch_departure(history, machine)
     if not migration:
         return False
-    cloned_ids = fetch_cloned_ids(history, machine, migration.end_time)
+    cloned_ids = _fetch_ids_cloned_after(history, machine, migration)
     return None in cloned_ids and machine.vm_id not in cloned_ids
+
+
+def probe_migration_unread(history: TaskHistory, machine: Machine) -> bool:
+    """Whether the log that would tell a copy from a machine that has come back did not arrive."""
+    migration = find_migration_without_move(machine, get_lifetime(history, machine).tasks)
+    return migration is not None and probe_log_details_lost(history.reader, migration)
 
 
 def probe_may_run_elsewhere(history: TaskHistory, machine: Machine) -> bool:
@@ -48,6 +55,7 @@ def probe_may_run_elsewhere(history: TaskHistory, machine: Machine) -> bool:
     return (
         fetch_remote_migration(history, machine) is not None
         or probe_copy_or_clone(history, machine)
+        or probe_migration_unread(history, machine)
         or has_lock_of_unknown_migration(history, machine)
     )
 
@@ -61,6 +69,18 @@ def _fetch_departure(history: TaskHistory, machine: Machine) -> Task | None:
     # Without a log, the lock decides: a local migration that succeeds removes it.
     has_kept_lock = migration.succeeded and machine.lock == "migrate" and not log.target_node
     return migration if log.is_remote or has_kept_lock else None
+
+
+def _fetch_ids_cloned_after(
+    history: TaskHistory, machine: Machine, migration: Task
+) -> set[int | None]:
+    """Only the clones before the machine's next task count. From then on, its ID was not free."""
+    later_times = (
+        task.start_time
+        for task in get_lifetime(history, machine).tasks
+        if task.start_time > migration.end_time and task.succeeded and task.guest_type
+    )
+    return fetch_cloned_ids(history, machine, migration.end_time, next(later_times, math.inf))
 
 
 def find_migration_without_move(machine: Machine, tasks: Sequence[Task]) -> Task | None:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from ...models import ProxmoxError
-from ...text.times import MINUTE
+from ...text.times import HOUR, MINUTE
 from ...transport.connection import parse_node_from_path
 from ...transport.reader import ClusterReader
 from ..tasks.task import Task
@@ -15,6 +15,7 @@ from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint
 RRD_TOLERANCE = 2 * MINUTE  # Proxmox fills shorter gaps in the RRD data with the next values
 MAX_EXACT_WINDOW = 3 * MINUTE
 MAX_PRECISE_WINDOW = 60 * MINUTE  # two rows of the day's data in Proxmox VE 8
+MIN_CERTAIN_RUN = 6 * HOUR  # a shorter one may be a backup whose task is forgotten
 
 
 class StopWindow(NamedTuple):
@@ -53,13 +54,14 @@ class StopQuery(NamedTuple):
     path: str  # the API path of the machine or node
     run: Run
     backups: Sequence[Task] = ()  # the backup of a stopped VM starts QEMU, which then has metrics
+    backups_known_since: float = 0
 
 
 def fetch_stop_windows(
     reader: ClusterReader, queries: Sequence[StopQuery], timeframes: Sequence[str]
 ) -> list[StopWindow]:
     """Return a window for each query. A timeframe is fetched only if no finer one shows the run."""
-    windows = [StopWindow(0, run.start, run.end, run.end) for _, run, _ in queries]
+    windows = [StopWindow(0, query.run.start, query.run.end, query.run.end) for query in queries]
     covered_since = reader.now
     for timeframe in timeframes:
         finer_since, covered_since = covered_since, reader.now - REACH_BY_TIMEFRAME[timeframe]
@@ -105,7 +107,7 @@ def _date_short_run(window: StopWindow, query: StopQuery) -> StopWindow:
 
 
 def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch]) -> StopWindow:
-    _, run, backups = query
+    _, run, backups, backups_known_since = query
     time = 0
     earliest = run.start
     stopped_at = unmeasured_at = math.inf
@@ -122,11 +124,12 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             any(backup.overlaps(row_start, row_start + step) for backup in backups)
             for row_start in range(start, end, step)
         )
+        may_be_backup = end < backups_known_since and stretch.end - stretch.start < MIN_CERTAIN_RUN
         is_filled_gap = stopped_at < math.inf and start > run.end - RRD_TOLERANCE
         # A row shows a run that fills half of it. But a coarse row can hide a gap or a backup, and
         # RRDtool writes a row at the next update, so a node that is still off lacks its last.
         margin = step if step > MINUTE or stretch is stretches[-1] else step / 2
-        if stretch.is_running and not (is_backup or is_filled_gap):
+        if stretch.is_running and not (is_backup or may_be_backup or is_filled_gap):
             time = end
             earliest = end - margin
             stopped_at = unmeasured_at = math.inf

@@ -15,7 +15,7 @@ from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
-from .migrated_copies import fetch_remote_migration
+from .migrated_copies import fetch_remote_migration, probe_copy_or_clone
 from .running_tasks import probe_excused_by_task
 from .runs import (
     Ending,
@@ -233,6 +233,8 @@ def _needs_rrd_data(stop: Stop, now: float) -> bool:
 def _build_query(history: TaskHistory, stop: Stop) -> StopQuery:
     machine = stop.machine
     run = stop.run
+    if machine.type != "qemu":
+        return StopQuery(machine.path, run)
     # Without a start task, the run may cover a time in which the machine was on other nodes.
     nodes = [run.node] if run.start_task else history.reader.nodes
     backups = [
@@ -242,7 +244,8 @@ def _build_query(history: TaskHistory, stop: Stop) -> StopQuery:
             history, get_lifetime(history, machine), node, run.start, run.end
         )
     ]
-    return StopQuery(machine.path, run, backups if machine.type == "qemu" else [])
+    known_since = 0 if run.start_task else history.find_start_of_record([run.node])
+    return StopQuery(machine.path, run, backups, known_since)
 
 
 def _fetch_stop_by_task(history: TaskHistory, machine: Machine, run: Run) -> Stop:
@@ -369,8 +372,13 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
     migration = fetch_remote_migration(history, stop.machine)
     if migration and migration.overlaps(*bounds):
         return stop._replace(cause=StopCause.BY_TASK, task=migration)
-    # Only its log shows whether a backup stopped the machine, or ran a shutdown as a step.
+    if probe_copy_or_clone(history, stop.machine):
+        return stop
     tasks = [task for task in lifetime.tasks if task.overlaps(*bounds)]
+    rollbacks = [task for task in tasks if task.operation is Operation.ROLLBACK and task.succeeded]
+    if rollbacks and stop.time and not stop.run.start_task:  # otherwise it has ended the run
+        return stop._replace(cause=StopCause.BY_TASK, task=rollbacks[-1])
+    # Only its log shows whether a backup stopped the machine, or ran a shutdown as a step.
     backups = [b for task in tasks for b in find_backups_during(history, lifetime, task)]
     if window.is_precise:
         for task in tasks:

@@ -43,6 +43,12 @@ def fetch_log_details(reader: ClusterReader, tasks: Iterable[Task]) -> list[LogD
     ]
 
 
+def probe_log_details_lost(reader: ClusterReader, task: Task) -> bool:
+    """Whether the request of `fetch_log_details` got no response from the task's node."""
+    error = reader.fetch_error(build_log_endpoint(task, parse_log_lines, LOG_HEAD_LINES))
+    return bool(error and (error.lost or error.status >= 595))
+
+
 def fetch_vzdump_logs(
     reader: ClusterReader, tasks: Iterable[Task], gap_label: str | None = "backups"
 ) -> dict[Task, BackupLog]:

@@ -134,7 +134,8 @@ def check_migrated_copies(context: RuleContext) -> Iterator[Finding]:
             f"{join_machine_labels(doubtful)}. Check which before you start "
             f"{inflect(doubtful, 'it', 'them')}. Keep a copy off, and turn off its Start at boot."
         )
-        yield Finding(Severity.NOTICE, text)
+        starts_at_boot = bool(fetch_onboot_ids(context.reader, doubtful))
+        yield Finding(Severity.WARNING if starts_at_boot else Severity.NOTICE, text)
 
 
 def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:

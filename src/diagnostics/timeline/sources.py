@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from ...cluster.guests.unwanted_stops import MAX_DATED_STOPS, fetch_machines_to_date
 from ...cluster.history.boots import fetch_boots, probe_booting
-from ...cluster.history.forgotten_runs import has_request_to_stay_off, is_start_forgotten
+from ...cluster.history.forgotten_runs import is_start_forgotten, is_unexplained_on_its_node
 from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.lifetimes import MAX_HA_DELAY, find_lifetime, may_be_by_ha
 from ...cluster.history.outages import fetch_outages
@@ -207,10 +207,8 @@ def _choose_event_type(history: TaskHistory, stop: Stop) -> InferredEvent | None
     """Return None for a stop that a task shows, or that is older than its node's tasks."""
     if stop.cause is StopCause.NO_STOP_TASK and stop.node_boot_time:
         return InferredEvent.STOP_BEFORE_BOOT
-    if stop.cause is StopCause.UNKNOWN and is_start_forgotten(history, stop):
-        is_in_record = stop.time > history.find_start_of_record([stop.run.node])
-        is_excused = stop.machine.managed or has_request_to_stay_off(history, stop)
-        return InferredEvent.UNEXPLAINED_STOP if is_in_record and not is_excused else None
+    if is_unexplained_on_its_node(history, stop):
+        return InferredEvent.UNEXPLAINED_STOP
     return EVENT_TYPE_BY_STOP_CAUSE.get(stop.cause)
 
 

@@ -68,6 +68,11 @@ OTHER_COPIES = {
     "many other clones": [migrate(), *map(clone_to, range(500, 520))],
     "a container's clone": [migrate(), add_task_at(-DAY, "vzclone", 200)],
     "being backed up": [migrate(), add_task_at(-DAY, "vzdump", 100, status=None)],
+    "changed before a clone whose log has no ID": [
+        migrate(),
+        add_task_at(-2 * DAY, "qmconfig", 100),
+        add_task_at(-DAY, "qmclone", 900),
+    ],
     "another clone": [migrate(), clone_to(101)],
     "locked, a clone whose log has no ID": [migrate(), LOCK, add_task_at(-DAY, "qmclone", 900)],
     "the cleanup failed": [migrate(status="migration problems"), LOCK],
@@ -125,4 +130,15 @@ def test_a_lock_whose_migration_has_expired_may_be_that_of_a_copy(ask, call):
 
 def test_nobody_is_told_to_start_what_may_be_a_copy_or_a_clone(ask):
     (problem,) = list_problems_of_vm(ask(*LONG_RUN, migrate(), add_task_at(-DAY, "qmclone", 900)))
-    assert problem.startswith("NOTICE: Either a new clone, or the copy")
+    assert problem.startswith("WARNING: Either a new clone, or the copy")
+
+
+@pytest.mark.parametrize("failure", [{"hangs": True}, {"status": 596}])
+def test_a_log_that_does_not_arrive_does_not_let_a_copy_start(ask, failure):
+    def lose_log(recorded):
+        (path,) = (path for path in recorded["before"] if ":qmigrate:" in path)
+        recorded["before"][path] |= failure
+
+    state = *LONG_RUN, migrate(), lose_log
+    assert ask(*state, **START_CALL).text.endswith("Nothing was sent. Try again in a minute.")
+    assert "Start it" not in ask(*state).text

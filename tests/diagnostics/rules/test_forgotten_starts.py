@@ -8,7 +8,7 @@ from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import ROOT, START, add_task_at, forget_tasks_before
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
-from tests.support.scenarios import NOW, healthy_recording
+from tests.support.scenarios import healthy_recording
 from tests.support.stopped_vm import (
     LONG_RUN,
     NO_ONBOOT,
@@ -71,19 +71,24 @@ def test_an_earlier_task_does_not_excuse_a_death(ask, node, age):
     assert problem.startswith("WARNING" if age < 7 * DAY else NOTICE)
 
 
-def test_forgotten_backups_of_a_stopped_vm_do_not_renew_the_warning(ask):
+@pytest.mark.parametrize(
+    ("days", "expected"), [(9, NOTICE), (6, "WARNING: VM 100 (web) on pve1 stopped on Fri")]
+)
+def test_a_forgotten_backup_of_a_stopped_vm_is_not_taken_for_its_last_run(ask, days, expected):
     rows = [
-        {"time": time, "maxcpu": 1} | ({"cpu": 0.1} if time == START - 3 * DAY else {})
-        for time in range(START - 7 * DAY, NOW, HOUR // 2)
+        {"time": START + at, "maxcpu": 1}
+        | ({"cpu": 0.1} if at < -days * DAY or at == -3 * DAY else {})
+        for at in range(-7 * DAY, HOUR, HOUR // 2)
     ]
     metrics = set_response("/nodes/pve1/qemu/100/rrddata?timeframe=week", rows)
     (problem,) = list_problems_of_vm(ask(*LONG_RUN, forget_tasks_before(-2 * DAY), metrics))
-    assert problem.startswith(NOTICE)
+    assert problem.startswith(expected)
 
 
 @pytest.mark.parametrize("age", AGES)
-def test_a_list_that_shows_todays_death_has_a_notice_without_start_at_boot(ask, age):
-    state = (*FORGOTTEN_START, NO_ONBOOT, *set_metrics_until(-age, 8))
+@pytest.mark.parametrize("busy_node", [[], [forget_tasks_before(-HOUR, "pve2")]])
+def test_a_list_that_shows_todays_death_has_a_notice_without_start_at_boot(ask, busy_node, age):
+    state = (*FORGOTTEN_START, *busy_node, NO_ONBOOT, *set_metrics_until(-age, 8))
     problems = list_problems_of_vm(ask(*state, tool="list_machines", name="100"))
     assert [problem[:6] for problem in problems] == (["NOTICE"] if age < DAY else [])
 
@@ -128,6 +133,20 @@ def test_task_lists_that_are_full_of_consoles_are_not_taken_for_hidden(ask):
 def test_a_clone_that_is_being_created_is_no_problem(ask):
     clone = set_machine("qemu/100", lock="clone"), add_task_at(0, "qmclone", 900, status=None)
     assert not list_problems_of_vm(ask(*FORGOTTEN_START, *clone))
+
+
+@pytest.mark.parametrize("new_id", [100, 500])
+def test_a_fresh_clone_is_no_problem(ask, new_id):
+    log = [f"creating a clone of VM 900 with ID {new_id}"]
+    answer = ask(*FORGOTTEN_START, add_task_at(HOUR, "qmclone", 900, log=log))
+    assert bool(list_problems_of_vm(answer)) is (new_id != 100)
+
+
+@pytest.mark.parametrize("age", [2 * HOUR, 3 * DAY])
+def test_a_rollback_is_not_taken_for_a_crash(ask, age):
+    answer = ask(*FORGOTTEN_START, add_task_at(-age, "qmrollback", 100), *set_metrics_until(-age))
+    assert "left stopped after a rollback by alice@pve" in answer.text
+    assert "crash" not in answer.text
 
 
 def add_stopped_lab(onboot_ids):
