@@ -29,6 +29,7 @@ CHECKS = (
     events.check_backups_concern_the_machine,
     machines.check_nodes,
     machines.check_machine_list,
+    machines.check_not_yet_created,
     backups.check_backup_fields,
     backups.check_backup_sentences,
     backups.check_machine_tallies,

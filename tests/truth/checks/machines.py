@@ -37,6 +37,13 @@ def check_machine_list(case: Case) -> Iterator[Fault]:
         yield from _check_start_error(case, row, guest)
 
 
+def check_not_yet_created(case: Case) -> Iterator[Fault]:
+    for match in phrases.NOT_YET_CREATED.finditer(case.answer.text):
+        guest = case.history.find_guest(int(match["id"]))
+        if guest.life.start < case.period.end:
+            yield Fault(f"{guest} existed", match[0], case.period, guest.vm_id)
+
+
 def _check_identity(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
     statuses = {"unknown", inventory.find_qemu_status(guest)}
     if case.lost:  # a node's own list calls each VM that has a process "running"

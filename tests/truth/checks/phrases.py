@@ -125,7 +125,8 @@ UNCONFIRMED = re.compile(r", unconfirmed\b")
 MISSING_LOADS = re.compile(r"Not (?:checked|counted)|Unexplained|No machine has data|incomplete")
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
-NO_EVENTS = re.compile(r"No events(?: are on record)?")
+NO_EVENTS = re.compile(r"No events(?: are on record)?|has no events on record")
+NOT_YET_CREATED = re.compile(rf"{GUEST.pattern} did not exist yet")
 STOPPED_GUEST_PROBLEM = re.compile(r"[Ss]et to start at boot|Start of .* failed")
 UNCHECKED_ONBOOT = re.compile(r"start at boot of stopped machines")
 NO_START = re.compile(r"no start is on record")
@@ -175,7 +176,7 @@ READ_ELSEWHERE = (
     *(STOP_MODE_TALLY, MACHINE_TALLY, FAILED_MACHINES, NO_BACKUP_ON_RECORD, NO_KNOWN_BACKUP),
     *(LAST_GOOD_BACKUP, ENDED_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
-    *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS),
+    *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED),
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,
