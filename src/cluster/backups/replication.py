@@ -65,9 +65,10 @@ def is_failing(job: ReplicationJob) -> bool:
 
 
 def has_retries_left(job: ReplicationJob, now: float) -> bool:
-    """Whether a job has only just begun to fail. A retry that is a day late does not count."""
+    """Whether a job has only just begun to fail. A sync that hangs keeps `fail_count` low too."""
     last_try = parse_int(job.get("last_try")) or now  # Schedule now sets it to 0
-    return 0 < (parse_int(job.get("fail_count")) or 0) <= QUICK_RETRIES and last_try > now - DAY
+    may_have_hung = last_try < now - DAY or parse_last_sync(job) < now - 2 * DAY
+    return 0 < (parse_int(job.get("fail_count")) or 0) <= QUICK_RETRIES and not may_have_hung
 
 
 def is_overdue(job: ReplicationJob, now: float) -> bool:

@@ -71,14 +71,15 @@ def may_be_stuck(history: TaskHistory, backup: Task) -> bool:
     return backup.start_time < history.reader.now - DAY and backup not in history.waiting
 
 
-def find_blocking_backup(history: TaskHistory, job: BackupJob, node: str) -> Task | None:
-    """Return the backup that has been running on a node since before a job was last due.
+def find_blocking_backup(history: TaskHistory, node: str, time: float) -> Task | None:
+    """Return the backup that holds a node's lock, if it began before a time, such as a due time.
 
-    It need not be that job's. The scheduler skips a job whose last task is still running (Jobs.pm),
+    It can be any job's. The scheduler skips a job whose last task is still running (Jobs.pm),
     and every other backup waits for that task's lock (`getlock` in VZDump.pm).
     """
-    for task in reversed(history.running):
-        if task.type == "vzdump" and task.node == node and task.start_time < job.last_due:
+    working = (task for task in reversed(history.running) if task not in history.waiting)
+    for task in working:
+        if task.type == "vzdump" and task.node == node and task.start_time < time:
             return task
     return None
 

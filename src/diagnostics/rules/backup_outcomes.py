@@ -21,6 +21,7 @@ from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ...models import Machine
 from ...text.sanitize import quote
+from ...text.times import DAY
 
 
 class BackupOutcome(NamedTuple):
@@ -100,7 +101,7 @@ def _find_unfinished_run(
     """
     if last.end_time >= job.last_due:
         return None
-    blocker = find_blocking_backup(history, job, machine.node)
+    blocker = find_blocking_backup(history, machine.node, job.last_due)
     if blocker and may_be_stuck(history, blocker):
         logs = [log for log in logs if not log.is_waiting]  # it will not get its turn
     for log in logs:
@@ -108,7 +109,17 @@ def _find_unfinished_run(
             history, machine, log.task.node, log.task.start_time, last.end_time
         ):
             return log
-    return next((log for log in logs if _is_overrunning(history, log, job, machine)), None)
+    for log in logs:
+        if _is_overrunning(history, log, job, machine) and not _was_behind(job, last, log):
+            return log
+    return None
+
+
+def _was_behind(job: BackupJob, last: BackupResult, log: BackupLog) -> bool:
+    """Whether a machine had already missed a run, and a day of backups, when a task began."""
+    start = log.task.start_time
+    due_count = sum(last.end_time < time <= start for time in job.due_times)
+    return 0 < last.end_time < start - DAY and due_count > 1
 
 
 def _is_overrunning(history: TaskHistory, log: BackupLog, job: BackupJob, machine: Machine) -> bool:

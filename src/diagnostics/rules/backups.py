@@ -87,7 +87,7 @@ def _check_last_backups(
         f for f in failures if f.storage or (f.machine.vm_id, f.last.end_time) not in known
     )
     for group in _group_by_cause(problems):
-        text = _describe_backup_problem(group, times) + _explain_lock_holder(context, due, group)
+        text = _describe_backup_problem(group, times) + _explain_lock_holder(context, group)
         failure_times = [outcome.last.end_time for outcome in group]
         yield Finding(Severity.WARNING, text, failure_times)
     yield from check_missed_runs(context, due, logs, outcomes)
@@ -141,18 +141,14 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
     return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text
 
 
-def _explain_lock_holder(context: RuleContext, due: DueBackups, group: list[BackupOutcome]) -> str:
+def _explain_lock_holder(context: RuleContext, group: list[BackupOutcome]) -> str:
     """Say that another backup made these fail, with a leading space. Name it if it still runs."""
     if LOCK_ERROR not in group[0].last.error:
         return ""
     history = context.fetch_history()
     for outcome in group:
-        key = outcome.machine.vm_id, outcome.storage
-        if key in due:
-            job, machine = due[key]
-            blocker = find_blocking_backup(history, job, machine.node)
-            if blocker:
-                return f" {LOCK_EXPLANATION} {explain_blocking_backup(history, blocker)}"
+        if blocker := find_blocking_backup(history, outcome.machine.node, outcome.last.end_time):
+            return f" {LOCK_EXPLANATION} {explain_blocking_backup(history, blocker)}"
     return f" {LOCK_EXPLANATION}"
 
 

@@ -48,10 +48,12 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     machines = context.fetch_machines_by_id()
     recurring = set()
     for machine in context.fetch_machines():
-        if failures := _list_recurring_clone_failures(history, machine):
-            recurring.update(failures)
-            text = _explain_recurring_failures(history, machine, failures)
-            yield Finding(Severity.WARNING, text, [failures[-1].end_time])
+        clones = (
+            _list_recent_clones(history, machine) if machine.vm_id in history.failed_ids else []
+        )
+        if _keep_failing(clones):
+            recurring.update(clones)
+            yield _check_recurring_failures(history, machine, clones)
     reasons = {
         task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
         for vm_id in sorted(history.failed_ids, key=lambda vm_id: vm_id or 0)
@@ -70,34 +72,36 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, text, [task.end_time for task in tasks])
 
 
-def _list_recurring_clone_failures(history: TaskHistory, machine: Machine) -> list[Task]:
-    """Return the last day's failed clones of a machine, if they are many and keep returning."""
-    if machine.vm_id not in history.failed_ids:
-        return []
-    clones = [
+def _list_recent_clones(history: TaskHistory, source: Machine) -> list[Task]:
+    return [
         task
-        for task in get_lifetime(history, machine).tasks
+        for task in get_lifetime(history, source).tasks
         if task.operation is Operation.CLONE and task.end_time > history.reader.now - DAY
     ]
-    failures = [task for task in clones if task.failed]
-    streaks = sum(has_failed for has_failed, _ in groupby(task.failed for task in clones))
-    is_recurring = len(failures) >= MIN_RECURRING_FAILURES and streaks >= MIN_FAILURE_STREAKS
-    return failures if is_recurring else []
 
 
-def _explain_recurring_failures(
-    history: TaskHistory, machine: Machine, failures: list[Task]
-) -> str:
+def _keep_failing(tasks: list[Task]) -> bool:
+    """Whether many of the tasks have failed, and the failures keep returning after successes."""
+    outcomes = [task.failed for task in tasks]
+    streaks = sum(has_failed for has_failed, _ in groupby(outcomes))
+    return sum(outcomes) >= MIN_RECURRING_FAILURES and streaks >= MIN_FAILURE_STREAKS
+
+
+def _check_recurring_failures(history: TaskHistory, source: Machine, clones: list[Task]) -> Finding:
     reader = history.reader
+    times = reader.fetch_time_formatter()
+    failures = [task for task in clones if task.failed]
     last = failures[-1]
+    last_success = max(task.end_time for task in clones if task.succeeded)
     is_minimum = history.find_start_of_record([last.node]) > reader.now - DAY
     count = format_repeat_count(len(failures), is_minimum)
-    when = reader.fetch_time_formatter().format_when(last.end_time)
     reason = quote(fetch_failure_reason(reader, last.path, last.status))
-    return (
-        f"Clone of {machine.short} failed{count} in the last 24 hours, between clones that worked. "
-        f"The last failure was on {last.node} {when}: {reason}."
+    text = (
+        f"Clone of {source.short} failed{count} in the last 24 hours, most recently on {last.node} "
+        f"{times.format_when(last.end_time)}: {reason}. The last clone that worked ended "
+        f"{times.format_when(last_success)}."
     )
+    return Finding(Severity.WARNING, text, [last.end_time])
 
 
 def _list_failures(history: TaskHistory, vm_id: int | None, machines: MachinesById) -> list[Task]:

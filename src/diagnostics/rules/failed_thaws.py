@@ -27,12 +27,12 @@ def check_failed_thaws(context: RuleContext, logs: list[BackupLog]) -> Iterator[
         for machine in context.fetch_machines()
         if machine.vm_id in failed_ids and machine.runs
         if (last := get_backup_results(logs, machine.vm_id)[0]).may_leave_frozen
-        if not _has_booted_since(history, machine, last.end_time)
+        if not _has_booted_since(history, machine, last.archive_time)
     ]
     groups = group_by(failures, lambda pair: normalize_error(pair[1].thaw_error, pair[0].vm_id))
     for group in groups.values():
         names = format_names_or_count(machine for machine, _ in group)
-        end_times = [result.end_time for _, result in group]
+        end_times = [result.archive_time for _, result in group]
         when = context.reader.fetch_time_formatter().format_when(*end_times)
         if error := group[0][1].thaw_error:
             problem = f"could not thaw the file systems: {quote(error)}"

@@ -35,7 +35,7 @@ def check_missed_runs(
 
     def get_group_key(outcome: BackupOutcome) -> tuple[BackupJob, Task | None, bool]:
         job, _ = due[outcome.machine.vm_id, outcome.storage]
-        blocker = find_blocking_backup(history, job, outcome.machine.node)
+        blocker = find_blocking_backup(history, outcome.machine.node, job.last_due)
         return job, blocker, outcome.last_good_time > 0
 
     missed = (outcome for outcome in outcomes if outcome.was_missed)

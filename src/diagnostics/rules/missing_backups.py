@@ -91,7 +91,7 @@ def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:
 
 def _explain_next_step(context: RuleContext, job: BackupJob) -> str:
     for machine in job.machines:
-        if blocker := find_blocking_backup(context.fetch_history(), job, machine.node):
+        if blocker := find_blocking_backup(context.fetch_history(), machine.node, job.last_due):
             return explain_blocking_backup(context.fetch_history(), blocker)
     return (
         "The job may be new or changed. If it is not, check its schedule in Datacenter > Backup, "

@@ -2,7 +2,12 @@
 
 import pytest
 
-from tests.support.backup_nights import LAST_NIGHT, add_running_backup, backup_scenario
+from tests.support.backup_nights import (
+    LAST_NIGHT,
+    add_failed_backup,
+    add_running_backup,
+    backup_scenario,
+)
 from tests.support.overrides import set_response
 from tests.support.periods import list_section, replay_state
 from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task
@@ -63,11 +68,13 @@ def test_a_command_line_shows_that_a_backup_is_manual(ask_in_the_morning):
 
 
 @pytest.mark.parametrize(
-    ("storage", "days", "is_missed"),
-    [("nas", 0, False), ("nas", 2, True), ("usb", 0, True)],
-    ids=["its own task", "its stuck task", "another job's task"],
+    ("storage", "days", "backup_days", "is_missed"),
+    [("nas", 0, 1, False), ("nas", 2, 3, True), ("usb", 0, 1, True), ("nas", 0, 22, True)],
+    ids=["its own task", "its stuck task", "another job's task", "already behind"],
 )
-def test_a_run_that_follows_its_jobs_task_is_not_missed(monkeypatch, storage, days, is_missed):
+def test_a_run_that_follows_its_jobs_task_is_not_missed(
+    monkeypatch, storage, days, backup_days, is_missed
+):
     due = LAST_NIGHT + 4 * HOUR
     runs = [{"timestamp": time + n * DAY} for n in range(-5, 2) for time in (LAST_NIGHT, due)]
     scenario = backup_scenario(
@@ -75,7 +82,16 @@ def test_a_run_that_follows_its_jobs_task_is_not_missed(monkeypatch, storage, da
         due + HOUR // 2,
         add_backup_job(due, 20 * HOUR, all=1, node="pve1", storage=storage),
         set_response(SCHEDULE_PATH.format("21:00"), runs),
-        add_backup_task(due - (days + 1) * DAY, 100, 101, options=f"--all 1 --storage {storage}"),
+        add_backup_task(due - backup_days * DAY, 100, 101, options=f"--all 1 --storage {storage}"),
         add_running_backup(LAST_NIGHT - days * DAY, 100),
     )
     assert ("that run was missed" in run_scenario(scenario, monkeypatch)[0].text) is is_missed
+
+
+def test_the_holder_of_the_lock_is_named_if_it_was_due_in_the_same_minute(ask_in_the_morning):
+    error = "ERROR: can't acquire lock '/var/run/vzdump.lock' - got timeout"
+    failure = add_failed_backup(LAST_NIGHT + 2, "unexpected status", error)
+    (warning,) = list_warnings(
+        ask_in_the_morning(add_running_backup(LAST_NIGHT), failure, name="101")
+    )
+    assert warning.endswith("holds the backup lock.")

@@ -21,7 +21,7 @@ def test_clones_that_keep_failing_are_one_warning_with_their_number(ask, outcome
     (problem,) = ask(*add_clones(outcomes)).data["attention"]
     assert problem.startswith("WARNING: Clone of VM 900")
     assert "failed 10 times in the last 24 hours" in problem
-    assert ERROR in problem
+    assert f'{ERROR}". The last clone that worked ended at 08:1' in problem
 
 
 def test_the_number_is_a_minimum_if_the_tasks_cover_less_than_a_day(ask):
