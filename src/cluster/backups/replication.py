@@ -4,7 +4,7 @@ from collections.abc import Collection
 from typing import TypedDict
 
 from ...models import Machine
-from ...text.times import DAY
+from ...text.times import DAY, HOUR
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.quorum import fetch_quorum
@@ -46,6 +46,7 @@ REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
     shows_problem=lambda jobs: any(map(is_failing, parse_rows(jobs))),
 )
 QUICK_RETRIES = 3
+MAX_AGE_AT_RETRY = DAY + 4 * HOUR  # of a nightly job's replica
 
 
 def parse_vm_id(job: ReplicationJob) -> int:
@@ -67,7 +68,7 @@ def is_failing(job: ReplicationJob) -> bool:
 def has_retries_left(job: ReplicationJob, now: float) -> bool:
     """Whether a job has only just begun to fail. A sync that hangs keeps `fail_count` low too."""
     last_try = parse_int(job.get("last_try")) or now  # Schedule now sets it to 0
-    may_have_hung = last_try < now - DAY or parse_last_sync(job) < now - 2 * DAY
+    may_have_hung = last_try < now - DAY or parse_last_sync(job) < now - MAX_AGE_AT_RETRY
     return 0 < (parse_int(job.get("fail_count")) or 0) <= QUICK_RETRIES and not may_have_hung
 
 

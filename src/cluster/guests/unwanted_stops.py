@@ -7,7 +7,7 @@ first, and RRD data only for the machines that start at boot.
 Known limits:
 
 - Once a node has forgotten a shutdown, the machine is reported like one that died, without a cause.
-  So is a clone that is an hour old and has never run, if any node has discarded tasks.
+  So is a clone that has never run, except in its first hour if its log names its ID.
 - Beyond the week's RRD data, a stop without a task has no time. If any shutdown failed during the
   machine's last run, the guest then counts as having obeyed it late.
 - The search for Start at boot has a time limit, and at most MAX_DATED_STOPS of its results get a
@@ -65,11 +65,11 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
     undated = _select_machines_to_date(history, candidates)
     old = []
     for stop in fetch_times_from_week(history, candidates, undated):
-        if not _is_left_off(history, stop):
+        if not _is_left_off(history, stop) or _probe_just_cloned(history, stop):
             continue
         if _is_in_last_week(history, stop) or _is_during_running_task(stop):
             recent.append(stop)
-        elif not _probe_just_cloned(history, stop):
+        else:
             old.append(stop)
     return UnwantedStops(sorted(recent, key=lambda stop: stop.machine.vm_id), old)
 

@@ -47,7 +47,9 @@ def probe_copy_or_clone(history: TaskHistory, machine: Machine) -> bool:
 def probe_migration_unread(history: TaskHistory, machine: Machine) -> bool:
     """Whether the log that would tell a copy from a machine that has come back did not arrive."""
     migration = find_migration_without_move(machine, get_lifetime(history, machine).tasks)
-    return migration is not None and probe_log_details_lost(history.reader, migration)
+    if not (migration and probe_log_details_lost(history.reader, migration)):
+        return False
+    return machine.vm_id not in _fetch_ids_cloned_after(history, machine, migration)
 
 
 def probe_may_run_elsewhere(history: TaskHistory, machine: Machine) -> bool:

@@ -120,11 +120,13 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             time = start  # the machine ran at the start, even if too briefly for a row
         if start >= end:
             continue
-        is_backup = (stopped_at < math.inf or not time) and all(
+        was_off = stopped_at < math.inf or not time
+        is_backup = was_off and all(
             any(backup.overlaps(row_start, row_start + step) for backup in backups)
             for row_start in range(start, end, step)
         )
-        may_be_backup = end < backups_known_since and stretch.end - stretch.start < MIN_CERTAIN_RUN
+        is_short = stretch.end - stretch.start < MIN_CERTAIN_RUN
+        may_be_backup = was_off and is_short and end < backups_known_since
         is_filled_gap = stopped_at < math.inf and start > run.end - RRD_TOLERANCE
         # A row shows a run that fills half of it. But a coarse row can hide a gap or a backup, and
         # RRDtool writes a row at the next update, so a node that is still off lacks its last.

@@ -15,7 +15,7 @@ from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
-from .migrated_copies import fetch_remote_migration, probe_copy_or_clone
+from .migrated_copies import fetch_remote_migration, probe_copy_or_clone, probe_migration_unread
 from .running_tasks import probe_excused_by_task
 from .runs import (
     Ending,
@@ -297,7 +297,7 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if run.ending is Ending.UNKNOWN and run.node not in history.indexes:
         return stop._replace(time=0)  # backups and short runs mislead without their tasks
     if _may_lack_stop_task(history, run, window):
-        return stop
+        return _find_rollback(history, stop, window) or stop
     if machine.lock == "suspended" and is_last:
         return stop  # a VM never hibernates without a task
 
@@ -314,6 +314,16 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if not (window.time or run in fetch_runs(history, machine)):
         return stop if window.is_unread else stop._replace(cause=StopCause.NEVER_RAN)
     return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
+
+
+def _find_rollback(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop | None:
+    if stop.run.start_task or not stop.time:  # with a start on record, a rollback ends the run
+        return None
+    for task in reversed(get_lifetime(history, stop.machine).tasks):
+        is_rollback = task.operation is Operation.ROLLBACK and task.succeeded
+        if is_rollback and task.overlaps(window.earliest, window.latest):
+            return stop._replace(cause=StopCause.BY_TASK, task=task)
+    return None
 
 
 def _may_lack_stop_task(history: TaskHistory, run: Run, window: StopWindow) -> bool:
@@ -372,12 +382,11 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
     migration = fetch_remote_migration(history, stop.machine)
     if migration and migration.overlaps(*bounds):
         return stop._replace(cause=StopCause.BY_TASK, task=migration)
-    if probe_copy_or_clone(history, stop.machine):
+    if probe_copy_or_clone(history, stop.machine) or probe_migration_unread(history, stop.machine):
         return stop
     tasks = [task for task in lifetime.tasks if task.overlaps(*bounds)]
-    rollbacks = [task for task in tasks if task.operation is Operation.ROLLBACK and task.succeeded]
-    if rollbacks and stop.time and not stop.run.start_task:  # otherwise it has ended the run
-        return stop._replace(cause=StopCause.BY_TASK, task=rollbacks[-1])
+    if rollback := _find_rollback(history, stop, window):
+        return rollback
     # Only its log shows whether a backup stopped the machine, or ran a shutdown as a step.
     backups = [b for task in tasks for b in find_backups_during(history, lifetime, task)]
     if window.is_precise:

@@ -3,7 +3,7 @@
 import re
 
 from ...cluster.backups.replication import fetch_unreplicated_disks
-from ...cluster.history.migrated_copies import fetch_remote_migration
+from ...cluster.history.migrated_copies import probe_may_run_elsewhere
 from ...cluster.nodes.ha_rules import HaRule, fetch_ha_rules, parse_node_priorities
 from ...cluster.nodes.reboot_impact import (
     Prediction,
@@ -191,7 +191,7 @@ def _explain_starting_copies(selection: Selection, starting_ids: set[int]) -> li
     copies = [
         machine
         for machine in selection.all_machines
-        if machine.vm_id in starting_ids and fetch_remote_migration(selection.history, machine)
+        if machine.vm_id in starting_ids and probe_may_run_elsewhere(selection.history, machine)
     ]
     if not copies:
         return []

@@ -129,7 +129,10 @@ def test_a_lock_whose_migration_has_expired_may_be_that_of_a_copy(ask, call):
 
 
 def test_nobody_is_told_to_start_what_may_be_a_copy_or_a_clone(ask):
-    (problem,) = list_problems_of_vm(ask(*LONG_RUN, migrate(), add_task_at(-DAY, "qmclone", 900)))
+    clone = add_task_at(-DAY, "qmclone", 900)
+    answer = ask(*LONG_RUN, migrate(), clone, tool="list_machines", node="pve1")
+    assert "Before the reboot, turn off Start at boot for VM 100" in answer.text
+    (problem,) = list_problems_of_vm(answer)
     assert problem.startswith("WARNING: Either a new clone, or the copy")
 
 
@@ -141,4 +144,5 @@ def test_a_log_that_does_not_arrive_does_not_let_a_copy_start(ask, failure):
 
     state = *LONG_RUN, migrate(), lose_log
     assert ask(*state, **START_CALL).text.endswith("Nothing was sent. Try again in a minute.")
-    assert "Start it" not in ask(*state).text
+    assert not re.search("Start it|itself", ask(*state, tool="list_machines", name="100").text)
+    assert "Nothing was sent" not in ask(*state, clone_to(100), **START_CALL).text

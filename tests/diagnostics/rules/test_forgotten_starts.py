@@ -125,6 +125,16 @@ def test_other_stopped_machines_stay_quiet(ask, state, age):
     assert not [problem for problem in list_problems_of_vm(answer) if "stopped" in problem]
 
 
+def test_the_end_of_a_run_after_a_gap_in_the_metrics_is_no_backup(ask):
+    def lose_an_hour(recorded):
+        rows = recorded["before"]["/nodes/pve1/qemu/100/rrddata?timeframe=day"]["data"]
+        gap = range(START - 5 * HOUR, START - 4 * HOUR)
+        rows[:] = [{"time": row["time"]} if row["time"] in gap else row for row in rows]
+
+    answer = ask(*LONG_RUN, forget_tasks_before(0), *set_metrics_until(-2 * HOUR), lose_an_hour)
+    assert "VM 100 (web) on pve1 stopped at about 16:00" in answer.text
+
+
 def test_task_lists_that_are_full_of_consoles_are_not_taken_for_hidden(ask):
     rotations = [forget_tasks_before(0, node) for node in ("pve1", "pve2", "pve3")]
     assert list_problems_of_vm(ask(*LONG_RUN, *rotations, *set_metrics_until(-2 * HOUR)))
@@ -138,13 +148,16 @@ def test_a_clone_that_is_being_created_is_no_problem(ask):
 @pytest.mark.parametrize("new_id", [100, 500])
 def test_a_fresh_clone_is_no_problem(ask, new_id):
     log = [f"creating a clone of VM 900 with ID {new_id}"]
-    answer = ask(*FORGOTTEN_START, add_task_at(HOUR, "qmclone", 900, log=log))
+    earlier_machine = *LONG_RUN, *set_metrics_until(-3 * DAY, 8), forget_tasks_before(-2 * DAY)
+    answer = ask(*earlier_machine, add_task_at(HOUR, "qmclone", 900, log=log))
     assert bool(list_problems_of_vm(answer)) is (new_id != 100)
 
 
 @pytest.mark.parametrize("age", [2 * HOUR, 3 * DAY])
-def test_a_rollback_is_not_taken_for_a_crash(ask, age):
-    answer = ask(*FORGOTTEN_START, add_task_at(-age, "qmrollback", 100), *set_metrics_until(-age))
+@pytest.mark.parametrize("busy_node", [[], [forget_tasks_before(-HOUR, "pve2")]])
+def test_a_rollback_is_not_taken_for_a_crash(ask, busy_node, age):
+    rollback = add_task_at(-age, "qmrollback", 100)
+    answer = ask(*FORGOTTEN_START, *busy_node, rollback, *set_metrics_until(-age))
     assert "left stopped after a rollback by alice@pve" in answer.text
     assert "crash" not in answer.text
 

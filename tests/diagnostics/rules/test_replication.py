@@ -272,7 +272,7 @@ def test_a_job_that_has_failed_since_a_failover_leaves_old_data_or_none(ask, ha)
     assert ("HA would find old data or none for VM 100 (web) on pve2" in problem) is bool(ha)
 
 
-def test_a_sync_that_hung_for_days_stays_critical_during_its_retries(ask):
-    job = set_last_try(60, last_sync=NOW - 6 * DAY, fail_count=1, error="got timeout")
+def test_a_sync_that_hung_for_a_day_stays_critical_during_its_retries(ask):
+    job = set_last_try(60, last_sync=NOW - 30 * HOUR, fail_count=1, error="got timeout")
     (problem,) = ask(*job, UNDER_HA).data["attention"]
     assert problem.startswith("CRITICAL")
