@@ -11,7 +11,7 @@ from ...models import Machine
 from ...text.times import DAY, HOUR
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
-from ..tasks.task_lists import TaskHistory
+from ..tasks.task_lists import NO_INDEX, TaskHistory
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
@@ -244,7 +244,7 @@ def _build_query(history: TaskHistory, stop: Stop) -> StopQuery:
             history, get_lifetime(history, machine), node, run.start, run.end
         )
     ]
-    known_since = 0 if run.start_task else history.find_start_of_record([run.node])
+    known_since = 0 if run.start_task else history.indexes.get(run.node, NO_INDEX).complete_since
     return StopQuery(machine.path, run, backups, known_since)
 
 

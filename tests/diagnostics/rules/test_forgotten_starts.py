@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import ROOT, START, add_task_at, forget_tasks_before
+from tests.support.events import ROOT, START, add_rrd_gap, add_task_at, forget_tasks_before
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
 from tests.support.scenarios import healthy_recording
@@ -14,6 +14,7 @@ from tests.support.stopped_vm import (
     NO_ONBOOT,
     TIMEOUT,
     list_problems_of_vm,
+    remove_tasks,
     set_metrics_until,
 )
 from tests.support.tasks import DAY, HOUR, TASK_LIST_PATH
@@ -133,6 +134,13 @@ def test_the_end_of_a_run_after_a_gap_in_the_metrics_is_no_backup(ask):
 
     answer = ask(*LONG_RUN, forget_tasks_before(0), *set_metrics_until(-2 * HOUR), lose_an_hour)
     assert "VM 100 (web) on pve1 stopped at about 16:00" in answer.text
+
+
+def test_a_token_that_sees_no_tasks_still_gets_the_end_of_a_short_run(ask):
+    metrics = add_rrd_gap("pve1/qemu/100", -22 * HOUR, DAY, {"maxcpu": 1})
+    state = *LONG_RUN, *remove_tasks("pve1", "pve2", "pve3"), metrics
+    (machine,) = ask(*state, tool="list_machines", name="100").data["machines"]
+    assert machine["off_since"] == START - 22 * HOUR
 
 
 def test_task_lists_that_are_full_of_consoles_are_not_taken_for_hidden(ask):
